@@ -9,7 +9,9 @@ import json
 import os
 import ssl
 import sys
+import time
 import urllib.error
+import urllib.parse
 import urllib.request
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
@@ -19,7 +21,7 @@ DAY = 86_400
 GRACE = 7 * DAY  # How long a customer may take to pay an invoice.
 LEEWAY = 2 * DAY  # How late the next invoice may arrive.
 BODY_BYTES_MAX = 65_536
-EVENTS = {"invoice.issued", "invoice.paid", "invoice.voided", "invoice.refunded", "subscription.ended"}
+EVENTS = {"invoice.issued", "invoice.paid", "invoice.voided", "invoice.refunded"}
 
 NODES = os.environ["MUSTER_URLS"].split(",")
 TLS = ssl.create_default_context(cafile=os.environ["MUSTER_CA_FILE"])
@@ -27,11 +29,12 @@ TOKEN = Path(os.environ["MUSTER_TOKEN_FILE"]).read_text().strip()
 SECRET = Path(os.environ["WEBHOOK_SECRET_FILE"]).read_bytes().strip()
 
 
-def post(path: str, body: dict[str, Any]) -> Any:
-    """Tries each node in turn. Every request of this handler is safe to repeat."""
-    headers = {"Authorization": f"Bearer {TOKEN}", "Content-Type": "application/json"}
+def call(path: str, **fields: Any) -> Any:
+    """Posts the fields, or reads if there are none. Every request of this handler is safe to repeat."""
+    headers = {"Authorization": f"Bearer {TOKEN}", "Content-Type": "application/json", "Muster-Read": "current"}
+    body = json.dumps(fields).encode() if fields else None
     for node in NODES:
-        request = urllib.request.Request(node + path, json.dumps(body).encode(), headers)
+        request = urllib.request.Request(node + path, body, headers)
         try:
             with urllib.request.urlopen(request, context=TLS, timeout=20) as response:
                 result = json.load(response)
@@ -43,38 +46,66 @@ def post(path: str, body: dict[str, Any]) -> Any:
         else:
             if "warning" in result:
                 print(f"{path}: {result['warning']}", file=sys.stderr)
-            return result["license"]
+            return result
     raise ConnectionError("no node accepted the request")
+
+
+def find_license(event: dict[str, Any]) -> Any:
+    """A customer's new subscription for the same terminal continues its license, with its credit and holds."""
+    query = urllib.parse.urlencode({"customer": event["customer"], "limit": 1000})
+    licenses = [it for it in call(f"/v2/licenses?{query}")["licenses"] if it["customer"] == event["customer"]]
+    by_reference = [it for it in licenses if it["reference"] == event["subscription"]]
+    by_device = [it for it in licenses if event.get("device") and event["device"] in (it["device"], it["device_label"])]
+    return next(iter(by_reference + by_device), None)
+
+
+def update_plan(known: dict[str, Any], reason: str) -> None:
+    """Derives the present and the next plan from all invoices, so that their order does not matter."""
+    now = time.time() * 1000
+    invoices = sorted(
+        (it["starts"], it["reference"].partition("|")[2])
+        for it in known["payments"]
+        if "|" in (it["reference"] or "") and not it["refunded"] and (it["until"] or 0) - LEEWAY * 1000 > now
+    )
+    present = next((plan for starts, plan in reversed(invoices) if starts <= now), known["plan"])
+    upcoming = next(((starts, plan) for starts, plan in invoices if starts > now and plan != present), None)
+    scheduled = known["next_plan"] and (known["next_plan"]["starts"], known["next_plan"]["name"])
+    if (present, upcoming) != (known["plan"], scheduled):
+        path = f"/v2/licenses/{known['license']}/plan"
+        call(path, plan=present, reason=reason)
+        if upcoming:
+            call(path, starts=upcoming[0], plan=upcoming[1], reason=reason)
 
 
 def handle(event: dict[str, Any]) -> None:
     kind = event["type"]
     if kind not in EVENTS:
         return
-    sale = {"reference": event["subscription"], "customer": event["customer"], "plan": event["plan"]}
-    known = post("/v2/licenses", sale | {"device": event.get("device"), "reason": kind})
+    sale = {"reference": event["subscription"], "customer": event["customer"], "plan": event["plan"], "reason": kind}
+    license_id = (find_license(event) or call("/v2/licenses", **sale)["license"])["license"]
 
-    def change(route: str, **fields: Any) -> None:
-        post(f"/v2/licenses/{known['license']}/{route}", fields | {"reason": kind})
+    def change(route: str, **fields: Any) -> Any:
+        return call(f"/v2/licenses/{license_id}/{route}", reason=kind, **fields)["license"]
 
-    if kind == "subscription.ended":
-        change("cancellation", ends=event["ended_at"] * 1000)
-        return
-    invoice = event["invoice"]
-    if kind in ("invoice.issued", "invoice.paid"):
-        starts = event["period_start"] * 1000
-        until = (event["period_end"] + LEEWAY) * 1000
-        # Only the newest invoice decides the plan.
-        invoices = [it for it in known["payments"] if it["starts"] and not it["reference"].startswith("import-")]
-        if all(payment["starts"] < starts for payment in invoices):
-            change("plan", plan=event["plan"], starts=starts)
-        change("payments", reference=invoice, starts=starts, until=until)
+    invoice, starts, ends = event["invoice"], event["period_start"], event["period_end"]
+    payment = f"{invoice}|{event['plan']}"
+    is_due = kind in ("invoice.issued", "invoice.paid")
+    if is_due:
+        change("payments", reference=payment, starts=starts * 1000, until=(ends + LEEWAY) * 1000)
     else:
-        change("refunds", reference=invoice)
+        change("refunds", reference=payment)
     if kind == "invoice.issued":
-        change("holds", name="unpaid", reference=invoice, starts=(event["period_start"] + GRACE) * 1000)
+        known = change("holds", name="unpaid", reference=invoice, starts=(starts + GRACE) * 1000)
     else:
-        change("holds/lift", name="unpaid", reference=invoice)
+        known = change("holds/lift", name="unpaid", reference=invoice)
+    update_plan(known, kind)
+
+    if is_due and ends > time.time():
+        if known["reference"] != event["subscription"]:
+            call(f"/v1/licenses/{license_id}/reference", reference=event["subscription"])
+        # This comes last, so that a wrong device loses no payment. It assigns only a license's first device.
+        if event.get("device") and not known["device"]:
+            call("/v2/licenses", device=event["device"], **sale)
 
 
 class Handler(BaseHTTPRequestHandler):

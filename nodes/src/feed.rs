@@ -20,8 +20,10 @@ use tokio::sync::broadcast;
 
 /// How many changes a live watcher may be behind.
 pub const LIVE_KEPT: usize = 1024;
-/// How many changes are kept for a watcher that reconnects.
+/// How many entries are kept for a watcher that reconnects.
 const RECENT_KEPT: usize = 8 * LIVE_KEPT;
+/// How many changes they may have together. Each entry of a billing run has a thousand.
+const CHANGES_KEPT: usize = 32 * RECENT_KEPT;
 
 /// One item of the feed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,6 +67,8 @@ pub struct ChangeFeed {
 struct Inner {
     /// Ascending by index.
     recent: VecDeque<Arc<FeedEntry>>,
+    /// The number of changes in `recent`.
+    changes: usize,
     /// All changes of entries above this index are kept.
     complete_above: LogIndex,
     applied: LogIndex,
@@ -84,8 +88,13 @@ pub struct FeedSubscription {
 
 impl Default for ChangeFeed {
     fn default() -> Self {
-        let inner =
-            Inner { recent: VecDeque::new(), complete_above: 0, applied: 0, restore: LastRestore::default() };
+        let inner = Inner {
+            recent: VecDeque::new(),
+            changes: 0,
+            complete_above: 0,
+            applied: 0,
+            restore: LastRestore::default(),
+        };
         ChangeFeed { inner: Mutex::new(inner), live: broadcast::Sender::new(LIVE_KEPT) }
     }
 }
@@ -98,11 +107,15 @@ impl ChangeFeed {
         if changes.is_empty() {
             return;
         }
+        inner.changes += changes.len();
         let changed = Arc::new(FeedEntry { index, content: FeedContent::Changes { stamp, changes } });
-        if inner.recent.len() == RECENT_KEPT
+        while (inner.recent.len() == RECENT_KEPT || inner.changes > CHANGES_KEPT)
             && let Some(oldest) = inner.recent.pop_front()
         {
             inner.complete_above = oldest.index;
+            if let FeedContent::Changes { changes, .. } = &oldest.content {
+                inner.changes -= changes.len();
+            }
         }
         inner.recent.push_back(changed.clone());
         // Sent under the lock, so that a watcher that subscribes now gets it exactly once.
@@ -130,6 +143,7 @@ impl ChangeFeed {
     pub fn stand_at(&self, applied: LogIndex) {
         let mut inner = self.inner.lock();
         inner.recent.clear();
+        inner.changes = 0;
         (inner.complete_above, inner.applied) = (applied, applied);
         let _ = self.live.send(Arc::new(FeedEntry { index: applied, content: FeedContent::Replaced }));
     }
@@ -159,6 +173,7 @@ impl ChangeFeed {
                 inner.complete_above = index;
                 return;
             }
+            inner.changes += changes.len();
             inner
                 .recent
                 .push_front(Arc::new(FeedEntry { index, content: FeedContent::Changes { stamp, changes } }));
@@ -230,6 +245,16 @@ mod tests {
         assert_eq!(feed.subscribe(Some(2)).gap, Some(6));
         told(&before, 4..=5);
         assert_eq!(started_anew(&before, 5).subscribe(Some(2)).gap, None);
+    }
+
+    #[test]
+    fn a_few_large_entries_fill_the_feed() {
+        let feed = ChangeFeed::default();
+        for index in 1..=5 {
+            feed.tell(index, Timestamp::ZERO, vec![Change::AutomationResumed; CHANGES_KEPT / 2]);
+        }
+        let subscribed = feed.subscribe(Some(0));
+        assert_eq!((subscribed.kept.len(), subscribed.gap), (2, Some(4)));
     }
 
     #[test]

@@ -173,6 +173,7 @@ async fn a_shop_lifts_only_its_own_holds_through_any_route() {
     let undo = json!({ "change": placed["index"] });
     for (version, route, body) in [
         (1, "resume", json!({})),
+        (2, "detach", json!({})),
         (2, "holds/lift", fraud.clone()),
         (1, "undo", undo.clone()),
         (2, "undo", undo),

@@ -112,6 +112,14 @@ pub struct PlanView {
     pub lease_seconds: u32,
 }
 
+impl LicenseDetails {
+    /// Whether undoing this change may leave the license without a device, which API version 1 cannot show.
+    #[must_use]
+    pub fn undo_needs_v2(&self, change: LogIndex) -> bool {
+        self.device.is_none() || self.payments.iter().all(|it| it.index == change && it.kind == "period")
+    }
+}
+
 impl HoldView {
     /// Whether it is active or scheduled.
     #[must_use]

@@ -24,7 +24,12 @@ pub(crate) fn subscriber() -> (World, Terminal) {
         entitlements: vec!["tv".into()],
         lease_seconds: 259_200
     }));
-    world.accept(signed!(LicenseCreated {
+    world.accept(sale(&terminal));
+    (world, terminal)
+}
+
+fn sale(terminal: &Terminal) -> LicenseCreated {
+    signed!(LicenseCreated {
         license: LICENSE,
         reference: "sub-1".into(),
         customer: "K-1".into(),
@@ -32,8 +37,7 @@ pub(crate) fn subscriber() -> (World, Terminal) {
         reseller: "direct".into(),
         device: Some(terminal.id),
         paid_until: None
-    }));
-    (world, terminal)
+    })
 }
 
 pub(crate) fn by_shop(change: LedgerChange) -> LedgerChanged {
@@ -149,6 +153,29 @@ fn lifting_a_pause_that_an_undo_restored_adds_only_the_time_that_has_passed() {
         let lift = by_shop(LedgerChange::LiftHold { name: Some(HoldName::Pause), reference: None });
         world.accept(LedgerChanged { license: id(), ..lift });
         assert_eq!(license(&world).expires.millis_since(paid) / HOUR, 24, "level {level}");
+    }
+}
+
+#[test]
+fn a_new_license_displaces_neither_a_later_period_nor_a_fraud_hold() {
+    let now = subscriber().0.now();
+    let fraud =
+        LedgerChange::PlaceHold { name: HoldName::Fraud, reference: None, starts: None, until: End::Never };
+    let taken = Outcome::Declined(Decline::DeviceLicensed);
+    for (earlier, paid_until, expected) in [
+        (by_shop(fraud), End::Never, &taken),
+        (period("in-1", now.plus_millis(2 * DAY), 30), End::Never, &taken),
+        (refund("in-1"), End::At(now), &taken),
+        (refund("in-1"), End::Never, &Outcome::Accepted),
+    ] {
+        let (mut world, terminal) = subscriber();
+        world.accept(earlier);
+        let second = LicenseCreated {
+            license: LicenseId::from_bytes([9; 16]),
+            paid_until: Some(paid_until),
+            ..sale(&terminal)
+        };
+        assert_eq!(world.tell(second), *expected);
     }
 }
 

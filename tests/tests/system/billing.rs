@@ -157,6 +157,9 @@ async fn a_spreadsheet_is_imported_once_and_its_terminal_plays_without_a_code() 
     business.terminal_says(json!({ "play": false })).await;
     assert_eq!(business.import(&sheet.replace("Sports", "basic"), "").code, 0);
     business.terminal_says(json!({ "play": true, "plan": "basic" })).await;
+    let license = business.licenses_of("Müller; K-1").await[0]["license"].take();
+    let undone = business.json(&format!("license undo {} --reason mistake", license.as_str().unwrap()));
+    assert_eq!(undone["license"]["payments"], json!([]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -169,9 +172,9 @@ async fn the_shop_guides_handler_survives_a_year_of_disordered_events() {
     let end_after = |month: u64| (start_of(month + 1) + 2 * DAY_SECONDS) * 1_000;
     let event = |kind: &str, month: u64| {
         json!({
-            "type": kind, "subscription": "sub_1", "customer": "cus_1", "device": "BOX-1",
-            "plan": if month < 12 { "basic" } else { "sports" }, "invoice": format!("in_{month}"),
-            "period_start": start_of(month), "period_end": start_of(month + 1), "ended_at": today,
+            "type": kind, "subscription": if month < 13 { "sub_1" } else { "sub_2" }, "customer": "cus_1", "device": "BOX-1",
+            "plan": if month == 12 { "sports" } else { "basic" }, "invoice": format!("in_{month}"),
+            "period_start": start_of(month), "period_end": start_of(month + 1),
         })
     };
     let mut events: Vec<_> =
@@ -192,8 +195,10 @@ async fn the_shop_guides_handler_survives_a_year_of_disordered_events() {
     business.terminal_says(json!({ "play": false, "action": "renew", "ask_code": false })).await;
     add(&[("invoice.paid", 12), ("invoice.issued", 13)]);
     business.terminal_says(json!({ "play": true, "plan": "sports", "license_ends": end_after(13) })).await;
+    assert_eq!(business.licenses_of("cus_1").await[0]["next_plan"]["name"], "basic");
     add(&[("invoice.voided", 13)]);
     business.terminal_says(json!({ "play": true, "license_ends": end_after(12) })).await;
-    add(&[("subscription.ended", 12)]);
-    business.terminal_says(json!({ "play": false, "reason": "cancelled" })).await;
+    assert_eq!(business.licenses_of("cus_1").await[0]["next_plan"], Value::Null);
+    add(&[("invoice.refunded", 12)]);
+    business.terminal_says(json!({ "play": false, "reason": "expired" })).await;
 }

@@ -250,11 +250,18 @@ pub(in crate::api) fn limit_shop(state: &ApiState, caller: &Caller, events: &[Ev
     if caller.role != CallerRole::Role(AccessRole::Shop) {
         return Ok(());
     }
+    let has_fraud_hold = |license: &events::ids::LicenseId| {
+        let details = state.read(|projector| projector.license_details(license));
+        details.is_some_and(|it| it.holds.iter().any(|hold| hold.name == "fraud" && hold.is_open()))
+    };
     let obstacle = |event: &Event| match event {
         Event::LicenseTransferred(_) => Some("transfer a license".to_owned()),
         Event::LicenseAssigned(LicenseAssigned { license, device: to @ Some(_), .. }) => {
             let from = state.read(|projector| projector.license_details(license)?.device);
             (from.is_some() && from != *to).then(|| "transfer a license".to_owned())
+        }
+        Event::LicenseAssigned(LicenseAssigned { license, .. }) if has_fraud_hold(license) => {
+            Some(format!("detach {license}, which has a fraud hold"))
         }
         Event::LicenseAssigned(LicenseAssigned { license, .. })
         | Event::LicenseResumed(LicenseResumed { license, .. })

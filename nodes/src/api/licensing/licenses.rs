@@ -319,7 +319,8 @@ fn translated(state: &ApiState, event: Event) -> Event {
                 )
             }
             Event::LicenseChangeUndone(LicenseChangeUndone { license, change, .. })
-                if projector.is_v2_change(&license, change) =>
+                if projector.is_v2_change(&license, change)
+                    && !projector.license_details(&license)?.undo_needs_v2(change) =>
             {
                 (license, LedgerChange::Undo { change })
             }

@@ -11,6 +11,7 @@ use crate::state::license::{CodeStatus, NO_DEVICE};
 use crate::state::subscription::ChangeDetail;
 use crate::vocabulary::{LicenseMove, LicenseOperation, LicenseState};
 use events::ids::{CodeDigest, Slot};
+use events::vocabulary::billing::HoldName;
 use events::vocabulary::{LicenseAssigned, LicenseCodeIssued, LicenseTokenRecalled};
 
 /// What a `LicenseAssigned` event will do.
@@ -23,6 +24,17 @@ pub(crate) enum Assignment {
 }
 
 impl WorkingState {
+    /// An expired license keeps its device while it has a later period or a fraud hold.
+    pub(super) fn may_attach(&self, slot: Slot) -> Result<(), Outcome> {
+        self.may_take(slot)?;
+        let ledger = self.records.get(slot).and_then(|record| self.stored_ledger(record.license?));
+        let is_reserved = ledger.map(|ledger| ledger.status(self.stamp)).is_some_and(|status| {
+            status.paid_again_at.is_some()
+                || status.active_holds.iter().any(|hold| hold.id.name == HoldName::Fraud)
+        });
+        if is_reserved { Err(Outcome::Declined(Decline::DeviceLicensed)) } else { Ok(()) }
+    }
+
     /// The license without a device that this code attaches.
     pub(crate) fn license_attached_by(&self, code: &CodeDigest) -> Option<u32> {
         let CodeStatus::Used(at) = self.code(code)?.status else { return None };
@@ -51,8 +63,8 @@ impl WorkingState {
                 let obstacle = obstacles.find(|it| *it != Outcome::Declined(Decline::DeviceLicensed));
                 obstacle.map_or(Ok(Assignment::Swap { from, to, other }), Err)
             }
-            (Some(from), None) => self.may_take(to).map(|()| Assignment::Move { from, to }),
-            (None, _) => self.may_take(to).map(|()| Assignment::Attach { to }),
+            (Some(from), None) => self.may_attach(to).map(|()| Assignment::Move { from, to }),
+            (None, _) => self.may_attach(to).map(|()| Assignment::Attach { to }),
         }
     }
 }

@@ -13,6 +13,7 @@ use crate::state::license::{Code, CodeBatch, CodeStatus, License, NO_DEVICE, cod
 use crate::vocabulary::{CodeKind, LicenseMove, LicenseOperation, LicenseState};
 use events::ids::{CodeBatchId, Slot};
 use events::limits::NAMING_CHARS_MAX;
+use events::vocabulary::billing::End;
 use events::vocabulary::license::Plan;
 use events::vocabulary::{CustomerSet, LicenseCreated};
 use sha2::{Digest, Sha256};
@@ -45,7 +46,12 @@ impl WorkingState {
         let slot =
             event.device.map(|device| self.slot_of(&device).ok_or(Outcome::Declined(Decline::UnknownDevice)));
         let attaches = slot.transpose()?.filter(|_| existing.is_none_or(|at| self.awaits_first_device(at)));
-        attaches.map(|slot| self.may_take(slot)).transpose()?;
+        attaches.map(|slot| self.may_attach(slot)).transpose()?;
+        // The device's present customer may only be late with a payment.
+        let has_expired = event.paid_until.is_some_and(|end| end <= End::At(self.stamp));
+        if has_expired && attaches.is_some_and(|slot| self.license_at(slot).is_some()) {
+            return Err(Outcome::Declined(Decline::DeviceLicensed));
+        }
         let ledger = self.opening_payment(existing, event)?;
         if existing.is_some() && attaches.is_none() && ledger.is_none() {
             return Err(Outcome::Duplicate);

@@ -101,7 +101,10 @@ impl Step<'_> {
         }
         if let Some(slot) = self.state.attached_slot(edit.at).filter(|_| expires != license.expires) {
             self.refresh_token(edit.at);
-            self.add_history(slot, HistoryEvent::LicenseRenewed { license: edit.id, expires });
+            // Monthly invoices would push everything else out of the device's history.
+            if !is_invoice || license.has_ended() {
+                self.add_history(slot, HistoryEvent::LicenseRenewed { license: edit.id, expires });
+            }
         }
         let Some(operation) = operation.or(has_moved.then_some(LicenseOperation::Recalculated)) else {
             return;

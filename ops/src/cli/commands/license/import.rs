@@ -9,7 +9,7 @@ use clap::Args;
 use control::output::{counted, thousands};
 use control::times::{Zone, now};
 use nodes_api::ROWS_MAX;
-use nodes_api::billing::{ImportLicenses, LicenseResult, LicenseResults};
+use nodes_api::billing::{ImportLicenses, ImportedLicense, LicenseResult, LicenseResults};
 use nodes_client::Api;
 use nodes_client::confirmation::as_one_list;
 use serde::Serialize;
@@ -45,7 +45,8 @@ pub(crate) struct ImportArguments {
 #[derive(Serialize)]
 struct LineResult<'a> {
     line: usize,
-    customer: &'a str,
+    #[serde(flatten)]
+    read: &'a ImportedLicense,
     #[serde(flatten)]
     result: &'a LicenseResult,
 }
@@ -72,7 +73,7 @@ pub(super) async fn run(global: &Global, api: &Api, arguments: ImportArguments) 
     as_one_list(send_in_parts(global, (lines.len(), "line"), lines.chunks(ROWS_MAX), send)).await?;
     let output = lines.iter().zip(&results).map(|(line, result)| LineResult {
         line: line.line,
-        customer: &line.license.customer,
+        read: &line.license,
         result,
     });
     global.print(&Vec::from_iter(output), |_| summary(&lines, &results, dry_run))?;

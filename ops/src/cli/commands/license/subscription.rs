@@ -13,7 +13,7 @@ use events::ids::{LicenseId, LogIndex};
 use nodes_api::{ChangePlan, PauseLicense, UndoLicenseChange};
 use nodes_client::Api;
 use nodes_client::exit::{REFUSED, coded, usage};
-use projector::view::LicenseState;
+use projector::view::{LicenseDetails, LicenseState};
 
 /// Change a license's plan and entitlements, immediately or on a date
 ///
@@ -126,6 +126,14 @@ pub(super) async fn pause(global: &Global, api: &Api, arguments: PauseArguments)
 
 pub(super) async fn undo(global: &Global, api: &Api, arguments: UndoArguments) -> Result<()> {
     let UndoArguments { license, change: index, signature: Signature { reason, by } } = arguments;
+    let path = format!("/v2/licenses/{license}");
+    // Older nodes lack this route.
+    if let Ok(details) = api.get::<LicenseDetails>(&path).await
+        && let Some(change) = index.or(details.undoable).filter(|it| details.undo_needs_v2(*it))
+    {
+        let request = UndoLicenseChange { change, by: Some(by), reason };
+        return super::statement::report(global, &api.post(&format!("{path}/undo"), &request).await?);
+    }
     let current = show(api, license).await?;
     let nothing = || {
         coded(
@@ -147,7 +155,7 @@ pub(super) async fn undo(global: &Global, api: &Api, arguments: UndoArguments) -
         .iter()
         .find(|moved| moved.index == index)
         .map(|moved| moved.summary())
-        .unwrap_or_default();
+        .unwrap_or_else(|| format!("the change at log index {index}"));
     let (status, plan, ends) =
         (license_status(&done.license), &done.license.plan.name, when(done.license.expires));
     report(
