@@ -50,23 +50,28 @@ def call(path: str, **fields: Any) -> Any:
     raise ConnectionError("no node accepted the request")
 
 
+def has_device(known: dict[str, Any], device: str | None) -> bool:
+    return any(name and name.lower() == (device or "").lower() for name in (known["device"], known["device_label"]))
+
+
 def find_license(event: dict[str, Any]) -> Any:
     """A customer's new subscription for the same terminal continues its license, with its credit and holds."""
     query = urllib.parse.urlencode({"customer": event["customer"], "limit": 1000})
     licenses = [it for it in call(f"/v2/licenses?{query}")["licenses"] if it["customer"] == event["customer"]]
     by_reference = [it for it in licenses if it["reference"] == event["subscription"]]
-    by_device = [it for it in licenses if event.get("device") and event["device"] in (it["device"], it["device_label"])]
+    by_device = [it for it in licenses if has_device(it, event.get("device"))]
     return next(iter(by_reference + by_device), None)
 
 
 def update_plan(known: dict[str, Any], reason: str) -> None:
     """Derives the present and the next plan from all invoices, so that their order does not matter."""
     now = time.time() * 1000
-    invoices = sorted(
+    invoices = [
         (it["starts"], it["reference"].partition("|")[2])
         for it in known["payments"]
         if "|" in (it["reference"] or "") and not it["refunded"] and (it["until"] or 0) - LEEWAY * 1000 > now
-    )
+    ]
+    invoices.sort(key=lambda invoice: invoice[0])
     present = next((plan for starts, plan in reversed(invoices) if starts <= now), known["plan"])
     upcoming = next(((starts, plan) for starts, plan in invoices if starts > now and plan != present), None)
     scheduled = known["next_plan"] and (known["next_plan"]["starts"], known["next_plan"]["name"])
@@ -101,10 +106,13 @@ def handle(event: dict[str, Any]) -> None:
     update_plan(known, kind)
 
     if is_due and ends > time.time():
-        if known["reference"] != event["subscription"]:
+        invoices = [it for it in known["payments"] if "|" in (it["reference"] or "") and it["starts"]]
+        newest = max(invoices, key=lambda it: (it["starts"], it["index"]))
+        if known["reference"] != event["subscription"] and newest["reference"] == payment:
+            change("cancellation/withdraw")
             call(f"/v1/licenses/{license_id}/reference", reference=event["subscription"])
-        # This comes last, so that a wrong device loses no payment. It assigns only a license's first device.
-        if event.get("device") and not known["device"]:
+        # This comes last, so that a wrong device loses no payment. It assigns a first device, or else warns.
+        if event.get("device") and not has_device(known, event["device"]):
             call("/v2/licenses", device=event["device"], **sale)
 
 
