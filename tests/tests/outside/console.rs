@@ -149,7 +149,7 @@ async fn a_page_comes_from_another_node_if_one_hangs_and_says_which() {
         "{said}"
     );
     browser.photograph(&picture("silent-node.png"));
-    browser.ask("document.querySelector('#label').open = true");
+    browser.ask("document.querySelectorAll('details:has(#label), #label').forEach((it) => it.open = true)");
     browser.type_into("form[action='/act/label'] input[name=label]", "SN 1");
     browser.click("form[action='/act/label'] button");
     assert!(browser.text().contains("The label was saved."), "{}", browser.text());

@@ -145,7 +145,9 @@ fn press(browser: &mut Browser, act: &str, why: &str) {
 
 async fn challenge(browser: &mut Browser, device: &str) {
     browser.go(device);
-    browser.ask("document.querySelector('#challenge').open = true");
+    browser.ask(
+        "document.querySelectorAll('details:has(#challenge), #challenge').forEach((it) => it.open = true)",
+    );
     browser.type_into("#challenge input[name=reason]", "a strange complaint");
     browser.click("#challenge button");
     assert!(browser.text().contains("will be challenged"), "{}", browser.text());

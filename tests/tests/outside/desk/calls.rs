@@ -127,7 +127,7 @@ impl Calls {
                 finds(desk, &words, "1 code").await;
                 desk.open("code lic_");
             } else {
-                finds(desk, &words, "Send a new code").await;
+                finds(desk, &words, "More actions").await;
             }
             let new = code_in(&desk.press("Send a new code", &[("reason", "the receipt")]));
             until_true("the end of the old code", async || self.fate(&old).await == Some(CodeFate::Void))
