@@ -45,7 +45,7 @@ def call(path: str, **fields: Any) -> Any:
             print(f"{node}: {error}", file=sys.stderr)
         else:
             if "warning" in result:
-                print(f"{path}: {result['warning']}", file=sys.stderr)
+                print(f"{result['license']['license']}: {result['warning']}", file=sys.stderr)
             return result
     raise ConnectionError("no node accepted the request")
 
@@ -105,11 +105,16 @@ def handle(event: dict[str, Any]) -> None:
         known = change("holds/lift", name="unpaid", reference=invoice)
     update_plan(known, kind)
 
+    # A customer who has cancelled, and then pays for a new period, has come back.
+    if kind == "invoice.paid" and (cancellation := known["cancellation"]):
+        later = [it["reference"] for it in known["payments"] if it["index"] > cancellation["index"] and not it["refunded"]]
+        if payment in later and (starts + DAY) * 1000 > cancellation["stamp"]:
+            change("cancellation/withdraw")
+
     if is_due and ends > time.time():
         invoices = [it for it in known["payments"] if "|" in (it["reference"] or "") and it["starts"]]
         newest = max(invoices, key=lambda it: (it["starts"], it["index"]))
         if known["reference"] != event["subscription"] and newest["reference"] == payment:
-            change("cancellation/withdraw")
             call(f"/v1/licenses/{license_id}/reference", reference=event["subscription"])
         # This comes last, so that a wrong device loses no payment. It assigns a first device, or else warns.
         if event.get("device") and not has_device(known, event["device"]):

@@ -201,4 +201,11 @@ async fn the_shop_guides_handler_survives_a_year_of_disordered_events() {
     assert_eq!(business.licenses_of("cus_1").await[0]["next_plan"], Value::Null);
     add(&[("invoice.refunded", 12)]);
     business.terminal_says(json!({ "play": false, "reason": "expired" })).await;
+
+    let license = business.licenses_of("cus_1").await[0]["license"].take();
+    business.json(&format!("license cancellation {} --on 2d --reason leaves", license.as_str().unwrap()));
+    for (month, is_cancelled) in [(11, true), (14, false)] {
+        assert_eq!(deliver(address, SECRET, &event("invoice.paid", month)), 204);
+        assert_eq!(business.licenses_of("cus_1").await[0]["cancellation"].is_object(), is_cancelled);
+    }
 }
