@@ -162,7 +162,8 @@ impl Step<'_> {
         let active = license.state == LicenseState::Active;
         if let Some((row, record)) = self.state.device_mut(slot) {
             record.license = Some(at);
-            if !has_code {
+            // Writing to `incidents` allocates them.
+            if !has_code && record.incidents.contest.coded != 0 {
                 // Otherwise the terminal would need a code to open a session.
                 record.incidents.contest.coded = 0;
             }
