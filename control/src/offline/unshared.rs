@@ -10,6 +10,7 @@ use events::time::Timestamp;
 use events::vocabulary::Event;
 use nodes_client::exit::usage;
 use nodes_storage::backup::name_of_change;
+use nodes_storage::log_reader::{History, HistoryEntry};
 use nodes_storage::view::LogEntry;
 use projector::Outcome;
 use serde::Serialize;
@@ -23,44 +24,78 @@ pub struct UnsharedWrite {
     pub devices: Vec<DeviceId>,
     pub summary: String,
     pub event: Event,
+    /// False if the nodes stopped before they recorded the commit. The write may still have been acknowledged.
+    pub known_committed: bool,
 }
 
-/// Replays the log, and returns the changes that took effect after the entry `shared`.
-pub fn writes_after(replay: &mut Replay, shared: LogIndex) -> Result<Vec<UnsharedWrite>> {
+/// Replays the logs in `data`, and returns the changes that took effect after the entry `shared`.
+pub fn writes_after(
+    replay: &mut Replay,
+    shared: LogIndex,
+    data: &[PathBuf],
+    keyring: &Keyring,
+) -> Result<Vec<UnsharedWrite>> {
     let mut writes = Vec::new();
     while let Some(entry) = replay.read_up_to(Moment::END)? {
-        let is_shared = entry.entry.at.index <= shared;
-        let devices = if is_shared { Vec::new() } else { devices_by_event(&entry, replay.state()) };
-        let entry = replay.apply(&entry)?;
-        let Some((payload, outcomes)) = entry.batch.filter(|(_, it)| !is_shared && !it.duplicate) else {
-            continue;
-        };
-        let events = access(&payload)?.decode_events().collect::<Result<Vec<_>, _>>()?;
-        if matches!(events.last(), Some(Event::ClusterCreated(_))) {
-            continue;
+        writes.extend(apply(replay, &entry, shared)?);
+    }
+    for entry in uncommitted_tail(data, keyring, replay.state().applied())? {
+        let found = apply(replay, &entry, shared)?.into_iter();
+        writes.extend(found.map(|write| UnsharedWrite { known_committed: false, ..write }));
+    }
+    Ok(writes)
+}
+
+fn apply(replay: &mut Replay, entry: &HistoryEntry, shared: LogIndex) -> Result<Vec<UnsharedWrite>> {
+    let mut writes = Vec::new();
+    let is_shared = entry.entry.at.index <= shared;
+    let devices = if is_shared { Vec::new() } else { devices_by_event(entry, replay.state()) };
+    let entry = replay.apply(entry)?;
+    let Some((payload, outcomes)) = entry.batch.filter(|(_, it)| !is_shared && !it.duplicate) else {
+        return Ok(writes);
+    };
+    let events = access(&payload)?.decode_events().collect::<Result<Vec<_>, _>>()?;
+    if matches!(events.last(), Some(Event::ClusterCreated(_))) {
+        return Ok(writes);
+    }
+    for ((event, outcome), devices) in events.into_iter().zip(&outcomes.events).zip(devices) {
+        match outcome {
+            Outcome::Accepted
+            | Outcome::Activated(_)
+            | Outcome::Imported { .. }
+            | Outcome::Ordered { .. } => {}
+            Outcome::Repeated { .. } => break,
+            _ => continue,
         }
-        for ((event, outcome), devices) in events.into_iter().zip(&outcomes.events).zip(devices) {
-            match outcome {
-                Outcome::Accepted
-                | Outcome::Activated(_)
-                | Outcome::Imported { .. }
-                | Outcome::Ordered { .. } => {}
-                Outcome::Repeated { .. } => break,
-                _ => continue,
-            }
-            if name_of_change(&event).is_some() {
-                let summary = summary_of(&event);
-                writes.push(UnsharedWrite {
-                    index: entry.index,
-                    at: outcomes.stamp,
-                    devices,
-                    summary,
-                    event,
-                });
-            }
+        if name_of_change(&event).is_some() {
+            let (index, at, summary) = (entry.index, outcomes.stamp, summary_of(&event));
+            writes.push(UnsharedWrite { index, at, devices, summary, event, known_committed: true });
         }
     }
     Ok(writes)
+}
+
+/// The entries after `committed` in the most up-to-date log, which is the one that would win a Raft election.
+///
+/// A node acknowledges a write before its record of the commit is durable, so a power cut leaves acknowledged writes here.
+fn uncommitted_tail(data: &[PathBuf], keyring: &Keyring, committed: LogIndex) -> Result<Vec<HistoryEntry>> {
+    let mut newest = (None, Vec::new());
+    for dir in data {
+        let mut reader = open_log(dir, keyring)?.starting_near(committed + 1);
+        let is_later = |held: &HistoryEntry| held.entry.at.index > committed;
+        // The replay reports any damage. A running node may have committed more since then.
+        let read = reader.by_ref().map_while(Result::ok).filter_map(|history| match history {
+            History::Entry(held) => Some(held),
+            History::Gap { .. } => None,
+        });
+        let mut tail: Vec<_> = read.filter(is_later).collect();
+        let last = reader.report().standing.last.map(|last| (last.term, last.index));
+        tail.extend(reader.into_uncommitted().filter(is_later));
+        if last > newest.0 {
+            newest = (last, tail);
+        }
+    }
+    Ok(newest.1)
 }
 
 /// The event's description, and the fields that an operator needs to find or repeat it.
@@ -86,7 +121,8 @@ pub fn last_shared_entry(one: &[PathBuf], other: &[PathBuf], keyring: &Keyring) 
         ends.collect::<Result<Vec<_>>>().map(|ends| ends.into_iter().max().unwrap_or(0))
     };
     let is_shared = |index| anyhow::Ok(entry_at(one, keyring, index)? == entry_at(other, keyring, index)?);
-    let mut low = end(one)?.min(end(other)?);
+    let (own_end, other_end) = (end(one)?, end(other)?);
+    let mut low = own_end.min(other_end);
     let (mut high, mut step) = (low + 1, 1);
     while low > 0 && !is_shared(low)? {
         (low, high, step) = (low.saturating_sub(step), low, 2 * step);
@@ -94,6 +130,14 @@ pub fn last_shared_entry(one: &[PathBuf], other: &[PathBuf], keyring: &Keyring) 
     while high - low > 1 {
         let middle = low.midpoint(high);
         if is_shared(middle)? { low = middle } else { high = middle }
+    }
+    if low == own_end {
+        for held in uncommitted_tail(one, keyring, own_end)? {
+            if low == other_end || held.entry != entry_at(other, keyring, low + 1)? {
+                break;
+            }
+            low += 1;
+        }
     }
     Ok(low)
 }

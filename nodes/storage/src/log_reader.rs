@@ -164,6 +164,11 @@ impl LogReader {
         LogReport { uncommitted: self.pending.len() as u64, ..self.report.clone() }
     }
 
+    /// The entries that were read, but are not known to be committed.
+    pub fn into_uncommitted(self) -> impl Iterator<Item = HistoryEntry> {
+        self.pending.into_iter()
+    }
+
     /// The last committed index mentioned after the damage at which this reader stopped, which shows how long the log
     /// was. Reads the remaining files.
     #[must_use]

@@ -137,6 +137,15 @@ impl Author {
         self.write(EntryBody::Batch(stamped(Timestamp::ZERO, b"not known committed").into()));
     }
 
+    /// Writes an event without the record of its commit, as a power cut leaves it.
+    pub(crate) fn leave_uncommitted(&mut self, event: impl Into<Event>) {
+        let mut batch = self.batch();
+        batch.push(&event.into()).unwrap();
+        self.write(EntryBody::Batch(
+            stamped(Timestamp::from_millis(self.now), &batch.encode().unwrap()).into(),
+        ));
+    }
+
     /// Installs a snapshot of `other` and purges the log up to it. Returns the range of entries that this log now
     /// lacks.
     pub(crate) fn take_snapshot_of(&mut self, other: &mut Author) -> Gap {

@@ -136,3 +136,27 @@ fn entries_not_known_to_be_committed_are_counted_when_the_log_is_read_to_its_end
     let some = muster_json(&["replay", data, folder, keyring, file, "--until", "3"]);
     assert_eq!(some["uncommitted"], serde_json::Value::Null, "nobody looked how it ends");
 }
+
+#[test]
+fn fence_writes_lists_a_write_whose_commit_record_was_lost() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut author = Author::begin(&dir.path().join("log"));
+    found(&mut author);
+    author.restart();
+    let copy = dir.path().join("copy");
+    copy_log(&author, &copy);
+    author.leave_uncommitted(events::vocabulary::LotCreated {
+        lot: events::ids::LotId::from_bytes([77; _]),
+        sku: "lost".into(),
+        required: vec![events::vocabulary::shared::ComponentKind::SocSerial],
+        optional: Vec::new(),
+        threshold: 0,
+        tamper_key: crate::story::wrapped(2),
+    });
+    author.stop();
+    let ([data, folder, keyring, file], copy) = (&author.flags(), path(&copy));
+    let report =
+        muster_json(&["cluster", "fence", "writes", data, copy, folder, keyring, file, "--against", copy]);
+    let [write] = &report["writes"].as_array().unwrap()[..] else { panic!("{report}") };
+    assert_eq!((&write["event"]["data"]["sku"], &write["known_committed"]), (&"lost".into(), &false.into()));
+}

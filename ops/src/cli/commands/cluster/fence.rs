@@ -75,13 +75,14 @@ pub(super) async fn take_over(global: &Global, request: TakeOver) -> Result<()> 
 }
 
 fn list_writes(global: &Global, WritesArguments { files, against }: &WritesArguments) -> Result<()> {
+    let keyring = read_keyring(&files.keyring(global)?)?;
     let shared = match against.is_empty() {
         true => branch_point(files.data()?)?,
-        false => last_shared_entry(files.data()?, against, &read_keyring(&files.keyring(global)?)?)?,
+        false => last_shared_entry(files.data()?, against, &keyring)?,
     };
     let (mut replay, _) =
         files.open(global, Span { since: Moment::Index(shared + 1), until: Moment::END })?;
-    let writes = writes_after(&mut replay, shared)?;
+    let writes = writes_after(&mut replay, shared, files.data()?, &keyring)?;
     let report = WritesReport { shared_through_index: shared, last_index: replay.state().applied(), writes };
     global.print(&report, |WritesReport { last_index, writes, .. }| {
         let columns: &[Column<UnsharedWrite>] = &[
@@ -91,7 +92,10 @@ fn list_writes(global: &Global, WritesArguments { files, against }: &WritesArgum
                 0..=2 => joined(&write.devices, ", "),
                 count => counted(count as u64, "device"),
             }),
-            ("write", |write| write.summary.clone()),
+            ("write", |write| match write.known_committed {
+                true => write.summary.clone(),
+                false => format!("{} (may not have been acknowledged)", write.summary),
+            }),
         ];
         let count = counted(writes.len() as u64, "write");
         let summary =
