@@ -180,6 +180,28 @@ fn a_new_license_displaces_neither_a_later_period_nor_a_fraud_hold() {
 }
 
 #[test]
+fn a_code_does_not_displace_a_license_that_is_paid_for_a_later_period() {
+    for (code, is_paid) in [(code(1), true), (code(99), true), (code(1), false), (code(99), false)] {
+        let (mut world, mut terminal) = subscriber();
+        let license = LicenseId::from_bytes([9; 16]);
+        world.accept(LicenseCreated {
+            license,
+            device: None,
+            paid_until: Some(End::Never),
+            ..sale(&terminal)
+        });
+        world.accept(signed!(LicenseCodeIssued { license, code: self::code(99) }));
+        if is_paid {
+            world.accept(period("in-1", world.now().plus_millis(2 * DAY), 30));
+        }
+        let activation = terminal.activation(&world, Some(code));
+        let outcome = terminal.introduced(&mut world, activation);
+        assert_eq!(matches!(outcome, Outcome::Activated(_)), !is_paid, "{outcome:?}");
+        assert_eq!(world.fold.device(terminal.slot).unwrap().license() == Some(LICENSE), is_paid);
+    }
+}
+
+#[test]
 fn swapping_two_devices_keeps_both_licenses() {
     let (mut world, first) = subscriber();
     world.accept(period("in-1", world.now(), 30));

@@ -28,11 +28,16 @@ impl WorkingState {
     pub(super) fn may_attach(&self, slot: Slot) -> Result<(), Outcome> {
         self.may_take(slot)?;
         let ledger = self.records.get(slot).and_then(|record| self.stored_ledger(record.license?));
-        let is_reserved = ledger.map(|ledger| ledger.status(self.stamp)).is_some_and(|status| {
-            status.paid_again_at.is_some()
-                || status.active_holds.iter().any(|hold| hold.id.name == HoldName::Fraud)
-        });
+        let is_reserved = ledger
+            .map(|ledger| ledger.status(self.stamp))
+            .is_some_and(|status| status.active_holds.iter().any(|hold| hold.id.name == HoldName::Fraud));
         if is_reserved { Err(Outcome::Declined(Decline::DeviceLicensed)) } else { Ok(()) }
+    }
+
+    /// Whether the device's license has ended for now, but is paid for a later period.
+    pub(crate) fn awaits_paid_period(&self, slot: Slot) -> bool {
+        let ledger = self.records.get(slot).and_then(|record| self.stored_ledger(record.license?));
+        ledger.is_some_and(|ledger| ledger.status(self.stamp).paid_again_at.is_some())
     }
 
     /// The license without a device that this code attaches.

@@ -40,7 +40,7 @@ impl WorkingState {
         if !self.legitimacy_at(slot).is_some_and(may_redeem) {
             return Err(Outcome::Declined(Decline::NotApplicable));
         }
-        if self.license_at(slot).is_some_and(|other| !other.has_ended()) {
+        if self.license_at(slot).is_some_and(|other| !other.has_ended()) || self.awaits_paid_period(slot) {
             return Err(Outcome::Declined(Decline::DeviceLicensed));
         }
         Ok(())

@@ -201,15 +201,14 @@ impl WorkingState {
             let may = license.is_some() && record.incidents.contest.coded == 0;
             return may.then_some(()).ok_or(RejectionReason::NotLicensed);
         };
+        let is_free = || license.is_none_or(|license| license.has_ended() && !self.awaits_paid_period(slot));
         match self.code(digest).map(|code| code.status) {
             // A code that is entered on a stolen device must not count against the code's owner.
             Some(_) if record.incidents.theft.is_some() => Err(RejectionReason::NotLicensed),
             Some(CodeStatus::Used(at)) if Some(at) == record.license => Ok(()),
             Some(_) if self.license_attached_by(digest).is_some() && self.may_take(slot).is_ok() => Ok(()),
             Some(CodeStatus::Unused)
-                if may_redeem(row.legitimacy)
-                    && (license.is_none_or(|l| l.has_ended())
-                        || self.extended_by(slot, digest).is_some()) =>
+                if may_redeem(row.legitimacy) && (is_free() || self.extended_by(slot, digest).is_some()) =>
             {
                 Ok(())
             }
