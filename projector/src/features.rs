@@ -78,3 +78,5 @@ pub const SERVICE_ADDRESSES: u16 = 13;
 pub const RESTORED_TOP_UPS: u16 = 13;
 /// Payments, holds, the plan catalog, and licenses without a device or a code.
 pub const BILLING: u16 = 13;
+/// A restricted device counts as changed when its challenge does.
+pub const CHALLENGE_CHANGE_TIMES: u16 = 13;

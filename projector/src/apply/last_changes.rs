@@ -6,6 +6,7 @@ use crate::features;
 use crate::state::last_changes::LastChanges;
 use crate::state::license::NO_DEVICE;
 use events::ids::{Slot, SourceId};
+use events::vocabulary::shared::Legitimacy;
 
 impl Step<'_> {
     pub(crate) fn remember_change(&mut self, change: &Change) {
@@ -23,6 +24,14 @@ impl Step<'_> {
         }
         self.changed_devices.slots.push(slot);
         self.note_time(|changes, now| changes.devices.set(slot, now));
+    }
+
+    /// The `service.action` of a restricted device depends on whether its challenge asks for the code.
+    pub(crate) fn challenge_changed(&mut self, slot: Slot) {
+        let is_shown = !self.beside && self.state.legitimacy_at(slot) == Some(Legitimacy::Restricted);
+        if is_shown && self.state.has_level(features::CHALLENGE_CHANGE_TIMES) {
+            self.device_changed(slot);
+        }
     }
 
     pub(crate) fn license_changed(&mut self, at: u32) {

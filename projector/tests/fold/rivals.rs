@@ -72,6 +72,37 @@ fn act(world: &mut World, holders: &mut [Terminal; 3], what: u8, who: usize, how
     }
 }
 
+fn assert_code_restores_service(ladder: usize, actions: &[(u8, usize, u8)]) {
+    let mut world = World::new();
+    world.accept(after_a_challenge("clone", LADDERS[ladder]));
+    let mut honest = Terminal { abilities: ANSWERS_CHALLENGES, ..Terminal::burned(&mut world, 1) };
+    honest.activate(&mut world, code(1));
+    let _ = honest.beat(&mut world);
+    let copy = |salt: u32| Terminal { source: source("garage-9"), entropy: salt, ..honest.clone() };
+    let mut holders = [honest.clone(), copy(3_000_000), copy(6_000_000)];
+    for &(what, who, how) in actions {
+        if what != 7 || who > 0 {
+            act(&mut world, &mut holders, what, who, how);
+        }
+    }
+    world.wait(HOUR);
+    let [honest, ..] = &mut holders;
+    let outcome = begin_root(&mut world, honest, Some(code(1)));
+    assert!(matches!(outcome, Outcome::Activated(_)), "{outcome:?}");
+    let standing = standing(&world, honest);
+    let is_served = matches!(standing, Legitimacy::Legitimate | Legitimacy::Suspect);
+    assert!(is_served || world.legitimacy(honest.id) == Legitimacy::Revoked, "{standing}");
+}
+
+#[test]
+fn a_restricted_device_counts_as_changed_when_it_is_no_longer_asked_for_the_code() {
+    #[rustfmt::skip]
+    assert_code_restores_service(0, &[
+        (0, 2, 0), (0, 2, 0), (0, 0, 0), (0, 0, 0), (11, 0, 0), (0, 0, 0), (16, 0, 1),
+        (0, 0, 0), (4, 2, 0), (8, 0, 0), (0, 2, 2), (6, 0, 2), (6, 2, 3), (17, 2, 2),
+    ]);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
@@ -80,24 +111,6 @@ proptest! {
         ladder in 0..LADDERS.len(),
         actions in prop::collection::vec((0u8..18, 0usize..3, 0u8..4), 0..150),
     ) {
-        let mut world = World::new();
-        world.accept(after_a_challenge("clone", LADDERS[ladder]));
-        let mut honest = Terminal { abilities: ANSWERS_CHALLENGES, ..Terminal::burned(&mut world, 1) };
-        honest.activate(&mut world, code(1));
-        let _ = honest.beat(&mut world);
-        let copy = |salt: u32| Terminal { source: source("garage-9"), entropy: salt, ..honest.clone() };
-        let mut holders = [honest.clone(), copy(3_000_000), copy(6_000_000)];
-        for (what, who, how) in actions {
-            if what != 7 || who > 0 {
-                act(&mut world, &mut holders, what, who, how);
-            }
-        }
-        world.wait(HOUR);
-        let [honest, ..] = &mut holders;
-        let outcome = begin_root(&mut world, honest, Some(code(1)));
-        prop_assert!(matches!(outcome, Outcome::Activated(_)), "{outcome:?}");
-        let standing = standing(&world, honest);
-        let is_served = matches!(standing, Legitimacy::Legitimate | Legitimacy::Suspect);
-        prop_assert!(is_served || world.legitimacy(honest.id) == Legitimacy::Revoked, "{standing}");
+        assert_code_restores_service(ladder, &actions);
     }
 }

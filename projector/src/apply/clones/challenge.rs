@@ -182,6 +182,7 @@ impl Step<'_> {
     }
 
     pub(crate) fn require_proof(&mut self, slot: Slot, factors: Factors) {
+        self.challenge_changed(slot);
         let Some(record) = self.state.records.get_mut(slot) else { return };
         let proven = if brought_code(record) { Factors::CODE } else { Factors::NONE };
         record.incidents.contest.proof = Proof { proven, ..Proof::asks(factors) };
@@ -190,6 +191,7 @@ impl Step<'_> {
     /// A terminal that is restricted because others use its identity can always present the code. An earlier activation
     /// with the code does not count as proof.
     pub(crate) fn ask_for_code(&mut self, slot: Slot) {
+        self.challenge_changed(slot);
         if let Some(record) = self.state.records.get_mut(slot) {
             let proof = &mut record.incidents.contest.proof;
             proof.asked = proof.asked.and(Factors::CODE);

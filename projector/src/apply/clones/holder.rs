@@ -200,6 +200,7 @@ impl Step<'_> {
         if contest.holders.is_empty() && contest.challenge.is_none() && contest.proof == Proof::NONE {
             return;
         }
+        self.challenge_changed(slot);
         let (now, generation) = (self.index, self.state.generation);
         let recovers_owner = self.state.has_level(features::OWNER_RECOVERY);
         let Some(record) = self.state.records.get_mut(slot) else { return };

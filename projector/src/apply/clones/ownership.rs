@@ -176,6 +176,7 @@ impl Step<'_> {
     }
 
     fn judge(&mut self, slot: Slot, judged: ChallengeResult) {
+        self.challenge_changed(slot);
         if let Some(record) = self.state.records.get_mut(slot)
             && let Some(challenge) = &mut record.incidents.contest.challenge
         {

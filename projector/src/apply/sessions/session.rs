@@ -212,6 +212,7 @@ impl Step<'_> {
         };
         let before = record.session.current.as_ref().map(|link| (link.boot, link.boot_count));
         let others = record.session.other_starts(epoch);
+        let answered_challenges = record.session.answers_challenges();
         if !record.confirm(epoch, row.window, self.index, generation) {
             return;
         }
@@ -232,6 +233,9 @@ impl Step<'_> {
         let source_before = std::mem::replace(&mut row.source, source);
         row.boot_count = link.boot_count;
         let firmware_before = std::mem::replace(&mut row.firmware, firmware);
+        if record.session.answers_challenges() != answered_challenges {
+            self.challenge_changed(slot);
+        }
         if (source_before, firmware_before) != (source, firmware) {
             self.device_changed(slot);
         }
