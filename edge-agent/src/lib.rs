@@ -9,6 +9,7 @@
 //! - [`shell`] does the I/O and makes no decisions.
 //! - [`cli`] is the command line.
 //! - [`platform`] provides the terminal's clocks, randomness and flash storage.
+//! - [`net`] opens outbound connections, directly or through a proxy.
 //! - [`license`] serves the license token to apps.
 //! - [`hooks`] runs the vendor's programs when the terminal's service mode changes.
 //! - [`update`] installs software updates, which is all that a restricted terminal may do.
@@ -28,6 +29,7 @@ pub mod hooks;
 pub mod license;
 pub mod local_proxy;
 pub mod machine;
+pub mod net;
 pub mod platform;
 pub mod shell;
 pub mod update;

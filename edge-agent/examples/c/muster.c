@@ -494,6 +494,15 @@ static muster_result ask_agent(exchange *x, const char *app, const uint8_t *nonc
     return result;
 }
 
+/* Whether the hardware key is not answering, but its grace period has not ended. */
+static bool is_key_busy(const exchange *x) {
+    char answer[ANSWER_BYTES_MAX];
+    muster_client client = *x->client;
+    client.timeout_ms = (int)(x->deadline - now_ms());
+    return client.timeout_ms > 0 && ask(&client, "{\"ask\":\"state\"}\n", answer) == MUSTER_OK &&
+           is(member(answer, "hardware_key_retrying"), "true");
+}
+
 /* Changes the session's token and times only if it succeeds. */
 static muster_result attempt(exchange *x) {
     muster_session *session = x->session;
@@ -523,7 +532,12 @@ static muster_result attempt(exchange *x) {
              "\"hardware_proof\":\"%s\"}",
              app, nonce_hex, token->token, token->device_key, (unsigned long long)token->at, token->proof,
              proof.hardware_proof);
+    const bool awaits_key = !proof.hardware_proof[0] && is_key_busy(x);
     result = post_to(x, "session", NULL, body);
+    if (awaits_key && strcmp(x->client->refused, "hardware_key") == 0) {
+        session->renewal.http_status = 0;
+        return fail(x->client, MUSTER_REFUSED, "UNAVAILABLE", "the hardware key is not ready yet; try again");
+    }
     if (result != MUSTER_OK) return result;
     /* The token goes into headers and URLs, so it may contain only the characters of a JWT. */
     if (!COPY_TEXT(x->response, "access_token", granted) ||

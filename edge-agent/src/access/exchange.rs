@@ -3,9 +3,10 @@
 use super::{AccessError, Refusal, Site};
 use crate::license::client::{Client, ClientError};
 use crate::license::wire::{Answer, Nonce, SessionAnswer};
+use crate::net::ProxySetting;
 use crate::platform::certificate_clock::CertificateClock;
 use crate::platform::entropy::Entropy;
-use crate::update::{HttpClient, ProxySetting};
+use crate::update::HttpClient;
 use events::ids::AppName;
 use events::license::LicenseRefusal;
 use events::license::proof::NONCE_BYTES;
@@ -16,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::fmt;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const TOKEN_BYTES_MAX: usize = 4096;
 /// Leaves room for a token and a second copy of the entitlements.
@@ -25,6 +26,10 @@ const RESPONSE_BYTES_MAX: usize = 16 * 1024;
 const RETRY_AFTER_SECONDS_MAX: u64 = 3600;
 /// Once the burst allowance is used up, the agent gives each user one license token per second.
 const AGENT_RATE_INTERVAL: Duration = Duration::from_secs(1);
+/// How long to wait for an agent that is renewing its lease after standby.
+const AGENT_BUSY_WAIT: Duration = Duration::from_secs(4);
+/// The time limit for requests that the agent answers from memory.
+const AGENT_QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A token that is safe to put into an HTTP header or a URL. `Debug` does not show it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,6 +61,7 @@ pub struct Exchange {
     pub socket: PathBuf,
     /// Replaces the system's CA certificates.
     pub ca_file: Option<PathBuf>,
+    /// Replaces the proxy in the agent's configuration.
     pub proxy: Option<ProxySetting>,
     /// The timeout for a whole exchange, including its retries.
     pub time_limit: Duration,
@@ -70,7 +76,8 @@ impl Exchange {
 
     async fn with_retries(&self, previous: Option<&AccessToken>) -> Result<Grant, AccessError> {
         let clock = CertificateClock::knowing(Timestamp::ZERO);
-        let http = HttpClient::new(self.ca_file.as_deref(), clock.clone()).through(self.proxy.clone());
+        let proxy = self.current_proxy().await.unwrap_or_default();
+        let http = HttpClient::new(self.ca_file.as_deref(), clock.clone()).through(proxy);
         let (mut may_ask_time, mut may_retry_nonce) = (true, true);
         loop {
             match self.attempt(&http, previous).await {
@@ -83,6 +90,13 @@ impl Exchange {
                 result => return result,
             }
         }
+    }
+
+    pub(crate) async fn current_proxy(&self) -> Result<Option<ProxySetting>, ClientError> {
+        if self.proxy.is_some() {
+            return Ok(self.proxy.clone());
+        }
+        Ok(self.with_agent(AGENT_QUERY_TIMEOUT, |agent| agent.proxy()).await?.map(ProxySetting::Fixed))
     }
 
     /// The cluster's time, if the agent runs and has a license.
@@ -104,25 +118,46 @@ impl Exchange {
             "app": self.app, "nonce": nonce, "token": token, "device_key": device_key, "at": at, "proof": proof,
             "hardware_proof": hardware_proof,
         });
-        self.post(http, "session", None, request.to_string().into_bytes()).await
-    }
-
-    async fn ask_agent(&self, nonce: Nonce) -> Result<SessionAnswer, ClientError> {
-        let ask = || async {
-            let (socket, app, time_limit) = (self.socket.clone(), self.app.clone(), self.time_limit);
-            let task = tokio::task::spawn_blocking(move || {
-                Client { socket: &socket, time_limit }.session(&app, nonce)
-            });
-            task.await
-                .map_err(|error| ClientError::Socket { path: self.socket.clone(), source: error.into() })?
-        };
-        match ask().await {
-            Err(ClientError::Refused { refused: LicenseRefusal::RateExceeded, .. }) => {
-                tokio::time::sleep(AGENT_RATE_INTERVAL).await;
-                ask().await
+        // Ask now, because the chip may recover before the authorizer responds.
+        let state = self.with_agent(AGENT_QUERY_TIMEOUT, |agent| agent.state());
+        let is_key_busy =
+            hardware_proof.is_none() && state.await.is_ok_and(|state| state.hardware_key_retrying);
+        match self.post(http, "session", None, request.to_string().into_bytes()).await {
+            Err(AccessError::Refused(refusal)) if is_key_busy && refusal.reason == "hardware_key" => {
+                let explained = "the hardware key is not ready yet; try again".to_owned();
+                Err(ClientError::Refused { refused: LicenseRefusal::Unavailable, explained }.into())
             }
             result => result,
         }
+    }
+
+    async fn ask_agent(&self, nonce: Nonce) -> Result<SessionAnswer, ClientError> {
+        let started = Instant::now();
+        loop {
+            let app = self.app.clone();
+            let result = self.with_agent(self.time_limit, move |agent| agent.session(&app, nonce)).await;
+            let retry_for = match result {
+                Err(ClientError::Refused { refused: LicenseRefusal::RateExceeded, .. }) => {
+                    AGENT_RATE_INTERVAL
+                }
+                Err(ClientError::Refused { refused: LicenseRefusal::Unavailable, .. }) => AGENT_BUSY_WAIT,
+                _ => Duration::ZERO,
+            };
+            if started.elapsed() >= retry_for {
+                return result;
+            }
+            tokio::time::sleep(AGENT_RATE_INTERVAL).await;
+        }
+    }
+
+    async fn with_agent<T: Send + 'static>(
+        &self,
+        time_limit: Duration,
+        ask: impl FnOnce(Client<'_>) -> Result<T, ClientError> + Send + 'static,
+    ) -> Result<T, ClientError> {
+        let socket = self.socket.clone();
+        let task = tokio::task::spawn_blocking(move || ask(Client { socket: &socket, time_limit }));
+        task.await.map_err(|error| ClientError::Socket { path: self.socket.clone(), source: error.into() })?
     }
 
     async fn post<T: DeserializeOwned>(

@@ -210,7 +210,8 @@ pub struct SiteArgs {
     /// CA certificates (PEM) to trust instead of the system's.
     #[arg(long)]
     pub ca_file: Option<PathBuf>,
-    /// A file that contains the URL of an HTTP proxy. No proxy is used while it is missing or empty.
+    /// A file that contains the URL of an HTTP proxy. No proxy is used while it is missing or empty [default: the
+    /// agent's proxy]
     #[arg(long)]
     pub proxy_file: Option<PathBuf>,
 }

@@ -68,7 +68,7 @@ findings! {
     ComponentDiffers = "COMPONENT_DIFFERS", Warning, "the difference is within the lot's threshold, but one more change might restrict the terminal";
     HardwareKeyWorks = "HARDWARE_KEY_WORKS", Fine, "";
     HardwareKeyFailed = "HARDWARE_KEY_FAILED", Problem, "correct [hardware_key] or the permissions of the chip. If the chip is broken, support must unbind the device (`muster device unbind`); a bound device cannot start a session until then";
-    HardwareKeyRefused = "HARDWARE_KEY_REFUSED", Problem, "if the chip has failed or was replaced, support must unbind the device (`muster device unbind`); if [hardware_key] is missing or wrong, correct it and restart the agent";
+    HardwareKeyRefused = "HARDWARE_KEY_REFUSED", Problem, "support must bind a replaced chip (`muster device bind --replace --key KEY`), or unbind a failed one (`muster device unbind`); if [hardware_key] is missing or wrong, correct it and restart the agent";
     StateRead = "STATE_READ", Fine, "";
     StateNone = "STATE_NONE", Fine, "";
     StateUnreadable = "STATE_UNREADABLE", Problem, "put the state directory on a writable file system, and make the agent's user its owner (mode 0700)";
@@ -109,7 +109,10 @@ findings! {
     NatsAnswered = "NATS_ANSWERED", Fine, "";
     NatsPasswordUnreadable = "NATS_PASSWORD_UNREADABLE", Problem, "set [nats] password_file to a text file that the agent's user can read";
     NatsUnreachable = "NATS_UNREACHABLE", Problem, "check [nats] url, name resolution, routes and firewalls; the agent retries automatically";
-    NatsTls = "NATS_TLS", Problem, "check [nats] ca_file, the server's certificate, and this terminal's clock; a server without TLS needs nats:// and no ca_file";
+    NatsProxy = "NATS_PROXY", Problem, "check `proxy` or `proxy_file` and its credentials; many proxies allow only port 443, which needs a wss:// entry in [nats] url";
+    NatsIntercepted = "NATS_INTERCEPTED", Problem, "log in to the network's captive portal, or have this terminal exempted from it; if there is none, check the host and port in [nats] url";
+    NatsLimit = "NATS_LIMIT", Problem, "this is not a problem with the terminal, and the agent retries automatically; if it persists, ask the operator to raise the limit or add a server";
+    NatsTls = "NATS_TLS", Problem, "check [nats] ca_file, the server's certificate, and this terminal's clock; a server without TLS needs nats:// and no ca_file. If this happens in only one network, a captive portal or a firewall that inspects TLS is the likely cause";
     NatsRefused = "NATS_REFUSED", Problem, "check [nats] user and password with the operator. Without them, the terminal logs in with its factory-provisioned key: check that its manifest was imported (`muster device show`) and that it is not banned (`muster source bans`)";
     NatsForbidden = "NATS_FORBIDDEN", Problem, "the NATS user can publish only to muster.v1.<region>.up.<source>.> and subscribe only to _INBOX_<device>.>, so region, source and user must match; if there is no user, omit `source`";
     NatsNoNode = "NATS_NO_NODE", Problem, "NATS is reachable, but no muster node is responding through it; ask the operator to check the cluster (`muster cluster status`)";

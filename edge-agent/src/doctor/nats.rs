@@ -2,34 +2,30 @@
 //! one hello, which adds nothing to the cluster's log.
 
 use super::finding::FindingCode::{
-    ClockDiffers, NatsAnswered, NatsForbidden, NatsNoNode, NatsPasswordUnreadable, NatsRefused, NatsSilent,
-    NatsTls, NatsUnreachable,
+    ClockDiffers, NatsAnswered, NatsForbidden, NatsIntercepted, NatsLimit, NatsNoNode,
+    NatsPasswordUnreadable, NatsProxy, NatsRefused, NatsSilent, NatsTls, NatsUnreachable,
 };
 use super::finding::{FindingCode, Level, Report};
 use crate::machine::BootCheck;
+use crate::net::DialError;
 use crate::platform::certificate_clock::CertificateClock;
 use crate::platform::clock::Clock;
 use crate::platform::entropy::Entropy;
 use crate::shell::bus::BusError;
 use crate::shell::callout_login::CalloutLogin;
 use crate::shell::config::Config;
-use crate::shell::connector::{Connector, LastLogin, no_node_decided};
-use async_nats::{Client, ConnectError, ConnectErrorKind, Event, ServerAddr, StatusCode};
+use crate::shell::nats::{ConnectError, Connection, Connector, PathHints};
+use async_nats::StatusCode;
 use events::envelope::Ticket;
 use events::envelope::ticket::encode_hello;
 use events::ids::DeviceId;
 use futures::StreamExt;
 use rand_core::Rng;
-use std::error::Error as _;
-use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-/// The timeout for connecting to one address, and separately for the reply.
-const TIMEOUT: Duration = Duration::from_secs(5);
-/// The timeout for trying all addresses of a host name.
-const NAME_TIMEOUT: Duration = Duration::from_secs(30);
+/// The timeout for the reply.
+const TIMEOUT: Duration = Duration::from_secs(10);
 const CLOCK_SLACK_MILLIS: u64 = 300_000;
 
 type Outcome = (FindingCode, String);
@@ -44,22 +40,22 @@ pub async fn examine(
     let (device, login) =
         (check.and_then(BootCheck::device), check.map(CalloutLogin::of).unwrap_or_default());
     // A file that cannot be read is not a network problem.
-    let connector = match Connector::new(&config.nats, clock, &login) {
+    let connector = match Connector::new(config, clock, &login) {
         Ok(connector) => connector,
         Err(error @ BusError::Authorities { .. }) => return report.add(NatsTls, error),
         Err(error) => return report.add(NatsPasswordUnreadable, error),
     };
     let mut outcomes = Vec::new();
     for server in config.nats.url.as_slice() {
-        let (code, about) = match connect(&connector, server).await {
-            Ok((client, errors)) => match device {
-                Some(device) => hello(config, device, &client, errors, report).await,
+        let (code, about) = match connector.connect(server, PathHints::default()).await {
+            Ok(mut connection) => match device {
+                Some(device) => hello(config, device, &mut connection, report).await,
                 None => (
                     NatsAnswered,
                     "connected; this terminal has no device id, so no hello was sent".to_owned(),
                 ),
             },
-            Err(outcome) => outcome,
+            Err(error) => (code_of(&error), error.to_string()),
         };
         outcomes.push((code, format!("{}: {about}", server.as_url_str())));
     }
@@ -74,57 +70,30 @@ pub async fn examine(
     }
 }
 
-/// Returns a connection, and the errors that the server reports on it.
-async fn connect(
-    connector: &Arc<Connector>,
-    server: &ServerAddr,
-) -> Result<(Client, mpsc::Receiver<String>), Outcome> {
-    let (sender, errors) = mpsc::channel(4);
-    let note = move |event| {
-        if let Event::ServerError(error) = event {
-            let _full = sender.try_send(error.to_string());
-        }
-        std::future::ready(())
-    };
-    let sent = LastLogin::default();
-    let options = connector.options(&sent).connection_timeout(TIMEOUT).max_reconnects(1);
-    match timeout(NAME_TIMEOUT, options.event_callback(note).connect(server)).await {
-        Ok(Ok(client)) => Ok((client, errors)),
-        Ok(Err(error)) => {
-            let code = match error.kind() {
-                ConnectErrorKind::AuthorizationViolation if no_node_decided(sent.take()) => {
-                    return Err((
-                        NatsNoNode,
-                        "the server cannot reach a node to authenticate this terminal".to_owned(),
-                    ));
-                }
-                ConnectErrorKind::Authentication | ConnectErrorKind::AuthorizationViolation => NatsRefused,
-                ConnectErrorKind::Tls => NatsTls,
-                _ if is_about_tls(&error) => NatsTls,
-                _ => NatsUnreachable,
-            };
-            Err((code, error.to_string()))
-        }
-        Err(_elapsed) => Err((NatsUnreachable, format!("no connection within {} s", NAME_TIMEOUT.as_secs()))),
+fn code_of(error: &ConnectError) -> FindingCode {
+    match error {
+        ConnectError::Dial(DialError::Proxy(_)) => NatsProxy,
+        ConnectError::Intercepted(_) => NatsIntercepted,
+        ConnectError::Tls(_) => NatsTls,
+        ConnectError::Limit(_) => NatsLimit,
+        ConnectError::NoNode => NatsNoNode,
+        ConnectError::Refused => NatsRefused,
+        ConnectError::Dial(_)
+        | ConnectError::Io(_)
+        | ConnectError::Loopback(_)
+        | ConnectError::Silent
+        | ConnectError::Server(_) => NatsUnreachable,
     }
-}
-
-/// Whether the server was reached but its certificate was rejected. The client reports that as a connection error.
-fn is_about_tls(error: &ConnectError) -> bool {
-    let causes = std::iter::successors(error.source(), |&cause| cause.source());
-    let mut inner = causes.filter_map(|cause| cause.downcast_ref::<std::io::Error>()?.get_ref());
-    inner.any(|cause| cause.is::<rustls::Error>())
 }
 
 async fn hello(
     config: &Config,
     device: DeviceId,
-    client: &Client,
-    mut errors: mpsc::Receiver<String>,
+    Connection { client, errors, .. }: &mut Connection,
     report: &mut Report,
 ) -> Outcome {
     let inbox = format!("_INBOX_{device}.{:016x}", Entropy.next_u64());
-    let subject = format!("muster.v1.{}.up.{}.{device}.hello", config.region, config.source_name());
+    let subject = format!("{}{device}.hello", config.subject_prefix());
     let failed = |error: String| (NatsUnreachable, error);
     let mut answers = match client.subscribe(format!("{inbox}.*")).await {
         Ok(answers) => answers,

@@ -8,18 +8,19 @@ mod tpm;
 use crate::hooks::{HookCommand, HookEnd, run_hook};
 use crate::platform::Millis;
 use data_encoding::HEXLOWER;
-use events::identity::hardware_key::{HardwareKey, HardwareSignature, MessageDigest};
+use events::identity::hardware_key::{HardwareKey, HardwareSignature, MessageDigest, parse_helper_output};
 use serde::Deserialize;
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::{Mutex, OwnedMutexGuard, oneshot};
 use tpm::{Tpm, TpmError};
 
 /// Shorter than the timeout of the license socket's clients.
 const TIMEOUT: Duration = Duration::from_secs(4);
+const GRACE_PERIOD: Duration = Duration::from_secs(30);
 
 /// `[hardware_key]`
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -30,6 +31,8 @@ pub struct HardwareKeyConfig {
     /// A program with the commands `public` and `sign DIGEST`.
     pub helper: Option<HookCommand>,
     pub timeout_ms: Option<Millis>,
+    /// How long the chip may fail before that is reported.
+    pub grace_ms: Option<Millis>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -60,6 +63,9 @@ pub struct KeyDevice {
     public: Arc<Mutex<Option<HardwareKey>>>,
     /// The number of signatures so far.
     signed: Arc<AtomicU32>,
+    grace_period: Duration,
+    /// The first and the last failure since the last signature.
+    failures: Arc<parking_lot::Mutex<Option<(Instant, Instant)>>>,
 }
 
 #[derive(Clone, Debug)]
@@ -82,13 +88,38 @@ impl HardwareKeyConfig {
         let backend =
             self.tpm.clone().map(Backend::Tpm).or_else(|| self.helper.clone().map(Backend::Helper))?;
         let timeout = self.timeout_ms.map_or(TIMEOUT, Millis::as_duration);
-        Some(KeyDevice { backend, timeout, public: Arc::default(), signed: Arc::default() })
+        let grace_period = self.grace_ms.map_or(GRACE_PERIOD, Millis::as_duration);
+        Some(KeyDevice {
+            backend,
+            timeout,
+            grace_period,
+            failures: Arc::default(),
+            public: Arc::default(),
+            signed: Arc::default(),
+        })
     }
 }
 
 impl KeyDevice {
     /// The public key, and a signature that was verified with it.
     pub async fn sign(&self, digest: MessageDigest) -> Result<(HardwareKey, HardwareSignature), KeyError> {
+        let result = self.try_sign(digest).await;
+        let (mut failures, now) = (self.failures.lock(), Instant::now());
+        match result {
+            Ok(_) => *failures = None,
+            Err(KeyError::Busy | KeyError::Changed) => {}
+            Err(_) => failures.get_or_insert((now, now)).1 = now,
+        }
+        result
+    }
+
+    /// Whether the chip is failing, but not yet for long enough to report it.
+    #[must_use]
+    pub fn is_in_grace_period(&self) -> bool {
+        self.failures.lock().is_some_and(|(first, last)| last - first < self.grace_period)
+    }
+
+    async fn try_sign(&self, digest: MessageDigest) -> Result<(HardwareKey, HardwareSignature), KeyError> {
         let sign = async {
             let mut known = Arc::clone(&self.public).lock_owned().await;
             let (key, signature) = match &self.backend {
@@ -146,7 +177,7 @@ impl KeyDevice {
     ) -> Result<T, KeyError> {
         let outcome =
             run_hook(&helper.followed_by(&[command]).followed_by(arguments), &[], self.timeout).await;
-        let why = match (outcome.end, outcome.stdout.parse()) {
+        let why = match (outcome.end, parse_helper_output(&outcome.stdout)) {
             (HookEnd::Done, Ok(result)) => return Ok(result),
             (HookEnd::TimedOut, _) => return Err(KeyError::Timeout(self.timeout)),
             (HookEnd::Done, Err(expected)) => format!("printed an unusable result: {expected}"),
@@ -172,6 +203,19 @@ fn verified(
 mod tests {
     use super::*;
     use events::identity::hardware_key::SoftwareKey;
+
+    #[tokio::test]
+    async fn the_result_may_follow_a_long_log() {
+        let (key, digest) = (SoftwareKey::from_seed(b"chip"), [7; 32]);
+        let script = format!(
+            "seq 20000; [ $0 = public ] && echo {} || echo {}; echo done >&2",
+            key.public(),
+            key.sign(&digest)
+        );
+        let config: HardwareKeyConfig =
+            toml::from_str(&format!("helper = ['/bin/sh', '-c', '{script}']")).unwrap();
+        assert_eq!(config.device().unwrap().sign(digest).await.unwrap().0, key.public());
+    }
 
     #[tokio::test]
     async fn waiting_for_a_working_chip_does_not_count_as_a_chip_failure() {

@@ -25,8 +25,8 @@ const EMPTY_PASSWORD: [u8; 13] = [0, 0, 0, 9, 0x40, 0, 0, 9, 0, 0, 0, 0, 0];
 const KEY_SCHEME_WITHOUT_TICKET: [u8; 10] = [0, 0x10, 0x80, 0x24, 0x40, 0, 0, 7, 0, 0];
 
 const NOT_STARTED: u32 = 0x100;
-/// `TPM_RC_YIELDED`, `TPM_RC_TESTING` and `TPM_RC_RETRY`.
-const BUSY: [u32; 3] = [0x908, 0x90a, 0x922];
+/// The warnings `MEMORY`, `YIELDED`, `CANCELED`, `TESTING`, `NV_RATE`, `RETRY` and `NV_UNAVAILABLE`.
+const BUSY: [u32; 7] = [0x904, 0x908, 0x909, 0x90a, 0x920, 0x922, 0x923];
 const BUSY_PAUSE: Duration = Duration::from_millis(50);
 const ATTEMPTS_MAX: u32 = 40;
 const HEADER_BYTES: usize = 10;
@@ -187,6 +187,22 @@ mod tests {
         assert_eq!((both[0], both[1], both[32]), (0, 7, 8));
         assert_eq!(two_numbers(&[sized(&[7; 33]), sized(&[8; 32])].concat()), None);
         assert_eq!(two_numbers(&[sized(&[7; 32]), vec![0, 32, 8]].concat()), None);
+    }
+
+    #[test]
+    fn temporary_warnings_are_retried_and_an_error_is_not() {
+        let (ours, mut chip) = UnixStream::pair().unwrap();
+        std::thread::spawn(move || {
+            for code in [0x904_u32, 0x909, 0x920, 0x923, 0x101, 0] {
+                chip.read_exact(&mut [0; HEADER_BYTES])?;
+                chip.write_all(&[&[0x80, 1, 0, 0, 0, 10][..], &code.to_be_bytes()].concat())?;
+            }
+            io::Result::Ok(())
+        });
+        assert!(matches!(
+            Tpm(OwnedFd::from(ours).into()).call(SESSIONS, SIGN, &[]),
+            Err(TpmError::Code(0x101))
+        ));
     }
 
     #[test]

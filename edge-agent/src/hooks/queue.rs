@@ -9,10 +9,10 @@
 use super::HooksConfig;
 use super::occasion::{Occasion, TerminalStanding};
 use super::runner::{HookEnd, HookOutcome, run_hook};
+use crate::platform::boot_clock::sleep;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
-use tokio::time::sleep;
 
 const WAITING_MAX: usize = 8;
 const RETRY_FIRST: Duration = Duration::from_secs(1);

@@ -14,7 +14,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 /// How many bytes are kept from each of standard output and standard error. The rest is read and discarded.
 pub const OUTPUT_BYTES_MAX: usize = 4096;
 /// How many bytes are kept from the end of each stream.
-const LAST_BYTES_MAX: usize = 512;
+const LAST_BYTES_MAX: usize = events::identity::hardware_key::HELPER_OUTPUT_BYTES;
+const LAST_LINE_BYTES_MAX: usize = 512;
 /// The hook's `PATH`.
 const PATH: &str = "/usr/sbin:/usr/bin:/sbin:/bin";
 /// A hook may leave a process behind that keeps its output open. The runner does not wait for that process.
@@ -36,8 +37,8 @@ pub struct HookOutcome {
     pub end: HookEnd,
     /// The start of standard output, followed by the start of standard error.
     pub output: String,
-    /// The first bytes of standard output alone.
-    pub stdout: String,
+    /// The last bytes of standard output.
+    pub stdout: Vec<u8>,
     /// The last line of standard error, or of standard output if standard error is empty.
     pub last_words: String,
 }
@@ -66,7 +67,7 @@ pub async fn run_hook_with(
             return HookOutcome {
                 end: HookEnd::NotStarted(last_words.clone()),
                 output: String::new(),
-                stdout: String::new(),
+                stdout: Vec::new(),
                 last_words,
             };
         }
@@ -95,9 +96,13 @@ pub async fn run_hook_with(
         }
     };
     let last_words = Some(err.last_line()).filter(|line| !line.is_empty()).unwrap_or_else(|| out.last_line());
-    let stdout = String::from_utf8_lossy(&out.first).into_owned();
     out.first.extend_from_slice(&err.first);
-    HookOutcome { end, stdout, output: String::from_utf8_lossy(&out.first).into_owned(), last_words }
+    HookOutcome {
+        end,
+        stdout: out.last,
+        output: String::from_utf8_lossy(&out.first).into_owned(),
+        last_words,
+    }
 }
 
 /// Dropping this kills the hook with its process group.
@@ -172,7 +177,7 @@ impl OutputExcerpt {
     }
 
     fn last_line(&self) -> String {
-        let text = String::from_utf8_lossy(&self.last).into_owned();
+        let text = String::from_utf8_lossy(&self.last[self.last.len().saturating_sub(LAST_LINE_BYTES_MAX)..]);
         text.lines().rev().map(str::trim).find(|line| !line.is_empty()).unwrap_or_default().to_owned()
     }
 }

@@ -2,9 +2,10 @@
 
 use super::TerminalState;
 use super::wire::{
-    ANSWER_BYTES_MAX, Answer, CODE_MISTYPED, Nonce, QUESTION_BYTES_MAX, Question, Reply, SessionAnswer,
-    SessionQuestion, StateQuestion, StateReply,
+    ANSWER_BYTES_MAX, Answer, CODE_MISTYPED, Nonce, ProxyQuestion, ProxyReply, QUESTION_BYTES_MAX, Question,
+    Reply, SessionAnswer, SessionQuestion, StateQuestion, StateReply, explain,
 };
+use crate::net::Proxy;
 use events::ids::AppName;
 use events::license::LicenseRefusal;
 use serde::de::DeserializeOwned;
@@ -84,6 +85,19 @@ impl<'a> Client<'a> {
                 Ok(SessionAnswer { license: self.token(app, nonce)?, hardware_proof: None })
             }
             SessionReply::Refused { refused, explained } => Err(ClientError::Refused { refused, explained }),
+        }
+    }
+
+    /// The HTTP proxy in the agent's configuration.
+    pub fn proxy(&self) -> Result<Option<Proxy>, ClientError> {
+        match self.exchange(&ProxyQuestion::Proxy {})? {
+            ProxyReply { proxy, refused: None | Some(LicenseRefusal::Malformed) } => proxy
+                .map(Proxy::try_from)
+                .transpose()
+                .map_err(|_| ClientError::Answer(self.socket.to_owned())),
+            ProxyReply { refused: Some(refused), .. } => {
+                Err(ClientError::Refused { refused, explained: explain(refused).to_owned() })
+            }
         }
     }
 

@@ -81,6 +81,10 @@ impl Gate {
         if listed { Ok(()) } else { Err(LicenseRefusal::NotAllowed) }
     }
 
+    pub fn has_app(&self, uid: u32) -> bool {
+        self.config.apps.values().any(|uids| uids.contains(&uid))
+    }
+
     pub fn may_activate(&self, uid: u32) -> Result<(), LicenseRefusal> {
         if self.config.may_activate.contains(&uid) { Ok(()) } else { Err(LicenseRefusal::NotAllowed) }
     }

@@ -2,12 +2,13 @@
 
 use super::gate::{Gate, Peer};
 use super::wire::{
-    CODE_MISTYPED, QUESTION_BYTES_MAX, Question, Reply, SessionAnswer, SessionQuestion, StateQuestion,
-    StateReply,
+    CODE_MISTYPED, ProxyQuestion, ProxyReply, QUESTION_BYTES_MAX, Question, Reply, SessionAnswer,
+    SessionQuestion, StateQuestion, StateReply,
 };
 use super::{LicenseConfig, TerminalState};
 use crate::hardware_key::{KeyDevice, KeyError};
 use crate::machine::HandedLicense;
+use crate::net::ProxySetting;
 use crate::platform::clock::Clock;
 use events::identity::hardware_key::digest_of;
 use events::ids::AppName;
@@ -67,6 +68,7 @@ impl LicenseSocket {
     pub fn listen(
         config: &LicenseConfig,
         key: Option<KeyDevice>,
+        proxy: Option<ProxySetting>,
     ) -> Result<Option<Self>, LicenseSocketError> {
         if !config.is_used() {
             return Ok(None);
@@ -75,8 +77,10 @@ impl LicenseSocket {
         let listener = bind(&path).map_err(|source| LicenseSocketError { path: path.clone(), source })?;
         let (sender, questions) = mpsc::channel(WAITING_MAX);
         let gate = Arc::new(Mutex::new(Gate::new(config.clone())));
-        let listening =
-            tokio::spawn(accept(listener, ConnectionHandler { gate, sender, key, clock: Clock::start() }));
+        let listening = tokio::spawn(accept(
+            listener,
+            ConnectionHandler { gate, sender, key, proxy, clock: Clock::start() },
+        ));
         Ok(Some(LicenseSocket { path, questions, listening }))
     }
 
@@ -109,6 +113,7 @@ struct ConnectionHandler {
     gate: Arc<Mutex<Gate>>,
     sender: mpsc::Sender<LicenseRequest>,
     key: Option<KeyDevice>,
+    proxy: Option<ProxySetting>,
     clock: Clock,
 }
 
@@ -162,12 +167,27 @@ impl ConnectionHandler {
                 Err(refused) => line_of(&Reply::from(Err(refused))),
             };
         }
+        if let Ok(ProxyQuestion::Proxy {}) = serde_json::from_slice(question) {
+            return self
+                .proxy(uid)
+                .map_or_else(|refused| line_of(&Reply::from(Err(refused))), |reply| line_of(&reply));
+        }
         line_of(&match serde_json::from_slice(question) {
             Ok(StateQuestion::State {}) => self.ask_the_loop(LicenseRequest::State).await.into(),
             Ok(StateQuestion::Activate { code }) => {
                 self.activate(&code, uid).await.unwrap_or_else(|refused| Err(refused).into())
             }
             Err(_) => StateReply::from(Err(LicenseRefusal::Malformed)),
+        })
+    }
+
+    /// Only apps get the proxy's credentials, because they must reach the service.
+    fn proxy(&self, uid: u32) -> Result<ProxyReply, LicenseRefusal> {
+        locked(&self.gate).has_app(uid).then_some(()).ok_or(LicenseRefusal::NotAllowed)?;
+        let proxy = self.proxy.as_ref().map_or(Ok(None), ProxySetting::current);
+        Ok(ProxyReply {
+            proxy: proxy.map_err(|_| LicenseRefusal::Unavailable)?.map(|proxy| proxy.url),
+            refused: None,
         })
     }
 

@@ -45,10 +45,13 @@ pub struct TerminalState {
     /// When the subscription ends, while the terminal may play; zero means never.
     #[serde(default)]
     pub license_ends: Option<Timestamp>,
+    /// The hardware key is not answering, but its grace period has not ended.
+    #[serde(default)]
+    pub hardware_key_retrying: bool,
 }
 
 impl TerminalState {
-    /// The state at `now` of a machine whose [`Machine::license`] is `license`. The shell adds `connected` and `code_refused`.
+    /// The state at `now` of a machine whose [`Machine::license`] is `license`. The shell adds what only it knows, such as `connected`.
     #[must_use]
     pub fn of(machine: &Machine, license: Result<Claims, LicenseRefusal>, now: Timestamp) -> Self {
         // Without the hardware key, apps still get the token, but no authorizer accepts it.
@@ -74,6 +77,7 @@ impl TerminalState {
             plan,
             entitlements: entitlements.unwrap_or_default(),
             license_ends: until.and(machine.license_ends()),
+            hardware_key_retrying: false,
         }
     }
 }

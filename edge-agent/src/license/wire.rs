@@ -50,6 +50,21 @@ pub enum SessionQuestion {
     Session { app: AppName, nonce: Nonce },
 }
 
+/// A request for the terminal's HTTP proxy. Agents before 0.3.0 reject it as malformed.
+#[derive(Serialize, Deserialize)]
+#[serde(tag = "ask", rename_all = "kebab-case", deny_unknown_fields)]
+pub(super) enum ProxyQuestion {
+    Proxy {},
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct ProxyReply {
+    /// The URL, with its credentials.
+    pub proxy: Option<Zeroizing<String>>,
+    #[serde(skip_serializing)]
+    pub refused: Option<LicenseRefusal>,
+}
+
 /// The response to a [`SessionQuestion`]. Later versions may add fields.
 #[derive(Clone, Debug, Serialize)]
 pub struct SessionAnswer {

@@ -4,8 +4,10 @@ use super::body::{Body, Upload};
 use super::headers::add_token;
 use super::problem::Problem;
 use crate::access::{AccessToken, Exchange};
+use crate::net::{Proxy, ProxySetting};
+use crate::platform::boot_clock::{Instant, StandbyDetector};
 use crate::platform::certificate_clock::CertificateClock;
-use crate::update::{HttpClient, HttpError, Proxy, Transport};
+use crate::update::{HttpClient, HttpError, Transport};
 use bytes::Bytes;
 use events::time::Timestamp;
 use http_body_util::BodyExt;
@@ -21,7 +23,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Leaves time for long polls and blocking playlist reloads.
@@ -64,15 +66,16 @@ pub struct Pool {
     pub http: HttpClient,
     clock: CertificateClock,
     exchange: Exchange,
+    /// The last known proxy, which stays in use while the agent restarts.
+    proxy: Mutex<Option<ProxySetting>>,
     idle: Idle,
 }
 
 impl Pool {
     pub fn new(exchange: Exchange) -> Self {
         let clock = CertificateClock::knowing(Timestamp::ZERO);
-        let http =
-            HttpClient::new(exchange.ca_file.as_deref(), clock.clone()).through(exchange.proxy.clone());
-        Pool { http, clock, exchange, idle: Idle::default() }
+        let http = HttpClient::new(exchange.ca_file.as_deref(), clock.clone());
+        Pool { http, clock, exchange, proxy: Mutex::default(), idle: Idle::default() }
     }
 
     pub async fn send(
@@ -127,13 +130,17 @@ impl Pool {
     }
 
     async fn connect(&self, origin: &str) -> Result<Connection, Problem> {
-        let mut result = self.http.connect(origin, set_options).await;
+        if let Ok(current) = self.exchange.current_proxy().await {
+            *self.proxy.lock() = current;
+        }
+        let http = self.http.clone().through(self.proxy.lock().clone());
+        let mut result = http.connect(origin, set_options).await;
         // The terminal's clock may be unset.
         if result.as_ref().is_err_and(HttpError::is_about_certificate)
             && let Some(now) = self.exchange.agent_time().await
         {
             self.clock.learn(now);
-            result = self.http.connect(origin, set_options).await;
+            result = http.connect(origin, set_options).await;
         }
         let Transport { stream, proxy } = result.map_err(|error| match error.is_about_certificate() {
             true => Problem::bad_gateway("invalid_certificate", format!("{origin}: {error}")),
@@ -144,7 +151,14 @@ impl Pool {
             .title_case_headers(true)
             .handshake(TokioIo::new(stream));
         let (sender, driver) = handshake.await.map_err(|error| unreachable(origin, error))?;
-        tokio::spawn(driver.with_upgrades());
+        // A connection rarely survives standby, and the player would wait for it to time out.
+        tokio::spawn(async move {
+            let mut standby = StandbyDetector::start();
+            tokio::select! {
+                _ = driver.with_upgrades() => {}
+                () = standby.woken() => {}
+            }
+        });
         Ok(Connection { origin: origin.to_owned(), sender, proxy })
     }
 }

@@ -6,6 +6,7 @@ use super::tokens::Tokens;
 use crate::access::{AccessError, TokenFile};
 use crate::license::TerminalState;
 use crate::license::client::{Client, ClientError};
+use crate::platform::boot_clock::Instant;
 use events::license::LicenseRefusal;
 use hyper::StatusCode;
 use serde_json::json;
@@ -13,7 +14,7 @@ use std::convert::Infallible;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 /// Timers stop during suspend, so the boot clock is checked this often, and the license with it.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);

@@ -2,9 +2,9 @@
 //! `flood` flag. A pause alone is not enough: the waiting requests would be sent, and refused, together. They are
 //! therefore spaced by an interval that doubles with each pause and shrinks with each request.
 
+use crate::platform::boot_clock::{Instant, sleep_until};
 use parking_lot::Mutex;
 use std::time::Duration;
-use tokio::time::{Instant, sleep_until};
 
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(10);

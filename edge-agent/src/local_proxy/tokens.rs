@@ -2,6 +2,7 @@
 
 use super::problem::Problem;
 use crate::access::AccessToken;
+use crate::platform::boot_clock;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,12 +32,12 @@ struct State {
     /// Whether a request is waiting for another token.
     is_rejected: bool,
     /// Why and when the last attempt failed.
-    failure: Option<(Problem, Instant)>,
+    failure: Option<(Problem, boot_clock::Instant)>,
     /// When an idle period ended, until the first attempt after it.
     woken_at: Option<Instant>,
     is_renewing: bool,
     open_requests: usize,
-    last_used: Option<Instant>,
+    last_used: Option<boot_clock::Instant>,
 }
 
 /// An open request. The session is renewed while one exists.
@@ -46,7 +47,7 @@ impl Drop for Activity {
     fn drop(&mut self) {
         let mut state = self.0.state.lock();
         state.open_requests -= 1;
-        state.last_used = Some(Instant::now());
+        state.last_used = Some(boot_clock::Instant::now());
     }
 }
 
@@ -126,7 +127,7 @@ impl Tokens {
     pub fn publish(&self, token: Option<AccessToken>, problem: Option<Problem>) {
         let mut state = self.state.lock();
         state.token = token.or(state.token.take());
-        state.failure = problem.map(|problem| (problem, Instant::now()));
+        state.failure = problem.map(|problem| (problem, boot_clock::Instant::now()));
         (state.is_rejected, state.woken_at) = (false, None);
         self.attempted.notify_waiters();
     }

@@ -77,6 +77,8 @@ pub(super) struct Core {
     pub heartbeats: u32,
     /// The lease for which this boot has already requested a token with a resume.
     pub lease_asked: u32,
+    /// Until when an expired lease counts as being renewed after standby, in monotonic milliseconds.
+    pub renews_until: u64,
     /// Why the last update failed, for heartbeats.
     pub update_failure: Option<UpdateFailure>,
     pub spooling: SpoolTimers,
@@ -169,6 +171,7 @@ impl Core {
             short_lived_epochs: 0,
             heartbeats: 0,
             lease_asked: 0,
+            renews_until: 0,
             update_failure: None,
             spooling: SpoolTimers::default(),
             events: VecDeque::new(),
@@ -363,7 +366,7 @@ impl Core {
         self.gate.in_flight = true;
         self.gate.revision += 1;
         // Each write also stores the known time, so that a reboot does not lengthen a lease.
-        self.saved.time_reached = self.time.reached(self.now);
+        self.saved.time_reached = self.time.confirmed(self.now);
         Some(Snapshot { revision: self.gate.revision, bytes: self.saved.encode() })
     }
 

@@ -4,6 +4,8 @@
 //! Invariants:
 //! - `at_least` never decreases within a boot, and `reached` never decreases across boots. Neither is ahead of the true
 //!   time, unless the cluster's timestamps are.
+//! - Standby is the exception, because the real-time clock measures it and may be wrong. The next sealed reply can take it
+//!   back, and it is not written to flash before that.
 //! - The terminal's wall clock is used only until the first sealed reply of a boot.
 
 use super::now::Now;
@@ -21,22 +23,46 @@ pub(super) struct KnownTime {
     before: Timestamp,
     /// The monotonic clock reading at the start of this boot.
     started_millis: u64,
+    /// The time in standby since the last sealed reply.
+    standby_millis: u64,
 }
 
 impl KnownTime {
     /// A boot starts with the values on flash: the floor, and the time that earlier boots had reached.
     pub fn start(floor: Timestamp, reached: Timestamp, now: Now) -> Self {
         let started_millis = now.monotonic_millis;
-        KnownTime { base: floor, at_millis: started_millis, heard: false, before: reached, started_millis }
+        KnownTime {
+            base: floor,
+            at_millis: started_millis,
+            heard: false,
+            before: reached,
+            started_millis,
+            standby_millis: 0,
+        }
     }
 
     /// Records the timestamp of a sealed reply. A late reply does not move the known time back.
     pub fn hear(&mut self, stamp: Timestamp, now: Now) {
         self.heard = true;
+        let excess = self.reached(now).millis_since(stamp).min(std::mem::take(&mut self.standby_millis));
+        self.at_millis += excess;
+        self.started_millis += excess;
         if stamp > self.at_least(now) {
             self.base = stamp;
             self.at_millis = now.monotonic_millis;
         }
+    }
+
+    pub fn add_standby(&mut self, millis: u64) {
+        self.standby_millis += millis;
+    }
+
+    /// Like `reached`, without the standby that no sealed reply has confirmed.
+    pub fn confirmed(&self, now: Now) -> Timestamp {
+        self.reached(Now {
+            monotonic_millis: now.monotonic_millis.saturating_sub(self.standby_millis),
+            ..now
+        })
     }
 
     /// Whether a sealed reply has provided the time in this boot.
@@ -98,6 +124,19 @@ mod tests {
         time.hear(at(4_000), now(200, 0));
         assert_eq!(time.at_least(now(200, 0)), at(5_100));
     }
+
+    #[test]
+    fn standby_counts_for_leases_and_a_reply_can_take_back_only_that_time() {
+        for (stamp, expected) in [(7_000, 7_000), (1, 5_100), (2_000_000, 2_000_000)] {
+            let (mut time, woken) = (KnownTime::start(at(5_000), at(5_000), now(0, 0)), now(1_000_100, 0));
+            time.add_standby(1_000_000);
+            assert_eq!((time.for_leases(woken), time.confirmed(woken)), (at(1_005_100), at(5_100)));
+            time.hear(at(stamp), woken);
+            time.hear(at(1), woken);
+            assert_eq!([time.for_leases(woken), time.confirmed(woken)], [at(expected); 2]);
+        }
+    }
+
     #[test]
     fn time_reached_in_an_earlier_boot_counts_for_leases_but_does_not_raise_the_time_floor() {
         let time = KnownTime::start(at(1_000), at(8_000), now(50, 0));

@@ -85,6 +85,9 @@ impl Machine {
         };
         let token = self.core.saved.license_token.as_deref().ok_or(missing)?;
         check(token, self.core.time.for_leases(now), &self.core).map_err(|refused| match refused {
+            TokenRefusal::Token(TokenError::Expired(_)) if now.monotonic_millis < self.core.renews_until => {
+                LicenseRefusal::Unavailable
+            }
             TokenRefusal::Token(TokenError::Expired(_)) => LicenseRefusal::Expired,
             TokenRefusal::Token(_) | TokenRefusal::Foreign => LicenseRefusal::NotAuthentic,
         })

@@ -16,6 +16,9 @@ use super::phase::Phase;
 const SHORT_SPREAD_MILLIS: u64 = 15_000;
 /// A round tries every server, plus this many extra attempts: a server that sheds a login accepts it a moment later.
 const MORE_ATTEMPTS: usize = 3;
+const QUICK_REFUSALS: u32 = 40;
+const REFUSAL_STEP_MILLIS: u64 = 30_000;
+const REFUSAL_MILLIS_MAX: u64 = 600_000;
 
 /// The delay in milliseconds before login attempt number `attempt` (from 1) at one of `servers`. With a spread of 0,
 /// this equals the backoff of released agents.
@@ -29,6 +32,14 @@ pub fn login_delay(attempt: usize, spread_millis: u32, servers: usize, random: u
         0 => spread,
         failed => random % back_off((failed + 1).saturating_sub(servers) + 1),
     }
+}
+
+/// The minimum delay in milliseconds after this many refused logins in a row. It starts to grow after about ten minutes.
+#[must_use]
+pub fn refusal_delay(refusals: u32, random: u64) -> u64 {
+    let mean =
+        (u64::from(refusals.saturating_sub(QUICK_REFUSALS)) * REFUSAL_STEP_MILLIS).min(REFUSAL_MILLIS_MAX);
+    mean * 4 / 5 + random % (mean * 2 / 5).max(1)
 }
 
 impl Machine {

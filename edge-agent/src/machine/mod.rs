@@ -57,6 +57,7 @@ mod settings;
 mod signing;
 mod spool;
 mod spooling;
+mod standby;
 mod unread;
 mod update_event;
 
@@ -65,7 +66,7 @@ pub use effects::{
     AgentEvent, Command, RequestId, SessionOrigin, Snapshot, Standing, Transmit, TransmitKind,
 };
 pub use license::HandedLicense;
-pub use login_delay::login_delay;
+pub use login_delay::{login_delay, refusal_delay};
 pub use now::Now;
 pub use saved::{SavedError, ShownCase, StateSummary};
 pub use screen::{PendingCode, WhyNot};

@@ -18,7 +18,7 @@ pub enum WhyNot {
     Hardware,
     Revoked,
     Restricted,
-    /// The agent has no state, and the cluster has not said yet whether the terminal has a license.
+    /// The cluster has not said yet whether the terminal has a license: the agent has no state, or has just woken.
     Connecting,
     NotActivated,
     NoLicense,
@@ -53,6 +53,7 @@ impl Machine {
             // A revoked terminal gets here, without being restricted, only if it has no session.
             _ if matches!(reason, Some(ServiceReason::Revoked | ServiceReason::Stolen)) => WhyNot::Revoked,
             _ if reason == Some(ServiceReason::NoLicense) => WhyNot::NotActivated,
+            LicenseRefusal::Unavailable => WhyNot::Connecting,
             LicenseRefusal::Expired => WhyNot::Expired,
             LicenseRefusal::NotAuthentic => WhyNot::NotAuthentic,
             _ if core.saved.newest_session().is_some() => WhyNot::NoLicense,

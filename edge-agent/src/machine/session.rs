@@ -63,6 +63,7 @@ pub(super) fn take_grant(
     core.raise_time_floor(grant.stamp, world.now);
     core.learn_legitimacy(grant.legitimacy);
     core.refusals = Refusals::default();
+    core.renews_until = 0;
     (core.ticket_refusals, core.rekeys_after_status) = (0, 0);
     core.settle_restore();
     if origin != SessionOrigin::Resume {

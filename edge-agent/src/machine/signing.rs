@@ -1,7 +1,8 @@
 //! Signs activations and resumes with the hardware key. A request waits here while the shell talks to the chip.
 //!
 //! If the chip fails, the request is sent unsigned. An unbound device is therefore unaffected, and a bound one learns
-//! from the cluster that it needs the key. Every retry tries the chip again.
+//! from the cluster that it needs the key. Every retry tries the chip again. During the chip's grace period, the request
+//! waits instead, unless that could delay a customer whose device is not bound.
 
 use super::Machine;
 use super::core::{Core, World};
@@ -14,6 +15,7 @@ use events::envelope::signed_request::{SignedRequest, open_key_refusal, statemen
 use events::identity::hardware_key::{HardwareKey, HardwareSignature, MessageDigest, digest_of};
 use events::service::{CustomerAction, ServiceNotice, ServiceReason};
 use events::time::Timestamp;
+use events::vocabulary::hardware_key::KeyFailure;
 use rand_core::CryptoRng;
 
 /// After a hardware key refusal, the next attempt waits between one and two times this many milliseconds. A terminal
@@ -33,6 +35,10 @@ pub(super) struct Signing {
     signed: Option<Bytes>,
     /// The chip has failed, and the agent has since asked the cluster whether the device needs it.
     has_failed: bool,
+    /// The last request was sent unsigned during the chip's grace period.
+    was_busy: bool,
+    /// The cluster refused a signed request, so a chip that works is not enough.
+    has_wrong_key: bool,
 }
 
 impl Signing {
@@ -70,7 +76,8 @@ impl Core {
         else {
             return false;
         };
-        let has_not_tried = self.settings.has_hardware_key && !self.signs();
+        let has_not_tried = self.settings.has_hardware_key && (!self.signs() || self.signing.was_busy);
+        self.signing.has_wrong_key = cause != KeyFailure::Unsigned;
         (self.signing.is_demanded, self.signing.signed) = (true, None);
         if has_not_tried {
             exchange.back_off(0, 0, world.now, &self.settings, world.rng);
@@ -111,13 +118,36 @@ impl Machine {
         else {
             return;
         };
-        core.signing.has_failed = signed.is_none();
+        (core.signing.has_failed, core.signing.was_busy) = (signed.is_none(), false);
         if let Some((key, signature)) = signed {
             transmit.payload =
                 SignedRequest::encode(&identity.pre_shared_key, &transmit.payload, key, &signature).into();
             core.signing.signed = Some(transmit.payload.clone());
         }
         core.ready = Some(transmit);
+    }
+
+    /// The chip did not sign `digest`, but its grace period has not ended.
+    pub fn handle_key_busy(&mut self, digest: MessageDigest, now: Now) {
+        let is_urgent = self.pending_code().is_some() || self.license(now).is_err();
+        if is_urgent && !self.core.signing.is_demanded {
+            self.handle_signature(digest, None);
+            self.core.signing.was_busy = true;
+        }
+    }
+
+    /// Whether the shell should probe the chip, and call [`Machine::handle_key_recovery`] when it works.
+    #[must_use]
+    pub fn awaits_key_recovery(&self) -> bool {
+        self.core.lacks_hardware_key() && !self.core.signing.has_wrong_key
+    }
+
+    /// The chip signs again. The terminal plays on its lease, even if it cannot reach the cluster.
+    pub fn handle_key_recovery(&mut self) {
+        self.core.signing.has_failed = false;
+        if self.awaits_key_recovery() {
+            self.core.show_service(None);
+        }
     }
 
     /// Handles the chip's failure to sign for an app. The agent resumes to find out whether the device is bound. If it

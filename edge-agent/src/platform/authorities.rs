@@ -9,7 +9,9 @@ use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_t
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::{
+    CertificateError, ClientConfig, DigitallySignedStruct, Error, OtherError, RootCertStore, SignatureScheme,
+};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -49,6 +51,16 @@ pub fn client_config(file: Option<&Path>, clock: &CertificateClock) -> Result<Cl
     Ok(config)
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error("the certificate is for another name, and is not trusted")]
+struct UnknownIssuerAndName;
+
+/// Whether the certificate has nothing to do with the expected server, like that of a captive portal.
+#[must_use]
+pub fn is_foreign_certificate(error: &Error) -> bool {
+    matches!(error, Error::InvalidCertificate(CertificateError::Other(cause)) if cause.0.is::<UnknownIssuerAndName>())
+}
+
 /// Wraps the rustls verifier, and reloads the root certificates each time.
 #[derive(Debug)]
 struct Verifier {
@@ -72,15 +84,19 @@ impl ServerCertVerifier for Verifier {
         };
         let roots = roots.map_err(Error::General)?;
         let certificate = ParsedCertificate::try_from(certificate)?;
-        verify_server_cert_signed_by_trust_anchor(
+        let issuer = verify_server_cert_signed_by_trust_anchor(
             &certificate,
             &roots,
             intermediates,
             now,
             self.algorithms.all,
-        )?;
-        verify_server_name(&certificate, name)?;
-        Ok(ServerCertVerified::assertion())
+        );
+        match (issuer, verify_server_name(&certificate, name)) {
+            (Err(_), Err(_)) => {
+                Err(CertificateError::Other(OtherError(Arc::new(UnknownIssuerAndName))).into())
+            }
+            (issuer, name) => issuer.and(name).map(|()| ServerCertVerified::assertion()),
+        }
     }
 
     fn verify_tls12_signature(

@@ -10,6 +10,7 @@
 //!
 //! The later time wins, so an old floor cannot make an expired certificate valid on a terminal with a correct clock.
 
+use super::boot_clock::Instant;
 use crate::machine::StateSummary;
 use events::time::Timestamp;
 use rustls::pki_types::UnixTime;
@@ -17,7 +18,7 @@ use rustls::time_provider::TimeProvider;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// A clock that is this far ahead of the known time must be wrong, because no terminal stays switched off for that
 /// long.

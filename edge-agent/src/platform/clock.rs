@@ -1,10 +1,11 @@
 //! Reads the monotonic and wall clocks for the agent.
 
+use super::boot_clock::Instant;
 use crate::machine::Now;
 use events::time::Timestamp;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// Monotonic time since this process started, and the terminal's wall time.
+/// Monotonic time since this process started, including standby, and the terminal's wall time.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     started: Instant,

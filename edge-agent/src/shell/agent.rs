@@ -12,6 +12,7 @@ use super::owner::{self, NotOwner};
 use crate::hardware_key::KeyDevice;
 use crate::hooks::TerminalStanding;
 use crate::machine::{AgentEvent, BootCheck, Command, HandedLicense, Machine, RequestId, StateSummary};
+use crate::platform::boot_clock::{Instant, StandbyDetector, sleep_until_some};
 use crate::platform::certificate_clock::CertificateClock;
 use crate::platform::clock::Clock;
 use crate::platform::entropy::Entropy;
@@ -29,8 +30,7 @@ use events::update::UpdateFailure;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
-use tokio::time::sleep_until;
+use std::time::Duration;
 
 /// The machine's requests are numbered from 1, and update requests from here.
 const UPDATE_REQUESTS: RequestId = 1 << 63;
@@ -69,6 +69,7 @@ pub struct Agent {
     config: Config,
     hardware_read: Instant,
     signer: KeySigner,
+    standby: StandbyDetector,
     /// Held until the agent ends.
     _lock: Option<InstanceLock>,
 }
@@ -143,7 +144,7 @@ impl Agent {
         let certificates = CertificateClock::of_boot(config.files_of_image(), known.as_ref());
         // The first `settle` cancels the login delay if this terminal must not wait.
         let spread = known.map_or(0, |known| known.spread_millis);
-        let bus = Bus::open(config, address, &certificates, &login, spread).await?;
+        let bus = Bus::open(config, address, &certificates, &login, spread)?;
         let clock = Clock::start();
         let update_answers = Vec::new();
         Ok(Agent {
@@ -159,6 +160,7 @@ impl Agent {
             config: config.clone(),
             hardware_read: Instant::now(),
             signer: KeySigner::new(config.key_device()),
+            standby: StandbyDetector::start(),
             _lock: lock,
         })
     }
@@ -174,22 +176,21 @@ impl Agent {
             return Ok(vec![AgentEvent::CommandRefused { why: "this terminal cannot write to its flash" }]);
         }
         self.machine.handle_command(command, self.clock.now(), &mut Entropy);
+        self.update_spread();
+        self.bus.handle_code_entered();
         self.settle().await
     }
 
     /// Waits for the next reply or timeout, and passes it to the machine. Call [`Agent::settle`] afterward. Cancel safe
     /// while it waits.
     pub async fn wait(&mut self) -> Result<(), AgentError> {
-        let due = self.machine.poll_timeout().map(|millis| self.clock.instant_at(millis));
-        let timeout = async {
-            match due {
-                Some(due) => sleep_until(due.into()).await,
-                None => std::future::pending().await,
-            }
-        };
+        let due = self.next_timeout();
         tokio::select! {
             answer = self.bus.next_answer() => {
                 let (request, answer) = answer?;
+                if self.detect_standby() {
+                    return Ok(());
+                }
                 let Some(bytes) = answer else {
                     // Only update requests need this: the machine retries its own requests.
                     self.update_unheard |= request == self.update_requests;
@@ -201,14 +202,36 @@ impl Agent {
                 }
                 self.machine.handle_reply(request, &bytes, self.clock.now(), &mut Entropy);
             }
-            (digest, signed) = self.signer.next() => self.machine.handle_signature(digest, signed),
-            () = timeout => self.machine.handle_timeout(self.clock.now(), &mut Entropy),
+            attempt = self.signer.next(self.machine.wants_signature(), self.machine.awaits_key_recovery()) => {
+                self.signer.deliver(attempt, &mut self.machine, self.clock.now());
+            }
+            () = sleep_until_some(due) => self.machine.handle_timeout(self.clock.now(), &mut Entropy),
+            () = self.standby.woken() => {}
         }
         Ok(())
     }
 
+    fn next_timeout(&self) -> Option<Instant> {
+        self.machine.poll_timeout().map(|millis| self.clock.instant_at(millis))
+    }
+
+    fn update_spread(&self) {
+        self.bus.set_spread(self.machine.spread_millis(self.clock.now()));
+    }
+
+    /// Handles a wake-up since the last call, and returns whether there was one. Call it before answering an app.
+    pub fn detect_standby(&mut self) -> bool {
+        let Some(standby) = self.standby.take() else { return false };
+        tracing::info!(seconds = standby.as_secs(), "woke from standby");
+        self.machine.handle_standby(standby.as_millis() as u64, self.clock.now(), &mut Entropy);
+        self.update_spread();
+        self.bus.handle_standby();
+        true
+    }
+
     /// Carries out the machine's requests: first makes the state durable, then sends, then reports events.
     pub async fn settle(&mut self) -> Result<Vec<AgentEvent>, AgentError> {
+        self.detect_standby();
         if self.machine.wants_hardware() {
             let check = boot::check(&self.config)?;
             self.machine.handle_hardware(check, self.clock.now(), &mut Entropy);
@@ -230,17 +253,15 @@ impl Agent {
             needs_spread = true;
         }
         if needs_spread {
-            self.bus.set_spread(self.machine.spread_millis(self.clock.now()));
+            self.update_spread();
         }
         self.certificates.learn(self.machine.time_reached(self.clock.now()));
         while let Some(transmit) = self.machine.poll_transmit() {
             if !self.is_read_only() {
-                self.bus.publish(transmit).await;
+                self.bus.publish(transmit);
             }
         }
-        if let Some(digest) = self.machine.wants_signature() {
-            self.signer.start(digest);
-        }
+        self.bus.set_next_request(self.next_timeout());
         let events: Vec<_> = std::iter::from_fn(|| self.machine.poll_event()).collect();
         if events.iter().any(is_sealed_answer) {
             self.answered = Some(Instant::now());
@@ -259,9 +280,15 @@ impl Agent {
         self.signer.device().cloned()
     }
 
-    /// Reports that the hardware key failed to sign for an app. Call [`Agent::settle`] afterward.
+    /// Reports that the hardware key failed to sign for an app.
     pub fn handle_key_failure(&mut self) {
-        self.machine.handle_key_failure(self.clock.now(), &mut Entropy);
+        self.signer.handle_app_failure();
+    }
+
+    /// Whether the hardware key has stopped answering, but does not count as failed yet.
+    #[must_use]
+    pub fn is_retrying_key(&self) -> bool {
+        self.signer.is_in_grace_period()
     }
 
     /// Whether this terminal reaches the cluster.
@@ -275,16 +302,16 @@ impl Agent {
     }
 
     /// Publishes an update request. False if there is no connection.
-    pub async fn ask_update(&mut self, payload: Vec<u8>) -> bool {
+    pub fn ask_update(&mut self, payload: Vec<u8>) -> bool {
         self.update_requests += 1;
-        self.bus.ask_update(self.update_requests, payload).await
+        self.bus.ask_update(self.update_requests, payload)
     }
 
     /// Reports the result of an update to the cluster. Without a session the report is lost, and the caller repeats
     /// it.
-    pub async fn report_update(&mut self, report: &UpdateReport) {
+    pub fn report_update(&mut self, report: &UpdateReport) {
         if let Some(sealed) = self.machine.seal_update_report(report, &mut Entropy) {
-            self.ask_update(sealed).await;
+            self.ask_update(sealed);
         }
     }
 
@@ -374,7 +401,7 @@ impl Agent {
     pub async fn stop(mut self) -> Result<(), AgentError> {
         self.machine.handle_stopping();
         let _told = self.settle().await?;
-        self.bus.flush().await;
+        self.bus.close().await;
         Ok(())
     }
 }

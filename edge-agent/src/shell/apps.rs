@@ -34,7 +34,12 @@ impl AppAnswers {
         let (machine, now) = (agent.machine(), agent.offer_time().at);
         let state = TerminalState::of(machine, self.license(agent, now), now);
         let code_refused = self.code_refused.clone().filter(|_| !state.code_pending);
-        TerminalState { code_refused, connected: agent.network().connected, ..state }
+        TerminalState {
+            code_refused,
+            connected: agent.network().connected,
+            hardware_key_retrying: agent.is_retrying_key(),
+            ..state
+        }
     }
 
     /// The claims of the token, if an app would get it at `now`.

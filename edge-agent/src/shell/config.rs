@@ -13,6 +13,7 @@ use crate::hardware_key::{HardwareKeyConfig, KeyDevice};
 use crate::hooks::HooksConfig;
 use crate::license::LicenseConfig;
 use crate::machine::Settings;
+use crate::net::{Proxy, ProxySetting};
 use crate::platform::Millis;
 use crate::update::UpdateConfig;
 use events::envelope::SuiteSet;
@@ -61,6 +62,10 @@ pub struct Config {
     pub cluster_file: PathBuf,
     /// The lot's data in the firmware: policy, lot secret, certificates (JSON, mode 0600).
     pub lot_firmware_file: PathBuf,
+    /// The HTTP proxy for all connections.
+    pub proxy: Option<Proxy>,
+    /// A file that contains the proxy URL, as an alternative to `proxy`.
+    pub proxy_file: Option<PathBuf>,
     pub nats: NatsConfig,
     pub otp: OtpConfig,
     /// Kind of component → file that holds its value.
@@ -147,8 +152,12 @@ impl Config {
         if text.chars().all(|c| c.is_whitespace() || c == '\0') {
             return Err(EMPTY.to_owned());
         }
-        let config: Config = toml_text::parse(text).map_err(|error| error.to_string())?;
+        let mut config: Config = toml_text::parse(text).map_err(|error| error.to_string())?;
         config.check().map_err(str::to_owned)?;
+        if config.update.proxy.is_none() && config.update.proxy_file.is_none() {
+            (config.update.proxy, config.update.proxy_file) =
+                (config.proxy.clone(), config.proxy_file.clone());
+        }
         Ok(config)
     }
 
@@ -159,6 +168,9 @@ impl Config {
         }
         if self.components.is_empty() {
             return Err("table `[components]`: expected at least one `kind = \"path\"`");
+        }
+        if self.proxy.is_some() && self.proxy_file.is_some() {
+            return Err("expected `proxy` or `proxy_file`, got both");
         }
         self.nats.check()?;
         self.update.check()?;
@@ -184,6 +196,7 @@ impl Config {
             .chain([&mut self.otp.record, &mut self.license.socket])
             .chain(&mut self.standing_file)
             .chain(&mut self.traces_file)
+            .chain(&mut self.proxy_file)
             .chain(&mut self.otp.fuse_secret)
             .chain(&mut self.nats.password_file)
             .chain(&mut self.nats.ca_file)
@@ -205,6 +218,16 @@ impl Config {
     #[must_use]
     pub fn key_device(&self) -> Option<KeyDevice> {
         self.hardware_key.as_ref()?.device()
+    }
+
+    #[must_use]
+    pub fn proxy_setting(&self) -> Option<ProxySetting> {
+        ProxySetting::of(self.proxy.as_ref(), self.proxy_file.as_deref())
+    }
+
+    /// The subject of this terminal's requests, up to the device ID.
+    pub(crate) fn subject_prefix(&self) -> String {
+        format!("muster.v1.{}.up.{}.", self.region, self.source_name())
     }
 
     /// The NATS user (*source*) token in this terminal's subjects.

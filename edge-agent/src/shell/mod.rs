@@ -3,7 +3,7 @@
 //! ```text
 //!   run.rs, activate.rs ──▶ agent.rs ──┬─▶ machine/    what to do
 //!                                      ├─▶ platform/   state file, clocks, randomness
-//!                                      ├─▶ bus.rs      NATS
+//!                                      ├─▶ bus.rs ──▶ nats/             NATS
 //!                                      └─▶ boot.rs ──▶ hardware.rs      OTP and components
 //! ```
 
@@ -15,16 +15,14 @@ pub mod boot;
 pub mod bus;
 pub mod callout_login;
 pub mod config;
-pub(crate) mod connector;
 pub mod control;
 pub mod folder_origin;
 pub mod hardware;
-mod home_server;
 mod key_signer;
 pub mod lock;
+pub(crate) mod nats;
 pub mod owner;
 pub mod run;
-mod server_order;
 pub mod spans;
 pub mod supervisor;
 pub mod traceparent;

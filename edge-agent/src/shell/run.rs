@@ -134,38 +134,41 @@ async fn live(
             woken = agent.wait() => woken?,
             wanted = updates.next() => match wanted? {
                 UpdateEffect::Ask(request) => {
-                    if agent.ask_update(request).await {
+                    if agent.ask_update(request) {
                         updates.question_left();
                     }
                 }
-                UpdateEffect::Report(report) => agent.report_update(&report).await,
+                UpdateEffect::Report(report) => agent.report_update(&report),
                 UpdateEffect::Described(id, offer) => announcer.offer(id, offer.as_deref()),
                 UpdateEffect::Tell(event) => told.push(AgentEvent::Update(event)),
             },
             () = supervisor.due() => supervisor.alive(),
             _ = listen_again.tick(), if lacks_socket => licenses = listen_for_apps(config, &agent),
-            Some(asked) = next_question(&mut licenses) => match asked {
-                LicenseRequest::Token { app, nonce, answer } => {
-                    let _gone = answer.send(agent.hand_out_license(&app, nonce));
+            Some(asked) = next_question(&mut licenses) => {
+                agent.detect_standby();
+                match asked {
+                    LicenseRequest::Token { app, nonce, answer } => {
+                        let _gone = answer.send(agent.hand_out_license(&app, nonce));
+                    }
+                    LicenseRequest::KeyFailed => agent.handle_key_failure(),
+                    LicenseRequest::State(answer) => {
+                        let _gone = answer.send(Ok(apps.state(&agent)));
+                    }
+                    // The client was told that the agent is busy, so its code must have no effect.
+                    LicenseRequest::Activate(_, answer) if answer.is_closed() => {}
+                    LicenseRequest::Activate(_, answer) if is_read_only => {
+                        let _gone = answer.send(Err(LicenseRefusal::Unavailable));
+                    }
+                    LicenseRequest::Activate(_, answer) if !agent.machine().may_redeem() => {
+                        let _gone = answer.send(Err(LicenseRefusal::Restricted));
+                    }
+                    LicenseRequest::Activate(code, answer) => {
+                        waiting = None;
+                        told = agent.command(Command::Activate(code)).await?;
+                        let _gone = answer.send(Ok(apps.state(&agent)));
+                    }
                 }
-                LicenseRequest::KeyFailed => agent.handle_key_failure(),
-                LicenseRequest::State(answer) => {
-                    let _gone = answer.send(Ok(apps.state(&agent)));
-                }
-                // The client was told that the agent is busy, so its code must have no effect.
-                LicenseRequest::Activate(_, answer) if answer.is_closed() => {}
-                LicenseRequest::Activate(_, answer) if is_read_only => {
-                    let _gone = answer.send(Err(LicenseRefusal::Unavailable));
-                }
-                LicenseRequest::Activate(_, answer) if !agent.machine().may_redeem() => {
-                    let _gone = answer.send(Err(LicenseRefusal::Restricted));
-                }
-                LicenseRequest::Activate(code, answer) => {
-                    waiting = None;
-                    told = agent.command(Command::Activate(code)).await?;
-                    let _gone = answer.send(Ok(apps.state(&agent)));
-                }
-            },
+            }
             Some(handed) = next_request(&mut control) => match handed {
                 LoopRequest::Alive(answer) => {
                     let _gone = answer.send(());
@@ -212,7 +215,7 @@ fn make_folders(config: &Config) {
 
 /// If the socket cannot be created, the terminal still sends heartbeats, applies commands and installs updates.
 fn listen_for_apps(config: &Config, agent: &Agent) -> Option<LicenseSocket> {
-    let listening = LicenseSocket::listen(&config.license, agent.key_device());
+    let listening = LicenseSocket::listen(&config.license, agent.key_device(), config.proxy_setting());
     listening
         .inspect_err(|error| tracing::error!(%error, "cannot serve requests from apps; retrying"))
         .ok()?

@@ -1,8 +1,8 @@
 //! `[update]`: the keys that sign this terminal's offers, and how it fetches and installs them.
 
 use super::http::{self, HttpClient};
-use super::proxy::{Proxy, ProxySetting};
 use crate::hooks::HookCommand;
+use crate::net::{Proxy, ProxySetting};
 use crate::platform::Millis;
 use crate::platform::certificate_clock::CertificateClock;
 use events::identity::key::PublicKey;
@@ -75,8 +75,7 @@ impl UpdateConfig {
     /// The client for offers and artifacts. Certificates are checked against `clock`.
     #[must_use]
     pub fn http(&self, clock: CertificateClock) -> HttpClient {
-        let proxy = self.proxy.clone().map(ProxySetting::Fixed);
-        let proxy = proxy.or_else(|| self.proxy_file.clone().map(ProxySetting::File));
+        let proxy = ProxySetting::of(self.proxy.as_ref(), self.proxy_file.as_deref());
         HttpClient::new(self.ca_file.as_deref(), clock).through(proxy)
     }
 

@@ -11,8 +11,8 @@
 //! was sent to a node, and not if the agent was disconnected or the NATS server had no responders. The job on flash
 //! records a withheld offer, so that this survives a restart.
 
+use crate::platform::boot_clock::Instant;
 use std::time::Duration;
-use tokio::time::Instant;
 
 /// How long the agent waits for a reply before it asks again.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);

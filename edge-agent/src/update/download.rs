@@ -12,13 +12,13 @@ use super::http::{HttpClient, HttpError, Response, host_of};
 use super::mirrors::{AttemptResult, Mirrors};
 use super::pace::{PACE_BYTES_MIN, SpeedMonitor};
 use super::store::{ArtifactFile, Store};
+use crate::platform::boot_clock::{Instant, sleep, sleep_until};
 use crate::platform::entropy::jitter;
 use events::update::{Offer, UpdateFailure};
 use std::io;
 use std::path::Path;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, sleep_until};
 
 /// How many times a download restarts because a resumed file failed verification, in addition to once per URL.
 const ROUNDS_MAX: usize = 2;

@@ -1,6 +1,6 @@
 //! The HTTP(S) client for updates: a GET request, perhaps for a range, with a streamed body. It has no cookies and no
 //! compression. The caller checks the body against a signed offer, so it need not trust the server; TLS only hides
-//! what the terminal fetches. It follows a few redirects (`redirect.rs`), and may use a proxy (`proxy.rs`).
+//! what the terminal fetches. It follows a few redirects (`redirect.rs`), and may use a proxy.
 //! `http/post.rs` adds the POST request for access tokens, and `http/transport.rs` opens the connections.
 
 mod post;
@@ -9,12 +9,11 @@ mod transport;
 pub use post::PostResponse;
 pub(crate) use transport::Transport;
 
-use super::proxy::{Proxy, ProxySetting, refusal};
-use super::redirect::{Reach, place_beside};
+use super::redirect::place_beside;
+use crate::net::{self, Proxy, ProxySetting, Reach, refusal};
 use crate::platform::authorities;
 use crate::platform::certificate_clock::CertificateClock;
 use bytes::Bytes;
-use futures::future::select_ok;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
@@ -27,20 +26,14 @@ use hyper::{Request, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use std::io;
-use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
-use tokio::net::{TcpStream, lookup_host};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 /// The time limit for connecting, for the answer, and for each piece of a body.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Each address of a name is tried this long after the one before it.
-const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
-/// Web application firewalls reject requests without a `User-Agent`.
-const AGENT: &str = concat!("muster-agent/", env!("CARGO_PKG_VERSION"));
 /// The maximum number of redirects to follow for one request.
 const REDIRECTS_MAX: usize = 5;
 
@@ -272,7 +265,7 @@ async fn exchange(transport: Transport, uri: &Uri, request: Builder, body: Bytes
     let path = uri.path_and_query().map_or("/", |path| path.as_str());
     let host = uri.authority().map_or("", |authority| authority.as_str());
     let target = if proxy.is_some() { format!("http://{host}{path}") } else { path.to_owned() };
-    let mut request = request.uri(target).header(HOST, host).header(USER_AGENT, AGENT);
+    let mut request = request.uri(target).header(HOST, host).header(USER_AGENT, net::USER_AGENT);
     if let Some(login) = proxy.as_ref().and_then(|proxy| proxy.login.as_ref()) {
         request = request.header(PROXY_AUTHORIZATION, login.as_str());
     }
@@ -281,52 +274,8 @@ async fn exchange(transport: Transport, uri: &Uri, request: Builder, body: Bytes
     Ok(Sent { response, connection, proxy })
 }
 
-/// A direct connection, to an address that is not further inside a private network than `reach`.
-async fn connect_within(place: &Endpoint, reach: Option<Reach>) -> Result<(TcpStream, Reach), HttpError> {
-    let mut addresses = resolve(&place.host, place.port).await.map_err(HttpError::Connect)?;
-    if let Some(reach) = reach {
-        addresses.retain(|address| Reach::of(address.ip()) <= reach);
-        if addresses.is_empty() {
-            return Err(HttpError::Redirect(place.uri.to_string()));
-        }
-    }
-    let stream = connect_to_any(addresses, TIMEOUT).await.map_err(HttpError::Connect)?;
-    let reached = Reach::of(stream.peer_addr().map_err(HttpError::Connect)?.ip());
-    Ok((stream, reached))
-}
-
-/// A connection to the proxy, and for HTTPS a tunnel through it. The proxy resolves the server's name.
-async fn connect_through(proxy: &Proxy, place: &Endpoint) -> io::Result<TcpStream> {
-    let mut stream = connect_to_any(resolve(&proxy.host, proxy.port).await?, TIMEOUT).await?;
-    if place.tls.is_some() {
-        let target = format!("{}:{}", place.uri.host().unwrap_or_default(), place.port);
-        timeout(TIMEOUT, proxy.tunnel(&mut stream, &target, AGENT)).await??;
-    }
-    Ok(stream)
-}
-
 fn of_proxy(proxy: &Proxy, why: impl std::fmt::Display) -> HttpError {
     HttpError::Proxy(format!("{proxy:?}: {why}"))
-}
-
-async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
-    Ok(timeout(TIMEOUT, lookup_host((host, port))).await??.collect())
-}
-
-/// Returns the first successful connection to one of the addresses. Attempts overlap, so that a dead address does not
-/// delay the others.
-async fn connect_to_any(addresses: Vec<SocketAddr>, time_limit: Duration) -> io::Result<TcpStream> {
-    if addresses.is_empty() {
-        return Err(io::ErrorKind::AddrNotAvailable.into());
-    }
-    let attempts = addresses.into_iter().zip(0_u32..).map(|(address, earlier)| {
-        Box::pin(async move {
-            sleep(NEXT_ADDRESS_AFTER * earlier).await;
-            TcpStream::connect(address).await
-        })
-    });
-    let attempts = select_ok(attempts);
-    Ok(timeout(time_limit, attempts).await??.0)
 }
 
 /// The server and path of a URL.
@@ -385,30 +334,6 @@ fn content_range(text: &str) -> Option<(u64, Option<u64>)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tokio::net::TcpSocket;
-
-    /// An unresponsive address: its listener accepts no connection, and its queue is full.
-    async fn black_hole() -> (SocketAddr, Vec<Box<dyn Send>>) {
-        let socket = TcpSocket::new_v4().unwrap();
-        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-        let address = socket.local_addr().unwrap();
-        let mut held: Vec<Box<dyn Send>> = vec![Box::new(socket.listen(1).unwrap())];
-        while let Ok(stream) = timeout(Duration::from_millis(300), TcpStream::connect(address)).await {
-            held.push(Box::new(stream.unwrap()));
-        }
-        (address, held)
-    }
-
-    #[tokio::test]
-    async fn an_unresponsive_address_does_not_block_other_addresses() {
-        let (hole, _held) = black_hole().await;
-        let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let addresses = vec![hole, server.local_addr().unwrap()];
-        let stream = timeout(TIMEOUT / 3, connect_to_any(addresses, TIMEOUT)).await.unwrap().unwrap();
-        assert_eq!(stream.peer_addr().unwrap(), server.local_addr().unwrap());
-        let failed = connect_to_any(vec![hole], Duration::from_millis(200)).await;
-        assert_eq!(failed.unwrap_err().kind(), io::ErrorKind::TimedOut);
-    }
 
     #[test]
     fn content_range_parsing_gives_the_first_byte_and_the_total_size() {

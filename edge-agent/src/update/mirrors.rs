@@ -7,9 +7,9 @@
 //!  sent a complete but wrong file  ─▶ never use it again; the download fails when no URL is left
 //! ```
 
+use crate::platform::boot_clock::Instant;
 use events::update::UpdateFailure;
 use std::time::Duration;
-use tokio::time::Instant;
 
 /// The maximum number of consecutive attempts, across all URLs, that deliver too few new bytes.
 pub(super) const EMPTY_TRIES_MAX: u32 = 12;

@@ -33,7 +33,6 @@ mod local_time;
 mod mirrors;
 mod offer_time;
 mod pace;
-mod proxy;
 mod redirect;
 mod sink;
 mod store;
@@ -43,6 +42,7 @@ mod variables;
 mod worker;
 
 pub use crate::machine::UpdateEvent;
+pub use crate::net::{Proxy, ProxySetting};
 pub use config::{Delivery, OfferUrl, UpdateConfig};
 pub use download::{Download, DownloadOutcome};
 pub use free_space::free_space_for_state;
@@ -55,6 +55,5 @@ pub use journal::{
 pub use judge::{Target, judge};
 pub use local_time::time_zone;
 pub use offer_time::OfferTime;
-pub use proxy::{Proxy, ProxySetting};
 pub use updater::{UpdateEffect, UpdateIdentity, Updater, folder};
 pub use variables::offer_variables;

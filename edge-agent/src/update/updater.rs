@@ -7,6 +7,7 @@ use super::offer_time::OfferTime;
 use super::worker::{Input, Worker};
 use crate::machine::AgentEvent;
 use crate::machine::UpdateEvent;
+use crate::platform::boot_clock::Instant;
 use crate::platform::certificate_clock::CertificateClock;
 use crate::platform::flash::{Flash, FolderFlash};
 use bytes::Bytes;
@@ -17,7 +18,6 @@ use events::vocabulary::shared::DirectiveId;
 use std::path::{Path, PathBuf};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
-use tokio::time::Instant;
 
 /// The capacity of the worker's input queue. Further inputs are dropped, which is safe because verdicts repeat an
 /// offer.

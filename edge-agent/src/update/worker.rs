@@ -13,6 +13,7 @@ use super::store::discard;
 use super::stream::Digester;
 use super::updater::{UpdateEffect, UpdateIdentity};
 use crate::machine::UpdateEvent;
+use crate::platform::boot_clock::{Instant, sleep_until, sleep_until_some};
 use crate::platform::entropy::jitter;
 use crate::platform::flash::Flash;
 use bytes::Bytes;
@@ -30,7 +31,7 @@ use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::timeout;
 
 mod describing;
 mod download_notes;
@@ -211,11 +212,11 @@ impl Worker {
                 None => return Ok(false),
             },
             () = sleep_until(self.ask_at), if may_ask => self.ask().await?,
-            () = due(consent_due) => self.ask_consent(),
-            () = due(self.undescribed.map(|wanted| wanted.due)) => self.ask_description(),
+            () = sleep_until_some(consent_due) => self.ask_consent(),
+            () = sleep_until_some(self.undescribed.map(|wanted| wanted.due)) => self.ask_description(),
             // `next_work` decides what this means for the job.
-            () = due(ends) => {}
-            () = due(opens) => {}
+            () = sleep_until_some(ends) => {}
+            () = sleep_until_some(opens) => {}
         }
         Ok(true)
     }
@@ -389,7 +390,7 @@ impl Worker {
             let note_due = self.notes.due;
             tokio::select! {
                 Ok(()) = fault.changed() => self.fault_changed(fault.borrow().clone()),
-                () = due(note_due) => self.note(fault.borrow().clone()),
+                () = sleep_until_some(note_due) => self.note(fault.borrow().clone()),
                 fetched = &mut fetching => {
                     match fetched {
                         DownloadOutcome::Failed(failure) => {
@@ -435,14 +436,6 @@ impl Worker {
         if let Err(error) = discard(&self.folder) {
             tracing::warn!(%error, "the artifact cannot be removed");
         }
-    }
-}
-
-/// Returns at `at`; never if there is none.
-async fn due(at: Option<Instant>) {
-    match at {
-        Some(at) => sleep_until(at).await,
-        None => std::future::pending().await,
     }
 }
 

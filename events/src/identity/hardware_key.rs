@@ -171,6 +171,14 @@ impl fmt::Display for HardwareSignature {
     }
 }
 
+/// Only this many bytes at the end of a helper's standard output are read.
+pub const HELPER_OUTPUT_BYTES: usize = 16 * 1024;
+
+/// Reads a helper's result. The station and the agent both use this, so that a helper works for both or for neither.
+pub fn parse_helper_output<T: FromStr>(stdout: &[u8]) -> Result<T, T::Err> {
+    String::from_utf8_lossy(&stdout[stdout.len().saturating_sub(HELPER_OUTPUT_BYTES)..]).parse()
+}
+
 /// Vendor tools print messages before their result, and separate its bytes with blanks or colons.
 fn last_line_as_hex(text: &str) -> Option<Vec<u8>> {
     let mut digits = text.trim_end().lines().next_back()?.to_owned();

@@ -5,7 +5,7 @@ use crate::files::{FileError, read_public, replace_secret};
 use crate::otp::Board;
 use data_encoding::HEXLOWER;
 use events::identity::fingerprint::Fingerprint;
-use events::identity::hardware_key::{HardwareKey, HardwareSignature, digest_of};
+use events::identity::hardware_key::{HardwareKey, HardwareSignature, digest_of, parse_helper_output};
 use rand_core::CryptoRng;
 use std::path::Path;
 use std::str::FromStr;
@@ -72,7 +72,8 @@ fn run<T: FromStr<Err = &'static str>>(
     let output =
         shell.output_of(&format!("{helper} {command} {argument}")).map_err(|error| error.to_string());
     let result = output.and_then(|text| {
-        text.parse().map_err(|expected| format!("it printed an unusable result: {expected}"))
+        parse_helper_output(text.as_bytes())
+            .map_err(|expected| format!("it printed an unusable result: {expected}"))
     });
     result.map_err(|why| HardwareKeyError::Command { command, why })
 }

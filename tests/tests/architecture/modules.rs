@@ -49,6 +49,7 @@ const MODULES_IN_ORDER: [(&str, &[&str]); 7] = [
         &[
             "machine",
             "platform",
+            "net",
             "hooks",
             "hardware_key",
             "license",

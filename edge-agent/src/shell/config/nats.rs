@@ -23,6 +23,9 @@ pub struct NatsConfig {
     pub password_file: Option<PathBuf>,
     /// Certificates against which a TLS server is checked (PEM).
     pub ca_file: Option<PathBuf>,
+    /// Disconnect between heartbeats if that saves traffic.
+    #[serde(default)]
+    pub metered: bool,
 }
 
 /// Serde's error would quote the value, and a numeric password is easily written without quotes.
@@ -38,6 +41,14 @@ impl NatsConfig {
         let mut servers = self.url.0.clone();
         if let Some(own) = servers.get_mut(..self.own_servers.unwrap_or(1)) {
             own.sort_by_cached_key(|_| Entropy.next_u64());
+        }
+        // The WebSocket ports of the same hosts follow in the same order.
+        if let Some((own, others)) = servers.split_at_mut_checked(self.own_servers.unwrap_or(1)) {
+            let rank = |other: &ServerAddr| {
+                own.iter().position(|own| other.is_websocket() && own.host() == other.host())
+            };
+            let count = others.iter().map_while(rank).count();
+            others[..count].sort_by_key(rank);
         }
         servers
     }

@@ -1,16 +1,9 @@
 //! Opens a connection to a server: directly or through the proxy, and with TLS if the URL requires it.
 
-use super::{
-    Endpoint, HttpClient, HttpError, Proxy, Reach, connect_through, connect_within, of_proxy, place_of,
-    within,
-};
+use super::{Endpoint, HttpClient, HttpError, TIMEOUT, place_of, within};
+use crate::net::{DialError, Dialed, Dialer, Proxy, Reach, Stream};
 use std::io;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-
-pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 type SetOptions = fn(&TcpStream) -> io::Result<()>;
 
@@ -33,16 +26,19 @@ impl HttpClient {
         reach: Option<Reach>,
         set_options: SetOptions,
     ) -> Result<(Transport, Reach), HttpError> {
-        let named = Reach::of_name(&place.host);
-        // A proxy cannot reach a server on this terminal.
-        let proxy = if named == Reach::Link { None } else { self.proxy()? };
-        let (stream, reached) = match &proxy {
-            None => connect_within(place, reach).await?,
-            Some(_) if reach.is_some_and(|reach| named > reach) => {
-                return Err(HttpError::Redirect(place.uri.to_string()));
-            }
-            Some(proxy) => (connect_through(proxy, place).await.map_err(|why| of_proxy(proxy, why))?, named),
+        let dialer = Dialer {
+            proxy: self.proxy.as_ref(),
+            tunnels: place.tls.is_some(),
+            reach: reach.unwrap_or(Reach::Link),
+            time_limit: TIMEOUT,
+            first_address: 0,
         };
+        let Dialed { stream, proxy, reach: reached } =
+            dialer.dial(&place.host, place.port).await.map_err(|error| match error {
+                DialError::Direct(error) => HttpError::Connect(error),
+                DialError::Proxy(error) => HttpError::Proxy(error.to_string()),
+                DialError::OutOfReach => HttpError::Redirect(place.uri.to_string()),
+            })?;
         if let Err(error) = set_options(&stream) {
             tracing::debug!(%error, "cannot set socket options");
         }

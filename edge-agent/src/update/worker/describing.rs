@@ -2,12 +2,12 @@
 //! needs the version and URL. They may come only from an offer signed by a pinned key.
 
 use super::Worker;
+use crate::platform::boot_clock::Instant;
 use crate::update::judge::{Target, judge};
 use crate::update::updater::UpdateEffect;
 use events::update::{Offer, SignedOffer};
 use events::vocabulary::shared::DirectiveId;
 use std::time::Duration;
-use tokio::time::Instant;
 
 /// After this many requests without a valid offer, the hook runs without one.
 const QUESTIONS_MAX: u8 = 3;

@@ -2,12 +2,12 @@
 //! so it does not stop a rollout. It is not persisted, and is sent only a few times.
 
 use super::Worker;
+use crate::platform::boot_clock::Instant;
 use crate::update::updater::UpdateEffect;
 use events::envelope::UpdateReport;
 use events::limits::UPDATE_WORDS_BYTES_MAX;
 use events::update::{CANNOT_DOWNLOAD, DOWNLOAD_WORKS};
 use std::time::Duration;
-use tokio::time::Instant;
 
 /// A fault is reported once it has lasted this multiple of the first retry pause, capped by the next constant. Each
 /// further note waits twice as long, so that a flapping link causes few notes.

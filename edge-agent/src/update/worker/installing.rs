@@ -4,6 +4,7 @@ use super::download_notes::words_of;
 use super::{Worker, installer, kernel_boot};
 use crate::hooks::{HookEnd, HookOutcome, run_hook_with};
 use crate::machine::UpdateEvent;
+use crate::platform::boot_clock::Instant;
 use crate::update::config::Delivery;
 use crate::update::consent::Consent;
 use crate::update::download::{Download, DownloadOutcome};
@@ -18,7 +19,6 @@ use events::update::{Offer, UpdateFailure, minutes_until_open};
 use std::io;
 use std::path::Path;
 use std::time::Duration;
-use tokio::time::Instant;
 
 /// Exit code of a hook that wants to run again later: `EX_TEMPFAIL` of sysexits.h.
 const EXIT_TRY_LATER: i32 = 75;

@@ -2,13 +2,13 @@
 
 use super::{DownloadNotes, Worker};
 use crate::machine::UpdateEvent;
+use crate::platform::boot_clock::Instant;
 use crate::update::consent::Consent;
 use crate::update::job::{Job, Source, Step};
 use crate::update::journal::JournalError;
 use crate::update::judge::{Target, judge};
 use events::update::{Offer, TerminalPlan, UpdateFailure, UpdateRefusal};
 use std::time::Duration;
-use tokio::time::Instant;
 
 /// How long a replaced rollout must wait before it can be accepted again.
 const GO_BACK_AFTER: Duration = Duration::from_secs(300);

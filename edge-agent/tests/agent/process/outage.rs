@@ -22,19 +22,14 @@ async fn update_requests_during_an_outage_neither_block_the_agent_nor_are_sent_a
     bus.stop_server();
     let address = Address { device: Some(terminal.device), lot: LotId::from_bytes([1; 4]) };
     let clock = CertificateClock::knowing(Timestamp::ZERO);
-    let agent = AgentBus::open(&config, address, &clock, &CalloutLogin::default(), 0).await.unwrap();
-    let asking = async {
-        for request in 0..ASKED_IN_THE_OUTAGE {
-            agent.ask_update(request, vec![0; 64]).await;
-        }
-    };
-    timeout(Duration::from_secs(20), asking).await.expect("the agent's loop stands still");
+    let agent = AgentBus::open(&config, address, &clock, &CalloutLogin::default(), 0).unwrap();
+    assert!((0..ASKED_IN_THE_OUTAGE).all(|request| !agent.ask_update(request, vec![0; 64])));
     bus.start_server();
     let mut fresh = ASKED_IN_THE_OUTAGE;
     // The time of the reconnect is unpredictable.
     while bus.updates_asked.lock().unwrap().is_empty() {
         assert!(fresh < ASKED_IN_THE_OUTAGE + 1_000, "no request arrives after the outage");
-        agent.ask_update(fresh, vec![0; 64]).await;
+        agent.ask_update(fresh, vec![0; 64]);
         fresh += 1;
         let _not_yet = timeout(Duration::from_millis(100), bus.update_asked.notified()).await;
     }

@@ -19,9 +19,9 @@ const YEAR_2041: Timestamp = Timestamp::from_millis(2_240_611_200_000);
 
 /// Whether the agent connects within this time.
 async fn connects(config: &Config, address: Address, clock: &CertificateClock, within: Duration) -> bool {
-    let agent = AgentBus::open(config, address, clock, &CalloutLogin::default(), 0).await.unwrap();
+    let agent = AgentBus::open(config, address, clock, &CalloutLogin::default(), 0).unwrap();
     let connected = async {
-        while !agent.ask_update(1, vec![0; 64]).await {
+        while !agent.ask_update(1, vec![0; 64]) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };

@@ -25,7 +25,7 @@ pub struct Proxy {
     /// The value of `Proxy-Authorization`.
     pub(crate) login: Option<Zeroizing<String>>,
     /// The proxy URL including its credentials, for a hook that downloads the artifact itself.
-    pub(super) url: Zeroizing<String>,
+    pub(crate) url: Zeroizing<String>,
 }
 
 /// Where the proxy is configured.
@@ -37,8 +37,13 @@ pub enum ProxySetting {
 }
 
 impl ProxySetting {
+    /// Combines the settings `proxy` and `proxy_file`.
+    pub(crate) fn of(proxy: Option<&Proxy>, file: Option<&Path>) -> Option<Self> {
+        proxy.cloned().map(ProxySetting::Fixed).or_else(|| Some(ProxySetting::File(file?.to_owned())))
+    }
+
     /// The current proxy.
-    pub(super) fn current(&self) -> Result<Option<Proxy>, String> {
+    pub(crate) fn current(&self) -> Result<Option<Proxy>, String> {
         match self {
             ProxySetting::Fixed(proxy) => Ok(Some(proxy.clone())),
             ProxySetting::File(file) => read(file).map_err(|why| format!("`{}`: {why}", file.display())),
@@ -148,13 +153,17 @@ impl Proxy {
         match status {
             Some(200..=299_u16) if answer.len() < HEAD_BYTES_MAX => Ok(()),
             Some(status) => Err(io::Error::other(refusal(status))),
-            None => Err(io::Error::other("it is no HTTP proxy")),
+            None => Err(io::Error::other("it is not an HTTP proxy")),
         }
     }
 }
 
-pub(super) fn refusal(status: u16) -> String {
-    let advice = if matches!(status, 401 | 407) { ": it wants another login" } else { "" };
+pub(crate) fn refusal(status: u16) -> String {
+    let advice = match status {
+        401 | 407 => ": it wants another login",
+        403 => ": it does not allow this client, host or port",
+        _ => "",
+    };
     format!("it answered {status}{advice}")
 }
 

@@ -1,0 +1,145 @@
+//! One logged-in connection. async-nats cannot use a stream that it did not open, so it connects to a loopback port, and
+//! a bridge copies the bytes. The port accepts one connection, and the bridge adds no credentials.
+
+use super::error::ConnectError;
+use super::stream::{BufferedStream, Opened, STEP_TIMEOUT, read_line};
+use async_nats::{Auth, AuthError, Client, ConnectOptions, Event, ServerInfo};
+use parking_lot::Mutex;
+use serde_json::json;
+use std::future::ready;
+use std::io;
+use std::net::Ipv4Addr;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+use tokio::io::{AsyncWriteExt, BufReader, copy_bidirectional};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+use zeroize::Zeroizing;
+
+/// A server waits 2 s for a node's auth callout decision. It then rejects the login with the same error as for a node's
+/// immediate refusal, so only the delay distinguishes the two.
+const CALLOUT_TIMEOUT: Duration = Duration::from_millis(1_900);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Dropping it closes the connection. It never reconnects.
+pub struct Connection {
+    pub client: Client,
+    /// Errors that the server reports. The channel closes with the connection.
+    pub errors: mpsc::Receiver<String>,
+    pub server_name: String,
+    bridge: JoinSet<()>,
+}
+
+impl Connection {
+    /// The client sends a ping after `keepalive` without traffic.
+    pub(super) async fn log_in(
+        opened: Opened,
+        auth: Auth,
+        keepalive: Duration,
+    ) -> Result<Self, ConnectError> {
+        let Opened { mut stream, info, round_trip } = opened;
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.map_err(ConnectError::Loopback)?;
+        let address = listener.local_addr()?.to_string();
+        let (sender, errors) = mpsc::channel(4);
+        let connect = async {
+            let client = options(auth, sender).ping_interval(keepalive).connect(address).await;
+            client.map_err(|error| ConnectError::Loopback(io::Error::other(error)))
+        };
+        let relay = async {
+            let relay = timeout(STEP_TIMEOUT, relay_login(listener, &mut stream, &info, round_trip));
+            relay.await.map_err(io::Error::from)?
+        };
+        let (mut local, client) = futures::future::try_join(relay, connect).await?;
+        let mut bridge = JoinSet::new();
+        bridge.spawn(async move { drop(copy_bidirectional(&mut local, &mut stream).await) });
+        Ok(Connection { client, errors, server_name: info.server_name, bridge })
+    }
+
+    pub(super) fn bytes_received(&self) -> u64 {
+        self.client.statistics().in_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Makes the server answer, even if no node does. async-nats sends a ping on demand only to drain a subscription.
+    pub(super) async fn ping(&self, allowed_subject: String) {
+        if let Ok(mut subscriber) = self.client.subscribe(allowed_subject).await {
+            let _closed = subscriber.drain().await;
+        }
+    }
+
+    /// Sends what is buffered, and closes the connection.
+    pub(super) async fn close(mut self) {
+        let close = async {
+            let _closed = self.client.flush().await;
+            drop(self.client);
+            self.bridge.join_next().await
+        };
+        let _dead = timeout(CLOSE_TIMEOUT, close).await;
+    }
+}
+
+fn options(auth: Auth, errors: mpsc::Sender<String>) -> ConnectOptions {
+    // The client insists on one attempt to reconnect. Another program may have the port by then, and must not get the login.
+    let auth = Mutex::new(Some(auth));
+    let errors = Mutex::new(Some(errors));
+    ConnectOptions::with_auth_callback(move |_| {
+        ready(auth.lock().take().ok_or_else(|| AuthError::new("closed")))
+    })
+    .name("muster-agent")
+    .max_reconnects(1)
+    .connection_timeout(2 * STEP_TIMEOUT)
+    .event_callback(move |event| {
+        let mut errors = errors.lock();
+        match (event, &*errors) {
+            (Event::ServerError(error), Some(errors)) => drop(errors.try_send(error.to_string())),
+            (Event::Disconnected, _) => *errors = None,
+            _ => {}
+        }
+        ready(())
+    })
+}
+
+/// Passes the client's login to the server, and waits for the decision. The client would take a ping for success.
+async fn relay_login(
+    listener: TcpListener,
+    server: &mut BufferedStream,
+    info: &ServerInfo,
+    round_trip: Duration,
+) -> Result<BufReader<TcpStream>, ConnectError> {
+    let mut client = BufReader::new(listener.accept().await?.0);
+    drop(listener);
+    client.get_ref().set_nodelay(true)?;
+    // The client must neither start TLS nor learn of other servers.
+    let greeting = json!({"max_payload": info.max_payload, "headers": info.headers});
+    client.write_all(format!("INFO {greeting}\r\n").as_bytes()).await?;
+    let mut login = Zeroizing::new(read_line(&mut client).await?);
+    login.extend(read_line(&mut client).await?);
+    // A server that has closed the connection may have sent its reason.
+    let _closed = send(server, &login).await;
+    let sent = Instant::now();
+    loop {
+        let line = read_line(server).await?;
+        match (line.trim_ascii(), ConnectError::from_server(&line)) {
+            (_, Some(ConnectError::Refused)) if no_node_decided(sent.elapsed(), round_trip) => {
+                return Err(ConnectError::NoNode);
+            }
+            (_, Some(error)) => return Err(error),
+            (b"PING", _) => drop(send(server, b"PONG\r\n").await),
+            (b"PONG", _) => break,
+            _ => {}
+        }
+    }
+    client.write_all(b"PONG\r\n").await?;
+    Ok(client)
+}
+
+async fn send(server: &mut BufferedStream, bytes: &[u8]) -> io::Result<()> {
+    server.write_all(bytes).await?;
+    server.flush().await
+}
+
+/// Round trips vary, so half of the server's timeout counts.
+fn no_node_decided(waited: Duration, round_trip: Duration) -> bool {
+    waited >= CALLOUT_TIMEOUT.max(round_trip + CALLOUT_TIMEOUT / 2)
+}
