@@ -73,6 +73,16 @@ pub struct HardwareKeyUnbound {
     pub reason: String,
 }
 
+/// An operator bound a device to a key that was read from its owner's terminal. The device need not have proven it.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct HardwareKeyReplaced {
+    pub device: DeviceId,
+    #[serde(rename = "hardware_key")]
+    pub key: HardwareKey,
+    pub by: String,
+    pub reason: String,
+}
+
 /// Undoes the binding or unbinding at log index `change`, if that is still the device's latest one.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct BindingChangeUndone {

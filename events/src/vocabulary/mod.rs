@@ -54,7 +54,7 @@ pub use cluster::{
 pub use flag::{ConfirmationWithdrawn, FlagCleared, FlagConfirmed};
 pub use hardware_key::{
     BindingChangeUndone, HardwareKeyBound, HardwareKeyProven, HardwareKeyProvisioned, HardwareKeyRefused,
-    HardwareKeyUnbound,
+    HardwareKeyReplaced, HardwareKeyUnbound,
 };
 pub use heartbeat::{HeartbeatObserved, SpoolDrained};
 pub use license::{
@@ -275,6 +275,7 @@ vocabulary! {
     157 => PlanDefined since 13,
     158 => PlanSelected since 13,
     159 => OwnerConfirmed since 13,
+    160 => HardwareKeyReplaced since 13,
     old:
 }
 

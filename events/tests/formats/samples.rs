@@ -488,6 +488,7 @@ fn subscriptions() -> Vec<Event> {
         HardwareKeyRefused { device: device(), cause: hardware_key::KeyFailure::OtherKey }.into(),
         HardwareKeyBound { device: device(), key: Some(key()), by: by(), reason: reason() }.into(),
         HardwareKeyUnbound { device: device(), by: by(), reason: reason() }.into(),
+        HardwareKeyReplaced { device: device(), key: key(), by: by(), reason: reason() }.into(),
         HeartbeatIntervalSet { heartbeat_millis: 300_000, by: by(), reason: reason() }.into(),
         BindingChangeUndone { device: device(), change: 812, by: by(), reason: reason() }.into(),
     ]

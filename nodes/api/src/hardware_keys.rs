@@ -12,6 +12,10 @@ pub struct BindDevice {
     /// if the device has proven a different key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<HardwareKey>,
+    /// Bind `key` even if the device is bound to another key, has not proven this one, or has been copied. Requires feature
+    /// level 13.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replace: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 200)]
     pub by: Option<String>,

@@ -16,21 +16,29 @@ use events::vocabulary::challenge::extensions::{READS_SERVICE_NOTICES, SIGNED_IN
 use events::vocabulary::hardware_key::KeyFailure;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::{Event, HardwareKeyProven, HardwareKeyRefused};
+use nodes_api::health_issues::HARDWARE_KEYS_REFUSED;
 use projector::{Projector, features};
+use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The rate at which this node proposes key refusal events for one device, while the log does not contain one yet.
 const LOGGED_RATE: Rate = Rate { burst: 3, every_millis: 60_000 };
 const DEVICES_MAX: usize = 65_536;
+/// This many devices without service within [`REFUSED_WINDOW`] are a health issue.
+const REFUSED_DEVICES_MIN: usize = 10;
+const REFUSED_WINDOW: Duration = Duration::from_secs(600);
 
 pub(super) struct KeyCheck {
     context: Arc<IngressContext>,
     logged: Buckets<DeviceId>,
+    /// The devices without heartbeats that were refused last, oldest first, and when.
+    refused: VecDeque<(Slot, u64)>,
 }
 
 impl KeyCheck {
     pub fn new(context: Arc<IngressContext>) -> Self {
-        KeyCheck { context, logged: Buckets::new(LOGGED_RATE, DEVICES_MAX) }
+        KeyCheck { context, logged: Buckets::new(LOGGED_RATE, DEVICES_MAX), refused: VecDeque::new() }
     }
 
     /// Returns the request if it may go on, and answers it otherwise. `offered` is from its header.
@@ -86,7 +94,31 @@ impl KeyCheck {
             _ => encode_key_refusal(&pre_shared, &whole, cause).into(),
         };
         admitted.answers.push(Outgoing::to(received.inbox, answer));
+        self.count_refusal(slot, now);
         None
+    }
+
+    /// A copy of a terminal that sends heartbeats does not count.
+    fn count_refusal(&mut self, slot: Slot, now: u64) {
+        let is_silent = self.context.projector.read(|fold| {
+            fold.device(slot).is_some_and(|device| {
+                fold.stamp().millis_since(device.last_heard()) > 2 * u64::from(device.interval_millis())
+            })
+        });
+        let age = |at: u64| Duration::from_millis(now.saturating_sub(at));
+        self.refused.retain(|(other, at)| *other != slot && age(*at) < REFUSED_WINDOW);
+        self.refused.extend(is_silent.then_some((slot, now)));
+        if self.refused.len() > REFUSED_DEVICES_MIN {
+            self.refused.pop_front();
+        }
+        if self.refused.len() == REFUSED_DEVICES_MIN {
+            let finding = HARDWARE_KEYS_REFUSED.because(HARDWARE_KEYS_REFUSED.cause);
+            self.context
+                .projector
+                .measures()
+                .troubles
+                .raise_for(finding, REFUSED_WINDOW - age(self.refused[0].1));
+        }
     }
 }
 

@@ -151,6 +151,7 @@ impl Step<'_> {
             Event::HardwareKeyProven(event) => self.hardware_key_proven(event),
             Event::HardwareKeyRefused(event) => self.hardware_key_refused(&event),
             Event::HardwareKeyBound(event) => self.hardware_key_bound(&event),
+            Event::HardwareKeyReplaced(event) => self.hardware_key_replaced(&event),
             Event::HardwareKeyUnbound(event) => self.hardware_key_unbound(&event),
             Event::BindingChangeUndone(event) => self.binding_change_undone(&event),
             Event::SecretsRewrapped(event) => self.secrets_rewrapped(event),

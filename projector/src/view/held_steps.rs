@@ -158,6 +158,7 @@ impl Projector {
                 let factors: Vec<_> = event.factors.iter().map(|factor| factor.as_str()).collect();
                 format!("{action} for {}", factors.join(", "))
             }
+            Guarded::HardwareKeyReplaced(event) => format!("{action} with {}", event.key),
             Guarded::StationRevoked(_)
             | Guarded::LicenseSuspended(_)
             | Guarded::LicenseResumed(_)

@@ -150,3 +150,17 @@ fn nothing_is_bound_before_level_12() {
     let terminal = Terminal::alive(&mut world, 1);
     assert_eq!(world.tell(binding(&terminal, key(1))), Outcome::Declined(Decline::Unsupported));
 }
+
+#[test]
+fn binding_after_an_unbinding_needs_a_new_proof_from_level_13() {
+    for (level, expected) in [(12, Outcome::Accepted), (13, Outcome::Declined(Decline::NoProvenKey))] {
+        let mut world = World::of_level(level);
+        let mut terminal = with_proven_key(&mut world, 1);
+        world.accept(binding(&terminal, key(1)));
+        world.accept(unbinding(&terminal));
+        assert_eq!(world.tell(binding(&terminal, key(1))), expected);
+        resume(&mut world, &mut terminal, Some(key(1)));
+        world.tell(binding(&terminal, key(1)));
+        assert_eq!(bound_key(&world, &terminal), Some(key(1)));
+    }
+}

@@ -3,7 +3,7 @@
 use super::*;
 use edge_agent::machine::WhyNot;
 use events::identity::hardware_key::{HardwareKey, SoftwareKey};
-use events::vocabulary::{HardwareKeyBound, HardwareKeyUnbound};
+use events::vocabulary::{HardwareKeyBound, HardwareKeyReplaced, HardwareKeyUnbound};
 use projector::view::NextActionKind;
 
 fn chip(name: &str) -> SoftwareKey {
@@ -159,4 +159,49 @@ fn the_owner_of_a_copied_terminal_can_be_bound_after_typing_the_code() {
     pass(&mut fleet, MINUTE);
     assert!(!bind(&mut fleet, "pirate") && bind(&mut fleet, "owner"));
     assert!(plays(&fleet, OWNER) && !fleet.is_served(copy));
+}
+
+fn replace(fleet: &mut DrivenFleet, name: &str) {
+    let (device, key) = (fleet.device(OWNER), chip(name).public());
+    fleet.commit(&[
+        HardwareKeyReplaced { device, key, by: "support".into(), reason: "a repair".into() }.into()
+    ]);
+}
+
+#[test]
+fn a_replaced_chip_is_bound_in_one_step_while_a_copy_keeps_trying() {
+    let mut fleet = bound_fleet();
+    let copy = fleet.copy(OWNER);
+    restart_with(&mut fleet, copy, Some(chip("pirate")));
+    restart_with(&mut fleet, OWNER, Some(chip("spare part")));
+    assert!(lacks_key(&fleet, OWNER) && !bind(&mut fleet, "spare part"));
+    replace(&mut fleet, "spare part");
+    within(&mut fleet, MINUTE, "the service", |fleet| plays(fleet, OWNER));
+    pass(&mut fleet, 40 * MINUTE);
+    assert!(plays(&fleet, OWNER) && lacks_key(&fleet, copy) && flags(&fleet).is_empty());
+}
+
+/// A restore that loses the binding admits the copy.
+#[test]
+fn binding_the_owners_key_ends_a_contest_at_any_stage() {
+    for (minutes, knows_code) in [(0, false), (3, false), (10, false), (25, false), (40, false), (25, true)] {
+        let mut fleet = fleet_of(1);
+        restart_with(&mut fleet, OWNER, Some(chip("owner")));
+        let copy = fleet.copy(OWNER);
+        fleet.set_chip(copy, Some(chip("pirate")));
+        fleet.switch_on(copy);
+        pass(&mut fleet, minutes * MINUTE + 2);
+        if knows_code {
+            fleet.type_code(copy);
+            pass(&mut fleet, 3 * MINUTE);
+        }
+        replace(&mut fleet, "owner");
+        let stage = format!("after {minutes} minutes, code: {knows_code}");
+        within(&mut fleet, 3 * MINUTE, &stage, |fleet| plays(fleet, OWNER));
+        for _ in 0..45 {
+            pass(&mut fleet, MINUTE);
+            within(&mut fleet, 0, &stage, |fleet| plays(fleet, OWNER) && !is_restricted(fleet, OWNER));
+        }
+        assert!(!fleet.is_served(copy) && !fleet.screen(OWNER).unwrap().ask_code, "{stage}");
+    }
 }

@@ -80,6 +80,7 @@ pub enum Guarded<'a> {
     PlanDefined(&'a super::PlanDefined),
     PlanSelected(&'a super::PlanSelected),
     HardwareKeyBound(&'a super::HardwareKeyBound),
+    HardwareKeyReplaced(&'a super::HardwareKeyReplaced),
     HardwareKeyUnbound(&'a super::HardwareKeyUnbound),
     BindingChangeUndone(&'a super::BindingChangeUndone),
     ScenariosAdopted(&'a super::ScenariosAdopted),

@@ -290,6 +290,12 @@ impl Event {
                 Removes(Guarded::HardwareKeyBound(event)),
             )
             .by(&event.by, &event.reason),
+            Event::HardwareKeyReplaced(event) => describe(
+                "replace a device's hardware key",
+                [Device(event.device)],
+                Removes(Guarded::HardwareKeyReplaced(event)),
+            )
+            .by(&event.by, &event.reason),
             Event::HardwareKeyUnbound(event) => describe(
                 "unbind a device from its hardware key",
                 [Device(event.device)],

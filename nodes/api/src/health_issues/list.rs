@@ -350,6 +350,12 @@ troubles! {
         cause: "NATS auth callout is failing, so the node cannot authenticate terminals",
         next_step: "configure nats-server with the output of `muster source auth-callout` for this keyring, and restart it",
     }
+    /// The node refused at least 10 devices within 10 minutes, and none of them sends heartbeats.
+    HARDWARE_KEYS_REFUSED {
+        is_confidential: true, alert: critical("MusterHardwareKeysRefused", "2m"),
+        cause: "many devices get no session because they cannot sign with their hardware keys",
+        next_step: "run `muster device list --hardware-key refused`; if they share a firmware version, pause its rollout",
+    }
     /// The node could serve, but has no subscriptions.
     NOT_JOINED {
         severity: Failure, unready: Some(NotReadyCode::NotJoined),

@@ -9,7 +9,7 @@ use crate::api::writes::levels;
 use crate::api::writes::write::{author_and_reason, commit};
 use events::identity::hardware_key::HardwareKey;
 use events::ids::DeviceId;
-use events::vocabulary::{HardwareKeyBound, HardwareKeyUnbound};
+use events::vocabulary::{HardwareKeyBound, HardwareKeyReplaced, HardwareKeyUnbound};
 use nodes_api::{BindDevice, ChangeBindings, Done, SwitchLicense};
 use projector::features;
 
@@ -24,6 +24,10 @@ pub(in crate::api) async fn bind(
 ) -> ApiResult<Done> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     require_level(&state).await?;
+    if body.replace {
+        let key = body.key.ok_or_else(|| Refused::malformed("`replace` requires `key`"))?;
+        return commit(&state, request, HardwareKeyReplaced { device, key, by, reason }.into()).await;
+    }
     let key = body.key.or_else(|| known_key(&state, &device));
     commit(&state, request, HardwareKeyBound { device, key, by, reason }.into()).await
 }

@@ -157,7 +157,7 @@ fn wanted(projector: &Projector, query: &DeviceQuery, device: &DeviceView<'_>) -
         && query.hardware_key.is_none_or(|wanted| match (wanted, device.hardware_key()) {
             (wanted, None) => wanted == HardwareKeyFilter::None,
             (HardwareKeyFilter::None, Some(_)) => false,
-            (HardwareKeyFilter::Proven, Some(key)) => !key.bound,
+            (HardwareKeyFilter::Proven, Some(key)) => !key.bound && !device.needs_new_key_proof(),
             (HardwareKeyFilter::Bound, Some(key)) => key.bound,
             (HardwareKeyFilter::Refused, Some(key)) => {
                 key.refused.is_some_and(|refused| !refused.heard_since)

@@ -175,15 +175,14 @@ impl Refused {
             Decline::UnknownDevice => "check the id: `muster device list`, `muster find …`",
             Decline::NoProvenKey => {
                 "configure `[hardware_key]` in its agent, and restart the agent after the cluster has \
-                 reached feature level 12; `muster-agent doctor` tests the chip"
+                 reached feature level 12, and after an unbinding; `muster-agent doctor` tests the chip"
             }
             Decline::OtherHardwareKey => {
-                "`muster device explain …` shows the key that it last proved; after a repair, unbind the \
-                 device if it is bound, then restart its agent"
+                "`muster device explain …` shows the key that it last proved; to bind a new chip, add `--replace`"
             }
             Decline::MayBeCloned => {
                 "ask the owner to enter the activation code, or wait until the device is no longer suspect; \
-                 then bind it with `--key`"
+                 then bind it with `--key`. If you have the key of the owner's terminal, add `--replace` instead"
             }
             Decline::LeaseTooShort => {
                 "choose a shorter interval, so that those terminals can renew their tokens in time"

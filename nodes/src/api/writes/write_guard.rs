@@ -234,6 +234,7 @@ fn title(event: Guarded<'_>, now: Timestamp) -> String {
         Guarded::PlanChanged(_) | Guarded::PlanSelected(_) => "change plans".to_owned(),
         Guarded::LicenseChangeUndone(_) => "undo license changes".to_owned(),
         Guarded::HardwareKeyBound(_) => "bind devices to hardware keys".to_owned(),
+        Guarded::HardwareKeyReplaced(_) => "replace hardware keys".to_owned(),
         Guarded::HardwareKeyUnbound(_) => "unbind devices from hardware keys".to_owned(),
         Guarded::BindingChangeUndone(_) => "undo bindings or unbindings".to_owned(),
         Guarded::DeviceMarkedStolen(_) => "mark devices as stolen".to_owned(),

@@ -15,10 +15,12 @@ use crate::state::session::{Link, Origin};
 use events::identity::hardware_key::HardwareKey;
 use events::ids::{BootId, DeviceId, Slot};
 use events::vocabulary::challenge::extensions::{SIGNED_IN_HARDWARE, is_logged};
-use events::vocabulary::shared::FlagKind;
+use events::vocabulary::operation::Cause;
+use events::vocabulary::operation::Settlement;
+use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
 use events::vocabulary::{
     BindingChangeUndone, HardwareKeyBound, HardwareKeyProven, HardwareKeyProvisioned, HardwareKeyRefused,
-    HardwareKeyUnbound,
+    HardwareKeyReplaced, HardwareKeyUnbound,
 };
 
 /// While the original sends heartbeats, a refused copy is logged at most this often, in milliseconds.
@@ -40,8 +42,17 @@ impl WorkingState {
         } else if key != Some(known.key) {
             Err(Decline::OtherHardwareKey)
         } else {
-            latest.is_none_or(Link::is_signed_in_hardware).then_some(()).ok_or(Decline::NoProvenKey)
+            let is_proven = latest.is_none_or(Link::is_signed_in_hardware) && !self.needs_new_key_proof(slot);
+            is_proven.then_some(()).ok_or(Decline::NoProvenKey)
         }
+    }
+
+    /// Whether the key has not signed the latest request, or none since the device was unbound. Its chip may be dead.
+    pub(crate) fn needs_new_key_proof(&self, slot: Slot) -> bool {
+        let Some((known, record)) = self.key_record(slot).zip(self.records.get(slot)) else { return false };
+        let latest = record.session.pending.last().or(record.session.current.as_ref());
+        let is_fresh = |link: &Link| link.is_signed_in_hardware() && link.granted >= known.changes[0];
+        self.has_level(features::KEY_REPAIR) && !latest.is_some_and(is_fresh)
     }
 
     /// Whether logging a refusal for this device would give support new information.
@@ -105,6 +116,40 @@ impl Step<'_> {
                 (refused, _) => Outcome::Declined(refused.err().unwrap_or(Decline::NoProvenKey)),
             }
         })
+    }
+
+    pub(crate) fn hardware_key_replaced(&mut self, event: &HardwareKeyReplaced) -> Outcome {
+        self.with_device(&event.device, |step, slot| {
+            if step.state.bound_key(slot) == Some(event.key) {
+                return Outcome::Duplicate;
+            }
+            step.end_contest_by_key(slot);
+            step.set_binding(slot, event.key, true)
+        })
+    }
+
+    /// The key tells the owner from the copies now, so the steps that automation took against all of them end.
+    fn end_contest_by_key(&mut self, slot: Slot) {
+        let clone = self
+            .state
+            .open_clone(slot)
+            .and_then(|at| self.state.flags.get(at))
+            .map(|flag| Cause::Flag(flag.id));
+        let order = self
+            .state
+            .records
+            .get(slot)
+            .and_then(|record| self.state.operations.get(record.incidents.bound_by?));
+        let is_restricted_as_clone = self.state.legitimacy_at(slot) == Some(Legitimacy::Restricted)
+            && order.is_some_and(|order| Some(&order.cause) == clone.as_ref());
+        self.end_challenge(slot, Settlement::Expired);
+        self.forgive_others(slot);
+        self.close_clone(slot, "the device was bound to its owner's hardware key");
+        self.forget_forks(slot);
+        if is_restricted_as_clone {
+            self.withdraw(slot, |kind| kind == OperationKind::Restrict);
+            self.unbind(slot);
+        }
     }
 
     pub(crate) fn hardware_key_unbound(&mut self, event: &HardwareKeyUnbound) -> Outcome {

@@ -149,6 +149,11 @@ impl WorkingState {
                 let slot = self.slot_of(&event.device).filter(|slot| binds(*slot));
                 targets.terminals.extend(slot.zip(Some(Harm::KeyBound)));
             }
+            Guarded::HardwareKeyReplaced(event) => {
+                let slot =
+                    self.slot_of(&event.device).filter(|slot| self.bound_key(*slot) != Some(event.key));
+                targets.terminals.extend(slot.zip(Some(Harm::KeyBound)));
+            }
             Guarded::HardwareKeyUnbound(event) => {
                 let slot = self.slot_of(&event.device).filter(|slot| self.bound_key(*slot).is_some());
                 targets.terminals.extend(slot.zip(Some(Harm::KeyUnbound)));

@@ -19,6 +19,12 @@ impl DeviceView<'_> {
         self.state.key_record(self.slot).map(|known| known.key)
     }
 
+    /// Whether the terminal must sign another request before its key can be bound.
+    #[must_use]
+    pub fn needs_new_key_proof(&self) -> bool {
+        self.state.needs_new_key_proof(self.slot)
+    }
+
     /// Whether a node should log that it refused a request because of its signature.
     #[must_use]
     pub fn is_key_refusal_news(&self) -> bool {
@@ -49,7 +55,8 @@ impl DeviceView<'_> {
         );
         let unbind = format!(
             "if the customer's terminal shows a hardware key error, its chip has failed or was replaced, or its \
-             firmware does not use it: check the proof of purchase, then `muster device unbind {}`. If that \
+             firmware does not use it: check the proof of purchase, then `muster device unbind {0}`, or for a new chip \
+             `muster device bind {0} --replace --key KEY`. If that \
              terminal is switched off, a copy was refused, and nothing needs to be done",
             self.id()
         );

@@ -22,14 +22,18 @@ pub(crate) struct BindArguments {
     /// terminal
     #[arg(long, value_name = "KEY", conflicts_with = "list")]
     key: Option<HardwareKey>,
+    /// Bind --key even if the device is bound to another key, has not proven this one, or has been copied. Use this after
+    /// a chip was replaced, or a restore lost the binding
+    #[arg(long, requires = "key", conflicts_with = "list")]
+    replace: bool,
 }
 
 pub(super) async fn bind(global: &Global, arguments: BindArguments) -> Result<()> {
-    change(global, arguments.devices, true, arguments.key).await
+    change(global, arguments.devices, true, arguments.key, arguments.replace).await
 }
 
 pub(super) async fn unbind(global: &Global, devices: OrderArguments) -> Result<()> {
-    change(global, devices, false, None).await
+    change(global, devices, false, None, false).await
 }
 
 async fn change(
@@ -37,6 +41,7 @@ async fn change(
     devices: OrderArguments,
     bound: bool,
     key: Option<HardwareKey>,
+    replace: bool,
 ) -> Result<()> {
     let OrderArguments { device, list, consent, signature: Signature { reason, by } } = devices;
     let (verb, by) = (if bound { "bind" } else { "unbind" }, Some(by));
@@ -59,8 +64,10 @@ async fn change(
         return for_list(global, (&list, consent, true), (verb, ""), send).await;
     }
     let device = device.ok_or_else(|| usage("specify a device or --list"))?;
-    let done: Done =
-        global.api()?.post(&format!("/v1/devices/{device}/{verb}"), &BindDevice { key, by, reason }).await?;
+    let done: Done = global
+        .api()?
+        .post(&format!("/v1/devices/{device}/{verb}"), &BindDevice { key, replace, by, reason })
+        .await?;
     let state = if bound { "bound to its hardware key" } else { "unbound, and needs no hardware key" };
     global.print(&done, |done| format!("{device} is {state}; {}", result(done.duplicate, done.index)))
 }
