@@ -1,4 +1,4 @@
-//! Closes the NATS connections of banned sources.
+//! Closes the NATS connections of banned sources, and of unreachable members.
 //!
 //! ```text
 //!   ban applied here ─▶ reject new logins ─▶ ask every server for connections with this name ─▶ kick each one
@@ -11,6 +11,7 @@
 //! reject its messages (`ingress/ban_list`).
 
 use super::counters::CalloutCounters;
+use super::lost_nodes::{LostNodes, connection_prefix};
 use crate::shared_projector::SharedProjector;
 use async_nats::{Client, Message};
 use events::ids::{GATE, LogIndex, SourceId};
@@ -29,10 +30,14 @@ const KICK: &str = "kick";
 const LOOKS_AGAIN: Duration = Duration::from_secs(1);
 /// Part of the reply subject for queries about static users on a region's servers.
 const USERS_OF: &str = "users-of-";
+/// Part of the reply subject for queries about a member.
+const NODE: &str = "node-";
 /// The maximum number of connections per response.
 const CONNECTIONS_MAX: usize = 1_024;
 
 pub struct Cutter {
+    /// The NATS user that all members share.
+    pub nodes_user: String,
     pub client: Client,
     pub projector: SharedProjector,
     pub entropy: Arc<dyn Entropy>,
@@ -69,11 +74,13 @@ struct Connections {
 #[derive(Deserialize)]
 struct Connection {
     cid: u64,
+    #[serde(default)]
+    name: String,
 }
 
 impl Cutter {
     /// Runs until the NATS client is closed.
-    pub async fn run(self) {
+    pub async fn run(self, mut lost_nodes: LostNodes) {
         let inbox = format!("_INBOX_{GATE}.{:016x}", self.entropy.number());
         let Ok(mut answers) = self.client.subscribe(format!("{inbox}.*")).await else { return };
         let mut applied = self.projector.applied();
@@ -98,6 +105,7 @@ impl Cutter {
                         self.ask(&source, &inbox).await;
                     }
                 }
+                Some(node) = lost_nodes.next() => self.ask_for(&self.nodes_user, format!("{inbox}.{NODE}{node}")).await,
                 answer = answers.next() => match answer {
                     Some(answer) => self.cut(&answer, &inbox).await,
                     None => return,
@@ -139,10 +147,14 @@ impl Cutter {
         if region.is_some_and(|region| !server.is_of(region)) {
             return;
         }
-        for connection in data.connections {
+        let node = answer.subject.rsplit('.').next().and_then(|last| last.strip_prefix(NODE)?.parse().ok());
+        let prefix = node.map(connection_prefix).unwrap_or_default();
+        for connection in data.connections.iter().filter(|connection| connection.name.starts_with(&prefix)) {
             let kick = serde_json::json!({ "cid": connection.cid }).to_string();
             let subject = format!("{KICK}.{}", server.id);
-            if self.client.publish_with_reply(subject, format!("{inbox}.cut"), kick.into()).await.is_ok() {
+            if self.client.publish_with_reply(subject, format!("{inbox}.cut"), kick.into()).await.is_ok()
+                && node.is_none()
+            {
                 self.counters.cut.inc();
             }
         }

@@ -17,7 +17,7 @@
 //! | `login_queue` | the order in which logins are answered |
 //! | `admission` | handles one login |
 //! | `service` | serves requests while this node can commit |
-//! | `cutter` | closes the connections of banned sources |
+//! | `cutter`, `lost_nodes` | close the connections of banned sources and unreachable members |
 //! | `networks` | tracks the networks from which terminals connect |
 //!
 //! Invariants: every grant lists what the client may publish and subscribe to, since an empty list would allow
@@ -30,6 +30,7 @@ mod cutter;
 mod judge;
 mod keys;
 mod login_queue;
+mod lost_nodes;
 mod networks;
 mod permissions;
 mod service;
@@ -42,6 +43,7 @@ pub const NETWORKS: &str = "muster.v1.networks";
 pub use counters::CalloutCounters;
 pub use cutter::WHO_IS_CONNECTED;
 pub use keys::{CalloutKeys, CalloutPublicKeys, nodes_seed};
+pub(crate) use lost_nodes::connection_prefix;
 pub use networks::{Network, Networks};
 pub use service::CALLOUT;
 pub use source_password::{NoToken, SourcePasswords, SpeaksFor};
@@ -49,12 +51,14 @@ pub use source_password::{NoToken, SourcePasswords, SpeaksFor};
 use crate::bus::{Bus, BusHealth, NatsBus, NatsOptions};
 use crate::config::{NatsConfig, NatsLogin, NodeConfig, Secret};
 use crate::health_board::HealthBoard;
+use crate::peers::watch::PeerReports;
 use crate::shared_projector::SharedProjector;
 use crate::supervisor::Supervisor;
 use admission::Admission;
 use cutter::Cutter;
 use events::keyring::{CalloutSecret, Keyring};
 use events::limits::REGION_NAME_BYTES_MAX;
+use lost_nodes::LostNodes;
 pub(crate) use networks::NetworkKey;
 use networks::RecentLogins;
 use nodes_api::health_issues::GATE_FAILS;
@@ -80,6 +84,7 @@ pub struct AuthCalloutDeps {
     pub serving: watch::Receiver<bool>,
     /// From which networks terminals connect.
     pub networks: Networks,
+    pub peers: watch::Receiver<Arc<PeerReports>>,
 }
 
 /// A running auth callout service, which stops on drop.
@@ -115,11 +120,11 @@ impl Drop for AuthCallout {
 }
 
 async fn run(supervisor: Supervisor, deps: AuthCalloutDeps, counters: Arc<CalloutCounters>) {
-    let AuthCalloutDeps { config, keyring, projector, clock, entropy, serving, networks } = deps;
+    let AuthCalloutDeps { config, keyring, projector, clock, entropy, serving, networks, peers } = deps;
     let measures = projector.measures().clone();
     let network_key = Arc::new(NetworkKey::of(&keyring));
     let recent_logins = Arc::<RecentLogins>::default();
-    let name = format!("muster node {} ({}), gate", config.node, config.name);
+    let name = format!("{}({}), gate", connection_prefix(config.node), config.name);
     let options = NatsOptions { config: with_login(&config.nats, &keyring), name };
     // The bus monitors the connection for as long as it exists.
     let link = match NatsBus::connect_to_servers(&supervisor, &options).await {
@@ -130,7 +135,12 @@ async fn run(supervisor: Supervisor, deps: AuthCalloutDeps, counters: Arc<Callou
                 .set(&GATE_FAILS, Some(format!("NATS auth callout cannot connect: {error}")));
         }
     };
+    let lost_nodes = LostNodes::new(peers, serving.clone());
     let cutter = Cutter {
+        nodes_user: match &config.nats.login {
+            NatsLogin::Password { user, .. } => user.clone(),
+            NatsLogin::Anonymous | NatsLogin::Nkey { .. } => CalloutPublicKeys::of(&keyring).nodes,
+        },
         client: link.client(),
         projector: projector.clone(),
         entropy: entropy.clone(),
@@ -150,7 +160,7 @@ async fn run(supervisor: Supervisor, deps: AuthCalloutDeps, counters: Arc<Callou
     };
     let service = CalloutService { client: link.client(), admission: Arc::new(admission), serving };
     let exchange = networks::exchange(link.client(), &network_key, &recent_logins, &networks);
-    tokio::join!(service.run(), cutter.run(), exchange, report_link(&link, &measures.troubles));
+    tokio::join!(service.run(), cutter.run(lost_nodes), exchange, report_link(&link, &measures.troubles));
 }
 
 /// The auth callout's connection can fail while the node's other one works.

@@ -46,7 +46,7 @@ pub struct NodeDeps {
 impl NodeDeps {
     /// Uses the operating system's services and the configured NATS servers. A rehearsal connects to none.
     pub async fn system(config: &NodeConfig) -> Result<Self, NodeError> {
-        let name = format!("muster node {} ({})", config.node, config.name);
+        let name = format!("{}({})", auth_callout::connection_prefix(config.node), config.name);
         // Without the auth callout the keyring is not needed here, and the start reports what is wrong with it.
         let nats = match config.nats.gate {
             true => auth_callout::with_login(&config.nats, &keyring::load(config)?),
@@ -286,6 +286,7 @@ fn serve_terminals(
     let gate = AuthCallout::start(
         &deps.supervisor,
         AuthCalloutDeps {
+            peers: core.reports(),
             networks: networks.clone(),
             config: config.clone(),
             keyring: keyring.clone(),
