@@ -26,6 +26,9 @@ pub struct Regions {
     /// The addresses at which terminals reach a region's servers, if they differ from the servers' own host names.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub nats_names: Vec<NatsHost>,
+    /// The port on which every server also accepts WebSockets.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub websocket_port: Option<u16>,
 }
 
 /// The round trip between two regions, in milliseconds.
@@ -127,16 +130,36 @@ impl Regions {
     /// nearest first. A region without a server uses the nearest region's.
     #[must_use]
     pub fn nats_urls(&self, region: &RegionName) -> (Vec<String>, Vec<String>) {
+        self.nats_servers_by_distance(region)
+            .map(|hosts| hosts.into_iter().map(NatsHost::url).collect())
+            .into()
+    }
+
+    pub(super) fn nats_servers_by_distance(&self, region: &RegionName) -> [Vec<&NatsHost>; 2] {
         let distance =
             |host: &&NatsHost| self.round_trip(region, &host.region).unwrap_or(ROUND_TRIP_MS_ASSUMED);
         let mut servers: Vec<&NatsHost> = self.nats_servers.iter().collect();
         servers.sort_by_key(distance);
         let Some(home) = servers.first().map(|nearest| nearest.region.clone()) else {
-            return (Vec::new(), Vec::new());
+            return Default::default();
         };
         let (own, far): (Vec<_>, Vec<_>) = servers.into_iter().partition(|host| host.region == home);
-        let urls = |hosts: Vec<&NatsHost>| hosts.into_iter().map(NatsHost::url).collect();
-        (urls(own), urls(far))
+        [own, far]
+    }
+
+    pub fn check_websocket_port(&self) -> Result<()> {
+        let Some(port) = self.websocket_port else { return Ok(()) };
+        let mut hosts = BTreeSet::new();
+        match self
+            .nats_servers
+            .iter()
+            .find(|server| !hosts.insert(&server.host) || [server.port, 4222].contains(&port))
+        {
+            Some(NatsHost { host, .. }) => Err(usage(format!(
+                "--websocket: port {port} would be used twice on {host}; it needs a port of its own, and one server per host"
+            ))),
+            None => Ok(()),
+        }
     }
 }
 
@@ -182,7 +205,7 @@ pub(super) mod tests {
         let host =
             |(name, host): (&str, &str)| NatsHost { region: region(name), host: host.into(), port: 4222 };
         let servers = [("eu", "n-eu"), ("us", "n-us"), ("ap", "n-ap"), ("ap", "n-ap2")].map(host);
-        Regions { order, round_trips: trips.into(), nats_servers: servers.into(), nats_names: Vec::new() }
+        Regions { order, round_trips: trips.into(), nats_servers: servers.into(), ..Regions::default() }
     }
 
     #[test]

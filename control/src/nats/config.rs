@@ -24,8 +24,16 @@ pub(super) const INBOXES: &str = r#""*.*", "*.*.*", "*.*.*.*""#;
 /// subjects, so the cache would be useless.
 const NO_MEMORY_OF_SUBJECTS: &str = "disable_sublist_cache: true";
 
-/// The TLS handshake timeout, sized for terminals on a slow link. The server's default is 2 seconds.
-const TLS_SECONDS: u32 = 5;
+/// A TLS or WebSocket handshake takes two round trips, and a slow link has round trips of 4 seconds.
+const HANDSHAKE_SECONDS: u32 = 15;
+/// nats-server rejects a reload that changes a WebSocket setting, so a registry of a released version keeps this one.
+const RELEASED_HANDSHAKE_SECONDS: u32 = 5;
+
+/// Longer than the default heartbeat interval, because the server pings only idle connections.
+pub(super) const PING_SECONDS: u32 = 70;
+/// A load balancer in front of an existing server may depend on this interval. So does a server without auth callout,
+/// where only pings remove the connections of a dead node.
+const SHORT_PING_SECONDS: u32 = 20;
 
 /// Per-connection limits. A muster message needs 2 KiB plus its headers, an agent needs one subscription, and a node
 /// needs seven. The server disconnects clients that exceed the limits. It cannot limit the number of connections per
@@ -87,11 +95,13 @@ pub fn config_text(
     users: &[User],
     tls: Option<&ServerTls>,
     gate: Option<&CalloutPublicKeys>,
+    ping_seconds: Option<u32>,
 ) -> String {
+    let ping_seconds = ping_seconds.unwrap_or(SHORT_PING_SECONDS);
     let mut text = format!(
         "listen: {}\nserver_name: \"muster-{region}\"\nmax_payload: {PAYLOAD_BYTES_MAX}\n\
          max_connections: {CONNECTIONS_MAX}\nmax_subscriptions: {SUBSCRIPTIONS_MAX}\nmax_control_line: {CONTROL_LINE_BYTES_MAX}\n\
-         max_pending: {PENDING_BYTES_MAX}\nping_interval: \"20s\"\nping_max: 2\n{NO_MEMORY_OF_SUBJECTS}\n",
+         max_pending: {PENDING_BYTES_MAX}\nping_interval: \"{ping_seconds}s\"\nping_max: 2\n{NO_MEMORY_OF_SUBJECTS}\n",
         ConfigString(listen)
     );
     if let Some(ServerTls { certificate, key, logins_per_second }) = tls {
@@ -99,7 +109,7 @@ pub fn config_text(
         let (certificate, key) = (ConfigString(certificate.display()), ConfigString(key.display()));
         let _ = writeln!(
             text,
-            "tls {{\n  cert_file: {certificate}\n  key_file: {key}\n  timeout: {TLS_SECONDS}\n  \
+            "tls {{\n  cert_file: {certificate}\n  key_file: {key}\n  timeout: {HANDSHAKE_SECONDS}\n  \
              connection_rate_limit: {limit}\n}}"
         );
     }
@@ -108,10 +118,17 @@ pub fn config_text(
 }
 
 /// The block that opens a second port for WebSockets, with the same users and permissions as the first.
-pub(super) fn websocket_text(listen: &str, tls: &ServerTls) -> String {
+pub(super) fn websocket_text(listen: &str, tls: &ServerTls, allows_slow_links: bool) -> String {
+    // Unlike over TLS, the login follows a round trip after the handshake. This timeout does not apply to auth callout.
+    let timeouts = match allows_slow_links {
+        true => format!(
+            "handshake_timeout: \"{HANDSHAKE_SECONDS}s\"\n  authorization {{ timeout: {HANDSHAKE_SECONDS} }}"
+        ),
+        false => format!("handshake_timeout: \"{RELEASED_HANDSHAKE_SECONDS}s\""),
+    };
     let (certificate, key) = (ConfigString(tls.certificate.display()), ConfigString(tls.key.display()));
     format!(
-        "websocket {{\n  listen: {}\n  handshake_timeout: \"{TLS_SECONDS}s\"\n  \
+        "websocket {{\n  listen: {}\n  {timeouts}\n  \
          tls {{\n    cert_file: {certificate}\n    key_file: {key}\n  }}\n}}\n",
         ConfigString(listen)
     )
@@ -128,7 +145,7 @@ mod tests {
             password: "p".into(),
             may: Permissions::Source { source: "shop-1".into(), inbox: "_INBOX_dev_x.>".into() },
         }];
-        let text = config_text("127.0.0.1:4222", "home", &users, None, None);
+        let text = config_text("127.0.0.1:4222", "home", &users, None, None, None);
         assert!(text.contains(r#"publish: { allow: ["muster.v1.home.up.shop-1.>"] }"#), "{text}");
         assert!(text.contains(r#"subscribe: { allow: ["_INBOX_dev_x.>"] }"#), "{text}");
     }
@@ -137,14 +154,14 @@ mod tests {
     fn a_password_with_special_characters_is_written_as_a_string() {
         let users =
             [User { name: "nodes".into(), password: "pa\"ss\\w\tord".into(), may: Permissions::Nodes }];
-        let text = config_text("127.0.0.1:4222", "home", &users, None, None);
+        let text = config_text("127.0.0.1:4222", "home", &users, None, None, None);
         assert!(text.contains(r#"password: "pa\"ss\\w\tord", "#), "{text}");
     }
 
     #[test]
     fn nodes_may_publish_to_inboxes_but_never_as_a_nats_user() {
         let nodes = [User { name: "nodes".into(), password: "p".into(), may: Permissions::Nodes }];
-        let text = config_text("127.0.0.1:4222", "home", &nodes, None, None);
+        let text = config_text("127.0.0.1:4222", "home", &nodes, None, None, None);
         assert!(text.contains(r#"publish: { allow: ["*.*", "*.*.*", "*.*.*.*"] }"#), "{text}");
         assert!(!text.contains("allow_responses"), "{text}");
     }

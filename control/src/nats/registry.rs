@@ -1,7 +1,7 @@
 //! The operator's registry of NATS users (sources). Its directory contains `sources.json` (with passwords, mode 0600),
 //! the `nats.conf` generated from it, and a password file for each user.
 
-use super::config::{Permissions, ServerTls, User, config_text, websocket_text};
+use super::config::{PING_SECONDS, Permissions, ServerTls, User, config_text, websocket_text};
 use crate::dirs::create_dir;
 use anyhow::{Context, Result, bail};
 use data_encoding::HEXLOWER;
@@ -38,6 +38,12 @@ pub struct Registry {
     /// Where the server listens for WebSockets; only with `tls`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     websocket: Option<String>,
+    /// False in a registry of a released version, until the WebSocket listener is set again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    websocket_allows_slow_links: bool,
+    /// How long a connection may be idle before the server pings it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    ping_seconds: Option<u32>,
     sources: BTreeMap<SourceName, SourceEntry>,
     /// None means that only users in the server's configuration can log in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -135,6 +141,8 @@ impl Registry {
             nodes_password: nodes_password.to_owned(),
             tls,
             websocket: None,
+            websocket_allows_slow_links: false,
+            ping_seconds: None,
             sources: BTreeMap::new(),
             gate: None,
             dir: dir.to_owned(),
@@ -176,6 +184,11 @@ impl Registry {
         self.save()
     }
 
+    pub fn set_ping_interval(&mut self, seconds: u32) -> Result<()> {
+        self.ping_seconds = Some(seconds);
+        self.save()
+    }
+
     /// Makes the server listen for WebSockets at this `host:port`. `None` disables WebSockets.
     pub fn set_websocket(&mut self, listen: Option<String>) -> Result<()> {
         if let Some(listen) = &listen {
@@ -191,6 +204,7 @@ impl Registry {
                 return Err(usage("WebSockets need a certificate; create one with `muster source certify`"));
             }
         }
+        self.websocket_allows_slow_links = listen.is_some();
         self.websocket = listen;
         self.save()
     }
@@ -200,6 +214,10 @@ impl Registry {
     pub fn open_gate(&mut self, keyring: &Keyring) -> Result<()> {
         if self.sources.contains_key(GATE) {
             bail!("a source is named `{GATE}`, which is reserved for NATS auth callout; rename it first");
+        }
+        // Only a new registry, whose server has no terminals yet.
+        if !self.has_gate() && self.sources.is_empty() {
+            self.ping_seconds.get_or_insert(PING_SECONDS);
         }
         self.gate = Some(CalloutKeysFile::of(keyring));
         self.save()
@@ -304,10 +322,16 @@ impl Registry {
         let text = serde_json::to_string_pretty(self).context("writing the sources")?;
         write_secret(&self.dir.join(SOURCES_FILE), text.as_bytes())?;
         let gate = self.gate.as_ref().map(|gate| &gate.public);
-        let mut config =
-            config_text(&self.listen, self.region.as_str(), &self.users(), self.tls.as_ref(), gate);
+        let mut config = config_text(
+            &self.listen,
+            self.region.as_str(),
+            &self.users(),
+            self.tls.as_ref(),
+            gate,
+            self.ping_seconds,
+        );
         if let (Some(listen), Some(tls)) = (&self.websocket, &self.tls) {
-            config.push_str(&websocket_text(listen, tls));
+            config.push_str(&websocket_text(listen, tls, self.websocket_allows_slow_links));
         }
         write_secret(&self.config_file(), config.as_bytes())
     }

@@ -84,7 +84,7 @@ pub async fn start_with_tls(
     let mut child = spawn_server(
         binary,
         dir,
-        &config_text(&address.to_string(), super::REGION, users, tls.as_ref(), gate),
+        &config_text(&address.to_string(), super::REGION, users, tls.as_ref(), gate, None),
     )?;
     let (url, first) = (format!("nats://{address}"), users.first().context("a nats-server needs a user")?);
     let what = format!("nats-server on {address} accepts {}; see {}", first.name, child.log());

@@ -96,7 +96,8 @@ impl World {
             users.push(sources::terminal_user(&sources::shop(number), terminal.device));
         }
         let config = dir.path().join("nats.conf");
-        std::fs::write(&config, config_text("0.0.0.0:4222", region.as_str(), &users, None, None)).unwrap();
+        std::fs::write(&config, config_text("0.0.0.0:4222", region.as_str(), &users, None, None, None))
+            .unwrap();
         let arguments = ["--config", config.to_str().unwrap()];
         let nats = start("muster-nats", &nats_name, &[], &arguments, &bus, dir.path());
         terminals.connect(&nats.name, 2);

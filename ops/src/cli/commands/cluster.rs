@@ -159,6 +159,10 @@ pub(crate) struct InitArguments {
     /// that of a load balancer: HOST or HOST@REGION, where HOST can be HOST:PORT; can be repeated
     #[arg(long, value_name = "HOST[@REGION]", requires = "nats_host", conflicts_with = "nats")]
     nats_name: Vec<String>,
+    /// Also accept terminals over WebSockets on this port, for networks and proxies that allow only HTTPS, and add the
+    /// wss:// URLs to terminals.toml [default port: 443]
+    #[arg(long, value_name = "PORT", num_args = 0..=1, default_missing_value = "443", requires = "nats_host", conflicts_with = "nats")]
+    websocket: Option<std::num::NonZeroU16>,
     /// Round-trip time in milliseconds between two regions, as measured by ping: REGION:REGION=MS; once per
     /// pair. The longest time between nodes determines the Raft timeouts
     #[arg(long, value_name = "A:B=MS", value_delimiter = ',')]
@@ -361,13 +365,14 @@ impl InitArguments {
     }
 
     fn regions(&self, nodes: &[NodePlan]) -> Result<Regions> {
-        let mut regions = Regions::default();
+        let mut regions = Regions { websocket_port: self.websocket.map(u16::from), ..Regions::default() };
         nodes.iter().for_each(|node| regions.add(&node.region));
         for text in &self.nats_host {
             let server = nats_host("--nats-host", text, &self.region)?;
             regions.add(&server.region);
             regions.nats_servers.push(server);
         }
+        regions.check_websocket_port()?;
         for text in &self.nats_name {
             let name = nats_host("--nats-name", text, &self.region)?;
             if !regions.nats_regions().any(|region| *region == name.region) {

@@ -2,6 +2,7 @@
 
 mod auth_callout;
 mod bans;
+mod keepalive;
 mod websocket;
 
 use crate::cli::shared::options::Global;
@@ -24,6 +25,7 @@ pub(crate) enum SourceCommand {
     AuthCallout(auth_callout::AuthCalloutArguments),
     Websocket(websocket::WebsocketArguments),
     Limit(LimitArguments),
+    Keepalive(keepalive::KeepaliveArguments),
     Add(AddArguments),
     /// Remove a source
     Remove {
@@ -165,6 +167,7 @@ pub(crate) async fn run(global: &Global, command: SourceCommand) -> Result<()> {
         SourceCommand::Init(arguments) => init(global, arguments),
         SourceCommand::Certify(arguments) => certify(global, &arguments),
         SourceCommand::Limit(arguments) => limit(global, &arguments),
+        SourceCommand::Keepalive(arguments) => keepalive::set(global, &arguments),
         SourceCommand::Add(arguments) => add(global, arguments),
         SourceCommand::Remove { source, place } => remove(global, &source, &place.dir),
         SourceCommand::List(place) => list(global, &place.dir),
