@@ -54,6 +54,10 @@ faults! {
     WrongCode => "wrong_code",
     /// An update failed, and the boot loader started the other slot.
     UpdateFellBack => "update_fell_back",
+    /// The terminal is suspended for minutes to days, and its agent then continues without a restart.
+    Standby => "standby",
+    /// A firewall drops a terminal's or a whole site's connections to NATS for minutes to hours.
+    BlockedPort => "blocked_port",
 }
 
 /// How often each kind happened.

@@ -67,6 +67,8 @@ pub(crate) struct Terminal {
     pub wanted_until: u64,
     /// Its next scheduled wake-up, if any.
     pub wakes: Option<u64>,
+    /// Until when a firewall drops its packets.
+    pub blocked_until: u64,
     /// Its ID as it is printed.
     pub name: String,
     /// How often a code was typed since the last boot.
@@ -75,6 +77,8 @@ pub(crate) struct Terminal {
     /// What the flash held when the terminal booted last.
     flash_at_boot: Image,
     running: Option<RunningAgent>,
+    /// The agent during standby, and when that began.
+    suspended: Option<(RunningAgent, u64)>,
     boots: u32,
     story: VecDeque<(u64, Fault)>,
 }
@@ -114,6 +118,8 @@ impl Terminal {
             licenses: 0,
             wanted_until: 0,
             wakes: None,
+            blocked_until: 0,
+            suspended: None,
             name: device.to_string(),
             typed: 0,
             flash: SimulatedFlash::holding(&switched_off.flash),
@@ -128,7 +134,7 @@ impl Terminal {
         self.running.is_some()
     }
 
-    /// The number of boots. Answers to an earlier boot are dropped.
+    /// The number of boots and wake-ups. Answers from before the last one are dropped.
     pub fn boots(&self) -> u32 {
         self.boots
     }
@@ -172,6 +178,19 @@ impl Terminal {
         machine.handle_started(Now { monotonic_millis: 0, wall: self.clock.now(millis) }, chance);
         self.running = Some(RunningAgent { machine, state, since: millis });
         Power::On
+    }
+
+    pub fn suspend(&mut self, millis: u64) {
+        self.suspended = self.running.take().map(|agent| (agent, millis));
+    }
+
+    /// Returns false if the terminal was not in standby.
+    pub fn end_standby(&mut self, millis: u64, chance: &mut Chance) -> bool {
+        let Some((mut agent, since)) = self.suspended.take() else { return false };
+        let now = Now { monotonic_millis: millis - agent.since, wall: self.clock.now(millis) };
+        agent.machine.handle_standby(millis - since, now, chance);
+        (self.running, self.boots) = (Some(agent), self.boots + 1);
+        true
     }
 
     /// The customer types a code, whether the terminal asks for one or not.
@@ -243,7 +262,7 @@ impl Terminal {
     }
 
     pub fn lose_power(&mut self, chance: &mut Chance) {
-        self.running = None;
+        (self.running, self.suspended) = (None, None);
         self.flash.lose_power(chance);
     }
 
@@ -259,11 +278,13 @@ impl Terminal {
 
     /// Replaces the flash by an empty one.
     pub fn forget_state(&mut self) {
+        self.suspended = None;
         self.flash = SimulatedFlash::default();
     }
 
     /// The flash of a terminal that is off loses all writes since the last boot.
     pub fn lose_writes(&mut self) {
+        self.suspended = None;
         self.flash = SimulatedFlash::holding(&self.flash_at_boot);
     }
 

@@ -7,7 +7,7 @@ use crate::clock::{DAY, HOUR, MINUTE, SECOND, WallClock};
 use crate::cluster::{LAG_USUAL, NODES};
 use crate::fault::Fault;
 use crate::fleet::{self, Size};
-use crate::life::{EVENINGS, Site};
+use crate::life::{EVENINGS, Life, Site};
 use crate::rules::Rules;
 use crate::terminal::{ConnectionOrigin, Power};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -40,6 +40,9 @@ mod of_evenings {
     pub const RESTARTS: u64 = 300;
     pub const POWER_CUTS: u64 = 300;
     pub const ROAMS: u64 = 20;
+    pub const SHORT_STANDBY: u64 = 200;
+    pub const ENDS_IN_STANDBY: u64 = 300;
+    pub const BLOCKED_PORT: u64 = 30;
 }
 
 /// A scheduled event.
@@ -48,6 +51,8 @@ pub(super) enum Incident {
     Restart(usize),
     PowerCut(usize),
     Roams(usize),
+    Standby(usize),
+    PortIsBlocked(usize),
     /// After an outage or a stay at another place.
     ReturnsHome(usize),
     /// The region's servers do not answer, so the agent uses another region's.
@@ -134,6 +139,8 @@ impl World<'_> {
             (of_evenings::RESTARTS, Incident::Restart(terminal)),
             (of_evenings::POWER_CUTS, Incident::PowerCut(terminal)),
             (of_evenings::ROAMS, Incident::Roams(terminal)),
+            (of_evenings::SHORT_STANDBY, Incident::Standby(terminal)),
+            (of_evenings::BLOCKED_PORT, Incident::PortIsBlocked(terminal)),
         ];
         for (permille, what) in chances {
             if self.chance.happens(permille) {
@@ -147,6 +154,11 @@ impl World<'_> {
         let now = self.now();
         if self.terminals[terminal].is_on() || self.terminals[terminal].wanted_until <= now {
             return;
+        }
+        let one = &mut self.terminals[terminal];
+        if one.end_standby(now, &mut self.chance) {
+            self.cluster.note_login(one.device, one.place.network);
+            return self.settle(terminal);
         }
         let is_troubled = self.packet_faults.lost > 0;
         if is_troubled {
@@ -194,19 +206,42 @@ impl World<'_> {
         self.fault(terminal, Fault::HardwareExchanged);
     }
 
-    /// In an orderly way, or by cutting the power.
+    /// Into standby, in an orderly way, or by cutting the power.
     pub(super) fn switch_off(&mut self, terminal: usize) {
         let now = self.now();
         let one = &mut self.terminals[terminal];
         if one.wanted_until > now || !one.is_on() {
             return;
         }
-        if self.chance.happens(500) || self.packet_faults.lost == 0 {
+        if self.packet_faults.lost > 0 && self.chance.happens(of_evenings::ENDS_IN_STANDBY) {
+            self.suspend(terminal);
+        } else if self.chance.happens(500) || self.packet_faults.lost == 0 {
             self.terminals[terminal].stop(now, &mut self.chance);
         } else {
             self.terminals[terminal].lose_power(&mut self.chance);
             self.fault(terminal, Fault::PowerCut);
         }
+    }
+
+    fn suspend(&mut self, terminal: usize) {
+        let now = self.now();
+        self.terminals[terminal].suspend(now);
+        self.fault(terminal, Fault::Standby);
+    }
+
+    /// A hotel's or a shop's firewall can affect all of its terminals.
+    fn block_port(&mut self, terminal: usize) {
+        let (until, is_shared) = (
+            self.now() + self.chance.spread(2 * MINUTE, 6 * HOUR),
+            self.base.lives[terminal] != Life::Carrier && self.chance.happens(100),
+        );
+        let network = self.terminals[terminal].place.network;
+        for (at, one) in self.terminals.iter_mut().enumerate() {
+            if at == terminal || is_shared && one.place.network == network {
+                one.blocked_until = until;
+            }
+        }
+        self.fault(terminal, Fault::BlockedPort);
     }
 
     /// The power failed while the terminal wrote or sent. It is switched on again later.
@@ -231,7 +266,13 @@ impl World<'_> {
                 let back = self.chance.spread(2 * SECOND, 10 * MINUTE);
                 self.plan(back, Event::SwitchOn(terminal));
             }
-            Incident::Restart(_) | Incident::PowerCut(_) => {}
+            Incident::Standby(terminal) if self.terminals[terminal].is_on() => {
+                self.suspend(terminal);
+                let back = self.chance.spread(10 * SECOND, HOUR);
+                self.plan(back, Event::SwitchOn(terminal));
+            }
+            Incident::Restart(_) | Incident::PowerCut(_) | Incident::Standby(_) => {}
+            Incident::PortIsBlocked(terminal) => self.block_port(terminal),
             Incident::Roams(terminal) => {
                 self.fault(terminal, Fault::Roaming);
                 let region = self.chance.index(NODES);

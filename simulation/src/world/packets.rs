@@ -41,6 +41,9 @@ impl World<'_> {
 
     /// The delay of each copy of a packet from or to this terminal; no copy if it is lost.
     fn delays(&mut self, terminal: usize) -> [Option<u64>; 2] {
+        if self.now() < self.terminals[terminal].blocked_until {
+            return [None, None];
+        }
         let PacketFaults { lost, late, doubled } = self.packet_faults;
         let usual = self.chance.between(USUAL[0], USUAL[1]);
         let fate = self.chance.below(1_000);
