@@ -1,0 +1,202 @@
+"""Standby, NATs, proxies, slow links and load balancers: docs/networks.md."""
+
+import os
+import signal
+import socket
+import time
+from pathlib import Path
+
+from fleet import HOST, QUICK, Cluster, Terminal, block, muster, report_time, start, stop, throughout, until, until_listening
+from wire import shell
+
+TLS, WSS = f"tls://{HOST}:4222", f"wss://{HOST}"
+
+
+def case_standby():
+    # A full run also outlasts the access token.
+    lease, standby = (14, 16) if QUICK else (180, 330)
+    cluster = Cluster("--heartbeat-ms 3000" if QUICK else "")
+    cluster.set_lease(lease)
+    cluster.start_site()
+    terminal = Terminal()
+    license = muster(f"license create --reference 1 --customer 1 --plan basic --device {terminal.device} --reason test")["license"]["license"]
+    muster(f"license pay {license} --reference 1 --endless --reason test")
+    terminal.allow_standby()
+    terminal.start()
+    terminal.start_local_proxy()
+    with terminal.standby():
+        time.sleep(standby)
+    woke = time.monotonic()
+    assert terminal.is_served(), "the player's first request succeeds"
+    until("the lease is renewed", lambda: terminal.state()["play"])
+    report_time("playing after standby", time.monotonic() - woke, 5)
+    assert terminal.state()["until"] > time.time() * 1000
+
+    if not QUICK:
+        with terminal.standby():
+            time.sleep(15)
+        report_time("playing after a short standby", until("it plays", terminal.is_served), 5)
+
+    # This time, the network takes a while to come back.
+    with terminal.standby():
+        terminal.wire.set_route(False)
+        time.sleep(standby)
+    throughout(8, "the screen says connecting", lambda: terminal.state()["why_not"] == "CONNECTING")
+    assert not terminal.state()["connected"]
+    terminal.wire.set_route(True)
+    report_time("playing after the network is back", until("it plays", lambda: terminal.state()["play"] and terminal.is_served()), 5)
+    cluster.assert_nobody_is_flagged()
+
+
+def case_forgetful_nat():
+    Cluster()
+    terminal = Terminal()
+    terminal.activate()
+    terminal.wire.forget_connections()
+    report_time("a code on a dead connection", terminal.enter_code(), 30)
+
+
+def case_silent_cluster():
+    """Nobody could log in again, so a terminal must keep its connection."""
+    cluster, terminal = Cluster("--heartbeat-ms 3000" if QUICK else ""), Terminal()
+    terminal.start()
+    until("it asks for a code", lambda: terminal.state()["ask_code"])
+    connections = len(terminal.wire.connections)
+    cluster.nodes[0].send_signal(signal.SIGSTOP)
+    throughout(25 if QUICK else 150, "it stays connected", lambda: len(terminal.wire.connections) == connections)
+    cluster.nodes[0].send_signal(signal.SIGCONT)
+    terminal.enter_code()
+
+
+def case_frozen_node():
+    cluster = Cluster(nodes=3)
+
+    def of_node(node):
+        return [it["cid"] for it in cluster.connections() if it.get("name", "").startswith(f"muster node {node} ")]
+
+    until("all nodes are connected", lambda: all(len(of_node(node)) >= 2 for node in [1, 2, 3]))
+    others = of_node(1) + of_node(2)
+    cluster.nodes[2].send_signal(signal.SIGSTOP)
+    report_time("closing a frozen node's connections", until("they are closed", lambda: not of_node(3)), 30)
+    assert of_node(1) + of_node(2) == others
+    cluster.nodes[2].send_signal(signal.SIGCONT)
+    until("it is back", lambda: len(of_node(3)) >= 2)
+
+
+def case_http_proxy():
+    Cluster().start_site()
+    Path("tinyproxy.conf").write_text("Port 3128\nTimeout 600\nBasicAuth shop open-sesame\nConnectPort 443\n")
+    start("tinyproxy", "tinyproxy -d -c tinyproxy.conf")
+    until_listening(3128)
+    terminal = Terminal()
+    terminal.wire.open_ports = {3128}
+    terminal.configure(top='proxy_file = "proxy"')
+    Path(terminal.name, "proxy").write_text(f"http://shop:close-sesame@{HOST}:3128\r\n")
+    findings = terminal.doctor()
+    assert "NATS_PROXY" in findings and "sesame" not in str(findings), findings
+    terminal.start()
+    Path(terminal.name, "proxy").write_text(f"http://shop:open-sesame@{HOST}:3128\r\n")
+    terminal.enter_code()
+    terminal.start_local_proxy()
+    assert "sesame" not in shell("cat terminal*.log")
+
+
+def case_only_port_443():
+    Cluster()
+    terminal = Terminal()
+    terminal.wire.open_ports = {443}
+    terminal.activate()
+    # The first address of a name accepts connections, but is no NATS server.
+    shell("printf '127.0.0.1 localhost\\n::1 localhost\\n' >hosts; mount --bind hosts /etc/hosts")
+    terminal.stop()
+    terminal.wire.enter = []
+    terminal.configure(urls=["wss://localhost:8443"])
+    Path("haproxy.cfg").write_text(f"listen dead\n bind [::1]:8443\nlisten alive\n bind 127.0.0.1:8443\n server nats {HOST}:443\n")
+    start("haproxy", "haproxy -n 100 -f haproxy.cfg")
+    until_listening(8443)
+    terminal.activate()
+
+
+def case_slow_link():
+    Cluster()
+    terminals = [Terminal(), Terminal()]
+    for terminal, url in zip(terminals, [TLS, WSS]):
+        terminal.wire.round_trip = 4
+        terminal.configure(urls=[url])
+        terminal.start()
+    for terminal in terminals:
+        until("it has logged in", lambda it=terminal: it.state()["connected"])
+        if not QUICK:
+            terminal.enter_code()
+            assert len(terminal.wire.connections) == 1 and "NATS_ANSWERED" in terminal.doctor()
+
+
+def case_server_without_nodes():
+    """With MUSTER_RELEASED, the released agent is tested too."""
+    Cluster()
+    shell("sed 's/:4222/:5222/; s/:443/:5443/' cluster/nats/home/nats.conf >cluster/nats/home/alone.conf")
+    start("alone", "env -C cluster/nats/home nats-server --config alone.conf")
+    until_listening(5443)
+    for folder in ["", *([os.environ["MUSTER_RELEASED"] + "/"] if "MUSTER_RELEASED" in os.environ else [])]:
+        terminal = Terminal()
+        terminal.agent = folder + terminal.agent
+        terminal.configure(urls=[f"tls://{HOST}:5222", f"wss://{HOST}:5443", TLS])
+        report_time(f"failing over, {'released' if folder else 'this'} agent", terminal.activate(), 20)
+
+
+def case_captive_portal():
+    Cluster()
+    shell("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=portal.example -keyout portal.pem -out - >cert; cat cert >>portal.pem")
+    Path("haproxy.cfg").write_text("frontend portal\n mode http\n bind :8443 ssl crt portal.pem\n bind :8080\n redirect location /login\n")
+    start("haproxy", "haproxy -n 100 -f haproxy.cfg")
+    until_listening(8443)
+    terminal = Terminal()
+    for port in [8443, 8080]:
+        terminal.configure(urls=[f"wss://{HOST}:{port}"])
+        assert "NATS_INTERCEPTED" in (findings := terminal.doctor()), findings
+    terminal.configure()
+    shell(f"cp cluster/ca.pem {terminal.name}/ca.pem")
+    assert "NATS_TLS" in (findings := terminal.doctor()) and "NATS_INTERCEPTED" not in findings, findings
+
+
+def case_connection_limit():
+    cluster, terminal = Cluster(), Terminal()
+    stop(cluster.nodes[0])
+    stop(cluster.nats)
+    cluster.start_nats('include "server.conf"\nmax_connections: 1')
+    terminal.wire.round_trip = 0.05
+    for url in [TLS, WSS]:
+        with socket.create_connection((HOST, 4222)) as occupant:
+            occupant.recv(1)
+            terminal.configure(urls=[url])
+            assert "NATS_LIMIT" in (findings := terminal.doctor()), findings
+        until("the place is free", lambda: not cluster.connections())
+
+
+def case_haproxy():
+    cluster = Cluster()
+    stop(cluster.nats)
+    cluster.start_nats(block("networks.md", "proxy_protocol").replace("10.0.0.11", "127.0.0.1"))
+    Path("haproxy.cfg").write_text(block("networks.md", "send-proxy-v2").replace("10.0.0.11", "127.0.0.1"))
+    start("haproxy", "haproxy -n 100 -f haproxy.cfg")
+    cluster.until_ready()
+    terminals = [Terminal(), Terminal()]
+    for terminal in terminals:
+        terminal.configure(urls=[TLS])
+        terminal.activate()
+    connections = {it["ip"]: it["cid"] for it in cluster.connections() if it.get("name") == "muster-agent"}
+    assert set(connections) == {it.wire.address for it in terminals}
+    throughout(1 if QUICK else 200, "they stay connected", lambda: set(connections.values()) <= {it["cid"] for it in cluster.connections()})
+
+
+def slow_case_short_idle_timeout():
+    """Debian's HAProxy configuration closes a connection after 50 idle seconds."""
+    Cluster()
+    Path("haproxy.cfg").write_text(f"listen nats\n bind :5222\n timeout client 50s\n timeout server 50s\n server nats {HOST}:4222\n")
+    start("haproxy", "haproxy -n 100 -f haproxy.cfg")
+    terminal = Terminal()
+    terminal.configure(urls=[f"tls://{HOST}:5222"])
+    terminal.activate()
+    time.sleep(300)
+    connections = len(terminal.wire.connections)
+    throughout(240, "it stays connected", lambda: len(terminal.wire.connections) == connections)

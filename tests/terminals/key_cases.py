@@ -1,0 +1,182 @@
+"""Slow, failed and replaced chips: docs/hardware-keys.md."""
+
+import json
+import signal
+import subprocess
+import time
+from pathlib import Path
+
+from fleet import QUICK, ROOT, SITE, Cluster, Terminal, muster, start, stop, throughout, until
+from wire import shell
+
+SHORT_TIMERS = "grace_ms = 2000\n[timing]\nbackoff_max_ms = 2000" if QUICK else ""
+
+
+def start_tpm(name):
+    shell(f"mkdir -p {name}; rm -f {name}/socket")
+    process = start(name, f"swtpm socket --tpm2 --tpmstate dir={name} --server type=unixio,path={name}/socket --flags not-need-init")
+    until("the TPM has started", Path(name, "socket").exists)
+    return process
+
+
+def use_tpm(terminal, name, settings=SHORT_TIMERS):
+    terminal.configure(tables=f'[hardware_key]\ntpm = "../{name}/socket"\n{settings}')
+
+
+def bound_terminal(settings=SHORT_TIMERS):
+    terminal = Terminal()
+    use_tpm(terminal, "tpm", settings)
+    terminal.activate()
+    muster(f"device bind {terminal.device} --reason test --yes")
+    return terminal
+
+
+def token(terminal, options=""):
+    return terminal.run(f"access-token --url {SITE} --file {terminal.name}/token {options}")
+
+
+def until_refused(terminal):
+    until("the key is refused", lambda: terminal.state()["why_not"] == "HARDWARE_KEY")
+
+
+def fails(script):
+    return subprocess.run(["bash", "-c", script], check=False).returncode != 0
+
+
+def case_busy_tpm():
+    Cluster().start_site()
+    tpm, terminal = start_tpm("tpm"), bound_terminal(settings="")
+    valid = token(terminal)
+    session = Path(terminal.name, "token.session")
+    if QUICK:
+        session.write_text(json.dumps(json.loads(session.read_text()) | {"due_at": 0}))
+    else:
+        time.sleep(json.loads(token(terminal, "--json"))["renew_in"] + 1)
+    tpm.send_signal(signal.SIGSTOP)
+    throughout(10, "it keeps its token", lambda: token(terminal) == valid and terminal.state()["play"])
+    assert terminal.state()["hardware_key_retrying"]
+    tpm.send_signal(signal.SIGCONT)
+    until("the token is renewed", lambda: token(terminal) != valid)
+
+    # The TPM appears late at boot.
+    terminal.stop()
+    stop(tpm)
+    terminal.start()
+    throughout(4, "it plays", lambda: terminal.state()["play"])
+    assert terminal.device not in shell("muster device list --hardware-key refused")
+    start_tpm("tpm")
+    throughout(3, "it plays", lambda: terminal.state()["play"])
+    token(terminal, "--renew")
+
+
+def case_chip_recovers_offline():
+    Cluster().start_site()
+    tpm, terminal = start_tpm("tpm"), bound_terminal()
+    stop(tpm)
+    until("a player gets no token", lambda: not token(terminal, "--renew || true"))
+    until_refused(terminal)
+    terminal.wire.open_ports = {8080}
+    if not QUICK:
+        time.sleep(120)
+    start_tpm("tpm")
+    until("it plays", lambda: terminal.state()["play"])
+    token(terminal, "--renew")
+
+
+def case_replaced_chip():
+    cluster = Cluster("--heartbeat-ms 2000" if QUICK else "")
+    cluster.start_site()
+    for name in ["tpm", "spare", "pirate"]:
+        start_tpm(name)
+    owner = Terminal()
+    use_tpm(owner, "tpm")
+    owner.activate()
+    node = "--config cluster/nodes/1/node.toml"
+    shell(f"muster cluster backup {node} --to backups; muster device bind {owner.device} --reason test")
+    owner.stop()
+    copy = Terminal(owner)
+    for terminal, chip in [(copy, "pirate"), (owner, "spare")]:
+        use_tpm(terminal, chip)
+        terminal.start()
+        until_refused(terminal)
+
+    def replace_key():
+        muster(f"device bind {owner.device} --replace --key {owner.run('hardware-key public').strip()} --reason test")
+        until("only the owner is served", lambda: token(owner, "--renew") and not token(copy, "--renew || true") and owner.state()["play"], 180)
+        throughout(8 if QUICK else 200, "the owner plays", lambda: owner.state()["play"])
+        assert token(owner, "--renew") and not owner.state()["ask_code"] and muster("flag list") == []
+
+    replace_key()
+    stop(cluster.nodes[0])
+    shell(f"rm -r cluster/nodes/1/data; muster cluster restore {node} --from backups --until latest")
+    cluster.start_node(1)
+    until("the restore has admitted the copy", lambda: copy.state()["play"])
+    time.sleep(8 if QUICK else 300)
+    replace_key()
+
+
+def case_many_failed_chips():
+    Cluster("--heartbeat-ms 2000" if QUICK else "")
+    tpm, terminals = start_tpm("tpm"), [bound_terminal() for _ in range(10)]
+    stop(tpm)
+
+    def is_reported():
+        return "HARDWARE_KEYS_REFUSED" in shell("muster cluster status --json || true")
+
+    for group in [terminals[1:], terminals[:1]]:
+        assert not is_reported()
+        for terminal in group:
+            terminal.stop()
+            terminal.start()
+        until_refused(group[-1])
+        time.sleep(5 if QUICK else 150)
+    until("the health issue is raised", is_reported)
+
+    # Once unbound, a dead key is neither listed nor bound again.
+    terminals[0].stop()
+    muster(f"device unbind {terminals[0].device} --reason test --yes")
+    assert "dev_" not in shell("muster device list --hardware-key proven")
+    assert fails(f"muster device bind {terminals[0].device} --reason test --yes")
+
+
+def case_pkcs11_pin():
+    Cluster()
+    terminal, here = Terminal(), Path.cwd()
+    shell(f"""
+        mkdir -p token slow; echo "directories.tokendir = $PWD/token" >softhsm.conf
+        echo "export MODULE=/usr/lib/softhsm/libsofthsm2.so TOKEN=box KEY_ID=01 PIN=1234 SOFTHSM2_CONF=$PWD/softhsm.conf" >token.conf
+        echo "WRONG_PIN=$PWD/{terminal.name}/state/wrong-pin" >>token.conf
+        . ./token.conf
+        softhsm2-util --init-token --free --label box --pin 1234 --so-pin 5678
+        pkcs11-tool --module $MODULE --token-label box --login --pin 1234 --keypairgen --key-type EC:prime256v1 --id 01
+    """)
+    terminal.configure(tables=f'[hardware_key]\nhelper = ["{ROOT}/edge-agent/examples/hardware-key/pkcs11.sh", "{here}/token.conf"]')
+    assert "HARDWARE_KEY_WORKS" in terminal.doctor()
+    assert not list(Path(terminal.name, "state").iterdir()), "a check leaves nothing behind"
+
+    Path("slow/pkcs11-tool").write_text(f'#!/bin/sh\ncase $* in *--login*) echo >>{here}/logins; sleep 5;; esac\nexec /usr/bin/pkcs11-tool "$@"\n')
+    shell("chmod +x slow/*; echo PIN=9999 PATH=$PWD/slow:/usr/bin:/bin >>token.conf")
+    terminal.activate()
+    time.sleep(8 if QUICK else 90)
+    assert "HARDWARE_KEY_FAILED" in terminal.doctor() and Path("logins").read_text() == "\n"
+
+
+def case_firmware_breaks_the_tpm():
+    Cluster()
+    terminal, here = Terminal(), Path.cwd()
+    start_tpm("tpm")
+    start_tpm("reseeded")
+    shell(f"""mkdir bin run; printf '#!/bin/sh\\ntouch {here}/"$1"\\n' >bin/mender-update; chmod +x bin/*; ln -s "$(command -v muster-agent)" bin""")
+    script = ["/usr/bin/env", f"PATH={here}/bin:/usr/bin:/bin", f"{ROOT}/edge-agent/examples/update/mender.sh"]
+    paths = [f"{here}/{terminal.name}/state", f"{here}/run", f"{here}/{terminal.name}/agent.toml"]
+    use_tpm(terminal, "tpm")
+    subprocess.run([*script, "install", *paths], check=True, env={"MUSTER_UPDATE_URL": "image"})
+    shell("rm install run/*")
+    log = Path(f"{terminal.name}.log")
+    for chip in ["missing", "reseeded", "tpm"]:
+        log.unlink(missing_ok=True)
+        use_tpm(terminal, chip, f"[hooks]\nfull = {[*script, 'commit', *paths]}")
+        terminal.start()
+        until("the hook has run", lambda: 'hook="full"' in log.read_text())
+        assert Path("commit").exists() == (chip == "tpm")
+        terminal.stop()
