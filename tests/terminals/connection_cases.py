@@ -3,10 +3,23 @@
 import os
 import signal
 import socket
+import threading
 import time
 from pathlib import Path
 
-from fleet import HOST, QUICK, Cluster, Terminal, block, muster, report_time, start, stop, throughout, until, until_listening
+from fleet import (
+    HOST,
+    QUICK,
+    Cluster,
+    Terminal,
+    block,
+    report_time,
+    start,
+    stop,
+    throughout,
+    until,
+    until_listening,
+)
 from wire import shell
 
 TLS, WSS = f"tls://{HOST}:4222", f"wss://{HOST}"
@@ -19,10 +32,9 @@ def case_standby():
     cluster.set_lease(lease)
     cluster.start_site()
     terminal = Terminal()
-    license = muster(f"license create --reference 1 --customer 1 --plan basic --device {terminal.device} --reason test")["license"]["license"]
-    muster(f"license pay {license} --reference 1 --endless --reason test")
     terminal.allow_standby()
-    terminal.start()
+    terminal.activate()
+    assert terminal.state()["seconds_left"] <= lease
     terminal.start_local_proxy()
     with terminal.standby():
         time.sleep(standby)
@@ -45,6 +57,16 @@ def case_standby():
     assert not terminal.state()["connected"]
     terminal.wire.set_route(True)
     report_time("playing after the network is back", until("it plays", lambda: terminal.state()["play"] and terminal.is_served()), 5)
+
+    # However long a renewal takes, the player's request waits for it.
+    terminal.wire.open_ports = {8080}
+    terminal.stop()
+    time.sleep(lease + 1)
+    shell(f"rm {terminal.name}/url*")
+    terminal.start()
+    threading.Timer(3, lambda: setattr(terminal.wire, "open_ports", None)).start()
+    assert terminal.state()["why_not"] == "EXPIRED"
+    terminal.start_local_proxy(retries=False)
     cluster.assert_nobody_is_flagged()
 
 
@@ -99,6 +121,10 @@ def case_http_proxy():
     terminal.enter_code()
     terminal.start_local_proxy()
     assert "sesame" not in shell("cat terminal*.log")
+    terminal.stop()
+    shell(f"sed -i /apps.player/d {terminal.name}/agent.toml")
+    terminal.start()
+    assert terminal.ask(ask="proxy")["refused"] == "NOT_ALLOWED"
 
 
 def case_only_port_443():

@@ -195,11 +195,12 @@ class Terminal:
         self.start()
         return self.enter_code()
 
-    def start_local_proxy(self) -> None:
+    def start_local_proxy(self, retries: bool = True) -> None:
         """It cannot read the agent's configuration, like a player's user."""
         command = f"muster-agent proxy --socket {self.name}/license.sock --url {SITE} --listen 127.0.0.1:7610 --url-file {self.name}/url"
         self.processes.append(start(f"{self.name}-proxy", f"env {self.environment} {command}", self.wire.enter))
-        until("the terminal is served", self.is_served)
+        until("it has started", Path(self.name, "url").exists)
+        until("the terminal is served", self.is_served, 90 if retries else 0)
 
     def is_served(self) -> bool:
         return self.device in shell(f'url=$(cat {self.name}/url); curl -sS --max-time 40 "${{url%/}}/hello" | tee /dev/stderr', self.wire.enter)

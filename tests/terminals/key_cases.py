@@ -6,7 +6,18 @@ import subprocess
 import time
 from pathlib import Path
 
-from fleet import QUICK, ROOT, SITE, Cluster, Terminal, muster, start, stop, throughout, until
+from fleet import (
+    QUICK,
+    ROOT,
+    SITE,
+    Cluster,
+    Terminal,
+    muster,
+    start,
+    stop,
+    throughout,
+    until,
+)
 from wire import shell
 
 SHORT_TIMERS = "grace_ms = 2000\n[timing]\nbackoff_max_ms = 2000" if QUICK else ""
@@ -103,15 +114,30 @@ def case_replaced_chip():
     def replace_key():
         muster(f"device bind {owner.device} --replace --key {owner.run('hardware-key public').strip()} --reason test")
         until("only the owner is served", lambda: token(owner, "--renew") and not token(copy, "--renew || true") and owner.state()["play"], 180)
-        throughout(8 if QUICK else 200, "the owner plays", lambda: owner.state()["play"])
+        until("the copy has lost its session", lambda: not copy.state()["play"], 300)
+        throughout(3 if QUICK else 200, "the owner plays", lambda: owner.state()["play"])
         assert token(owner, "--renew") and not owner.state()["ask_code"] and muster("flag list") == []
 
+    def restore():
+        stop(cluster.nodes[0])
+        shell(f"rm -r cluster/nodes/1/data; muster cluster restore {node} --from backups --until latest")
+        cluster.nodes[0] = cluster.start_node(1)
+
     replace_key()
-    stop(cluster.nodes[0])
-    shell(f"rm -r cluster/nodes/1/data; muster cluster restore {node} --from backups --until latest")
-    cluster.start_node(1)
+    restore()
     until("the restore has admitted the copy", lambda: copy.state()["play"])
     time.sleep(8 if QUICK else 300)
+    replace_key()
+
+    # After another restore, both terminals need a re-key, and the copy gets it.
+    owner.stop()
+    copy.stop()
+    restore()
+    shell(f"rm -r {copy.name}/state/*; : >{owner.name}.log")
+    copy.start()
+    until("the copy has a session", lambda: copy.state()["play"])
+    owner.start()
+    until("the owner's re-key is refused", lambda: "re-key is delayed" in Path(f"{owner.name}.log").read_text())
     replace_key()
 
 
@@ -160,6 +186,10 @@ def case_pkcs11_pin():
     time.sleep(8 if QUICK else 90)
     assert "HARDWARE_KEY_FAILED" in terminal.doctor() and Path("logins").read_text() == "\n"
 
+    # Another wrong PIN, on a token that reports it as a general error.
+    shell("""sed -i 's/sleep 5/:/; s/^exec .*/set -o pipefail; & 2>\\&1 | sed s,PIN_INCORRECT,GENERAL_ERROR,/; s,/sh,/bash,' slow/*; echo PIN=8888 >>token.conf""")
+    assert all("HARDWARE_KEY_FAILED" in terminal.doctor() for _ in range(3)) and Path("logins").read_text() == "\n\n"
+
 
 def case_firmware_breaks_the_tpm():
     Cluster()
@@ -169,9 +199,11 @@ def case_firmware_breaks_the_tpm():
     shell(f"""mkdir bin run; printf '#!/bin/sh\\ntouch {here}/"$1"\\n' >bin/mender-update; chmod +x bin/*; ln -s "$(command -v muster-agent)" bin""")
     script = ["/usr/bin/env", f"PATH={here}/bin:/usr/bin:/bin", f"{ROOT}/edge-agent/examples/update/mender.sh"]
     paths = [f"{here}/{terminal.name}/state", f"{here}/run", f"{here}/{terminal.name}/agent.toml"]
-    use_tpm(terminal, "tpm")
-    subprocess.run([*script, "install", *paths], check=True, env={"MUSTER_UPDATE_URL": "image"})
-    shell("rm install run/*")
+    # The second update is installed from the uncommitted first one.
+    for chip in ["tpm", "reseeded"]:
+        use_tpm(terminal, chip)
+        subprocess.run([*script, "install", *paths], check=True, env={"MUSTER_UPDATE_URL": "image"})
+        shell("rm install run/*")
     log = Path(f"{terminal.name}.log")
     for chip in ["missing", "reseeded", "tpm"]:
         log.unlink(missing_ok=True)

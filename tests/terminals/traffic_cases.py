@@ -62,6 +62,17 @@ def case_metered_traffic():
     cluster.assert_nobody_is_flagged()
 
 
+def slow_case_metered_without_license():
+    Cluster("--heartbeat-ms 3600000")
+    terminal = Terminal()
+    terminal.configure(nats="metered = true")
+    terminal.start()
+    time.sleep(360)
+    used = terminal.wire.bytes
+    throughout(300, "it sends nothing", lambda: terminal.wire.bytes == used)
+    report_time("the first code", terminal.enter_code(), 5)
+
+
 def case_refused_traffic():
     Cluster()
     terminals = {"banned": Terminal(), "wrong CA": Terminal()}

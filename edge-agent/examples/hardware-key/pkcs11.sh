@@ -1,5 +1,5 @@
 #!/bin/sh
-# A hardware key helper for a PKCS#11 token. It needs pkcs11-tool (OpenSC), flock, setsid and coreutils, or BusyBox.
+# A hardware key helper for a PKCS#11 token. It needs pkcs11-tool (OpenSC), cksum, flock, mktemp, od, setsid, stat and timeout.
 #   pkcs11.sh SETTINGS public
 #   pkcs11.sh SETTINGS sign DIGEST
 # SETTINGS is a shell file, readable only by the agent's user, that sets MODULE (the library), TOKEN (its label), KEY_ID and PIN,
@@ -41,9 +41,16 @@ record_wrong_pin() {
   sync
 }
 
+# Some tokens return a general error for a wrong PIN. Their flags then show that the attempt was counted.
+was_pin_refused() {
+  grep -q CKR_PIN_INCORRECT "$folder/log" && return
+  grep -q C_Login "$folder/log" &&
+    timeout 60 pkcs11-tool --module "$MODULE" --list-token-slots 2>&1 9<&- | grep -q -e 'user PIN count low' -e 'final user PIN try'
+}
+
 tool() {
   timeout 60 pkcs11-tool --module "$MODULE" --token-label "$TOKEN" --id "$KEY_ID" --output-file "$folder/result" "$@" >"$folder/log" 2>&1 9<&- && return
-  if grep -q CKR_PIN_INCORRECT "$folder/log"; then record_wrong_pin; fi
+  if was_pin_refused; then record_wrong_pin; fi
   fail "$(tr '\n' ' ' <"$folder/log")"
 }
 

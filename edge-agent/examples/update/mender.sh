@@ -16,11 +16,17 @@ case $1 in
   install)
     # The chip may be busy. Status 2 means that the terminal has none.
     for _ in 1 2 3 4 5 6; do
-      if public_key >"$key_file" || [ $? = 2 ]; then break; fi
+      if key=$(public_key) || [ $? = 2 ]; then break; fi
       sleep 5
     done
-    sync
+    # If a key is recorded already, the running image is not committed, and may be the one that broke the chip.
+    if [ ! -s "$key_file" ]; then
+      printf %s "$key" >"$key_file"
+      sync
+      trap 'rm -f "$key_file"' EXIT
+    fi
     mender-update install "$MUSTER_UPDATE_URL"
+    trap - EXIT
     touch "$run/mender-installed" "$run/restart-wanted"
     ;;
   commit)

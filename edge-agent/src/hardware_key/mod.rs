@@ -63,6 +63,8 @@ pub struct KeyDevice {
     public: Arc<Mutex<Option<HardwareKey>>>,
     /// The number of signatures so far.
     signed: Arc<AtomicU32>,
+    /// How long the last signature took.
+    last_duration: Arc<parking_lot::Mutex<Duration>>,
     grace_period: Duration,
     /// The first and the last failure since the last signature.
     failures: Arc<parking_lot::Mutex<Option<(Instant, Instant)>>>,
@@ -94,6 +96,7 @@ impl HardwareKeyConfig {
             timeout,
             grace_period,
             failures: Arc::default(),
+            last_duration: Arc::default(),
             public: Arc::default(),
             signed: Arc::default(),
         })
@@ -120,8 +123,17 @@ impl KeyDevice {
     }
 
     async fn try_sign(&self, digest: MessageDigest) -> Result<(HardwareKey, HardwareSignature), KeyError> {
+        let (before, asked) = (self.signed.load(Ordering::Relaxed), Instant::now());
+        let mut started = asked;
         let sign = async {
             let mut known = Arc::clone(&self.public).lock_owned().await;
+            started = Instant::now();
+            // A signature that is cut short would still occupy the chip, and delay the next one.
+            if self.signed.load(Ordering::Relaxed) != before
+                && started - asked + *self.last_duration.lock() > self.timeout
+            {
+                return Err(KeyError::Busy);
+            }
             let (key, signature) = match &self.backend {
                 Backend::Tpm(path) => return self.sign_in_tpm(path.clone(), digest, known).await,
                 Backend::Helper(helper) => {
@@ -136,9 +148,11 @@ impl KeyDevice {
             *known = Some(key);
             Ok(signed)
         };
-        let before = self.signed.load(Ordering::Relaxed);
         match tokio::time::timeout(self.timeout, sign).await {
-            Ok(result) => result.inspect(|_| _ = self.signed.fetch_add(1, Ordering::Relaxed)),
+            Ok(result) => result.inspect(|_| {
+                *self.last_duration.lock() = started.elapsed();
+                self.signed.fetch_add(1, Ordering::Relaxed);
+            }),
             Err(_) if self.signed.load(Ordering::Relaxed) != before => Err(KeyError::Busy),
             Err(_) => Err(KeyError::Timeout(self.timeout)),
         }

@@ -185,7 +185,9 @@ pub fn explain(refused: LicenseRefusal) -> &'static str {
         LicenseRefusal::NotAuthentic => {
             "the token does not verify under the pinned keys; see `muster-agent doctor`"
         }
-        LicenseRefusal::Unavailable => "the agent is busy, starting or stopping; ask again later",
+        LicenseRefusal::Unavailable => {
+            "the agent is busy, starting, stopping, or renewing its lease after standby; ask again later"
+        }
     }
 }
 

@@ -101,6 +101,8 @@ impl Renewer {
                 let state = json!(self.terminal_state().await);
                 let reason = state["reason"].as_str().or(state["why_not"].as_str());
                 match reason.unwrap_or(&refused.to_string()).to_ascii_lowercase().as_str() {
+                    // The cluster has not said that the license has ended, so the agent may be about to renew the lease.
+                    "expired" if state["reason"].is_null() => Problem::unavailable("connecting", explained),
                     reason @ "connecting" => Problem::unavailable(reason, explained),
                     reason => Problem::new(StatusCode::FORBIDDEN, reason, explained),
                 }

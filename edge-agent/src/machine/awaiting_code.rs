@@ -13,6 +13,8 @@ use events::vocabulary::challenge::extensions::READS_SERVICE_NOTICES;
 
 /// The pause between two requests is at most this, and at most half the heartbeat interval.
 const POLL_MILLIS_MAX: u64 = 30_000;
+/// On a metered link, the pause is a whole heartbeat interval once the agent has run for this long.
+const METERED_AFTER_MILLIS: u64 = 300_000;
 
 pub(super) struct AwaitingCode {
     /// The last request, until it is answered.
@@ -87,6 +89,10 @@ impl Core {
 }
 
 fn pause(core: &Core, world: &mut World<'_>) -> u64 {
+    let has_settled = world.now.monotonic_millis >= core.started_millis + METERED_AFTER_MILLIS;
+    if let Some(interval) = core.status_interval.filter(|_| core.settings.is_metered && has_settled) {
+        return interval.max(POLL_MILLIS_MAX);
+    }
     let longest = core.status_interval.map_or(POLL_MILLIS_MAX, |interval| interval / 2);
     let longest = longest.clamp(INTERVAL_MILLIS_MIN, POLL_MILLIS_MAX);
     longest - below(longest / 4, world.rng)

@@ -13,7 +13,7 @@ use super::now::Now;
 use super::phase::Phase;
 
 /// The mean delay at maximum backoff. If the spread is shorter than this, the backoff alone staggers the fleet.
-const SHORT_SPREAD_MILLIS: u64 = 15_000;
+pub const SHORT_SPREAD_MILLIS: u64 = 15_000;
 /// A round tries every server, plus this many extra attempts: a server that sheds a login accepts it a moment later.
 const MORE_ATTEMPTS: usize = 3;
 const QUICK_REFUSALS: u32 = 40;

@@ -66,7 +66,7 @@ pub use effects::{
     AgentEvent, Command, RequestId, SessionOrigin, Snapshot, Standing, Transmit, TransmitKind,
 };
 pub use license::HandedLicense;
-pub use login_delay::{login_delay, refusal_delay};
+pub use login_delay::{SHORT_SPREAD_MILLIS, login_delay, refusal_delay};
 pub use now::Now;
 pub use saved::{SavedError, ShownCase, StateSummary};
 pub use screen::{PendingCode, WhyNot};

@@ -21,6 +21,16 @@ use super::saved::SavedState;
 
 /// Few terminals lose their activation, and the cluster does not count these refusals against them.
 const LOST_ACTIVATION_RETRY_MILLIS: u64 = 120_000;
+/// A copy can use up the device's re-keys. Binding the owner's hardware key allows another, so such a terminal keeps asking.
+const LOCKED_OUT_RETRY_MILLIS: u64 = 40_000;
+
+/// The longest pause between two attempts to replace lost sessions.
+fn retry_limit(core: &Core) -> u64 {
+    match core.settings.has_hardware_key && core.refusals.prove_loss() {
+        true => LOCKED_OUT_RETRY_MILLIS.min(core.settings.backoff_max),
+        false => u64::MAX,
+    }
+}
 
 /// Returns the next phase, whose first request is sent in `delay` milliseconds.
 pub(super) fn next(core: &mut Core, delay: u64, world: &mut World<'_>) -> Phase {
@@ -69,7 +79,8 @@ pub(super) fn after_refused_resume(
     world: &mut World<'_>,
 ) -> Phase {
     core.refusals.add(sealed, world.now);
-    let delay = retry_after + full_jitter(&core.settings, core.refusals.count, world.rng);
+    let delay =
+        retry_after + full_jitter(&core.settings, core.refusals.count, world.rng).min(retry_limit(core) / 2);
     if let Some(wait) = core.restore_rekey_in(world) {
         core.events.push_back(AgentEvent::StartedOver {
             why: "the restored cluster has lost the session: re-keying",
@@ -88,6 +99,7 @@ pub(super) fn after_refused_resume(
         true => world.now.monotonic_millis + rekey_rest(core.settings.rekey_interval, &core.saved, world),
         false => own_rekey_due(core, world),
     });
+    let due = due.min(world.now.monotonic_millis.saturating_add(retry_limit(core)));
     core.rekey_due = Some(due);
     if world.now.monotonic_millis < due {
         return Phase::Hello(Hello::start(Purpose::Resume, core, delay, world));

@@ -16,6 +16,8 @@ pub struct Settings {
     pub offered: SuiteSet,
     /// The shell can sign with a hardware key: see [`Machine::wants_signature`](super::Machine::wants_signature).
     pub has_hardware_key: bool,
+    /// Traffic costs money, so a terminal without a license asks for one less often.
+    pub is_metered: bool,
     /// License keys to accept in addition to the one in the cluster file, during key rotation.
     pub license_keys: Vec<PublicKey>,
     /// A request without an answer is sent again after this long, plus back-off.
@@ -65,6 +67,7 @@ impl Default for Settings {
                     READS_RESTORE_NOTICES | READS_SERVICE_NOTICES | READS_REFUSAL_PROOFS | READS_LICENSE_END,
                 ),
             has_hardware_key: false,
+            is_metered: false,
             license_keys: Vec::new(),
             reply_timeout: 5_000,
             backoff_first: 1_000,

@@ -8,7 +8,7 @@ use events::license::LicenseRefusal;
 use rand_core::CryptoRng;
 
 /// For this long after a wake-up, apps are told to wait for the new lease, and not that the license has expired.
-const RENEWAL_MILLIS: u64 = 30_000;
+const RENEWAL_MILLIS: u64 = 120_000;
 
 impl Machine {
     /// The terminal was in standby for the last `millis`.

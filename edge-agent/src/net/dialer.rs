@@ -1,7 +1,9 @@
 //! Opens a TCP connection to any address of a host, directly or through an HTTP proxy.
 
 use super::{Proxy, ProxySetting, Reach};
+use crate::platform::boot_clock::Instant;
 use futures::future::select_ok;
+use parking_lot::Mutex;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -15,6 +17,7 @@ pub const USER_AGENT: &str = concat!("muster-agent/", env!("CARGO_PKG_VERSION"))
 const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
 /// A resolver waits 5 s for each dead name server.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(30);
+const LOOKUP_LIFETIME: Duration = Duration::from_secs(5);
 
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
@@ -95,9 +98,20 @@ impl Dialer<'_> {
     }
 }
 
+/// The last result is reused briefly, because a token renewal makes two connections, and a lookup can take seconds.
 async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+    static LAST: Mutex<Option<(String, Instant, Vec<SocketAddr>)>> = Mutex::new(None);
+    let name = format!("{host}:{port}");
+    if let Some((_, _, addresses)) =
+        LAST.lock().as_ref().filter(|(last, at, _)| *last == name && at.elapsed() < LOOKUP_LIFETIME)
+    {
+        return Ok(addresses.clone());
+    }
     let addresses = timeout(RESOLVE_TIMEOUT, lookup_host((host, port))).await?;
-    Ok(addresses.map_err(|error| io::Error::new(ErrorKind::AddrNotAvailable, error))?.collect())
+    let addresses =
+        Vec::from_iter(addresses.map_err(|error| io::Error::new(ErrorKind::AddrNotAvailable, error))?);
+    *LAST.lock() = Some((name, Instant::now(), addresses.clone()));
+    Ok(addresses)
 }
 
 /// Returns the first successful connection to one of the addresses. Attempts overlap, so that a dead address does not

@@ -254,6 +254,7 @@ impl Config {
                 .with_abilities(defaults.offered.abilities())
                 .with_extensions(defaults.offered.extensions()),
             has_hardware_key: self.hardware_key.is_some(),
+            is_metered: self.nats.metered,
             license_keys: self.license.keys.clone(),
             reply_timeout: or(self.timing.reply_timeout_ms, defaults.reply_timeout),
             backoff_first: or(self.timing.backoff_first_ms, defaults.backoff_first),

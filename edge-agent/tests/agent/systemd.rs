@@ -131,13 +131,15 @@ fn the_mender_example_of_the_docs_commits_only_after_the_reboot() {
     let (stub, run_folder) = (folder.path().join("mender-update"), folder.path().to_str().unwrap());
     std::fs::write(&stub, "#!/bin/sh\necho \"$1\"\nexit \"$STATUS\"\n").unwrap();
     std::fs::set_permissions(&stub, std::fs::Permissions::from_mode(0o755)).unwrap();
+    std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_muster-agent"), folder.path().join("muster-agent"))
+        .unwrap();
     let run = |key: &str, status: &str| {
-        let line = docs.lines().find(|line| line.starts_with(key) && line.contains("mender-update")).unwrap();
+        let line = docs.lines().find(|line| line.starts_with(key) && line.contains("mender.sh")).unwrap();
         let table: toml::Table = line.parse().unwrap();
-        let script = table[key][2].as_str().unwrap().replace("/run/muster", run_folder);
-        let mut command = Command::new("/bin/sh");
+        let mut command = Command::new(example("mender.sh"));
         command
-            .args(["-c", &script])
+            .args([table[key][1].as_str().unwrap(), run_folder, run_folder, "/dev/null"])
+            .env("MUSTER_UPDATE_URL", "image")
             .env("PATH", format!("{run_folder}:/usr/bin:/bin"))
             .env("STATUS", status);
         let output = command.output().unwrap();

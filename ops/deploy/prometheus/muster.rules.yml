@@ -364,6 +364,14 @@ groups:
           summary: "GATE_FAILS at {{ $labels.instance }}: NATS auth callout is failing, so the node cannot authenticate terminals"
           next_step: "configure nats-server with the output of `muster source auth-callout` for this keyring, and restart it"
           runbook: docs/troubles.md#gate_fails
+      - alert: MusterHardwareKeysRefused
+        expr: muster_trouble{code="HARDWARE_KEYS_REFUSED"} == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "HARDWARE_KEYS_REFUSED at {{ $labels.instance }}: many devices get no session because they cannot sign with their hardware keys"
+          next_step: "run `muster device list --hardware-key refused`; if they share a firmware version, pause its rollout"
+          runbook: docs/troubles.md#hardware_keys_refused
       - alert: MusterSecretsWithoutKey
         expr: muster_trouble{code="KEYS_LACKING"} == 1
         for: 1m

@@ -4,6 +4,7 @@ use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::projector::Projector;
 use crate::state::bulk_change::{BulkChange, Harm};
 use crate::state::command::Command;
+use crate::state::hardware_key::KeyRecord;
 use crate::state::ledger::Origin;
 use crate::state::license::LicenseChange;
 use crate::state::subscription::ChangeDetail;
@@ -107,8 +108,11 @@ impl Projector {
             }
         });
         let bindings = undo.changed_bindings(change).filter(|(_, latest)| latest.is_none());
-        let bindings = bindings
-            .map(|(device, _)| format!("{device} has proven another key, or was bound or unbound again"));
+        let bindings = bindings.map(|(device, _)| {
+            format!(
+                "{device} has proven another key, has connected without one, or was bound or unbound again"
+            )
+        });
         orders.chain(moves).chain(bindings).collect()
     }
 
@@ -204,9 +208,12 @@ impl<'a> Undo<'a> {
         let has_any =
             [Harm::KeyBound, Harm::KeyUnbound].iter().any(|harm| change.hits.harms.contains_key(harm));
         state.records.numbered().take_while(move |_| has_any).filter_map(move |(slot, record)| {
-            let changes = state.key_record(slot)?.changes;
+            let KeyRecord { changes, is_bound, .. } = *state.key_record(slot)?;
             let at = changes.iter().position(|index| change.entries.binary_search(index).is_ok())?;
-            Some((record.factory.device, (at == 0).then_some(changes[0])))
+            // Binding a terminal that has since connected without its key would cut it off.
+            let latest = record.session.pending.last().or(record.session.current.as_ref());
+            let lacks_key = !is_bound && latest.is_some_and(|link| !link.is_signed_in_hardware());
+            Some((record.factory.device, (at == 0 && !lacks_key).then_some(changes[0])))
         })
     }
 

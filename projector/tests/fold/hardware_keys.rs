@@ -131,15 +131,15 @@ fn a_bulk_binding_and_a_bulk_unbinding_can_be_undone() {
     let change = make(&mut world, &Vec::from_iter(terminals.iter().map(unbinding)));
     // Meanwhile another key has signed for the first device. The undo must not bind that one.
     resume(&mut world, &mut terminals[0], Some(key(99)));
-    // The second device has connected without its key, but is still bound again.
+    // The second device has connected without its key, so its chip may be dead.
     resume(&mut world, &mut terminals[1], None);
     let left_alone = world.fold.left_alone_by_undo(change.id);
     assert!(
-        matches!(&left_alone[..], [one] if one.starts_with(&terminals[0].id.to_string())),
+        matches!(&left_alone[..], [one, two] if one.starts_with(&terminals[0].id.to_string()) && two.starts_with(&terminals[1].id.to_string())),
         "{left_alone:?}"
     );
     undo(&mut world, change.id);
-    assert_eq!((bound_key(&world, &terminals[0]), bound(&world, &terminals)), (None, 7));
+    assert_eq!((bound_key(&world, &terminals[0]), bound(&world, &terminals)), (None, 6));
     undo(&mut world, first.id);
     assert_eq!(bound(&world, &terminals), 0);
 }

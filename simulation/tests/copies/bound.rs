@@ -202,6 +202,7 @@ fn binding_the_owners_key_ends_a_contest_at_any_stage() {
             pass(&mut fleet, MINUTE);
             within(&mut fleet, 0, &stage, |fleet| plays(fleet, OWNER) && !is_restricted(fleet, OWNER));
         }
+        assert_eq!(device(&fleet, OWNER, |device| device.legitimacy()), Legitimacy::Legitimate, "{stage}");
         assert!(!fleet.is_served(copy) && !fleet.screen(OWNER).unwrap().ask_code, "{stage}");
     }
 }

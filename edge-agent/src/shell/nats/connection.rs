@@ -143,3 +143,35 @@ async fn send(server: &mut BufferedStream, bytes: &[u8]) -> io::Result<()> {
 fn no_node_decided(waited: Duration, round_trip: Duration) -> bool {
     waited >= CALLOUT_TIMEOUT.max(round_trip + CALLOUT_TIMEOUT / 2)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_program_that_takes_over_the_loopback_port_gets_no_login() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let next_login = async || {
+            let mut client = BufReader::new(listener.accept().await.unwrap().0);
+            client.write_all(b"INFO {}\r\nPONG\r\n").await.unwrap();
+            String::from_utf8(read_line(&mut client).await.unwrap_or_default()).unwrap()
+        };
+        let mut auth = Auth::new();
+        auth.password = Some("hunter2".to_owned());
+        let connect = options(auth, mpsc::channel(1).0).connect(listener.local_addr().unwrap().to_string());
+        let (client, first) = tokio::join!(connect, next_login());
+        assert!(client.is_ok() && first.contains("hunter2"));
+        assert_eq!(next_login().await, "");
+    }
+
+    #[test]
+    fn a_slow_link_is_not_mistaken_for_a_server_without_nodes() {
+        let judge = |(waited, round_trip)| {
+            no_node_decided(Duration::from_millis(waited), Duration::from_millis(round_trip))
+        };
+        assert_eq!(
+            [(30, 20), (2_020, 20), (4_100, 4_000), (5_900, 4_000)].map(judge),
+            [false, true, false, true]
+        );
+    }
+}

@@ -134,7 +134,7 @@ struct Worker {
 
 enum Ending {
     Disconnect(Disconnect),
-    Switch(usize, Connection),
+    Switch(usize, Box<Connection>),
 }
 
 /// The time since a request, or since the ping that followed it, in which the server has sent nothing.
@@ -175,7 +175,7 @@ impl Worker {
             let since = Instant::now();
             match self.serve(&mut connection).await {
                 Some(Ending::Switch(server, better)) => {
-                    (self.schedule.current, connection) = (server, better)
+                    (self.schedule.current, connection) = (server, *better)
                 }
                 Some(Ending::Disconnect(cause)) => {
                     tracing::info!(event = %"disconnected", ?cause, "NATS");
@@ -253,7 +253,7 @@ impl Worker {
                 _ => tracing::warn!(server, %error, "cannot use a NATS server"),
             }
             (*self.status.lock(), self.first_request) = (LinkStatus::Disconnected, None);
-            self.schedule.failed(&error);
+            self.schedule.failed(&error, self.spread());
         }
     }
 
@@ -340,7 +340,7 @@ impl Worker {
                     None => {}
                 },
                 () = sleep_until_some(idle_at) => break Disconnect::Idle,
-                (server, better) = &mut better => return Some(Ending::Switch(server, better)),
+                (server, better) = &mut better => return Some(Ending::Switch(server, Box::new(better))),
             }
         };
         Some(Ending::Disconnect(cause))

@@ -2,7 +2,7 @@
 
 use super::connector::{KEEPALIVE_SHORT, PathHints};
 use super::error::ConnectError;
-use crate::machine::{login_delay, refusal_delay};
+use crate::machine::{SHORT_SPREAD_MILLIS, login_delay, refusal_delay};
 use std::time::Duration;
 
 /// A connection that closes sooner than this after the login counts as a failed attempt.
@@ -69,11 +69,12 @@ impl Schedule {
         self.failures == 0 && self.delay == Delay::Spread
     }
 
-    pub fn failed(&mut self, error: &ConnectError) {
+    pub fn failed(&mut self, error: &ConnectError, spread_millis: u32) {
+        // In a large fleet, quick retries would bunch the logins together after an outage of name resolution.
+        let may_poll = u64::from(spread_millis) <= SHORT_SPREAD_MILLIS
+            && self.offline_failures < OFFLINE_ROUNDS * self.servers;
         match error {
-            ConnectError::Dial(error)
-                if error.is_offline() && self.offline_failures < OFFLINE_ROUNDS * self.servers =>
-            {
+            ConnectError::Dial(error) if error.is_offline() && may_poll => {
                 self.offline_failures += 1;
                 return self.advance(Delay::Offline);
             }
@@ -98,7 +99,7 @@ impl Schedule {
 
     pub fn disconnected(&mut self, cause: Disconnect, lifetime: Duration) {
         if cause == Disconnect::Closed && lifetime < LIFETIME_MIN {
-            return self.failed(&ConnectError::Silent);
+            return self.failed(&ConnectError::Silent, 0);
         }
         (self.last_working, self.refusals) = (self.current, 0);
         self.restart();
@@ -143,7 +144,7 @@ mod tests {
         let (mut elapsed, mut attempts) = (Duration::ZERO, 0_u64);
         while elapsed < period {
             attempts += 1;
-            schedule.failed(error);
+            schedule.failed(error, 0);
             elapsed += schedule.delay(0, attempts.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 20);
         }
         attempts
@@ -168,7 +169,7 @@ mod tests {
     fn a_dead_connection_and_standby_keep_the_login_spread_and_the_working_server() {
         for cause in [Disconnect::Dead, Disconnect::Standby] {
             let mut schedule = Schedule::new(2);
-            schedule.failed(&ConnectError::Silent);
+            schedule.failed(&ConnectError::Silent, 0);
             schedule.disconnected(cause, DAY);
             assert_eq!((schedule.current, schedule.delay(600_000, 500_000).as_secs()), (1, 500));
         }
@@ -180,5 +181,8 @@ mod tests {
         let (mut schedule, minute) = (Schedule::new(3), Duration::from_secs(60));
         assert_eq!(attempts_within(minute, &mut schedule, &offline), 180);
         assert!(attempts_within(minute, &mut schedule, &offline) < 20);
+        let mut in_large_fleet = Schedule::new(1);
+        (0..4).for_each(|_| in_large_fleet.failed(&offline, 600_000));
+        assert_eq!(in_large_fleet.delay(600_000, 1), 10 * minute);
     }
 }

@@ -20,6 +20,7 @@ use control::uploads::register_codes;
 use control::views::sales;
 use events::ids::{CodeBatchId, LicenseId};
 use events::vocabulary::license::Plan;
+use nodes_api::billing::PlanCatalog;
 use nodes_api::{
     CodeFate, CodeFound, Done, FindCode, PlainCode, ROWS_MAX, RefusalCode, RowDone, RowsDone, Status,
     VoidCode, VoidCodes,
@@ -33,6 +34,8 @@ use provisioning::codes::{IssuedCodes, SaleTerms, TopUpKind, VoidOrder, read_voi
 use reference_file::ReferenceFile;
 use serde::Serialize;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
+use tokio::time::timeout;
 use unsent::UnsentNote;
 use zeroize::Zeroizing;
 
@@ -128,7 +131,7 @@ pub(crate) struct IssueArguments {
     /// License term in days from activation; 0 means that the license never expires [default: 365]
     #[arg(long, value_name = "DAYS", value_parser = durations::span(Unit::Days))]
     term_days: Option<u64>,
-    /// Lifetime of a license token, in hours [default: 72]
+    /// Lifetime of a license token, in hours [default: that in the catalog, or 72]
     #[arg(long, value_name = "HOURS", value_parser = durations::span(Unit::Hours))]
     lease_hours: Option<u64>,
     /// Do not warn about a term of 25 years or more
@@ -241,7 +244,13 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
     let (codes, file) = match (&arguments.resume, arguments.count, &arguments.out) {
         (Some(file), _, _) => (as_sold(file, &arguments)?, file.clone()),
         (None, Some(count), Some(out)) => {
-            let issued = IssuedCodes::issue(arguments.sold(&usual()), count, &mut EntropyRng(&OsEntropy));
+            let mut sold = arguments.sold(&usual());
+            if arguments.lease_hours.is_none()
+                && let Some(seconds) = lease_in_catalog(&api, &sold.plan.name).await
+            {
+                sold.plan.lease_seconds = seconds;
+            }
+            let issued = IssuedCodes::issue(sold, count, &mut EntropyRng(&OsEntropy));
             let kind = if arguments.same_plan { TopUpKind::SamePlan } else { TopUpKind::AnyPlan };
             let codes = IssuedCodes { top_up: arguments.top_up.then_some(kind), ..issued.map_err(usage)? };
             // Write the codes to disk before registering them, so that a valid code is never lost.
@@ -288,6 +297,16 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
         format!("valid as of log index {index}\n{}{}", term_text(&codes.sold.plan), adds.unwrap_or_default());
     let text = format!("{} (batch {batch}) in {}; {valid}", counted(count, "code"), file.display());
     global.answer(fields! { batch, count, file, index, duplicate }, &text)
+}
+
+/// None also if the cluster is too old for a catalog, or is unreachable: the codes can be registered later.
+async fn lease_in_catalog(api: &Api, name: &str) -> Option<u32> {
+    let catalog = timeout(Duration::from_secs(2), api.get::<PlanCatalog>("/v2/plans")).await.ok()?.ok()?;
+    catalog
+        .plans
+        .iter()
+        .find(|plan| plan.name.eq_ignore_ascii_case(name.trim()))
+        .map(|plan| plan.lease_seconds)
 }
 
 /// Only warns, because released versions accept any lease. There is no warning if the caller may not read the cluster

@@ -14,6 +14,7 @@ use crate::state::row::marks;
 use crate::state::session::{Link, Origin};
 use events::identity::hardware_key::HardwareKey;
 use events::ids::{BootId, DeviceId, Slot};
+use events::time::Timestamp;
 use events::vocabulary::challenge::extensions::{SIGNED_IN_HARDWARE, is_logged};
 use events::vocabulary::operation::Cause;
 use events::vocabulary::operation::Settlement;
@@ -53,6 +54,16 @@ impl WorkingState {
         let latest = record.session.pending.last().or(record.session.current.as_ref());
         let is_fresh = |link: &Link| link.is_signed_in_hardware() && link.granted >= known.changes[0];
         self.has_level(features::KEY_REPAIR) && !latest.is_some_and(is_fresh)
+    }
+
+    /// Whether the current session predates the binding. It may be a copy's, so the owner's return is not a fork.
+    pub(crate) fn session_predates_binding(&self, slot: Slot) -> bool {
+        let current = self.records.get(slot).and_then(|record| record.session.current.as_ref());
+        self.has_level(features::KEY_REPAIR)
+            && self
+                .key_record(slot)
+                .zip(current)
+                .is_some_and(|(known, link)| known.is_bound && link.granted < known.changes[0])
     }
 
     /// Whether logging a refusal for this device would give support new information.
@@ -146,9 +157,16 @@ impl Step<'_> {
         self.forgive_others(slot);
         self.close_clone(slot, "the device was bound to its owner's hardware key");
         self.forget_forks(slot);
+        // A copy may have made the last re-key, and the owner may need the next one.
+        if let Some(record) = self.state.records.get_mut(slot) {
+            (record.incidents.rekeyed_at, record.incidents.suspect_until) =
+                (Timestamp::ZERO, Timestamp::ZERO);
+        }
         if is_restricted_as_clone {
             self.withdraw(slot, |kind| kind == OperationKind::Restrict);
             self.unbind(slot);
+        } else if self.state.legitimacy_at(slot) == Some(Legitimacy::Suspect) {
+            self.set_legitimacy(slot, self.normal_legitimacy(slot));
         }
     }
 

@@ -122,7 +122,7 @@ impl Step<'_> {
                 Ok(Resumption::apart(event.epoch, false, abilities))
             }
             EpochState::Superseded(old) if event.ticket_applied >= old.at => {
-                Ok(Resumption::apart(event.epoch, true, abilities))
+                Ok(Resumption::apart(event.epoch, !self.state.session_predates_binding(slot), abilities))
             }
             EpochState::Superseded(_) => Err(RejectionReason::EpochStale),
         }

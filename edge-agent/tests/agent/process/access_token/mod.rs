@@ -185,3 +185,21 @@ async fn the_c_library_rejects_bad_urls_and_its_example_renews_after_a_401() {
     let state = server.state();
     assert_eq!((state.sessions, state.requests), (1, 7));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_key_refusal_drops_a_valid_token_only_after_the_grace_period() {
+    for kind in [Kind::Command, Kind::CWithCallback] {
+        for (grace_ms, is_kept) in [(600_000, true), (1, false)] {
+            let tables = format!("[hardware_key]\ntpm = \"missing\"\ngrace_ms = {grace_ms}\n");
+            let (setup, server) =
+                (Setup::with_tables(kind, 59, &tables).await.unwrap(), Authorizer::start(None));
+            server.state().renew_in = 1;
+            let mut player = setup.player(&server.url);
+            let valid = player.get().unwrap();
+            server.script("session", refusal(403, "", "hardware_key"));
+            sleep(Duration::from_millis(1100));
+            assert_eq!(player.get(), if is_kept { Ok(valid) } else { error("hardware_key") }, "{kind:?}");
+            assert_eq!(server.state().requests, 4);
+        }
+    }
+}

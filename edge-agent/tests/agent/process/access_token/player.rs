@@ -45,6 +45,10 @@ pub fn compile_with_curl(main: &str, program: &std::path::Path) -> bool {
 impl Setup {
     /// `None` if this kind of client cannot be built here.
     pub async fn new(kind: Kind, seed: u64) -> Option<Self> {
+        Setup::with_tables(kind, seed, "").await
+    }
+
+    pub async fn with_tables(kind: Kind, seed: u64, tables: &str) -> Option<Self> {
         const DRIVER: &str = "tests/agent/process/access_token/driver.c";
         let bus = Bus::start(seed).await;
         // The terminal's wall clock is 30 days behind.
@@ -57,7 +61,7 @@ impl Setup {
         }
         let uid = rustix::process::getuid().as_raw();
         terminal.configure(&format!(
-            "[license]\nsocket = \"license.sock\"\n\n[license.apps]\nplayer = [{uid}]\n"
+            "[license]\nsocket = \"license.sock\"\n\n[license.apps]\nplayer = [{uid}]\n{tables}"
         ));
         let mut running = terminal.run();
         running.until("code-needed").await;
