@@ -74,7 +74,7 @@ pub const HEARTBEAT_INTERVAL: u16 = 12;
 
 /// The addresses from which a device plays are learned, and a site that loses NATS is not mistaken for a simulator.
 pub const SERVICE_ADDRESSES: u16 = 13;
-/// A hardware key can be replaced in one step, and binding after an unbinding needs a new proof.
+/// A hardware key can be replaced in one step, and a bulk binding after an unbinding needs a new proof.
 pub const KEY_REPAIR: u16 = 13;
 /// Undoing the refund of a top-up reports its code as restored.
 pub const RESTORED_TOP_UPS: u16 = 13;

@@ -1,6 +1,7 @@
 """Standby, NATs, proxies, slow links and load balancers: docs/networks.md."""
 
 import os
+import re
 import signal
 import socket
 import threading
@@ -13,6 +14,7 @@ from fleet import (
     Cluster,
     Terminal,
     block,
+    muster,
     report_time,
     start,
     stop,
@@ -68,6 +70,18 @@ def case_standby():
     assert terminal.state()["why_not"] == "EXPIRED"
     terminal.start_local_proxy(retries=False)
     cluster.assert_nobody_is_flagged()
+
+
+def slow_case_license_ends_in_standby():
+    Cluster().set_lease(180)
+    terminal = Terminal()
+    terminal.allow_standby()
+    terminal.activate()
+    license = re.findall(r"lic_\w+", shell(f"muster device show {terminal.device}"))[0]
+    with terminal.standby():
+        muster(f"license cancel {license} --now --reason test --yes")
+        time.sleep(190)
+    report_time("showing the reason", until("it is shown", lambda: terminal.state()["reason"] == "cancelled"), 5)
 
 
 def case_forgetful_nat():
@@ -160,8 +174,8 @@ def case_slow_link():
 def case_server_without_nodes():
     """With MUSTER_RELEASED, the released agent is tested too."""
     Cluster()
-    shell("sed 's/:4222/:5222/; s/:443/:5443/' cluster/nats/home/nats.conf >cluster/nats/home/alone.conf")
-    start("alone", "env -C cluster/nats/home nats-server --config alone.conf")
+    shell("sed 's/:4222/:5222/; s/:443/:5443/' cluster/nats/eu/nats.conf >cluster/nats/eu/alone.conf")
+    start("alone", "env -C cluster/nats/eu nats-server --config alone.conf")
     until_listening(5443)
     for folder in ["", *([os.environ["MUSTER_RELEASED"] + "/"] if "MUSTER_RELEASED" in os.environ else [])]:
         terminal = Terminal()

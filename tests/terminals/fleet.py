@@ -72,7 +72,7 @@ class Cluster:
         os.environ["MUSTER_CONTEXT"] = "cluster/context.json"
         shell(f"""
             ip link set lo up; ip address add {HOST} dev lo
-            muster cluster init --dir cluster --nodes {nodes} --auth-callout --nats-host {HOST} --websocket {options}
+            muster cluster init --dir cluster --region eu --nodes {nodes} --auth-callout --nats-host {HOST} --websocket {options}
             muster cluster enrol --dir cluster --name edge --role authorizer --until 365d --out edge
             sed -i '/^\\[api\\]$/a client_authority = "../../ca.pem"' cluster/nodes/*/node.toml
             muster keys create --dir factory
@@ -86,8 +86,8 @@ class Cluster:
         self.until_ready()
 
     def start_nats(self, settings: str = 'include "server.conf"') -> None:
-        Path("cluster/nats/home/own.conf").write_text(f"{settings}\nhttp: 8222\n")
-        self.nats = start("nats", "env -C cluster/nats/home nats-server --config own.conf")
+        Path("cluster/nats/eu/own.conf").write_text(f"{settings}\nhttp: 8222\n")
+        self.nats = start("nats", "env -C cluster/nats/eu nats-server --config own.conf")
         until_listening(443)
 
     def start_node(self, node: int) -> subprocess.Popen[bytes]:
@@ -140,7 +140,7 @@ class Terminal:
         self.configure()
 
     def configure(self, top: str = "", nats: str = "", tables: str = "", urls: list[str] | None = None) -> None:
-        generated = Path("cluster/nats/home/terminals.toml").read_text()
+        generated = Path("cluster/nats/eu/terminals.toml").read_text()
         Path(self.name, "agent.toml").write_text(f"""
             {top}
             firmware = 1

@@ -162,7 +162,10 @@ def case_many_failed_chips():
     terminals[0].stop()
     muster(f"device unbind {terminals[0].device} --reason test --yes")
     assert "dev_" not in shell("muster device list --hardware-key proven")
-    assert fails(f"muster device bind {terminals[0].device} --reason test --yes")
+    Path("list").write_text(terminals[0].device)
+    assert fails("muster device bind --list list --reason test --yes")
+    bound = shell("muster device list --hardware-key bound")
+    assert [it.device in bound for it in terminals[:2]] == [False, True]
 
 
 def case_pkcs11_pin():

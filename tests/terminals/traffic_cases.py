@@ -28,7 +28,7 @@ def bytes_after_heartbeat(terminal, number):
 
 def case_default_traffic():
     Cluster("--heartbeat-ms 2000" if QUICK else "")
-    assert int(re.findall(r'ping_interval: "(\d+)s"', Path("cluster/nats/home/nats.conf").read_text())[0]) > 60
+    assert int(re.findall(r'ping_interval: "(\d+)s"', Path("cluster/nats/eu/nats.conf").read_text())[0]) > 60
     terminal = Terminal()
     terminal.wire.round_trip = 0.05
     terminal.start("run --json")

@@ -45,7 +45,8 @@ record_wrong_pin() {
 was_pin_refused() {
   grep -q CKR_PIN_INCORRECT "$folder/log" && return
   grep -q C_Login "$folder/log" &&
-    timeout 60 pkcs11-tool --module "$MODULE" --list-token-slots 2>&1 9<&- | grep -q -e 'user PIN count low' -e 'final user PIN try'
+    timeout 60 pkcs11-tool --module "$MODULE" --list-token-slots 2>&1 9<&- | sed 's/^ *token label *: //' |
+    grep -F -x -A 3 -e "$TOKEN" | grep -q -e 'user PIN count low' -e 'final user PIN try'
 }
 
 tool() {

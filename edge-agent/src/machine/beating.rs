@@ -77,6 +77,10 @@ impl Beating {
         }
     }
 
+    pub fn without_delay(self, now: Now) -> Self {
+        Beating { next_beat: now.monotonic_millis, ..self }
+    }
+
     pub fn is_waiting(&self) -> bool {
         self.awaited.is_some()
     }

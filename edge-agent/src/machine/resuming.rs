@@ -133,11 +133,14 @@ impl Resuming {
         // The sealed answer proves that the cluster knows the epoch that this resumed from, so the agent keeps that
         // one.
         core.saved.keep(self.from);
+        // Only a verdict says why the lease was not renewed, and a customer is waiting for that.
+        let needs_verdict = grant.license_token.is_none() && world.now.monotonic_millis < core.renews_until;
         session::take_grant(grant, &secret, SessionOrigin::Resume, core, world);
         let keys = session::keys(&secret, &binding);
         let interval_millis = grant.interval_millis;
         let granted = SessionGrant { epoch: grant.epoch, keys, index, interval_millis };
-        Phase::Beating(Box::new(Beating::start(granted, world)))
+        let beating = Beating::start(granted, world);
+        Phase::Beating(Box::new(if needs_verdict { beating.without_delay(world.now) } else { beating }))
     }
 
     /// An unsealed refusal sets the back-off of the next hello.

@@ -152,15 +152,15 @@ fn nothing_is_bound_before_level_12() {
 }
 
 #[test]
-fn binding_after_an_unbinding_needs_a_new_proof_from_level_13() {
-    for (level, expected) in [(12, Outcome::Accepted), (13, Outcome::Declined(Decline::NoProvenKey))] {
-        let mut world = World::of_level(level);
-        let mut terminal = with_proven_key(&mut world, 1);
-        world.accept(binding(&terminal, key(1)));
-        world.accept(unbinding(&terminal));
-        assert_eq!(world.tell(binding(&terminal, key(1))), expected);
-        resume(&mut world, &mut terminal, Some(key(1)));
-        world.tell(binding(&terminal, key(1)));
-        assert_eq!(bound_key(&world, &terminal), Some(key(1)));
+fn an_unbound_key_counts_as_proven_only_after_it_has_signed_again() {
+    let mut world = World::new();
+    let mut terminal = with_proven_key(&mut world, 1);
+    let needs_proof = |world: &World| world.fold.device(0).unwrap().needs_new_key_proof();
+    for change in [binding(&terminal, key(1)), unbinding(&terminal)] {
+        assert!(!needs_proof(&world));
+        world.accept(change);
     }
+    assert!(needs_proof(&world));
+    resume(&mut world, &mut terminal, Some(key(1)));
+    assert!(!needs_proof(&world));
 }

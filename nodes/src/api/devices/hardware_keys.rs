@@ -59,7 +59,7 @@ pub(in crate::api) async fn change_bindings(
     let event = |device| {
         let (by, reason) = (by.clone(), reason.clone());
         match body.bound {
-            true => HardwareKeyBound { device, key: known_key(&state, &device), by, reason }.into(),
+            true => HardwareKeyBound { device, key: freshly_proven_key(&state, &device), by, reason }.into(),
             false => HardwareKeyUnbound { device, by, reason }.into(),
         }
     };
@@ -68,6 +68,13 @@ pub(in crate::api) async fn change_bindings(
 
 fn known_key(state: &ApiState, device: &DeviceId) -> Option<HardwareKey> {
     state.read(|projector| projector.device(projector.slot_of(device)?)?.known_key())
+}
+
+/// A list may include a device that was unbound because its chip has failed.
+fn freshly_proven_key(state: &ApiState, device: &DeviceId) -> Option<HardwareKey> {
+    state.read(|projector| {
+        projector.device(projector.slot_of(device)?).filter(|it| !it.needs_new_key_proof())?.known_key()
+    })
 }
 
 /// Also waits until this node is up to date, so that it knows the latest keys.

@@ -40,11 +40,12 @@ impl WorkingState {
             && latest.is_some_and(|link| matches!(link.origin, Origin::Resume(_)));
         if row.has(marks::FORKED) || (self.open_clone(slot).is_some() && !is_owner) {
             Err(Decline::MayBeCloned)
+        } else if key.is_none() && self.has_level(features::KEY_REPAIR) {
+            Err(Decline::NoProvenKey)
         } else if key != Some(known.key) {
             Err(Decline::OtherHardwareKey)
         } else {
-            let is_proven = latest.is_none_or(Link::is_signed_in_hardware) && !self.needs_new_key_proof(slot);
-            is_proven.then_some(()).ok_or(Decline::NoProvenKey)
+            latest.is_none_or(Link::is_signed_in_hardware).then_some(()).ok_or(Decline::NoProvenKey)
         }
     }
 
@@ -53,7 +54,7 @@ impl WorkingState {
         let Some((known, record)) = self.key_record(slot).zip(self.records.get(slot)) else { return false };
         let latest = record.session.pending.last().or(record.session.current.as_ref());
         let is_fresh = |link: &Link| link.is_signed_in_hardware() && link.granted >= known.changes[0];
-        self.has_level(features::KEY_REPAIR) && !latest.is_some_and(is_fresh)
+        self.has_level(features::KEY_REPAIR) && !known.is_bound && !latest.is_some_and(is_fresh)
     }
 
     /// Whether the current session predates the binding. It may be a copy's, so the owner's return is not a fork.

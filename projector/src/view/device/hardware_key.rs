@@ -19,7 +19,7 @@ impl DeviceView<'_> {
         self.state.key_record(self.slot).map(|known| known.key)
     }
 
-    /// Whether the terminal must sign another request before its key can be bound.
+    /// Whether the terminal must sign another request before its key can be bound as part of a list.
     #[must_use]
     pub fn needs_new_key_proof(&self) -> bool {
         self.state.needs_new_key_proof(self.slot)
