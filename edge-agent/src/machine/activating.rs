@@ -190,6 +190,7 @@ impl Activating {
             }
             RejectionReason::EpochStale => self.outlived(core, world),
             RejectionReason::RateExceeded if may_wait(core) => {
+                core.refusals.rekey_was_limited = core.refusals.count > 0;
                 core.settle_restore();
                 plan::rekey_later(core, world)
             }

@@ -97,6 +97,8 @@ pub(super) struct Refusals {
     pub sealed: u32,
     /// The number of most recent consecutive refusals that prove that the cluster does not know the epoch.
     pub proven: u32,
+    /// A sealed reply has refused a re-key that these refusals caused, because of the rate limit.
+    pub rekey_was_limited: bool,
     /// Since when the sessions are known to be lost, in monotonic milliseconds.
     pub lost_since: Option<u64>,
     /// When the first refusal arrived, in monotonic milliseconds.

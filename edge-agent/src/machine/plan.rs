@@ -24,12 +24,11 @@ const LOST_ACTIVATION_RETRY_MILLIS: u64 = 120_000;
 /// A copy can use up the device's re-keys. Binding the owner's hardware key allows another, so such a terminal keeps asking.
 const LOCKED_OUT_RETRY_MILLIS: u64 = 40_000;
 
-/// The longest pause between two attempts to replace lost sessions.
-fn retry_limit(core: &Core) -> u64 {
-    match core.settings.has_hardware_key && core.refusals.prove_loss() {
-        true => LOCKED_OUT_RETRY_MILLIS.min(core.settings.backoff_max),
-        false => u64::MAX,
-    }
+/// The pause between two re-keys, if this terminal has a hardware key and is locked out.
+fn locked_out_retry(core: &Core) -> Option<u64> {
+    let is_locked_out = core.refusals.prove_loss() || core.refusals.rekey_was_limited;
+    (core.settings.has_hardware_key && is_locked_out)
+        .then_some(LOCKED_OUT_RETRY_MILLIS.min(core.settings.backoff_max))
 }
 
 /// Returns the next phase, whose first request is sent in `delay` milliseconds.
@@ -79,8 +78,9 @@ pub(super) fn after_refused_resume(
     world: &mut World<'_>,
 ) -> Phase {
     core.refusals.add(sealed, world.now);
-    let delay =
-        retry_after + full_jitter(&core.settings, core.refusals.count, world.rng).min(retry_limit(core) / 2);
+    let retry = locked_out_retry(core);
+    let delay = retry_after
+        + full_jitter(&core.settings, core.refusals.count, world.rng).min(retry.unwrap_or(u64::MAX) / 2);
     if let Some(wait) = core.restore_rekey_in(world) {
         core.events.push_back(AgentEvent::StartedOver {
             why: "the restored cluster has lost the session: re-keying",
@@ -91,7 +91,9 @@ pub(super) fn after_refused_resume(
     if is_lost {
         core.refusals.lost_since.get_or_insert(world.now.monotonic_millis);
     }
-    if !(is_lost || core.refusals.are_enough(world.now, &core.settings)) || !core.may_rekey() {
+    if !(is_lost || retry.is_some() || core.refusals.are_enough(world.now, &core.settings))
+        || !core.may_rekey()
+    {
         return Phase::Hello(Hello::start(Purpose::Resume, core, delay, world));
     }
     // Lost sessions need no jitter, because few terminals lose them at the same time unless the cluster was restored.
@@ -99,7 +101,7 @@ pub(super) fn after_refused_resume(
         true => world.now.monotonic_millis + rekey_rest(core.settings.rekey_interval, &core.saved, world),
         false => own_rekey_due(core, world),
     });
-    let due = due.min(world.now.monotonic_millis.saturating_add(retry_limit(core)));
+    let due = retry.map_or(due, |pause| due.min(world.now.monotonic_millis + pause));
     core.rekey_due = Some(due);
     if world.now.monotonic_millis < due {
         return Phase::Hello(Hello::start(Purpose::Resume, core, delay, world));
