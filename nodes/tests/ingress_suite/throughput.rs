@@ -68,19 +68,20 @@ async fn throughput_of_heartbeats_through_one_ingress() {
         }
     }
     let mut answers = world.nodes[0].bus.listen("*.1");
-    // In the order of a real fleet: every device once, then again.
-    let order = (0..beats).flat_map(|beat| (0..devices).map(move |device| device * beats + beat));
     let started = Instant::now();
     let mut answered = 0;
-    for at in order {
-        world.nodes[0].bus.send(messages[at].clone());
-        while answers.try_recv().is_ok() {
+    // Like a real fleet: every device once, and the next heartbeat only after the verdict that it acknowledges.
+    for beat in 0..beats {
+        for device in 0..devices {
+            world.nodes[0].bus.send(messages[device * beats + beat].clone());
+            while answers.try_recv().is_ok() {
+                answered += 1;
+            }
+        }
+        while answered < devices * (beat + 1) {
+            crate::world::answered(&mut answers).await;
             answered += 1;
         }
-    }
-    while answered < devices * beats {
-        crate::world::answered(&mut answers).await;
-        answered += 1;
     }
     let seconds = started.elapsed().as_secs_f64();
     let counters = world.nodes[0].ingress.counters();
