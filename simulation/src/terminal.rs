@@ -63,6 +63,8 @@ pub(crate) struct Terminal {
     pub acknowledged: u32,
     /// License tokens that the agent has received.
     pub licenses: u32,
+    /// When its customer switches it on this evening.
+    pub wanted_from: u64,
     /// When its customer switches it off.
     pub wanted_until: u64,
     /// Its next scheduled wake-up, if any.
@@ -116,6 +118,7 @@ impl Terminal {
             codes: Vec::new(),
             acknowledged: 0,
             licenses: 0,
+            wanted_from: 0,
             wanted_until: 0,
             wakes: None,
             blocked_until: 0,

@@ -132,6 +132,7 @@ impl World<'_> {
     fn plan_terminal(&mut self, terminal: usize) {
         let on = self.chance.below(SPREAD);
         let lasts = self.chance.between(STAYS_ON[0], STAYS_ON[1]);
+        self.terminals[terminal].wanted_from = self.now() + on;
         self.terminals[terminal].wanted_until = self.now() + on + lasts;
         self.plan(on, Event::SwitchOn(terminal));
         self.plan(on + lasts, Event::SwitchOff(terminal));

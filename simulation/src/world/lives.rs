@@ -7,6 +7,7 @@ use crate::clock::{DAY, HOUR, MINUTE, SECOND};
 use crate::cluster::NODES;
 use crate::fault::Fault;
 use crate::life::{EVENINGS, Life, Site};
+use crate::terminal::Terminal;
 use events::license::ActivationCode;
 
 /// The number of terminals per thousand whose flash loses its last writes when the power fails.
@@ -35,7 +36,7 @@ impl World<'_> {
             0 => self.buy_boxes(),
             1 => {
                 self.renumber(Life::Carrier);
-                self.lose_writes(Life::Carrier);
+                self.lose_writes(Life::Carrier, |_| true);
             }
             _ => {
                 self.renumber(Life::Hotel);
@@ -75,7 +76,9 @@ impl World<'_> {
                     let back = POWER_CUT[1] + self.chance.below(2 * MINUTE);
                     self.plan(back, Event::SwitchOn(room));
                 }
-                self.lose_writes(Life::Hotel);
+                // The rooms that look most like copies: they have connected, and their address is still new.
+                let since = self.now() - 35 * MINUTE;
+                self.lose_writes(Life::Hotel, |room| room.wanted_from > since.max(room.blocked_until));
             }
             LifeEvent::TypesEarlyCard(terminal, code) => {
                 self.fault(terminal, Fault::WrongCode);
@@ -144,9 +147,13 @@ impl World<'_> {
     }
 
     /// Makes some of these terminals, at least two, lose their writes since the last boot.
-    fn lose_writes(&mut self, life: Life) {
-        let all = self.living(life);
-        for at in self.chance.distinct((all.len() * LOSE_WRITES).div_ceil(1_000).max(2), all.len()) {
+    fn lose_writes(&mut self, life: Life, is_preferred: impl Fn(&Terminal) -> bool) {
+        let mut all = self.living(life);
+        let count = (all.len() * LOSE_WRITES).div_ceil(1_000).max(2);
+        if all.iter().filter(|at| is_preferred(&self.terminals[**at])).count() >= count {
+            all.retain(|at| is_preferred(&self.terminals[*at]));
+        }
+        for at in self.chance.distinct(count, all.len()) {
             self.terminals[all[at]].lose_writes();
             self.fault(all[at], Fault::LostWrite);
         }
