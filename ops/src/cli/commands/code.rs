@@ -299,7 +299,8 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
     global.answer(fields! { batch, count, file, index, duplicate }, &text)
 }
 
-/// None also if the cluster is too old for a catalog, or is unreachable: the codes can be registered later.
+/// Returns the plan's lease in seconds, or `None` if the plan is unknown or the catalog cannot be read.
+/// A read failure is not an error, because codes can be issued offline and registered later.
 async fn lease_in_catalog(api: &Api, name: &str) -> Option<u32> {
     let catalog = timeout(Duration::from_secs(2), api.get::<PlanCatalog>("/v2/plans")).await.ok()?.ok()?;
     catalog
