@@ -13,7 +13,7 @@ REFUSALS_PER_DAY = 200
 
 def report(what, bytes_per_day, target):
     print(f"{what}: {bytes_per_day / 1e6:.3f} MB a day (target {target})")
-    assert round(bytes_per_day / 1e6, len(str(target)) - 2) <= target
+    assert bytes_per_day / 1e6 <= target
 
 
 def heartbeats(terminal):
