@@ -2,6 +2,7 @@
 
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::projector::Projector;
+use crate::features;
 use crate::state::bulk_change::{BulkChange, Harm};
 use crate::state::command::Command;
 use crate::state::hardware_key::KeyRecord;
@@ -212,7 +213,9 @@ impl<'a> Undo<'a> {
             let at = changes.iter().position(|index| change.entries.binary_search(index).is_ok())?;
             // Binding a terminal that has since connected without its key would cut it off.
             let latest = record.session.pending.last().or(record.session.current.as_ref());
-            let lacks_key = !is_bound && latest.is_some_and(|link| !link.is_signed_in_hardware());
+            let lacks_key = state.has_level(features::KEY_REPAIR)
+                && !is_bound
+                && latest.is_some_and(|link| !link.is_signed_in_hardware());
             Some((record.factory.device, (at == 0 && !lacks_key).then_some(changes[0])))
         })
     }

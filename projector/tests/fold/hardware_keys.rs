@@ -164,3 +164,16 @@ fn an_unbound_key_counts_as_proven_only_after_it_has_signed_again() {
     resume(&mut world, &mut terminal, Some(key(1)));
     assert!(!needs_proof(&world));
 }
+
+#[test]
+fn before_level_13_an_undo_also_binds_a_device_that_connected_without_its_key() {
+    let mut world = World::of_level(12);
+    let mut terminals = Vec::from_iter((1..=8).map(|unit| with_proven_key(&mut world, unit)));
+    let bindings = terminals.iter().zip(1..).map(|(terminal, unit)| binding(terminal, key(unit)));
+    make(&mut world, &Vec::from_iter(bindings));
+    world.wait(2 * HOUR);
+    let change = make(&mut world, &Vec::from_iter(terminals.iter().map(unbinding)));
+    resume(&mut world, &mut terminals[0], None);
+    undo(&mut world, change.id);
+    assert_eq!(bound_key(&world, &terminals[0]), Some(key(1)));
+}
