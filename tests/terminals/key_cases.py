@@ -2,7 +2,11 @@
 
 import json
 import signal
+import socket
+import socketserver
+import struct
 import subprocess
+import threading
 import time
 from pathlib import Path
 
@@ -21,6 +25,8 @@ from fleet import (
 from wire import shell
 
 SHORT_TIMERS = "grace_ms = 2000\n[timing]\nbackoff_max_ms = 2000" if QUICK else ""
+TPM_WARNINGS = [0x904, 0x909, 0x920, 0x923]
+TPM_SIGN = 0x15D
 
 
 def start_tpm(name):
@@ -78,6 +84,63 @@ def case_busy_tpm():
     start_tpm("tpm")
     throughout(3, "it plays", lambda: terminal.state()["play"])
     token(terminal, "--renew")
+
+
+def read_tpm_message(connection):
+    header = connection.recv(6, socket.MSG_WAITALL)
+    return header and header + connection.recv(int.from_bytes(header[2:], "big") - len(header), socket.MSG_WAITALL)
+
+
+def start_warning_relay(name, chip):
+    """Answers each command with every warning before it forwards it. Returns the growing list of forwarded command codes.
+
+    Each connection starts with the first warning again, so an agent that only retries the whole signature never succeeds.
+    """
+    forwarded = []
+
+    def relay(agent, *_):
+        with socket.socket(socket.AF_UNIX) as tpm:
+            tpm.connect(f"{chip}/socket")
+            while command := read_tpm_message(agent):
+                for warning in TPM_WARNINGS:
+                    agent.sendall(struct.pack("!HII", 0x8001, 10, warning))
+                    if read_tpm_message(agent) != command:
+                        print(f"the agent did not retry after {warning:#x}")
+                        return
+                forwarded.append(int.from_bytes(command[6:10], "big"))
+                tpm.sendall(command)
+                agent.sendall(read_tpm_message(tpm))
+
+    Path(name).mkdir()
+    threading.Thread(target=socketserver.UnixStreamServer(f"{name}/socket", relay).serve_forever, daemon=True).start()
+    return forwarded
+
+
+def case_tpm_warnings():
+    Cluster().start_site()
+    start_tpm("tpm")
+    terminal = bound_terminal(settings="")
+    terminal.stop()
+    forwarded = start_warning_relay("relay", "tpm")
+    use_tpm(terminal, "relay", settings="")
+    assert "HARDWARE_KEY_WORKS" in terminal.doctor()
+    terminal.start()
+
+    def is_healthy():
+        state = terminal.state()
+        return state["play"] and not state["hardware_key_retrying"]
+
+    def renews():
+        signatures = forwarded.count(TPM_SIGN)
+        return token(terminal, "--renew") and forwarded.count(TPM_SIGN) > signatures
+
+    # The full run outlasts the grace period.
+    for _ in range(2 if QUICK else 12):
+        throughout(3, "the key is neither failed nor retrying", is_healthy)
+        assert renews() and is_healthy()
+    assert terminal.device not in shell("muster device list --hardware-key refused")
+    assert "the hardware key" not in Path(f"{terminal.name}.log").read_text(), "no failure is logged"
+    print(f"{forwarded.count(TPM_SIGN)} signatures despite {len(forwarded) * len(TPM_WARNINGS)} warnings")
 
 
 def case_chip_recovers_offline():
