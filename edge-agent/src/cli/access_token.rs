@@ -43,7 +43,7 @@ async fn watch(file: &TokenFile, socket: &Path, mut renew: bool, output: Output)
     // This value changes with the license token. It is `None` if the agent is down, or too old to report its state.
     let license = || {
         let state = Client { socket, time_limit: WATCH_INTERVAL_MAX }.state().ok();
-        state.filter(|state| state.play).map(|state| (state.until, state.ask_code))
+        state.filter(|state| state.play).map(|state| (state.until, state.ask_code, state.key_set))
     };
     let (mut announced, mut known) = (None, license());
     loop {

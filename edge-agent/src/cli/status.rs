@@ -10,7 +10,8 @@ use crate::platform::flash::FolderFlash;
 use crate::platform::state_file::{self, StateFileError};
 use crate::shell::config::Config;
 use crate::shell::control::{self, NetworkState};
-use crate::shell::{boot, owner};
+use crate::shell::owner;
+use crate::shell::trust::{TrustStore, TrustSummary};
 use events::ids::LicenseId;
 use events::license::{Claims, TokenError};
 use events::service::ServiceReason;
@@ -25,6 +26,8 @@ struct Status {
     /// The last boot check, from `boot-check.json`.
     boot_check: Option<serde_json::Value>,
     state: Option<StateSummary>,
+    /// The keys and endpoints in effect. `None` if the cluster file or the stored bundle cannot be read.
+    trust: Option<TrustSummary>,
     /// Whether the running agent reaches the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     network: Option<NetworkState>,
@@ -66,10 +69,18 @@ fn read(config: &Config) -> Result<Status, Failure> {
             summary.map_err(|error| Failure::new(FAILED, error))?
         }
     };
-    let token = state.as_ref().zip(boot::cluster(config).ok()).and_then(|(state, cluster)| {
-        Some(license::verify(config, &cluster, state, Clock::start().now().wall)?.0)
+    let trust = TrustStore::load(config).ok();
+    let token = state.as_ref().zip(trust.as_ref()).and_then(|(state, trust)| {
+        Some(license::verify(config, &trust.keys().cluster, state, Clock::start().now().wall)?.0)
     });
-    Ok(Status { running: control::is_listening(dir), boot_check, state, network: None, token })
+    Ok(Status {
+        running: control::is_listening(dir),
+        boot_check,
+        state,
+        trust: trust.map(|trust| trust.summary()),
+        network: None,
+        token,
+    })
 }
 
 /// Explains a read error. If another user owns the state, that is reported as the cause.
@@ -90,10 +101,20 @@ fn describe(status: &Status) -> String {
         let why = found("explained").map(|why| format!(": {why}")).unwrap_or_default();
         text += &format!("boot check  {standing}{why}\n");
     }
+    if let Some(trust) = &status.trust {
+        text += &format!("trust       {trust}\n");
+        if trust.endpoints_pending {
+            text += &format!("endpoints   not confirmed yet: {}\n", trust.urls.join(", "));
+        }
+        if let Some(why) = &trust.refused {
+            text += &format!("bundle      refused: {why}\n");
+        }
+    }
     let Some(state) = &status.state else {
         return text + "state       none: the agent has never run on this terminal\n";
     };
     let epoch = match (state.epoch, state.epoch_proven) {
+        (None, _) if state.rekey_pending => "none: the key set has changed".to_owned(),
         (None, _) => "none: not activated".to_owned(),
         (Some(epoch), true) => format!("{epoch}, confirmed by a verdict"),
         (Some(epoch), false) => format!("{epoch}, not yet confirmed by a verdict"),
@@ -128,6 +149,9 @@ fn describe(status: &Status) -> String {
         text += "code        required: the cluster was restored from a backup and lost the activation (run `muster-agent activate`)\n";
     } else if state.code_asked {
         text += "code        required: enter the activation code to prove ownership (run `muster-agent activate`)\n";
+    }
+    if state.rekey_pending {
+        text += "re-key      pending: the terminal has no session under the new key set yet\n";
     }
     if state.activation_pending {
         text += "activation  pending: waiting for the cluster's response\n";

@@ -49,6 +49,10 @@ findings! {
     ClusterFileInvalid = "CLUSTER_FILE_INVALID", Problem, "install the cluster file that `muster keys public` writes, and make it readable by the agent's user (mode 0644)";
     ClusterKeyRetired = "CLUSTER_KEY_RETIRED", Warning, "ship the newest cluster file with the next firmware; this terminal can still activate while the nodes keep the retired key";
     ClusterOther = "CLUSTER_OTHER", Problem, "this terminal is pinned to a different cluster than the given file; install the correct cluster file, or pass the correct file to this command";
+    TrustBundleRead = "TRUST_BUNDLE_READ", Fine, "";
+    TrustBundleRefused = "TRUST_BUNDLE_REFUSED", Warning, "the terminal keeps its keys and servers; publish a bundle with a higher version, signed by a key in `[trust] keys`, to both the cluster and the URL";
+    TrustEndpointsPending = "TRUST_ENDPOINTS_PENDING", Warning, "the terminal falls back to its previous servers until the new ones work; fix the servers, or publish a corrected bundle";
+    TrustUrlUnreachable = "TRUST_URL_UNREACHABLE", Warning, "check `[trust] url` and the proxy; without the URL, this terminal cannot learn of new NATS servers or CAs once the old ones are gone";
     LotFirmwareRead = "LOT_FIRMWARE_READ", Fine, "";
     LotFirmwareInvalid = "LOT_FIRMWARE_INVALID", Problem, "install the unmodified lot.firmware.json that `muster lot create` wrote for this terminal's lot, and make it readable by the agent's group (mode 0640, root:muster)";
     StationsMissing = "STATIONS_MISSING", Problem, "certify the lot's stations first, then rebuild the firmware";

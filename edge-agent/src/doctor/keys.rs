@@ -7,18 +7,20 @@ use super::finding::FindingCode::{
 use super::finding::Report;
 use crate::shell::boot;
 use crate::shell::config::Config;
+use crate::shell::trust::TrustStore;
 use events::identity::lot::LotFirmware;
 use events::keyring::ClusterPublic;
 use std::path::Path;
 
-pub fn cluster(config: &Config, newest: Option<&Path>, report: &mut Report) -> Option<ClusterPublic> {
-    let pinned = match boot::cluster(config) {
-        Ok(pinned) => pinned,
+pub fn cluster(config: &Config, newest: Option<&Path>, report: &mut Report) -> Option<TrustStore> {
+    let trust = match TrustStore::load(config) {
+        Ok(trust) => trust,
         Err(error) => {
             report.add(ClusterFileInvalid, error);
             return None;
         }
     };
+    let pinned = trust.keys().cluster;
     let about = format!("{}, cluster key {}", pinned.cluster, pinned.cluster_key.id);
     report.add(ClusterKeysPinned, about);
     match newest.map(boot::cluster_file) {
@@ -26,7 +28,7 @@ pub fn cluster(config: &Config, newest: Option<&Path>, report: &mut Report) -> O
         Some(Err(error)) => report.add(ClusterFileInvalid, error),
         None => {}
     }
-    Some(pinned)
+    Some(trust)
 }
 
 fn compare(pinned: &ClusterPublic, newest: &ClusterPublic, report: &mut Report) {

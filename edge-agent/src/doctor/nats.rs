@@ -13,7 +13,7 @@ use crate::platform::clock::Clock;
 use crate::platform::entropy::Entropy;
 use crate::shell::bus::BusError;
 use crate::shell::callout_login::CalloutLogin;
-use crate::shell::config::Config;
+use crate::shell::config::{Config, NatsConfig};
 use crate::shell::nats::{ConnectError, Connection, Connector, PathHints};
 use async_nats::StatusCode;
 use events::envelope::Ticket;
@@ -33,31 +33,34 @@ type Outcome = (FindingCode, String);
 /// Checks each server. The agent works while one of them answers, so the others only cause a warning.
 pub async fn examine(
     config: &Config,
+    endpoints: &[&NatsConfig],
     check: Option<&BootCheck>,
     clock: &CertificateClock,
     report: &mut Report,
 ) {
     let (device, login) =
         (check.and_then(BootCheck::device), check.map(CalloutLogin::of).unwrap_or_default());
-    // A file that cannot be read is not a network problem.
-    let connector = match Connector::new(config, clock, &login) {
-        Ok(connector) => connector,
-        Err(error @ BusError::Authorities { .. }) => return report.add(NatsTls, error),
-        Err(error) => return report.add(NatsPasswordUnreadable, error),
-    };
     let mut outcomes = Vec::new();
-    for server in config.nats.url.as_slice() {
-        let (code, about) = match connector.connect(server, PathHints::default()).await {
-            Ok(mut connection) => match device {
-                Some(device) => hello(config, device, &mut connection, report).await,
-                None => (
-                    NatsAnswered,
-                    "connected; this terminal has no device id, so no hello was sent".to_owned(),
-                ),
-            },
-            Err(error) => (code_of(&error), error.to_string()),
+    for nats in endpoints {
+        // A file that cannot be read is not a network problem.
+        let connector = match Connector::new(&config.with_nats(nats), clock, &login) {
+            Ok(connector) => connector,
+            Err(error @ BusError::Authorities { .. }) => return report.add(NatsTls, error),
+            Err(error) => return report.add(NatsPasswordUnreadable, error),
         };
-        outcomes.push((code, format!("{}: {about}", server.as_url_str())));
+        for server in nats.url.as_slice() {
+            let (code, about) = match connector.connect(server, PathHints::default()).await {
+                Ok(mut connection) => match device {
+                    Some(device) => hello(config, device, &mut connection, report).await,
+                    None => (
+                        NatsAnswered,
+                        "connected; this terminal has no device id, so no hello was sent".to_owned(),
+                    ),
+                },
+                Err(error) => (code_of(&error), error.to_string()),
+            };
+            outcomes.push((code, format!("{}: {about}", server.as_url_str())));
+        }
     }
     let answered = outcomes.iter().any(|(code, _)| *code == NatsAnswered);
     // Without a boot check there is no key to log in with. An earlier result explains why.

@@ -48,6 +48,9 @@ pub struct TerminalState {
     /// The hardware key is not answering, but its grace period has not ended.
     #[serde(default)]
     pub hardware_key_retrying: bool,
+    /// The key set that signed the license token, while the terminal may play.
+    #[serde(default)]
+    pub key_set: Option<u32>,
 }
 
 impl TerminalState {
@@ -78,6 +81,7 @@ impl TerminalState {
             entitlements: entitlements.unwrap_or_default(),
             license_ends: until.and(machine.license_ends()),
             hardware_key_retrying: false,
+            key_set: until.and(machine.session_key_set()),
         }
     }
 }

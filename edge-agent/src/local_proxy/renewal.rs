@@ -45,7 +45,8 @@ impl Renewer {
                 self.tokens.adopt(token);
             }
             let state = self.terminal_state().await;
-            let license = state.filter(|state| state.play).map(|state| (state.until, state.ask_code));
+            let license =
+                state.filter(|state| state.play).map(|state| (state.until, state.ask_code, state.key_set));
             let has_new_license =
                 license.is_some_and(|now| known_license.replace(now) != Some(now)) && !is_first;
             is_first = false;

@@ -1,6 +1,6 @@
 //! The phase that waits for the sealed reply to an activation or a re-key. A re-key is an activation without a code.
 //!
-//! Before the first transmission, the agent writes the sealed activation and the exporter secret to flash, and deletes
+//! Before the first transmission, the agent writes the sealed activation and the exporter secret to flash, but never
 //! the plaintext code (protocol.md rule 18). It resends the same sealed bytes until a sealed reply arrives, and only
 //! replaces the accompanying ticket when that expires. The customer therefore does not have to reenter the code after a
 //! long outage or a power cut.
@@ -16,6 +16,7 @@ use super::phase::Phase;
 use super::plan;
 use super::saved::SavedActivation;
 use super::session;
+use events::envelope::activation::key_set_of;
 use events::envelope::answer::GrantBody;
 use events::envelope::{
     ActivationBody, Answer, ExporterSecret, PreparedActivation, Ticket, after_activation,
@@ -41,6 +42,8 @@ impl Activating {
         world: &mut World<'_>,
     ) -> Phase {
         let has_code = code.is_some();
+        core.trust.sealed_code = code.clone().filter(|_| core.reads_bundles());
+        core.trust.mark_announced();
         let Some(prepared) = seal(code, ticket, core, world) else {
             core.events
                 .push_back(AgentEvent::CommandRefused { why: "the pinned cluster key is not a P-384 point" });
@@ -58,7 +61,9 @@ impl Activating {
                 std::mem::take(&mut core.rekey_directive)
             },
         });
-        core.rekey_tickets = 0;
+        if has_code || core.key_change_in().is_none() {
+            core.rekey_tickets = 0;
+        }
         if !has_code {
             core.saved.rekeyed_at = world.now.wall;
         }
@@ -150,6 +155,7 @@ impl Activating {
         };
         let secret = after_activation(&self.exporter, &grant.server_nonce, &binding);
         let origin = if saved.has_code { SessionOrigin::Activation } else { SessionOrigin::Rekey };
+        let has_moved = core.enter_key_set(&saved.message);
         session::take_grant(grant, &secret, origin, core, world);
         core.count_obeyed(saved.directive, OperationKind::Rekey);
         // An earlier boot may have sealed a different hardware fingerprint.
@@ -167,7 +173,9 @@ impl Activating {
         let keys = session::keys(&secret, &binding);
         let interval_millis = grant.interval_millis;
         let granted = SessionGrant { epoch: grant.epoch, keys, index, interval_millis };
-        Phase::Beating(Box::new(Beating::start(granted, world)))
+        let beating = Beating::start(granted, world);
+        // The first heartbeat supersedes the sessions of the previous key set.
+        Phase::Beating(Box::new(if has_moved { beating.without_delay(world.now) } else { beating }))
     }
 
     /// Handles a sealed, and therefore authentic, refusal.
@@ -211,6 +219,12 @@ impl Activating {
     fn outlived(self, core: &mut Core, world: &mut World<'_>) -> Phase {
         core.saved.activation = None;
         core.must_persist();
+        // After a theft, the cluster also refuses an activation in this way if its ticket was replaced.
+        let code = core.trust.sealed_code.take().filter(|_| core.trust.revoked_through > 0);
+        if let Some(purpose) = code.map(Purpose::Activate).or(core.key_change_in().map(|_| Purpose::Rekey)) {
+            let delay = core.back_off_tickets(world);
+            return Phase::Hello(Hello::start(purpose, core, delay, world));
+        }
         if core.saved.newest_session().is_some() || !core.check.is_full() {
             return plan::next(core, 0, world);
         }
@@ -228,6 +242,15 @@ fn renew(wait: u64, core: &mut Core, world: &mut World<'_>) -> Phase {
     core.rekey_tickets = core.rekey_tickets.saturating_add(1);
     if core.rekey_tickets >= core.settings.tickets_per_rekey && may_wait(core) {
         return plan::rekey_later(core, world);
+    }
+    // The re-key to a new key set must be signed over its ticket. A code for the old set, which may be retired, must not
+    // block that re-key forever.
+    let is_exhausted = core.rekey_tickets >= core.settings.tickets_per_rekey;
+    let is_obsolete = |pending: &SavedActivation| {
+        !pending.has_code || is_exhausted && key_set_of(&pending.message) != Some(core.cluster.cluster_key.id)
+    };
+    if core.key_change_in().is_some() && core.saved.activation.as_ref().is_some_and(is_obsolete) {
+        return Phase::Hello(Hello::start(Purpose::Rekey, core, wait, world));
     }
     Phase::Hello(Hello::start(Purpose::Refresh, core, wait, world))
 }
@@ -247,7 +270,9 @@ fn final_refusal(reason: RejectionReason, has_code: bool, core: &mut Core, world
     }
     core.rekey_due = None;
     core.rekey_owed = false;
+    core.trust.sealed_code = None;
     if !has_code {
+        core.abandon_key_change(reason == RejectionReason::NotLicensed);
         core.parts_were_told();
     }
     let has_lost_sessions = std::mem::take(&mut core.refusals).prove_loss();
@@ -290,6 +315,6 @@ fn seal(
         epoch_claimed: core.saved.epoch_highest,
         components: identity.components.clone(),
     };
-    let (key, pre_shared, offered) = (&identity.key, &identity.pre_shared_key, core.settings.offered);
+    let (key, pre_shared, offered) = (&identity.key, &identity.pre_shared_key, core.offered());
     seal_activation(&mut world.rng, key, pre_shared, &core.cluster, offered, ticket, &body).ok()
 }

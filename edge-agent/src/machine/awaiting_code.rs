@@ -60,7 +60,9 @@ impl AwaitingCode {
             .and_then(|(asked, identity)| DeviceStatus::open(&identity.pre_shared_key, &asked.bytes, bytes));
         let Some((_, status)) = opened else { return Phase::AwaitingCode(self) };
         core.status_interval = Some(status.interval_millis.into());
-        core.show_service(status.service);
+        if !core.distrusts_pre_shared_key() {
+            core.show_service(status.service);
+        }
         if !status.may_rekey {
             (self.asked, self.due) = (None, Some(world.now.monotonic_millis + pause(core, world)));
             return Phase::AwaitingCode(self);
@@ -81,7 +83,7 @@ impl Core {
     /// cluster knows none of the sessions on flash and allows no re-key: the code was entered on another terminal, or
     /// the license has moved.
     pub fn await_code(&mut self) {
-        (self.saved.current, self.saved.next, self.saved.next_spoken) = (None, None, false);
+        self.saved.forget_sessions();
         (self.saved.restricted, self.saved.code_asked, self.rekey_tried_blank) = (false, false, true);
         self.show_case(None);
         self.delete_token();

@@ -85,6 +85,12 @@ impl Beating {
         self.awaited.is_some()
     }
 
+    /// Whether the last heartbeat was neither refused nor repeated.
+    pub fn is_healthy(&self) -> bool {
+        self.stale_hints == 0
+            && self.awaited.as_ref().is_none_or(|heartbeat| heartbeat.exchange.attempts <= 1)
+    }
+
     /// The heartbeat that has no verdict yet.
     pub fn unanswered(&self) -> Option<(&HeartbeatBody, Timestamp)> {
         self.awaited.as_ref().map(|heartbeat| (&heartbeat.body, heartbeat.made))
@@ -101,6 +107,9 @@ impl Beating {
             }
             core.transmit(&mut heartbeat.exchange, world);
             return Phase::Beating(self);
+        }
+        if core.key_change_in() == Some(0) {
+            return self.leave(Purpose::Rekey, "the key set has changed", core, world);
         }
         if world.now.monotonic_millis < self.next_beat {
             return Phase::Beating(self);
@@ -172,7 +181,8 @@ impl Beating {
         core: &mut Core,
     ) -> Option<(VerdictBody, Option<ServiceNotice>)> {
         let (mut verdict, unknown) = self.keys.read_verdict(request, bytes).ok()?;
-        let VerdictTrailer { words, service } = self.keys.verdict_trailer(request, bytes);
+        let VerdictTrailer { words, service, bundle_version } = self.keys.verdict_trailer(request, bytes);
+        core.trust.learn_published(bundle_version);
         if let Some((notice, words)) = verdict.notice.zip(words) {
             core.learn_words(notice, words);
         }
@@ -253,7 +263,7 @@ impl Beating {
                 Phase::Hello(Hello::start(Purpose::Resume, core, 0, world))
             }
             Consequence::None if core.must_prove(verdict.asks, world.now) => self.prove(core, world),
-            Consequence::None => Phase::Beating(self),
+            Consequence::None => self.announce_bundle(core, world),
         }
     }
 
@@ -262,6 +272,15 @@ impl Beating {
     pub fn prove(self: Box<Self>, core: &mut Core, world: &mut World<'_>) -> Phase {
         core.begin_proof(world);
         self.leave(Purpose::Rekey, "the cluster asks for a proof of identity", core, world)
+    }
+
+    /// Resumes if the cluster does not know this terminal's bundle version yet.
+    pub fn announce_bundle(self: Box<Self>, core: &mut Core, world: &mut World<'_>) -> Phase {
+        // A pending hardware challenge leads to a re-key, which announces it too.
+        match core.trust.must_announce() && !core.proving.wants_hardware {
+            true => self.resume("a trust bundle has taken effect", core, world),
+            false => Phase::Beating(self),
+        }
     }
 
     pub fn resume(self: Box<Self>, why: &'static str, core: &mut Core, world: &mut World<'_>) -> Phase {

@@ -12,6 +12,7 @@ use super::saved::SavedState;
 use super::settings::Settings;
 use super::signing::Signing;
 use super::spooling::SpoolTimers;
+use super::trust::TrustState;
 use bytes::Bytes;
 use events::case_notice::CaseNotice;
 use events::envelope::{Directive, Refusal, VerdictBody};
@@ -38,6 +39,7 @@ pub(super) struct Core {
     pub settings: Settings,
     /// The cluster's public keys, as pinned.
     pub cluster: Arc<ClusterPublic>,
+    pub trust: TrustState,
     pub check: BootCheck,
     pub saved: SavedState,
     /// Random at each start of the agent.
@@ -142,9 +144,18 @@ struct PersistGate {
 }
 
 impl Core {
-    pub fn new(settings: Settings, cluster: Arc<ClusterPublic>, check: BootCheck, saved: SavedState) -> Self {
+    pub fn new(
+        settings: Settings,
+        cluster: Arc<ClusterPublic>,
+        check: BootCheck,
+        mut saved: SavedState,
+    ) -> Self {
+        saved.keys = saved
+            .keys
+            .filter(|keys| check.identity.as_ref().is_some_and(|identity| keys.is_authentic(identity)));
         Core {
             settings,
+            trust: TrustState::new(cluster.license_key),
             cluster,
             check,
             saved,
@@ -369,6 +380,8 @@ impl Core {
         self.gate.revision += 1;
         // Each write also stores the known time, so that a reboot does not lengthen a lease.
         self.saved.time_reached = self.time.confirmed(self.now);
+        self.saved.keys =
+            self.saved.keys.zip(self.check.identity.as_ref()).map(|(keys, identity)| keys.tagged(identity));
         Some(Snapshot { revision: self.gate.revision, bytes: self.saved.encode() })
     }
 

@@ -90,6 +90,19 @@ pub enum AgentEvent {
     ClusterRestored {
         generation: Generation,
     },
+    /// A trust bundle or new firmware has replaced or revoked cluster keys.
+    KeysChanged {
+        key_set: u32,
+        revoked_through: u16,
+    },
+    /// A trust bundle is on flash.
+    BundleAccepted {
+        version: u16,
+    },
+    /// A trust bundle was refused, and has changed nothing.
+    BundleRefused {
+        why: String,
+    },
     /// The cluster granted an epoch, and it is on flash.
     Granted {
         epoch: Epoch,

@@ -14,7 +14,7 @@ use events::license::ActivationCode;
 /// What the ticket is for.
 #[derive(Debug)]
 pub(super) enum Purpose {
-    /// Redeem a code. It is only in memory, and deleted once sealed.
+    /// Redeem a code. It is only in memory.
     Activate(ActivationCode),
     /// Activate without a code, for a licensed device (rule 6).
     Rekey,
@@ -35,6 +35,11 @@ impl Hello {
         let mut exchange = core.exchange(TransmitKind::Hello, bytes, delay, world.now);
         core.transmit(&mut exchange, world);
         Hello { purpose, exchange }
+    }
+
+    /// Sends a new hello for the same purpose after `delay` milliseconds.
+    pub fn restart(self, delay: u64, core: &mut Core, world: &mut World<'_>) -> Phase {
+        Phase::Hello(Hello::start(self.purpose, core, delay, world))
     }
 
     pub fn has_code(&self) -> bool {
@@ -69,10 +74,14 @@ impl Hello {
     }
 
     fn use_ticket(self, ticket: &Ticket, core: &mut Core, world: &mut World<'_>) -> Phase {
+        if self.has_code() && std::mem::take(&mut core.trust.awaits_bundle) {
+            return self.restart(2 * core.settings.reply_timeout, core, world);
+        }
         match self.purpose {
             Purpose::Activate(code) => Activating::seal(Some(code), ticket, core, world),
             Purpose::Rekey => Activating::seal(None, ticket, core, world),
             Purpose::Refresh => Activating::refresh(ticket, core, world),
+            Purpose::Resume if core.key_change_in() == Some(0) => Activating::seal(None, ticket, core, world),
             Purpose::Resume => Resuming::seal(ticket, core, world),
         }
     }

@@ -34,8 +34,17 @@ pub(super) enum TokenRefusal {
 
 /// Stores `token` and its lease. If the token is refused, the earlier one stays.
 pub(super) fn receive(token: &str, grant: &GrantBody, core: &mut Core) {
-    match check(token, grant.stamp, core) {
+    let old_session = core.saved.keys.filter(|keys| keys.needs_rekey() && !keys.is_revoked(keys.session_set));
+    match check_with(old_session.and_then(|keys| keys.previous_license_key), token, grant.stamp, core) {
         Ok(_claims) => {
+            match &mut core.saved.keys {
+                Some(keys) if !keys.needs_rekey() => keys.previous_license_key = None,
+                // The re-key may have been refused because there was no license.
+                _ if core.trust.rekey_due.is_none() && grant.lease != core.saved.lease => {
+                    core.schedule_key_change(0)
+                }
+                _ => {}
+            }
             core.saved.license_token = Some(token.to_owned());
             core.saved.lease = grant.lease;
             core.saved.license_end = grant.license_end;
@@ -53,7 +62,16 @@ pub(super) fn receive(token: &str, grant: &GrantBody, core: &mut Core) {
 /// The claims of `token`, if one of the pinned license keys signed them for this cluster and this terminal, and the
 /// lease is valid at `at`.
 pub(super) fn check(token: &str, at: Timestamp, core: &Core) -> Result<Claims, TokenRefusal> {
-    let claims = verify_with(core, token, at)?;
+    check_with(core.saved.keys.and_then(|keys| keys.previous_license_key), token, at, core)
+}
+
+fn check_with(
+    previous: Option<PublicKey>,
+    token: &str,
+    at: Timestamp,
+    core: &Core,
+) -> Result<Claims, TokenRefusal> {
+    let claims = verify_with(previous, core, token, at)?;
     let own_key = core.check.identity.as_ref().map(|identity| KeyThumbprint::of(&identity.key.public()));
     let ours = claims.cluster == core.cluster.cluster
         && claims.device == core.saved.device
@@ -61,10 +79,16 @@ pub(super) fn check(token: &str, at: Timestamp, core: &Core) -> Result<Claims, T
     if ours { Ok(claims) } else { Err(TokenRefusal::Foreign) }
 }
 
-/// Tries the key in the cluster file first, then the keys that the config lists during key rotation.
-fn verify_with(core: &Core, token: &str, at: Timestamp) -> Result<Claims, TokenError> {
+/// Tries the pinned key, the `previous` one, and those in the config. After a revocation, any of the latter may be stolen.
+fn verify_with(
+    previous: Option<PublicKey>,
+    core: &Core,
+    token: &str,
+    at: Timestamp,
+) -> Result<Claims, TokenError> {
     let mut last = token::verify(&core.cluster.license_key, token, at);
-    for key in &core.settings.license_keys {
+    let configured = core.settings.license_keys.iter().filter(|_| core.trust.revoked_through == 0);
+    for key in previous.iter().chain(configured) {
         if last != Err(TokenError::Signature) {
             break;
         }
@@ -89,6 +113,9 @@ impl Machine {
                 LicenseRefusal::Unavailable
             }
             TokenRefusal::Token(TokenError::Expired(_)) => LicenseRefusal::Expired,
+            TokenRefusal::Token(TokenError::Signature) if self.core.key_change_in().is_some() => {
+                LicenseRefusal::Unavailable
+            }
             TokenRefusal::Token(_) | TokenRefusal::Foreign => LicenseRefusal::NotAuthentic,
         })
     }

@@ -53,6 +53,9 @@ impl Machine {
         if saved.spread_millis == 0 || has_code || saved.code_asked || saved.case.is_some() {
             return 0;
         }
+        if self.core.trust.is_catching_up(now) {
+            return 0;
+        }
         let last_turn = self.known_time(now).plus_millis(saved.spread_millis.into());
         if self.license(now).is_ok_and(|claims| claims.expires > last_turn) { saved.spread_millis } else { 0 }
     }

@@ -39,6 +39,7 @@ mod effects;
 mod exchange;
 mod exchanged;
 mod hello;
+mod key_change;
 mod known_time;
 mod license;
 mod login_delay;
@@ -50,6 +51,7 @@ mod reporting;
 mod restore;
 mod resuming;
 mod saved;
+mod saved_keys;
 mod screen;
 mod service;
 mod session;
@@ -58,6 +60,7 @@ mod signing;
 mod spool;
 mod spooling;
 mod standby;
+mod trust;
 mod unread;
 mod update_event;
 
@@ -72,6 +75,7 @@ pub use saved::{SavedError, ShownCase, StateSummary};
 pub use screen::{PendingCode, WhyNot};
 pub use service::ShownService;
 pub use settings::{CLOCK_SLACK_MILLIS, Settings};
+pub use trust::TrustedKeys;
 pub use unread::HardwareSource;
 pub use update_event::UpdateEvent;
 
@@ -135,9 +139,12 @@ impl Machine {
         core.spooling = SpoolTimers::start(now);
         core.now = now;
         core.time = KnownTime::start(core.saved.time_floor, core.saved.time_reached, now);
+        core.trust.wake(now);
+        core.adopt_keys();
+        core.schedule_key_change(0);
         core.saved.boot_count = core.saved.boot_count.saturating_add(1);
         core.must_persist();
-        core.events.push_back(AgentEvent::Started {
+        core.events.push_front(AgentEvent::Started {
             boot: core.boot,
             boot_count: core.saved.boot_count,
             standing: core.standing(),
@@ -246,7 +253,9 @@ impl Machine {
     #[must_use]
     pub fn poll_timeout(&self) -> Option<u64> {
         let spool = if self.phase.is_offline() { self.core.spool_due() } else { None };
-        self.phase.due().into_iter().chain(spool).min()
+        let is_idle = matches!(&self.phase, Phase::Beating(beating) if !beating.is_waiting());
+        let rekey = self.core.trust.rekey_due.filter(|_| is_idle && self.core.may_rekey());
+        self.phase.due().into_iter().chain(spool).chain(rekey).min()
     }
 
     /// Sets the result of the last update, which heartbeats report from now on.

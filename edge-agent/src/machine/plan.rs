@@ -26,9 +26,13 @@ const LOCKED_OUT_RETRY_MILLIS: u64 = 40_000;
 
 /// The pause between two re-keys, if this terminal has a hardware key and is locked out.
 fn locked_out_retry(core: &Core) -> Option<u64> {
-    let is_locked_out = core.refusals.prove_loss() || core.refusals.rekey_was_limited;
+    let is_locked_out = is_session_lost(core) || core.refusals.rekey_was_limited;
     (core.settings.has_hardware_key && is_locked_out)
         .then_some(LOCKED_OUT_RETRY_MILLIS.min(core.settings.backoff_max))
+}
+
+fn is_session_lost(core: &Core) -> bool {
+    core.refusals.prove_loss() && !core.distrusts_pre_shared_key()
 }
 
 /// Returns the next phase, whose first request is sent in `delay` milliseconds.
@@ -47,6 +51,10 @@ pub(super) fn next(core: &mut Core, delay: u64, world: &mut World<'_>) -> Phase 
     if !core.check.is_full() {
         return report(core, world);
     }
+    if let Some(wait) = core.key_change_in() {
+        core.rekey_tried_blank = true;
+        return Phase::Hello(Hello::start(Purpose::Rekey, core, wait.max(delay), world));
+    }
     if !core.rekey_tried_blank {
         core.rekey_tried_blank = true;
         return Phase::Hello(Hello::start(Purpose::Rekey, core, delay, world));
@@ -56,7 +64,9 @@ pub(super) fn next(core: &mut Core, delay: u64, world: &mut World<'_>) -> Phase 
         let wait = LOST_ACTIVATION_RETRY_MILLIS + below(LOST_ACTIVATION_RETRY_MILLIS, world.rng);
         return Phase::Hello(Hello::start(Purpose::Rekey, core, wait, world));
     }
-    core.events.push_back(AgentEvent::CodeNeeded);
+    if !core.distrusts_pre_shared_key() {
+        core.events.push_back(AgentEvent::CodeNeeded);
+    }
     AwaitingCode::start(core, world)
 }
 
@@ -87,7 +97,10 @@ pub(super) fn after_refused_resume(
         });
         return Phase::Hello(Hello::start(Purpose::Rekey, core, wait.max(delay), world));
     }
-    let is_lost = core.refusals.prove_loss();
+    if core.hurry_key_change() {
+        return Phase::Hello(Hello::start(Purpose::Rekey, core, delay, world));
+    }
+    let is_lost = is_session_lost(core);
     if is_lost {
         core.refusals.lost_since.get_or_insert(world.now.monotonic_millis);
     }
@@ -116,6 +129,7 @@ pub(super) fn after_refused_resume(
 pub(super) fn rekey_later(core: &mut Core, world: &mut World<'_>) -> Phase {
     core.saved.activation = None;
     core.must_persist();
+    core.schedule_key_change(core.settings.rekey_interval);
     if core.restore.is_some() {
         // The next refused resume leads to another re-key.
         return next(core, 0, world);

@@ -33,7 +33,7 @@ impl Core {
     }
 
     pub fn hello(&self) -> Vec<u8> {
-        let (device, offered) = (self.saved.device, self.settings.offered);
+        let (device, offered) = (self.saved.device, self.offered());
         let key = if self.settings.has_hardware_key { HAS_HARDWARE_KEY } else { 0 };
         match self.known_generation().filter(|_| offered.extensions() & READS_RESTORE_NOTICES != 0) {
             Some(known) => {
@@ -81,7 +81,7 @@ impl Core {
 
     /// The restored cluster has no license for this terminal. The license token stays in use until it expires.
     pub fn lose_activation(&mut self) {
-        (self.saved.current, self.saved.next, self.saved.next_spoken) = (None, None, false);
+        self.saved.forget_sessions();
         (self.saved.code_asked, self.rekey_tried_blank) = (true, true);
         self.must_persist();
         self.events.push_back(AgentEvent::CodeNeeded);

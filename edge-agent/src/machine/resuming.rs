@@ -54,13 +54,14 @@ impl Resuming {
             return plan::next(core, 0, world);
         };
         core.mark_epoch_used(from.epoch);
+        core.trust.mark_announced();
         let mut client_nonce = [0; 16];
         world.rng.fill_bytes(&mut client_nonce);
         let head = ResumeHead {
             device: core.saved.device,
             from_epoch: from.epoch,
             client_nonce,
-            offered: core.settings.offered,
+            offered: core.offered(),
             ticket: *ticket,
         };
         let body = ResumeBody {

@@ -10,12 +10,15 @@
 //!   `current`.
 //! - `activation` is persisted before its first transmission, and contains no plaintext code (rule 18).
 //! - `obeyed`, `time_floor`, `time_reached` and `epoch_highest` never decrease, unless the flash returns stale data.
+//!   A change of keys resets the first three.
 
+use super::saved_keys::SavedKeys;
 use super::service::ShownService;
 use super::spool::Spool;
 use events::case_notice::CaseNotice;
 use events::case_number::CaseNumber;
 use events::envelope::SuiteSet;
+use events::identity::key::PublicKey;
 use events::ids::{BootId, DeviceId, Epoch, Generation};
 use events::limits::SPOOL_BODIES_MAX;
 use events::service::ServiceNotice;
@@ -28,7 +31,7 @@ use zeroize::Zeroizing;
 /// If a boot loader falls back to an older agent, that agent reads the fields that it knows.
 const LAYOUT: u8 = 11;
 /// Earlier layouts, and how many fields each lacks at its end.
-const EARLIER_LAYOUTS: [(u8, usize); 6] = [(5, 8), (6, 6), (7, 5), (8, 4), (9, 3), (10, 1)];
+const EARLIER_LAYOUTS: [(u8, usize); 6] = [(5, 9), (6, 7), (7, 6), (8, 5), (9, 4), (10, 2)];
 /// Layouts from this number on must not be read by older agents.
 const LAYOUT_OF_ANOTHER_KIND: u8 = 128;
 
@@ -111,6 +114,8 @@ pub(super) struct SavedState {
     pub service: Option<[u8; ServiceNotice::BYTES]>,
     /// When the license of the token ends, if the cluster said so; zero means never.
     pub license_end: Option<Timestamp>,
+    /// `None` until the first start, and after an agent up to 0.2.0 has written the state.
+    pub keys: Option<SavedKeys>,
 }
 
 impl SavedState {
@@ -142,6 +147,7 @@ impl SavedState {
             restore_obeyed: 0,
             service: None,
             license_end: None,
+            keys: None,
         }
     }
 
@@ -177,6 +183,10 @@ impl SavedState {
     pub fn keep(&mut self, session: SavedSession) {
         self.went_back &= self.current.as_ref().is_some_and(|current| current.epoch == session.epoch);
         self.current = Some(session);
+    }
+
+    pub fn forget_sessions(&mut self) {
+        (self.current, self.next, self.next_spoken) = (None, None, false);
     }
 
     pub fn shown_case(&self) -> Option<ShownCase> {
@@ -241,6 +251,14 @@ pub struct StateSummary {
     /// After a start or an outage, the terminal delays its login by a random time up to this, unless a customer is
     /// waiting.
     pub spread_millis: u32,
+    /// The key set has changed, and the cluster has not granted a re-key under the new one yet.
+    pub rekey_pending: bool,
+    /// The replaced key that signed the token.
+    #[serde(skip)]
+    pub previous_license_key: Option<PublicKey>,
+    /// The stored times come from keys that have been replaced.
+    #[serde(skip)]
+    pub is_time_suspect: bool,
     /// For `doctor`, which checks the lease against it.
     #[serde(skip)]
     pub time_reached: Timestamp,
@@ -271,6 +289,9 @@ impl StateSummary {
             code_asked: saved.code_asked,
             activation_lost: saved.has_lost_activation(),
             spread_millis: saved.spread_millis,
+            rekey_pending: saved.epoch_highest > 0 && saved.keys.is_some_and(|keys| keys.needs_rekey()),
+            previous_license_key: saved.keys.and_then(|keys| keys.previous_license_key),
+            is_time_suspect: saved.keys.is_some_and(|keys| keys.is_time_suspect),
             time_reached: saved.time_reached,
             licensed: saved.license_token.is_some(),
             spooled: saved.spool.len(),

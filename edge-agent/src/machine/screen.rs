@@ -102,7 +102,7 @@ impl Machine {
             || self.core.refusals.is_locked_out(self.core.now)
             || match self.core.saved.service() {
                 Some(notice) => notice.action == CustomerAction::EnterCode,
-                None => matches!(self.phase, Phase::AwaitingCode(_)),
+                None => matches!(self.phase, Phase::AwaitingCode(_)) && !self.core.distrusts_pre_shared_key(),
             };
         is_wanted && self.may_redeem() && self.pending_code().is_none()
     }

@@ -60,6 +60,7 @@ pub(super) fn take_grant(
         None if grant.lease == 0 => {}
         None => core.saved.lease = grant.lease,
     }
+    core.finish_key_change(grant.stamp);
     core.raise_time_floor(grant.stamp, world.now);
     core.learn_legitimacy(grant.legitimacy);
     core.refusals = Refusals::default();

@@ -84,7 +84,9 @@ impl Core {
             return true;
         }
         let (reason, action) = (ServiceReason::HardwareKey, CustomerAction::ContactSupport);
-        self.show_service(Some(ServiceNotice { reason, action, until: Timestamp::ZERO }));
+        if !self.distrusts_pre_shared_key() {
+            self.show_service(Some(ServiceNotice { reason, action, until: Timestamp::ZERO }));
+        }
         self.events.push_back(AgentEvent::HardwareKeyRefused { cause });
         let pause = REFUSED_PAUSE_MILLIS.min(self.settings.backoff_max);
         exchange.back_off(pause, pause, world.now, &self.settings, world.rng);

@@ -18,11 +18,14 @@ impl Machine {
         core.time.add_standby(millis);
         // Epochs that standby ends early are not a reason to back off.
         (core.renews_until, core.short_lived_epochs) = (now.monotonic_millis + RENEWAL_MILLIS, 0);
+        core.trust.wake(now);
+        let must_rekey = core.hurry_key_change();
         let needs_lease = self.license(now) == Err(LicenseRefusal::Unavailable);
         self.phase = match std::mem::replace(&mut self.phase, Phase::Stopped) {
             Phase::Beating(beating) if needs_lease => {
                 beating.resume("the lease expired during standby", &mut self.core, &mut World { now, rng })
             }
+            Phase::Hello(hello) if must_rekey => hello.restart(0, &mut self.core, &mut World { now, rng }),
             other => other,
         };
     }

@@ -36,11 +36,36 @@ pub fn read_required(file: &Path) -> io::Result<RootCertStore> {
     if roots.is_empty() { Err(io::Error::other("it contains no PEM certificate")) } else { Ok(roots) }
 }
 
-/// A TLS configuration that calls [`read`] for each connection, and checks validity periods against `clock`.
-pub fn client_config(file: Option<&Path>, clock: &CertificateClock) -> Result<ClientConfig, Error> {
+/// Parses CA certificates in DER, all of which must be usable.
+pub fn parse(certificates: &[Vec<u8>]) -> Result<RootCertStore, Error> {
+    let mut roots = RootCertStore::empty();
+    certificates.iter().try_for_each(|der| roots.add(der.as_slice().into()))?;
+    Ok(roots)
+}
+
+/// The CAs that may issue a server's certificate.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Roots {
+    System,
+    File(PathBuf),
+    /// Certificates in DER, from a trust bundle.
+    Listed(Vec<Vec<u8>>),
+    /// Accepts every certificate. Only for downloading a public document that has its own signature.
+    Unverified,
+}
+
+impl Roots {
+    #[must_use]
+    pub fn of(file: Option<&Path>) -> Self {
+        file.map_or(Roots::System, |file| Roots::File(file.to_owned()))
+    }
+}
+
+/// A TLS configuration that loads `roots` for each connection, and checks validity periods against `clock`.
+pub fn client_config(roots: Roots, clock: &CertificateClock) -> Result<ClientConfig, Error> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let verifier =
-        Verifier { file: file.map(Path::to_owned), algorithms: provider.signature_verification_algorithms };
+        Verifier { roots, clock: clock.clone(), algorithms: provider.signature_verification_algorithms };
     let mut config = ClientConfig::builder_with_details(provider, Arc::new(clock.clone()))
         .with_safe_default_protocol_versions()?
         .dangerous()
@@ -64,7 +89,8 @@ pub fn is_foreign_certificate(error: &Error) -> bool {
 /// Wraps the rustls verifier, and reloads the root certificates each time.
 #[derive(Debug)]
 struct Verifier {
-    file: Option<PathBuf>,
+    roots: Roots,
+    clock: CertificateClock,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
@@ -77,20 +103,25 @@ impl ServerCertVerifier for Verifier {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let roots = match &self.file {
-            Some(file) => read_required(file)
+        let roots = match &self.roots {
+            Roots::File(file) => read_required(file)
                 .map_err(|error| format!("cannot use `ca_file` `{}`: {error}", file.display())),
-            None => read(None).map_err(|error| error.to_string()),
+            Roots::System => read(None).map_err(|error| error.to_string()),
+            Roots::Listed(certificates) => Ok(parse(certificates)?),
+            Roots::Unverified => return Ok(ServerCertVerified::assertion()),
         };
         let roots = roots.map_err(Error::General)?;
         let certificate = ParsedCertificate::try_from(certificate)?;
-        let issuer = verify_server_cert_signed_by_trust_anchor(
-            &certificate,
-            &roots,
-            intermediates,
-            now,
-            self.algorithms.all,
-        );
+        let verify_at = |now| {
+            verify_server_cert_signed_by_trust_anchor(
+                &certificate,
+                &roots,
+                intermediates,
+                now,
+                self.algorithms.all,
+            )
+        };
+        let issuer = verify_at(now).or_else(|error| self.clock.alternative().map_or(Err(error), verify_at));
         match (issuer, verify_server_name(&certificate, name)) {
             (Err(_), Err(_)) => {
                 Err(CertificateError::Other(OtherError(Arc::new(UnknownIssuerAndName))).into())

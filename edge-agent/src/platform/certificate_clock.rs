@@ -17,7 +17,7 @@ use rustls::pki_types::UnixTime;
 use rustls::time_provider::TimeProvider;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// A clock that is this far ahead of the known time must be wrong, because no terminal stays switched off for that
@@ -32,13 +32,22 @@ pub struct CertificateClock {
     started: Instant,
     /// The known time at `started`, in milliseconds; zero if it is unknown.
     known: Arc<AtomicU64>,
+    /// Set while `known` comes from replaced keys, whose thief could have advanced it until no certificate is valid.
+    is_suspect: Arc<AtomicBool>,
+    /// When the image was written; zero if unknown.
+    image_written: Timestamp,
 }
 
 impl CertificateClock {
     /// Creates a clock with the lower bound `known`, which is zero if the time is unknown.
     #[must_use]
     pub fn knowing(known: Timestamp) -> Self {
-        let clock = CertificateClock { started: Instant::now(), known: Arc::default() };
+        let clock = CertificateClock {
+            started: Instant::now(),
+            known: Arc::default(),
+            is_suspect: Arc::default(),
+            image_written: Timestamp::ZERO,
+        };
         clock.learn(known);
         clock
     }
@@ -48,10 +57,27 @@ impl CertificateClock {
     #[must_use]
     pub fn of_boot(image: [&Path; 2], state: Option<&StateSummary>) -> Self {
         let reached = state.map_or(Timestamp::ZERO, |state| state.time_floor.max(state.time_reached));
-        if reached > Timestamp::ZERO || wall() >= EARLIEST_SET_CLOCK {
-            return CertificateClock::knowing(reached);
+        let image_written = image.into_iter().filter_map(written).max().unwrap_or(Timestamp::ZERO);
+        let known =
+            if reached > Timestamp::ZERO || wall() >= EARLIEST_SET_CLOCK { reached } else { image_written };
+        let clock = CertificateClock { image_written, ..CertificateClock::knowing(known) };
+        clock.set_suspect(state.is_some_and(|state| state.is_time_suspect));
+        clock
+    }
+
+    /// When the suspicion ends, the clock forgets its lower bound, so call [`CertificateClock::learn`] next.
+    pub fn set_suspect(&self, is_suspect: bool) {
+        if self.is_suspect.swap(is_suspect, Ordering::Relaxed) && !is_suspect {
+            self.known.store(0, Ordering::Relaxed);
         }
-        CertificateClock::knowing(image.into_iter().filter_map(written).max().unwrap_or(reached))
+    }
+
+    /// While the lower bound is suspect, the time that a terminal without a state would use.
+    pub(super) fn alternative(&self) -> Option<UnixTime> {
+        let time = Some(wall()).filter(|wall| *wall >= EARLIEST_SET_CLOCK).unwrap_or(self.image_written);
+        self.is_suspect
+            .load(Ordering::Relaxed)
+            .then(|| UnixTime::since_unix_epoch(Duration::from_millis(time.as_millis())))
     }
 
     /// Raises the lower bound to `at_least`.

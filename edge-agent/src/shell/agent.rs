@@ -9,6 +9,7 @@ use super::folder_origin::{self, FolderOrigin};
 use super::key_signer::KeySigner;
 use super::lock::{InstanceLock, LockError};
 use super::owner::{self, NotOwner};
+use super::trust::{BUNDLE_REQUEST, BundleFollower, TrustStore};
 use crate::hardware_key::KeyDevice;
 use crate::hooks::TerminalStanding;
 use crate::machine::{AgentEvent, BootCheck, Command, HandedLicense, Machine, RequestId, StateSummary};
@@ -27,6 +28,7 @@ use events::license::LicenseRefusal;
 use events::license::proof::NONCE_BYTES;
 use events::time::Timestamp;
 use events::update::UpdateFailure;
+use futures::future::OptionFuture;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -56,6 +58,8 @@ pub struct Agent {
     /// None if the state cannot be written. Nothing is sent then.
     state: Option<StateFile<Box<dyn Flash + Send>>>,
     bus: Bus,
+    /// None without signers, or if the state cannot be written.
+    bundles: Option<Box<BundleFollower>>,
     clock: Clock,
     certificates: CertificateClock,
     /// Answers to update requests, which the machine does not handle.
@@ -139,18 +143,23 @@ impl Agent {
             tracing::warn!(file, "one copy of the state is damaged; using the other copy");
         }
         let persisted = found.payload.as_ref().map(|payload| payload.as_slice());
-        let machine = machine_from(config, boot::cluster(config)?, check, persisted);
+        let trust = TrustStore::load(config)?;
+        let mut machine = machine_from(config, trust.firmware_keys().clone(), check, persisted);
         let known = persisted.and_then(|state| StateSummary::parse(state).ok());
         let certificates = CertificateClock::of_boot(config.files_of_image(), known.as_ref());
         // The first `settle` cancels the login delay if this terminal must not wait.
         let spread = known.map_or(0, |known| known.spread_millis);
-        let bus = Bus::open(config, address, &certificates, &login, spread)?;
+        let bus = Bus::open(&config.with_nats(trust.endpoints()), address, &certificates, &login, spread)?;
         let clock = Clock::start();
+        machine.handle_trust(trust.keys(), clock.now(), &mut Entropy);
+        let bundles = (config.trust.is_used() && state.is_some())
+            .then(|| Box::new(BundleFollower::new(trust, clock, certificates.clone(), machine.boot_check())));
         let update_answers = Vec::new();
         Ok(Agent {
             machine,
             state,
             bus,
+            bundles,
             clock,
             certificates,
             update_answers,
@@ -174,6 +183,9 @@ impl Agent {
     pub async fn command(&mut self, command: Command) -> Result<Vec<AgentEvent>, AgentError> {
         if self.is_read_only() {
             return Ok(vec![AgentEvent::CommandRefused { why: "this terminal cannot write to its flash" }]);
+        }
+        if let Some(bundles) = &mut self.bundles {
+            bundles.handle_code_entered(&mut self.machine);
         }
         self.machine.handle_command(command, self.clock.now(), &mut Entropy);
         self.update_spread();
@@ -200,7 +212,15 @@ impl Agent {
                     self.update_answers.push(bytes);
                     return Ok(());
                 }
-                self.machine.handle_reply(request, &bytes, self.clock.now(), &mut Entropy);
+                match self.bundles.as_mut().filter(|_| request == BUNDLE_REQUEST) {
+                    Some(bundles) => bundles.handle_reply(&bytes, &mut self.machine, &mut self.bus),
+                    None => self.machine.handle_reply(request, &bytes, self.clock.now(), &mut Entropy),
+                }
+            }
+            Some(progress) = OptionFuture::from(self.bundles.as_mut().map(|bundles| bundles.next())) => {
+                if let Some(bundles) = &mut self.bundles {
+                    bundles.handle_progress(progress, &mut self.machine, &mut self.bus);
+                }
             }
             attempt = self.signer.next(self.machine.wants_signature(), self.machine.awaits_key_recovery()) => {
                 self.signer.deliver(attempt, &mut self.machine, self.clock.now());
@@ -215,8 +235,12 @@ impl Agent {
         self.machine.poll_timeout().map(|millis| self.clock.instant_at(millis))
     }
 
-    fn update_spread(&self) {
-        self.bus.set_spread(self.machine.spread_millis(self.clock.now()));
+    fn update_spread(&mut self) {
+        let spread = self.machine.spread_millis(self.clock.now());
+        self.bus.set_spread(spread);
+        if let Some(bundles) = &mut self.bundles {
+            bundles.spread_millis = spread;
+        }
     }
 
     /// Handles a wake-up since the last call, and returns whether there was one. Call it before answering an app.
@@ -226,6 +250,9 @@ impl Agent {
         self.machine.handle_standby(standby.as_millis() as u64, self.clock.now(), &mut Entropy);
         self.update_spread();
         self.bus.handle_standby();
+        if let Some(bundles) = &mut self.bundles {
+            bundles.handle_standby();
+        }
         true
     }
 
@@ -246,7 +273,15 @@ impl Agent {
             }
         }
         // The spread depends on the license token, which is too expensive to verify on every heartbeat.
-        let mut needs_spread = !self.bus.is_connected();
+        let mut events = self.drain_machine(!self.bus.is_connected())?;
+        if let Some(bundles) = &mut self.bundles {
+            bundles.advance(&events, &mut self.machine, &self.bus);
+            events = [std::mem::take(&mut bundles.events), events, self.drain_machine(false)?].concat();
+        }
+        Ok(events)
+    }
+
+    fn drain_machine(&mut self, mut needs_spread: bool) -> Result<Vec<AgentEvent>, AgentError> {
         while let Some(snapshot) = self.machine.poll_persist() {
             self.state.iter_mut().try_for_each(|state| state.save(&snapshot.bytes))?;
             self.machine.handle_persisted(snapshot.revision);
@@ -255,6 +290,7 @@ impl Agent {
         if needs_spread {
             self.update_spread();
         }
+        self.certificates.set_suspect(self.machine.is_time_suspect());
         self.certificates.learn(self.machine.time_reached(self.clock.now()));
         while let Some(transmit) = self.machine.poll_transmit() {
             if !self.is_read_only() {

@@ -9,7 +9,7 @@
 
 use super::callout_login::CalloutLogin;
 use super::config::Config;
-use super::nats::{Connector, Link, LinkStatus, Request, Signal};
+use super::nats::{Connector, HomeSearch, Link, LinkStatus, Request, Route, Signal};
 use super::spans::Spans;
 use super::traceparent::{self, TraceContext};
 use crate::machine::{RequestId, Transmit, TransmitKind};
@@ -86,8 +86,9 @@ impl Bus {
         // A terminal without a device ID subscribes to its lot's inbox.
         let inbox = format!("_INBOX_{}.{token}", address.who());
         let spans = config.traces_file.as_deref().map(open_spans).transpose()?;
+        let home = HomeSearch::new(config, connector, address.device, spread_millis);
         Ok(Bus {
-            link: Link::start(config, connector, address.device, inbox, spread_millis),
+            link: Link::start(Route { home, connected: None }, inbox),
             subject_prefix: config.subject_prefix(),
             address,
             at_gate: config.source.is_none(),
@@ -101,6 +102,16 @@ impl Bus {
     #[must_use]
     pub fn is_connected(&self) -> bool {
         self.link.status() == LinkStatus::Connected
+    }
+
+    /// Whether there is a connection, and no sign that it leads nowhere.
+    pub(super) fn is_usable(&self) -> bool {
+        self.is_connected() && !self.link.lacks_node()
+    }
+
+    /// Replaces the connection. Pending requests and replies are dropped, so every later reply has come through `route`.
+    pub(super) fn switch_to(&mut self, route: Route) {
+        self.link = Link::start(route, format!("_INBOX_{}.{}", self.address.who(), self.token));
     }
 
     /// Sets the window over which future logins are spread. 0 also cancels a wait in progress.
@@ -163,11 +174,24 @@ impl Bus {
     /// Asks for the lot's update offer. False if there is no connection: the request is then lost, and the caller
     /// repeats it.
     pub fn ask_update(&self, request: RequestId, payload: Vec<u8>) -> bool {
-        let who = self.address.who();
-        let subject = format!("{}{who}.update", self.subject_prefix);
-        let reply = format!("_INBOX_{who}.{}.{request}", self.token);
-        let request = Request { subject, reply, headers: None, payload: payload.into() };
+        let request = self.request("update", request, payload);
         self.is_connected().then(|| self.link.signal(Signal::SendOnce(request))).is_some()
+    }
+
+    /// Requests the trust bundle as soon as there is a connection.
+    pub(super) fn ask_bundle(&self, request: RequestId, payload: Vec<u8>) {
+        self.link.signal(Signal::SendWhenConnected(self.request(
+            TransmitKind::Hello.as_str(),
+            request,
+            payload,
+        )));
+    }
+
+    fn request(&self, kind: &str, request: RequestId, payload: Vec<u8>) -> Request {
+        let who = self.address.who();
+        let subject = format!("{}{who}.{kind}", self.subject_prefix);
+        let reply = format!("_INBOX_{who}.{}.{request}", self.token);
+        Request { subject, reply, headers: None, payload: payload.into() }
     }
 
     /// Returns the next reply, which has no bytes if the server reports no responders. Cancel safe.

@@ -5,9 +5,11 @@
 
 mod nats;
 mod spool;
+mod trust;
 
 pub use nats::{NatsConfig, NatsServers};
 pub use spool::SpoolConfig;
+pub use trust::TrustConfig;
 
 use crate::hardware_key::{HardwareKeyConfig, KeyDevice};
 use crate::hooks::HooksConfig;
@@ -18,6 +20,7 @@ use crate::platform::Millis;
 use crate::update::UpdateConfig;
 use events::envelope::SuiteSet;
 use events::ids::{GATE, RegionName, SourceName};
+use events::vocabulary::challenge::extensions::READS_TRUST_BUNDLES;
 use events::vocabulary::shared::{ComponentKind, Suite};
 use fileio::text_file::read_text;
 use fileio::toml_text;
@@ -88,6 +91,8 @@ pub struct Config {
     pub hooks: HooksConfig,
     #[serde(default)]
     pub update: UpdateConfig,
+    #[serde(default)]
+    pub trust: TrustConfig,
     #[serde(default)]
     pub spool: SpoolConfig,
     pub hardware_key: Option<HardwareKeyConfig>,
@@ -174,6 +179,7 @@ impl Config {
         }
         self.nats.check()?;
         self.update.check()?;
+        self.trust.check()?;
         self.hardware_key.iter().try_for_each(HardwareKeyConfig::check)?;
         if self.nats.user.is_some() && self.source.is_none() {
             return Err(
@@ -207,6 +213,11 @@ impl Config {
         for path in paths {
             *path = folder.join(&*path);
         }
+    }
+
+    /// This configuration with other NATS servers.
+    pub(crate) fn with_nats(&self, nats: &NatsConfig) -> Config {
+        Config { nats: nats.clone(), ..self.clone() }
     }
 
     /// Files that are part of the terminal's image.
@@ -247,12 +258,13 @@ impl Config {
     #[must_use]
     pub fn settings(&self) -> Settings {
         let defaults = Settings::default();
+        let bundles = if self.trust.is_used() { READS_TRUST_BUNDLES } else { 0 };
         let or = |given: Option<Millis>, default: u64| given.map_or(default, Millis::get);
         Settings {
             firmware: self.firmware,
             offered: SuiteSet::of(&self.suites)
                 .with_abilities(defaults.offered.abilities())
-                .with_extensions(defaults.offered.extensions()),
+                .with_extensions(defaults.offered.extensions() | bundles),
             has_hardware_key: self.hardware_key.is_some(),
             is_metered: self.nats.metered,
             license_keys: self.license.keys.clone(),

@@ -4,6 +4,7 @@
 //!   run.rs, activate.rs ──▶ agent.rs ──┬─▶ machine/    what to do
 //!                                      ├─▶ platform/   state file, clocks, randomness
 //!                                      ├─▶ bus.rs ──▶ nats/             NATS
+//!                                      ├─▶ trust/      trust bundles
 //!                                      └─▶ boot.rs ──▶ hardware.rs      OTP and components
 //! ```
 
@@ -26,5 +27,6 @@ pub mod run;
 pub mod spans;
 pub mod supervisor;
 pub mod traceparent;
+pub(crate) mod trust;
 mod unwritable;
 mod wildcard;

@@ -11,7 +11,7 @@ pub(crate) use transport::Transport;
 
 use super::redirect::place_beside;
 use crate::net::{self, Proxy, ProxySetting, Reach, refusal};
-use crate::platform::authorities;
+use crate::platform::authorities::{self, Roots};
 use crate::platform::certificate_clock::CertificateClock;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
@@ -82,6 +82,7 @@ impl HttpError {
 #[derive(Clone)]
 pub struct HttpClient {
     ca_file: Option<std::path::PathBuf>,
+    verifies_servers: bool,
     clock: CertificateClock,
     proxy: Option<ProxySetting>,
 }
@@ -123,7 +124,12 @@ impl HttpClient {
     /// Certificates are checked against `clock`.
     #[must_use]
     pub fn new(ca_file: Option<&Path>, clock: CertificateClock) -> Self {
-        HttpClient { ca_file: ca_file.map(Path::to_owned), clock, proxy: None }
+        HttpClient { ca_file: ca_file.map(Path::to_owned), verifies_servers: true, clock, proxy: None }
+    }
+
+    /// A client that accepts every certificate, see [`Roots::Unverified`].
+    pub(crate) fn unverified(clock: CertificateClock) -> Self {
+        HttpClient { verifies_servers: false, ..HttpClient::new(None, clock) }
     }
 
     #[must_use]
@@ -223,7 +229,9 @@ impl HttpClient {
         {
             return Err(error);
         }
-        let config = authorities::client_config(self.ca_file.as_deref(), &self.clock);
+        let roots =
+            if self.verifies_servers { Roots::of(self.ca_file.as_deref()) } else { Roots::Unverified };
+        let config = authorities::client_config(roots, &self.clock);
         Ok(Arc::new(config.map_err(|error| HttpError::Transfer(error.to_string()))?).into())
     }
 
@@ -308,7 +316,7 @@ pub(super) fn host_of(url: &str) -> String {
 }
 
 /// Whether [`HttpClient::get`] can fetch a URL.
-pub(super) fn can_fetch(url: &str) -> bool {
+pub(crate) fn can_fetch(url: &str) -> bool {
     place_of(url).is_some()
 }
 

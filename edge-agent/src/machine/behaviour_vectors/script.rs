@@ -77,14 +77,17 @@ impl World {
         let numbered = |id, byte| vec![NumberedKey { id, key: WrappingKey::from_bytes([byte; 32]) }];
         let keyring = Keyring {
             cluster: ClusterId::from_bytes([0x31; 16]),
-            cluster_keys: vec![HpkeSecretKey::from_bytes(2, &[0x32; 48]).unwrap()],
+            key_sets: vec![events::keyring::KeySet {
+                activation: HpkeSecretKey::from_bytes(2, &[0x32; 48]).unwrap(),
+                license: signing(0x34),
+                checkpoint: signing(0x35),
+            }],
             import_keys: vec![HpkeSecretKey::from_bytes(3, &[0x33; 48]).unwrap()],
-            license_key: signing(0x34),
-            checkpoint_key: signing(0x35),
             device_keys: numbered(4, 0x36),
             session_keys: numbered(5, 0x37),
             segment_keys: numbered(6, 0x38),
-            ticket_key: TicketKey::from_bytes([0x39; 32]),
+            ticket_keys: vec![NumberedKey { id: 1, key: TicketKey::from_bytes([0x39; 32]) }],
+            history: Default::default(),
             code_key: CodeKey::from_bytes([0x3a; 32]),
         };
         let seed = DeviceSeed::from_bytes([0x51; 32]);
@@ -249,7 +252,7 @@ impl<'a> Script<'a> {
         self.sends(TransmitKind::Hello);
         let random = [self.steps.len() as u8; 16];
         let ticket =
-            Ticket::issue(&self.world.keyring.ticket_key, GENERATION, random, self.index, self.now.wall);
+            Ticket::issue(self.world.keyring.ticket_key(), GENERATION, random, self.index, self.now.wall);
         self.hears("a ticket", &ticket.encode_answer());
     }
 
@@ -334,7 +337,7 @@ impl<'a> Script<'a> {
     fn exporter(&self, request: &[u8]) -> ExporterSecret {
         let World { keyring, seed, .. } = self.world;
         let received = ReceivedActivation::parse(request).unwrap();
-        let ticketed = received.check_ticket(&keyring.ticket_key, GENERATION, self.now.wall).unwrap();
+        let ticketed = received.check_ticket(keyring.ticket_key(), GENERATION, self.now.wall).unwrap();
         let gated = ticketed.check_mac(&seed.pre_shared_key()).unwrap();
         let verified = gated.open(keyring, &seed.device_key().public()).unwrap();
         assert!(verified.body.code.is_none());

@@ -1,5 +1,6 @@
 //! `[nats]`: the servers, and the login.
 
+use crate::platform::authorities::Roots;
 use crate::platform::entropy::Entropy;
 use async_nats::ServerAddr;
 use rand_core::Rng as _;
@@ -9,7 +10,7 @@ use std::fmt;
 use std::path::PathBuf;
 use zeroize::Zeroizing;
 
-#[derive(Clone, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NatsConfig {
     pub url: NatsServers,
@@ -26,6 +27,9 @@ pub struct NatsConfig {
     /// Disconnect between heartbeats if that saves traffic.
     #[serde(default)]
     pub metered: bool,
+    /// CA certificates in DER from a trust bundle, which replace `ca_file`.
+    #[serde(skip)]
+    pub(crate) authorities: Vec<Vec<u8>>,
 }
 
 /// Serde's error would quote the value, and a numeric password is easily written without quotes.
@@ -36,6 +40,13 @@ fn quoted_password<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Zeroizin
 }
 
 impl NatsConfig {
+    pub(crate) fn roots(&self) -> Roots {
+        match self.authorities.is_empty() {
+            true => Roots::of(self.ca_file.as_deref()),
+            false => Roots::Listed(self.authorities.clone()),
+        }
+    }
+
     /// The servers in the order in which they are tried: this region's in random order, then the others as listed.
     pub(crate) fn shuffled_servers(&self) -> Vec<ServerAddr> {
         let mut servers = self.url.0.clone();
@@ -79,10 +90,15 @@ impl fmt::Debug for NatsConfig {
 
 /// At least one server, in the order in which they are tried. No URL contains credentials, because URLs are displayed
 /// and logged.
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct NatsServers(Vec<ServerAddr>);
 
 impl NatsServers {
+    /// Parses the URLs of a trust bundle. The error is the first URL that cannot be used.
+    pub(crate) fn parse(urls: &[String]) -> Result<Self, &String> {
+        urls.iter().map(|url| server(url).or(Err(url))).collect::<Result<_, _>>().map(NatsServers)
+    }
+
     #[must_use]
     pub fn as_slice(&self) -> &[ServerAddr] {
         &self.0

@@ -46,7 +46,7 @@ impl Connector {
             return Err(BusError::Authorities { file: file.clone(), source });
         }
         let transport =
-            Transport { proxy: config.proxy_setting(), ca_file: nats.ca_file.clone(), clock: clock.clone() };
+            Transport { proxy: config.proxy_setting(), roots: nats.roots(), clock: clock.clone() };
         Ok(Connector { nats, login: login.clone(), transport })
     }
 

@@ -25,7 +25,13 @@ const LOOK_EVERY_MILLIS: u64 = 120_000;
 /// How many times the pause doubles while probes of other servers fail. Each probe costs that server a login.
 const DOUBLINGS_MAX: usize = 2;
 
-pub(super) struct HomeSearch {
+/// A list of servers, and perhaps a connection to the one with this index.
+pub struct Route {
+    pub home: HomeSearch,
+    pub connected: Option<(usize, Connection)>,
+}
+
+pub struct HomeSearch {
     pub connector: Connector,
     /// Those of the terminal's own region come first.
     pub servers: Vec<ServerAddr>,
@@ -51,6 +57,17 @@ impl HomeSearch {
             device,
             backoff_max_millis: config.settings().backoff_max,
         }
+    }
+
+    /// Connects to the first server through which a node answers.
+    pub async fn probe(self) -> Option<Route> {
+        for at in 0..self.servers.len() {
+            if let Some(connection) = Box::pin(self.try_server(&self.servers[at], PathHints::default())).await
+            {
+                return Some(Route { home: self, connected: Some((at, connection)) });
+            }
+        }
+        None
     }
 
     /// Waits until a server is better than `current`, which calls itself `name`. Returns its index and a connection.

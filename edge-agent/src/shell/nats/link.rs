@@ -4,16 +4,13 @@
 //! the NATS server itself with a ping.
 
 use super::connection::Connection;
-use super::connector::Connector;
 use super::error::ConnectError;
-use super::home_server::HomeSearch;
+use super::home_server::{HomeSearch, Route};
 use super::schedule::{Disconnect, Schedule};
 use crate::platform::boot_clock::{Instant, sleep_until, sleep_until_some};
 use crate::platform::entropy::Entropy;
-use crate::shell::config::Config;
 use async_nats::{HeaderMap, Message, StatusCode};
 use bytes::Bytes;
-use events::ids::DeviceId;
 use futures::StreamExt;
 use parking_lot::Mutex;
 use rand_core::Rng as _;
@@ -49,6 +46,8 @@ pub enum Signal {
     SendUntilAnswered(Request),
     /// Is dropped if there is no connection.
     SendOnce(Request),
+    /// Is sent once, as soon as there is a connection. Replaces the previous request of this kind.
+    SendWhenConnected(Request),
     /// The login spread in milliseconds. 0 means that a customer may be waiting.
     Spread(u32),
     /// Whether the connection may be closed until the next request.
@@ -73,34 +72,30 @@ pub struct Link {
     signals: mpsc::UnboundedSender<Signal>,
     status: Arc<Mutex<LinkStatus>>,
     task: JoinSet<Option<()>>,
+    home: Arc<HomeSearch>,
 }
 
 impl Link {
     /// Receives the replies to subjects one token below `inbox`.
-    pub fn start(
-        config: &Config,
-        connector: Connector,
-        device: Option<DeviceId>,
-        inbox: String,
-        spread_millis: u32,
-    ) -> Self {
+    pub fn start(Route { home, connected }: Route, inbox: String) -> Self {
         let ((signals, inputs), (outputs, replies)) = (mpsc::unbounded_channel(), mpsc::channel(REPLIES_MAX));
         let status = Arc::new(Mutex::new(LinkStatus::Disconnected));
-        let home = Arc::new(HomeSearch::new(config, connector, device, spread_millis));
+        let home = Arc::new(home);
         let worker = Worker {
             schedule: Schedule::new(home.servers.len()),
-            home,
+            home: home.clone(),
             inbox,
             inputs,
             outputs,
             status: status.clone(),
             unanswered: None,
             first_request: None,
+            queued: None,
             may_idle: false,
         };
         let mut task = JoinSet::new();
-        task.spawn(worker.run());
-        Link { replies, signals, status, task }
+        task.spawn(worker.run(connected));
+        Link { replies, signals, status, task, home }
     }
 
     pub fn signal(&self, signal: Signal) {
@@ -109,6 +104,11 @@ impl Link {
 
     pub fn status(&self) -> LinkStatus {
         *self.status.lock()
+    }
+
+    /// Whether the server has reported that requests reach no node.
+    pub fn lacks_node(&self) -> bool {
+        self.home.lacks_node.load(Relaxed)
     }
 
     /// Sends what is buffered, and closes the connection.
@@ -129,6 +129,7 @@ struct Worker {
     unanswered: Option<Request>,
     /// The request that ended an idle period.
     first_request: Option<Request>,
+    queued: Option<Request>,
     may_idle: bool,
 }
 
@@ -164,8 +165,14 @@ impl Silence {
 }
 
 impl Worker {
-    async fn run(mut self) -> Option<()> {
-        let mut connection = self.connect().await?;
+    async fn run(mut self, connected: Option<(usize, Connection)>) -> Option<()> {
+        let mut connection = match connected {
+            Some((server, connection)) => {
+                self.schedule.current = server;
+                connection
+            }
+            None => self.connect().await?,
+        };
         loop {
             tracing::info!(
                 server = self.home.servers[self.schedule.current].as_url_str(),
@@ -204,6 +211,7 @@ impl Worker {
         let signal = self.inputs.recv().await?;
         match &signal {
             Signal::SendUntilAnswered(request) => self.unanswered = Some(request.clone()),
+            Signal::SendWhenConnected(request) => self.queued = Some(request.clone()),
             Signal::Spread(millis) => self.home.spread_millis.store(*millis, Relaxed),
             Signal::MayIdle(may_idle) => self.may_idle = *may_idle,
             Signal::CodeEntered => self.schedule.hurry(),
@@ -215,7 +223,7 @@ impl Worker {
 
     async fn idle(&mut self) -> Option<()> {
         self.unanswered = None;
-        while self.unanswered.is_none() && self.first_request.is_none() {
+        while self.unanswered.is_none() && self.first_request.is_none() && self.queued.is_none() {
             match self.next_signal().await? {
                 Signal::SendOnce(request) => self.first_request = Some(request),
                 Signal::Woke => self.schedule.restart(),
@@ -306,7 +314,7 @@ impl Worker {
         let (mut silence, mut last_request) = (None::<Silence>, Instant::now());
         let cause = loop {
             silence = silence.filter(|silence| silence.lasts(connection));
-            for request in requests.drain(..) {
+            for request in self.queued.take().into_iter().chain(requests.drain(..)) {
                 silence.get_or_insert_with(|| Silence::start(connection, false));
                 last_request = Instant::now();
                 // The sender repeats a request that is lost.

@@ -18,4 +18,5 @@ mod stream;
 pub(crate) use connection::Connection;
 pub(crate) use connector::{Connector, PathHints};
 pub(crate) use error::ConnectError;
+pub(super) use home_server::{HomeSearch, Route};
 pub(super) use link::{Link, LinkStatus, Request, Signal};

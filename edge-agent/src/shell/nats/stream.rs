@@ -2,7 +2,7 @@
 
 use super::error::ConnectError;
 use crate::net::{Dialer, ProxySetting, Reach, Stream, USER_AGENT};
-use crate::platform::authorities::{self, is_foreign_certificate};
+use crate::platform::authorities::{self, Roots, is_foreign_certificate};
 use crate::platform::certificate_clock::CertificateClock;
 use async_nats::{ServerAddr, ServerInfo};
 use bytes::Bytes;
@@ -12,7 +12,6 @@ use parking_lot::Mutex;
 use rustls::pki_types::ServerName;
 use std::future::ready;
 use std::io::{self, ErrorKind};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, BufReader};
@@ -32,7 +31,7 @@ pub(super) type BufferedStream = BufReader<Box<dyn Stream>>;
 
 pub(super) struct Transport {
     pub proxy: Option<ProxySetting>,
-    pub ca_file: Option<PathBuf>,
+    pub roots: Roots,
     pub clock: CertificateClock,
 }
 
@@ -63,7 +62,9 @@ impl Transport {
         let info =
             timeout(STEP_TIMEOUT, read_greeting(&mut stream)).await.map_err(|_| ConnectError::Silent)??;
         let round_trip = started.elapsed();
-        if !server.is_websocket() && (info.tls_required || server.tls_required() || self.ca_file.is_some()) {
+        if !server.is_websocket()
+            && (info.tls_required || server.tls_required() || self.roots != Roots::System)
+        {
             stream = BufReader::new(self.encrypt(Box::new(stream), server).await?);
         }
         Ok(Opened { stream, info, round_trip })
@@ -74,8 +75,7 @@ impl Transport {
         stream: Box<dyn Stream>,
         server: &ServerAddr,
     ) -> Result<Box<dyn Stream>, ConnectError> {
-        let config =
-            authorities::client_config(self.ca_file.as_deref(), &self.clock).map_err(io::Error::other)?;
+        let config = authorities::client_config(self.roots.clone(), &self.clock).map_err(io::Error::other)?;
         let name = ServerName::try_from(server.host().to_owned()).map_err(io::Error::other)?;
         // A server at one of its limits says so in plain text, instead of starting TLS.
         let first_bytes = Arc::new(Mutex::new(Vec::new()));
