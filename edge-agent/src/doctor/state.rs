@@ -88,6 +88,11 @@ fn tell(state: &StateSummary, report: &mut Report) {
         );
     } else if state.activation_pending {
         report.add(ActivationPending, "the encrypted request is stored on flash");
+    } else if state.rekey_pending {
+        report.add(
+            ActivationPending,
+            "the key set has changed, and the agent has not re-keyed yet; this needs no code",
+        );
     } else if state.epoch.is_none() {
         report.add(NotActivated, "there is no session");
     }

@@ -50,7 +50,7 @@ fn the_document_lists_exactly_the_config_fields_in_the_code() {
     let said = load(&format!("bogus = 1\n{smallest}")).unwrap_err();
     assert!(said.contains("line 1, column 1: unknown field `bogus`"), "{said}");
     assert_eq!(expected(&said), documented("Top level"));
-    for name in ["nats", "otp", "timing", "license", "hooks", "update", "spool", "hardware_key"] {
+    for name in ["nats", "otp", "timing", "license", "hooks", "update", "trust", "spool", "hardware_key"] {
         let header = format!("[{name}]\n");
         let with_bogus = match smallest.contains(&header) {
             true => smallest.replace(&header, &format!("{header}bogus = 1\n")),

@@ -25,7 +25,8 @@ fn an_app_gets_a_token_that_verifies_and_a_proof_for_its_own_nonce() {
     let terminal = sim.add_beating_terminal();
     let now = clocks(120_000, sim.cluster.stamp);
     let handed = sim.terminals[terminal].machine.hand_out_license(&player(), [7; 32], now).unwrap();
-    let claims = token::verify(&sim.cluster.keyring.license_key.public(), &handed.token, handed.at).unwrap();
+    let claims =
+        token::verify(&sim.cluster.keyring.license_key().public(), &handed.token, handed.at).unwrap();
     assert_eq!(claims.device, sim.terminals[terminal].device);
     let (app, at) = (player(), handed.at);
     let statement = ProofStatement { app: &app, nonce: [7; 32], at, token: &handed.token };
@@ -47,7 +48,7 @@ fn a_token_signed_by_an_unpinned_key_is_discarded_and_the_current_one_is_kept() 
     assert!(!sim.terminals[terminal].saw(|event| *event == AgentEvent::LicenseRenewed));
     let now = clocks(60_000, sim.cluster.stamp);
     let handed = sim.terminals[terminal].machine.hand_out_license(&player(), [7; 32], now).unwrap();
-    token::verify(&sim.cluster.keyring.license_key.public(), &handed.token, handed.at).unwrap();
+    token::verify(&sim.cluster.keyring.license_key().public(), &handed.token, handed.at).unwrap();
 }
 
 #[test]

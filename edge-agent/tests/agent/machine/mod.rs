@@ -6,6 +6,7 @@ mod clock;
 mod clones;
 mod directives;
 mod exchanged;
+mod key_change;
 mod license;
 mod network;
 mod power_cuts;

@@ -119,9 +119,9 @@ fn a_forged_notice_does_not_shorten_the_wait_after_forged_refusals() {
         let mut sim = with_terminal(3);
         let (keyring, generation) = (&sim.cluster.keyring, 1_800_000_000);
         sim.cluster.injected_notice = Some(match forgery {
-            0 => RestoreNotice::sign(&keyring.license_key, keyring.cluster, generation),
-            1 => RestoreNotice::sign(&keyring.checkpoint_key, ClusterId::from_bytes([9; 16]), generation),
-            _ => RestoreNotice::sign(&keyring.checkpoint_key, keyring.cluster, generation - 1),
+            0 => RestoreNotice::sign(keyring.license_key(), keyring.cluster, generation),
+            1 => RestoreNotice::sign(keyring.checkpoint_key(), ClusterId::from_bytes([9; 16]), generation),
+            _ => RestoreNotice::sign(keyring.checkpoint_key(), keyring.cluster, generation - 1),
         });
         sim.cluster.generation = generation;
         refuse_resumes_and_reboot(&mut sim);

@@ -110,7 +110,7 @@ impl Bus {
     }
 }
 
-fn kind_of(subject: &str) -> TransmitKind {
+pub fn kind_of(subject: &str) -> TransmitKind {
     match subject.rsplit('.').next().unwrap() {
         "hello" => TransmitKind::Hello,
         "activation" => TransmitKind::Activation,

@@ -48,7 +48,7 @@ async fn an_app_gets_its_token_with_a_proof_survives_a_restart_offline_and_other
     let shown = terminal.command(&command).await;
     assert_eq!(shown.status.code(), Some(0), "{shown:?}");
     let answer: serde_json::Value = serde_json::from_slice(&shown.stdout).unwrap();
-    let key = bus.cluster.lock().unwrap().keyring.license_key.public();
+    let key = bus.cluster.lock().unwrap().keyring.license_key().public();
     let now = bus.cluster.lock().unwrap().stamp;
     let claims = token::verify(&key, answer["token"].as_str().unwrap(), now).unwrap();
     assert_eq!(claims.device, terminal.device);

@@ -18,5 +18,6 @@ mod spool;
 mod spread;
 mod story;
 mod supervisor;
+mod trust;
 mod unread;
 mod update;

@@ -3,6 +3,7 @@
 
 mod device;
 mod restore;
+mod trust;
 
 use edge_agent::machine::TransmitKind;
 use events::case_notice::CaseNotice;
@@ -25,6 +26,7 @@ use super::rng::SeededRng;
 
 pub struct ModelCluster {
     pub keyring: Keyring,
+    pub trust: trust::ModelTrust,
     pub generation: Generation,
     pub index: LogIndex,
     pub stamp: Timestamp,
@@ -131,6 +133,7 @@ impl ModelCluster {
         let keyring = Keyring::generate(&mut rng, ClusterId::from_bytes([1; 16]));
         ModelCluster {
             keyring,
+            trust: Default::default(),
             generation: 1,
             index: 10,
             stamp: Timestamp::from_millis(1_800_000_000_000),
@@ -223,7 +226,7 @@ impl ModelCluster {
         let received = ReceivedActivation::parse(bytes).map_err(EnvelopeError::reason)?;
         let id = received.header().device;
         let ticketed = received
-            .check_ticket(&self.keyring.ticket_key, self.generation, self.stamp)
+            .check_ticket(self.keyring.ticket_key(), self.generation, self.stamp)
             .map_err(EnvelopeError::reason)?;
         if !self.opens_activations {
             return Err(RejectionReason::NotAuthentic);
@@ -231,6 +234,8 @@ impl ModelCluster {
         let device = self.devices.get(&id).ok_or(RejectionReason::NotAuthentic)?;
         let gated = ticketed.check_mac(&device.pre_shared).map_err(EnvelopeError::reason)?;
         let verified = gated.open(&self.keyring, &device.public).map_err(EnvelopeError::reason)?;
+        self.trust.announced.insert(id, verified.offered);
+        self.trust.key_sets.insert(id, events::envelope::activation::key_set_of(bytes).unwrap());
         let answer = self.judge_activation(&verified);
         let (nonce, index) = (self.random(), self.index);
         Ok(seal_activation_answer(&verified.exporter, bytes, index, nonce, &answer))
@@ -296,7 +301,7 @@ impl ModelCluster {
     fn resume(&mut self, bytes: &[u8]) -> Result<Vec<u8>, RejectionReason> {
         let received = ReceivedResume::parse(bytes).map_err(EnvelopeError::reason)?;
         let ticketed = received
-            .check_ticket(&self.keyring.ticket_key, self.generation, self.stamp)
+            .check_ticket(self.keyring.ticket_key(), self.generation, self.stamp)
             .map_err(EnvelopeError::reason)?;
         let head = *ticketed.head();
         let device = self.devices.get(&head.device).ok_or(RejectionReason::NotAuthentic)?;
@@ -304,6 +309,7 @@ impl ModelCluster {
         let from = kept.ok_or(RejectionReason::NotAuthentic)?;
         let secret = from.secret.clone();
         let body = ticketed.open(&secret).map_err(EnvelopeError::reason)?.body;
+        self.trust.announced.insert(head.device, head.offered);
         let answer = self.judge_resume(&head, &secret, body.boot_count);
         let (nonce, index) = (self.random(), self.index);
         Ok(seal_resume_answer(&secret, &head, bytes, index, nonce, &answer))
@@ -395,8 +401,9 @@ impl ModelCluster {
         };
         let nonce = self.random();
         let request = RequestDigest::of(bytes);
-        if let Some(words) = self.words {
-            let trailer = events::envelope::VerdictTrailer { words: Some(words.to_owned()), service: None };
+        let (words, bundle_version) = (self.words.map(str::to_owned), self.trust.hint(header.device));
+        if words.is_some() || bundle_version.is_some() {
+            let trailer = events::envelope::VerdictTrailer { words, bundle_version, service: None };
             return Ok(keys.seal_verdict_with(&request, nonce, &verdict, &trailer));
         }
         let sealed = match self.later_operation {
@@ -426,25 +433,6 @@ impl ModelCluster {
                 HeartbeatStatus::EpochStale
             }
         }
-    }
-
-    /// Handles the first valid message in a pending epoch: it becomes current, its siblings are discarded, and its
-    /// parent is superseded.
-    fn confirm(&mut self, id: DeviceId, epoch: Epoch) {
-        let index = self.index;
-        let device = self.device_mut(id);
-        if device.sessions[&epoch].life != Life::Pending {
-            return;
-        }
-        for (other, session) in &mut device.sessions {
-            session.life = match session.life {
-                _ if *other == epoch => Life::Current,
-                Life::Current => Life::Superseded { confirmed_at: index },
-                Life::Pending => Life::Dead,
-                unchanged => unchanged,
-            };
-        }
-        device.keep_two_superseded();
     }
 
     fn choose(&self, offered: SuiteSet) -> Result<Suite, EnvelopeError> {

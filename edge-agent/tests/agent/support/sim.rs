@@ -136,7 +136,7 @@ impl Sim {
     }
 
     /// Time as terminal number `terminal` sees it: monotonic since its boot.
-    fn now(&self, terminal: usize) -> Now {
+    pub fn now(&self, terminal: usize) -> Now {
         let monotonic_millis = self.millis - self.boots_at[terminal];
         Now { monotonic_millis, wall: Timestamp::from_millis(WALL + self.millis - self.clocks_behind) }
     }
@@ -160,7 +160,7 @@ impl Sim {
         self.settle(terminal);
     }
 
-    fn settle(&mut self, terminal: usize) {
+    pub fn settle(&mut self, terminal: usize) {
         let now = self.now(terminal);
         let (sent, power_failed) = self.terminals[terminal].settle(now, &mut self.rng);
         for transmit in sent {

@@ -3,7 +3,7 @@
 use super::factory::{Factory, Unit};
 use super::rng::SeededRng;
 use edge_agent::machine::{
-    AgentEvent, BootCheck, Command, Machine, Now, Settings, StateSummary, Transmit, TransmitKind,
+    AgentEvent, BootCheck, Command, Machine, Now, Settings, StateSummary, Transmit, TransmitKind, TrustedKeys,
 };
 use events::envelope::{Header, MessageKind};
 use events::ids::DeviceId;
@@ -36,8 +36,11 @@ pub struct Terminal {
     pub hardware_reads: u32,
     /// The result of the next boot check.
     pub check: BootCheck,
-    settings: Settings,
-    cluster: Arc<ClusterPublic>,
+    pub settings: Settings,
+    /// The cluster file of the firmware.
+    pub cluster: Arc<ClusterPublic>,
+    /// The keys of the stored bundle.
+    pub bundle: Option<TrustedKeys>,
 }
 
 impl Terminal {
@@ -59,6 +62,7 @@ impl Terminal {
             steps: 0,
             boots: 0,
             hardware_reads: 0,
+            bundle: None,
             check,
             settings,
             cluster,
@@ -78,6 +82,7 @@ impl Terminal {
             check: self.check.clone(),
             settings: self.settings.clone(),
             cluster: self.cluster.clone(),
+            bundle: self.bundle.clone(),
             ..*self
         }
     }
@@ -90,6 +95,9 @@ impl Terminal {
             None => Machine::blank(settings, cluster, check),
         };
         self.boots += 1;
+        if let Some(keys) = self.bundle.clone() {
+            self.machine.handle_trust(keys, now, rng);
+        }
         self.machine.handle_started(now, rng);
     }
 

@@ -89,6 +89,25 @@ impl ModelDevice {
 }
 
 impl ModelCluster {
+    /// Handles the first valid message in a pending epoch: it becomes current, its siblings are discarded, and its
+    /// parent is superseded.
+    pub(super) fn confirm(&mut self, id: DeviceId, epoch: Epoch) {
+        let index = self.index;
+        let device = self.device_mut(id);
+        if device.sessions[&epoch].life != Life::Pending {
+            return;
+        }
+        for (other, session) in &mut device.sessions {
+            session.life = match session.life {
+                _ if *other == epoch => Life::Current,
+                Life::Current => Life::Superseded { confirmed_at: index },
+                Life::Pending => Life::Dead,
+                unchanged => unchanged,
+            };
+        }
+        device.keep_two_superseded();
+    }
+
     /// Whether a re-key comes too soon after the last one.
     pub(super) fn rests(&self, id: DeviceId) -> bool {
         let device = self.device(id);
@@ -110,6 +129,7 @@ impl ModelCluster {
             confirmation: KeyThumbprint::of(&self.device(id).public),
             lease_counter: 1,
         };
-        token::issue(self.license_key.as_ref().unwrap_or(&self.keyring.license_key), &claims).unwrap()
+        let set = self.keyring.signing_set(self.trust.key_sets[&id]);
+        token::issue(self.license_key.as_ref().unwrap_or(&set.license), &claims).unwrap()
     }
 }

@@ -16,13 +16,17 @@ impl ModelCluster {
     }
 
     pub fn restore_notice(&self) -> RestoreNotice {
-        RestoreNotice::sign(&self.keyring.checkpoint_key, self.keyring.cluster, self.generation)
+        RestoreNotice::sign(self.keyring.checkpoint_key(), self.keyring.cluster, self.generation)
     }
 
     pub(super) fn hello(&mut self, bytes: &[u8]) -> Result<Vec<u8>, RejectionReason> {
         let header = parse_hello(bytes).map_err(EnvelopeError::reason)?;
+        if let Some(bundle) = self.trust.respond(header.offered()) {
+            return Ok(bundle);
+        }
         let random = self.random();
-        let ticket = Ticket::issue(&self.keyring.ticket_key, self.generation, random, self.index, self.stamp);
+        let ticket =
+            Ticket::issue(self.keyring.ticket_key(), self.generation, random, self.index, self.stamp);
         let own = RestoreNotice::is_wanted(&header, self.generation).then(|| self.restore_notice());
         let answer = ticket.encode_answer();
         Ok(self.injected_notice.or(own).map(|notice| notice.append_to(&answer)).unwrap_or(answer))
