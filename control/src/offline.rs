@@ -41,23 +41,27 @@ use anyhow::{Context as _, Result};
 use events::ids::LogIndex;
 use events::keyring::Keyring;
 use nodes_client::exit::{USAGE, coded};
-use nodes_client::files::read_text;
+use nodes_common::keyring_store::{KeyringStore, ReadError};
 use nodes_storage::disk::OsDisk;
 use nodes_storage::gaps::BACKFILL_FOLDER;
 use nodes_storage::log_reader::{History, LogReader};
 use nodes_storage::retention::MANIFEST_FILE;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use zeroize::Zeroizing;
 
-/// Reads a cluster's keyring from its file.
+/// Reads a cluster's keyring from a file, a pipe or a descriptor.
 pub fn read_keyring(path: &Path) -> Result<Keyring> {
-    let text = read_text(path).map_err(|error| {
-        coded(USAGE, format!("{error:#}; the cluster's log can only be read with its keyring"))
-    })?;
-    let text = Zeroizing::new(text);
-    Keyring::from_json(&text)
-        .map_err(|error| coded(USAGE, format!("{} is not a keyring: {error}", path.display())))
+    open_keyring(path).map(|(_, keyring)| keyring)
+}
+
+/// Like [`read_keyring`], for a caller that writes the keyring back.
+pub fn open_keyring(path: &Path) -> Result<(KeyringStore, Keyring)> {
+    let refused = |error| match error {
+        ReadError::Unreadable(why) => coded(USAGE, format!("reading the keyring {}: {why}", path.display())),
+        ReadError::Invalid(why) => coded(USAGE, format!("{} is not a keyring: {why}", path.display())),
+    };
+    let store = KeyringStore::open(path).map_err(|error| refused(error.into()))?;
+    store.read().map(|keyring| (store, keyring)).map_err(refused)
 }
 
 /// Opens the log in the data directory `data`. If the log belongs to another cluster, the error names that cluster.

@@ -7,6 +7,7 @@ use crate::keyring::hmac_sha384_mac;
 use crate::secret::derive;
 use aes_gcm::{Aes256Gcm, Key, KeyInit};
 use hmac::Mac;
+use std::sync::{Arc, OnceLock};
 use zeroize::{Zeroize, Zeroizing};
 
 /// Bytes of a salt.
@@ -25,8 +26,16 @@ pub struct KeyEncryptionKey {
 }
 
 /// The key-encryption keys of a node, newest first. The newest encrypts, and any of them can decrypt. Never empty.
-#[derive(Clone, Debug)]
-pub struct SegmentKeys(Vec<KeyEncryptionKey>);
+///
+/// Clones share the keys, so that [`SegmentKeys::replace`] reaches every reader and writer of a running node.
+#[derive(Clone)]
+pub struct SegmentKeys(Arc<Version>);
+
+/// Versions form an append-only list, so that a borrowed key outlives its replacement.
+struct Version {
+    keys: Vec<KeyEncryptionKey>,
+    next: OnceLock<Box<Version>>,
+}
 
 /// Why a list of keys is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -79,6 +88,12 @@ impl std::fmt::Debug for KeyEncryptionKey {
     }
 }
 
+impl std::fmt::Debug for SegmentKeys {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("SegmentKeys").field(&self.current().keys).finish()
+    }
+}
+
 impl SegmentKeys {
     pub fn new(newest_first: Vec<KeyEncryptionKey>) -> Result<Self, SegmentKeysError> {
         if newest_first.is_empty() {
@@ -89,23 +104,39 @@ impl SegmentKeys {
                 return Err(SegmentKeysError::Twice(key.id));
             }
         }
-        Ok(SegmentKeys(newest_first))
+        Ok(SegmentKeys(Arc::new(Version { keys: newest_first, next: OnceLock::new() })))
     }
 
-    /// The key that encrypts new data.
+    /// Gives this value and all its clones the keys of `other`.
+    pub fn replace(&self, other: &SegmentKeys) {
+        let mut next = Box::new(Version { keys: other.current().keys.clone(), next: OnceLock::new() });
+        while let Err(returned) = self.current().next.set(next) {
+            next = returned;
+        }
+    }
+
+    fn current(&self) -> &Version {
+        let mut version = &*self.0;
+        while let Some(next) = version.next.get() {
+            version = next;
+        }
+        version
+    }
+
+    /// The key that encrypts new data. The next call may return another one.
     #[must_use]
     pub fn newest(&self) -> &KeyEncryptionKey {
-        &self.0[0]
+        &self.current().keys[0]
     }
 
     #[must_use]
     pub fn find(&self, id: u32) -> Option<&KeyEncryptionKey> {
-        self.0.iter().find(|key| key.id == id)
+        self.current().keys.iter().find(|key| key.id == id)
     }
 
     /// The ids of all keys, newest first.
     pub fn ids(&self) -> impl Iterator<Item = u32> + '_ {
-        self.0.iter().map(|key| key.id)
+        self.current().keys.iter().map(|key| key.id)
     }
 }
 

@@ -98,3 +98,15 @@ impl KeyUse {
         self.terminals.unwrap_or(self.secrets) > 0
     }
 }
+
+/// A key in a node's keyring.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LoadedKey {
+    /// `device`, `session`, `segment`, `cluster`, `import` or `ticket`. Later versions may add purposes.
+    pub purpose: String,
+    pub key: u32,
+    /// Whether the node encrypts or signs with it.
+    pub active: bool,
+    /// Distinguishes different keys with the same number.
+    pub fingerprint: String,
+}

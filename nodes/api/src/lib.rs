@@ -18,6 +18,7 @@ pub mod billing;
 mod bulk_changes;
 pub mod calendar;
 mod codes;
+mod credentials;
 mod evidence;
 mod hardware_keys;
 mod headers;
@@ -41,6 +42,7 @@ mod sales;
 mod scenarios;
 mod search;
 mod subscriptions;
+mod trust;
 mod update;
 
 pub use crate::authorizer_status::{AuthorizerRequests, AuthorizerStatus, AuthorizerView};
@@ -50,6 +52,7 @@ pub use authorizer::*;
 pub use bans::*;
 pub use bulk_changes::*;
 pub use codes::*;
+pub use credentials::*;
 pub use evidence::*;
 pub use hardware_keys::{BindDevice, ChangeBindings};
 pub use headers::*;
@@ -70,6 +73,7 @@ pub use sales::*;
 pub use scenarios::*;
 pub use search::*;
 pub use subscriptions::*;
+pub use trust::{OutdatedTerminal, OutdatedTerminals, PublishBundle, PublishedBundle, TrustStatus};
 pub use update::*;
 
 use events::ids::{ClusterId, DeviceId, LogIndex, LotId, NodeId, StationId};
@@ -197,6 +201,11 @@ pub struct Status {
     /// Secrets encrypted with keys that are missing from this node's keyring. It rejects terminals that need them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lacking_keys: Vec<KeyUse>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificates: Option<InstalledCertificates>,
+    /// The keys that this node has loaded. Nodes before 0.3.0 omit it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub keys: Vec<LoadedKey>,
     /// The authorizers of the whole cluster. Omitted if there are none, and by nodes before 0.3.0.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub authorizers: Vec<AuthorizerView>,
@@ -348,6 +357,9 @@ pub struct ImportReport {
     /// Units that are already in the log with the same properties.
     pub duplicate: u32,
     pub refused: Vec<RefusedUnit>,
+    /// Set if the manifest is encrypted to a stolen import key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

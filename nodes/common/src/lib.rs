@@ -5,7 +5,10 @@
 pub mod clock;
 pub mod crypto_engine;
 pub mod entropy;
+pub mod key_fingerprints;
+pub mod keyring_store;
 pub mod reloadable;
+pub mod shared_keyring;
 
 /// What `muster` and its nodes send as `User-Agent`.
 pub const USER_AGENT: &str = concat!("muster/", env!("CARGO_PKG_VERSION"));

@@ -13,8 +13,9 @@ use crate::proposer::Proposer;
 use crate::raft::leadership::LeadershipWatch;
 use crate::shared_projector::{EntryEffect, SharedProjector};
 use events::ids::{ClusterId, LogIndex, Slot};
+use events::keyring::rotation::KeyList;
 use events::limits::BATCH_EVENTS_MAX;
-use events::vocabulary::{ClusterCreated, Event, OperationOrdered, SourceBanned, Tick};
+use events::vocabulary::{ClusterCreated, Event, KeyringChanged, OperationOrdered, SourceBanned, Tick};
 use projector::{Effect, Projector, WantBan, WantOperation};
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,6 +67,7 @@ impl Duties {
         self.order(self.projector.read(all_wanted)).await;
         let mut checkpoint_due = self.checkpoint_due();
         let (mut rewrap_from, mut rewrap_at) = (0, Instant::now());
+        let mut device_key = self.rewrapper.active_key();
         // Polled, since a task that waits for the applied index is woken for each entry.
         let (mut applied, mut quiet_since) = (self.applied(), Instant::now());
         let mut founded = false;
@@ -83,7 +85,11 @@ impl Duties {
                 }
                 caused = effects.recv() => self.order(self.wanted(caused)).await,
                 now = look.tick() => {
+                    if device_key != self.rewrapper.active_key() {
+                        (device_key, rewrap_from, rewrap_at) = (self.rewrapper.active_key(), 0, now);
+                    }
                     founded = founded || self.found().await;
+                    self.log_keyring().await;
                     let before = std::mem::replace(&mut applied, self.applied());
                     if before != applied {
                         quiet_since = now;
@@ -120,6 +126,21 @@ impl Duties {
         self.projector.read(|fold| {
             fold.has_level(projector::SNAPSHOT_VERSION) && (!self.adopt_shipped || fold.policies().is_some())
         })
+    }
+
+    /// Logs the keyring's progress if it is ahead of the log: after a rotation step, or after a restore.
+    async fn log_keyring(&self) {
+        let keyring = self.rewrapper.keyring.current();
+        let [key_sets, ticket_keys] = [KeyList::Cluster, KeyList::Ticket].map(|list| keyring.progress(list));
+        let is_ahead = self.projector.read(|projector| {
+            let logged = projector.key_rotation();
+            projector.has_level(projector::features::KEY_ROTATION)
+                && (logged.key_sets.merged(key_sets) != logged.key_sets
+                    || logged.ticket_keys.merged(ticket_keys) != logged.ticket_keys)
+        });
+        if is_ahead {
+            self.propose(vec![KeyringChanged { key_sets, ticket_keys }.into()]).await;
+        }
     }
 
     async fn tick(&self) {

@@ -6,11 +6,12 @@
 use crate::proposer::{ProposeError, Proposer};
 use crate::shared_projector::SharedProjector;
 use events::ids::{DeviceId, LotId, Slot};
-use events::keyring::{Keyring, Purpose};
+use events::keyring::Purpose;
 use events::vocabulary::SecretsRewrapped;
 use events::vocabulary::provisioning::{RewrappedDevice, RewrappedLot};
 use events::vocabulary::shared::Wrapped;
 use nodes_common::entropy::{Entropy, EntropyRng};
+use nodes_common::shared_keyring::SharedKeyring;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,7 +28,7 @@ pub const AGAIN_AFTER: Duration = Duration::from_secs(5);
 pub const FROM_THE_FIRST_AFTER: Duration = Duration::from_secs(600);
 
 pub struct Rewrapper {
-    pub keyring: Arc<Keyring>,
+    pub keyring: SharedKeyring,
     pub entropy: Arc<dyn Entropy>,
     pub projector: SharedProjector,
     pub proposer: Proposer,
@@ -41,6 +42,12 @@ struct StaleSecrets {
 }
 
 impl Rewrapper {
+    /// The number of the active device key. Secrets under a higher one are left alone: this node's keyring is behind.
+    #[must_use]
+    pub fn active_key(&self) -> Option<u32> {
+        self.keyring.current().device_keys.first().map(|key| key.id)
+    }
+
     /// Runs one step starting at `slot`, and returns the first slot of the next step.
     pub async fn step(&self, slot: Slot) -> Result<Option<Slot>, ProposeError> {
         let StaleSecrets { devices, lots, next } = self.find(slot);
@@ -57,7 +64,7 @@ impl Rewrapper {
     }
 
     fn find(&self, slot: Slot) -> StaleSecrets {
-        let Some(newest) = self.keyring.device_keys.first().map(|key| key.id) else {
+        let Some(newest) = self.active_key() else {
             return StaleSecrets { devices: Vec::new(), lots: Vec::new(), next: None };
         };
         self.projector.read(|fold| {
@@ -67,7 +74,7 @@ impl Rewrapper {
                 let Some(device) = fold.device(next) else { break };
                 next += 1;
                 let pre_shared_key = device.pre_shared_key();
-                if pre_shared_key.key != newest {
+                if pre_shared_key.key < newest {
                     devices.push((device.id(), pre_shared_key));
                 }
             }
@@ -75,7 +82,7 @@ impl Rewrapper {
                 .lots()
                 .filter(|_| slot == 0)
                 .filter_map(|view| fold.lot(&view.lot).map(|lot| (view.lot, lot)));
-            let stale = of_first_step.filter(|(_, lot)| lot.tamper_key.key != newest);
+            let stale = of_first_step.filter(|(_, lot)| lot.tamper_key.key < newest);
             let lots = stale.map(|(id, lot)| (id, lot.tamper_key.clone())).collect();
             StaleSecrets { devices, lots, next: fold.device(next).map(|_| next) }
         })
@@ -92,10 +99,14 @@ impl Rewrapper {
 
     /// Returns `None` if the secret cannot be decrypted, since writing it again would not help.
     fn rewrap(&self, purpose: Purpose, subject: &[u8], old: &Wrapped) -> Option<Wrapped> {
-        match self.keyring.unwrap(purpose, subject, 0, old) {
-            Ok(secret) => {
-                Some(self.keyring.wrap(&mut EntropyRng(&*self.entropy), purpose, subject, 0, &secret))
-            }
+        match self.keyring.current().unwrap(purpose, subject, 0, old) {
+            Ok(secret) => Some(self.keyring.current().wrap(
+                &mut EntropyRng(&*self.entropy),
+                purpose,
+                subject,
+                0,
+                &secret,
+            )),
             Err(error) => {
                 tracing::error!(key = old.key, %error, "cannot decrypt a wrapped secret");
                 None

@@ -9,7 +9,11 @@ use crate::raft::MusterRaft;
 use crate::raft::leadership::{Leadership, LeadershipWatch};
 use crate::raft::older_disk::DiskState;
 use crate::raft_types::TypeConfig;
+use crate::shared_projector::SharedProjector;
 use events::ids::LogIndex;
+use events::keyring::rotation::KeyList;
+use events::keyring::{KeyNumbers, Keyring};
+use nodes_common::shared_keyring::SharedKeyring;
 use nodes_storage::disk_space::DiskSpace;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{Instant as _, RaftMetrics};
@@ -21,8 +25,28 @@ use tokio::time::Instant;
 /// How often a node that does not serve checks whether it may.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(20);
 
+/// The rotations that the log records.
+#[must_use]
+pub fn logged_keys(projector: &SharedProjector) -> [(KeyList, KeyNumbers); 2] {
+    projector.read(|projector| {
+        let rotation = projector.key_rotation();
+        [(KeyList::Cluster, rotation.key_sets), (KeyList::Ticket, rotation.ticket_keys)]
+    })
+}
+
+/// A key that is active in `keyring`, although the log has retired it. Other nodes would refuse what it signs.
+#[must_use]
+pub fn retired_active_key(keyring: &Keyring, projector: &SharedProjector) -> Option<(KeyList, u32)> {
+    logged_keys(projector).into_iter().find_map(|(list, logged)| {
+        let active = keyring.progress(list).active;
+        (active < logged.oldest).then_some((list, active))
+    })
+}
+
 pub struct ServingMonitor {
     pub fence: Arc<Fence>,
+    pub keyring: SharedKeyring,
+    pub projector: SharedProjector,
     pub raft: MusterRaft,
     pub leadership: LeadershipWatch,
     pub clock_guard: Arc<ClockGuard>,
@@ -67,7 +91,9 @@ impl ServingMonitor {
         {
             return false;
         }
-        if *self.disk_state.borrow() != DiskState::Current {
+        if *self.disk_state.borrow() != DiskState::Current
+            || retired_active_key(&self.keyring.current(), &self.projector).is_some()
+        {
             return false;
         }
         match Leadership::of(metrics) {

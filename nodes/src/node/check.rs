@@ -9,7 +9,7 @@ use crate::peers::Roster;
 use crate::peers::roster::Member;
 use crate::peers::tls::{PeerTls, check_member};
 use crate::webhooks::Receiver;
-use events::keyring::Keyring;
+use nodes_common::shared_keyring::SharedKeyring;
 use nodes_storage::backup::RESTORING_FILE;
 use nodes_storage::config::RetentionConfig;
 use nodes_storage::disk::{Disk, OsDisk};
@@ -33,7 +33,7 @@ pub fn check(config: &NodeConfig) -> Result<Vec<String>, NodeError> {
 }
 
 /// Loads the files that the configuration names, except for the data directory.
-pub(super) fn load_files(config: &NodeConfig) -> Result<Keyring, NodeError> {
+pub(super) fn load_files(config: &NodeConfig) -> Result<SharedKeyring, NodeError> {
     let keyring = keyring::load(config)?;
     PeerTls::load(&config.peers)?;
     crate::api::check_tls(&config.api)?;
@@ -42,14 +42,14 @@ pub(super) fn load_files(config: &NodeConfig) -> Result<Keyring, NodeError> {
         Receiver::open(hook)?;
     }
     crate::telemetry::check(&config.telemetry)?;
-    Ok(keyring)
+    Ok(SharedKeyring::new(keyring))
 }
 
 /// Checks that the certificate, data directory, keyring and regions all belong to this member, even if each is valid on
 /// its own. The keyring is tested against the newest `segments_max` segments.
 pub(super) fn belong_together(
     config: &NodeConfig,
-    keyring: &Keyring,
+    keyring: &SharedKeyring,
     (disk, roster): (&dyn Disk, &Roster),
     segments_max: usize,
 ) -> Result<Vec<String>, NodeError> {
@@ -57,6 +57,7 @@ pub(super) fn belong_together(
     if disk.open_read(&config.data_directory.join(RESTORING_FILE)).is_ok() {
         return Err(NodeError::RestoreUnfinished { data: config.data_directory.clone() });
     }
+    keyring::refuse_stolen(config, &keyring.current(), disk)?;
     match inspect(disk, &log_options(config, segment_keys(config, keyring)?), segments_max) {
         Ok(()) => {}
         Err(StorageError::Key { path, source }) => {

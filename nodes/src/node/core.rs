@@ -36,10 +36,10 @@ use crate::shared_projector::SharedProjector;
 use crate::supervisor::{AbortOnDrop, Supervisor};
 use crate::telemetry::measures::Measures;
 use crate::webhooks::WebhookReadings;
-use events::keyring::Keyring;
 use futures::future::BoxFuture;
 use nodes_common::clock::Clock;
 use nodes_common::entropy::Entropy;
+use nodes_common::shared_keyring::SharedKeyring;
 use nodes_storage::disk::Disk;
 use nodes_storage::disk_space::DiskSpace;
 use nodes_storage::error::PoisonError;
@@ -55,7 +55,7 @@ use tokio::sync::watch;
 pub struct CoreDeps {
     pub supervisor: Supervisor,
     pub config: Arc<NodeConfig>,
-    pub keyring: Arc<Keyring>,
+    pub keyring: SharedKeyring,
     pub clock: Arc<dyn Clock>,
     pub entropy: Arc<dyn Entropy>,
     pub disk: Arc<dyn Disk>,
@@ -78,7 +78,7 @@ pub struct Core {
     disk_guard: Arc<DiskGuard>,
     automation: AutomationSwitch,
     checkpoint_signer: Arc<CheckpointSigner>,
-    keyring: Arc<Keyring>,
+    keyring: SharedKeyring,
     entropy: Arc<dyn Entropy>,
     /// Separate from the reader that serves peers, since each reader caches its position in the files.
     history: Arc<NodeHistory>,
@@ -123,7 +123,7 @@ impl Core {
             levels: self.checkpoint_signer.levels.clone(),
             roster: self.roster.clone(),
             cluster: self.config.cluster,
-            checkpoint_key: self.checkpoint_signer.key.public(),
+            keyring: self.checkpoint_signer.keyring.clone(),
         };
         keep(self.supervisor.spawn("report monitor", report_monitor.run()));
         let keeper = MembershipKeeper {
@@ -134,6 +134,8 @@ impl Core {
         };
         keep(self.supervisor.spawn("membership", keeper.run()));
         let serving = ServingMonitor {
+            keyring: self.keyring.clone(),
+            projector: self.projector.clone(),
             fence: self.proposer.fence().clone(),
             raft: self.raft.clone(),
             leadership: self.leadership.clone(),

@@ -36,6 +36,13 @@ pub enum NodeError {
         segment.display()
     )]
     OldKeyring { file: PathBuf, segment: PathBuf, why: HeaderKeyError },
+    #[error(
+        "the keyring {} was declared stolen, as {} records. Install the keyring that replaced it, and restart \
+         this node",
+        file.display(),
+        record.display()
+    )]
+    StolenKeyring { file: PathBuf, record: PathBuf },
     #[error("the keyring {} contains no usable segment keys: {why}", file.display())]
     SegmentKeys { file: PathBuf, why: String },
     #[error(transparent)]

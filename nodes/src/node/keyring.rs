@@ -1,25 +1,48 @@
-//! Loads this node's keyring, and rejects one that belongs to another cluster.
+//! Loads this node's keyring, and rejects one that belongs to another cluster or was stolen.
+
+mod reload;
+mod successor;
+mod theft;
+
+pub(super) use reload::Reloader;
+pub(super) use theft::{record_theft, refuse_stolen};
 
 use super::NodeError;
 use crate::config::NodeConfig;
 use events::keyring::Keyring;
 use events::log::keys::SegmentKeys;
-use fileio::text_file::read_text;
+use nodes_common::keyring_store::{self, ReadError};
+use nodes_common::shared_keyring::SharedKeyring;
+
+/// The keyring of a starting node.
+#[derive(Clone)]
+pub struct LoadedKeyring {
+    pub(super) keyring: SharedKeyring,
+    /// The digest of its files from before they were read, so that no change is missed.
+    pub(super) files: Option<[u8; 32]>,
+}
+
+impl LoadedKeyring {
+    pub(super) fn load(config: &NodeConfig) -> Result<Self, NodeError> {
+        let files = keyring_store::file_digest(&config.keyring);
+        Ok(LoadedKeyring { keyring: SharedKeyring::new(load(config)?), files })
+    }
+}
 
 pub(super) fn load(config: &NodeConfig) -> Result<Keyring, NodeError> {
-    let file = &config.keyring;
-    let text = read_text(file)
-        .map_err(|e| NodeError::KeyringUnreadable { file: file.clone(), why: e.to_string() })?;
-    let keyring =
-        Keyring::from_json(&text).map_err(|source| NodeError::Keyring { file: file.clone(), source })?;
-    if keyring.cluster == config.cluster {
-        return Ok(keyring);
+    let file = config.keyring.clone();
+    match keyring_store::read(&file) {
+        Ok(keyring) if keyring.cluster == config.cluster => Ok(keyring),
+        Ok(keyring) => {
+            Err(NodeError::OtherKeyring { file, found: keyring.cluster, expected: config.cluster })
+        }
+        Err(ReadError::Unreadable(why)) => Err(NodeError::KeyringUnreadable { file, why: why.to_string() }),
+        Err(ReadError::Invalid(source)) => Err(NodeError::Keyring { file, source }),
     }
-    Err(NodeError::OtherKeyring { file: file.clone(), found: keyring.cluster, expected: config.cluster })
 }
 
 /// The keyring and the keys of the node's log, for commands that work on its files.
 pub fn load_keys(config: &NodeConfig) -> Result<(Keyring, SegmentKeys), NodeError> {
     let keyring = load(config)?;
-    super::opening::segment_keys(config, &keyring).map(|keys| (keyring, keys))
+    super::opening::segment_keys(config, &SharedKeyring::new(keyring.clone())).map(|keys| (keyring, keys))
 }

@@ -48,7 +48,7 @@ mod tree_indexer;
 
 pub use check::check;
 pub use error::NodeError;
-pub use keyring::load_keys;
+pub use keyring::{LoadedKeyring, load_keys};
 pub use restore_check::{
     RunningLeader, check_before_restore, configured_membership, members_of, recorded_members, roster_of,
     running_leader,
@@ -60,9 +60,10 @@ use crate::config::NodeConfig;
 use crate::telemetry::Telemetry;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Runs a node in the foreground, until SIGTERM, Ctrl-C, or a failure.
+/// Runs a node in the foreground, until SIGTERM, Ctrl-C, or a failure. SIGHUP reloads the keyring.
 pub async fn run(config: NodeConfig) -> Result<(), NodeError> {
     let mut stop = StopSignal::listen()?;
+    let mut hangup = signal(SignalKind::hangup()).map_err(NodeError::io)?;
     let _telemetry = Telemetry::start(&config.telemetry, "muster-node", &config.name)?;
     let start = async {
         let deps = NodeDeps::system(&config).await?;
@@ -76,9 +77,12 @@ pub async fn run(config: NodeConfig) -> Result<(), NodeError> {
             return Ok(());
         }
     };
-    let failed = tokio::select! {
-        () = stop.come() => None,
-        failed = node.failed() => Some(failed),
+    let failed = loop {
+        tokio::select! {
+            () = stop.come() => break None,
+            failed = node.failed() => break Some(failed),
+            Some(()) = hangup.recv() => node.reload_keyring(),
+        }
     };
     match failed {
         None => {
@@ -100,8 +104,6 @@ struct StopSignal {
 impl StopSignal {
     fn listen() -> Result<Self, NodeError> {
         let heard = |kind| signal(kind).map_err(NodeError::io);
-        // Log rotation tools send SIGHUP. The handler stays installed after the listener is dropped.
-        drop(heard(SignalKind::hangup())?);
         Ok(StopSignal {
             terminate: heard(SignalKind::terminate())?,
             interrupt: heard(SignalKind::interrupt())?,

@@ -8,9 +8,9 @@ use crate::raft::refused_snapshot::RefusedSnapshots;
 use crate::raft::snapshot::SnapshotStore;
 use crate::shared_projector::SharedProjector;
 use crate::telemetry::measures::Measures;
-use events::keyring::Keyring;
 use events::log::keys::SegmentKeys;
 use nodes_common::entropy::Entropy;
+use nodes_common::shared_keyring::SharedKeyring;
 use nodes_storage::bootstrap::{BIRTH_FILE, EmptyLogPolicy};
 use nodes_storage::disk::Disk;
 use nodes_storage::gaps::{BACKFILL_FOLDER, GapTracker};
@@ -64,7 +64,7 @@ pub(super) fn log_options(config: &NodeConfig, keys: SegmentKeys) -> LogOptions 
 /// The log's history, for peers that repair theirs.
 pub(super) fn archive(
     config: &NodeConfig,
-    keyring: &Keyring,
+    keyring: &SharedKeyring,
     disk: Arc<dyn Disk>,
 ) -> Result<NodeHistory, NodeError> {
     let keys = segment_keys(config, keyring)?;
@@ -77,7 +77,7 @@ pub(super) fn archive(
     Ok(NodeHistory::new(disk, dirs, keys))
 }
 
-pub(super) fn segment_keys(config: &NodeConfig, keyring: &Keyring) -> Result<SegmentKeys, NodeError> {
+pub(super) fn segment_keys(config: &NodeConfig, keyring: &SharedKeyring) -> Result<SegmentKeys, NodeError> {
     let refused = |why: String| NodeError::SegmentKeys { file: config.keyring.clone(), why };
     keyring.segment_keys().map_err(|e| refused(e.to_string()))
 }

@@ -10,7 +10,7 @@ use crate::config::NodeConfig;
 use crate::feed::KeptChanges;
 use crate::raft::MusterRaft;
 use crate::shared_projector::SharedProjector;
-use events::keyring::Keyring;
+use nodes_common::shared_keyring::SharedKeyring;
 use nodes_storage::snapshot_file::{SnapshotFiles, SnapshotOptions};
 use openraft::async_runtime::watch::WatchReceiver;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ impl RecentChanges {
     /// Blocks on disk I/O.
     pub fn open(
         config: &NodeConfig,
-        keyring: &Keyring,
+        keyring: &SharedKeyring,
         deps: &NodeDeps,
         projector: SharedProjector,
     ) -> Result<Self, NodeError> {

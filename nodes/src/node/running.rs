@@ -4,6 +4,7 @@ use super::blocking::blocking;
 use super::check::belong_together;
 use super::core::{Core, CoreDeps};
 use super::fencing::FencingTask;
+use super::keyring::LoadedKeyring;
 use super::recent_changes::RecentChanges;
 use super::rehearsal::effective_config;
 use super::repair::Repair;
@@ -18,12 +19,12 @@ use crate::peers::tls::PeerTls;
 use crate::peers::{PeerCounters, PeerServer, PeerService, Roster, TonicTransport};
 use crate::supervisor::Supervisor;
 use crate::telemetry::measures::{MeasuredDisk, Measures};
-use events::keyring::Keyring;
+use crate::tls::ReloadingTls;
 use events::spread::LOGINS_PER_SECOND;
 use futures::future::BoxFuture;
 use nodes_common::clock::{Clock, SystemClock};
 use nodes_common::entropy::{Entropy, OsEntropy};
-use nodes_common::reloadable::Reloadable;
+use nodes_common::shared_keyring::SharedKeyring;
 use nodes_storage::disk::{Disk, OsDisk};
 use nodes_storage::history_record::is_rehearsal;
 use nodes_storage::retention::{ArchiveGuard, ArchiveIdentity};
@@ -31,6 +32,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
+use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
 /// The system services that a node uses; a simulation passes its own.
@@ -41,6 +43,8 @@ pub struct NodeDeps {
     pub entropy: Arc<dyn Entropy>,
     pub disk: Arc<dyn Disk>,
     pub bus: Arc<dyn Bus>,
+    /// The keyring with which the bus logs in, so that a reload reaches the bus too. Otherwise the node loads it.
+    pub keyring: Option<LoadedKeyring>,
 }
 
 impl NodeDeps {
@@ -48,9 +52,10 @@ impl NodeDeps {
     pub async fn system(config: &NodeConfig) -> Result<Self, NodeError> {
         let name = format!("{}({})", auth_callout::connection_prefix(config.node), config.name);
         // Without the auth callout the keyring is not needed here, and the start reports what is wrong with it.
-        let nats = match config.nats.gate {
-            true => auth_callout::with_login(&config.nats, &keyring::load(config)?),
-            false => config.nats.clone(),
+        let keyring = config.nats.gate.then(|| LoadedKeyring::load(config)).transpose()?;
+        let nats = match &keyring {
+            Some(loaded) => auth_callout::with_login(&config.nats, &loaded.keyring),
+            None => config.nats.clone(),
         };
         let supervisor = Supervisor::default();
         let bus: Arc<dyn Bus> = match is_rehearsal(&OsDisk, &config.data_directory) {
@@ -63,6 +68,7 @@ impl NodeDeps {
             entropy: Arc::new(OsEntropy),
             disk: Arc::new(OsDisk),
             bus,
+            keyring,
         })
     }
 }
@@ -80,6 +86,7 @@ pub struct Node {
     changes: Arc<RecentChanges>,
     keeping: JoinHandle<()>,
     probing: JoinHandle<()>,
+    keyring_reloads: Arc<Notify>,
 }
 
 impl Node {
@@ -90,7 +97,8 @@ impl Node {
 
     async fn start_parts(config: NodeConfig, deps: NodeDeps) -> Result<Self, NodeError> {
         let config = Arc::new(effective_config(config));
-        let keyring = Arc::new(keyring::load(&config)?);
+        let LoadedKeyring { keyring, files: keyring_files } =
+            deps.keyring.clone().map_or_else(|| LoadedKeyring::load(&config), Ok)?;
         let roster = Arc::new(Roster::open(&config, deps.disk.clone()));
         // The newest segment has the newest key. The log reads the others when it opens.
         for warning in belong_together(&config, &keyring, (&*deps.disk, &roster), 1)? {
@@ -125,7 +133,8 @@ impl Node {
                 service,
             )
         };
-        let (core, peers) = open_core(core_deps, serve_peers).await?;
+        let (core, peers) = open_core(core_deps.clone(), serve_peers).await?;
+        let keyring_reloads = watch_keyring(&core, core_deps, keyring_files);
         let changes = blocking({
             let (config, keyring, deps) = (config.clone(), keyring.clone(), deps.clone());
             let projector = core.projector().clone();
@@ -205,6 +214,7 @@ impl Node {
             changes,
             keeping,
             probing,
+            keyring_reloads,
         })
     }
 
@@ -224,6 +234,11 @@ impl Node {
     #[must_use]
     pub fn networks(&self) -> &Networks {
         &self.networks
+    }
+
+    /// Reads the keyring again in the background, even if its files are unchanged.
+    pub fn reload_keyring(&self) {
+        self.keyring_reloads.notify_one();
     }
 
     /// Resolves when the node fails.
@@ -249,10 +264,10 @@ impl Node {
 
 fn core_deps(
     config: &Arc<NodeConfig>,
-    keyring: &Arc<Keyring>,
+    keyring: &SharedKeyring,
     deps: &NodeDeps,
     roster: Arc<Roster>,
-    tls: Reloadable<Arc<rustls::ClientConfig>>,
+    tls: ReloadingTls<rustls::ClientConfig>,
 ) -> CoreDeps {
     let connect_within = Duration::from_millis(config.raft.election_ms_max);
     let transport = Arc::new(TonicTransport::new(config.cluster, config.node, tls, connect_within));
@@ -278,7 +293,7 @@ fn core_deps(
 /// Starts the NATS auth callout, if it is configured, and the handling of terminals' messages.
 fn serve_terminals(
     config: &Arc<NodeConfig>,
-    keyring: &Arc<Keyring>,
+    keyring: &SharedKeyring,
     deps: &NodeDeps,
     core: &Core,
 ) -> (Networks, Option<AuthCallout>, Ingress) {
@@ -320,6 +335,20 @@ fn serve_terminals(
         },
     );
     (networks, gate, ingress)
+}
+
+/// Adds the tasks that reload the keyring and record a theft. Returns the trigger of a reload.
+fn watch_keyring(core: &Core, deps: CoreDeps, files: Option<[u8; 32]>) -> Arc<Notify> {
+    let CoreDeps { config, keyring, disk, measures, .. } = deps;
+    let (projector, requests) = (core.projector().clone(), Arc::new(Notify::new()));
+    let archive = config.retention.as_ref().map(|retention| retention.archive_of(config.node));
+    for dir in [config.data_directory.clone()].into_iter().chain(archive) {
+        let task = keyring::record_theft(disk.clone(), dir, keyring.clone(), projector.clone());
+        core.add_task("theft record", Box::pin(task));
+    }
+    let reloader = keyring::Reloader { config, keyring, projector, measures, requests: requests.clone() };
+    core.add_task("keyring reload", Box::pin(reloader.run(files)));
+    requests
 }
 
 /// Watches NATS, certificates, disk space, backups and the archive.

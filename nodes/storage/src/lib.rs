@@ -54,6 +54,7 @@ pub mod segment_repair;
 pub mod snapshot_file;
 pub mod snapshot_on_disk;
 pub mod snapshot_spill;
+pub mod theft_record;
 pub mod tree_index;
 pub mod view;
 pub mod writer;

@@ -1,8 +1,9 @@
 //! Writes the log: encrypts records into frames, and starts new segments.
 //!
-//! A new segment starts on open and on truncation (both start a new generation), when the current one is full, and
-//! after a jump to a purge floor past the last entry. It starts only after the previous one is completely durable. It
-//! receives frames only after its own header and name are durable and newest_segment.rs has recorded it.
+//! A new segment starts on open and on truncation (both start a new generation), when the current one is full,
+//! when the segment key changes, and after a jump to a purge floor past the last entry. It starts only after the
+//! previous one is completely durable. It receives frames only after its own header and name are durable and
+//! newest_segment.rs has recorded it.
 
 use super::disk::Disk;
 use super::error::StorageError;
@@ -38,6 +39,8 @@ pub(crate) struct SegmentWriter {
     options: WriterOptions,
     standing: HardState,
     current: Arc<SegmentFile>,
+    /// The key of the current segment.
+    key_id: u32,
     /// Sealed frames that are not written yet; they begin at offset `written`.
     buffer: Vec<u8>,
     written: u32,
@@ -56,11 +59,12 @@ impl SegmentWriter {
         standing: HardState,
         next: NextSegment,
     ) -> Result<Self, StorageError> {
-        let current = create(&options, standing, next)?;
+        let (current, key_id) = create(&options, standing, next)?;
         Ok(SegmentWriter {
             options,
             standing,
             current,
+            key_id,
             buffer: Vec::new(),
             written: HEADER_BYTES as u32,
             durable: HEADER_BYTES as u32,
@@ -72,9 +76,10 @@ impl SegmentWriter {
     /// Seals a record. [`Self::write`] passes it to the operating system, and [`Self::sync`] makes it durable.
     pub(crate) fn push(&mut self, record: &Record<Bytes>) -> Result<FrameLocation, StorageError> {
         let is_full = u64::from(self.end()) >= self.options.log.segment_bytes_target;
+        let has_old_key = self.key_id != self.options.log.keys.newest().id();
         if matches!(record, Record::Truncation { .. }) {
             self.begin_next(self.current.cipher.identity().generation + 1)?;
-        } else if is_full || self.jumped && !matches!(record, Record::Closed) {
+        } else if is_full || (self.jumped || has_old_key) && !matches!(record, Record::Closed) {
             self.begin_next(self.current.cipher.identity().generation)?;
         }
         let last = self.standing.last.map(|last| last.index);
@@ -150,7 +155,7 @@ impl SegmentWriter {
         self.sync()?;
         let segment = self.current.cipher.identity().segment + 1;
         let next = NextSegment { segment, generation, previous_length: u64::from(self.written) };
-        self.current = create(&self.options, self.standing, next)?;
+        (self.current, self.key_id) = create(&self.options, self.standing, next)?;
         self.written = HEADER_BYTES as u32;
         self.durable = HEADER_BYTES as u32;
         self.counter = 0;
@@ -159,12 +164,12 @@ impl SegmentWriter {
     }
 }
 
-/// Creates a segment that holds its header, durable in content and name.
+/// Creates a segment that holds its header, durable in content and name. Also returns the number of its key.
 fn create(
     options: &WriterOptions,
     standing: HardState,
     next: NextSegment,
-) -> Result<Arc<SegmentFile>, StorageError> {
+) -> Result<(Arc<SegmentFile>, u32), StorageError> {
     let WriterOptions { disk, entropy, log, birth } = options;
     let LogOptions { dir, cluster, node, keys, .. } = log;
     let key = keys.newest();
@@ -190,5 +195,5 @@ fn create(
     file.sync_data().map_err(StorageError::io("syncing", &path))?;
     disk.sync_dir(dir).map_err(StorageError::io("syncing", dir))?;
     NewestSegment::of(&header).persist(&**disk, &log.dir, &log.owner())?;
-    Ok(Arc::new(SegmentFile { path, file, cipher }))
+    Ok((Arc::new(SegmentFile { path, file, cipher }), key.id()))
 }

@@ -273,16 +273,10 @@ impl SnapshotFiles {
         let SnapshotOptions { cluster, node, ref keys, .. } = self.options;
         let mut salt = [0; SALT_BYTES];
         self.entropy.fill(&mut salt);
-        let header = SnapshotHeader {
-            cluster,
-            node,
-            index,
-            key_id: keys.newest().id(),
-            salt,
-            meta_length,
-            state_length,
-        };
-        let (bytes, cipher) = header.seal(keys.newest());
+        let key = keys.newest();
+        let header =
+            SnapshotHeader { cluster, node, index, key_id: key.id(), salt, meta_length, state_length };
+        let (bytes, cipher) = header.seal(key);
         file.write_at(0, &bytes).map_err(StorageError::write(&path, 0))?;
         Ok(SnapshotOnDisk { path, file, header, cipher, shelf: None })
     }

@@ -37,6 +37,7 @@ async fn the_process_that_is_one_node() {
     let Ok(node) = std::env::var(NODE_VARIABLE) else { return };
     let disk = FaultyDisk::default();
     let deps = NodeDeps {
+        keyring: None,
         supervisor: Supervisor::default(),
         clock: Arc::new(SystemClock::new()),
         entropy: Arc::new(OsEntropy),

@@ -39,6 +39,7 @@ async fn a_panic_in_the_intake_fails_the_node() {
     let house = House::new(1);
     let supervisor = Supervisor::default();
     let deps = NodeDeps {
+        keyring: None,
         supervisor: supervisor.clone(),
         clock: Arc::new(SystemClock::new()),
         entropy: Arc::new(OsEntropy),

@@ -128,6 +128,7 @@ impl House {
 
     async fn start(&self, config: NodeConfig) -> Result<Node, NodeError> {
         let deps = NodeDeps {
+            keyring: None,
             supervisor: Supervisor::default(),
             clock: Arc::new(SystemClock::new()),
             entropy: Arc::new(OsEntropy),

@@ -5,7 +5,7 @@ groups:
     rules:
       - alert: MusterNotServed
         # Once for each cause, if the cluster has terminals.
-        expr: max by (code, next_step) (muster_trouble_advice{code=~"STARTING|DRAINING|STOPPED|DISK_HANGS|NO_ROOM|OLDER_DISK|HISTORY_DIFFERS|FENCED|PREDECESSOR_RUNNING|RESTORE_WAITS|NO_LEADER|NO_QUORUM|LOG_STANDS_STILL|LAGGING|NATS_CERTIFICATE_EXPIRED|NATS_UNTRUSTED|NATS_REFUSES|NATS_UNREACHABLE|NOT_JOINED"}) and on () max(muster_node_ready) == 0 and on () sum(muster_devices) > 0
+        expr: max by (code, next_step) (muster_trouble_advice{code=~"STARTING|DRAINING|STOPPED|DISK_HANGS|NO_ROOM|OLDER_DISK|HISTORY_DIFFERS|FENCED|PREDECESSOR_RUNNING|RESTORE_WAITS|NO_LEADER|NO_QUORUM|LOG_STANDS_STILL|LAGGING|NATS_CERTIFICATE_EXPIRED|NATS_UNTRUSTED|NATS_REFUSES|NATS_UNREACHABLE|NOT_JOINED|KEYRING_OBSOLETE"}) and on () max(muster_node_ready) == 0 and on () sum(muster_devices) > 0
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -372,13 +372,53 @@ groups:
           summary: "HARDWARE_KEYS_REFUSED at {{ $labels.instance }}: many devices get no session because they cannot sign with their hardware keys"
           next_step: "run `muster device list --hardware-key refused`; if they share a firmware version, pause its rollout"
           runbook: docs/troubles.md#hardware_keys_refused
+      - alert: MusterTerminalsPinNewerKeys
+        expr: muster_trouble{code="TERMINALS_PIN_NEWER_KEYS"} == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "TERMINALS_PIN_NEWER_KEYS at {{ $labels.instance }}: terminals pin a newer key set than this node has, so its keyring is outdated and may be stolen"
+          next_step: "install the current keyring"
+          runbook: docs/troubles.md#terminals_pin_newer_keys
+      - alert: MusterKeyringRefused
+        expr: muster_trouble{code="KEYRING_REFUSED"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "KEYRING_REFUSED at {{ $labels.instance }}: the node cannot use its changed keyring, and keeps the previous one"
+          next_step: "install the newest keyring before the node restarts"
+          runbook: docs/troubles.md#keyring_refused
+      - alert: MusterKeyringObsolete
+        expr: muster_trouble{code="KEYRING_OBSOLETE"} == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "KEYRING_OBSOLETE at {{ $labels.instance }}: the cluster has retired this node's active keys, so the node has stopped serving"
+          next_step: "install the newest keyring on this node"
+          runbook: docs/troubles.md#keyring_obsolete
+      - alert: MusterKeyringBehind
+        expr: muster_trouble{code="KEYRING_BEHIND"} == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "KEYRING_BEHIND at {{ $labels.instance }}: the node's keyring is older than that of the cluster"
+          next_step: "install the newest keyring on this node"
+          runbook: docs/troubles.md#keyring_behind
+      - alert: MusterStolenKeysAccepted
+        expr: muster_trouble{code="STOLEN_KEYS_ACCEPTED"} == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "STOLEN_KEYS_ACCEPTED at {{ $labels.instance }}: keys that were declared stolen are still accepted"
+          next_step: "run `muster keys status`, and finish the steps in docs/stolen-keyring.md"
+          runbook: docs/troubles.md#stolen_keys_accepted
       - alert: MusterSecretsWithoutKey
         expr: muster_trouble{code="KEYS_LACKING"} == 1
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "KEYS_LACKING at {{ $labels.instance }}: a key is missing from the keyring, so the node rejects terminals"
-          next_step: "install the keyring that contains the key, and restart the node"
+          next_step: "install the keyring that contains the key"
           runbook: docs/troubles.md#keys_lacking
       - alert: MusterFleetReturning
         expr: max(muster_trouble{code="FLEET_RETURNING"}) == 1

@@ -56,7 +56,7 @@ fn a_key_change_that_would_lose_history_or_lock_out_nodes_is_refused_and_the_fil
         (&["promote", "--purpose", "device"][..], "no key is staged"),
         (&["promote", "--purpose", "session"], "no key is staged"),
         (&["retire", "--purpose", "segment", "--key", "1"], "history"),
-        (&["retire", "--purpose", "session", "--key", "2"], "encrypts new data"),
+        (&["retire", "--purpose", "session", "--key", "2"], "is active"),
         (&["retire", "--purpose", "session", "--key", "9"], "no key 9"),
         // The second purpose is rejected, so neither is applied.
         (&["promote", "--purpose", "device", "--purpose", "session"], "no key is staged"),

@@ -99,7 +99,7 @@ pub async fn run(plan: &RestartPlan, say: &dyn Fn(&str)) -> Result<RestartReport
         supervisor: Supervisor::default(),
         roster: Arc::new(Roster::open(&config, Arc::new(OsDisk))),
         config,
-        keyring,
+        keyring: nodes_common::shared_keyring::SharedKeyring::new(keyring),
         clock: Arc::new(SystemClock::new()),
         entropy: Arc::new(OsEntropy),
         disk: Arc::new(OsDisk),

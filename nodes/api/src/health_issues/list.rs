@@ -1,40 +1,9 @@
 //! The catalog of health issues, with causes before their effects. Each entry's comment says how it is detected.
 
-use super::Seen::{ByAllNodes, ByNode, FromOutside};
-use super::Severity::{Failure, Outage, Warning};
-use super::{Alert, HealthIssue, NotReadyCode};
-
-/// Defaults for the fields that an entry omits.
-const USUAL: HealthIssue = HealthIssue {
-    code: "",
-    severity: Warning,
-    unready: None,
-    seen: ByNode,
-    is_confidential: false,
-    alert: None,
-    expression: None,
-    cause: "",
-    next_step: "",
-};
-
-const fn warning(name: &'static str, after: &'static str) -> Option<Alert> {
-    Some(Alert { name, label: "warning", after })
-}
-
-const fn critical(name: &'static str, after: &'static str) -> Option<Alert> {
-    Some(Alert { name, label: "critical", after })
-}
-
-macro_rules! troubles {
-    ($($(#[$doc:meta])+ $code:ident { $($field:ident: $value:expr,)+ })+) => {
-        $(
-            $(#[$doc])+
-            pub static $code: HealthIssue = HealthIssue { code: stringify!($code), $($field: $value,)+ ..USUAL };
-        )+
-        /// Every entry.
-        pub static ALL: &[&HealthIssue] = &[$(&$code),+];
-    };
-}
+use super::Seen::{ByAllNodes, FromOutside};
+use super::Severity::{Failure, Outage};
+use super::define::{USUAL, critical, troubles, warning};
+use super::{HealthIssue, NotReadyCode};
 
 troubles! {
     /// A node rejects the token or certificate of the CLI context.
@@ -356,6 +325,12 @@ troubles! {
         cause: "many devices get no session because they cannot sign with their hardware keys",
         next_step: "run `muster device list --hardware-key refused`; if they share a firmware version, pause its rollout",
     }
+    /// At least three devices have sent an activation for a newer key set than any in the node's keyring.
+    TERMINALS_PIN_NEWER_KEYS {
+        is_confidential: true, alert: critical("MusterTerminalsPinNewerKeys", "1m"),
+        cause: "terminals pin a newer key set than this node has, so its keyring is outdated and may be stolen",
+        next_step: "install the current keyring",
+    }
     /// The node could serve, but has no subscriptions.
     NOT_JOINED {
         severity: Failure, unready: Some(NotReadyCode::NotJoined),
@@ -363,11 +338,35 @@ troubles! {
         next_step: "wait a second; if the issue persists, check the node's log",
     }
 
+    /// The last attempt to reload the keyring failed.
+    KEYRING_REFUSED {
+        alert: warning("MusterKeyringRefused", "5m"),
+        cause: "the node cannot use its changed keyring, and keeps the previous one",
+        next_step: "install the newest keyring before the node restarts",
+    }
+    /// The log has retired the key set or ticket key that is active in the node's keyring.
+    KEYRING_OBSOLETE {
+        severity: Failure, unready: Some(NotReadyCode::NoQuorum), alert: critical("MusterKeyringObsolete", "1m"),
+        cause: "the cluster has retired this node's active keys, so the node has stopped serving",
+        next_step: "install the newest keyring on this node",
+    }
+    /// The log records a promotion, retirement or theft that the node's keyring lacks.
+    KEYRING_BEHIND {
+        is_confidential: true, alert: warning("MusterKeyringBehind", "15m"),
+        cause: "the node's keyring is older than that of the cluster",
+        next_step: "install the newest keyring on this node",
+    }
+    /// The node's keyring has a stolen key set or ticket key, or its active key of any purpose is stolen.
+    STOLEN_KEYS_ACCEPTED {
+        is_confidential: true, alert: warning("MusterStolenKeysAccepted", "1m"),
+        cause: "keys that were declared stolen are still accepted",
+        next_step: "run `muster keys status`, and finish the steps in docs/stolen-keyring.md",
+    }
     /// The state has secrets under a key that is not in the keyring.
     KEYS_LACKING {
         severity: Failure, alert: critical("MusterSecretsWithoutKey", "1m"),
         cause: "a key is missing from the keyring, so the node rejects terminals",
-        next_step: "install the keyring that contains the key, and restart the node",
+        next_step: "install the keyring that contains the key",
     }
     /// Within three days of a restore, more than one in a hundred terminals has not returned, or one waits for its code.
     FLEET_RETURNING {

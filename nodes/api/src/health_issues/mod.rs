@@ -11,6 +11,7 @@
 //! Each entry has a section in `docs/troubles.md`. The alert rules are generated from the catalog; `docs/changing.md`
 //! says how.
 
+mod define;
 mod list;
 
 pub use list::*;

@@ -14,11 +14,14 @@ use crate::webhooks::receivers_digest;
 use axum::Json;
 use data_encoding::BASE64;
 use events::ids::NodeId;
+use events::keyring::Keyring;
+use events::keyring::rotation::KeyList;
 use events::vocabulary::MemberPlace;
 use nodes_api::{
-    AutomationView, ClockView, DigestAt, DistanceView, MemberView, MembershipStatus, NatsView,
+    AutomationView, ClockView, DigestAt, DistanceView, LoadedKey, MemberView, MembershipStatus, NatsView,
     RecentHeartbeats, RegionTerminalsView, Role, Status,
 };
+use nodes_common::key_fingerprints::fingerprints;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{RaftMetrics, ServerState};
 use projector::view::RestoreProgress;
@@ -95,6 +98,8 @@ pub(in crate::api) fn without_troubles(state: &ApiState, counted: &FleetCounts) 
             .map(|restore| with_first_recovery_point(deps, restore)),
         backup_age_seconds: *deps.measures.backup_age_seconds.lock(),
         lacking_keys: counted.lacking.clone(),
+        certificates: deps.measures.certificates.installed.lock().clone(),
+        keys: loaded_keys(&deps.keyring.current()),
         counters: state.counters_by_name(),
         authorizers: Vec::new(),
         troubles: None,
@@ -110,6 +115,19 @@ fn with_first_recovery_point(deps: &ApiDeps, mut restore: RestoreProgress) -> Re
         restore.recovery_point = deps.projector.read(earlier).map(|period| period.recovery_point);
     }
     restore
+}
+
+fn loaded_keys(keyring: &Keyring) -> Vec<LoadedKey> {
+    let of_list = |list: KeyList| {
+        let active = keyring.progress(list).active;
+        fingerprints(keyring, list).into_iter().map(move |(key, fingerprint)| LoadedKey {
+            purpose: list.as_str().to_owned(),
+            key,
+            active: key == active,
+            fingerprint,
+        })
+    };
+    KeyList::ALL.into_iter().flat_map(of_list).collect()
 }
 
 fn distance(state: &ApiState, reports: &PeerReports) -> DistanceView {
@@ -132,7 +150,8 @@ fn nats(deps: &ApiDeps) -> NatsView {
     };
     let used = deps.bus_server.as_ref().and_then(|server| server.borrow().clone()).filter(|_| connected);
     let is_far = used.as_ref().is_some_and(|used| used.is_far);
-    NatsView { connected, refused, server: used.map(|used| used.address), is_far }
+    let ticket_keys = deps.measures.ticket_keys.lock().clone();
+    NatsView { connected, refused, server: used.map(|used| used.address), is_far, ticket_keys }
 }
 
 fn role(metrics: &RaftMetrics<TypeConfig>) -> Role {

@@ -393,7 +393,7 @@ fn checkpoint_signer(
     let levels = MemberLevels::open(peers.iter().map(|peer| peer.node), deps.disk.clone(), file)?;
     Ok(CheckpointSigner {
         cluster: deps.config.cluster,
-        key: deps.keyring.checkpoint_key.clone(),
+        keyring: deps.keyring.clone(),
         projector: recovered.projector.clone(),
         proposer: proposer.clone(),
         levels: Arc::new(levels),

@@ -11,6 +11,7 @@ use crate::config::StorageConfig;
 use crate::error::StorageError;
 use crate::gaps::BACKFILL_FOLDER;
 use crate::retention::ARCHIVE_ID_FILE;
+use crate::theft_record::THEFT_FILE;
 use crate::{LOG_FOLDER, SNAPSHOT_FOLDER, segment_number_of};
 use std::collections::BTreeMap;
 use std::fs::{File, Metadata};
@@ -19,7 +20,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// Files specific to one installation. A restored archive gets a new id, so that it is not mistaken for the original.
-pub(super) const NOT_BACKED_UP: [&str; 3] = [RESTORED_FILE, ARCHIVE_ID_FILE, LAST_BACKUP_FILE];
+pub(super) const NOT_BACKED_UP: [&str; 4] = [RESTORED_FILE, ARCHIVE_ID_FILE, LAST_BACKUP_FILE, THEFT_FILE];
 
 /// A file of the node, as it was when it was listed.
 pub(super) struct SourceFile {

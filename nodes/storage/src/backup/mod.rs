@@ -16,6 +16,7 @@
 //! | `take`, `listing`, `copier` | Take a backup |
 //! | `identity`, `lineage` | Identify the history in a backup |
 //! | `find` | Selects the backup to restore |
+//! | `theft` | Finds evidence that the keyring was stolen |
 //! | `plan`, `sources` | Determine what a restore keeps and what it omits |
 //! | `restore` | Copies a backup's files back |
 //! | `rebuild` | Writes a new log from a backup, for any node and up to any entry |
@@ -33,6 +34,7 @@ mod restore;
 mod sources;
 mod store;
 mod take;
+mod theft;
 
 pub use error::BackupError;
 pub use find::BackupCatalog;
@@ -45,6 +47,7 @@ pub use restore::{
 };
 pub use store::{BackupStore, KeepPolicy};
 pub use take::{LastBackup, NewBackup, TakeOptions, check_active, take};
+pub use theft::{TheftEvidence, find_theft};
 
 use super::disk::OsDisk;
 use super::error::StorageError;
@@ -93,6 +96,9 @@ pub struct BackupSummary {
     /// Not recorded before version 0.3.0.
     #[serde(default)]
     history: HistoryIdentity,
+    /// The highest key set that was known to be stolen.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stolen_through: Option<u32>,
 }
 
 /// A complete backup.
@@ -184,7 +190,7 @@ impl Backup {
             // A missing key with a lower number was retired after the backup, and does not count.
             keyring.key_numbers(list).0.iter().all(|known| *known < key).then_some((list.as_str(), key))
         };
-        KeyList::ALL.into_iter().filter_map(missing).collect()
+        KeyList::WRAPPING.into_iter().filter_map(missing).collect()
     }
 
     /// A file that cannot be read is damaged too.

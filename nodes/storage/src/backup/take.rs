@@ -17,6 +17,7 @@ use crate::retention::{AcceptedLoss, ArchiveIdentity};
 use crate::scrub::Scrub;
 use crate::segment_file::Owner;
 use crate::snapshot_file::{SnapshotFiles, SnapshotOptions};
+use crate::theft_record::TheftRecord;
 use crate::{LOG_FOLDER, SNAPSHOT_FOLDER, json_file, segment_number_of};
 use events::ids::LogIndex;
 use events::keyring::Keyring;
@@ -101,6 +102,11 @@ pub fn take(
     let last_index = check_copy(&copier, config, keys).map_err(BackupError::FailedCheck)?;
     let not_included = check_history(&copier.dir, config, keys, accepted)?;
     let in_use = |list: KeyList| Some((list.as_str().to_owned(), *keyring.key_numbers(list).0.first()?));
+    let recorded =
+        TheftRecord::read(&OsDisk, &config.data_directory, config.cluster).map(|it| it.stolen_through);
+    // Pruning must not remove the last evidence of a theft.
+    let inherited = super::theft::newest_in([store.dir.clone()], config.cluster).map(|it| it.stolen_through);
+    let theft = TheftRecord::new(keyring, recorded.max(inherited).unwrap_or(0));
     let summary = BackupSummary {
         cluster: config.cluster,
         node: config.node,
@@ -108,13 +114,14 @@ pub fn take(
         last_index,
         bytes,
         digests_sha256: write_digests(&copier)?,
-        keys_in_use: KeyList::ALL.into_iter().filter_map(in_use).collect(),
+        keys_in_use: KeyList::WRAPPING.into_iter().filter_map(in_use).collect(),
         history: HistoryIdentity::default(),
+        stolen_through: theft.map(|it| it.stolen_through),
     };
     let mut backup = Backup { dir: copier.dir.clone(), summary, digests: copier.digests, keys: keys.clone() };
     let held = |list: KeyList| (list.as_str().to_owned(), keyring.key_numbers(list).0.into_iter().collect());
     let mut history = backup.derive_identity(&earlier);
-    (history.members, history.keys) = (members.to_vec(), KeyList::ALL.map(held).into());
+    (history.members, history.keys) = (members.to_vec(), KeyList::WRAPPING.map(held).into());
     backup.summary.history = history;
     let owner = Owner { cluster: Some(config.cluster), node: Some(config.node), keys: keys.clone() };
     json_file::persist_sealed(&OsDisk, &copier.dir.join(SUMMARY_FILE), &backup.summary, &owner)?;

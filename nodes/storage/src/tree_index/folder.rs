@@ -51,16 +51,17 @@ impl IndexFolder<'_> {
         let mut content = postcard::to_extend(chunks, FORMAT.to_vec()).map_err(unwritable)?;
         let mut salt = [0; SALT_BYTES];
         entropy.fill(&mut salt);
+        let key = keys.newest();
         let header = SnapshotHeader {
             cluster: *cluster,
             node: 0,
             index: start,
-            key_id: keys.newest().id(),
+            key_id: key.id(),
             salt,
             meta_length: 0,
             state_length: content.len() as u64,
         };
-        let (header, cipher) = header.seal(keys.newest());
+        let (header, cipher) = header.seal(key);
         cipher.seal_part(0, &mut content);
         disk.create_dir(&self.dir).map_err(StorageError::io("creating", &self.dir))?;
         replace_file(&**disk, &path, &self.dir.join("hashes.tmp"), &[&header[..], &content].concat())

@@ -5,9 +5,13 @@ mod certify;
 pub(super) mod enrol;
 mod fence;
 mod heartbeat_interval;
+mod move_nats;
 mod replace;
+mod replace_ca;
+mod replace_token;
 mod restore;
 mod restore_preview;
+mod restore_theft;
 mod status;
 mod transfer;
 
@@ -59,6 +63,9 @@ pub(crate) enum ClusterCommand {
     Fence(fence::FenceCommand),
     Certify(certify::CertifyArguments),
     Enrol(enrol::EnrolArguments),
+    ReplaceCa(replace_ca::ReplaceCaArguments),
+    ReplaceToken(replace_token::ReplaceTokenArguments),
+    MoveNats(move_nats::MoveNatsArguments),
     /// Show the status of every node: leader, replication lag, state digests and counts
     ///
     /// Exit status 0: a majority agrees on one leader, the nodes' states match, and automation is running.
@@ -208,6 +215,9 @@ pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<()> 
         ClusterCommand::Fence(command) => fence::run(global, command).await,
         ClusterCommand::Certify(arguments) => certify::run(global, &arguments),
         ClusterCommand::Enrol(arguments) => enrol::run(global, &arguments),
+        ClusterCommand::ReplaceCa(arguments) => replace_ca::run(global, arguments).await,
+        ClusterCommand::ReplaceToken(arguments) => replace_token::run(global, arguments),
+        ClusterCommand::MoveNats(arguments) => move_nats::run(global, arguments),
         ClusterCommand::SetHeartbeat(arguments) => heartbeat_interval::run(global, arguments).await,
         ClusterCommand::Status => status::status(global).await,
         ClusterCommand::TransferLeader(arguments) => transfer::run(global, &arguments).await,

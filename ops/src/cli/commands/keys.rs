@@ -1,7 +1,10 @@
 //! `muster keys`: manages the factory and update keys, and rotates the cluster's keys. `cluster init` creates the
 //! keyring.
 
+mod bundle;
+mod preconditions;
 mod rotation;
+mod status;
 
 use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
@@ -26,7 +29,7 @@ pub(crate) enum KeysCommand {
         #[arg(long, value_name = "DIR")]
         dir: PathBuf,
     },
-    /// Create the update key, which signs only update offers (`muster rollout sign`)
+    /// Create the update key, which signs update offers and trust bundles
     ///
     /// Create and keep the key on an offline machine. Terminals pin the public key in their configuration
     /// (`[update] keys`). The cluster never receives the private key.
@@ -41,13 +44,16 @@ pub(crate) enum KeysCommand {
         #[arg(long, value_name = "DIR")]
         dir: PathBuf,
     },
-    /// Key rotation, step 1: add a key that nodes can decrypt with but do not encrypt with yet
-    Stage(rotation::RotateArguments),
-    /// Key rotation, step 2: encrypt new data with the staged key
+    /// Key rotation, step 1: add a key that nodes accept, but do not encrypt or sign with yet
+    Stage(rotation::StageArguments),
+    /// Key rotation, step 2: encrypt and sign with the staged key
     Promote(rotation::RotateArguments),
     Retire(rotation::RetireArguments),
-    /// Show the keys in the keyring, and how many secrets the cluster still encrypts with each
-    Status(rotation::StatusArguments),
+    /// Show the keys in the keyring, and the nodes, terminals and secrets that use each
+    Status(status::StatusArguments),
+    /// Sign and publish trust bundles, which give terminals new keys, NATS URLs and CAs
+    #[command(subcommand)]
+    Bundle(bundle::BundleCommand),
     /// Export the cluster's public keys from its keyring, for stations and agents
     Public {
         /// The cluster's keyring
@@ -91,10 +97,11 @@ pub(crate) async fn run(global: &Global, command: KeysCommand) -> Result<()> {
             let text = format!("factory {public_key} ({})", public_file.display());
             global.answer(fields! { public_key, public_file }, &text)
         }
-        KeysCommand::Stage(arguments) => rotation::stage(global, &arguments),
-        KeysCommand::Promote(arguments) => rotation::promote(global, &arguments),
+        KeysCommand::Stage(arguments) => rotation::stage(global, &arguments).await,
+        KeysCommand::Promote(arguments) => rotation::promote(global, &arguments).await,
         KeysCommand::Retire(arguments) => rotation::retire(global, &arguments).await,
-        KeysCommand::Status(arguments) => rotation::status(global, &arguments).await,
+        KeysCommand::Status(arguments) => status::run(global, &arguments).await,
+        KeysCommand::Bundle(command) => bundle::run(global, command).await,
         KeysCommand::Public { keyring, out } => {
             let public = read_keyring(&keyring)?.public();
             nodes_client::files::write_public(&out, cluster_public_text(&public).as_bytes())?;

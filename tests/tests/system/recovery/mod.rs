@@ -3,7 +3,10 @@
 mod checker;
 mod drill;
 mod fencing;
+mod fencing_keys;
 mod histories;
+mod keyring_at_rest;
+mod keyring_reload;
 mod losses;
 mod point_in_time;
 mod replace;

@@ -5,12 +5,14 @@
 //! | `readiness` | what currently prevents the node from serving, and the `HealthBoard` |
 //! | `reported` | the node's status |
 //! | `measured` | measurements that are not in the status |
+//! | `keyring` | an outdated keyring, and stolen keys |
 //! | `banned` | whether a ban explains silent terminals |
 //! | `restore` | whether a restore explains silent terminals |
 //! | `times` | a rolled-back disk, and clocks that jumped ahead |
 //! | `trends` | how the status changes over time |
 
 mod banned;
+mod keyring;
 mod measured;
 pub(in crate::api) mod readiness;
 mod reported;
@@ -61,6 +63,7 @@ pub(in crate::api) fn all(state: &ApiState, status: &Status, counted: &FleetCoun
     found.extend(troubles_in(status));
     found.extend(measured::troubles(state, counted));
     found.extend(times::others(state));
+    found.extend(keyring::others(state));
     banned::explain_silence(&mut found, counted);
     restore::explain_silence(&mut found, status);
     let has = |trouble: &HealthIssue| found.iter().any(|finding| finding.trouble == trouble);

@@ -54,8 +54,8 @@ fn against_commits(state: &ApiState, metrics: &RaftMetrics<TypeConfig>) -> Vec<F
     if let Err(error) = &metrics.running_state {
         return vec![health_issues::STOPPED.because(error.to_string())];
     }
-    if let Some(of_disk) = super::times::of_disk(state) {
-        return vec![of_disk];
+    if let Some(cause) = super::times::of_disk(state).or_else(|| super::keyring::obsolete(state)) {
+        return vec![cause];
     }
     let deps = &state.deps;
     let space = *deps.disk_space.borrow();

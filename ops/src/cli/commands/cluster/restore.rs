@@ -3,6 +3,7 @@
 
 use super::backup::{BackupReport, load, with_code, with_progress};
 use super::restore_preview::{Preview, key_warnings, missing_device_keys};
+use super::restore_theft::{self, TheftReport};
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
@@ -22,7 +23,9 @@ use nodes_storage::backup::{
     self, Backup, BackupCatalog, RestoreNote, RestoreOutcome, RestorePlan, RestoreRequest, RestoreTarget,
     generation_at,
 };
+use nodes_storage::disk::OsDisk;
 use nodes_storage::history_record::RecordedMember;
+use nodes_storage::theft_record::TheftRecord;
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -37,7 +40,7 @@ use std::path::PathBuf;
 /// docs/recovery.md.
 ///
 /// Exit status 2: the backup does not match the node, its history was replaced or is one of several, a file
-/// or key that the node needs is missing, or the data directory is not empty.
+/// or key that the node needs is missing, the keyring was stolen, or the data directory is not empty.
 ///
 /// Exit status 4: a member is still the leader.
 ///
@@ -70,6 +73,9 @@ pub(crate) struct RestoreArguments {
     /// Restore although the keyring lacks a device key, and list the devices that are locked out
     #[arg(long)]
     allow_missing_device_keys: bool,
+    /// Restore although this keyring was declared stolen. The cluster then trusts the thief's keys again
+    #[arg(long)]
+    allow_stolen_keys: bool,
     /// Run all checks and print what would be kept and lost, but change nothing
     #[arg(long)]
     dry_run: bool,
@@ -85,6 +91,8 @@ struct RestoreReport {
     #[serde(flatten)]
     preview: Option<Preview>,
     missing_keys: MissingKeys,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    theft: Option<TheftReport>,
 }
 
 /// A restore whose backup has been chosen.
@@ -97,10 +105,13 @@ struct Restore<'a> {
     catalog: &'a BackupCatalog,
     backup: &'a Backup,
     notes: Vec<String>,
+    theft: Option<TheftRecord>,
 }
 
 pub(super) async fn run(global: &Global, arguments: RestoreArguments) -> Result<()> {
     let (config, keyring, keys) = load(&arguments.config)?;
+    let evidence = backup::find_theft(&config.storage(), arguments.also.iter().chain([&arguments.from]));
+    let theft = restore_theft::check(&keyring, evidence, arguments.allow_stolen_keys)?;
     let target = arguments.until.as_deref().map_or(Ok(RestoreTarget::BackupFiles), read_target)?;
     let node = (target == RestoreTarget::BackupFiles).then_some(config.node);
     let mut catalog = BackupCatalog::read(&arguments.from, config.cluster, &keys, arguments.rehearsal)
@@ -119,8 +130,17 @@ pub(super) async fn run(global: &Global, arguments: RestoreArguments) -> Result<
     })?;
     let others = catalog.histories().filter(|it| it.history().generation != backup.history().generation);
     notes.extend(others.map(|other| format!("not used: {}", other.describe())));
-    let restore =
-        Restore { global, arguments: &arguments, config, keyring, target, catalog: &catalog, backup, notes };
+    let restore = Restore {
+        global,
+        arguments: &arguments,
+        config,
+        keyring,
+        target,
+        catalog: &catalog,
+        backup,
+        notes,
+        theft,
+    };
     if arguments.check { restore.check() } else { restore.run().await }
 }
 
@@ -130,9 +150,10 @@ impl Restore<'_> {
     }
 
     fn print(&self, preview: Option<Preview>, missing_keys: MissingKeys, text: &str) -> Result<()> {
-        let warnings: String =
-            key_warnings(&missing_keys).iter().map(|it| format!("warning: {it}\n")).collect();
-        let report = RestoreReport { backup: BackupReport::of(self.backup), preview, missing_keys };
+        let theft = self.theft.map(|record| TheftReport::of(record, self.backup, &self.keyring));
+        let warnings = theft.iter().flat_map(TheftReport::warnings).chain(key_warnings(&missing_keys));
+        let warnings: String = warnings.map(|it| format!("warning: {it}\n")).collect();
+        let report = RestoreReport { backup: BackupReport::of(self.backup), preview, missing_keys, theft };
         self.global.format().print(&report, |report| format!("{}\n{warnings}{text}", report.backup))
     }
 
@@ -225,6 +246,9 @@ impl Restore<'_> {
             true => backup::rebuild(&plan, &written.storage(), (membership, note), progress),
             false => backup::restore(backup, &written.storage(), &note, progress),
         })?;
+        if let Some(record) = self.theft {
+            record.write(&OsDisk, &written.data_directory)?;
+        }
         let detail = match outcome {
             _ if arguments.rehearsal => " for a rehearsal".to_owned(),
             RestoreOutcome::NoArchive => String::new(),

@@ -1,24 +1,23 @@
-//! `muster keys stage|promote|retire|status`: rotates key-encryption keys without rewriting the log.
+//! `muster keys stage|promote|retire`: rotates the keys in the keyring without rewriting the log.
 
-use crate::cli::shared::options;
-use crate::cli::shared::options::Global;
-use anyhow::Result;
-use clap::{Args, ValueEnum};
-use control::offline::read_keyring;
-use control::output::{Column, or_dash, table};
+use super::preconditions;
+use crate::cli::shared::options::{self, Global};
+use anyhow::{Context as _, Result};
+use clap::{ArgGroup, Args, ValueEnum};
+use control::offline::open_keyring;
+use control::output::joined;
 use events::keyring::Keyring;
 use events::keyring::rotation::{KeyList, RotationError};
 use fileio::atomic_file::folder_of;
-use nodes_api::KeyUse;
-use nodes_client::exit::{CHECK_FAILED, UNREACHABLE, coded, usage};
-use nodes_client::files::write_secret;
+use nodes_client::exit::usage;
+use nodes_client::stderr::say;
 use nodes_common::entropy::{EntropyRng, OsEntropy};
+use nodes_common::keyring_store::KeyringStore;
 use provisioning::files::lock_folder;
 use serde::Serialize;
 use std::fs::File;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-/// The purposes of key-encryption keys.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Purpose {
     /// Device and lot secrets in events
@@ -27,16 +26,45 @@ pub(crate) enum Purpose {
     Session,
     /// Segments and snapshots on disk
     Segment,
+    /// The key set that terminals pin: the activation, license and checkpoint keys
+    Cluster,
+    /// Manifests from factory stations
+    Import,
+    /// Tickets, NATS auth callout, gateway passwords and access tokens
+    Ticket,
+    #[value(hide = true, aliases = ["license", "checkpoint"])]
+    Activation,
 }
 
 #[derive(Args)]
+#[command(group(ArgGroup::new("selection").required(true)))]
 pub(crate) struct RotateArguments {
     /// The cluster's keyring, which is the same on every node [default: the keyring in the context]
     #[arg(long, value_name = "FILE")]
     keyring: Option<PathBuf>,
     /// Purpose of the key; can be repeated
-    #[arg(long, value_enum, required = true)]
+    #[arg(long, value_enum, group = "selection")]
     purpose: Vec<Purpose>,
+    /// All purposes
+    #[arg(long, group = "selection")]
+    all: bool,
+    /// Do not check whether the nodes and authorizers are ready for this step. Those that are not may refuse
+    /// terminals
+    #[arg(long)]
+    danger_unasked: bool,
+}
+
+#[derive(Args)]
+pub(crate) struct StageArguments {
+    #[command(flatten)]
+    rotate: RotateArguments,
+    /// Declare all current keys stolen, and stage new keys for all purposes. Once a node has loaded the
+    /// keyring, this cannot be undone. See docs/stolen-keyring.md
+    #[arg(long, group = "selection")]
+    stolen: bool,
+    /// With --stolen: the keys that were created after an earlier theft were stolen too
+    #[arg(long, conflicts_with_all = ["purpose", "all"])]
+    again: bool,
 }
 
 /// Key rotation, step 3: remove an old key from the keyring
@@ -45,6 +73,9 @@ pub(crate) struct RotateArguments {
 /// re-encrypts those secrets automatically. It refuses to remove a session key while terminals have sessions
 /// that use it; each terminal gets a new session when it renews its license token. A segment key is needed
 /// for as long as old segments exist.
+///
+/// It refuses to remove a cluster key while terminals would be cut off, and a ticket key while a NATS server
+/// uses it.
 #[derive(Args)]
 pub(crate) struct RetireArguments {
     /// The cluster's keyring [default: the keyring in the context]
@@ -58,16 +89,9 @@ pub(crate) struct RetireArguments {
     key: u32,
     /// Do not check whether the cluster still uses the key. Secrets encrypted with a removed device key are
     /// lost. Terminals whose sessions use a removed session key stay silent until they re-key, for up to an
-    /// hour
+    /// hour. Terminals that pin a removed cluster key need a trust bundle or a software update
     #[arg(long)]
     danger_unasked: bool,
-}
-
-#[derive(Args)]
-pub(crate) struct StatusArguments {
-    /// The cluster's keyring [default: the keyring in the context]
-    #[arg(long, value_name = "FILE")]
-    keyring: Option<PathBuf>,
 }
 
 #[derive(Serialize)]
@@ -75,56 +99,143 @@ struct KeyChange {
     purpose: &'static str,
     key: u32,
     keyring: PathBuf,
-    next: &'static str,
+    next: String,
 }
 
-impl From<Purpose> for KeyList {
-    fn from(purpose: Purpose) -> Self {
-        match purpose {
+impl Purpose {
+    fn list(self) -> KeyList {
+        match self {
             Purpose::Device => KeyList::Device,
             Purpose::Session => KeyList::Session,
             Purpose::Segment => KeyList::Segment,
+            Purpose::Cluster => KeyList::Cluster,
+            Purpose::Import => KeyList::Import,
+            Purpose::Ticket => KeyList::Ticket,
+            Purpose::Activation => {
+                say(
+                    "muster: the activation, license and checkpoint keys rotate together, as `--purpose cluster`",
+                );
+                KeyList::Cluster
+            }
         }
     }
 }
 
-pub(super) fn stage(global: &Global, arguments: &RotateArguments) -> Result<()> {
-    let next =
-        "Install this file on every node and restart the nodes one at a time; then run: muster keys promote";
-    rotate(global, arguments, next, |keyring, list| keyring.stage(list, &mut EntropyRng(&OsEntropy)))
-}
-
-pub(super) fn promote(global: &Global, arguments: &RotateArguments) -> Result<()> {
-    let next =
-        "Install this file on every node and restart the nodes one at a time; later, run: muster keys retire";
-    rotate(global, arguments, next, Keyring::promote)
-}
-
-/// Rotates the keys of all purposes, or none if one is refused.
-fn rotate(
-    global: &Global,
-    arguments: &RotateArguments,
-    next: &'static str,
-    mut change: impl FnMut(&mut Keyring, KeyList) -> Result<u32, RotationError>,
-) -> Result<()> {
-    let path = options::keyring_path(global, arguments.keyring.clone())?;
-    let (_lock, mut keyring) = read_to_change(&path)?;
-    let mut rotated = Vec::new();
-    for &purpose in &arguments.purpose {
-        let list = KeyList::from(purpose);
-        let key = change(&mut keyring, list).map_err(|error| refused(list, error))?;
-        rotated.push(KeyChange { purpose: list.as_str(), key, keyring: path.clone(), next });
+impl RotateArguments {
+    /// The named lists, or else all of them.
+    fn lists(&self) -> Vec<KeyList> {
+        let mut lists = Vec::new();
+        for list in self.purpose.iter().map(|purpose| purpose.list()) {
+            lists.extend((!lists.contains(&list)).then_some(list));
+        }
+        if lists.is_empty() { KeyList::ALL.to_vec() } else { lists }
     }
-    write_secret(&path, keyring.to_json().as_bytes())?;
-    global.print(&rotated, |rotated| {
-        let keys = rotated.iter().map(|one| format!("{} key {}", one.purpose, one.key));
-        format!("{}: {}\n{next}", path.display(), keys.collect::<Vec<_>>().join(", "))
-    })
+
+    /// Encryption keys alone can be staged and promoted without a running cluster.
+    fn asks_cluster(&self, lists: &[KeyList]) -> bool {
+        !self.danger_unasked && lists.iter().any(|list| !KeyList::WRAPPING.contains(list))
+    }
 }
 
-/// Locks and reads the keyring, so that concurrent commands do not overwrite each other's keys.
-fn read_to_change(path: &Path) -> Result<(File, Keyring)> {
-    Ok((lock_folder(folder_of(path))?, read_keyring(path)?))
+/// The lock keeps concurrent commands from overwriting each other's keys.
+struct LockedStore {
+    store: KeyringStore,
+    _lock: File,
+}
+
+impl LockedStore {
+    fn open(global: &Global, named: Option<PathBuf>) -> Result<(Self, Keyring)> {
+        let path = options::keyring_path(global, named)?;
+        let _lock = lock_folder(folder_of(&path))?;
+        let (store, keyring) = open_keyring(&path)?;
+        store.check_writable().map_err(|why| usage(format!("{}: {why}", path.display())))?;
+        Ok((LockedStore { store, _lock }, keyring))
+    }
+
+    fn write(&self, keyring: &Keyring) -> Result<()> {
+        self.store.write(keyring).with_context(|| format!("writing {}", self.store.file().display()))
+    }
+
+    fn change(&self, list: KeyList, key: u32, then: &str) -> KeyChange {
+        let next =
+            format!("Install this file on every node, which reloads it (restart nodes before 0.3.0). {then}");
+        KeyChange { purpose: list.as_str(), key, keyring: self.store.file().to_owned(), next }
+    }
+}
+
+pub(super) async fn stage(global: &Global, arguments: &StageArguments) -> Result<()> {
+    let StageArguments { rotate, stolen, again } = arguments;
+    let (store, mut keyring) = LockedStore::open(global, rotate.keyring.clone())?;
+    let mut lists = rotate.lists();
+    if *stolen {
+        lists = declare_theft(&mut keyring, *again)?;
+    }
+    let mut changes = Vec::new();
+    for &list in &lists {
+        let key = match keyring.stage(list, &mut EntropyRng(&OsEntropy)) {
+            Err(RotationError::Staged(key)) if rotate.purpose.is_empty() => key,
+            staged => staged.map_err(|error| refused(list, error))?,
+        };
+        changes.push(store.change(list, key, "Then run: muster keys promote"));
+    }
+    if rotate.asks_cluster(&lists) {
+        preconditions::stage(global, &keyring).await?;
+    }
+    store.write(&keyring)?;
+    print(global, &changes)
+}
+
+/// Returns the lists whose active key is stolen. A repeated command must not declare the replacements stolen too.
+fn declare_theft(keyring: &mut Keyring, is_another: bool) -> Result<Vec<KeyList>> {
+    let declared = keyring.stolen_through(KeyList::Cluster);
+    if declared == 0 || is_another {
+        keyring.declare_stolen();
+        return Ok(KeyList::ALL.to_vec());
+    }
+    let note = format!(
+        "the theft of key set {declared} is already declared; if the newer keys were stolen too, add --again"
+    );
+    let mut lists = KeyList::ALL.to_vec();
+    lists.retain(|list| keyring.progress(*list).active <= keyring.stolen_through(*list));
+    if lists.is_empty() {
+        return Err(usage(format!("nothing was changed: {note}")));
+    }
+    say(&format!("muster: {note}"));
+    Ok(lists)
+}
+
+pub(super) async fn promote(global: &Global, arguments: &RotateArguments) -> Result<()> {
+    let (store, mut keyring) = LockedStore::open(global, arguments.keyring.clone())?;
+    let mut lists = arguments.lists();
+    lists.retain(|list| !arguments.all || keyring.key_numbers(*list).1.is_some());
+    if lists.is_empty() {
+        return Err(usage(RotationError::NothingStaged));
+    }
+    let steps = lists.iter().filter_map(|list| match list {
+        KeyList::Cluster => Some("Give terminals the new key set (docs/trust-bundles.md). "),
+        KeyList::Import => Some("Give stations the output of `muster keys public`. "),
+        KeyList::Ticket => {
+            Some("If NATS uses auth callout, switch it to the new ticket key (docs/nats.md). ")
+        }
+        KeyList::Device | KeyList::Session | KeyList::Segment => None,
+    });
+    let then = steps.collect::<String>() + "Later, run: muster keys retire";
+    let mut changes = Vec::new();
+    for &list in &lists {
+        changes.push(store.change(list, keyring.promote(list).map_err(|error| refused(list, error))?, &then));
+    }
+    if arguments.asks_cluster(&lists) {
+        preconditions::promote(global, &keyring, &lists).await?;
+    }
+    store.write(&keyring)?;
+    print(global, &changes)
+}
+
+fn print(global: &Global, changes: &[KeyChange]) -> Result<()> {
+    global.print(&changes, |changes| {
+        let keys = joined(changes.iter().map(|one| format!("{} key {}", one.purpose, one.key)), ", ");
+        format!("{}: {keys}\n{}", changes[0].keyring.display(), changes[0].next)
+    })
 }
 
 fn refused(list: KeyList, error: RotationError) -> anyhow::Error {
@@ -132,94 +243,27 @@ fn refused(list: KeyList, error: RotationError) -> anyhow::Error {
 }
 
 pub(super) async fn retire(global: &Global, arguments: &RetireArguments) -> Result<()> {
-    let path = options::keyring_path(global, arguments.keyring.clone())?;
-    let (_lock, mut keyring) = read_to_change(&path)?;
-    let (list, key) = (KeyList::from(arguments.purpose), arguments.key);
+    let (store, mut keyring) = LockedStore::open(global, arguments.keyring.clone())?;
+    let (list, key) = (arguments.purpose.list(), arguments.key);
     keyring.retire(list, key).map_err(|error| refused(list, error))?;
-    if list != KeyList::Segment && !arguments.danger_unasked {
-        let api = global.api()?;
-        let uses: Vec<KeyUse> = api.get("/v1/keys").await?;
-        if api.old_state().is_some() {
-            return Err(coded(
-                UNREACHABLE,
-                "the key was not removed: only a node with a quorum knows whether it is in use",
-            ));
-        }
-        let kept = uses.iter().find(|one| one.purpose == list.as_str() && one.key == key);
-        if let Some(kept) = kept.filter(|kept| kept.is_needed()) {
-            return Err(coded(CHECK_FAILED, still_used(list, kept)));
-        }
+    if !arguments.danger_unasked {
+        preconditions::retire(global, &keyring, list, key).await?;
     }
-    write_secret(&path, keyring.to_json().as_bytes())?;
-    let next = "Install this file on every node and restart the nodes one at a time; keep one offline copy \
-         of the old file until all earlier backups have expired, and destroy the others";
-    let said = KeyChange { purpose: list.as_str(), key, keyring: path, next };
-    global.print(&said, |said| {
-        format!("{} key {} is no longer in {}\n{next}", said.purpose, said.key, said.keyring.display())
-    })
-}
-
-fn still_used(list: KeyList, kept: &KeyUse) -> String {
-    let KeyUse { key, secrets, terminals, .. } = kept;
-    if list == KeyList::Device {
-        return format!(
-            "{secrets} secrets are still encrypted with device key {key}. The leader re-encrypts them \
-             after a newer key is promoted; check the progress with `muster keys status`"
-        );
+    store.write(&keyring)?;
+    if list == KeyList::Device && key <= keyring.stolen_through(list) {
+        say(&format!(
+            "muster: warning: backups from before the rotation need device key {key}, and a restore refuses the \
+             stolen keyring. Before you install this file, save the keyring that the nodes have now"
+        ));
     }
-    let silenced = terminals.unwrap_or(*secrets);
-    format!(
-        "{silenced} terminals still use session key {key}, and without it they would be silent until they \
-         re-key. A terminal stops using the key when it resumes, at the latest when it renews its \
-         license token or its agent restarts; check the progress with `muster keys status`. If some \
-         terminals will never return, pass --danger-unasked"
-    )
-}
-
-#[derive(Serialize)]
-struct KeyStatus {
-    purpose: &'static str,
-    key: u32,
-    /// The key's role: `seals` (encrypts new data), `opens` (only decrypts) or `staged`.
-    role: &'static str,
-    /// How many of the cluster's secrets are encrypted with this key; `None` for segment keys, or if no node responded.
-    secrets: Option<u64>,
-    /// For a session key: the number of terminals that use it.
-    terminals: Option<u64>,
-}
-
-pub(super) async fn status(global: &Global, arguments: &StatusArguments) -> Result<()> {
-    let keyring = read_keyring(&options::keyring_path(global, arguments.keyring.clone())?)?;
-    // Without a cluster only the file's contents are shown.
-    let uses: Option<Vec<KeyUse>> = match global.api() {
-        Ok(api) => api.get("/v1/keys").await.ok(),
-        Err(_) => None,
+    let then = match list {
+        KeyList::Cluster | KeyList::Ticket => "Then replace your offline copy",
+        KeyList::Import => "Manifests for this key can then no longer be imported",
+        KeyList::Device | KeyList::Session | KeyList::Segment => {
+            "Keep one offline copy of the old file until all earlier backups have expired, and destroy the others"
+        }
     };
-    let mut keys = Vec::new();
-    for list in KeyList::ALL {
-        let (numbers, staged) = keyring.key_numbers(list);
-        for (at, key) in numbers.iter().copied().enumerate() {
-            let role = match at {
-                0 => "seals",
-                _ if staged == Some(key) => "staged",
-                _ => "opens",
-            };
-            let of_key = |one: &&KeyUse| one.purpose == list.as_str() && one.key == key;
-            let count = |uses: &Vec<KeyUse>| uses.iter().filter(of_key).map(|one| one.secrets).sum();
-            let secrets = uses.as_ref().filter(|_| list != KeyList::Segment).map(count);
-            let speaking = |uses: &Vec<KeyUse>| uses.iter().filter(of_key).map(|one| one.terminals).sum();
-            let terminals = uses.as_ref().filter(|_| list == KeyList::Session).and_then(speaking);
-            keys.push(KeyStatus { purpose: list.as_str(), key, role, secrets, terminals });
-        }
-    }
-    global.print(&keys, |keys| {
-        let columns: &[Column<KeyStatus>] = &[
-            ("purpose", |key| key.purpose.to_owned()),
-            ("key", |key| key.key.to_string()),
-            ("role", |key| key.role.to_owned()),
-            ("secrets encrypted", |key| or_dash(key.secrets)),
-            ("terminals", |key| or_dash(key.terminals)),
-        ];
-        table(keys, columns)
+    global.print(&store.change(list, key, then), |KeyChange { purpose, key, keyring, next }| {
+        format!("{purpose} key {key} is no longer in {}\n{next}", keyring.display())
     })
 }

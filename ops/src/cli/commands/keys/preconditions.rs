@@ -1,0 +1,264 @@
+//! Asks the running cluster whether a rotation step is safe. Each check gets the keyring as it is after the step.
+
+use crate::cli::shared::options::Global;
+use anyhow::{Context as _, Result};
+use control::output::{counted, joined};
+use control::views::health_issues::Survey;
+use events::keyring::Keyring;
+use events::keyring::rotation::KeyList;
+use nodes_api::authorizer_status::STATUS_INTERVAL;
+use nodes_api::{AuthorizerView, KeyUse, LoadedKey, Status, TrustStatus};
+use nodes_client::Api;
+use nodes_client::exit::{CHECK_FAILED, UNREACHABLE, coded, usage};
+use nodes_client::stderr::say;
+use nodes_common::key_fingerprints::fingerprints;
+use projector::features::KEY_ROTATION;
+use projector::view::TrustCount;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+/// How long to wait for nodes to load a keyring that was just installed.
+const RELOAD_WITHIN: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The node's copy of a key in `keyring`.
+pub(super) fn loaded<'a>(
+    node: &'a Status,
+    keyring: &Keyring,
+    list: KeyList,
+    key: u32,
+) -> Option<&'a LoadedKey> {
+    let fingerprint = fingerprints(keyring, list).remove(&key)?;
+    node.keys.iter().find(|it| it.purpose == list.as_str() && it.key == key && it.fingerprint == fingerprint)
+}
+
+/// Whether these terminals will get a newer key set of `keyring` from the published bundle.
+pub(super) fn can_catch_up(group: &TrustCount, trust: &TrustStatus, keyring: &Keyring) -> bool {
+    let offered = trust.bundle.as_ref().map(|bundle| bundle.key_set);
+    group.bundle_version.is_some()
+        && offered.is_some_and(|set| set > group.key_set && keyring.key_set(set).is_some())
+}
+
+pub(super) async fn stage(global: &Global, keyring: &Keyring) -> Result<()> {
+    let (_, status) = connect(global, keyring).await?;
+    // Two different keys with one number would split the cluster.
+    let is_unknown = |it: &&LoadedKey| {
+        KeyList::ALL.into_iter().filter(|list| list.as_str() == it.purpose).any(|list| {
+            it.key >= keyring.progress(list).active && loaded(&status, keyring, list, it.key).is_none()
+        })
+    };
+    match status.keys.iter().find(is_unknown) {
+        Some(LoadedKey { purpose, key, .. }) => Err(refusal(format!(
+            "{} has a {purpose} key {key} that is not in this keyring. Use the newest copy of the keyring",
+            status.name
+        ))),
+        None => Ok(()),
+    }
+}
+
+pub(super) async fn promote(global: &Global, keyring: &Keyring, lists: &[KeyList]) -> Result<()> {
+    let (api, status) = connect(global, keyring).await?;
+    let has_staged = |node: &Status| {
+        lists.iter().all(|list| loaded(node, keyring, *list, keyring.progress(*list).active).is_some())
+    };
+    let started = Instant::now();
+    loop {
+        let survey = on_every_member(&api, &status, "the staged keys are not loaded", has_staged).await?;
+        // Nodes share the reports of authorizers with each other.
+        let authorizers = &survey.newest().unwrap_or(&status).authorizers;
+        let behind: Vec<_> = authorizers.iter().filter(|it| lacks_keys(it, keyring, lists)).collect();
+        let names = joined(
+            behind
+                .iter()
+                .map(|it| format!("{} ({})", it.credential, it.host.as_ref().unwrap_or(&it.instance))),
+            ", ",
+        );
+        let problem = format!("these authorizers lack the staged keys, and would refuse new tokens: {names}");
+        if behind.iter().all(|it| it.silent) {
+            if !behind.is_empty() {
+                say(&format!("muster: warning: {problem}. They are silent, and may have been shut down"));
+            }
+            return Ok(());
+        }
+        if started.elapsed() > 5 * STATUS_INTERVAL {
+            return Err(refusal(format!("{problem}. Upgrade those that run version 0.2.0")));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Version 0.2.0 reports no keys. It follows ticket keys, but accepts only one license key.
+fn lacks_keys(authorizer: &AuthorizerView, keyring: &Keyring, lists: &[KeyList]) -> bool {
+    lists.iter().any(|&list| match list {
+        KeyList::Cluster => authorizer.key_set < Some(keyring.progress(list).active),
+        KeyList::Ticket => authorizer.ticket_key.is_some_and(|key| key < keyring.progress(list).active),
+        _ => false,
+    })
+}
+
+pub(super) async fn retire(global: &Global, keyring: &Keyring, list: KeyList, key: u32) -> Result<()> {
+    match list {
+        KeyList::Segment => return Ok(()),
+        KeyList::Device | KeyList::Session => return check_secrets(&global.api()?, list, key).await,
+        KeyList::Cluster | KeyList::Import | KeyList::Ticket => {}
+    }
+    let ((api, status), active) = (connect(global, keyring).await?, keyring.progress(list).active);
+    let has_promoted = |node: &Status| loaded(node, keyring, list, active).is_some_and(|it| it.active);
+    let problem = format!("{} key {active} is not active", list.as_str());
+    let survey = on_every_member(&api, &status, &problem, has_promoted).await?;
+    match list {
+        KeyList::Cluster => check_terminals(&api, keyring, key).await,
+        KeyList::Ticket => check_nats(&survey, key),
+        _ => Ok(()),
+    }
+}
+
+fn refusal(why: String) -> anyhow::Error {
+    coded(CHECK_FAILED, format!("the keyring was not changed: {why}"))
+}
+
+async fn connect(global: &Global, keyring: &Keyring) -> Result<(Api, Status)> {
+    let purpose = "checking this step with the cluster (--danger-unasked skips the check)";
+    let api = global.api().context(purpose)?;
+    let status: Status = api.get("/v1/status").await.context(purpose)?;
+    if status.cluster != keyring.cluster {
+        return Err(usage(format!(
+            "the keyring belongs to cluster {}, but the context to cluster {}",
+            keyring.cluster, status.cluster
+        )));
+    }
+    if status.level_in_force < Some(KEY_ROTATION) {
+        return Err(refusal(format!(
+            "rotating cluster, import or ticket keys needs feature level {KEY_ROTATION}. Upgrade every node first"
+        )));
+    }
+    Ok((api, status))
+}
+
+async fn on_every_member(
+    api: &Api,
+    status: &Status,
+    problem: &str,
+    is_ready: impl Fn(&Status) -> bool,
+) -> Result<Survey> {
+    let started = Instant::now();
+    loop {
+        let survey = Survey::of(api).await;
+        let nodes = survey.answered();
+        let members = &survey.newest().unwrap_or(status).members;
+        if let Some(absent) = members.iter().find(|member| nodes.iter().all(|node| node.node != member.id)) {
+            return Err(coded(
+                UNREACHABLE,
+                format!(
+                    "the keyring was not changed: {} does not respond or is not in the context, so its keys are unknown. \
+                 If it will get the keyring before it serves again, pass --danger-unasked",
+                    absent.name
+                ),
+            ));
+        }
+        let behind =
+            nodes.iter().filter(|node| members.iter().any(|it| it.id == node.node) && !is_ready(node));
+        let behind = joined(behind.map(|node| &node.name), ", ");
+        if behind.is_empty() {
+            return Ok(survey);
+        }
+        if started.elapsed() > RELOAD_WITHIN {
+            return Err(refusal(format!(
+                "{problem} on {behind}. Install this keyring there; `muster cluster status` shows if a node refuses it"
+            )));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn check_nats(survey: &Survey, key: u32) -> Result<()> {
+    let reports =
+        || survey.answered().into_iter().filter_map(|node| node.nats.as_ref()?.ticket_keys.as_ref());
+    let servers_with = |key| {
+        let servers = reports().flat_map(|it| &it.servers).filter(|it| it.key == key);
+        joined(BTreeSet::from_iter(servers.map(|it| &it.server)), ", ")
+    };
+    let (using, unknown) = (servers_with(Some(key)), servers_with(None));
+    if !using.is_empty() {
+        return Err(refusal(format!(
+            "these NATS servers still use ticket key {key}: {using}. Switch them to the active key (docs/nats.md)"
+        )));
+    }
+    if !unknown.is_empty() {
+        say(&format!(
+            "muster: warning: a node does not know the ticket key of these NATS servers: {unknown}"
+        ));
+    }
+    let mut logins = Vec::from_iter(reports().flat_map(|it| &it.passwords));
+    logins.sort_by_key(|login| login.last_login);
+    let mut users = BTreeMap::from_iter(logins.iter().map(|login| (&login.source, login.key)));
+    users.retain(|_, last| *last == key);
+    if users.is_empty() {
+        return Ok(());
+    }
+    Err(refusal(format!(
+        "these NATS users last logged in with a password from ticket key {key}: {}. Give them new passwords \
+         (docs/nats.md), or pass --danger-unasked to lock them out",
+        joined(users.keys(), ", ")
+    )))
+}
+
+async fn check_terminals(api: &Api, keyring: &Keyring, key: u32) -> Result<()> {
+    let trust: TrustStatus = api.get("/v1/trust").await?;
+    require_quorum(api)?;
+    let (following, stranded): (Vec<&TrustCount>, Vec<_>) = trust
+        .terminals
+        .iter()
+        .filter(|it| it.key_set == key)
+        .partition(|it| can_catch_up(it, &trust, keyring));
+    let total = |groups: &[&TrustCount]| groups.iter().map(|it| it.terminals).sum::<u64>();
+    if trust.never_seen > 0 && key < keyring.progress(KeyList::Cluster).active {
+        say(&format!(
+            "muster: warning: {} never connected, such as unsold stock. Without key set {key}, firmware that pins \
+             it can activate only if it accepts the published trust bundle",
+            counted(trust.never_seen, "device")
+        ));
+    }
+    let (terminals, advice) = match (total(&stranded), following.iter().map(|it| it.online).sum()) {
+        (0, 0) => return Ok(()),
+        (0, online) => (counted(online, "online terminal"), "Wait until they have re-keyed"),
+        (stranded, _) => (
+            counted(stranded, "terminal"),
+            "They would be cut off. Publish a trust bundle with the active key set, and update the software of \
+             terminals that do not accept bundles",
+        ),
+    };
+    Err(refusal(format!(
+        "key set {key} is still used by {terminals}. {advice}; `muster keys status --devices` lists them. To \
+         retire the key set anyway, pass --danger-unasked"
+    )))
+}
+
+fn require_quorum(api: &Api) -> Result<()> {
+    let why = "the key was not removed: only a node with a quorum knows whether it is in use";
+    api.old_state().map_or(Ok(()), |_| Err(coded(UNREACHABLE, why)))
+}
+
+async fn check_secrets(api: &Api, list: KeyList, key: u32) -> Result<()> {
+    let uses: Vec<KeyUse> = api.get("/v1/keys").await?;
+    require_quorum(api)?;
+    let kept = uses.iter().find(|one| one.purpose == list.as_str() && one.key == key && one.is_needed());
+    kept.map_or(Ok(()), |kept| Err(coded(CHECK_FAILED, still_used(list, kept))))
+}
+
+fn still_used(list: KeyList, kept: &KeyUse) -> String {
+    let KeyUse { key, secrets, terminals, .. } = kept;
+    if list == KeyList::Device {
+        return format!(
+            "{secrets} secrets are still encrypted with device key {key}. The leader re-encrypts them \
+             after a newer key is promoted; check the progress with `muster keys status`"
+        );
+    }
+    let silenced = terminals.unwrap_or(*secrets);
+    format!(
+        "{silenced} terminals still use session key {key}, and without it they would be silent until they \
+         re-key. A terminal stops using the key when it resumes, at the latest when it renews its \
+         license token or its agent restarts; check the progress with `muster keys status`. If some \
+         terminals will never return, pass --danger-unasked"
+    )
+}
