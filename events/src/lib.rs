@@ -10,6 +10,7 @@
 //!   update/         signed update offers
 //!   vocabulary/     event types, one file per family
 //!   batch.rs        the payload of a Raft entry
+//!   trust_bundle.rs new keys, endpoints and CAs for terminals
 //!   text.rs         tolerant decoding of user-supplied text
 //!   span.rs         parsing and formatting of durations
 //!   spread.rs       login jitter after an outage
@@ -43,5 +44,6 @@ pub mod span;
 pub mod spread;
 pub mod text;
 pub mod time;
+pub mod trust_bundle;
 pub mod update;
 pub mod vocabulary;

@@ -3,8 +3,11 @@
 use der::asn1::{AnyRef, GeneralizedTime, UtcTime};
 use der::{Decode as _, Reader as _, SliceReader, Tagged as _};
 use events::time::{DAY_MILLIS, Timestamp};
+use nodes_api::InstalledCertificates;
 use parking_lot::Mutex;
+use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -17,6 +20,8 @@ const OPERATORS_MAX: usize = 1_000;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Validity {
     pub end: Timestamp,
+    /// SHA-256 of the certificate, in hexadecimal.
+    pub fingerprint: String,
     subject: Vec<u8>,
     issuer: Vec<u8>,
 }
@@ -44,7 +49,13 @@ impl Validity {
             .map(|time| time.to_unix_duration())
             .or_else(|_| end.decode_as::<GeneralizedTime>().map(|time| time.to_unix_duration()));
         let end = Timestamp::from_millis(end.ok()?.as_secs() * 1_000);
-        Some(Validity { end, subject: subject.value().to_vec(), issuer: issuer.value().to_vec() })
+        let fingerprint = data_encoding::HEXLOWER.encode(&Sha256::digest(certificate));
+        Some(Validity {
+            end,
+            fingerprint,
+            subject: subject.value().to_vec(),
+            issuer: issuer.value().to_vec(),
+        })
     }
 
     /// Finds the CA that issued this certificate. If an old and a renewed CA have the same name, returns the later one.
@@ -72,6 +83,28 @@ impl Validity {
     }
 }
 
+/// The DNS names and IP addresses among the subject alternative names of a certificate in DER (RFC 5280, 4.2.1.6).
+#[must_use]
+pub fn alternative_names(certificate: &[u8]) -> Option<Vec<String>> {
+    const SUBJECT_ALT_NAME: &[u8] = &[0x55, 0x1d, 0x11];
+    const DNS_NAME: u32 = 2;
+    const IP_ADDRESS: u32 = 7;
+    let fields = fields_of(*fields_of(AnyRef::from_der(certificate).ok()?)?.first()?)?;
+    let mut extensions = fields_of(*fields_of(*fields.last()?)?.first()?)?.into_iter().filter_map(fields_of);
+    let extension =
+        extensions.find(|parts| parts.first().is_some_and(|id| id.value() == SUBJECT_ALT_NAME))?;
+    let names = fields_of(AnyRef::from_der(extension.last()?.value()).ok()?)?;
+    let text = |name: AnyRef<'_>| match name.tag().number().value() {
+        DNS_NAME => String::from_utf8(name.value().to_vec()).ok(),
+        IP_ADDRESS => {
+            let v4 = <[u8; 4]>::try_from(name.value()).map(IpAddr::from);
+            Some(v4.or_else(|_| <[u8; 16]>::try_from(name.value()).map(IpAddr::from)).ok()?.to_string())
+        }
+        _ => None,
+    };
+    Some(names.into_iter().filter_map(text).collect())
+}
+
 fn fields_of(sequence: AnyRef<'_>) -> Option<Vec<AnyRef<'_>>> {
     let (mut reader, mut fields) = (SliceReader::new(sequence.value()).ok()?, Vec::new());
     while !reader.is_finished() {
@@ -94,6 +127,8 @@ pub fn roughly(time: Duration) -> String {
 /// The verified certificates that others have presented to this node.
 #[derive(Debug, Default)]
 pub struct SeenCertificates {
+    /// The result of the last check of the node's own files.
+    pub installed: Mutex<Option<InstalledCertificates>>,
     /// The last chain of each nats-server, by its address.
     pub nats: Mutex<BTreeMap<String, Vec<Validity>>>,
     operators: Mutex<BTreeMap<String, (Validity, Instant)>>,

@@ -1,5 +1,10 @@
 //! Loads certificates and keys, and selects the crypto provider, for all of a node's TLS connections.
 
+mod reloading;
+
+pub use reloading::ReloadingTls;
+pub(crate) use reloading::{TrustWatch, TrustedStream};
+
 use fileio::text_file::read_pem;
 use rustls::RootCertStore;
 use rustls::crypto::CryptoProvider;

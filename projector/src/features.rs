@@ -82,3 +82,5 @@ pub const RESTORED_TOP_UPS: u16 = 13;
 pub const BILLING: u16 = 13;
 /// A restricted device counts as changed when its challenge does.
 pub const CHALLENGE_CHANGE_TIMES: u16 = 13;
+/// Key sets and ticket keys rotate, a theft can be declared, and trust bundles are published.
+pub const KEY_ROTATION: u16 = 13;

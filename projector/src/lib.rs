@@ -48,6 +48,7 @@ pub use state::bans::Ban;
 pub use state::command::{Command, CommandResult};
 pub use state::factory::{Lot, Station};
 pub use state::flag::{Flag, Participant, Review, ScenarioMatch};
+pub use state::keys::KeyRotation;
 pub use state::level::{LEVELS as SNAPSHOT_LEVELS, VERSION as SNAPSHOT_VERSION};
 pub use state::row::{HOT_ROW_BYTES, HeardHeader};
 pub use state::usage::AuthorizerKeyNumbers;

@@ -12,6 +12,7 @@
 use data_encoding::BASE64;
 use events::armored::{self, ArmoredError};
 use events::identity::key::{PublicKey, SigningKey};
+use events::trust_bundle;
 use events::update::{OFFER_TEXT_FIRST_LINE, OFFER_TEXT_LABEL};
 use p384::SecretKey;
 use p384::elliptic_curve::sec1::ToSec1Point;
@@ -34,6 +35,7 @@ pub enum Kind {
     UpdateKey,
     UpdatePublicKey,
     UpdateOffer,
+    TrustBundle,
 }
 
 /// Why a text file is refused.
@@ -58,6 +60,7 @@ impl Kind {
             Kind::UpdateKey => "muster update key v1",
             Kind::UpdatePublicKey => "muster update public key v1",
             Kind::UpdateOffer => OFFER_TEXT_FIRST_LINE,
+            Kind::TrustBundle => trust_bundle::FIRST_LINE,
         }
     }
 
@@ -68,6 +71,7 @@ impl Kind {
             Kind::StationCertificate => "MUSTER STATION CERTIFICATE",
             Kind::Manifest => "MUSTER MANIFEST",
             Kind::UpdateOffer => OFFER_TEXT_LABEL,
+            Kind::TrustBundle => trust_bundle::ARMOR_LABEL,
         }
     }
 }

@@ -3,7 +3,7 @@
 //! ```text
 //!   factory.key          secret   certifies stations, signs lots; better kept in an HSM once production starts
 //!   factory.pub                   what nodes check manifests with
-//!   update.key           secret   signs update offers and nothing else; better kept offline
+//!   update.key           secret   signs update offers and trust bundles; better kept offline
 //!   update.pub                    what terminals pin
 //!   keyring.json         secret   everything that the nodes of a cluster need
 //!   cluster.public.json           what agents and stations pin

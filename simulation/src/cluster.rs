@@ -17,6 +17,7 @@ use nodes::proposer::ProposeError;
 use nodes::shared_projector::SharedProjector;
 use nodes_common::clock::Clock;
 use nodes_common::entropy::Entropy;
+use nodes_common::shared_keyring::SharedKeyring;
 use projector::{Change, Outcomes, Projector, WantOperation};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -231,7 +232,7 @@ fn parts(
 ) -> IngressParts {
     IngressParts {
         projector: fold.clone(),
-        keyring: Arc::clone(keyring),
+        keyring: SharedKeyring::new(Arc::clone(keyring)),
         networks: gate.then(|| networks.clone()),
         clock: Arc::clone(clock) as Arc<dyn Clock>,
         entropy: Arc::clone(entropy) as Arc<dyn Entropy>,

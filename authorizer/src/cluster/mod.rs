@@ -76,22 +76,35 @@ impl Follower {
                 "ignoring a node of generation {generation}, which a restore has replaced (docs/fencing.md)"
             );
         }
-        self.replaced.append(&mut page.replaced_generations);
-        page.replaced_generations.clone_from(&self.replaced);
+        let mut refreshed = Ok(());
         // A restore can change the keys without changing their version.
         if page.reset || self.keys_version != Some(page.keys_version) {
-            let keys = fetch_keys(&self.api, self.cluster).await?;
-            self.authorizer.set_keys(KeySet::new(&keys)?);
-            self.keys_version = Some(keys.version);
-            self.cache.iter().for_each(|cache| cache.store_keys(keys.clone()));
+            match fetch_keys(&self.api, self.cluster).await {
+                Ok(keys) => self.install(keys)?,
+                // Revocations must still arrive while the nodes lack a key.
+                Err(error) if !page.reset && self.authorizer.keys().is_ok() => refreshed = Err(error),
+                Err(error) => return Err(error),
+            }
         }
+        self.replaced.append(&mut page.replaced_generations);
+        page.replaced_generations.clone_from(&self.replaced);
         let (received, is_current) = (self.clock.now(), page.as_of.is_some());
         self.authorizer.apply(&page, received);
         self.cursor = Some(page.cursor.clone());
         if let Some(cache) = &self.cache {
             cache.store_page(page, received);
         }
-        Ok(is_current)
+        refreshed.map(|()| is_current)
+    }
+
+    fn install(&mut self, mut keys: AuthorizerKeys) -> Result<()> {
+        self.authorizer.rotation().check_successor(&mut keys).inspect_err(|_| self.api.avoid_last_node())?;
+        self.authorizer.set_keys(KeySet::new(&keys)?);
+        self.keys_version = Some(keys.version);
+        if let Some(cache) = &self.cache {
+            cache.store_keys(keys);
+        }
+        Ok(())
     }
 }
 

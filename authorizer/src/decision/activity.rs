@@ -4,6 +4,7 @@
 use super::network::Network;
 use super::network_usage::NetworkUsage;
 use super::rate::Bucket;
+use super::rotation::{KeyOrigin, Rotation};
 use super::token::SessionId;
 use crate::config::SessionLimit;
 
@@ -14,6 +15,10 @@ const PAUSE_SECONDS: u32 = 120;
 #[derive(Default)]
 pub(super) struct Activity {
     pub requests: Bucket,
+    /// Exposed sessions have their own allowance, so that a thief cannot use up that of a terminal with new keys.
+    pub exposed_requests: Bucket,
+    /// An exposed session was seen since the last report.
+    pub was_exposed: bool,
     pub sessions: Vec<Session>,
     pub networks: NetworkUsage,
     /// The start of the current period of use without a long pause.
@@ -34,6 +39,8 @@ pub(super) struct Session {
     /// The hash of the previous token, which a player keeps using for URLs that it already has.
     pub previous_token: u64,
     pub lease: u32,
+    pub origin: KeyOrigin,
+    pub is_exposed: bool,
     /// When that token was issued, when it expires, and where it was first seen.
     pub renewed: u32,
     pub expires: u32,
@@ -51,7 +58,30 @@ pub(super) struct Violations {
     pub network: Network,
 }
 
+impl Session {
+    /// Orders the tokens of one session. A thief can choose the time and the lease counter of an exposed one.
+    fn recency(&self) -> impl Ord {
+        (!self.is_exposed, self.renewed, self.lease, self.origin)
+    }
+}
+
 impl Activity {
+    /// Marks the sessions of stolen keys, and frees the slots of those whose keys are retired.
+    pub(super) fn follow(&mut self, rotation: &Rotation) {
+        self.sessions.retain_mut(|session| {
+            session.is_exposed = rotation.is_exposed(session.origin);
+            self.was_exposed |= session.is_exposed;
+            !rotation.is_retired(session.origin)
+        });
+    }
+
+    /// Forgets the violations to which a thief may have contributed.
+    pub(super) fn discard_exposed_evidence(&mut self) {
+        if std::mem::take(&mut self.was_exposed) || self.sessions.iter().any(|session| session.is_exposed) {
+            (self.violations, self.violating, self.networks) = Default::default();
+        }
+    }
+
     pub(super) fn has_verified(&self, token: u64) -> bool {
         self.sessions.iter().any(|session| session.token == token || session.previous_token == token)
     }
@@ -60,19 +90,19 @@ impl Activity {
     /// token is superseded. Returns false if no slot is available.
     pub(super) fn admit(&mut self, session: Session, limit: SessionLimit, min_lease: u32) -> bool {
         let now = session.used;
+        self.was_exposed |= session.is_exposed;
         if self.sessions.iter().all(|known| known.used.abs_diff(now) > PAUSE_SECONDS) {
             self.since = now;
         }
         let of_app = || self.sessions.iter().enumerate().filter(|(_, known)| known.app == session.app);
         let gives_way = |known: &Session| {
             known.used.abs_diff(now) > limit.idle_after
-                || known.lease < min_lease && session.lease >= min_lease
+                || (known.lease < min_lease || known.is_exposed && !session.is_exposed)
+                    && session.lease >= min_lease
         };
         if let Some((at, known)) = of_app().find(|(_, known)| known.id == session.id) {
             // Requests with the previous token may still arrive after a renewal.
-            let (latest, other) = if (session.renewed, session.lease) >= (known.renewed, known.lease)
-                && session.token != known.token
-            {
+            let (latest, other) = if session.recency() >= known.recency() && session.token != known.token {
                 (session, *known)
             } else {
                 (*known, session)
@@ -118,6 +148,8 @@ mod tests {
             let renewed = 100 * u32::try_from(token).expect("a small number");
             let (id, previous_token) = (SessionId(7), token);
             let session = Session {
+                origin: KeyOrigin::default(),
+                is_exposed: false,
                 id,
                 app: 0,
                 token,

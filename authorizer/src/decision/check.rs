@@ -36,19 +36,23 @@ impl Authorizer {
         self.check_token(access_token, entitlement, client, now).map(|(allowed, ..)| allowed)
     }
 
-    /// Also returns the token's license and expiry.
+    /// Also returns the token's license and session.
     pub(super) fn check_token(
         &self,
         access_token: Option<&str>,
         entitlement: Option<&str>,
         client: IpAddr,
         now: Timestamp,
-    ) -> Result<(Allowed, Licensed, u32), Refusal> {
+    ) -> Result<(Allowed, Licensed, Session), Refusal> {
         let (keys, config) = (self.ready(now)?, self.config());
         let text = access_token.ok_or(Refusal::NoToken)?;
         let token = ParsedToken::new(text, &keys, &config.audience, now)?;
         if seconds(now) >= token.claims.exp {
             return Err(Refusal::TokenExpired);
+        }
+        let origin = token.origin(&keys);
+        if keys.rotation.is_retired(origin) {
+            return Err(Refusal::InvalidToken);
         }
         let (id, fingerprint) = (token.claims.sub, self.hasher.hash_one(text));
         let mut shard = self.devices.shard_of(&id);
@@ -70,6 +74,8 @@ impl Authorizer {
             token: fingerprint,
             previous_token: fingerprint,
             lease,
+            origin,
+            is_exposed: keys.rotation.is_exposed(origin),
             renewed: iat,
             expires: exp,
             renewed_from: network,
@@ -80,7 +86,9 @@ impl Authorizer {
         self.admit(&config, activity, session, standing.min_lease)?;
         activity.networks.record(network, seconds(now), &config);
         let limit = config.limits.requests;
-        if !activity.requests.take(Rate::new(limit.per_second, 1, limit.burst), now) {
+        let requests =
+            if session.is_exposed { &mut activity.exposed_requests } else { &mut activity.requests };
+        if !requests.take(Rate::new(limit.per_second, 1, limit.burst), now) {
             let violations = activity.violations(&session);
             violations.requests = violations.requests.saturating_add(1);
             self.counters.request_violations.fetch_add(1, Ordering::Relaxed);
@@ -89,7 +97,7 @@ impl Authorizer {
         drop(shard);
         let plan = standing.plan.unwrap_or_else(|| Arc::new(AuthorizedPlan { name: plan, entitlements }));
         require(&plan, entitlement)?;
-        Ok((Allowed { device: id, session: sid, plan }, licensed, exp))
+        Ok((Allowed { device: id, session: sid, plan }, licensed, session))
     }
 
     /// Whether the token names one of the cluster's keys. This tells it from the service's own credentials, and verifies nothing.

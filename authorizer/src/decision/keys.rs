@@ -1,5 +1,6 @@
 //! The keys of an authorizer, prepared for use, and their published forms.
 
+use super::rotation::Rotation;
 use anyhow::{Context as _, Result, anyhow, ensure};
 use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::hmac;
@@ -23,7 +24,11 @@ const P384_SPKI_PREFIX: [u8; 23] = [
 
 pub struct KeySet {
     pub(super) cluster: ClusterId,
-    pub(super) license_key: PublicKey,
+    pub rotation: Rotation,
+    /// The oldest of `license_keys`.
+    license_key: PublicKey,
+    /// With the number of each key's set. The active key is first.
+    pub(super) license_keys: Vec<(u32, PublicKey)>,
     signing: EcdsaKeyPair,
     /// The first key corresponds to `signing`.
     keys: Vec<Key>,
@@ -33,6 +38,7 @@ pub(super) struct Key {
     /// The encoded JOSE header of its tokens. Tokens with any other header are not ours, so no algorithm can be substituted.
     pub(super) header: String,
     pub(super) public: ParsedPublicKey,
+    pub(super) ticket_key: u32,
     mac: hmac::Key,
     jwk: Value,
     until: Option<Timestamp>,
@@ -47,9 +53,19 @@ impl KeySet {
             &fetched.signing_key.0,
             &current.public_key.0,
         );
+        let parse = |point: &[u8]| PublicKey::from_bytes(point).context("invalid license key");
+        let license_key = parse(&fetched.license_key.0)?;
+        let license_keys = match &fetched.license_keys[..] {
+            [] => vec![(1, license_key.clone())],
+            keys => {
+                keys.iter().map(|key| Ok((key.key_set, parse(&key.public_key.0)?))).collect::<Result<_>>()?
+            }
+        };
         Ok(KeySet {
             cluster: fetched.cluster,
-            license_key: PublicKey::from_bytes(&fetched.license_key.0).context("invalid license key")?,
+            rotation: Rotation { key_sets: fetched.key_sets, ticket_keys: fetched.ticket_keys },
+            license_key,
+            license_keys,
             signing: signing.map_err(|error| anyhow!("invalid signing key: {error}"))?,
             keys: fetched.keys.iter().map(Key::new).collect::<Result<_>>()?,
         })
@@ -86,17 +102,34 @@ impl KeySet {
 
     #[must_use]
     pub fn license_jwk(&self) -> Value {
-        let (x, y) = coordinates(self.license_key.as_bytes());
-        let kid = KeyThumbprint::of(&self.license_key);
-        json!({ "kty": "EC", "crv": "P-384", "x": x, "y": y, "kid": kid.as_str(), "alg": "ES384", "use": "sig" })
+        license_jwk(&self.license_key)
     }
 
     #[must_use]
     pub fn license_pem(&self) -> String {
-        let der = [&P384_SPKI_PREFIX[..], self.license_key.as_bytes()].concat();
-        let lines: String = der.chunks(48).map(|line| BASE64.encode(line) + "\n").collect();
-        format!("-----BEGIN PUBLIC KEY-----\n{lines}-----END PUBLIC KEY-----\n")
+        license_pem(&self.license_key)
     }
+
+    #[must_use]
+    pub fn license_jwks(&self) -> Value {
+        json!({ "keys": self.license_keys.iter().map(|(_, key)| license_jwk(key)).collect::<Vec<_>>() })
+    }
+
+    #[must_use]
+    pub fn license_pems(&self) -> String {
+        self.license_keys.iter().map(|(_, key)| license_pem(key)).collect()
+    }
+}
+
+fn license_jwk(key: &PublicKey) -> Value {
+    let ((x, y), kid) = (coordinates(key.as_bytes()), KeyThumbprint::of(key));
+    json!({ "kty": "EC", "crv": "P-384", "x": x, "y": y, "kid": kid.as_str(), "alg": "ES384", "use": "sig" })
+}
+
+fn license_pem(key: &PublicKey) -> String {
+    let der = [&P384_SPKI_PREFIX[..], key.as_bytes()].concat();
+    let lines: String = der.chunks(48).map(|line| BASE64.encode(line) + "\n").collect();
+    format!("-----BEGIN PUBLIC KEY-----\n{lines}-----END PUBLIC KEY-----\n")
 }
 
 impl Key {
@@ -113,6 +146,7 @@ impl Key {
             header: BASE64URL_NOPAD
                 .encode(format!(r#"{{"alg":"ES256","typ":"JWT","kid":"{kid}"}}"#).as_bytes()),
             public,
+            ticket_key: fetched.ticket_key.unwrap_or(1),
             mac: hmac::Key::new(hmac::HMAC_SHA256, &fetched.mac_key.0),
             jwk: json!({ "kty": "EC", "crv": "P-256", "x": x, "y": y, "kid": kid, "alg": "ES256", "use": "sig" }),
             until: fetched.until,

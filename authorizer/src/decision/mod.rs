@@ -16,6 +16,7 @@ mod rate;
 mod refusal;
 mod renewals;
 mod report;
+mod rotation;
 mod session;
 mod streams;
 mod token;
@@ -25,6 +26,7 @@ pub use keys::KeySet;
 pub use nonce::{NONCE_RANDOM_BYTES, NONCE_SECONDS};
 pub use refusal::Refusal;
 pub use renewals::RENEWALS_BYTES_MAX;
+pub use rotation::Rotation;
 pub use session::{PendingSession, SESSION_BYTES_MAX, SessionGrant, SessionRequest};
 pub use streams::{Stream, StreamKind};
 
@@ -120,12 +122,20 @@ impl Authorizer {
 
     pub fn set_keys(&self, keys: KeySet) {
         let keys = Arc::new(keys);
-        let replaced = self.keys.write().replace(keys.clone());
-        if replaced.is_some_and(|replaced| !keys.contains(replaced.current())) {
+        let Some(replaced) = self.keys.write().replace(keys.clone()) else { return };
+        if replaced.rotation != keys.rotation {
+            self.for_each_activity(|activity| activity.follow(&keys.rotation));
+        }
+        if !keys.contains(replaced.current()) {
             self.key_revocations.fetch_add(1, Ordering::Release);
             // Tokens signed with a revoked key cannot be renewed, so their sessions must not block new sessions.
             self.for_each_activity(|activity| activity.sessions.clear());
         }
+    }
+
+    #[must_use]
+    pub fn rotation(&self) -> Rotation {
+        self.keys.read().as_ref().map(|keys| keys.rotation).unwrap_or_default()
     }
 
     fn for_each_activity(&self, change: impl Fn(&mut Activity)) {

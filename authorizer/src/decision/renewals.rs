@@ -12,6 +12,7 @@ use super::activity::Session;
 use super::devices::Device;
 use super::network::Network;
 use super::refusal::Refusal;
+use super::rotation::{KeyOrigin, Rotation};
 use super::token::SessionId;
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use events::ids::DeviceId;
@@ -21,7 +22,7 @@ use serde::{Deserialize, Serialize};
 
 /// The maximum size of a query or an answer.
 pub const RENEWALS_BYTES_MAX: usize = 64 * 1024;
-const SESSIONS_PER_QUERY: usize = 256;
+const SESSIONS_PER_QUERY: usize = 192;
 const MAC_BYTES: usize = 16;
 const QUERY: &[u8] = b"renewals query";
 const ANSWER: &[u8] = b"renewals answer";
@@ -32,6 +33,7 @@ pub(super) struct Renewal {
     issued: u32,
     pub expires: u32,
     pub lease: u32,
+    pub origin: KeyOrigin,
     /// Where the token was first seen.
     pub network: Network,
 }
@@ -39,14 +41,15 @@ pub(super) struct Renewal {
 impl Renewal {
     pub(super) fn of(device: Option<&Device>, id: SessionId) -> Option<Self> {
         let session = device?.activity.as_ref()?.sessions.iter().find(|session| session.id == id)?;
-        let Session { renewed: issued, expires, lease, renewed_from: network, .. } = *session;
-        Some(Renewal { issued, expires, lease, network })
+        let Session { renewed: issued, expires, lease, origin, renewed_from: network, .. } = *session;
+        Some(Renewal { issued, expires, lease, origin, network })
     }
 
-    pub(super) fn apply_to(self, session: &mut Session) {
-        let Renewal { issued: renewed, expires, lease, network: renewed_from } = self;
+    pub(super) fn apply_to(self, session: &mut Session, rotation: &Rotation) {
+        let Renewal { issued: renewed, expires, lease, origin, network: renewed_from } = self;
         if (renewed, lease) > (session.renewed, session.lease) {
-            *session = Session { renewed, expires, lease, renewed_from, ..*session };
+            let is_exposed = rotation.is_exposed(origin);
+            *session = Session { is_exposed, renewed, expires, lease, origin, renewed_from, ..*session };
         }
     }
 }

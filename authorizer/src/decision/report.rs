@@ -54,6 +54,7 @@ impl Authorizer {
         for mut shard in self.devices.shards() {
             for (id, device) in shard.iter_mut() {
                 let Some(activity) = &mut device.activity else { continue };
+                activity.discard_exposed_evidence();
                 let before = violations.len();
                 // One copied token must not seem to outlast its lifetime.
                 let reports = if device.hardware_key.is_some() { 1 } else { OPEN_ENDED_REPORTS };
@@ -154,7 +155,7 @@ impl Authorizer {
             for (device, activity) in
                 unbound.filter_map(|(id, device)| Some((*id, device.activity.as_ref()?)))
             {
-                for session in activity.sessions.iter().filter(|session| session.used >= since) {
+                for session in activity.sessions.iter().filter(|it| it.used >= since && !it.is_exposed) {
                     let (all, room) = match crowds.is_crowded(session.network) {
                         true => (crowded, room_for(others)),
                         false => (others, room_for(crowded)),

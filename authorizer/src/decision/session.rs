@@ -9,6 +9,7 @@ use super::keys::KeySet;
 use super::network::Network;
 use super::nonce::Nonce;
 use super::refusal::Refusal;
+use super::rotation::KeyOrigin;
 use super::token::Claims;
 use super::{Authorizer, seconds};
 use crate::config::AuthorizerMode;
@@ -167,13 +168,9 @@ impl Authorizer {
         pending: &PendingSession,
         keys: &KeySet,
         now: Timestamp,
-    ) -> Result<license::Claims, Refusal> {
+    ) -> Result<(u32, license::Claims), Refusal> {
         let SessionRequest { app, token, at, .. } = &pending.request;
-        let claims = match license::token::verify_with(&*self.engine, &keys.license_key, token, now) {
-            Ok(claims) if claims.cluster == keys.cluster => claims,
-            Err(TokenError::Expired(_)) => return Err(Refusal::LicenseTokenExpired),
-            Ok(_) | Err(_) => return Err(Refusal::InvalidLicenseToken),
-        };
+        let (key_set, claims) = self.verify_license(token, keys, now)?;
         let device_key = PublicKey::from_bytes(&pending.device_key).ok();
         let device_key = device_key
             .filter(|key| KeyThumbprint::of(key) == claims.confirmation)
@@ -190,13 +187,35 @@ impl Authorizer {
             }
         }
         // Recorded only after verification, so that a forged request cannot use up another client's nonce.
-        if self.used_nonces.insert(&pending.nonce, now) { Ok(claims) } else { Err(Refusal::NonceUsed) }
+        if self.used_nonces.insert(&pending.nonce, now) {
+            Ok((key_set, claims))
+        } else {
+            Err(Refusal::NonceUsed)
+        }
+    }
+
+    /// Also returns the key set that signed the token. A license token does not name its key, so each is tried.
+    fn verify_license(
+        &self,
+        token: &str,
+        keys: &KeySet,
+        now: Timestamp,
+    ) -> Result<(u32, license::Claims), Refusal> {
+        for (key_set, key) in &keys.license_keys {
+            match license::token::verify_with(&*self.engine, key, token, now) {
+                Ok(claims) if claims.cluster == keys.cluster => return Ok((*key_set, claims)),
+                Err(TokenError::Expired(_)) => return Err(Refusal::LicenseTokenExpired),
+                Err(TokenError::Signature) => {}
+                Ok(_) | Err(_) => break,
+            }
+        }
+        Err(Refusal::InvalidLicenseToken)
     }
 
     fn grant(
         &self,
         pending: &PendingSession,
-        license: license::Claims,
+        (key_set, license): (u32, license::Claims),
         keys: &KeySet,
         now: Timestamp,
     ) -> Result<SessionGrant, Refusal> {
@@ -204,11 +223,15 @@ impl Authorizer {
         let (device, network, issued) = (license.device, Network::of(pending.client), seconds(now));
         let lease = u32::try_from(license.lease_counter).unwrap_or(u32::MAX);
         let licensed = Licensed { license: license.license, lease, as_of: license.issued_at };
+        let origin = KeyOrigin { key_set, ticket_key: keys.current().ticket_key };
+        let is_exposed = keys.rotation.is_exposed(origin);
         // Read first, so that the token's time is never newer than the state that the decision used.
         let table_as_of = self.devices.as_of();
         let standing = self.devices.standing(self.devices.shard_of(&device).get(&device), licensed)?;
         if !standing.may_open {
-            self.superseded.add(device, network, lease);
+            if !is_exposed {
+                self.superseded.add(device, network, lease);
+            }
             return Err(Refusal::LicenseTokenSuperseded);
         }
         let as_of =
@@ -230,6 +253,7 @@ impl Authorizer {
             sid: pending.nonce.session,
             lic: license.license,
             lctr: lease,
+            kset: Some(key_set),
             as_of,
         };
         let access_token = claims.sign(keys).ok_or(Refusal::Busy)?;
@@ -240,6 +264,8 @@ impl Authorizer {
             token,
             previous_token: token,
             lease,
+            origin,
+            is_exposed,
             renewed: issued,
             expires: claims.exp,
             renewed_from: network,

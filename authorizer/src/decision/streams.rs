@@ -2,11 +2,13 @@
 //!
 //! The table of streams is always locked before a shard of the device table.
 
+use super::activity::Session;
 use super::check::{Allowed, enforce, require};
 use super::devices::{Device, Licensed};
 use super::network::Network;
 use super::refusal::Refusal;
 use super::renewals::Renewal;
+use super::rotation::{KeyOrigin, Rotation};
 use super::token::SessionId;
 use super::{Authorizer, seconds};
 use crate::config::Config;
@@ -67,6 +69,8 @@ struct Tracked {
     licensed: Licensed,
     /// The expiry of the latest access token that extended the stream.
     expires: u32,
+    /// The keys behind that token.
+    origin: KeyOrigin,
     superseded_since: Option<u32>,
     /// The number of key revocations before the stream was opened.
     key_revocations: u64,
@@ -92,7 +96,7 @@ impl Authorizer {
     ) -> Result<(Allowed, Arc<Stream>), Refusal> {
         // Read first, so that a revocation during the check ends the stream.
         let key_revocations = self.key_revocations.load(Ordering::Acquire);
-        let (allowed, licensed, expires) = self.check_token(access_token, entitlement, client, now)?;
+        let (allowed, licensed, session) = self.check_token(access_token, entitlement, client, now)?;
         let (limit, handle) = (self.config().limits.streams, Arc::default());
         let mut table = self.streams.0.lock();
         let streams = table.entry(allowed.device).or_default();
@@ -100,8 +104,8 @@ impl Authorizer {
         if streams.len() >= limit.per_device as usize {
             self.counters.stream_violations.fetch_add(1, Ordering::Relaxed);
             if let Err(refusal) = enforce(limit.mode, Refusal::TooManyStreams) {
-                let replaced =
-                    streams.remove(replaceable(streams, kind, allowed.session, licensed).ok_or(refusal)?);
+                let at = replaceable(streams, kind, &session, &self.rotation());
+                let replaced = streams.remove(at.ok_or(refusal)?);
                 replaced.end(refusal);
                 let mut shard = self.devices.shard_of(&allowed.device);
                 if let Some(activity) = shard.get_mut(&allowed.device).and_then(|it| it.activity.as_mut()) {
@@ -116,7 +120,8 @@ impl Authorizer {
             network: Network::of(client),
             entitlement: entitlement.map(str::to_owned),
             licensed,
-            expires,
+            expires: session.expires,
+            origin: session.origin,
             superseded_since: None,
             key_revocations,
         });
@@ -140,6 +145,7 @@ impl Authorizer {
                     && let Some(activity) = shard.get_mut(id).and_then(|device| device.activity.as_mut())
                 {
                     activity.keep_in_use(stream.session, seconds(now));
+                    activity.was_exposed |= self.rotation().is_exposed(stream.origin);
                     activity.networks.record(stream.network, seconds(now), &config);
                 }
                 true
@@ -161,6 +167,9 @@ impl Authorizer {
         if let Some(renewal) = Renewal::of(device, stream.session) {
             self.extend(stream, device, renewal);
         }
+        if self.rotation().is_retired(stream.origin) {
+            return Err(Refusal::InvalidToken);
+        }
         let standing = self.devices.standing(device, stream.licensed)?;
         standing.plan.iter().try_for_each(|plan| require(plan, stream.entitlement.as_deref()))?;
         stream.superseded_since = (!standing.may_continue).then(|| stream.superseded_since.unwrap_or(now));
@@ -176,12 +185,13 @@ impl Authorizer {
     /// A clone may have copied the owner's session too. So once a stream's license token is superseded, only a renewal from
     /// the stream's own network extends it.
     fn extend(&self, stream: &mut Tracked, device: Option<&Device>, renewal: Renewal) {
-        let is_news = (renewal.expires, renewal.lease) > (stream.expires, stream.licensed.lease);
+        let is_news = (renewal.expires, renewal.lease, renewal.origin)
+            > (stream.expires, stream.licensed.lease, stream.origin);
         let Some(device) = device.filter(|_| is_news) else { return };
         let Ok(standing) = self.devices.standing(Some(device), stream.licensed) else { return };
         let is_same_network = renewal.network == stream.network;
         if is_same_network || standing.may_open {
-            stream.expires = renewal.expires;
+            (stream.expires, stream.origin) = (renewal.expires, renewal.origin);
         }
         if is_same_network && standing.plan.is_some() {
             (stream.licensed.license, stream.licensed.lease) = (device.license, renewal.lease);
@@ -212,27 +222,29 @@ impl Authorizer {
                 .sessions
                 .iter_mut()
                 .filter(|known| known.id == session)
-                .for_each(|known| renewal.apply_to(known));
+                .for_each(|known| renewal.apply_to(known, &self.rotation()));
         }
     }
 }
 
 /// The stream that gives way at the limit: the session's own oldest, preferably of the same kind, so that changing
 /// channels does not close the app's WebSocket. A restarted player's session has none. It replaces a stream with an older
-/// license token, or one of a session that has several.
+/// license token, or one of a session that has several. Exposed streams give way to others, and never the reverse.
 fn replaceable(
     streams: &[Tracked],
     kind: StreamKind,
-    session: SessionId,
-    licensed: Licensed,
+    session: &Session,
+    rotation: &Rotation,
 ) -> Option<usize> {
     let has_several = |session| streams.iter().filter(|stream| stream.session == session).nth(1).is_some();
     let own = (0..streams.len())
-        .filter(|at| streams[*at].session == session)
+        .filter(|at| streams[*at].session == session.id)
         .min_by_key(|at| streams[*at].kind != kind);
     own.or_else(|| {
-        streams
-            .iter()
-            .position(|stream| stream.licensed.lease < licensed.lease || has_several(stream.session))
+        streams.iter().position(|stream| match (rotation.is_exposed(stream.origin), session.is_exposed) {
+            (true, false) => true,
+            (false, true) => false,
+            _ => stream.licensed.lease < session.lease || has_several(stream.session),
+        })
     })
 }

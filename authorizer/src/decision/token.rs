@@ -5,6 +5,7 @@
 
 use super::keys::{Key, KeySet};
 use super::refusal::Refusal;
+use super::rotation::KeyOrigin;
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use data_encoding::BASE64URL_NOPAD;
 use events::ids::{AppName, ClusterId, DeviceId, LicenseId};
@@ -52,6 +53,9 @@ pub(super) struct Claims {
     pub sid: SessionId,
     pub lic: LicenseId,
     pub lctr: u32,
+    /// The key set of the license token. Version 0.2.0 omits it, and accepts only the oldest set.
+    #[serde(default)]
+    pub kset: Option<u32>,
     /// The log time at which the device was known to have this license.
     pub as_of: Timestamp,
 }
@@ -104,6 +108,13 @@ impl<'a> ParsedToken<'a> {
             (claims.aud == audience).then_some(ParsedToken { claims, key, signed, signature })
         };
         parse().ok_or(Refusal::InvalidToken)
+    }
+
+    pub(super) fn origin(&self, keys: &KeySet) -> KeyOrigin {
+        KeyOrigin {
+            key_set: self.claims.kset.unwrap_or(keys.rotation.key_sets.oldest),
+            ticket_key: self.key.ticket_key,
+        }
     }
 
     pub(super) fn verify_signature(&self) -> Result<(), Refusal> {

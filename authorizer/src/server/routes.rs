@@ -102,6 +102,13 @@ fn read(shared: &Shared, path: &str) -> Result<Response, Refusal> {
             "application/x-pem-file",
             authorizer.keys()?.license_pem(),
         )),
+        "/muster/license-keys.json" => {
+            response::cacheable(response::json(&authorizer.keys()?.license_jwks()))
+        }
+        "/muster/license-keys.pem" => response::cacheable(response::with_body(
+            "application/x-pem-file",
+            authorizer.keys()?.license_pems(),
+        )),
         "/health/live" => response::json(&json!({ "live": true })),
         "/health/ready" => {
             let can_answer =

@@ -34,6 +34,7 @@ pub(super) async fn report(
 
 fn current(shared: &Shared, identity: &ProcessIdentity, started: u64) -> AuthorizerStatus {
     let totals = shared.metrics.totals();
+    let rotation = shared.authorizer.keys().ok().map(|keys| keys.rotation);
     let mode = match shared.authorizer.config().mode {
         AuthorizerMode::Enforce => "enforce",
         AuthorizerMode::Shadow => "shadow",
@@ -51,6 +52,8 @@ fn current(shared: &Shared, identity: &ProcessIdentity, started: u64) -> Authori
             refused: nonzero(totals.refused),
             would_refuse: nonzero(totals.would_refuse),
         },
+        key_set: rotation.map(|it| it.key_sets.newest),
+        ticket_key: rotation.map(|it| it.ticket_keys.newest),
         stopping: false,
     }
 }

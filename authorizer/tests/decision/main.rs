@@ -4,6 +4,7 @@
 
 mod cache;
 mod hardware_keys;
+mod key_rotation;
 mod limits;
 mod reports;
 mod sessions;

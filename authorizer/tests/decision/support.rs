@@ -7,10 +7,11 @@ use events::identity::key::SigningKey;
 use events::ids::{ClusterId, DeviceId, LicenseId};
 use events::keyring::Keyring;
 use events::keyring::engine::P384Engine;
+use events::keyring::rotation::KeyList;
 use events::license::{Claims, KeyThumbprint, ProofStatement, token};
 use events::time::Timestamp;
 use nodes_api::{AuthorizationPage, AuthorizedPlan, AuthorizerKeys, DeviceAuthorization};
-use projector::AuthorizerKeyNumbers;
+use projector::{AuthorizerKeyNumbers, KeyRotation};
 use rand_core::{Rng as _, UnwrapErr};
 use std::cell::Cell;
 use std::net::{IpAddr, Ipv4Addr};
@@ -71,7 +72,17 @@ impl World {
     }
 
     pub fn keys(&self, numbers: &AuthorizerKeyNumbers) -> AuthorizerKeys {
-        nodes_api::authorizer_keys(&self.keyring, numbers).unwrap()
+        nodes_api::authorizer_keys(&self.keyring, numbers, &self.rotation()).unwrap()
+    }
+
+    /// What the leader would log about the keyring.
+    pub fn rotation(&self) -> KeyRotation {
+        KeyRotation {
+            key_sets: self.keyring.progress(KeyList::Cluster),
+            ticket_keys: self.keyring.progress(KeyList::Ticket),
+            ticket_promoted_at: self.now(),
+            ..KeyRotation::default()
+        }
     }
 
     /// An authorizer that has never reached the cluster.
@@ -129,7 +140,7 @@ impl World {
             lease_counter,
         };
         Terminal {
-            token: token::issue_with(&*self.engine, &self.keyring.license_key, &claims).unwrap(),
+            token: token::issue_with(&*self.engine, self.keyring.license_key(), &claims).unwrap(),
             ..terminal.clone()
         }
     }

@@ -47,7 +47,7 @@ impl Authority {
         Authority::generate_named(nats_name(cluster), this_year)
     }
 
-    fn generate_named(name: String, this_year: i32) -> Result<Self> {
+    pub(super) fn generate_named(name: String, this_year: i32) -> Result<Self> {
         let last_year = this_year + YEARS;
         let key = KeyPair::generate().context("generating the cluster's certificate key")?;
         let certificate = self_signed(name.clone(), &key, last_year)?;
@@ -65,15 +65,17 @@ impl Authority {
         Authority::load_named(nats_name(cluster), own, this_year)
     }
 
-    fn load_named(name: String, own: CertificateWithKey, this_year: i32) -> Result<Self> {
+    pub(super) fn load_named(name: String, own: CertificateWithKey, this_year: i32) -> Result<Self> {
         use rustls::pki_types::pem::PemObject as _;
         let key = KeyPair::from_pem(&own.key).context("reading the cluster's CA key")?;
-        let certificate = rustls::pki_types::CertificateDer::from_pem_slice(own.certificate.as_bytes())
-            .context("reading the cluster's CA certificate")?;
-        ensure!(
-            holds(&certificate, key.public_key_raw()),
-            "the key does not match the certificate in the same directory"
-        );
+        // While the CA is being replaced, the file has both certificates.
+        let all: Result<Vec<_>, _> =
+            rustls::pki_types::CertificateDer::pem_slice_iter(own.certificate.as_bytes()).collect();
+        let certificate = all
+            .context("reading the cluster's CA certificate")?
+            .into_iter()
+            .find(|certificate| holds(certificate, key.public_key_raw()))
+            .context("the key does not match the certificate in the same directory")?;
         ensure!(holds(&certificate, name.as_bytes()), "the certificate was not issued to `{name}`");
         Ok(Authority {
             issuer: Issuer::new(params_of(name.clone()), key),
@@ -110,7 +112,22 @@ impl Authority {
             "`{who}` is not a valid name for a certificate: expected 1 to 63 of a to z, 0 to 9 and `-`"
         );
         let name = format!("{role}.{who}.{cluster}.muster");
-        self.sign(name.clone(), vec![name], vec![ExtendedKeyUsagePurpose::ClientAuth], ends)
+        self.certify_client(name.clone(), vec![name], ends)
+    }
+
+    pub(super) fn certify_client(
+        &self,
+        name: String,
+        names: Vec<String>,
+        ends: (i32, u8, u8),
+    ) -> Result<CertificateWithKey> {
+        self.sign(name, names, vec![ExtendedKeyUsagePurpose::ClientAuth], ends)
+    }
+
+    /// Whether a certificate (DER) has this CA's key identifier, as its own and those that it issued do. The signature is
+    /// not verified.
+    pub(super) fn is_issuer_of(&self, certificate: &[u8]) -> bool {
+        holds(certificate, &params_of(self.name.clone()).key_identifier(self.issuer.key()))
     }
 
     /// A certificate for one node, as server and client. `host` is the name under which operators and peers reach it.
@@ -171,11 +188,11 @@ pub(super) fn is_built_in(cluster: ClusterId, certificate: &[u8]) -> bool {
     holds(certificate, members_name(cluster).as_bytes())
 }
 
-fn members_name(cluster: ClusterId) -> String {
+pub(super) fn members_name(cluster: ClusterId) -> String {
     format!("muster {cluster}")
 }
 
-fn nats_name(cluster: ClusterId) -> String {
+pub(super) fn nats_name(cluster: ClusterId) -> String {
     format!("nats of {cluster}")
 }
 
@@ -194,7 +211,7 @@ fn self_signed(name: String, key: &KeyPair, last_year: i32) -> Result<String> {
     Ok(params.self_signed(key).context("signing the cluster's certificate")?.pem())
 }
 
-fn holds(certificate: &[u8], part: &[u8]) -> bool {
+pub(super) fn holds(certificate: &[u8], part: &[u8]) -> bool {
     certificate.windows(part.len()).any(|window| window == part)
 }
 

@@ -17,8 +17,8 @@ use serde::Serialize;
 use std::path::{Path, PathBuf};
 
 /// The base names of the two CAs' files, without `.pem` and `.key`.
-const OF_MEMBERS: &str = "ca";
-const OF_NATS: &str = "nats-ca";
+pub(super) const OF_MEMBERS: &str = "ca";
+pub(super) const OF_NATS: &str = "nats-ca";
 
 /// 9999-12-31
 const LAST_DAY: Timestamp = Timestamp::from_millis(253_402_214_400_000);
@@ -101,7 +101,17 @@ pub fn renew_nats_certificate(
     out: &Path,
     this_year: i32,
 ) -> Result<(PathBuf, PathBuf)> {
-    let regions = Regions::load(dir)?;
+    renew_nats_certificate_of(dir, &Regions::load(dir)?, region, out, this_year)
+}
+
+/// As [`renew_nats_certificate`], for a topology that is not saved yet.
+pub(super) fn renew_nats_certificate_of(
+    dir: &Path,
+    regions: &Regions,
+    region: &RegionName,
+    out: &Path,
+    this_year: i32,
+) -> Result<(PathBuf, PathBuf)> {
     if !regions.nats_regions().any(|known| known == region) {
         return Err(usage(format!(
             "the cluster in {} has no --nats-host in region {region}. If you issued the servers' \
@@ -110,11 +120,17 @@ pub fn renew_nats_certificate(
         )));
     }
     let (context, authority) = authority_in(dir, OF_NATS, this_year)?;
-    write(&certify_region(&authority, context.cluster, &regions, region)?, out, "tls")
+    write(&certify_region(&authority, context.cluster, regions, region)?, out, "tls")
 }
 
 /// Writes `ca.pem` with a new expiry date to `out`, and also `nats-ca.pem` if its key is in `dir`. Returns their paths.
 pub fn renew_authorities(dir: &Path, out: &Path, this_year: i32) -> Result<Vec<PathBuf>> {
+    // The renewed file would have only one of the two CAs.
+    if let Some(name) =
+        [OF_MEMBERS, OF_NATS].into_iter().find(|name| dir.join(name).with_extension("next.pem").exists())
+    {
+        return Err(usage(format!("{name}.pem is being replaced; finish `muster cluster replace-ca` first")));
+    }
     let of_nats = dir.join(OF_NATS).with_extension("key").exists().then_some(OF_NATS);
     let mut written = Vec::new();
     for name in std::iter::once(OF_MEMBERS).chain(of_nats) {
@@ -188,7 +204,7 @@ fn write(certified: &CertificateWithKey, out: &Path, name: &str) -> Result<(Path
 
 /// The first UTC day that starts at or after `until`. Certificates expire at the start of a day, so this keeps them
 /// valid throughout their last day.
-fn first_day_after(until: Timestamp) -> Result<(i32, u8, u8)> {
+pub(super) fn first_day_after(until: Timestamp) -> Result<(i32, u8, u8)> {
     // Cap the date at the latest one that a certificate can have.
     let next = until.plus_millis(DAY_MILLIS - 1_000).min(LAST_DAY);
     let text = next.to_string();

@@ -58,6 +58,7 @@ impl ClusterDescription {
         }
         self.new_region = places.nats_servers.first().map(|server| server.region.clone());
         self.regions.nats_servers.extend(places.nats_servers.iter().cloned());
+        self.regions.check_websocket_port()?;
         for text in &places.round_trips {
             let trip = round_trip(text, &self.regions.order)?;
             // A corrected round-trip time may shorten the timeouts.

@@ -218,7 +218,7 @@ pub(super) fn last_id(dir: &Path, like: &NodeConfig) -> NodeId {
     laid_out.chain(members).chain(noted).max().unwrap_or(0)
 }
 
-fn host_of(address: &str) -> &str {
+pub(super) fn host_of(address: &str) -> &str {
     address.rsplit_once(':').map_or(address, |(host, _)| host)
 }
 

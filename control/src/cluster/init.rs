@@ -25,7 +25,7 @@ use zeroize::Zeroizing;
 pub const DATA_FOLDER: &str = "data";
 /// A new cluster's generation; a restored one has a higher one.
 const FIRST_GENERATION: Generation = 1;
-const NATS_PASSWORD_BYTES: usize = 16;
+pub(super) const NATS_PASSWORD_BYTES: usize = 16;
 
 /// The operator's plan of a cluster.
 #[derive(Clone)]

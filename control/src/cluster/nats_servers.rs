@@ -12,7 +12,7 @@
 //! members' CA, so a server's key cannot be used to join the cluster.
 
 use super::certificates::{Authority, CertificateWithKey};
-use super::regions::{NatsHost, Regions};
+use super::regions::{GATEWAY_PORT_ABOVE, NatsHost, ROUTE_PORT_ABOVE, Regions};
 use crate::dirs::create_dir;
 use crate::nats::{Registry, ServerTls};
 use anyhow::Result;
@@ -22,10 +22,6 @@ use nodes_client::files::{write_public, write_secret};
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
-
-/// The ports for routes within a region and for gateways to others, as offsets from the port for nodes and terminals.
-const ROUTE_PORT_ABOVE: u16 = 2_000;
-const GATEWAY_PORT_ABOVE: u16 = 3_000;
 
 /// The keys and logins that the servers of all regions share.
 pub(super) struct ServerKeys {
@@ -37,6 +33,10 @@ pub(super) struct ServerKeys {
     pub gate: Option<Keyring>,
 }
 
+pub(super) fn region_dir(dir: &Path, region: &RegionName) -> PathBuf {
+    dir.join("nats").join(region.as_str())
+}
+
 /// Writes the directory of one region, and returns the paths of its servers' configurations.
 pub(super) fn lay_out_region(
     dir: &Path,
@@ -45,7 +45,7 @@ pub(super) fn lay_out_region(
     keys: &ServerKeys,
 ) -> Result<Vec<PathBuf>> {
     let ServerKeys { cluster, authority, nodes_password, gate } = keys;
-    let own = dir.join("nats").join(region.as_str());
+    let own = region_dir(dir, region);
     create_dir(&own)?;
     let CertificateWithKey { certificate, key } = certify_region(authority, *cluster, regions, region)?;
     write_public(&own.join("tls.pem"), certificate.as_bytes())?;
@@ -71,18 +71,22 @@ pub(super) fn certify_region(
     regions: &Regions,
     region: &RegionName,
 ) -> Result<CertificateWithKey> {
+    authority.certify_host(format!("nats.{region}.{cluster}.muster"), region_hosts(regions, region))
+}
+
+pub(super) fn region_hosts(regions: &Regions, region: &RegionName) -> Vec<String> {
     let mut hosts = vec!["localhost".to_owned()];
-    for server in regions.nats_servers.iter().chain(&regions.nats_names) {
+    for server in regions.current_hosts().chain(&regions.nats_old_names) {
         if server.region == *region && !hosts.contains(&server.host) {
             hosts.push(server.host.clone());
         }
     }
-    authority.certify_host(format!("nats.{region}.{cluster}.muster"), hosts)
+    hosts
 }
 
 /// Writes each server's own configuration, and the file for terminals.
 pub(super) fn write_servers(dir: &Path, regions: &Regions, region: &RegionName) -> Result<Vec<PathBuf>> {
-    let own = dir.join("nats").join(region.as_str());
+    let own = region_dir(dir, region);
     let servers: Vec<&NatsHost> = regions.nats_servers.iter().filter(|host| host.region == *region).collect();
     let mut configs = Vec::new();
     for (number, server) in (1..).zip(&servers) {
@@ -99,8 +103,8 @@ fn file_name(number: usize, of: usize) -> String {
 }
 
 /// If every server's address is 127.0.0.1, no other host can use the cluster, so bind only to loopback.
-fn bind_address(regions: &Regions) -> &'static str {
-    let mut all = regions.nats_servers.iter().chain(&regions.nats_names);
+pub(super) fn bind_address(regions: &Regions) -> &'static str {
+    let mut all = regions.current_hosts().chain(&regions.nats_old_names);
     if all.all(|it| it.host == "127.0.0.1") { "127.0.0.1" } else { "0.0.0.0" }
 }
 

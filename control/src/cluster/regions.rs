@@ -12,6 +12,10 @@ use std::path::Path;
 
 pub(super) const DESCRIPTION_FILE: &str = "cluster.toml";
 
+/// The ports for routes within a region and for gateways to others, as offsets from the port for nodes and terminals.
+pub(super) const ROUTE_PORT_ABOVE: u16 = 2_000;
+pub(super) const GATEWAY_PORT_ABOVE: u16 = 3_000;
+
 /// The default round-trip time between two regions, in milliseconds. Most real ones are shorter.
 const ROUND_TRIP_MS_ASSUMED: u64 = 250;
 
@@ -26,6 +30,9 @@ pub struct Regions {
     /// The addresses at which terminals reach a region's servers, if they differ from the servers' own host names.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub nats_names: Vec<NatsHost>,
+    /// Former addresses that the servers' certificates still cover (`muster cluster move-nats`).
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub nats_old_names: Vec<NatsHost>,
     /// The port on which every server also accepts WebSockets.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub websocket_port: Option<u16>,
@@ -117,6 +124,21 @@ impl Regions {
         self.order.iter().filter(has_server)
     }
 
+    /// Every address at which nodes or terminals are configured to reach a server.
+    pub(super) fn current_hosts(&self) -> impl Iterator<Item = &NatsHost> {
+        self.nats_servers.iter().chain(&self.nats_names)
+    }
+
+    pub(super) fn require_nats_servers(&self) -> Result<()> {
+        if self.nats_servers.is_empty() {
+            return Err(usage(
+                "the cluster was created without --nats-host, so its directory has no NATS servers. \
+                 To change servers that you configured yourself, see docs/nats.md",
+            ));
+        }
+        Ok(())
+    }
+
     /// The regions as terminals see them: a region's `nats_names` take the place of its servers.
     #[must_use]
     pub fn for_terminals(&self) -> Regions {
@@ -150,13 +172,15 @@ impl Regions {
     pub fn check_websocket_port(&self) -> Result<()> {
         let Some(port) = self.websocket_port else { return Ok(()) };
         let mut hosts = BTreeSet::new();
-        match self
-            .nats_servers
-            .iter()
-            .find(|server| !hosts.insert(&server.host) || [server.port, 4222].contains(&port))
-        {
+        match self.nats_servers.iter().find(|server| {
+            !hosts.insert(&server.host)
+                || [0, ROUTE_PORT_ABOVE, GATEWAY_PORT_ABOVE]
+                    .map(|above| server.port.saturating_add(above))
+                    .contains(&port)
+                || port == 4222
+        }) {
             Some(NatsHost { host, .. }) => Err(usage(format!(
-                "--websocket: port {port} would be used twice on {host}; it needs a port of its own, and one server per host"
+                "the WebSocket port {port} (--websocket) would be used twice on {host}; it needs a port of its own, and one server per host"
             ))),
             None => Ok(()),
         }

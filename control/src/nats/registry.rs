@@ -1,6 +1,8 @@
 //! The operator's registry of NATS users (sources). Its directory contains `sources.json` (with passwords, mode 0600),
 //! the `nats.conf` generated from it, and a password file for each user.
 
+mod rotation;
+
 use super::config::{PING_SECONDS, Permissions, ServerTls, User, config_text, websocket_text};
 use crate::dirs::create_dir;
 use anyhow::{Context, Result, bail};
@@ -258,7 +260,7 @@ impl Registry {
         if self.has_gate() && name.as_str() == GATE {
             bail!("`{GATE}` is reserved for NATS auth callout; choose another name");
         }
-        let file = self.dir.join(format!("{name}.password"));
+        let file = self.password_file(name.as_str());
         match self.sources.get(name) {
             Some(known) if known.inbox == inbox => return Ok(file),
             Some(known) => {
@@ -288,7 +290,7 @@ impl Registry {
         }
         // Remove the password file even if the source is not listed, because an earlier removal may have been
         // interrupted. Never remove the file of the nodes' own user.
-        let file = self.dir.join(format!("{name}.password"));
+        let file = self.password_file(name.as_str());
         if name.as_str() != NODES {
             match std::fs::remove_file(&file) {
                 Err(error) if error.kind() != ErrorKind::NotFound => {

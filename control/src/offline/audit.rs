@@ -7,9 +7,9 @@
 use anyhow::{Context as _, Result};
 use data_encoding::BASE64;
 use events::batch::{access, split_stamp};
-use events::identity::key::PublicKey;
 use events::ids::{ClusterId, LogIndex};
 use events::log::checkpoint::Checkpoint;
+use events::log::checkpoint_keys::CheckpointKeys;
 use events::log::leaf::entry_leaf_hash;
 use events::log::merkle::{Frontier, TreeHash};
 use events::log::recent::RecentTree;
@@ -50,7 +50,9 @@ pub struct HeadCheck {
 /// Verifies a history, either from its first entry or from the end of a known Merkle tree.
 pub struct Audit {
     cluster: ClusterId,
-    key: PublicKey,
+    keys: CheckpointKeys,
+    /// The entries so far have retired the key sets before this one.
+    oldest_key_set: u32,
     tree: RecentTree,
     /// The tree sizes of the heads that later entries contain, each with its root once that is computed.
     sizes: BTreeMap<u64, Option<TreeHash>>,
@@ -67,11 +69,12 @@ pub struct Audit {
 
 impl Audit {
     #[must_use]
-    pub fn new(cluster: ClusterId, key: PublicKey, mut expected: Vec<ExpectedHead>) -> Audit {
+    pub fn new(cluster: ClusterId, keys: CheckpointKeys, mut expected: Vec<ExpectedHead>) -> Audit {
         expected.sort_by_key(|head| std::cmp::Reverse(head.size));
         Audit {
             cluster,
-            key,
+            keys,
+            oldest_key_set: 1,
             tree: RecentTree::default(),
             sizes: BTreeMap::new(),
 
@@ -103,13 +106,22 @@ impl Audit {
         Audit { sizes, ..self }
     }
 
+    /// Refuses later checkpoints of the key sets before `oldest`.
+    pub fn retire_before(&mut self, oldest: u32) {
+        self.oldest_key_set = self.oldest_key_set.max(oldest);
+    }
+
     /// Processes the next entry.
     pub fn take(&mut self, entry: &HistoryEntry) -> Result<()> {
         let at = entry.entry.at;
         let place = || format!("{} at offset {}: entry {}", entry.file.display(), entry.offset, at.index);
-        if at.index >= self.first_new {
-            for signed in heads_in(entry).with_context(place)? {
-                self.check_logged(at.index, signed);
+        for event in audited_events(entry).with_context(place)? {
+            match event {
+                Event::CheckpointSigned(signed) if at.index >= self.first_new => {
+                    self.check_logged(at.index, signed)
+                }
+                Event::KeyringChanged(changed) => self.retire_before(changed.key_sets.oldest),
+                _ => {}
             }
         }
         self.tree.push(entry_leaf_hash(at.term, &entry.entry.body).with_context(place)?);
@@ -130,7 +142,7 @@ impl Audit {
         let CheckpointSigned { generation, size, root, signature } = signed;
         let checkpoint = Checkpoint { cluster: self.cluster, generation: Some(generation), size, root };
         let from = format!("log index {index}");
-        match checkpoint.verify(&signature, &self.key) {
+        match self.keys.verify(&checkpoint, &signature, self.oldest_key_set) {
             Ok(()) => self.check_head(ExpectedHead { from, size, root }),
             Err(error) => {
                 let why = Some(error.to_string());
@@ -198,21 +210,18 @@ impl Audit {
 
 /// The tree sizes of the heads in an entry; empty if the entry cannot be read.
 pub fn sizes_in(entry: &HistoryEntry) -> impl Iterator<Item = u64> {
-    heads_in(entry).unwrap_or_default().into_iter().map(|signed| signed.size)
+    audited_events(entry).unwrap_or_default().into_iter().filter_map(|event| match event {
+        Event::CheckpointSigned(signed) => Some(signed.size),
+        _ => None,
+    })
 }
 
-fn heads_in(entry: &HistoryEntry) -> Result<Vec<CheckpointSigned>> {
+fn audited_events(entry: &HistoryEntry) -> Result<Vec<Event>> {
     let EntryBody::Batch(payload) = &entry.entry.body else { return Ok(Vec::new()) };
-    let mut heads = Vec::new();
-    for event in access(split_stamp(payload)?.1)?.events.iter() {
-        if event.kind.to_native() == CHECKPOINT_SIGNED
-            && let Event::CheckpointSigned(signed) = Event::decode(CHECKPOINT_SIGNED, &event.bytes)?
-        {
-            heads.push(signed);
-        }
-    }
-    Ok(heads)
+    let events = access(split_stamp(payload)?.1)?.events.iter();
+    let audited = events.filter(|event| AUDITED_KINDS.contains(&event.kind.to_native()));
+    audited.map(|event| Ok(Event::decode(event.kind.to_native(), &event.bytes)?)).collect()
 }
 
-/// The kind of [`CheckpointSigned`]. Other events are not decoded.
-const CHECKPOINT_SIGNED: u16 = 3;
+/// The kinds of `CheckpointSigned` and `KeyringChanged`. Other events are not decoded.
+const AUDITED_KINDS: [u16; 2] = [3, 161];

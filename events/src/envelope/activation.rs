@@ -132,6 +132,12 @@ impl ActivationBody {
     }
 }
 
+/// The key set to which an activation, or its transcript, is encrypted.
+#[must_use]
+pub fn key_set_of(message: &[u8]) -> Option<u32> {
+    Reader::new(message.get(KEY_ID_AT..)?).u32().ok()
+}
+
 fn ticket_digest(ticket: &Ticket) -> [u8; 16] {
     let digest = Sha384::new_with_prefix(b"muster v1 signed ticket").chain_update(ticket.encode()).finalize();
     std::array::from_fn(|i| digest[i])

@@ -33,6 +33,7 @@ plain_enum! {
         UpdateReported = 15 => "update-reported",
         SignedRequest = 16 => "signed-request",
         KeyRefusal = 17 => "key-refusal",
+        TrustBundle = 18 => "trust-bundle",
     }
 }
 
@@ -41,14 +42,22 @@ plain_enum! {
 /// bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(transparent)]
-pub struct SuiteSet(u8, #[serde(skip)] u32);
+pub struct SuiteSet(u8, #[serde(skip)] u32, #[serde(skip)] Pins);
+
+/// What an agent trusts. Zero means that it does not say.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Pins {
+    pub key_set: u16,
+    pub bundle_version: u16,
+}
 
 impl SuiteSet {
-    pub const ALL: SuiteSet = SuiteSet(1 << Suite::Aes256Gcm as u8 | 1 << Suite::ChaCha20Poly1305 as u8, 0);
+    pub const ALL: SuiteSet =
+        SuiteSet::from_bits(1 << Suite::Aes256Gcm as u8 | 1 << Suite::ChaCha20Poly1305 as u8);
 
     #[must_use]
     pub const fn from_bits(bits: u8) -> Self {
-        SuiteSet(bits, 0)
+        SuiteSet(bits, 0, Pins { key_set: 0, bundle_version: 0 })
     }
 
     #[must_use]
@@ -58,19 +67,29 @@ impl SuiteSet {
 
     #[must_use]
     pub fn of(suites: &[Suite]) -> Self {
-        SuiteSet(suites.iter().fold(0, |bits, &suite| bits | 1 << suite as u8), 0)
+        SuiteSet::from_bits(suites.iter().fold(0, |bits, &suite| bits | 1 << suite as u8))
     }
 
     /// The same suites with these abilities of the agent: see `vocabulary::challenge::abilities`.
     #[must_use]
     pub const fn with_abilities(self, abilities: u8) -> Self {
-        SuiteSet(self.0 & 0x0f | abilities << 4, 0)
+        SuiteSet(self.0 & 0x0f | abilities << 4, 0, self.2)
     }
 
     /// Returns the same suites with these extended agent capabilities; see `vocabulary::challenge::extensions`.
     #[must_use]
     pub const fn with_extensions(self, extensions: u32) -> Self {
-        SuiteSet(self.0 | HAS_EXTENSIONS << 4, extensions)
+        SuiteSet(self.0 | HAS_EXTENSIONS << 4, extensions, self.2)
+    }
+
+    #[must_use]
+    pub const fn with_pins(self, pins: Pins) -> Self {
+        SuiteSet(self.0, self.1, pins)
+    }
+
+    #[must_use]
+    pub const fn pins(self) -> Pins {
+        self.2
     }
 
     #[must_use]
@@ -110,7 +129,7 @@ pub struct Header {
     /// Heartbeat: the session's epoch. Resume: the epoch resumed from. Hello: the generation of the newest session. Else zero.
     pub epoch: Epoch,
     pub sequence: Sequence,
-    /// Every sequence up to this one was answered.
+    /// Heartbeat: every sequence up to this one was answered. Hello, activation and resume: the [`Pins`].
     pub acked: Sequence,
     /// Log index of the last verdict that verified.
     pub seen: LogIndex,
@@ -127,7 +146,8 @@ impl Header {
     /// The header of a hello, an activation or a resume that announces these suites and capabilities.
     #[must_use]
     pub const fn offering(kind: MessageKind, device: DeviceId, offered: SuiteSet) -> Self {
-        Header { suite: offered.bits(), sequence: offered.extensions(), ..Header::new(kind, device) }
+        let acked = offered.pins().key_set as u32 | (offered.pins().bundle_version as u32) << 16;
+        Header { suite: offered.bits(), sequence: offered.extensions(), acked, ..Header::new(kind, device) }
     }
 
     /// The suites and capabilities that a hello, an activation or a resume announces.
@@ -137,7 +157,8 @@ impl Header {
         if offered.abilities() & HAS_EXTENSIONS == 0 {
             offered
         } else {
-            offered.with_extensions(self.sequence)
+            let pins = Pins { key_set: self.acked as u16, bundle_version: (self.acked >> 16) as u16 };
+            offered.with_extensions(self.sequence).with_pins(pins)
         }
     }
 

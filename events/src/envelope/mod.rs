@@ -33,7 +33,7 @@ pub use activation::{ActivationBody, ExporterSecret, PreparedActivation, seal_ac
 pub use answer::{
     Answer, GrantBody, open_activation_answer, open_resume_answer, seal_activation_answer, seal_resume_answer,
 };
-pub use header::{Header, MessageKind, PROTOCOL_VERSION, SuiteSet};
+pub use header::{Header, MessageKind, PROTOCOL_VERSION, Pins, SuiteSet};
 pub use heartbeat::{RequestDigest, content_digest};
 pub use receive::{GatedActivation, ReceivedActivation, TicketedActivation, VerifiedActivation};
 pub use refusal::Refusal;

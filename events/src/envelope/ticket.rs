@@ -12,7 +12,7 @@
 use super::EnvelopeError;
 use super::header::{Header, MessageKind, PROTOCOL_VERSION};
 use crate::ids::{DeviceId, Generation, LogIndex};
-use crate::keyring::{TicketKey, hmac_sha384_mac};
+use crate::keyring::{Keyring, TicketKey, hmac_sha384_mac};
 use crate::limits::TICKET_MILLIS_MAX;
 use crate::reader::Reader;
 use crate::time::Timestamp;
@@ -55,6 +55,15 @@ impl Ticket {
         let mac = ticket.mac(key).finalize().into_bytes();
         ticket.mac.copy_from_slice(&mac[..16]);
         ticket
+    }
+
+    /// The key with which to verify this ticket: the one that issued it, or else the active one.
+    #[must_use]
+    pub fn key_in<'a>(&self, keyring: &'a Keyring) -> &'a TicketKey {
+        let mut others = keyring.ticket_keys.iter().skip(1).map(|numbered| &numbered.key);
+        others
+            .find(|key| self.mac(key).verify_truncated_left(&self.mac).is_ok())
+            .unwrap_or(keyring.ticket_key())
     }
 
     /// `now` is the log time at the verifying node. A lagging node can underestimate a ticket's age, but never

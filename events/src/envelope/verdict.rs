@@ -13,7 +13,8 @@
 //!
 //! If there is no directive, its fields may carry an on-screen notice ([`crate::case_notice`]). For agents that support
 //! it, the notice's text may follow the body, zero-padded to hide its length. For agents with the corresponding
-//! extension, a [`ServiceNotice`] comes last if the device may not play.
+//! extension, a [`ServiceNotice`] follows if the device may not play. The version of a trust bundle that the agent
+//! lacks comes last.
 
 use super::EnvelopeError;
 use super::cipher::TAG_BYTES;
@@ -80,12 +81,14 @@ pub struct VerdictTrailer {
     /// The text of the case notice.
     pub words: Option<String>,
     pub service: Option<ServiceNotice>,
+    /// The version of the published trust bundle.
+    pub bundle_version: Option<u16>,
 }
 
 impl VerdictTrailer {
     #[must_use]
     pub const fn is_empty(&self) -> bool {
-        self.words.is_none() && self.service.is_none()
+        self.words.is_none() && self.service.is_none() && self.bundle_version.is_none()
     }
 }
 
@@ -124,6 +127,7 @@ impl SessionKeys {
             sealed.resize(BODY_BYTES + WORDS_BYTES_MAX, 0);
         }
         sealed.extend(trailer.service.into_iter().flat_map(ServiceNotice::encode));
+        sealed.extend(trailer.bundle_version.into_iter().flat_map(u16::to_le_bytes));
         let tag = self.down.seal_in_place(&nonce, &[&header, request.as_bytes()], &mut sealed);
         [&header[..], &sealed, &tag].concat()
     }
@@ -133,11 +137,14 @@ impl SessionKeys {
     pub fn verdict_trailer(&self, request: &RequestDigest, message: &[u8]) -> VerdictTrailer {
         let opened = (message.len() > VERDICT_BYTES).then(|| self.open_body(request, message).ok()).flatten();
         let trailer = opened.as_ref().and_then(|(_, plain)| plain.get(BODY_BYTES..)).unwrap_or_default();
+        let version = trailer.split_last_chunk().filter(|(rest, _)| TRAILER_LENGTHS.contains(&rest.len()));
+        let trailer = version.map_or(trailer, |(rest, _)| rest);
         let (words, service) = trailer.split_at_checked(WORDS_BYTES_MAX).unwrap_or((&[], trailer));
         let words = str::from_utf8(words).ok().map(|words| words.trim_end_matches('\0'));
         VerdictTrailer {
             words: words.filter(|words| is_plain_line(words)).map(ToOwned::to_owned),
             service: service.try_into().ok().and_then(ServiceNotice::decode),
+            bundle_version: version.map(|(_, bytes)| u16::from_le_bytes(*bytes)),
         }
     }
 
@@ -197,7 +204,8 @@ impl SessionKeys {
         message: &[u8],
     ) -> Result<(LogIndex, Vec<u8>), EnvelopeError> {
         let header = DownHeader::parse(message, MessageKind::Verdict)?;
-        if !TRAILER_LENGTHS.iter().any(|trailer| message.len() == VERDICT_BYTES + trailer) {
+        let mut lengths = TRAILER_LENGTHS.into_iter().flat_map(|length| [length, length + size_of::<u16>()]);
+        if !lengths.any(|trailer| message.len() == VERDICT_BYTES + trailer) {
             return Err(EnvelopeError::Malformed);
         }
         let (aad, sealed) = message.split_at(DownHeader::BYTES);
@@ -301,7 +309,7 @@ mod tests {
     fn notice_text_cannot_be_read_modified_truncated_or_moved_to_another_request() {
         let request = RequestDigest::of(b"request");
         let sealed = |words: &str| {
-            let trailer = VerdictTrailer { words: Some(words.to_owned()), service: None };
+            let trailer = VerdictTrailer { words: Some(words.to_owned()), ..Default::default() };
             keys().seal_verdict_with(&request, [8; 12], &body(), &trailer)
         };
         let message = sealed("Bitte rufen Sie uns an: Büro Süd");
@@ -324,7 +332,7 @@ mod tests {
         let request = RequestDigest::of(b"request");
         let service = ServiceNotice::decode([9, 3, 1, 0, 0, 0, 0, 0, 0, 0]);
         for words in [None, Some("Call us".to_owned())] {
-            let trailer = VerdictTrailer { words, service };
+            let trailer = VerdictTrailer { words, service, bundle_version: None };
             let mut message = keys().seal_verdict_with(&request, [8; 12], &body(), &trailer);
             assert_eq!(keys().open_verdict(&request, &message), Ok(body()));
             assert_eq!(keys().verdict_trailer(&request, &message), trailer);

@@ -1,7 +1,7 @@
-//! Secrets of the NATS auth callout. They are derived from the ticket key, which every keyring has and which never
-//! rotates.
+//! Secrets of the NATS auth callout. They are derived from the ticket key, and rotate with it, except for the key of
+//! network digests.
 
-use super::Keyring;
+use super::{Keyring, TicketKey};
 use crate::secret::derive;
 use zeroize::Zeroizing;
 
@@ -21,8 +21,19 @@ pub enum CalloutSecret {
 }
 
 impl Keyring {
+    /// The secret of the active ticket key.
     #[must_use]
     pub fn gate_secret(&self, which: CalloutSecret) -> Zeroizing<[u8; 32]> {
+        match (which, &self.history.network_key) {
+            (CalloutSecret::Networks, Some(key)) => key.clone(),
+            _ => self.ticket_key().callout_secret(which),
+        }
+    }
+}
+
+impl TicketKey {
+    #[must_use]
+    pub fn callout_secret(&self, which: CalloutSecret) -> Zeroizing<[u8; 32]> {
         let label: &[u8] = match which {
             CalloutSecret::Issuer => b"issuer",
             CalloutSecret::Sealing => b"sealing",
@@ -31,7 +42,7 @@ impl Keyring {
             CalloutSecret::Networks => b"networks",
         };
         let mut secret = Zeroizing::new([0; 32]);
-        derive(b"muster v1 gate", self.ticket_key.as_bytes(), &[label], &mut secret[..]);
+        derive(b"muster v1 gate", self.as_bytes(), &[label], &mut secret[..]);
         secret
     }
 }

@@ -1,7 +1,7 @@
 //! Secrets of authorizers. They are derived from the ticket key, so the keyring file needs no new entry, and a holder
 //! learns nothing about the keyring or about other key numbers.
 
-use super::Keyring;
+use super::TicketKey;
 use crate::secret::derive;
 use zeroize::Zeroizing;
 
@@ -14,7 +14,7 @@ pub enum AuthorizerSecret {
     Mac,
 }
 
-impl Keyring {
+impl TicketKey {
     #[must_use]
     pub fn authorizer_secret(&self, which: AuthorizerSecret, number: u64) -> Zeroizing<[u8; 32]> {
         let label: &[u8] = match which {
@@ -23,7 +23,7 @@ impl Keyring {
         };
         let mut secret = Zeroizing::new([0; 32]);
         let info = [&number.to_le_bytes()[..], label];
-        derive(b"muster v1 authorizer", self.ticket_key.as_bytes(), &info, &mut secret[..]);
+        derive(b"muster v1 authorizer", self.as_bytes(), &info, &mut secret[..]);
         if which == AuthorizerSecret::Signing {
             // Keeps the scalar below the order of the curve.
             secret[0] &= 0x7f;

@@ -8,14 +8,16 @@ mod authorizer;
 pub mod engine;
 mod file;
 pub mod hpke;
+mod key_set;
 pub mod rotation;
 
 pub use self::hpke::{HpkeError, HpkePublicKey, HpkeSecretKey, hpke_open, hpke_seal};
 pub use auth_callout::CalloutSecret;
 pub use authorizer::AuthorizerSecret;
 pub use file::KeyringError;
+pub use key_set::{KeyNumbers, KeySet};
 
-use crate::identity::key::{PublicKey, SigningKey};
+use crate::identity::key::PublicKey;
 use crate::ids::{ClusterId, CodeDigest, Epoch};
 use crate::license::code::ActivationCode;
 use crate::log::keys::{KeyEncryptionKey, SegmentKeys, SegmentKeysError};
@@ -25,6 +27,7 @@ use aes_gcm::aead::{Aead, KeyInit, Payload};
 use hmac::{Hmac, Mac};
 use rand_core::CryptoRng;
 use sha2::Sha384;
+use std::collections::BTreeMap;
 use zeroize::Zeroizing;
 
 secret_bytes!(
@@ -40,26 +43,37 @@ secret_bytes!(
     CodeKey, 32
 );
 
-/// A wrapping key and the number by which wrapped secrets name it.
+/// A key and its number.
 #[derive(Clone, Debug)]
-pub struct NumberedKey {
+pub struct NumberedKey<K = WrappingKey> {
     pub id: u32,
-    pub key: WrappingKey,
+    pub key: K,
 }
 
-/// All secrets that a node needs. Key lists are ordered newest first: the newest key encrypts, and any key can decrypt.
+/// All secrets that a node needs. The first key of each list is the active one, which encrypts and signs.
 #[derive(Clone, Debug)]
 pub struct Keyring {
     pub cluster: ClusterId,
-    pub cluster_keys: Vec<HpkeSecretKey>,
+    pub key_sets: Vec<KeySet>,
     pub import_keys: Vec<HpkeSecretKey>,
-    pub license_key: SigningKey,
-    pub checkpoint_key: SigningKey,
+
     pub device_keys: Vec<NumberedKey>,
     pub session_keys: Vec<NumberedKey>,
     pub segment_keys: Vec<NumberedKey>,
-    pub ticket_key: TicketKey,
+    pub ticket_keys: Vec<NumberedKey<TicketKey>>,
     pub code_key: CodeKey,
+    pub history: KeyHistory,
+}
+
+/// What outlasts the keys that it is about.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KeyHistory {
+    /// Derived from the first ticket key, and stored when that is rotated.
+    network_key: Option<Zeroizing<[u8; 32]>>,
+    /// By key set.
+    retired_checkpoint_keys: BTreeMap<u32, PublicKey>,
+    /// The highest stolen number of each list.
+    stolen_through: BTreeMap<rotation::KeyList, u32>,
 }
 
 /// The public information that agents and stations pin for a cluster.
@@ -97,17 +111,17 @@ impl Keyring {
     /// Generates the keys of a new cluster.
     pub fn generate(rng: &mut impl CryptoRng, cluster: ClusterId) -> Self {
         let numbered = |rng: &mut _| vec![NumberedKey { id: 1, key: WrappingKey::generate(rng) }];
+        let activation = HpkeSecretKey::generate(1, rng);
         Keyring {
             cluster,
-            cluster_keys: vec![HpkeSecretKey::generate(1, rng)],
             import_keys: vec![HpkeSecretKey::generate(1, rng)],
-            license_key: SigningKey::generate(rng),
-            checkpoint_key: SigningKey::generate(rng),
+            key_sets: vec![KeySet::generate(activation, rng)],
             device_keys: numbered(rng),
             session_keys: numbered(rng),
             segment_keys: numbered(rng),
-            ticket_key: TicketKey::generate(rng),
+            ticket_keys: vec![NumberedKey { id: 1, key: TicketKey::generate(rng) }],
             code_key: CodeKey::generate(rng),
+            history: KeyHistory::default(),
         }
     }
 
@@ -115,16 +129,22 @@ impl Keyring {
     pub fn public(&self) -> ClusterPublic {
         ClusterPublic {
             cluster: self.cluster,
-            cluster_key: self.cluster_keys[0].public(),
+            cluster_key: self.key_sets[0].activation.public(),
             import_key: self.import_keys[0].public(),
-            license_key: self.license_key.public(),
-            checkpoint_key: self.checkpoint_key.public(),
+            license_key: self.license_key().public(),
+            checkpoint_key: self.checkpoint_key().public(),
         }
+    }
+
+    /// The active ticket key.
+    #[must_use]
+    pub fn ticket_key(&self) -> &TicketKey {
+        &self.ticket_keys[0].key
     }
 
     #[must_use]
     pub fn cluster_key(&self, id: u32) -> Option<&HpkeSecretKey> {
-        self.cluster_keys.iter().find(|key| key.id() == id)
+        self.key_set(id).map(|set| &set.activation)
     }
 
     #[must_use]
@@ -188,12 +208,18 @@ impl Keyring {
     }
 
     /// Derives the code with this number for a request. The same `request` gives the same code, so it must be
-    /// unguessable.
+    /// unguessable. Returns `None` if the keyring lacks that ticket key.
+    ///
+    /// The code key does not rotate, so it derives codes only in place of the first ticket key.
     #[must_use]
-    pub fn made_code(&self, request: &[u8; 32], number: u32) -> ActivationCode {
+    pub fn made_code(&self, ticket_key: u32, request: &[u8; 32], number: u32) -> Option<ActivationCode> {
+        let key = match ticket_key {
+            1 => self.code_key.as_bytes(),
+            _ => self.ticket_keys.iter().find(|key| key.id == ticket_key)?.key.as_bytes(),
+        };
         let parts: [&[u8]; 3] = [b"muster v1 made code", request, &number.to_le_bytes()];
-        let tag = Zeroizing::new(hmac_sha384(self.code_key.as_bytes(), &parts));
-        ActivationCode::of_random(&std::array::from_fn(|i| tag[i]))
+        let tag = Zeroizing::new(hmac_sha384(key, &parts));
+        Some(ActivationCode::of_random(&std::array::from_fn(|i| tag[i])))
     }
 
     fn keys_for(&self, purpose: Purpose) -> &[NumberedKey] {
@@ -284,7 +310,8 @@ mod tests {
         let error = Keyring::from_json(&with_more).unwrap_err().to_string();
         assert!(error.contains("colour"), "{error}");
         assert!(
-            !format!("{keyring:?}").contains(&data_encoding::HEXLOWER.encode(keyring.ticket_key.as_bytes()))
+            !format!("{keyring:?}")
+                .contains(&data_encoding::HEXLOWER.encode(keyring.ticket_key().as_bytes()))
         );
     }
 

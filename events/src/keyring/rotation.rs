@@ -1,19 +1,20 @@
-//! Rotates key-encryption keys without re-encrypting data.
+//! Rotates keys without re-encrypting data.
 //!
 //! ```text
-//!   stage    appends a new key: every node that has the file can decrypt with it, but none encrypts with it
-//!   promote  moves it to the front: it now encrypts, and the others only decrypt
+//!   stage    appends a new key: every node that has the file accepts it, but none encrypts or signs with it
+//!   promote  moves it to the front: it is now active, and the others are still accepted
 //!   retire   removes an old key, which is destroyed once its last copy is deleted
 //! ```
 //!
-//! Between two steps, every node must get the file and restart. Otherwise one node could encrypt data that another
-//! cannot decrypt yet.
+//! Between two steps, every node must get the keyring. Otherwise one node could encrypt data that another cannot
+//! decrypt yet.
 
-use super::{Keyring, NumberedKey, WrappingKey};
+use super::{CalloutSecret, HpkeSecretKey, KeyNumbers, KeySet, Keyring, NumberedKey, TicketKey, WrappingKey};
 use rand_core::CryptoRng;
 
-/// The lists of key-encryption keys.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The lists of keys that rotate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum KeyList {
     /// Wraps devices' pre-shared keys and lots' tamper keys in events.
     Device,
@@ -21,6 +22,12 @@ pub enum KeyList {
     Session,
     /// Derives the keys of segments and snapshots at rest.
     Segment,
+    /// The [`KeySet`]s.
+    Cluster,
+    /// Decrypts manifests.
+    Import,
+    /// Authenticates tickets, and derives the secrets of the auth callout and of authorizers.
+    Ticket,
 }
 
 /// Why a rotation step was rejected.
@@ -32,7 +39,7 @@ pub enum RotationError {
     NothingStaged,
     #[error("the list has no key {0}")]
     Unknown(u32),
-    #[error("key {0} encrypts new data; stage and promote another one first")]
+    #[error("key {0} is active; stage and promote another one first")]
     InUse(u32),
     #[error("key {0} encrypts log history, which would become unreadable")]
     History(u32),
@@ -41,7 +48,16 @@ pub enum RotationError {
 }
 
 impl KeyList {
-    pub const ALL: [KeyList; 3] = [KeyList::Device, KeyList::Session, KeyList::Segment];
+    /// The key-encryption keys, without which stored data is unreadable.
+    pub const WRAPPING: [KeyList; 3] = [KeyList::Device, KeyList::Session, KeyList::Segment];
+    pub const ALL: [KeyList; 6] = [
+        KeyList::Device,
+        KeyList::Session,
+        KeyList::Segment,
+        KeyList::Cluster,
+        KeyList::Import,
+        KeyList::Ticket,
+    ];
 
     #[must_use]
     pub const fn as_str(self) -> &'static str {
@@ -49,74 +65,114 @@ impl KeyList {
             KeyList::Device => "device",
             KeyList::Session => "session",
             KeyList::Segment => "segment",
+            KeyList::Cluster => "cluster",
+            KeyList::Import => "import",
+            KeyList::Ticket => "ticket",
         }
     }
 }
 
 impl Keyring {
-    /// Returns the numbers of a list's keys, with the active (encrypting) key first, and the number of the staged key,
-    /// if any.
+    /// Returns the numbers of a list's keys, with the active key first, and the number of the staged key, if any.
     #[must_use]
     pub fn key_numbers(&self, list: KeyList) -> (Vec<u32>, Option<u32>) {
-        let keys = self.list(list);
-        (keys.iter().map(|key| key.id).collect(), staged(keys))
+        let numbers: Vec<_> = match list {
+            KeyList::Device => self.device_keys.iter().map(|key| key.id).collect(),
+            KeyList::Session => self.session_keys.iter().map(|key| key.id).collect(),
+            KeyList::Segment => self.segment_keys.iter().map(|key| key.id).collect(),
+            KeyList::Cluster => self.key_sets.iter().map(KeySet::number).collect(),
+            KeyList::Import => self.import_keys.iter().map(HpkeSecretKey::id).collect(),
+            KeyList::Ticket => self.ticket_keys.iter().map(|key| key.id).collect(),
+        };
+        // A staged key is last in its list, newer than the active key, and not stolen.
+        let staged = numbers.last().copied().filter(|last| *last > numbers[0].max(self.stolen_through(list)));
+        (numbers, staged)
     }
 
-    /// Adds a decrypt-only key, and returns its number.
+    #[must_use]
+    pub fn progress(&self, list: KeyList) -> KeyNumbers {
+        let (numbers, staged) = self.key_numbers(list);
+        let active = numbers[0];
+        let oldest = numbers.into_iter().fold(active, u32::min);
+        KeyNumbers {
+            oldest,
+            active,
+            newest: staged.unwrap_or(active),
+            stolen_through: self.stolen_through(list),
+        }
+    }
+
+    /// The highest stolen number of a list, or 0.
+    #[must_use]
+    pub fn stolen_through(&self, list: KeyList) -> u32 {
+        self.history.stolen_through.get(&list).copied().unwrap_or(0)
+    }
+
+    /// Records every key as stolen, including staged ones, which can then no longer be promoted.
+    pub fn declare_stolen(&mut self) {
+        self.history.stolen_through = KeyList::ALL.map(|list| (list, self.highest_number(list))).into();
+    }
+
+    fn highest_number(&self, list: KeyList) -> u32 {
+        self.key_numbers(list).0.into_iter().fold(self.stolen_through(list), u32::max)
+    }
+
+    /// Adds a key that is accepted but not active, and returns its number.
     pub fn stage(&mut self, list: KeyList, rng: &mut impl CryptoRng) -> Result<u32, RotationError> {
-        let keys = self.list_mut(list);
-        if let Some(id) = staged(keys) {
+        if let Some(id) = self.key_numbers(list).1 {
             return Err(RotationError::Staged(id));
         }
-        let highest = keys.iter().map(|key| key.id).max().unwrap_or(0);
-        let id = highest.checked_add(1).ok_or(RotationError::Exhausted)?;
-        keys.push(NumberedKey { id, key: WrappingKey::generate(rng) });
+        let id = self.highest_number(list).checked_add(1).ok_or(RotationError::Exhausted)?;
+        let mut wrapping = || NumberedKey { id, key: WrappingKey::generate(rng) };
+        match list {
+            KeyList::Device => self.device_keys.push(wrapping()),
+            KeyList::Session => self.session_keys.push(wrapping()),
+            KeyList::Segment => self.segment_keys.push(wrapping()),
+            KeyList::Cluster if id > u16::MAX.into() => return Err(RotationError::Exhausted),
+            KeyList::Cluster => self.key_sets.push(KeySet::generate(HpkeSecretKey::generate(id, rng), rng)),
+            KeyList::Import => self.import_keys.push(HpkeSecretKey::generate(id, rng)),
+            KeyList::Ticket => self.ticket_keys.push(NumberedKey { id, key: TicketKey::generate(rng) }),
+        }
         Ok(id)
     }
 
     /// Makes the staged key the active one, and returns its number.
     pub fn promote(&mut self, list: KeyList) -> Result<u32, RotationError> {
-        let keys = self.list_mut(list);
-        let id = staged(keys).ok_or(RotationError::NothingStaged)?;
-        keys.rotate_right(1);
+        let id = self.key_numbers(list).1.ok_or(RotationError::NothingStaged)?;
+        match list {
+            KeyList::Device => self.device_keys.rotate_right(1),
+            KeyList::Session => self.session_keys.rotate_right(1),
+            KeyList::Segment => self.segment_keys.rotate_right(1),
+            KeyList::Cluster => self.key_sets.rotate_right(1),
+            KeyList::Import => self.import_keys.rotate_right(1),
+            KeyList::Ticket => {
+                self.history.network_key = Some(self.gate_secret(CalloutSecret::Networks));
+                self.ticket_keys.rotate_right(1);
+            }
+        }
         Ok(id)
     }
 
     /// Removes a key.
     pub fn retire(&mut self, list: KeyList, id: u32) -> Result<(), RotationError> {
-        let keys = self.list_mut(list);
-        let at = keys.iter().position(|key| key.id == id).ok_or(RotationError::Unknown(id))?;
-        if at == 0 {
-            return Err(RotationError::InUse(id));
+        let (numbers, staged) = self.key_numbers(list);
+        let at = numbers.iter().position(|number| *number == id).ok_or(RotationError::Unknown(id))?;
+        let was_used = staged != Some(id);
+        match list {
+            _ if at == 0 => return Err(RotationError::InUse(id)),
+            KeyList::Segment if was_used => return Err(RotationError::History(id)),
+            KeyList::Segment => drop(self.segment_keys.remove(at)),
+            KeyList::Device => drop(self.device_keys.remove(at)),
+            KeyList::Session => drop(self.session_keys.remove(at)),
+            KeyList::Import => drop(self.import_keys.remove(at)),
+            KeyList::Ticket => drop(self.ticket_keys.remove(at)),
+            KeyList::Cluster => {
+                let public = self.key_sets.remove(at).checkpoint.public();
+                self.history.retired_checkpoint_keys.extend(was_used.then_some((id, public)));
+            }
         }
-        if list == KeyList::Segment && staged(keys) != Some(id) {
-            return Err(RotationError::History(id));
-        }
-        keys.remove(at);
         Ok(())
     }
-
-    fn list(&self, list: KeyList) -> &Vec<NumberedKey> {
-        match list {
-            KeyList::Device => &self.device_keys,
-            KeyList::Session => &self.session_keys,
-            KeyList::Segment => &self.segment_keys,
-        }
-    }
-
-    fn list_mut(&mut self, list: KeyList) -> &mut Vec<NumberedKey> {
-        match list {
-            KeyList::Device => &mut self.device_keys,
-            KeyList::Session => &mut self.session_keys,
-            KeyList::Segment => &mut self.segment_keys,
-        }
-    }
-}
-
-/// A staged key is last in its list, and newer than the active key.
-fn staged(keys: &[NumberedKey]) -> Option<u32> {
-    let (seals, last) = (keys.first()?, keys.last()?);
-    (last.id > seals.id).then_some(last.id)
 }
 
 #[cfg(test)]
@@ -183,5 +239,40 @@ mod tests {
         keyring.stage(KeyList::Segment, &mut UnwrapErr(SysRng)).unwrap();
         assert_eq!(keyring.retire(KeyList::Segment, 2), Ok(()));
         assert_eq!(keyring.key_numbers(KeyList::Segment), (vec![1], None));
+    }
+
+    #[test]
+    fn after_a_theft_only_network_digests_and_old_checkpoint_keys_remain() {
+        let mut keyring = keyring();
+        keyring.stage(KeyList::Cluster, &mut UnwrapErr(SysRng)).unwrap();
+        let stolen = keyring.clone();
+        keyring.declare_stolen();
+        assert_eq!(keyring.promote(KeyList::Cluster), Err(RotationError::NothingStaged));
+        for list in [KeyList::Cluster, KeyList::Ticket] {
+            keyring.stage(list, &mut UnwrapErr(SysRng)).unwrap();
+            keyring.promote(list).unwrap();
+            stolen.key_numbers(list).0.into_iter().for_each(|id| keyring.retire(list, id).unwrap());
+        }
+        let keyring = Keyring::from_json(&keyring.to_json()).unwrap();
+        assert_eq!(
+            keyring.progress(KeyList::Cluster),
+            KeyNumbers { oldest: 3, active: 3, newest: 3, stolen_through: 2 }
+        );
+        assert_eq!(keyring.checkpoint_keys()[&1], stolen.checkpoint_key().public());
+        assert_ne!(keyring.public().license_key, stolen.public().license_key);
+        let is_same = |secret| keyring.gate_secret(secret) == stolen.gate_secret(secret);
+        assert_eq!([CalloutSecret::Networks, CalloutSecret::Issuer].map(is_same), [true, false]);
+    }
+
+    #[test]
+    fn the_file_keeps_its_released_format_until_a_key_set_or_ticket_key_rotates() {
+        for list in KeyList::ALL {
+            let mut keyring = keyring();
+            keyring.stage(list, &mut UnwrapErr(SysRng)).unwrap();
+            let file: serde_json::Value = serde_json::from_str(&keyring.to_json()).unwrap();
+            let is_released = file["format"] == 1 && file.as_object().unwrap().len() == 11;
+            assert_eq!(is_released, !matches!(list, KeyList::Cluster | KeyList::Ticket));
+            assert_eq!(Keyring::from_json(&keyring.to_json()).unwrap().to_json(), keyring.to_json());
+        }
     }
 }

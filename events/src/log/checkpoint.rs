@@ -62,6 +62,8 @@ pub enum CheckpointError {
     UnknownKey,
     #[error("the checkpoint's signature is invalid")]
     Signature,
+    #[error("the checkpoint was logged after its key set ({0}) was retired")]
+    Retired(u32),
 }
 
 impl Checkpoint {
@@ -92,8 +94,17 @@ impl Checkpoint {
     /// The note with this signature of `key`, which is not verified.
     #[must_use]
     pub fn note(&self, signature: &[u8], key: &PublicKey) -> String {
+        self.note_of_any(signature, std::iter::once(key))
+    }
+
+    pub(super) fn note_of_any<'a>(
+        &self,
+        signature: &[u8],
+        mut keys: impl Iterator<Item = &'a PublicKey>,
+    ) -> String {
         let newest = self.newest_origin();
-        let is_old = newest != Origin::Cluster && self.holds(Origin::Cluster, signature, key).is_ok();
+        let is_old =
+            newest != Origin::Cluster && keys.any(|key| self.holds(Origin::Cluster, signature, key).is_ok());
         self.note_under(if is_old { Origin::Cluster } else { newest }, signature)
     }
 

@@ -14,7 +14,7 @@
 //!   recent.rs      a frontier that also provides the roots of recent tree sizes
 //!   proof.rs       inclusion and consistency proofs
 //!   prover.rs      builds such proofs; proof_file.rs writes and verifies them as text
-//!   checkpoint.rs  a signed tree head
+//!   checkpoint.rs  a signed tree head; checkpoint_keys.rs verifies it across key rotations
 //!   takeover.rs    the identity of a history, and the statement that it replaces others
 //!   leaf.rs        the encoding of a committed entry as a leaf
 //! ```
@@ -22,6 +22,7 @@
 //! Numbers are little endian. All offsets and lengths are in bytes.
 
 pub mod checkpoint;
+pub mod checkpoint_keys;
 pub mod compact_range;
 pub mod frame;
 pub mod hard_state;

@@ -14,7 +14,7 @@ use crate::limits::{UPDATE_KIND_BYTES_MAX, UPDATE_OFFER_BYTES_MAX, UPDATE_URL_BY
 use crate::reader::{LengthError, Reader};
 use crate::time::Timestamp;
 
-/// Signs only offers; should be kept offline.
+/// Signs offers and trust bundles; should be kept offline.
 pub type UpdateKey = SigningKey;
 
 const VERSION: u8 = 1;

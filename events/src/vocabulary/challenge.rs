@@ -47,6 +47,8 @@ pub mod extensions {
     pub const READS_RESTORE_NOTICES: u32 = 1;
     /// It reads verdicts that end with a service notice.
     pub const READS_SERVICE_NOTICES: u32 = 2;
+    /// It accepts trust bundles, and reads verdicts that end with the published version.
+    pub const READS_TRUST_BUNDLES: u32 = 4;
     /// A hardware key signed the request. Only the log has this bit: a node sets it, and ignores it in a header.
     pub const SIGNED_IN_HARDWARE: u32 = 8;
     /// This hello is a status request.
@@ -57,6 +59,8 @@ pub mod extensions {
     pub const READS_REFUSAL_PROOFS: u32 = 1 << 18;
     /// It reads grants that end with the license's end date.
     pub const READS_LICENSE_END: u32 = 1 << 19;
+    /// This hello asks for the trust bundle.
+    pub const REQUESTS_BUNDLE: u32 = 1 << 20;
 
     /// Whether the logged abilities include this extension. The log stores only the first four extensions.
     #[must_use]

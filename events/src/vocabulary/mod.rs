@@ -19,6 +19,7 @@ pub mod description;
 pub mod flag;
 pub mod hardware_key;
 pub mod heartbeat;
+pub mod keys;
 mod level;
 pub mod license;
 pub mod naming;
@@ -57,6 +58,7 @@ pub use hardware_key::{
     HardwareKeyReplaced, HardwareKeyUnbound,
 };
 pub use heartbeat::{HeartbeatObserved, SpoolDrained};
+pub use keys::{BundleVersionSeen, KeyringChanged, TrustBundlePublished};
 pub use license::{
     CodeReplaced, CodeVoided, CodesIssued, LicenseCancelled, LicenseReissued, LicenseRenewed, LicenseResumed,
     LicenseSuspended, LicenseTokenRecalled, LicenseTransferred, SaleVoided,
@@ -276,6 +278,9 @@ vocabulary! {
     158 => PlanSelected since 13,
     159 => OwnerConfirmed since 13,
     160 => HardwareKeyReplaced since 13,
+    161 => KeyringChanged since 13,
+    162 => TrustBundlePublished since 13,
+    163 => BundleVersionSeen since 13,
     old:
 }
 

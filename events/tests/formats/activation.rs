@@ -29,7 +29,7 @@ impl World {
     }
 
     fn ticket(&self) -> Ticket {
-        Ticket::issue(&self.keyring.ticket_key, 1, [4; 16], 17, NOW)
+        Ticket::issue(self.keyring.ticket_key(), 1, [4; 16], 17, NOW)
     }
 
     fn body(&self) -> ActivationBody {
@@ -63,7 +63,7 @@ impl World {
 
     fn gate<'a>(&self, message: &'a [u8]) -> Result<GatedActivation<'a>, EnvelopeError> {
         let received = ReceivedActivation::parse(message)?;
-        received.check_ticket(&self.keyring.ticket_key, 1, NOW)?.check_mac(&self.seed.pre_shared_key())
+        received.check_ticket(self.keyring.ticket_key(), 1, NOW)?.check_mac(&self.seed.pre_shared_key())
     }
 
     fn public(&self) -> PublicKey {
@@ -114,7 +114,7 @@ fn the_signature_covers_the_original_ticket_and_not_a_renewed_one() {
     let open = |message: &[u8]| world.gate(message).unwrap().open(&world.keyring, &world.public()).unwrap();
     let verified = open(&sealed.message);
     assert!(verified.body.is_signed_over(&verified.ticket));
-    let later = Ticket::issue(&world.keyring.ticket_key, 1, [5; 16], 18, NOW);
+    let later = Ticket::issue(world.keyring.ticket_key(), 1, [5; 16], 18, NOW);
     let device = world.public().device_id();
     let renewed = sealed.with_ticket(&world.seed.pre_shared_key(), device, &later).unwrap();
     let verified = open(&renewed.message);
@@ -146,7 +146,7 @@ fn rule_1_an_activation_with_a_stale_or_foreign_ticket_stops_at_the_ticket() {
     let sealed = world.seal(&world.body());
     let refuse = |generation, now| {
         let received = ReceivedActivation::parse(&sealed.message).unwrap();
-        received.check_ticket(&world.keyring.ticket_key, generation, now).unwrap_err()
+        received.check_ticket(world.keyring.ticket_key(), generation, now).unwrap_err()
     };
     assert_eq!(refuse(1, NOW.plus_millis(60_001)), EnvelopeError::Ticket(TicketError::Expired));
     assert_eq!(refuse(2, NOW), EnvelopeError::Ticket(TicketError::Generation));
@@ -156,7 +156,7 @@ fn rule_1_an_activation_with_a_stale_or_foreign_ticket_stops_at_the_ticket() {
 fn rule_18_a_renewed_ticket_keeps_the_sealed_activation_as_it_was() {
     let world = World::new();
     let sealed = world.seal(&world.body());
-    let later = Ticket::issue(&world.keyring.ticket_key, 1, [9; 16], 99, NOW);
+    let later = Ticket::issue(world.keyring.ticket_key(), 1, [9; 16], 99, NOW);
     let renewed =
         sealed.with_ticket(&world.seed.pre_shared_key(), world.public().device_id(), &later).unwrap();
     assert_ne!(renewed.message, sealed.message);

@@ -12,5 +12,6 @@ mod hardware_key_vectors;
 mod hpke_cross;
 mod protocol_document;
 mod samples;
+mod trust_bundle;
 mod update_vectors;
 mod wycheproof;

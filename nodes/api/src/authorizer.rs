@@ -2,6 +2,7 @@
 
 use super::Base64;
 use events::ids::{ClusterId, DeviceId, LicenseId, LogIndex};
+use events::keyring::KeyNumbers;
 use events::time::Timestamp;
 use projector::view::{LostPeriod, ServiceReason};
 use serde::{Deserialize, Serialize};
@@ -20,8 +21,15 @@ pub struct AuthorizerKeys {
     pub cluster: ClusterId,
     /// Changes with each rotation; see `keys_version` in the feed.
     pub version: LogIndex,
-    /// The key that verifies license tokens: an uncompressed P-384 point.
+    /// The oldest key in `license_keys`, for clients that support only one.
     pub license_key: Base64,
+    /// Every key that verifies license tokens, with the active one first. Omitted by nodes before 0.3.0.
+    #[serde(default)]
+    pub license_keys: Vec<LicenseKey>,
+    #[serde(default)]
+    pub key_sets: KeyNumbers,
+    #[serde(default)]
+    pub ticket_keys: KeyNumbers,
     /// The P-256 private scalar of the first key in `keys`.
     pub signing_key: Base64,
     /// The current signing key, the next signing key, and previous keys that are still valid for verification.
@@ -29,7 +37,17 @@ pub struct AuthorizerKeys {
 }
 
 #[derive(Clone, Serialize, Deserialize, ToSchema)]
+pub struct LicenseKey {
+    pub key_set: u32,
+    /// An uncompressed P-384 point.
+    pub public_key: Base64,
+}
+
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
 pub struct AuthorizerKey {
+    /// The number of the ticket key from which it is derived. Omitted by nodes before 0.3.0, which have only key 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ticket_key: Option<u32>,
     /// An uncompressed P-256 point.
     pub public_key: Base64,
     /// The HMAC-SHA256 key for nonces and token ids.

@@ -28,6 +28,12 @@ pub struct AuthorizerStatus {
     /// Must increase with each report of an instance.
     pub uptime_ms: u64,
     pub requests: AuthorizerRequests,
+    /// The newest key set whose license tokens it accepts; null until it has keys.
+    #[serde(default)]
+    pub key_set: Option<u32>,
+    /// The newest ticket key whose access tokens it accepts; null until it has keys.
+    #[serde(default)]
+    pub ticket_key: Option<u32>,
     /// True in the last report before a clean shutdown, which removes the authorizer from the list.
     #[serde(default)]
     pub stopping: bool,
@@ -62,6 +68,12 @@ pub struct AuthorizerView {
     /// As of its last report.
     pub uptime_seconds: Option<u64>,
     pub requests: Option<AuthorizerRequests>,
+    /// The newest key set whose license tokens it accepts. Version 0.2.0 reports none, and accepts only the oldest.
+    #[serde(default)]
+    pub key_set: Option<u32>,
+    /// The newest ticket key whose access tokens it accepts.
+    #[serde(default)]
+    pub ticket_key: Option<u32>,
 }
 
 impl AuthorizerStatus {

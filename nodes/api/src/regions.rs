@@ -38,4 +38,7 @@ pub struct NatsView {
     /// True if the server is in another region, because none in the node's own region is usable.
     #[serde(default)]
     pub is_far: bool,
+    /// Absent without NATS auth callout.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ticket_keys: Option<crate::TicketKeyUse>,
 }

@@ -6,6 +6,10 @@ use sha2::{Digest, Sha256};
 use std::fmt::Display;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// A digest that no files have.
+const NOT_READ: [u8; 32] = [0; 32];
 
 /// The value is rebuilt when the content of one of its files changes. While the files are unusable, for example between
 /// writing a certificate and writing its key, the last value is kept.
@@ -15,6 +19,7 @@ pub struct Reloadable<T> {
     make: Arc<dyn Fn() -> Result<T, String> + Send + Sync>,
     /// The digest of the files at the last check, and the last value.
     last: Arc<Mutex<([u8; 32], T)>>,
+    checked: Arc<Mutex<Instant>>,
 }
 
 impl<T: Clone> Reloadable<T> {
@@ -25,8 +30,42 @@ impl<T: Clone> Reloadable<T> {
     ) -> Result<Self, E> {
         let files: Arc<[PathBuf]> = files.into_iter().collect();
         // Compute the digest first, so that a change between the two steps is detected at the next check.
-        let last = Arc::new(Mutex::new((digest_of(&files), make()?)));
-        Ok(Reloadable { files, make: Arc::new(move || make().map_err(|error| format!("{error:#}"))), last })
+        let last = (digest_of(&files), make()?);
+        Ok(Reloadable::new(files, last, make))
+    }
+
+    /// For a value that was read earlier. The files may have changed since, so the first check reads them again.
+    pub fn starting_with<E: Display>(
+        value: T,
+        files: Vec<PathBuf>,
+        make: impl Fn() -> Result<T, E> + Send + Sync + 'static,
+    ) -> Self {
+        Reloadable::new(files.into(), (NOT_READ, value), make)
+    }
+
+    fn new<E: Display>(
+        files: Arc<[PathBuf]>,
+        last: ([u8; 32], T),
+        make: impl Fn() -> Result<T, E> + Send + Sync + 'static,
+    ) -> Self {
+        Reloadable {
+            files,
+            make: Arc::new(move || make().map_err(|error| format!("{error:#}"))),
+            last: Arc::new(Mutex::new(last)),
+            checked: Arc::new(Mutex::new(Instant::now())),
+        }
+    }
+
+    /// Like [`Reloadable::current`], for frequent callers: it reads the files at most once a second.
+    #[must_use]
+    pub fn recent(&self) -> T {
+        let mut checked = self.checked.lock();
+        if checked.elapsed() < Duration::from_secs(1) {
+            return self.last.lock().1.clone();
+        }
+        *checked = Instant::now();
+        drop(checked);
+        self.current()
     }
 
     /// The value as the files are now.
@@ -35,8 +74,9 @@ impl<T: Clone> Reloadable<T> {
         let digest = digest_of(&self.files);
         let mut last = self.last.lock();
         if last.0 != digest {
-            last.0 = digest;
+            let before = std::mem::replace(&mut last.0, digest);
             match (self.make)() {
+                Ok(value) if before == NOT_READ => last.1 = value,
                 Ok(value) => {
                     tracing::info!(files = ?self.files, "reloaded the changed files");
                     last.1 = value;

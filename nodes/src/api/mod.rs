@@ -58,10 +58,10 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum_server::Handle;
 use events::ids::LogIndex;
-use events::keyring::Keyring;
 use http::limits::PermitPools;
 use nodes_api::health_issues::Finding;
 use nodes_common::entropy::Entropy;
+use nodes_common::shared_keyring::SharedKeyring;
 use nodes_storage::disk_space::DiskSpace;
 use nodes_storage::node_history::NodeHistory;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -88,7 +88,7 @@ pub struct ApiDeps {
     pub roster: Arc<Roster>,
     pub projector: SharedProjector,
     pub proposer: Proposer,
-    pub keyring: Arc<Keyring>,
+    pub keyring: SharedKeyring,
     pub entropy: Arc<dyn Entropy>,
     pub transport: Arc<dyn PeerTransport>,
     pub reports: watch::Receiver<Arc<PeerReports>>,
@@ -134,6 +134,7 @@ struct ApiState {
 
 struct StateInner {
     deps: ApiDeps,
+    tokens: auth::tokens::Tokens,
     counters: ApiCounters,
     places: PermitPools,
     census: monitoring::census::Census,
@@ -248,6 +249,7 @@ impl ApiServer {
         let stopping = CancellationToken::new();
         let (counters, draining) = (ApiCounters::default(), Arc::<AtomicBool>::default());
         let inner = StateInner {
+            tokens: auth::tokens::Tokens::of(&deps.config.api),
             deps,
             counters,
             places,

@@ -1,6 +1,6 @@
 //! The route table: each route's required permission, its limits, and its entry in the OpenAPI document.
 
-use super::admin::{cluster, heartbeat_interval, members, takeover};
+use super::admin::{cluster, heartbeat_interval, members, takeover, trust};
 use super::auth::access::Requirement;
 use super::auth::{access, audit, logins};
 use super::authorizer::{feed, keys, presence, usage};
@@ -138,7 +138,11 @@ fn plain_groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
         (Right::Authorize, Bounds::Small, group![keys::show, presence::report]),
         (Right::Authorize, Bounds::UsageReports, group![usage::report]),
         (Right::Identify, Bounds::Small, group![logins::me, logins::name_account]),
-        (Right::Read, Bounds::Small, group![audit::list, logins::list, logins::access]),
+        (
+            Right::Read,
+            Bounds::Small,
+            group![audit::list, logins::list, logins::access, trust::status, trust::outdated],
+        ),
         // A command that reduces a device's service also requires `Right::Operate`.
         (
             Right::Assist,
@@ -249,6 +253,7 @@ fn plain_groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
                 cluster::snapshot,
                 cluster::keys,
                 heartbeat_interval::set,
+                trust::publish,
                 keys::rotate,
                 logins::revoke,
                 logins::restore,

@@ -1,11 +1,11 @@
 //! Handles one auth callout request: decrypts it, authenticates the client, and returns an encrypted grant.
 
-use super::callout::{CalloutError, Grant, NONCE_BYTES, ServerBox};
+use super::accepted_keys::AcceptedKeys;
+use super::callout::{CalloutError, Grant, NONCE_BYTES};
 use super::counters::CalloutCounters;
 use super::judge::judge;
-use super::keys::CalloutKeys;
 use super::networks::{NetworkKey, RecentLogins};
-use super::source_password::SourcePasswords;
+use super::rotation::PasswordLogins;
 use crate::shared_projector::SharedProjector;
 use async_nats::{Message, Subject};
 use bytes::Bytes;
@@ -13,8 +13,9 @@ use events::ids::RegionName;
 use nodes_api::health_issues::GATE_FAILS;
 use nodes_common::clock::Clock;
 use nodes_common::entropy::Entropy;
+use nodes_common::shared_keyring::SharedKeyring;
 use parking_lot::Mutex;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,17 +27,17 @@ const CLOCK_SLACK_SECONDS: i64 = 10;
 /// Grants last a day, so that they outlive a loss of quorum. A jitter of 25% either way keeps them from expiring all at
 /// once.
 const GRANT_SECONDS: u64 = 86_400;
+/// For a password of an inactive ticket key. This bounds how long the connection outlives the key if the node that
+/// admitted it has restarted, and so cannot close it.
+const OLD_PASSWORD_GRANT_SECONDS: u64 = 3_600;
 
 /// The health issue clears after this time, because nothing signals that a server's configuration was fixed.
 const FAILS_FOR: Duration = Duration::from_secs(10);
 
-/// The number of servers whose ciphers are cached. Restarted servers leave stale entries, so the oldest is evicted.
-const SERVERS_MAX: usize = 64;
-
 /// Admits clients. A call takes a fraction of a millisecond and never blocks, so any thread may make it.
 pub struct Admission {
-    pub keys: CalloutKeys,
-    pub passwords: SourcePasswords,
+    pub keyring: SharedKeyring,
+    pub keys: Mutex<Arc<AcceptedKeys>>,
     pub projector: SharedProjector,
     pub clock: Arc<dyn Clock>,
     pub entropy: Arc<dyn Entropy>,
@@ -45,7 +46,7 @@ pub struct Admission {
     pub counters: Arc<CalloutCounters>,
     pub network_key: Arc<NetworkKey>,
     pub recent_logins: Arc<RecentLogins>,
-    pub servers: Mutex<VecDeque<Arc<ServerBox>>>,
+    pub password_logins: Arc<Mutex<PasswordLogins>>,
 }
 
 impl Admission {
@@ -68,24 +69,37 @@ impl Admission {
     /// Returns a grant, or `None` to reject the client.
     fn judge(&self, message: &Message) -> Result<Option<Bytes>, CalloutError> {
         let server_key = message.headers.as_ref().and_then(|headers| headers.get(SERVER_KEY));
-        let server = self.server(server_key.ok_or(CalloutError::Unsealed)?.as_str())?;
-        let request = server.open(&message.payload)?;
+        let keys = self.keys();
+        let (server, request) =
+            keys.open(server_key.ok_or(CalloutError::Unsealed)?.as_str(), &message.payload)?;
         let now = self.clock.now().as_millis() / 1_000;
         if request.exp.saturating_add(CLOCK_SLACK_SECONDS) < i64::try_from(now).unwrap_or(i64::MAX) {
             self.counters.late.inc();
             return Ok(None);
         }
-        match judge(&self.passwords, &request, &self.regions(), &self.projector) {
+        match judge(&keys, &request, &self.regions(), &self.projector) {
             Ok(visitor) => {
                 self.counters.admitted.inc();
                 if let (Some(device), Some(address)) = (visitor.device, request.address()) {
                     self.recent_logins.note(device, self.network_key.digest(address));
                 }
-                let until = now + GRANT_SECONDS * 3 / 4 + self.entropy.number() % (GRANT_SECONDS / 2);
+                let mut seconds = GRANT_SECONDS;
+                if let (Some(key), [active, _, ..]) = (visitor.password_key, &keys.keyring.ticket_keys[..]) {
+                    self.password_logins.lock().note(
+                        &visitor.name,
+                        key,
+                        request.connection(),
+                        self.clock.now(),
+                    );
+                    if key != active.id {
+                        seconds = OLD_PASSWORD_GRANT_SECONDS;
+                    }
+                }
+                let until = now + seconds * 3 / 4 + self.entropy.number() % (seconds / 2);
                 let grant = Grant { name: &visitor.name, may: &visitor.may, now, until };
                 let mut random = [0; NONCE_BYTES];
                 self.entropy.fill(&mut random);
-                Ok(Some(server.grant(&self.keys, &request, &grant, random).into()))
+                Ok(Some(server.grant(&request, &grant, random).into()))
             }
             Err(outside) => {
                 self.counters.refuse(outside);
@@ -94,17 +108,12 @@ impl Admission {
         }
     }
 
-    fn server(&self, key: &str) -> Result<Arc<ServerBox>, CalloutError> {
-        let mut servers = self.servers.lock();
-        if let Some(known) = servers.iter().find(|server| server.is_of(key)) {
-            return Ok(known.clone());
+    fn keys(&self) -> Arc<AcceptedKeys> {
+        let (mut keys, keyring) = (self.keys.lock(), self.keyring.current());
+        if !Arc::ptr_eq(&keys.keyring, &keyring) {
+            *keys = Arc::new(AcceptedKeys::of(keyring));
         }
-        let server = Arc::new(ServerBox::new(&self.keys, key)?);
-        if servers.len() == SERVERS_MAX {
-            servers.pop_front();
-        }
-        servers.push_back(server.clone());
-        Ok(server)
+        keys.clone()
     }
 
     /// All regions of the cluster.

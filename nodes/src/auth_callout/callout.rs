@@ -49,6 +49,8 @@ struct Server {
 #[derive(Debug, Default, Deserialize)]
 struct Client {
     #[serde(default)]
+    id: u64,
+    #[serde(default)]
     host: String,
     #[serde(default)]
     nonce: String,
@@ -93,16 +95,17 @@ pub enum CalloutError {
 /// The cipher for messages to one server. It is cached, since the key agreement is expensive.
 pub struct ServerBox {
     cipher: SalsaBox,
+    keys: CalloutKeys,
     /// `X…`
     key: String,
 }
 
 impl ServerBox {
     /// `server_key` comes with the request, in its header.
-    pub fn new(keys: &CalloutKeys, server_key: &str) -> Result<Self, CalloutError> {
+    pub fn new(keys: CalloutKeys, server_key: &str) -> Result<Self, CalloutError> {
         let public = parse_public(NkeyKind::Curve, server_key).ok_or(CalloutError::Unsealed)?;
         let cipher = SalsaBox::new(&PublicKey::from(public), &keys.sealing);
-        Ok(ServerBox { cipher, key: server_key.to_owned() })
+        Ok(ServerBox { cipher, keys, key: server_key.to_owned() })
     }
 
     #[must_use]
@@ -126,15 +129,9 @@ impl ServerBox {
 
     /// Builds the response that admits a client. `random` must be fresh.
     #[must_use]
-    pub fn grant(
-        &self,
-        keys: &CalloutKeys,
-        request: &Request,
-        grant: &Grant<'_>,
-        random: [u8; NONCE_BYTES],
-    ) -> Vec<u8> {
+    pub fn grant(&self, request: &Request, grant: &Grant<'_>, random: [u8; NONCE_BYTES]) -> Vec<u8> {
         let user = sign(
-            keys,
+            &self.keys,
             json!({
                 "aud": ACCOUNT,
                 "sub": request.nats.user_nkey,
@@ -151,7 +148,7 @@ impl ServerBox {
             }),
         );
         let answer = sign(
-            keys,
+            &self.keys,
             json!({
                 "aud": request.nats.server_id.id,
                 "sub": request.nats.user_nkey,
@@ -184,6 +181,12 @@ impl Request {
     #[must_use]
     pub fn login(&self) -> &Login {
         &self.nats.connect_opts
+    }
+
+    /// The server's ID, and its number for the client's connection.
+    #[must_use]
+    pub fn connection(&self) -> (String, u64) {
+        (self.nats.server_id.id.clone(), self.nats.client_info.id)
     }
 
     /// The nonce that the client had to sign.

@@ -12,11 +12,13 @@
 
 use super::counters::CalloutCounters;
 use super::lost_nodes::{LostNodes, connection_prefix};
+use crate::bus::nodes_key;
+use crate::config::NatsLogin;
 use crate::shared_projector::SharedProjector;
 use async_nats::{Client, Message};
-use events::ids::{GATE, LogIndex, SourceId};
+use events::ids::{LogIndex, SourceId};
 use futures::StreamExt;
-use nodes_common::entropy::Entropy;
+use nodes_common::shared_keyring::SharedKeyring;
 use serde::Deserialize;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -36,11 +38,13 @@ const NODE: &str = "node-";
 const CONNECTIONS_MAX: usize = 1_024;
 
 pub struct Cutter {
-    /// The NATS user that all members share.
-    pub nodes_user: String,
+    /// The login that all members share.
+    pub login: NatsLogin,
+    pub keyring: SharedKeyring,
     pub client: Client,
     pub projector: SharedProjector,
-    pub entropy: Arc<dyn Entropy>,
+    /// The prefix of the subjects on which the servers respond.
+    pub inbox: String,
     pub counters: Arc<CalloutCounters>,
 }
 
@@ -80,8 +84,8 @@ struct Connection {
 
 impl Cutter {
     /// Runs until the NATS client is closed.
-    pub async fn run(self, mut lost_nodes: LostNodes) {
-        let inbox = format!("_INBOX_{GATE}.{:016x}", self.entropy.number());
+    pub async fn run(&self, mut lost_nodes: LostNodes) {
+        let inbox = &self.inbox;
         let Ok(mut answers) = self.client.subscribe(format!("{inbox}.*")).await else { return };
         let mut applied = self.projector.applied();
         let mut seen = *applied.borrow_and_update();
@@ -95,23 +99,34 @@ impl Cutter {
                     }
                     let before = std::mem::replace(&mut seen, *applied.borrow_and_update());
                     for source in self.banned_since(before) {
-                        self.ask(&source, &inbox).await;
-                        self.ask_for_user(&source, &inbox).await;
+                        self.ask(&source, inbox).await;
+                        self.ask_for_user(&source, inbox).await;
                         again.push_back((Instant::now() + LOOKS_AGAIN, source));
                     }
                 }
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {
                     if let Some((_, source)) = again.pop_front() {
-                        self.ask(&source, &inbox).await;
+                        self.ask(&source, inbox).await;
                     }
                 }
-                Some(node) = lost_nodes.next() => self.ask_for(&self.nodes_user, format!("{inbox}.{NODE}{node}")).await,
+                Some(node) = lost_nodes.next() => {
+                    for user in self.nodes_users() {
+                        self.ask_for(&user, format!("{inbox}.{NODE}{node}")).await;
+                    }
+                }
                 answer = answers.next() => match answer {
-                    Some(answer) => self.cut(&answer, &inbox).await,
+                    Some(answer) => self.cut(&answer).await,
                     None => return,
                 },
             }
         }
+    }
+
+    fn nodes_users(&self) -> Vec<String> {
+        if let NatsLogin::Password { user, .. } = &self.login {
+            return vec![user.clone()];
+        }
+        self.keyring.current().ticket_keys.iter().map(|ticket| nodes_key(&ticket.key).public_text()).collect()
     }
 
     fn banned_since(&self, index: LogIndex) -> Vec<SourceId> {
@@ -139,8 +154,15 @@ impl Cutter {
         let _ = self.client.publish_with_reply(WHO_IS_CONNECTED, reply, question.into()).await;
     }
 
-    /// Without a reply subject the server ignores a kick.
-    async fn cut(&self, answer: &Message, inbox: &str) {
+    /// Closes one connection, and returns whether the request was sent.
+    pub async fn kick(&self, server: &str, connection: u64) -> bool {
+        let kick = serde_json::json!({ "cid": connection }).to_string();
+        // Without a reply subject the server ignores a kick.
+        let reply = format!("{}.cut", self.inbox);
+        self.client.publish_with_reply(format!("{KICK}.{server}"), reply, kick.into()).await.is_ok()
+    }
+
+    async fn cut(&self, answer: &Message) {
         let Ok(ConnzResponse { server, data }) = serde_json::from_slice(&answer.payload) else { return };
         let region = answer.subject.rsplit('.').next().and_then(|last| last.strip_prefix(USERS_OF));
         // A user of this name in another region is another source.
@@ -150,11 +172,7 @@ impl Cutter {
         let node = answer.subject.rsplit('.').next().and_then(|last| last.strip_prefix(NODE)?.parse().ok());
         let prefix = node.map(connection_prefix).unwrap_or_default();
         for connection in data.connections.iter().filter(|connection| connection.name.starts_with(&prefix)) {
-            let kick = serde_json::json!({ "cid": connection.cid }).to_string();
-            let subject = format!("{KICK}.{}", server.id);
-            if self.client.publish_with_reply(subject, format!("{inbox}.cut"), kick.into()).await.is_ok()
-                && node.is_none()
-            {
+            if self.kick(&server.id, connection.cid).await && node.is_none() {
                 self.counters.cut.inc();
             }
         }

@@ -1,8 +1,8 @@
 //! Decides whether a login is admitted. It depends only on the log's state.
 
+use super::accepted_keys::AcceptedKeys;
 use super::callout::Request;
 use super::permissions::Permissions;
-use super::source_password::SourcePasswords;
 use crate::shared_projector::SharedProjector;
 use data_encoding::BASE64URL_NOPAD;
 use events::identity::nkey::{NkeyKind, parse_public, proves};
@@ -16,6 +16,8 @@ pub struct Visitor {
     pub may: Permissions,
     /// The device, if it authenticated with its nkey.
     pub device: Option<DeviceId>,
+    /// The ticket key of its password, if it authenticated with one.
+    pub password_key: Option<u32>,
 }
 
 /// Why a login is refused. The client does not learn it.
@@ -46,7 +48,7 @@ impl LoginRefusal {
 /// The signature is checked first, with the key that the login names, so that neither timing nor the response reveals
 /// whether a device is known.
 pub fn judge(
-    passwords: &SourcePasswords,
+    keys: &AcceptedKeys,
     request: &Request,
     regions: &[RegionName],
     projector: &SharedProjector,
@@ -59,11 +61,12 @@ pub fn judge(
         return terminal(device, proven_key(request)?, regions, projector);
     }
     if !login.pass.is_empty() {
-        let (source, may) = passwords.check(&login.user, &login.pass).ok_or(LoginRefusal::Unproven)?;
+        let (source, may, key) =
+            keys.check_password(&login.user, &login.pass).ok_or(LoginRefusal::Unproven)?;
         if projector.read(|fold| fold.is_banned(&source)) {
             return Err(LoginRefusal::Banned);
         }
-        return Ok(Visitor { name: source.to_string(), may, device: None });
+        return Ok(Visitor { name: source.to_string(), may, device: None, password_key: Some(key) });
     }
     keyless(named.parse().map_err(|_| LoginRefusal::Nobody)?, regions, projector)
 }
@@ -98,6 +101,7 @@ fn terminal(
         name: device.to_string(),
         may: Permissions::of_device(device, regions),
         device: Some(device),
+        password_key: None,
     })
 }
 
@@ -109,5 +113,10 @@ fn keyless(lot: LotId, regions: &[RegionName], projector: &SharedProjector) -> R
         }
         if fold.is_banned_at_gate(&lot.to_string()) { Err(LoginRefusal::Banned) } else { Ok(()) }
     })?;
-    Ok(Visitor { name: lot.to_string(), may: Permissions::of_lot(lot, regions), device: None })
+    Ok(Visitor {
+        name: lot.to_string(),
+        may: Permissions::of_lot(lot, regions),
+        device: None,
+        password_key: None,
+    })
 }

@@ -1,10 +1,10 @@
 //! The keys of the NATS auth callout. They are derived from the keyring, so every node has them without key
 //! distribution, even in older clusters.
 
+use crate::bus::nodes_key;
 use crypto_box::SecretKey;
-use events::identity::nkey::{NatsKey, NkeyKind, public_text, seed_text};
-use events::keyring::{CalloutSecret, Keyring};
-use zeroize::Zeroizing;
+use events::identity::nkey::{NatsKey, NkeyKind, public_text};
+use events::keyring::{CalloutSecret, Keyring, TicketKey};
 
 /// What a node needs to answer the callout.
 pub struct CalloutKeys {
@@ -28,10 +28,10 @@ pub struct CalloutPublicKeys {
 
 impl CalloutKeys {
     #[must_use]
-    pub fn of(keyring: &Keyring) -> Self {
+    pub fn of(key: &TicketKey) -> Self {
         CalloutKeys {
-            issuer: NatsKey::from_seed(&keyring.gate_secret(CalloutSecret::Issuer)),
-            sealing: SecretKey::from(*keyring.gate_secret(CalloutSecret::Sealing)),
+            issuer: NatsKey::from_seed(&key.callout_secret(CalloutSecret::Issuer)),
+            sealing: SecretKey::from(*key.callout_secret(CalloutSecret::Sealing)),
         }
     }
 
@@ -42,19 +42,19 @@ impl CalloutKeys {
 }
 
 impl CalloutPublicKeys {
+    /// The keys of the active ticket key.
     #[must_use]
     pub fn of(keyring: &Keyring) -> Self {
-        let keys = CalloutKeys::of(keyring);
+        CalloutPublicKeys::of_key(keyring.ticket_key())
+    }
+
+    #[must_use]
+    pub fn of_key(key: &TicketKey) -> Self {
+        let keys = CalloutKeys::of(key);
         CalloutPublicKeys {
             issuer: keys.issuer_text(),
             xkey: public_text(NkeyKind::Curve, keys.sealing.public_key().as_bytes()),
-            nodes: NatsKey::from_seed(&keyring.gate_secret(CalloutSecret::Nodes)).public_text(),
+            nodes: nodes_key(key).public_text(),
         }
     }
-}
-
-/// The nkey seed with which every node logs in.
-#[must_use]
-pub fn nodes_seed(keyring: &Keyring) -> Zeroizing<String> {
-    seed_text(NkeyKind::User, &keyring.gate_secret(CalloutSecret::Nodes))
 }

@@ -10,7 +10,8 @@
 //!
 //! | File | Purpose |
 //! |---|---|
-//! | `keys` | the auth callout's keys, derived from the keyring |
+//! | `keys`, `accepted_keys` | the auth callout's keys, derived from each ticket key |
+//! | `rotation` | reports which ticket keys are in use, and closes the connections of retired ones |
 //! | `callout` | the wire format of requests and responses |
 //! | `judge`, `permissions` | who is admitted, and what the client may publish and subscribe to |
 //! | `source_password` | passwords that nodes verify without storing them |
@@ -23,6 +24,7 @@
 //! Invariants: every grant lists what the client may publish and subscribe to, since an empty list would allow
 //! everything; a rejection gives no reason.
 
+mod accepted_keys;
 mod admission;
 mod callout;
 mod counters;
@@ -33,6 +35,7 @@ mod login_queue;
 mod lost_nodes;
 mod networks;
 mod permissions;
+mod rotation;
 mod service;
 mod source_password;
 
@@ -42,21 +45,22 @@ pub use callout::ACCOUNT;
 pub const NETWORKS: &str = "muster.v1.networks";
 pub use counters::CalloutCounters;
 pub use cutter::WHO_IS_CONNECTED;
-pub use keys::{CalloutKeys, CalloutPublicKeys, nodes_seed};
+pub use keys::{CalloutKeys, CalloutPublicKeys};
 pub(crate) use lost_nodes::connection_prefix;
 pub use networks::{Network, Networks};
 pub use service::CALLOUT;
 pub use source_password::{NoToken, SourcePasswords, SpeaksFor};
 
 use crate::bus::{Bus, BusHealth, NatsBus, NatsOptions};
-use crate::config::{NatsConfig, NatsLogin, NodeConfig, Secret};
+use crate::config::{NatsConfig, NatsLogin, NodeConfig};
 use crate::health_board::HealthBoard;
 use crate::peers::watch::PeerReports;
 use crate::shared_projector::SharedProjector;
 use crate::supervisor::Supervisor;
+use accepted_keys::AcceptedKeys;
 use admission::Admission;
 use cutter::Cutter;
-use events::keyring::{CalloutSecret, Keyring};
+use events::ids::GATE;
 use events::limits::REGION_NAME_BYTES_MAX;
 use lost_nodes::LostNodes;
 pub(crate) use networks::NetworkKey;
@@ -64,6 +68,7 @@ use networks::RecentLogins;
 use nodes_api::health_issues::GATE_FAILS;
 use nodes_common::clock::Clock;
 use nodes_common::entropy::Entropy;
+use nodes_common::shared_keyring::SharedKeyring;
 use parking_lot::Mutex;
 use service::CalloutService;
 use std::sync::Arc;
@@ -76,7 +81,7 @@ const _: () = assert!(REGION_NAME_BYTES_MAX <= 64, "each authorization lists eve
 /// The auth callout's dependencies.
 pub struct AuthCalloutDeps {
     pub config: Arc<NodeConfig>,
-    pub keyring: Arc<Keyring>,
+    pub keyring: SharedKeyring,
     pub projector: SharedProjector,
     pub clock: Arc<dyn Clock>,
     pub entropy: Arc<dyn Entropy>,
@@ -100,6 +105,7 @@ impl AuthCallout {
     pub fn start(supervisor: &Supervisor, deps: AuthCalloutDeps) -> Option<AuthCallout> {
         deps.config.nats.gate.then(|| {
             let counters = Arc::<CalloutCounters>::default();
+            *deps.projector.measures().ticket_keys.lock() = Some(rotation::unknown_use(&deps.config.nats));
             // It returns after reporting unusable NATS options as a health issue.
             let task =
                 supervisor.spawn_finite("auth callout", run(supervisor.clone(), deps, counters.clone()));
@@ -122,7 +128,7 @@ impl Drop for AuthCallout {
 async fn run(supervisor: Supervisor, deps: AuthCalloutDeps, counters: Arc<CalloutCounters>) {
     let AuthCalloutDeps { config, keyring, projector, clock, entropy, serving, networks, peers } = deps;
     let measures = projector.measures().clone();
-    let network_key = Arc::new(NetworkKey::of(&keyring));
+    let network_key = Arc::new(NetworkKey::of(&keyring.current()));
     let recent_logins = Arc::<RecentLogins>::default();
     let name = format!("{}({}), gate", connection_prefix(config.node), config.name);
     let options = NatsOptions { config: with_login(&config.nats, &keyring), name };
@@ -137,30 +143,36 @@ async fn run(supervisor: Supervisor, deps: AuthCalloutDeps, counters: Arc<Callou
     };
     let lost_nodes = LostNodes::new(peers, serving.clone());
     let cutter = Cutter {
-        nodes_user: match &config.nats.login {
-            NatsLogin::Password { user, .. } => user.clone(),
-            NatsLogin::Anonymous | NatsLogin::Nkey { .. } => CalloutPublicKeys::of(&keyring).nodes,
-        },
+        login: config.nats.login.clone(),
+        keyring: keyring.clone(),
         client: link.client(),
         projector: projector.clone(),
-        entropy: entropy.clone(),
+        inbox: format!("_INBOX_{GATE}.{:016x}", entropy.number()),
         counters: counters.clone(),
     };
+    let password_logins = Arc::default();
     let admission = Admission {
-        keys: CalloutKeys::of(&keyring),
-        passwords: SourcePasswords::new(keyring.gate_secret(CalloutSecret::Passwords)),
+        keyring: keyring.clone(),
+        keys: Mutex::new(Arc::new(AcceptedKeys::of(keyring.current()))),
         projector,
-        clock,
+        clock: clock.clone(),
         entropy,
         regions: config.members.iter().map(|member| member.region.clone()).collect(),
         counters,
         network_key: network_key.clone(),
         recent_logins: recent_logins.clone(),
-        servers: Mutex::default(),
+        password_logins: Arc::clone(&password_logins),
     };
     let service = CalloutService { client: link.client(), admission: Arc::new(admission), serving };
     let exchange = networks::exchange(link.client(), &network_key, &recent_logins, &networks);
-    tokio::join!(service.run(), cutter.run(lost_nodes), exchange, report_link(&link, &measures.troubles));
+    tokio::join!(
+        service.run(),
+        cutter.run(lost_nodes),
+        exchange,
+        report_link(&link, &measures.troubles),
+        rotation::watch_servers(&config.nats, &keyring, &measures),
+        rotation::watch_passwords(&password_logins, &cutter, &*clock)
+    );
 }
 
 /// The auth callout's connection can fail while the node's other one works.
@@ -180,13 +192,15 @@ async fn report_link(link: &NatsBus, troubles: &HealthBoard) {
 /// Returns the node's NATS login: the configured one or, if there is none and the auth callout is enabled, a key from
 /// the keyring.
 #[must_use]
-pub fn with_login(config: &NatsConfig, keyring: &Keyring) -> NatsConfig {
+pub fn with_login(config: &NatsConfig, keyring: &SharedKeyring) -> NatsConfig {
     let has_login = config.urls.iter().any(|url| url.contains('@'));
     match config.login {
         NatsLogin::Anonymous if config.gate && !has_login => {
-            let seed = Secret::new(nodes_seed(keyring).to_string());
-            NatsConfig { login: NatsLogin::Nkey { seed }, ..config.clone() }
+            NatsConfig { login: NatsLogin::Keyring(keyring.clone()), ..config.clone() }
         }
-        NatsLogin::Anonymous | NatsLogin::Password { .. } | NatsLogin::Nkey { .. } => config.clone(),
+        NatsLogin::Anonymous
+        | NatsLogin::Password { .. }
+        | NatsLogin::Nkey { .. }
+        | NatsLogin::Keyring(_) => config.clone(),
     }
 }

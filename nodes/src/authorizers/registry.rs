@@ -235,6 +235,8 @@ impl Row {
             mode: status.map(|status| status.mode.clone()),
             uptime_seconds: status.map(|status| status.uptime_ms / 1_000),
             requests: status.map(|status| status.requests.clone()),
+            key_set: status.and_then(|status| status.key_set),
+            ticket_key: status.and_then(|status| status.ticket_key),
         }
     }
 }

@@ -32,6 +32,8 @@ fn registry() -> (Arc<ManualClock>, AuthorizerRegistry) {
 
 fn status(instance: &str, installation: &str, host: &str, uptime_ms: u64) -> AuthorizerStatus {
     AuthorizerStatus {
+        key_set: Some(1),
+        ticket_key: Some(1),
         instance: instance.to_owned(),
         installation: installation.to_owned(),
         host: host.to_owned(),

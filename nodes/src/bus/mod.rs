@@ -8,6 +8,7 @@
 //! The queue group prefers local members and fails over automatically. A node that cannot commit leaves it.
 
 mod login;
+mod login_probe;
 pub mod memory;
 pub mod nats;
 mod relay;
@@ -18,6 +19,8 @@ mod trust;
 mod unsubscribe;
 
 pub use async_nats::Subject;
+pub(crate) use login::nodes_key;
+pub(crate) use login_probe::accepts_nkey;
 pub use memory::MemBus;
 pub use nats::{NatsBus, NatsOptions};
 pub use server_choice::UsedServer;

@@ -4,6 +4,7 @@
 //! Invariant: the node neither publishes nor joins a queue group on a server whose version has known authorization
 //! bypasses. It checks the version on every connection.
 
+use super::login::Login;
 use super::relay::Relay;
 use super::sanitize::Writers;
 use super::trust::Trust;
@@ -110,7 +111,8 @@ impl NatsBus {
         let relay = Relay::listen_between(supervisor, servers, far, trust, writers)
             .await
             .map_err(|error| unusable(options, &error))?;
-        let client_options = |retry| client_options(options, login.as_ref(), events.clone(), retry);
+        let login = Arc::new(Login::new(options.config.login.clone(), login, relay.used()));
+        let client_options = |retry| client_options(options, login.clone(), events.clone(), retry);
         let connect = |retry: bool| client_options(retry).connect(relay.url());
         let (client, first) = match connect(false).await {
             Ok(client) => {
@@ -244,12 +246,16 @@ fn from_nats(message: async_nats::Message) -> Message {
 
 fn client_options(
     options: &NatsOptions,
-    login_of_url: Option<&ServerAddr>,
+    login: Arc<Login>,
     events: mpsc::Sender<Event>,
     retry: bool,
 ) -> ConnectOptions {
     let slow = Arc::new(RareLog::default());
+    let attempting = login.clone();
     let report = move |event| {
+        if event == Event::Connected {
+            login.accepted();
+        }
         let (events, slow) = (events.clone(), slow.clone());
         async move {
             match event {
@@ -268,15 +274,16 @@ fn client_options(
             }
         }
     };
-    let client = super::login::options(&options.config.login, login_of_url)
-        .name(&options.name)
-        .connection_timeout(CONNECT_TIMEOUT)
-        .ping_interval(PING_INTERVAL)
-        .subscription_capacity(SUBSCRIPTION_MESSAGES_MAX)
-        .client_capacity(COMMANDS_MAX)
-        .max_reconnects(None)
-        .reconnect_delay_callback(reconnect_delay)
-        .event_callback(report);
+    let client =
+        ConnectOptions::with_auth_callback(move |nonce| std::future::ready(attempting.attempt(&nonce)))
+            .name(&options.name)
+            .connection_timeout(CONNECT_TIMEOUT)
+            .ping_interval(PING_INTERVAL)
+            .subscription_capacity(SUBSCRIPTION_MESSAGES_MAX)
+            .client_capacity(COMMANDS_MAX)
+            .max_reconnects(None)
+            .reconnect_delay_callback(reconnect_delay)
+            .event_callback(report);
     if retry { client.retry_on_initial_connect() } else { client }
 }
 

@@ -73,7 +73,7 @@ struct Servers {
 }
 
 /// A connection to a server, encrypted or not.
-trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
 impl Relay {
@@ -207,7 +207,7 @@ async fn greeted(address: SocketAddr) -> io::Result<(TcpStream, BytesMut)> {
 /// A connection, its first bytes, and the server's certificates.
 type Dialled = (Box<dyn Stream>, BytesMut, Vec<CertificateDer<'static>>);
 
-async fn dial(server: &ServerAddr, trust: &Trust) -> io::Result<Dialled> {
+pub(super) async fn dial(server: &ServerAddr, trust: &Trust) -> io::Result<Dialled> {
     let dialled = timeout(DIAL_WITHIN, dial_without_limit(server, trust)).await;
     dialled.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }

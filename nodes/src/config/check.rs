@@ -130,8 +130,10 @@ impl Checker<'_> {
     fn api(&self, file: ApiFile) -> Result<ApiConfig, ConfigError> {
         let limits = self.api_limits(&file)?;
         let mut tokens = Vec::new();
+        let mut token_sources = vec![self.path.to_owned()];
         if let Some(path) = &file.token_file {
             let digest = self.admin_token(path)?;
+            token_sources.push(self.resolve(path));
             tokens.push(ApiToken { name: "admin".to_owned(), role: AccessRole::Admin.into(), digest });
         }
         for token in file.tokens {
@@ -164,6 +166,7 @@ impl Checker<'_> {
             certificate: self.resolve(&file.certificate),
             key: self.resolve(&file.key),
             tokens,
+            token_sources,
             client_authority: file.client_authority.as_deref().map(|path| self.resolve(path)),
             clients: clients.collect::<Result<_, ConfigError>>()?,
             limits,

@@ -139,6 +139,8 @@ pub enum NatsLogin {
     Nkey {
         seed: Secret,
     },
+    /// The nkey user that is derived from a ticket key.
+    Keyring(nodes_common::shared_keyring::SharedKeyring),
 }
 
 /// The configuration of the HTTPS API.
@@ -149,6 +151,8 @@ pub struct ApiConfig {
     pub key: PathBuf,
     /// Callers with a bearer token; only digests are kept.
     pub tokens: Vec<ApiToken>,
+    /// The files from which a running node reloads `tokens`: its configuration file, followed by any `token_file`.
+    pub token_sources: Vec<PathBuf>,
     /// The CA for client certificates. If unset, certificates are not accepted.
     pub client_authority: Option<PathBuf>,
     /// Callers with a certificate whose name does not contain the role.

@@ -13,17 +13,19 @@
 //! - A statement is signed only after its generation is committed.
 
 mod announcement;
+mod keys;
 mod sightings;
 
 pub use announcement::{Announcement, Probe};
+pub use keys::FenceKeys;
 pub use sightings::{Rival, Sightings};
 
 use crate::config::NodeConfig;
 use crate::shared_projector::SharedProjector;
 use events::ids::Generation;
-use events::keyring::Keyring;
 use events::log::takeover::{Takeover, TakeoverStatement};
 use nodes_common::entropy::Entropy;
+use nodes_common::shared_keyring::SharedKeyring;
 use nodes_storage::backup::RESTORED_FILE;
 use nodes_storage::disk::Disk;
 use nodes_storage::history_record::{HistoryRecord, is_rehearsal};
@@ -52,7 +54,7 @@ pub enum Closed {
 
 pub struct Fence {
     config: Arc<NodeConfig>,
-    keyring: Arc<Keyring>,
+    keyring: SharedKeyring,
     projector: SharedProjector,
     disk: Arc<dyn Disk>,
     pub instance: u64,
@@ -71,6 +73,26 @@ struct FenceState {
     has_majority: bool,
     /// Until then, replies to the first probe on a new connection may arrive.
     listens_until: Option<Instant>,
+    /// The statements after their last review, which is repeated only if they or the keys change.
+    reviewed: Option<(FenceKeys, Generation, Vec<TakeoverStatement>)>,
+}
+
+impl FenceState {
+    /// Applies the keys to the stored statements. Returns true if a theft was declared since the last call.
+    fn review(&mut self, keys: FenceKeys) -> bool {
+        let HistoryRecord { generation, statements, .. } = &mut self.record;
+        if self
+            .reviewed
+            .as_ref()
+            .is_some_and(|last| (&last.0, last.1, &last.2) == (&keys, *generation, &*statements))
+        {
+            return false;
+        }
+        keys.review(statements, *generation);
+        let stolen = keys.ticket_keys.stolen_through;
+        let last = self.reviewed.replace((keys, *generation, statements.clone()));
+        last.is_some_and(|(keys, ..)| keys.ticket_keys.stolen_through < stolen)
+    }
 }
 
 /// The result of the search for a running predecessor.
@@ -88,7 +110,7 @@ impl Fence {
     #[must_use]
     pub fn open(
         config: Arc<NodeConfig>,
-        keyring: Arc<Keyring>,
+        keyring: SharedKeyring,
         projector: SharedProjector,
         (disk, entropy): (Arc<dyn Disk>, &dyn Entropy),
     ) -> Self {
@@ -98,7 +120,9 @@ impl Fence {
             HistoryRecord::default()
         });
         let saved = Arc::new(Mutex::new(record.clone()));
-        record.statements.retain(|it| it.verifies(&keyring.checkpoint_key.public(), config.cluster));
+        let (own, logged) =
+            projector.read(|projector| (projector.generation(), projector.key_rotation().clone()));
+        FenceKeys::new(keyring.current(), &logged).review(&mut record.statements, own.max(record.generation));
         let is_restoring = disk.open_read(&data.join(RESTORED_FILE)).is_ok();
         Fence {
             instance: entropy.number(),
@@ -116,6 +140,11 @@ impl Fence {
     #[must_use]
     pub fn generation(&self) -> Generation {
         self.projector.read(Projector::generation)
+    }
+
+    #[must_use]
+    pub fn keys(&self) -> FenceKeys {
+        self.projector.read(|projector| FenceKeys::new(self.keyring.current(), projector.key_rotation()))
     }
 
     /// Returns `None` if the node may serve.
@@ -251,13 +280,25 @@ impl Fence {
         Announcement { pending: None, statements, ..whole }
     }
 
+    /// The replies to a node of the generation `reader`. Its keyring is unknown, so it gets every signature of the statement
+    /// that replaces it.
+    #[must_use]
+    pub fn replies(&self, reader: Generation) -> Vec<Announcement> {
+        let (first, record) = (self.short_announcement(reader), self.record());
+        let replacing = record.replacing(reader).map(|statement| &statement.takeover);
+        let others = record
+            .statements
+            .iter()
+            .filter(|it| Some(&it.takeover) == replacing && !first.statements.contains(it));
+        let others =
+            others.map(|statement| Announcement { statements: vec![statement.clone()], ..first.clone() });
+        std::iter::once(first.clone()).chain(others).collect()
+    }
+
     /// Takes the valid statements from an authenticated announcement. Members also share an unfinished takeover.
     pub fn learn(&self, other: &Announcement, is_member: bool) {
-        let (own, record) = (self.generation(), self.record());
-        let new = other.statements.iter().filter(|it| {
-            !record.covers(&it.takeover)
-                && it.verifies(&self.keyring.checkpoint_key.public(), self.config.cluster)
-        });
+        let (own, record, keys) = (self.generation(), self.record(), self.keys());
+        let new = other.statements.iter().filter(|it| !record.covers(&it.takeover) && keys.accepts(it));
         let new: Vec<_> = new.cloned().collect();
         self.sightings.lock().generations.insert(other.generation, Instant::now());
         if is_member {
@@ -276,16 +317,14 @@ impl Fence {
     pub async fn save(&self) -> std::io::Result<()> {
         let (state, saved) = (self.state.subscribe(), self.saved.clone());
         let record = self.record();
-        let is_trivial =
-            record == HistoryRecord { generation: record.generation.min(1), ..HistoryRecord::default() };
-        if is_trivial || saved.try_lock().is_some_and(|saved| *saved == record) {
+        if saved.try_lock().is_some_and(|saved| is_stored(&saved, &record)) {
             return Ok(());
         }
         let (disk, config) = (self.disk.clone(), self.config.clone());
         let write = move || {
             let mut saved = saved.lock();
             let record = state.borrow().record.clone();
-            if *saved != record {
+            if !is_stored(&saved, &record) {
                 record.write(&*disk, &config.data_directory)?;
                 *saved = record;
             }
@@ -296,7 +335,7 @@ impl Fence {
 
     /// Applies a change, and then completes or discards the pending takeover if the new state allows it.
     fn update(&self, change: impl FnOnce(&mut FenceState)) {
-        let own = self.generation();
+        let (own, keys, mut has_new_theft) = (self.generation(), self.keys(), false);
         self.state.send_modify(|state| {
             change(state);
             let record = &mut state.record;
@@ -314,11 +353,23 @@ impl Fence {
                 }
             }
             record.awaits_operator &= state.is_restoring || record.pending.is_some();
+            has_new_theft = state.review(keys);
         });
+        if has_new_theft {
+            // The thief may have announced a generation that no later one could exceed.
+            self.sightings.lock().generations.clear();
+        }
     }
 
     fn sign(&self, takeover: Takeover) -> TakeoverStatement {
         tracing::info!(generation = takeover.generation(), replaces = ?takeover.replaces, "signing a takeover statement");
-        takeover.sign(&self.keyring.checkpoint_key, self.config.cluster)
+        takeover.sign(self.keyring.current().checkpoint_key(), self.config.cluster)
     }
+}
+
+fn is_stored(saved: &HistoryRecord, record: &HistoryRecord) -> bool {
+    let is_trivial = |it: &HistoryRecord| {
+        *it == HistoryRecord { generation: it.generation.min(1), ..HistoryRecord::default() }
+    };
+    saved == record || is_trivial(saved) && is_trivial(record)
 }

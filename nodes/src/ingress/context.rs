@@ -1,6 +1,7 @@
 //! State shared by all of ingress: the projector, the keys, the clock, the queue to the log, and the rejection counts.
 
 use super::WaitState;
+use super::activation::ActivationLimits;
 use super::batcher::Batcher;
 use super::counters::{Counters, IngressCounters, IngressLevels};
 use super::failures::Failures;
@@ -27,7 +28,7 @@ use events::identity::lot::TamperKey;
 use events::ids::{
     CodeDigest, DeviceId, Epoch, Generation, LogIndex, LotId, NodeId, Sequence, Slot, SourceId,
 };
-use events::keyring::{Keyring, Purpose};
+use events::keyring::{Keyring, Purpose, TicketKey};
 use events::limits::TICKET_MILLIS_MAX;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{Suite, Wrapped};
@@ -36,8 +37,10 @@ use events::vocabulary::{ConnectionSeen, Event, RejectionSummary, Tick};
 use nodes_common::clock::Clock;
 use nodes_common::crypto_engine::P384Engine;
 use nodes_common::entropy::{Entropy, EntropyRng};
+use nodes_common::shared_keyring::SharedKeyring;
 use parking_lot::Mutex;
 use projector::view::CodeState;
+use projector::view::EpochTrust;
 use projector::{Projector, features};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -52,7 +55,7 @@ pub(super) struct IngressContext {
     pub node: NodeId,
     pub projector: SharedProjector,
     pub applied: watch::Receiver<LogIndex>,
-    pub keyring: Arc<Keyring>,
+    pub keyring: SharedKeyring,
     /// The networks that terminals connect from. `None` without the NATS auth callout.
     pub networks: Option<Networks>,
     pub clock: Arc<dyn Clock>,
@@ -81,7 +84,9 @@ pub(super) struct IngressContext {
     /// The latest tamper reports.
     pub tamper: Mutex<TamperBook>,
     /// Used in place of the secret of an unknown device or epoch, so that a refusal takes the same time.
-    pub decoy: Wrapped,
+    /// It has the keyring that wrapped it, because its key may be retired.
+    pub decoy: (Wrapped, Arc<Keyring>),
+    pub activation_limits: Mutex<ActivationLimits>,
     /// Counts unauthentic messages by source.
     pub failures: Failures,
     /// Numbers of keys that were needed and are not in the keyring.
@@ -161,6 +166,16 @@ impl IngressContext {
         let MessageRefusal { reason, source, inbox, about: _ } = refused;
         self.charge(source?, reason, Some(device));
         Some(Outgoing::to(inbox?, refusal(reason)))
+    }
+
+    /// Refuses an authentic message of a session. An exposed session's sender may be a thief, so it is not counted against the device.
+    pub fn refuse_in_session(
+        &self,
+        refused: MessageRefusal,
+        device: DeviceId,
+        trust: EpochTrust,
+    ) -> Option<Outgoing> {
+        if trust.is_exposed { self.refuse_unjudged(refused) } else { self.refuse_device(refused, device) }
     }
 
     /// Counts a refusal against its source, and against the device only where its own tag or signature verified.
@@ -305,6 +320,11 @@ impl IngressContext {
         self.unwrap_secret((Purpose::PreSharedKey, device.as_bytes(), 0), wrapped, PreSharedKey::BYTES)
     }
 
+    /// The key with which to verify this ticket.
+    pub fn ticket_key(&self, ticket: &Ticket) -> TicketKey {
+        ticket.key_in(&self.keyring.current()).clone()
+    }
+
     /// Records an authentic ticket of another generation, if it is recent and was issued after this one started.
     pub fn note_foreign_ticket(&self, ticket: &Ticket, own: Generation) {
         if ticket.generation == own {
@@ -312,7 +332,7 @@ impl IngressContext {
         }
         let (now, started) = self.projector.read(|fold| (fold.stamp(), fold.restored_at()));
         let is_new = Some(ticket.stamp) > started && ticket.stamp.millis_since(now) <= TICKET_MILLIS_MAX;
-        if is_new && ticket.verify(&self.keyring.ticket_key, ticket.generation, now).is_ok() {
+        if is_new && ticket.verify(&self.ticket_key(ticket), ticket.generation, now).is_ok() {
             let seen = (ticket.generation, tokio::time::Instant::now());
             *self.projector.measures().foreign_ticket.lock() = Some(seen);
         }
@@ -343,11 +363,11 @@ impl IngressContext {
     ) -> Result<S, NoKey> {
         self.counters.unwrapped.add(1);
         let Some(wrapped) = wrapped else {
-            let secret = self.keyring.unwrap(Purpose::PreSharedKey, DECOY_SUBJECT, 0, &self.decoy);
+            let secret = self.decoy.1.unwrap(Purpose::PreSharedKey, DECOY_SUBJECT, 0, &self.decoy.0);
             let secret = secret.unwrap_or_else(|_| Zeroizing::new(vec![0; DECOY_BYTES]));
             return S::try_from(secret.get(..bytes).ok_or(NoKey)?).or(Err(NoKey));
         };
-        match self.keyring.unwrap(purpose, subject, epoch, wrapped) {
+        match self.keyring.current().unwrap(purpose, subject, epoch, wrapped) {
             Ok(secret) => S::try_from(&secret).or(Err(NoKey)),
             Err(error) => {
                 self.counters.lacking.add(1);
@@ -374,8 +394,8 @@ impl IngressContext {
 const DECOY_SUBJECT: &[u8] = b"decoy";
 
 /// Wraps random bytes, which belong to no device.
-pub(super) fn make_decoy(keyring: &Keyring, entropy: &dyn Entropy) -> Wrapped {
+pub(super) fn make_decoy(keyring: Arc<Keyring>, entropy: &dyn Entropy) -> (Wrapped, Arc<Keyring>) {
     let mut secret = Zeroizing::new([0; DECOY_BYTES]);
     entropy.fill(&mut secret[..]);
-    keyring.wrap(&mut EntropyRng(entropy), Purpose::PreSharedKey, DECOY_SUBJECT, 0, &secret[..])
+    (keyring.wrap(&mut EntropyRng(entropy), Purpose::PreSharedKey, DECOY_SUBJECT, 0, &secret[..]), keyring)
 }

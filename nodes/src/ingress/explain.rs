@@ -75,7 +75,7 @@ impl IngressContext {
         };
         let Some(ticket) = ticket else { return Explanation(1, "the message has no ticket".to_owned()) };
         let (generation, stamp) = self.projector.read(|fold| (fold.generation(), fold.stamp()));
-        let refused = ticket.verify(&self.keyring.ticket_key, generation, stamp).err();
+        let refused = ticket.verify(&self.ticket_key(&ticket), generation, stamp).err();
         Explanation(
             1,
             refused.map_or_else(
@@ -110,7 +110,7 @@ impl IngressContext {
         };
         let (generation, stamp) = self.projector.read(|fold| (fold.generation(), fold.stamp()));
         let ticketed = ReceivedActivation::parse(payload)
-            .and_then(|parsed| parsed.check_ticket(&self.keyring.ticket_key, generation, stamp));
+            .and_then(|parsed| parsed.check_ticket(&self.ticket_key(parsed.ticket()), generation, stamp));
         match ticketed.and_then(|ticketed| ticketed.check_mac(&secret).map(drop)) {
             Err(_) => Explanation(15, "the MAC does not match the gate key".to_owned()),
             Ok(()) => Explanation(

@@ -3,13 +3,16 @@
 use super::context::IngressContext;
 use crate::egress::verdict::interval_millis;
 use events::envelope::GrantBody;
+use events::envelope::SuiteSet;
 use events::identity::key::PublicKey;
-use events::ids::{BootId, CodeDigest, Epoch};
+use events::ids::{BootId, CodeDigest, DeviceId, Epoch};
 use events::license::token::{Claims, KeyThumbprint, issue_with};
 use events::time::Timestamp;
 use events::vocabulary::challenge::extensions::READS_LICENSE_END;
 use events::vocabulary::rejection::RejectionReason;
+use events::vocabulary::{BundleVersionSeen, Event};
 use projector::outcome::{Grant, LicenseGrant};
+use projector::{Projector, features};
 
 /// The part of a cached reply that can become outdated.
 #[derive(Clone)]
@@ -19,13 +22,13 @@ pub(super) enum AnswerBasis {
     Refused(Option<CodeDigest>, BootId, Result<(), RejectionReason>),
 }
 
-/// Builds the body of a grant. Given the device's key, it includes a license token, whose signature is a P-384
+/// Builds the body of a grant. Given the device's key and key set, it includes a license token, whose signature is a P-384
 /// operation. A lease number without its token would make the device believe that it has the token.
 pub(super) fn grant_body(
     context: &IngressContext,
     stamp: Timestamp,
     grant: &Grant,
-    key: Option<&PublicKey>,
+    key: Option<(&PublicKey, u32)>,
     spread_millis: Option<u32>,
     extensions: u32,
 ) -> GrantBody {
@@ -55,10 +58,13 @@ fn license_token(
     stamp: Timestamp,
     grant: &Grant,
     license: &LicenseGrant,
-    key: &PublicKey,
+    (key, key_set): (&PublicKey, u32),
 ) -> Option<String> {
+    let keyring = context.keyring.current();
+    // The log may know of a retirement that this keyring lacks.
+    let key_set = key_set.max(context.projector.read(|projector| projector.key_rotation().key_sets.oldest));
     let claims = Claims {
-        cluster: context.keyring.cluster,
+        cluster: keyring.cluster,
         device: grant.device,
         license: license.license,
         plan: license.plan.name.clone(),
@@ -68,11 +74,23 @@ fn license_token(
         confirmation: KeyThumbprint::of(key),
         lease_counter: u64::from(license.lease),
     };
-    match issue_with(&*context.engine, &context.keyring.license_key, &claims) {
+    match issue_with(&*context.engine, &keyring.signing_set(key_set).license, &claims) {
         Ok(token) => Some(token),
         Err(error) => {
             tracing::error!(%error, license = %license.license, "cannot issue a license token");
             None
         }
     }
+}
+
+/// The event that precedes a request which announces another bundle version than `known`.
+pub(super) fn bundle_version_seen(
+    projector: &Projector,
+    (device, boot): (DeviceId, BootId),
+    offered: SuiteSet,
+    known: u16,
+) -> Option<Event> {
+    let bundle_version = offered.pins().bundle_version;
+    (bundle_version != known && projector.has_level(features::KEY_ROTATION))
+        .then(|| BundleVersionSeen { device, boot, bundle_version }.into())
 }

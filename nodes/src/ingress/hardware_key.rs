@@ -41,11 +41,13 @@ impl KeyCheck {
         KeyCheck { context, logged: Buckets::new(LOGGED_RATE, DEVICES_MAX), refused: VecDeque::new() }
     }
 
-    /// Returns the request if it may go on, and answers it otherwise. `offered` is from its header.
+    /// Returns the request if it may go on, and answers it otherwise. `offered` is from its header. A refusal is not
+    /// recorded if the request `may_be_forged` with stolen keys.
     pub fn pass(
         &mut self,
         mut received: InboundMessage,
         (slot, offered): (Slot, SuiteSet),
+        may_be_forged: bool,
         admitted: &mut AdmissionOutput,
     ) -> Option<InboundMessage> {
         let context = &*self.context;
@@ -84,7 +86,7 @@ impl KeyCheck {
             }
         };
         context.counters.key_refusals.add(1);
-        if is_news && self.logged.take(device, now) {
+        if is_news && !may_be_forged && self.logged.take(device, now) {
             context.propose_for_nobody(&HardwareKeyRefused { device, cause }.into(), None);
         }
         // Agents before 0.2.0 cannot parse a key refusal. On an `Unavailable` rejection, they retry and change nothing
@@ -94,7 +96,9 @@ impl KeyCheck {
             _ => encode_key_refusal(&pre_shared, &whole, cause).into(),
         };
         admitted.answers.push(Outgoing::to(received.inbox, answer));
-        self.count_refusal(slot, now);
+        if !may_be_forged {
+            self.count_refusal(slot, now);
+        }
         None
     }
 

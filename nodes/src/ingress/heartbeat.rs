@@ -45,7 +45,7 @@ pub(super) struct Heartbeats {
     context: Arc<IngressContext>,
     sessions: Sessions,
     beats: HeartbeatBudget,
-    /// For other terminals that use a device's identity. They must not use up the device's own budget.
+    /// For other terminals that use a device's identity, and for exposed sessions. They must not use up the device's own budget.
     beats_beside: HeartbeatBudget,
     retries: PairBuckets,
     sealer: Sealer,
@@ -222,13 +222,13 @@ impl Heartbeats {
         admitted.answers.extend(self.context.refuse(received.refused(reason)));
     }
 
-    fn decide(&mut self, opened: Vec<VerifiedHeartbeat>, expired: bool, admitted: &mut AdmissionOutput) {
+    fn decide(&mut self, mut opened: Vec<VerifiedHeartbeat>, expired: bool, admitted: &mut AdmissionOutput) {
         let context = Arc::clone(&self.context);
         let (applied, decisions) = context.projector.read(|fold| {
             let applied = fold.applied();
             let patience = |arrived_millis| context.patience(arrived_millis, applied, expired);
             let decide = |heartbeat| decide(fold, heartbeat, patience);
-            (applied, opened.iter().map(decide).collect::<Vec<_>>())
+            (applied, opened.iter_mut().map(decide).collect::<Vec<_>>())
         });
         let now = context.now_millis();
         let mut placed = Vec::with_capacity(opened.len());
@@ -248,6 +248,9 @@ impl Heartbeats {
                 Decision::Unavailable => {
                     self.refuse(heartbeat.received, RejectionReason::Unavailable, admitted);
                 }
+                Decision::Revoked => admitted.answers.extend(
+                    context.refuse_unjudged(heartbeat.received.refused(RejectionReason::NotAuthentic)),
+                ),
                 Decision::Gone => self.refuse(heartbeat.received, RejectionReason::NotAuthentic, admitted),
             }
         }
@@ -276,8 +279,9 @@ impl Heartbeats {
         let as_row = routine || !beside && queue.holds(slot, heartbeat.heard.sequence);
         let mut heartbeat = match as_row {
             true => {
+                let beats = if heartbeat.trust.is_exposed { &mut self.beats_beside } else { &mut self.beats };
                 let charge = RateCharge {
-                    new: || self.beats.take(slot, bodies, rate, now),
+                    new: || beats.take(slot, bodies, rate, now),
                     again: |again: &VerifiedHeartbeat| self.retries.take(slot, again.received.source(), now),
                 };
                 match queue.row(heartbeat.row(), priority, charge, heartbeat) {
@@ -326,7 +330,8 @@ impl Heartbeats {
         }
         // Checked last, so that a refused heartbeat costs no token. The holder of a key can produce contradictions
         // without end, so each one costs a token.
-        let beats = if beside { &mut self.beats_beside } else { &mut self.beats };
+        let beats =
+            if beside || heartbeat.trust.is_exposed { &mut self.beats_beside } else { &mut self.beats };
         if !beats.take(slot, bodies, rate, now) {
             return self.too_fast(heartbeat, admitted);
         }
@@ -340,7 +345,7 @@ impl Heartbeats {
     fn too_fast(&self, heartbeat: VerifiedHeartbeat, admitted: &mut AdmissionOutput) {
         let device = heartbeat.session.device;
         let refused = heartbeat.received.refused(RejectionReason::RateExceeded);
-        admitted.answers.extend(self.context.refuse_device(refused, device));
+        admitted.answers.extend(self.context.refuse_in_session(refused, device, heartbeat.trust));
     }
 
     /// Rejects a replay of a heartbeat that was already answered. A few replays through the device's own source are
@@ -399,7 +404,7 @@ impl Heartbeats {
     fn answer_from_state(&mut self, heartbeat: VerifiedHeartbeat, verdict: &VerdictBody) -> Outgoing {
         let (slot, epoch) = (heartbeat.session.slot, heartbeat.heard.epoch);
         let service = self.context.projector.read(|fold| fold.service_notice(slot, epoch));
-        heartbeat.answer(&mut self.sealer, verdict, &VerdictTrailer { words: None, service })
+        heartbeat.answer(&mut self.sealer, verdict, &VerdictTrailer { service, ..VerdictTrailer::default() })
     }
 }
 

@@ -1,32 +1,38 @@
 //! Hello: answered with a ticket, stateless and unlogged (protocol.md rule 1). A status request also gets the
-//! device's status.
+//! device's status, and a bundle request gets the trust bundle if it lacks it.
 
 use super::context::IngressContext;
 use super::inbound_message::InboundMessage;
+use super::update_budget::UpdateBudget;
 use crate::bus::Outgoing;
 use bytes::Bytes;
+use events::envelope::Header;
 use events::envelope::signed_request::{announce_support, is_support_requested};
 use events::envelope::ticket::parse_hello;
 use events::envelope::{DeviceStatus, RestoreNotice, Ticket};
 use events::ids::{DeviceId, Generation, LogIndex};
 use events::time::Timestamp;
+use events::trust_bundle;
+use events::vocabulary::challenge::extensions::REQUESTS_BUNDLE;
 use events::vocabulary::rejection::RejectionReason;
 use projector::features;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Issues tickets. A ticket is the same for all senders, so one ticket answers all hellos until the log advances.
 pub(super) struct Hellos {
     context: Arc<IngressContext>,
     last: Option<(Moment, Bytes)>,
-    /// Signed once for each generation.
-    notice: Option<(Generation, RestoreNotice)>,
+    /// Signed once for each generation and key set.
+    notices: BTreeMap<(Generation, u32), RestoreNotice>,
+    bundle_budget: UpdateBudget,
 }
 
 type Moment = (Generation, LogIndex, Timestamp);
 
 impl Hellos {
     pub fn new(context: Arc<IngressContext>) -> Self {
-        Hellos { context, last: None, notice: None }
+        Hellos { context, last: None, notices: BTreeMap::new(), bundle_budget: UpdateBudget::new() }
     }
 
     pub fn admit(&mut self, received: InboundMessage) -> Option<Outgoing> {
@@ -34,13 +40,18 @@ impl Hellos {
         let Some(header) = header.filter(|header| Some(header.device) == received.device()) else {
             return self.context.refuse(received.refused(RejectionReason::Malformed));
         };
+        let offered = header.offered();
+        let published = || self.context.projector.read(|projector| projector.key_rotation().bundle_version);
+        if offered.extensions() & REQUESTS_BUNDLE != 0 && offered.pins().bundle_version < published() {
+            return self.bundle(received, &header.device);
+        }
         self.context.counters.tickets.add(1);
         let moment = self.context.projector.read(|fold| (fold.generation(), fold.applied(), fold.stamp()));
         let (generation, ticket) = (moment.0, self.ticket(moment));
         let answer = if DeviceStatus::is_requested(&header) {
             self.with_status(&ticket, &header.device, &received.payload).unwrap_or(ticket)
         } else if RestoreNotice::is_wanted(&header, generation) {
-            self.notice(generation).append_to(&ticket).into()
+            self.notice(generation, &header).append_to(&ticket).into()
         } else {
             ticket
         };
@@ -65,11 +76,32 @@ impl Hellos {
         Some(status.unwrap_or_default().append_to(ticket, &key, request, self.context.random()).into())
     }
 
-    fn notice(&mut self, generation: Generation) -> RestoreNotice {
-        let keyring = &self.context.keyring;
-        let sign = || (generation, RestoreNotice::sign(&keyring.checkpoint_key, keyring.cluster, generation));
-        self.notice.take_if(|(signed, _)| *signed != generation);
-        self.notice.get_or_insert_with(sign).1
+    fn bundle(&mut self, received: InboundMessage, device: &DeviceId) -> Option<Outgoing> {
+        let context = &self.context;
+        let slot = context.projector.read(|projector| projector.slot_of(device));
+        if !self.bundle_budget.take(&received.charged_id(), slot, context.now_millis()) {
+            return context.refuse_unjudged(received.refused(RejectionReason::RateExceeded));
+        }
+        let response = context
+            .projector
+            .read(|projector| trust_bundle::encode_response(&projector.key_rotation().bundle));
+        Some(Outgoing::to(received.inbox, response))
+    }
+
+    fn notice(&mut self, generation: Generation, hello: &Header) -> RestoreNotice {
+        let known = || {
+            self.context
+                .projector
+                .read(|projector| projector.device(projector.slot_of(&hello.device)?)?.trust())
+        };
+        let pinned = match hello.offered().pins().key_set {
+            0 => known().map_or(1, |trust| trust.key_set),
+            announced => announced.into(),
+        };
+        let keyring = self.context.keyring.current();
+        let set = keyring.signing_set(pinned);
+        let sign = || RestoreNotice::sign(&set.checkpoint, keyring.cluster, generation);
+        *self.notices.entry((generation, set.number())).or_insert_with(sign)
     }
 
     fn ticket(&mut self, moment: Moment) -> Bytes {
@@ -79,8 +111,8 @@ impl Hellos {
             return ticket.clone();
         }
         let (generation, applied, stamp) = moment;
-        let key = &self.context.keyring.ticket_key;
-        let ticket = Ticket::issue(key, generation, self.context.random(), applied, stamp);
+        let keyring = self.context.keyring.current();
+        let ticket = Ticket::issue(keyring.ticket_key(), generation, self.context.random(), applied, stamp);
         let bytes = Bytes::from(ticket.encode_answer());
         self.last = Some((moment, bytes.clone()));
         bytes

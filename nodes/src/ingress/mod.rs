@@ -83,7 +83,6 @@ use batcher::{Batcher, LogAccess};
 use context::IngressContext;
 use counters::Counters;
 use events::ids::NodeId;
-use events::keyring::Keyring;
 use events::limits::REJECTION_WINDOW_MILLIS;
 use events::spread::LOGINS_PER_SECOND;
 use in_progress::RequestsInProgress;
@@ -91,6 +90,7 @@ use inbound_message::InboundMessage;
 use intake::{Intake, Signals};
 use nodes_common::clock::Clock;
 use nodes_common::entropy::Entropy;
+use nodes_common::shared_keyring::SharedKeyring;
 use parking::WaitCondition;
 use parking_lot::Mutex;
 use pool::Pool;
@@ -126,7 +126,7 @@ pub struct IngressDeps {
 /// The components that evaluate messages. A node runs them in tasks, and the simulation calls them directly.
 pub struct IngressParts {
     pub projector: SharedProjector,
-    pub keyring: Arc<Keyring>,
+    pub keyring: SharedKeyring,
     /// The networks that terminals connect from. `None` without the NATS auth callout.
     pub networks: Option<Networks>,
     pub clock: Arc<dyn Clock>,
@@ -307,7 +307,8 @@ fn make_context(parts: IngressParts, outbox: Outbox, pool: Pool) -> Arc<IngressC
         node,
         applied: projector.applied(),
         projector,
-        decoy: context::make_decoy(&keyring, &*entropy),
+        activation_limits: Mutex::default(),
+        decoy: context::make_decoy(keyring.current(), &*entropy),
         failures: failures::Failures::new(limits.failures),
         lacking: Mutex::default(),
         spreads: Mutex::default(),

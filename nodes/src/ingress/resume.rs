@@ -14,7 +14,7 @@
 use super::activation::ATTEMPTS_MAX;
 use super::buckets::{Buckets, PairBuckets, Rate};
 use super::context::{IngressContext, SUITES_ALLOWED};
-use super::grant::{AnswerBasis, grant_body};
+use super::grant::{AnswerBasis, bundle_version_seen, grant_body};
 use super::hardware_key::{KeyCheck, logged_about};
 use super::in_progress::{FirstRequest, JoinResult};
 use super::inbound_message::InboundMessage;
@@ -37,6 +37,7 @@ use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{Suite, Wrapped};
 use events::vocabulary::{AbilitiesSeen, Event, SessionResumed};
 use projector::outcome::{Grant, Outcome};
+use projector::view::EpochTrust;
 use projector::{Projector, features};
 use std::sync::Arc;
 
@@ -60,6 +61,7 @@ struct View {
     stamp: Timestamp,
     applied: LogIndex,
     from: Option<(Slot, Wrapped)>,
+    trust: EpochTrust,
 }
 
 enum Failure {
@@ -67,7 +69,7 @@ enum Failure {
     Refused(RejectionReason),
     /// No such device or epoch, or a bad tag.
     NotAuthentic,
-    /// The epoch's key was retired, or this node never had it.
+    /// The epoch is revoked, or this node lacks its key.
     NoKey,
 }
 
@@ -81,6 +83,7 @@ pub(super) struct ResumeWaiter {
     /// The secret of the epoch that is resumed from.
     secret: ResumptionSecret,
     slot: Slot,
+    trust: EpochTrust,
     suite: Suite,
     attempts: u32,
     /// The repetitions that arrived meanwhile, if this is the first.
@@ -109,7 +112,9 @@ impl Resumes {
         }
         let view = self.context.projector.read(|fold| View::of(fold, device, from_epoch));
         match self.open(&received, device, from_epoch, &view) {
-            Ok((verified, secret, slot)) => self.pass(received, verified, secret, slot, admitted),
+            Ok((verified, secret, slot)) => {
+                self.pass(received, verified, secret, (slot, view.trust), admitted)
+            }
             Err(Failure::NotAuthentic) => self.fail(received, view.applied, expired, admitted),
             Err(Failure::Refused(reason)) => self.refuse(received, reason, admitted),
             Err(Failure::NoKey) => {
@@ -127,14 +132,17 @@ impl Resumes {
         view: &View,
     ) -> Result<(VerifiedResume, ResumptionSecret, Slot), Failure> {
         let refused = |error: EnvelopeError| Failure::Refused(error.reason());
-        let ticket_key = &self.context.keyring.ticket_key;
+
         let parsed = ReceivedResume::parse(&received.payload).map_err(refused)?;
         self.context.note_foreign_ticket(&parsed.head().ticket, view.generation);
-        let ticketed = parsed.check_ticket(ticket_key, view.generation, view.stamp).map_err(refused)?;
+        let ticketed = parsed
+            .check_ticket(&self.context.ticket_key(&parsed.head().ticket), view.generation, view.stamp)
+            .map_err(refused)?;
         let secret =
             self.context.resumption_secret(&device, from_epoch, view.from.as_ref().map(|from| &from.1));
         let secret = secret.or(Err(Failure::NoKey))?;
         match (ticketed.open(&secret), &view.from) {
+            _ if view.trust.is_revoked => Err(Failure::NoKey),
             (Ok(verified), Some((slot, _))) => Ok((verified, secret, *slot)),
             (Ok(_), None) | (Err(_), _) => Err(Failure::NotAuthentic),
         }
@@ -145,10 +153,12 @@ impl Resumes {
         received: InboundMessage,
         verified: VerifiedResume,
         secret: ResumptionSecret,
-        slot: Slot,
+        (slot, trust): (Slot, EpochTrust),
         admitted: &mut AdmissionOutput,
     ) {
-        let Some(received) = self.keys.pass(received, (slot, verified.head.offered), admitted) else {
+        let Some(received) =
+            self.keys.pass(received, (slot, verified.head.offered), trust.is_exposed, admitted)
+        else {
             return;
         };
         let device = verified.head.device;
@@ -156,7 +166,7 @@ impl Resumes {
         let suite = verified.head.offered.choose(SUITES_ALLOWED);
         let chosen = suite.unwrap_or(SUITES_ALLOWED[0]);
         let waiter =
-            ResumeWaiter { received, verified, secret, slot, suite: chosen, attempts: 0, first: None };
+            ResumeWaiter { received, verified, secret, slot, trust, suite: chosen, attempts: 0, first: None };
         if self.context.resumes_under_way.contains(&key) && !self.may_repeat(&waiter) {
             return self.refuse(waiter.received, RejectionReason::RateExceeded, admitted);
         }
@@ -177,11 +187,11 @@ impl Resumes {
         }
         let now = self.context.now_millis();
         let is_latest = |fold: &Projector| fold.device(slot).is_some_and(|device| device.is_latest(key.1));
-        if !self.buckets.take((device, self.context.projector.read(is_latest)), now) {
+        if !self.buckets.take((device, !trust.is_exposed && self.context.projector.read(is_latest)), now) {
             // The decryption was wasted, so it counts against the source.
             self.context.failures.note(&waiter.received, now);
             let refused = waiter.received.refused(RejectionReason::RateExceeded);
-            return admitted.answers.extend(self.context.refuse_device(refused, device));
+            return admitted.answers.extend(self.context.refuse_in_session(refused, device, trust));
         }
         admitted.answers.extend(match suite {
             Ok(_) => waiter.propose(&self.context, None),
@@ -282,7 +292,17 @@ impl View {
             let epoch = fold.device(slot)?.epoch_view(from_epoch)?;
             Some((slot, epoch.resumption()))
         });
-        View { generation: fold.generation(), stamp: fold.stamp(), applied: fold.applied(), from }
+        let trust = from
+            .as_ref()
+            .and_then(|(slot, _)| fold.device(*slot))
+            .map(|device| device.epoch_trust(from_epoch));
+        View {
+            generation: fold.generation(),
+            stamp: fold.stamp(),
+            applied: fold.applied(),
+            from,
+            trust: trust.unwrap_or_default(),
+        }
     }
 }
 
@@ -330,7 +350,8 @@ impl ResumeWaiter {
             let is_news = (fold.policies().is_some() || fold.has_level(features::AGENT_EXTENSIONS))
                 && known.is_some_and(|known| known.abilities != abilities);
             let seen = is_news.then(|| AbilitiesSeen { device, boot, abilities, signed_ticket }.into());
-            key.into_iter().chain(seen).collect()
+            let bundle = bundle_version_seen(fold, (device, boot), head.offered, self.trust.bundle_version);
+            key.into_iter().chain(seen).chain(bundle).collect()
         })
     }
 
@@ -341,8 +362,13 @@ impl ResumeWaiter {
         let binding = EpochBinding { device: head.device, epoch, offered: head.offered, suite: self.suite };
         let secret = after_resume(&self.secret, &head.client_nonce, &server_nonce, &binding);
         let subject = head.device.as_bytes();
-        let wrapped =
-            context.keyring.wrap(&mut context.rng(), Purpose::Resumption, subject, epoch, secret.as_bytes());
+        let wrapped = context.keyring.current().wrap(
+            &mut context.rng(),
+            Purpose::Resumption,
+            subject,
+            epoch,
+            secret.as_bytes(),
+        );
         SessionResumed {
             device: head.device,
             from_epoch: head.from_epoch,
@@ -448,7 +474,14 @@ fn answer(
     place.submit(move || {
         let key = context.projector.read(|fold| fold.device(grant.slot).map(|d| d.public_key().to_vec()));
         let key = key.and_then(|key| PublicKey::from_bytes(&key).ok());
-        let answer = Answer::Granted(grant_body(&context, stamp, &grant, key.as_ref(), spread, extensions));
+        let answer = Answer::Granted(grant_body(
+            &context,
+            stamp,
+            &grant,
+            key.as_ref().zip(waiters.first().map(|first| first.trust.key_set)),
+            spread,
+            extensions,
+        ));
         for waiter in waiters {
             let (request, sealed) = waiter.seal(&context, grant.granted, &answer);
             context

@@ -74,6 +74,13 @@ impl Updates {
         let Some(UpdateReport { rollout, attempt, result, words }) = report else {
             return self.context.refuse(received.refused(RejectionReason::NotAuthentic));
         };
+        let trust = self
+            .context
+            .projector
+            .read(|projector| Some(projector.device(known?)?.epoch_trust(header.epoch)));
+        if trust.is_some_and(|trust| trust.is_revoked) {
+            return self.context.refuse_unjudged(received.refused(RejectionReason::NotAuthentic));
+        }
         let event = UpdateReported { device: header.device, rollout, attempt, result, words };
         if self.context.projector.read(|fold| fold.is_news(&event)) {
             if self.context.projector.read(|fold| fold.awaits_report(&event)) {

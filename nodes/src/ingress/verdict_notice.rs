@@ -17,13 +17,14 @@ impl IngressContext {
         unlicensed: &BTreeSet<Slot>,
     ) -> VerdictTrailer {
         let (slot, epoch) = (heartbeat.session.slot, heartbeat.heard.epoch);
+        let bundle_version = heartbeat.trust.missing_bundle;
         let stands_well = match verdict.legitimacy {
             Legitimacy::Suspect | Legitimacy::Restricted | Legitimacy::Revoked => false,
             Legitimacy::Provisioned | Legitimacy::Legitimate | Legitimacy::Retired => true,
         };
         let has_other_hardware = heartbeat.body.condition & condition::RESTRICTED != 0;
         if stands_well && !has_other_hardware && !unlicensed.contains(&slot) {
-            return VerdictTrailer::default();
+            return VerdictTrailer { bundle_version, ..VerdictTrailer::default() };
         }
         let (asks, notice, words, service) = self.projector.read(|fold| {
             let asks = fold.device(slot).map_or(Factors::NONE, |device| device.asks(epoch));
@@ -42,6 +43,6 @@ impl IngressContext {
             verdict.directive = verdict.directive.filter(|directive| !is_offer(directive));
         }
         verdict.notice = notice.filter(|_| verdict.directive.is_none());
-        VerdictTrailer { words: verdict.notice.and(words), service }
+        VerdictTrailer { words: verdict.notice.and(words), service, bundle_version }
     }
 }

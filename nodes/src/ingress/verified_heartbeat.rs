@@ -11,6 +11,7 @@ use events::ids::{Epoch, Sequence, Slot};
 use events::vocabulary::heartbeat::{HeartbeatBody, SpooledBody};
 use events::vocabulary::{Event, HeartbeatObserved, SpoolDrained};
 use projector::HeardHeader;
+use projector::view::EpochTrust;
 use std::sync::Arc;
 
 #[derive(Debug)]
@@ -21,6 +22,7 @@ pub struct VerifiedHeartbeat {
     /// The heartbeat bodies that it carries from the terminal's spool.
     pub spooled: Vec<SpooledBody>,
     pub received: InboundMessage,
+    pub trust: EpochTrust,
     /// Held while this is being committed as an event.
     pub under_way: Option<FirstRequest<(Slot, Epoch, Sequence), ()>>,
     /// Repetitions that arrived while it was in progress. They get the same answer.
@@ -45,6 +47,7 @@ impl VerifiedHeartbeat {
             spooled,
             received,
             under_way: None,
+            trust: EpochTrust::default(),
             companions: Vec::new(),
             request,
         }

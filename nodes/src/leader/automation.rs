@@ -4,9 +4,9 @@
 
 use crate::applied_tree::{CheckpointComparison, Difference};
 use crate::shared_projector::{LevelDigest, StateDigest};
-use events::identity::key::PublicKey;
-use events::ids::{ClusterId, LogIndex, NodeId};
+use events::ids::{LogIndex, NodeId};
 use events::log::checkpoint::CheckpointError;
+use projector::view::CheckpointView;
 use tokio::sync::watch;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -49,12 +49,16 @@ impl AutomationSwitch {
     }
 
     /// Stops automation if a committed checkpoint differs from this node's log or is forged.
-    pub fn judge(&self, compared: &CheckpointComparison, cluster: ClusterId, key: &PublicKey) {
+    pub fn judge(
+        &self,
+        compared: &CheckpointComparison,
+        verify: impl FnOnce(&CheckpointView) -> Result<(), CheckpointError>,
+    ) {
         if let Some(difference) = &compared.difference {
             self.stop(Automation::LogDiffers(Box::new(difference.clone())));
         }
         if let Some(last) = &compared.last
-            && let Err(why) = last.checkpoint(cluster).verify(&last.signature, key)
+            && let Err(why) = verify(last)
         {
             self.stop(Automation::CheckpointForged { index: last.index, why });
         }
@@ -86,8 +90,8 @@ fn first_difference(peer: NodeId, own: &[LevelDigest], theirs: &[LevelDigest]) -
 mod tests {
     use super::*;
     use events::identity::key::SigningKey;
+    use events::ids::ClusterId;
     use events::time::Timestamp;
-    use projector::view::CheckpointView;
 
     fn digests(from: u64, last: u8) -> Vec<LevelDigest> {
         let digest = |n| StateDigest([if n == 3 { last } else { 7 }; 32]);
@@ -115,7 +119,7 @@ mod tests {
         last.signature = last.checkpoint(cluster).signature(&key);
         let judged = |compared: &CheckpointComparison| {
             let switch = AutomationSwitch::default();
-            switch.judge(compared, cluster, &key.public());
+            switch.judge(compared, |last| last.checkpoint(cluster).verify(&last.signature, &key.public()));
             switch.now()
         };
         let good = CheckpointComparison { last: Some(last.clone()), ..CheckpointComparison::default() };

@@ -9,12 +9,12 @@ use super::levels::MemberLevels;
 use crate::applied_tree::Head;
 use crate::proposer::{ProposeError, Proposer};
 use crate::shared_projector::SharedProjector;
-use events::identity::key::SigningKey;
 use events::ids::ClusterId;
 use events::log::checkpoint::Checkpoint;
 use events::vocabulary::CheckpointSigned;
+use nodes_common::shared_keyring::SharedKeyring;
 use projector::view::CheckpointView;
-use projector::{Decline, Outcome};
+use projector::{Decline, Outcome, Projector};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -36,15 +36,28 @@ pub enum SignCheckpointError {
          time it is committed"
     )]
     NotServing,
+    #[error("the cluster signs with key set {0}, which is not in this node's keyring")]
+    KeyMissing(u32),
     #[error("the checkpoint was rejected: {0}")]
     Declined(Decline),
     #[error(transparent)]
     Propose(#[from] ProposeError),
 }
 
+/// The oldest key set that may have signed `checkpoint`. The state does not say when a set was retired, so any set is
+/// accepted before the last change of keys. `muster log verify` checks those too.
+#[must_use]
+pub fn oldest_signer(projector: &Projector, checkpoint: &CheckpointView) -> u32 {
+    if checkpoint.index > projector.authorizer_keys().rotated {
+        projector.key_rotation().key_sets.oldest
+    } else {
+        1
+    }
+}
+
 pub struct CheckpointSigner {
     pub cluster: ClusterId,
-    pub key: SigningKey,
+    pub keyring: SharedKeyring,
     pub projector: SharedProjector,
     pub proposer: Proposer,
     pub levels: Arc<MemberLevels>,
@@ -88,10 +101,17 @@ impl CheckpointSigner {
         let Head { size, root } = self.projector.tree().head().ok_or(SignCheckpointError::TreeUnknown)?;
         let generation = self.projector.read(|fold| fold.generation());
         let checkpoint = Checkpoint { cluster: self.cluster, generation: Some(generation), size, root };
+        // The log decides, so that the other members know about a key before they see its signature.
+        let (keyring, active) =
+            (self.keyring.current(), self.projector.read(|fold| fold.key_rotation().key_sets.active));
+        let set = keyring.signing_set(active);
+        if set.number() < active {
+            return Err(SignCheckpointError::KeyMissing(active));
+        }
         // Members at feature level 9 do not support an origin that includes the generation.
         let signature = match self.projector.read(|fold| self.levels.all_know(fold, 10)) {
-            true => checkpoint.signature(&self.key),
-            false => checkpoint.signature_for_older_members(&self.key),
+            true => checkpoint.signature(&set.checkpoint),
+            false => checkpoint.signature_for_older_members(&set.checkpoint),
         };
         Ok(CheckpointSigned { generation, size, root, signature })
     }

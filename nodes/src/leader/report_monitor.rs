@@ -1,6 +1,7 @@
 //! Checks each round of peer reports for clock skew and state divergence, and verifies each committed checkpoint.
 
 use super::automation::AutomationSwitch;
+use super::checkpoint_signer::oldest_signer;
 use super::levels::MemberLevels;
 use super::transfer;
 use crate::clock_guard::{ClockGuard, ClockVerdict};
@@ -8,8 +9,12 @@ use crate::peers::Roster;
 use crate::peers::watch::PeerReports;
 use crate::raft::MusterRaft;
 use crate::shared_projector::SharedProjector;
-use events::identity::key::PublicKey;
 use events::ids::{ClusterId, NodeId};
+use events::keyring::rotation::KeyList;
+use events::log::checkpoint::CheckpointError;
+use events::log::checkpoint_keys::CheckpointKeys;
+use nodes_common::shared_keyring::SharedKeyring;
+use projector::view::CheckpointView;
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -22,7 +27,7 @@ pub struct ReportMonitor {
     pub levels: Arc<MemberLevels>,
     pub roster: Arc<Roster>,
     pub cluster: ClusterId,
-    pub checkpoint_key: PublicKey,
+    pub keyring: SharedKeyring,
 }
 
 impl ReportMonitor {
@@ -36,7 +41,7 @@ impl ReportMonitor {
             tokio::select! {
                 Ok(()) = compared.changed() => {
                     let compared = compared.borrow_and_update().clone();
-                    self.automation.judge(&compared, self.cluster, &self.checkpoint_key);
+                    self.automation.judge(&compared, |last| self.verify(last));
                     continue;
                 }
                 changed = self.reports.changed() => if changed.is_err() { return },
@@ -56,6 +61,18 @@ impl ReportMonitor {
             let verdict = self.clock_guard.judge(&ahead);
             self.act_on_clock(&reports, before, verdict).await;
             before = verdict;
+        }
+    }
+
+    fn verify(&self, signed: &CheckpointView) -> Result<(), CheckpointError> {
+        let keyring = self.keyring.current();
+        let (oldest, active) =
+            self.projector.read(|fold| (oldest_signer(fold, signed), fold.key_rotation().key_sets.active));
+        match CheckpointKeys::of(&keyring).verify(&signed.checkpoint(self.cluster), &signed.signature, oldest)
+        {
+            // This node's keyring is out of date. It has still compared the root.
+            Err(CheckpointError::UnknownKey) if keyring.progress(KeyList::Cluster).newest < active => Ok(()),
+            result => result,
         }
     }
 

@@ -2,9 +2,11 @@
 
 use crate::certificate_ends::{Nearness, SeenCertificates, Validity};
 use crate::config::NodeConfig;
+use crate::peers::tls::PeerTls;
 use crate::telemetry::measures::Measures;
 use crate::tls::certificates;
 use events::time::Timestamp;
+use nodes_api::InstalledCertificates;
 use nodes_api::health_issues::{
     CERTIFICATE_ENDS, CERTIFICATE_ENDS_SOON, OPERATOR_CERTIFICATE_ENDS, OPERATOR_CERTIFICATE_ENDS_SOON,
 };
@@ -30,6 +32,8 @@ pub(super) async fn run(config: Arc<NodeConfig>, clock: Arc<dyn Clock>, measures
 }
 
 fn look(config: &NodeConfig, now: Timestamp, measures: &Measures) {
+    let installed = installed(config, &measures.certificates);
+    *measures.certificates.installed.lock() = Some(installed);
     let of_cluster = of_cluster(config, &measures.certificates, now);
     let operators = measures.certificates.operators(now).into_iter();
     let of_operators = operators.map(|(name, it)| (format!("the certificate of {name}"), it)).collect();
@@ -40,6 +44,20 @@ fn look(config: &NodeConfig, now: Timestamp, measures: &Measures) {
         (&OPERATOR_CERTIFICATE_ENDS_SOON, &of_operators, Nearness::WithinWeek),
     ] {
         measures.troubles.set(trouble, in_words(named, nearness, now));
+    }
+}
+
+fn installed(config: &NodeConfig, seen: &SeenCertificates) -> InstalledCertificates {
+    let fingerprints = |file: &Path| Vec::from_iter(read(file).into_iter().map(|it| it.fingerprint));
+    let is_usable = PeerTls::of_member(&config.peers, config.cluster, config.node).is_ok();
+    let servers = seen.nats.lock().clone().into_iter();
+    InstalledCertificates {
+        member: if is_usable { fingerprints(&config.peers.certificate) } else { Vec::new() },
+        authorities: fingerprints(&config.peers.authority),
+        nats_authorities: config.nats.ca_file.as_deref().map(fingerprints).unwrap_or_default(),
+        nats_servers: servers
+            .filter_map(|(address, chain)| Some((address, chain.into_iter().next()?.fingerprint)))
+            .collect(),
     }
 }
 

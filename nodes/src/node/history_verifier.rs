@@ -8,6 +8,7 @@
 
 use super::blocking::blocking;
 use super::ranges::archive_lacks;
+use crate::leader::checkpoint_signer::oldest_signer;
 use crate::shared_projector::SharedProjector;
 use events::ids::LogIndex;
 use events::log::merkle::Frontier;
@@ -112,12 +113,13 @@ impl HistoryVerifier {
     }
 
     fn signed_over(&self, through: LogIndex) -> Option<CheckpointView> {
-        let covers = |signed: &&CheckpointView| signed.size > through && self.is_signed(signed);
-        self.projector.read(|fold| fold.checkpoints().find(covers).cloned())
-    }
-
-    fn is_signed(&self, signed: &CheckpointView) -> bool {
-        signed.checkpoint(self.index.cluster).verify(&signed.signature, &self.index.checkpoint_key).is_ok()
+        let (keys, cluster) = (self.index.checkpoint_keys(), self.index.cluster);
+        self.projector.read(|fold| {
+            let is_valid = |it: &&CheckpointView| {
+                keys.verify(&it.checkpoint(cluster), &it.signature, oldest_signer(fold, it)).is_ok()
+            };
+            fold.checkpoints().filter(|signed| signed.size > through).find(is_valid).cloned()
+        })
     }
 
     async fn tree_of(&self, signed: &CheckpointView, unproven: UnprovenHistory) -> Frontier {

@@ -7,11 +7,11 @@ use super::line::PeerStream;
 use super::message::{PeerReply, PeerRequest};
 use super::{PeerAddress, PeerError, PeerTransport, Reply, chain};
 use crate::dial::any_address;
+use crate::tls::ReloadingTls;
 use events::ids::{ClusterId, NodeId};
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use hyper_util::rt::TokioIo;
-use nodes_common::reloadable::Reloadable;
 use parking_lot::Mutex;
 use rustls::pki_types::ServerName;
 use std::collections::BTreeMap;
@@ -63,7 +63,7 @@ impl Lane {
 pub struct TonicTransport {
     cluster: ClusterId,
     own: NodeId,
-    tls: Reloadable<Arc<rustls::ClientConfig>>,
+    tls: ReloadingTls<rustls::ClientConfig>,
     connect_within: Duration,
     lines: Mutex<BTreeMap<(PeerAddress, Lane), PendingStream>>,
 }
@@ -77,7 +77,7 @@ impl TonicTransport {
     pub fn new(
         cluster: ClusterId,
         own: NodeId,
-        tls: Reloadable<Arc<rustls::ClientConfig>>,
+        tls: ReloadingTls<rustls::ClientConfig>,
         connect_within: Duration,
     ) -> Self {
         TonicTransport { cluster, own, tls, connect_within, lines: Mutex::default() }
@@ -115,7 +115,7 @@ impl TonicTransport {
     fn open(&self, to: PeerAddress) -> PendingStream {
         let node = to.node;
         let head = LineHead { cluster: self.cluster, from: self.own, to: node };
-        let opening = open_line(to, head, self.tls.current().into(), self.connect_within);
+        let opening = open_line(to, head, self.tls.clone(), self.connect_within);
         let opening = tokio::spawn(opening);
         let opened = async move {
             opening.await.unwrap_or_else(|e| Err(PeerError::Unreachable { node, why: e.to_string() }))
@@ -128,7 +128,7 @@ impl TonicTransport {
 async fn open_line(
     to: PeerAddress,
     head: LineHead,
-    tls: TlsConnector,
+    tls: ReloadingTls<rustls::ClientConfig>,
     connect_within: Duration,
 ) -> Result<Arc<PeerStream>, PeerError> {
     let node = to.node;
@@ -149,7 +149,9 @@ async fn open_line(
         async move {
             let stream = any_address(address, TcpStream::connect).await?;
             stream.set_nodelay(true)?;
-            io::Result::Ok(TokioIo::new(tls.connect(server_name, stream).await?))
+            let (config, trust) = tls.current();
+            let stream = TlsConnector::from(config).connect(server_name, stream).await?;
+            io::Result::Ok(TokioIo::new(trust.guard(stream)))
         }
     });
     let channel = endpoint.connect_with_connector(connector).await.map_err(|e| unreachable(&chain(&e)))?;

@@ -9,10 +9,10 @@ use super::message::{PeerRequest, decode};
 use super::{PeerReply, PeerService, Roster, identity::IdentityError};
 use crate::rare_log::RareLog;
 use crate::supervisor::Supervisor;
+use crate::tls::{ReloadingTls, TrustedStream};
 use bytes::Bytes;
 use events::ids::{ClusterId, NodeId};
 use futures::{FutureExt, StreamExt};
-use nodes_common::reloadable::Reloadable;
 use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
@@ -70,7 +70,7 @@ impl PeerServer {
     pub fn start(
         supervisor: &Supervisor,
         listener: TcpListener,
-        tls: Reloadable<Arc<rustls::ServerConfig>>,
+        tls: ReloadingTls<rustls::ServerConfig>,
         (cluster, own): (ClusterId, NodeId),
         roster: Arc<Roster>,
         counters: Arc<PeerCounters>,
@@ -111,7 +111,7 @@ impl PeerServer {
 
 async fn accept(
     listener: TcpListener,
-    tls: Reloadable<Arc<rustls::ServerConfig>>,
+    tls: ReloadingTls<rustls::ServerConfig>,
     gate: PeerCheck,
     proven: mpsc::Sender<Result<ProvenStream, io::Error>>,
     mut stopping: watch::Receiver<bool>,
@@ -131,10 +131,10 @@ async fn accept(
             // The value changes only once: on a stop request, or when the server is dropped.
             _ = stopping.changed() => return,
         };
-        let (acceptor, own_gate, proven) = (TlsAcceptor::from(tls.current()), gate.clone(), proven.clone());
+        let (tls, own_gate, proven) = (tls.clone(), gate.clone(), proven.clone());
         let pushed_out = handshakes.enter(from.ip(), |place| {
             let handshake = async move {
-                let shaken = shake_hands(stream, from, &acceptor, &own_gate).await;
+                let shaken = shake_hands(stream, from, &tls, &own_gate).await;
                 drop(place);
                 shaken
             };
@@ -168,11 +168,12 @@ fn spawn_handshake(
 async fn shake_hands(
     stream: TcpStream,
     from: SocketAddr,
-    acceptor: &TlsAcceptor,
+    tls: &ReloadingTls<rustls::ServerConfig>,
     gate: &PeerCheck,
 ) -> Option<ProvenStream> {
     let _ = stream.set_nodelay(true);
-    let shaken = tokio::time::timeout(HANDSHAKE_WITHIN, acceptor.accept(stream)).await;
+    let (config, trust) = tls.current();
+    let shaken = tokio::time::timeout(HANDSHAKE_WITHIN, TlsAcceptor::from(config).accept(stream)).await;
     let shaken = shaken.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
     let stream = match shaken {
         Ok(stream) => stream,
@@ -190,7 +191,7 @@ async fn shake_hands(
         false => Err(IdentityError::Removed { node: peer.node }),
     });
     match proven {
-        Ok(peer) => Some(ProvenStream { stream, peer }),
+        Ok(peer) => Some(ProvenStream { stream: trust.guard(stream), peer }),
         Err(error) => {
             PeerCounters::count(&gate.counters.identities_refused);
             if let Some(before) = gate.refusals.names.may_speak() {
@@ -203,7 +204,7 @@ async fn shake_hands(
 
 /// A connection that belongs to a member.
 struct ProvenStream {
-    stream: TlsStream<TcpStream>,
+    stream: TrustedStream<TlsStream<TcpStream>>,
     peer: ProvenPeer,
 }
 

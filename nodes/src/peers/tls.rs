@@ -2,20 +2,19 @@
 
 use super::identity::prove;
 use crate::config::PeersConfig;
-use crate::tls::{TlsError, certificates, private_key, provider, roots};
+use crate::tls::{ReloadingTls, TlsError, certificates, private_key, provider, roots};
 use events::ids::{ClusterId, NodeId};
-use nodes_common::reloadable::Reloadable;
 use rustls::pki_types::UnixTime;
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
-use rustls::{CertificateError, ClientConfig, ServerConfig};
+use rustls::{CertificateError, ClientConfig, RootCertStore, ServerConfig};
 use std::sync::Arc;
 
 /// Both ends of the peers' TLS.
 #[derive(Clone)]
 pub struct PeerTls {
-    pub server: Reloadable<Arc<ServerConfig>>,
-    pub client: Reloadable<Arc<ClientConfig>>,
+    pub server: ReloadingTls<ServerConfig>,
+    pub client: ReloadingTls<ClientConfig>,
 }
 
 const ALPN_H2: &[u8] = b"h2";
@@ -34,13 +33,16 @@ impl PeerTls {
         config: &PeersConfig,
         check: impl Fn(&PeersConfig) -> Result<(), TlsError> + Copy + Send + Sync + 'static,
     ) -> Result<Self, TlsError> {
-        let files = [config.authority.clone(), config.certificate.clone(), config.key.clone()];
+        let authority = Some(config.authority.clone());
+        let files = [config.certificate.clone(), config.key.clone()];
         let (of_server, of_client) = (config.clone(), config.clone());
         Ok(PeerTls {
-            server: Reloadable::load(files.clone(), move || {
-                check(&of_server).and_then(|()| server(&of_server))
+            server: ReloadingTls::load(files.clone(), authority.clone(), move |roots| {
+                check(&of_server).and_then(|()| server(&of_server, roots))
             })?,
-            client: Reloadable::load(files, move || check(&of_client).and_then(|()| client(&of_client)))?,
+            client: ReloadingTls::load(files, authority, move |roots| {
+                check(&of_client).and_then(|()| client(&of_client, roots))
+            })?,
         })
     }
 }
@@ -55,7 +57,8 @@ pub fn check_member(config: &PeersConfig, cluster: ClusterId, node: NodeId) -> R
         Err(_) => return foreign(format!("it does not name a node of cluster {cluster}")),
     }
     // A validity-period error does not indicate a foreign certificate, and the clock may be wrong during boot.
-    match verifier(config)?.verify_client_cert(&chain[0], &chain[1..], UnixTime::now()) {
+    let roots = Arc::new(roots(&config.authority)?);
+    match verifier(config, roots)?.verify_client_cert(&chain[0], &chain[1..], UnixTime::now()) {
         Ok(_)
         | Err(rustls::Error::InvalidCertificate(
             CertificateError::ExpiredContext { .. } | CertificateError::NotValidYetContext { .. },
@@ -67,27 +70,29 @@ pub fn check_member(config: &PeersConfig, cluster: ClusterId, node: NodeId) -> R
     }
 }
 
-fn verifier(config: &PeersConfig) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
-    let roots = Arc::new(roots(&config.authority)?);
+fn verifier(
+    config: &PeersConfig,
+    roots: Arc<RootCertStore>,
+) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
     WebPkiClientVerifier::builder_with_provider(roots, provider()).build().map_err(|e| unfit(config, &e))
 }
 
-fn server(config: &PeersConfig) -> Result<Arc<ServerConfig>, TlsError> {
+fn server(config: &PeersConfig, roots: Arc<RootCertStore>) -> Result<Arc<ServerConfig>, TlsError> {
     let mut server = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(|e| unfit(config, &e))?
-        .with_client_cert_verifier(verifier(config)?)
+        .with_client_cert_verifier(verifier(config, roots)?)
         .with_single_cert(certificates(&config.certificate)?, private_key(&config.key)?)
         .map_err(|e| unfit(config, &e))?;
     server.alpn_protocols = vec![ALPN_H2.to_vec()];
     Ok(Arc::new(server))
 }
 
-fn client(config: &PeersConfig) -> Result<Arc<ClientConfig>, TlsError> {
+fn client(config: &PeersConfig, roots: Arc<RootCertStore>) -> Result<Arc<ClientConfig>, TlsError> {
     let mut client = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(|e| unfit(config, &e))?
-        .with_root_certificates(roots(&config.authority)?)
+        .with_root_certificates(roots)
         .with_client_auth_cert(certificates(&config.certificate)?, private_key(&config.key)?)
         .map_err(|e| unfit(config, &e))?;
     client.alpn_protocols = vec![ALPN_H2.to_vec()];

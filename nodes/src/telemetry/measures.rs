@@ -26,6 +26,8 @@ pub struct Measures {
     pub troubles: HealthBoard,
     pub disk_calls: DiskCalls,
     pub certificates: SeenCertificates,
+    /// `None` without NATS auth callout.
+    pub ticket_keys: Mutex<Option<nodes_api::TicketKeyUse>>,
     pub authorizers: Arc<AuthorizerRegistry>,
     /// How long `fdatasync` took, in seconds.
     pub fsync_seconds: Histogram,
@@ -123,6 +125,7 @@ impl Default for Measures {
             damaged_segments: Gauge::default(),
             archive_failures: Counter::default(),
             archive: Mutex::default(),
+            ticket_keys: Mutex::default(),
             backup_age_seconds: Mutex::default(),
             foreign_ticket: Mutex::default(),
             snapshots_skipped: Counter::default(),

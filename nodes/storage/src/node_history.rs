@@ -2,6 +2,7 @@
 //! them are damaged.
 
 use crate::replay_snapshots::ReplaySnapshots;
+use nodes_common::shared_keyring::SharedKeyring;
 
 use super::disk::Disk;
 use super::error::StorageError;
@@ -13,7 +14,6 @@ use super::tree_index::{EntrySink, HistorySource, TreeIndex};
 use super::view::LogEntry;
 use crate::config::StorageConfig;
 use events::ids::LogIndex;
-use events::keyring::Keyring;
 use events::log::keys::SegmentKeys;
 use events::log::leaf::entry_leaf_hash;
 use events::log::merkle::Frontier;
@@ -144,14 +144,14 @@ impl NodeHistory {
 
     /// The index of this history's Merkle tree: in the data directory, with a copy in the archive.
     #[must_use]
-    pub fn tree_index(&self, config: &StorageConfig, keyring: &Keyring) -> TreeIndex {
+    pub fn tree_index(&self, config: &StorageConfig, keyring: &SharedKeyring) -> TreeIndex {
         let archive = config.retention.as_ref().map(|retention| retention.archive_of(config.node));
         TreeIndex {
             disk: Arc::clone(&self.disk),
             dirs: std::iter::once(config.data_directory.clone()).chain(archive).collect(),
             cluster: config.cluster,
             keys: self.keys.clone(),
-            checkpoint_key: keyring.checkpoint_key.public(),
+            keyring: keyring.clone(),
         }
     }
 

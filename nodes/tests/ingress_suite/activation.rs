@@ -243,7 +243,7 @@ async fn rule_15_an_invalid_ticket_costs_no_p384() {
     let terminal = world.burn();
     let honest = terminal.hello(&world).await;
     let forged = Ticket::issue(&TicketKey::from_bytes([6; 32]), 1, [0; 16], 1, honest.stamp);
-    let of_another_generation = Ticket::issue(&world.keyring.ticket_key, 2, [0; 16], 1, honest.stamp);
+    let of_another_generation = Ticket::issue(world.keyring.ticket_key(), 2, [0; 16], 1, honest.stamp);
     let mut tickets = vec![forged, of_another_generation];
     world.log.advance(60_001);
     world.commit(&[events::vocabulary::Tick {}.into()]);

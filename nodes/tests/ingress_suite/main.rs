@@ -9,6 +9,7 @@ mod explain;
 mod fuzz;
 mod hardware_key;
 mod heartbeat;
+mod key_rotation;
 mod lacking;
 mod lag;
 mod membership;

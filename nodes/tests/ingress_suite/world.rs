@@ -25,6 +25,7 @@ use nodes::shared_projector::SharedProjector;
 use nodes::supervisor::Supervisor;
 use nodes_common::clock::{Clock, SystemClock};
 use nodes_common::entropy::{EntropyRng, OsEntropy};
+use nodes_common::shared_keyring::SharedKeyring;
 use projector::{Outcome, Projector};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -83,6 +84,7 @@ pub(crate) struct World {
     pub(crate) clock: Arc<TestClock>,
     pub(crate) nodes: Vec<Node>,
     started: NodeId,
+    loaded_keyrings: Vec<SharedKeyring>,
     units: u32,
     batches: u64,
     inboxes: AtomicU64,
@@ -106,6 +108,7 @@ impl World {
             clock: Arc::new(TestClock { system: SystemClock::new(), ahead: AtomicU64::new(0) }),
             nodes: Vec::new(),
             started: 0,
+            loaded_keyrings: Vec::new(),
             units: 0,
             batches: 0,
             inboxes: AtomicU64::new(0),
@@ -131,6 +134,15 @@ impl World {
         let own = std::mem::replace(&mut self.keyring, Arc::new(other));
         self.add_twin().await;
         self.keyring = own;
+    }
+
+    /// Gives every node the changed keyring, and logs it as the leader would. Terminals keep their pins.
+    pub(crate) fn change_keyring(&mut self, change: impl FnOnce(&mut Keyring)) {
+        change(Arc::make_mut(&mut self.keyring));
+        self.loaded_keyrings.iter().for_each(|loaded| loaded.replace(Keyring::clone(&self.keyring)));
+        let [key_sets, ticket_keys] =
+            [KeyList::Cluster, KeyList::Ticket].map(|list| self.keyring.progress(list));
+        self.commit(&[events::vocabulary::KeyringChanged { key_sets, ticket_keys }.into()]);
     }
 
     /// A node that applies only when `log.catch_up()` is called.
@@ -160,12 +172,13 @@ impl World {
         let parts = IngressParts {
             networks: None,
             projector: fold,
-            keyring: Arc::clone(&self.keyring),
+            keyring: SharedKeyring::new(Arc::clone(&self.keyring)),
             clock: Arc::clone(&self.clock) as Arc<dyn Clock>,
             entropy: Arc::new(OsEntropy),
             node: self.started,
             limits,
         };
+        self.loaded_keyrings.push(parts.keyring.clone());
         let ingress = Ingress::start(
             &Supervisor::default(),
             IngressDeps { parts, bus, log: Arc::new(self.log.clone()), serving: is_serving },

@@ -11,14 +11,14 @@ use serde_json::{Value, json};
 
 async fn check(served: &Served, query: &str, older: Option<&Checkpoint>) -> ProvenClaim {
     let shown: ProofAnswer = served.get(&format!("/v1/proofs?{query}")).await;
-    let key = served.members.keyring().checkpoint_key.public();
+    let key = served.members.keyring().checkpoint_key().public();
     ProofFile::parse(&shown.proof).unwrap().check(&key, older).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_checkpoint_is_signed_on_demand_and_its_proofs_verify_with_the_public_key_alone() {
     let served = served().await;
-    let key = served.members.keyring().checkpoint_key.public();
+    let key = served.members.keyring().checkpoint_key().public();
     let proposer = served.members.core(1).proposer();
     let index = proposer.propose_events(&[lot_created(1), lot_created(2)]).await.unwrap().index;
 

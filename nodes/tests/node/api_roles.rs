@@ -44,6 +44,7 @@ fn needed(method: &str, path: &str) -> Option<Right> {
             "/v1/leader/transfer"
             | "/v1/snapshot"
             | "/v1/heartbeat-interval"
+            | "/v1/trust/bundle"
             | "/v1/members"
             | "/v1/members/{id}/remove"
             | "/v1/restored"

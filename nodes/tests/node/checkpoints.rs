@@ -66,7 +66,7 @@ async fn every_member_compares_its_own_root_with_a_checkpoint_that_any_of_them_s
         assert!(signed.size > last && signed.size <= signed.index, "of what was committed before it");
         assert_eq!(all_compared(&members, signed.index).await, [Verdict::Equal; 3]);
         let checkpoint = signed.checkpoint(members.keyring().cluster);
-        let key = members.keyring().checkpoint_key.public();
+        let key = members.keyring().checkpoint_key().public();
         let note = checkpoint.note(&signed.signature, &key);
         assert_eq!(Checkpoint::open(&note, &key), Ok(checkpoint));
     }
@@ -115,7 +115,7 @@ async fn a_checkpoint_with_a_different_root_stops_automation_on_every_member_who
         root: [9; 32],
     };
     altered.size -= 1;
-    let signature = altered.signature(&members.keyring().checkpoint_key);
+    let signature = altered.signature(members.keyring().checkpoint_key());
     let event = CheckpointSigned { generation: 1, size: altered.size, root: altered.root, signature };
     for automation in automation_after(&members, event).await {
         let Automation::LogDiffers(difference) = automation else { panic!("{automation:?}") };

@@ -83,7 +83,7 @@ async fn keys_rotate_on_a_live_cluster_without_history_being_rewritten() {
     let first = (**members.keyring()).clone();
     let (mut keyring, mut lots) = (first.clone(), 1);
 
-    for list in KeyList::ALL {
+    for list in KeyList::WRAPPING {
         keyring.stage(list, &mut EntropyRng(&OsEntropy)).unwrap();
     }
     roll(&mut members, &keyring, &mut lots).await;
@@ -92,7 +92,7 @@ async fn keys_rotate_on_a_live_cluster_without_history_being_rewritten() {
     before.retain(|path| path.extension().is_some_and(|end| end == "log"));
     let kept: Vec<_> = before.iter().map(|path| std::fs::read(path).unwrap()).collect();
 
-    for list in KeyList::ALL {
+    for list in KeyList::WRAPPING {
         keyring.promote(list).unwrap();
     }
     roll(&mut members, &keyring, &mut lots).await;

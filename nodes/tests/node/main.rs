@@ -15,6 +15,7 @@ mod api_factory;
 mod api_freshness;
 mod api_health;
 mod api_integrators;
+mod api_key_rotation;
 mod api_large_changes;
 mod api_licenses;
 mod api_limits;

@@ -6,6 +6,7 @@ use crate::support::{CLUSTER, LOG_DIR, append, at, keys, open_with};
 use events::batch::{Batch, BatchId, stamped};
 use events::identity::key::SigningKey;
 use events::ids::ClusterId;
+use events::keyring::Keyring;
 use events::log::checkpoint::Checkpoint;
 use events::log::keys::{KeyEncryptionKey, SegmentKeys};
 use events::log::leaf::entry_leaf_hash;
@@ -14,7 +15,8 @@ use events::log::prover::ProofRequest::{self, Entry, Growth, Item};
 use events::log::record::EntryBody;
 use events::time::Timestamp;
 use events::vocabulary::Tick;
-use nodes_common::entropy::OsEntropy;
+use nodes_common::entropy::{EntropyRng, OsEntropy};
+use nodes_common::shared_keyring::SharedKeyring;
 use nodes_storage::log::LogOptions;
 use nodes_storage::log_reader::{History, LogReader};
 use nodes_storage::node_history::NodeHistory;
@@ -45,7 +47,7 @@ impl Log {
             dirs,
             cluster: CLUSTER,
             keys: keys(),
-            checkpoint_key: key().public(),
+            keyring: SharedKeyring::new(Keyring::generate(&mut EntropyRng(&OsEntropy), CLUSTER)),
         };
         let mut log = Log { disk, trees: vec![Frontier::default()], index };
         log.write(entries, 1, options);

@@ -143,6 +143,7 @@ impl Console {
             .route("/scenarios", get(pages::scenarios::show).post(pages::scenarios::try_out))
             .route("/report", get(pages::report::show))
             .route("/rollouts", get(pages::rollouts::show).post(start_rollout::submit))
+            .route("/keys", get(pages::keys::show))
             .route("/rollouts/{id}", get(pages::rollout::show))
             .route("/find", post(pages::find::show))
             .route("/act/{what}", post(actions::act))

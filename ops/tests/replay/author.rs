@@ -246,7 +246,7 @@ impl Author {
     /// Commits a signed checkpoint, and returns its size.
     pub(crate) fn checkpoint(&mut self) -> u64 {
         let head = self.head();
-        let signature = head.signature(&self.keyring.checkpoint_key);
+        let signature = head.signature(self.keyring.checkpoint_key());
         let Checkpoint { size, root, .. } = head;
         self.accept(CheckpointSigned { generation: 1, size, root, signature });
         size

@@ -59,7 +59,7 @@ fn save_snapshot(author: &Author) {
     files.save(author.index(), b"meta", &state).unwrap();
 }
 
-fn verify(author: &Author, more: &[&str]) -> (i32, Value) {
+pub(crate) fn verify(author: &Author, more: &[&str]) -> (i32, Value) {
     let flags = author.flags();
     let mut arguments: Vec<&str> = vec!["log", "verify", "--json"];
     arguments.extend(flags.iter().map(String::as_str));
@@ -137,7 +137,7 @@ fn a_head_signed_long_before_it_was_committed_is_still_checked_against_its_root(
     let Checkpoint { size, root, .. } = author.head();
     let sign = |author: &mut Author, root| {
         let head = Checkpoint { size, root, ..author.head() };
-        let signature = head.signature(&author.keyring.checkpoint_key);
+        let signature = head.signature(author.keyring.checkpoint_key());
         author.tell(CheckpointSigned { generation: 1, size, root, signature });
     };
     (0..SIZES_KNOWN + 10).for_each(|_| author.lead());

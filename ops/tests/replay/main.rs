@@ -6,6 +6,7 @@ mod archive;
 mod author;
 mod back_test;
 mod bad_input;
+mod checkpoint_keys;
 mod diff;
 mod evidence;
 mod explain;

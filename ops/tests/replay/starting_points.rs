@@ -185,7 +185,7 @@ fn verify_since_a_checkpoint_reads_only_what_is_new_and_refuses_another_history(
     let dir = tempfile::tempdir().unwrap();
     let Fleet { mut author, mut honest, .. } = fleet(dir.path());
     let (file, other) = (dir.path().join("checkpoint"), dir.path().join("other"));
-    let (head, key) = (author.head(), author.keyring.checkpoint_key.clone());
+    let (head, key) = (author.head(), author.keyring.checkpoint_key().clone());
     std::fs::write(&file, head.sign(&key)).unwrap();
     std::fs::write(&other, events::log::checkpoint::Checkpoint { root: [1; 32], ..head }.sign(&key)).unwrap();
     author.restart_stopped();

@@ -19,7 +19,7 @@ use crate::vocabulary::LicenseState;
 use events::ids::{BootId, DeviceId, LogIndex, Slot, SourceId};
 use events::time::Timestamp;
 use events::vocabulary::shared::Legitimacy;
-use events::vocabulary::{AbilitiesSeen, HardwareKeyProven};
+use events::vocabulary::{AbilitiesSeen, BundleVersionSeen, HardwareKeyProven};
 
 /// A lease is renewed after an eighth of its time, so that several attempts may fail before it ends.
 pub(crate) const RENEWALS_PER_LEASE: u64 = 8;
@@ -45,6 +45,7 @@ pub(crate) struct Step<'a> {
     /// What a node reported about the next resume or activation.
     pub seen: Option<AbilitiesSeen>,
     pub proven_key: Option<HardwareKeyProven>,
+    pub bundle_seen: Option<BundleVersionSeen>,
     /// Another terminal with the device's identity is swapped into the row while its message is validated.
     pub beside: bool,
     /// For each NATS user, whether too many terminals share it for an automated ban. Computed on first use.
@@ -71,6 +72,7 @@ impl<'a> Step<'a> {
             guarded: GuardedWrite::default(),
             seen: None,
             proven_key: None,
+            bundle_seen: None,
             beside: false,
             shared_sources: None,
         };

@@ -36,6 +36,7 @@ pub(crate) mod incidents;
 pub(crate) mod index;
 mod inline_list;
 mod keyed_writes;
+pub(crate) mod keys;
 pub(crate) mod last_changes;
 pub(crate) mod ledger;
 pub(crate) mod level;
@@ -195,6 +196,8 @@ pub(crate) struct Additions {
     /// It is large, so it has its own digest.
     #[serde(with = "Since::<13>")]
     pub billing: billing::Billing,
+    #[serde(with = "Since::<13>")]
+    pub keys: keys::KeyRotation,
 }
 
 impl State {

@@ -14,6 +14,8 @@
 //! Invariants: numbers are unique and below the row's `next_epoch`; the row's `epoch` is `current`'s number. An evicted
 //! successor is never granted again: the highest evicted ticket is kept for each parent.
 
+use super::keys::SessionPins;
+use super::level::Since;
 use super::rare_list::RareList;
 use super::secret::InlineSecret;
 use super::window::Window;
@@ -86,6 +88,8 @@ pub(crate) struct Link {
     pub lease: u32,
     /// The agent's abilities: bits of `abilities`.
     pub abilities: u8,
+    #[serde(with = "Since::<13>")]
+    pub pins: SessionPins,
 }
 
 /// The request for an epoch, by which a repetition is recognized.

@@ -8,6 +8,7 @@ mod hardware_key;
 mod holders;
 mod restore;
 pub(super) mod service;
+pub(super) mod trust;
 
 use super::api_types::DeviceSummary;
 use crate::apply::outcome::Grant;

@@ -58,6 +58,7 @@ pub use charts::{ChartBar, Charts, RegionBar};
 pub use codes::{CodeUse, ResellerView};
 pub use device::authorization::Authorization;
 pub use device::service::{BannedDevices, PLAYS, Service};
+pub use device::trust::{EpochTrust, TerminalTrust, TrustCount};
 pub use device_history::DeviceHistoryLine;
 pub use events::service::{CustomerAction, ServiceReason};
 pub use explanation::{

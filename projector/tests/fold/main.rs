@@ -26,6 +26,7 @@ mod hardware_keys;
 mod heartbeats;
 mod hits;
 mod honest;
+mod key_rotation;
 mod large_changes;
 mod last_changes;
 mod ledger;

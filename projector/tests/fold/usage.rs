@@ -1,6 +1,7 @@
 //! Usage reports of authorizers, with the shipped rules: flags, reactions, and superseded license tokens.
 
 use crate::challenges::{MINUTE, about, asking_before, both_speak, lose_a_challenge};
+use crate::key_rotation::{move_to_second_set, promote_second_set};
 use crate::terminal::{COMMITTED, Terminal};
 use crate::world::{CLUSTER, HOUR, INTERVAL, World, code};
 use events::ids::AddressDigest;
@@ -169,6 +170,21 @@ fn the_code_permanently_supersedes_the_copies() {
     let rekey = copy.activation(&world, None);
     assert_eq!(copy.introduced(&mut world, rekey), Outcome::Refused(RejectionReason::NotLicensed));
     assert!(owner.resume(&mut world));
+}
+
+#[test]
+fn an_owner_who_has_entered_the_code_moves_to_new_keys_without_it_and_a_copy_does_not() {
+    let (mut world, mut owner) = shared();
+    let mut copy = Terminal { entropy: 500_000, ..owner.clone() };
+    owner.activate(&mut world, code(1));
+    assert_eq!(owner.beat(&mut world), COMMITTED);
+    promote_second_set(&mut world, 1);
+    assert!(!move_to_second_set(&mut world, &mut copy));
+    assert!(move_to_second_set(&mut world, &mut owner));
+    assert_eq!(owner.beat(&mut world), COMMITTED);
+    assert!(!move_to_second_set(&mut world, &mut copy));
+    assert!(owner.resume(&mut world));
+    assert_eq!(world.flags(), []);
 }
 
 #[test]

@@ -4,6 +4,7 @@ use crate::bench::floor::{Floor, burn};
 use crate::bench::{Bench, Fuses, NOW, Power, UNTIL, fingerprint, rng};
 use events::identity::fingerprint::{Component, Fingerprint};
 use events::identity::otp::{OtpError, SLOT_BYTES, SealError};
+use events::keyring::rotation::KeyList;
 use events::vocabulary::shared::ComponentKind;
 use provisioning::files::FileError;
 use provisioning::otp::{FileOtp, NvmemOtp, OtpMemory, OtpMemoryError};
@@ -366,5 +367,26 @@ impl OtpMemory for Faulty {
 
     fn place(&self) -> String {
         self.fuses.place()
+    }
+}
+
+#[test]
+fn a_station_takes_a_new_import_key_and_still_exports_its_earlier_units() {
+    let mut floor = Floor::new(10);
+    let mut station = floor.open().unwrap();
+    floor.burn(&mut station, 0).unwrap();
+    station.export(&mut rng(), NOW).unwrap();
+    drop(station);
+    floor.keyring.stage(KeyList::Import, &mut rng()).unwrap();
+    floor.keyring.promote(KeyList::Import).unwrap();
+    setup::equip(&floor.folder(), floor.lot.firmware(), &floor.keyring.public()).unwrap();
+    let mut station = floor.open().unwrap();
+    floor.burn(&mut station, 1).unwrap();
+    station.export(&mut rng(), NOW).unwrap();
+    for number in [1, 2] {
+        let manifest = station.export_again(number, &mut rng()).unwrap().manifest;
+        assert_eq!(manifest.oldest_import_key(), Some(number));
+        let opened = manifest.verify(&floor.factory.public()).unwrap().open(&floor.keyring).unwrap();
+        assert_eq!(opened.entries[0].unit, number);
     }
 }

@@ -10,6 +10,7 @@ mod backup;
 mod billing;
 mod command_line;
 mod credential_reload;
+mod credentials;
 mod deploy;
 mod desk;
 mod development_cluster;

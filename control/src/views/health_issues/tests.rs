@@ -91,7 +91,7 @@ fn a_node_of_an_earlier_version_is_judged_by_its_status() {
     let earlier = || each(three([&[]; 3]), |status| status.troubles = None);
     assert_eq!(verdict(earlier()), "0");
     assert_eq!(verdict(each(earlier(), |status| status.breaker.open = true)), "5 BREAKER_OPEN");
-    let nats = NatsView { connected: false, refused: None, server: None, is_far: false };
+    let nats = NatsView { connected: false, refused: None, server: None, is_far: false, ticket_keys: None };
     assert_eq!(verdict(each(earlier(), |status| status.nats = Some(nats.clone()))), "5 NATS_UNREACHABLE");
 }
 

@@ -202,6 +202,16 @@ impl Manifest {
         self.entries.len()
     }
 
+    /// The oldest import key to which a part of the manifest is encrypted.
+    #[must_use]
+    pub fn oldest_import_key(&self) -> Option<u32> {
+        let after_units = self.entries.iter().filter_map(|entry| entry.get(size_of::<u32>()..));
+        after_units
+            .chain([&self.sealed_tamper_key[..]])
+            .filter_map(|sealed| Reader::new(sealed).u32().ok())
+            .min()
+    }
+
     fn body(&self) -> Vec<u8> {
         let mut body = vec![version_of(&self.entries)];
         body.extend_from_slice(self.cluster.as_bytes());

@@ -27,6 +27,10 @@ impl Event {
             Event::HeartbeatIntervalSet(event) => describe("set the heartbeat interval", [], Unguarded)
                 .by(&event.by, &event.reason)
                 .about(format!("{} ms", event.heartbeat_millis)),
+            Event::KeyringChanged(_) => describe("change the keyring", [], Unguarded).audit(Audit::Kind),
+            Event::TrustBundlePublished(event) => describe("publish a trust bundle", [], Unguarded)
+                .by(&event.by, &event.reason)
+                .about(format!("version {}", event.bundle_version)),
             Event::AuthorizerKeysRotated(event) => {
                 describe("rotate the authorizers' keys", [], Unguarded).by(&event.by, &event.reason)
             }
@@ -232,6 +236,10 @@ impl Event {
             }
             Event::AbilitiesSeen(event) => {
                 describe("record an agent's capabilities", [Device(event.device)], Auxiliary)
+                    .audit(Audit::Kind)
+            }
+            Event::BundleVersionSeen(event) => {
+                describe("record a trust bundle version", [Device(event.device)], Auxiliary)
                     .audit(Audit::Kind)
             }
             Event::ConnectionSeen(event) => {

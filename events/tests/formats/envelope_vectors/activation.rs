@@ -40,8 +40,8 @@ pub fn ticket() -> Value {
 pub fn restore_notice() -> Value {
     let (keyring, generation) = (world::keyring(), 1_800_000_000);
     let offered = SuiteSet::ALL.with_extensions(READS_RESTORE_NOTICES);
-    let ticket = Ticket::issue(&keyring.ticket_key, generation, [0x42; 16], 1000, world::at(0));
-    let notice = RestoreNotice::sign(&keyring.checkpoint_key, keyring.cluster, generation);
+    let ticket = Ticket::issue(keyring.ticket_key(), generation, [0x42; 16], 1000, world::at(0));
+    let notice = RestoreNotice::sign(keyring.checkpoint_key(), keyring.cluster, generation);
     json!({
         "known_generation": GENERATION,
         "hello": hex(RestoreNotice::request(world::device(), offered, GENERATION)),

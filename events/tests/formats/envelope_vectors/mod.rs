@@ -119,7 +119,7 @@ fn the_cluster_opens_the_activations_of_the_vectors() {
             let message = bytes(&kept[name][message]);
             let received = ReceivedActivation::parse(&message).unwrap();
             let issued = received.ticket().stamp;
-            let ticketed = received.check_ticket(&keyring.ticket_key, world::GENERATION, issued).unwrap();
+            let ticketed = received.check_ticket(keyring.ticket_key(), world::GENERATION, issued).unwrap();
             let gated = ticketed.check_mac(&world::seed().pre_shared_key()).unwrap();
             let verified = gated.open(&keyring, &world::seed().device_key().public()).unwrap();
             assert_eq!((verified.body, verified.offered), (sealed.body.clone(), sealed.offered));

@@ -44,14 +44,17 @@ pub fn keyring() -> Keyring {
     let numbered = |id, key| vec![NumberedKey { id, key: WrappingKey::from_bytes(key) }];
     Keyring {
         cluster: ClusterId::from_bytes([0x31; 16]),
-        cluster_keys: vec![HpkeSecretKey::from_bytes(2, &CLUSTER_KEY).unwrap()],
+        key_sets: vec![events::keyring::KeySet {
+            activation: HpkeSecretKey::from_bytes(2, &CLUSTER_KEY).unwrap(),
+            license: signing(0x34),
+            checkpoint: signing(0x35),
+        }],
         import_keys: vec![HpkeSecretKey::from_bytes(3, &[0x33; 48]).unwrap()],
-        license_key: signing(0x34),
-        checkpoint_key: signing(0x35),
         device_keys: numbered(4, DEVICE_WRAPPING_KEY),
         session_keys: numbered(5, SESSION_WRAPPING_KEY),
         segment_keys: numbered(6, [0x38; 32]),
-        ticket_key: TicketKey::from_bytes(TICKET_KEY),
+        ticket_keys: vec![NumberedKey { id: 1, key: TicketKey::from_bytes(TICKET_KEY) }],
+        history: Default::default(),
         code_key: CodeKey::from_bytes(CODE_KEY),
     }
 }

@@ -350,7 +350,7 @@ troubles! {
         cause: "the cluster has retired this node's active keys, so the node has stopped serving",
         next_step: "install the newest keyring on this node",
     }
-    /// The log records a promotion, retirement or theft that the node's keyring lacks.
+    /// The log records a rotation step or a theft that the node's keyring lacks.
     KEYRING_BEHIND {
         is_confidential: true, alert: warning("MusterKeyringBehind", "15m"),
         cause: "the node's keyring is older than that of the cluster",

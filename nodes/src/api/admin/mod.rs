@@ -4,3 +4,4 @@ pub(super) mod cluster;
 pub(super) mod heartbeat_interval;
 pub(super) mod members;
 pub(super) mod takeover;
+pub(super) mod trust;

@@ -145,9 +145,8 @@ pub(in crate::api) struct ClientCertificate(pub(in crate::api) Option<Arc<Certif
 /// Authenticates the caller before anything else of the request is read.
 pub(in crate::api) async fn identify(state: ApiState, mut request: Request, next: Next) -> Response {
     let config = &state.deps.config;
-    let given = request.headers().get(AUTHORIZATION).and_then(|value| value.to_str().ok());
-    let caller = match given.and_then(token_of) {
-        Some(token) => of_token(&config.api, token),
+    let caller = match bearer_token(request.headers()) {
+        Some(token) => of_token(&state, token),
         None => {
             let shown = request.extensions().get::<ClientCertificate>().and_then(|shown| shown.0.clone());
             shown.and_then(|certificate| {
@@ -229,16 +228,19 @@ pub(in crate::api) async fn allow(
     Ok(next.run(request).await)
 }
 
-/// Ends a stream when its caller is revoked.
+/// Ends a stream when its caller is revoked, or its token is removed.
 pub(in crate::api) async fn end_when_revoked(state: ApiState, request: Request, next: Next) -> Response {
     let Some(caller) = state.caller().cloned() else { return next.run(request).await };
     let at_first = caller.revoked_index(&state);
+    let token = bearer_token(request.headers()).map(TokenDigest::of);
     let response = next.run(request).await;
     if !response.status().is_success() {
         return response;
     }
     let revoked = async move {
-        while caller.revoked_index(&state) == at_first {
+        while caller.revoked_index(&state) == at_first
+            && token.as_ref().is_none_or(|token| state.tokens.find(token).is_some())
+        {
             tokio::time::sleep(STREAM_CHECKED_EVERY).await;
         }
     };
@@ -323,18 +325,15 @@ fn token_of(given: &str) -> Option<&str> {
     scheme.eq_ignore_ascii_case("bearer").then_some(token.trim_start())
 }
 
-/// Compares against every token, so that timing does not reveal which one matched.
-fn of_token(config: &ApiConfig, token: &str) -> Option<Caller> {
+fn bearer_token(headers: &HeaderMap) -> Option<&str> {
+    token_of(headers.get(AUTHORIZATION)?.to_str().ok()?)
+}
+
+fn of_token(state: &ApiState, token: &str) -> Option<Caller> {
     if token.len() > TOKEN_BYTES_MAX {
         return None;
     }
-    let (shown, mut found) = (TokenDigest::of(token), None);
-    for known in &config.tokens {
-        if known.digest.equals(&shown) && found.is_none() {
-            found = Some(Caller::new(&known.name, known.role.clone()));
-        }
-    }
-    found
+    state.tokens.find(&TokenDigest::of(token)).map(|known| Caller::new(&known.name, known.role))
 }
 
 /// The TLS handshake already verified the chain, so this checks only the names.

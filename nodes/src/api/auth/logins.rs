@@ -88,7 +88,8 @@ pub(in crate::api) async fn access(state: ApiState) -> Json<AccessList> {
             last_change,
         }
     };
-    let tokens = api.tokens.iter().map(|token| caller(&token.name, "token", token.role.to_string(), true));
+    let tokens = state.tokens.all();
+    let tokens = tokens.iter().map(|token| caller(&token.name, "token", token.role.to_string(), true));
     let clients =
         api.clients.iter().map(|client| caller(&client.name, "certificate", client.role.to_string(), true));
     let mut callers: Vec<_> = tokens.chain(clients).collect();
@@ -120,7 +121,7 @@ pub(in crate::api) async fn revoke(
         return Err(Refused::new(RefusalCode::Declined, why, "ask another admin").because("own_login"));
     }
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
-    let is_token = state.deps.config.api.tokens.iter().any(|token| token.name.eq_ignore_ascii_case(&name));
+    let is_token = state.tokens.all().iter().any(|token| token.name.eq_ignore_ascii_case(&name));
     let is_known = is_token
         || state.read(|projector| projector.names_of_person(&name).len() > 1)
         || state.usage_budgets.has_login(&name);

@@ -3,3 +3,4 @@
 pub(super) mod access;
 pub(super) mod audit;
 pub(super) mod logins;
+pub(super) mod tokens;

@@ -122,7 +122,9 @@ pub(in crate::api) async fn follow(
                 FeedCursor::parse(&page.cursor).is_none_or(|next| next.scanned != cursor.scanned)
             });
         if has_news || !matches!(tokio::time::timeout_at(deadline, applied.changed()).await, Ok(Ok(()))) {
-            let replaced_generations = fence.record().replaced();
+            // Authorizers never forget these, so a statement from a stolen key must not turn them away from this history.
+            let mut replaced_generations = fence.record().replaced();
+            replaced_generations.retain(|replaced| Some(*replaced) < page.generation());
             return Ok(Json(AuthorizationPage { replaced_generations, ..page }).into_response());
         }
     }

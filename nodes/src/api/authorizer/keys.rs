@@ -17,9 +17,20 @@ pub(in crate::api) async fn show(state: ApiState) -> ApiResult<AuthorizerKeys> {
     require_level(&state)?;
     // A lagging node could return a revoked key, or return keys to a revoked login.
     freshness::require_current(&state).await?;
-    let numbers = state.read(|projector| projector.authorizer_keys().clone());
-    let failed = || Refused::new(RefusalCode::Unavailable, "key derivation failed", "try another node");
-    authorizer_keys(&state.deps.keyring, &numbers).map(Json).ok_or_else(failed)
+    let (numbers, rotation) =
+        state.read(|projector| (projector.authorizer_keys().clone(), projector.key_rotation().clone()));
+    authorizer_keys(&state.deps.keyring.current(), &numbers, &rotation).map(Json).ok_or_else(|| {
+        let (sets, tickets) = (rotation.key_sets, rotation.ticket_keys);
+        let why = format!(
+            "the cluster uses key sets {} to {} and ticket keys {} to {}, but this node's keyring lacks one",
+            sets.oldest, sets.newest, tickets.oldest, tickets.newest
+        );
+        Refused::new(
+            RefusalCode::Unavailable,
+            why,
+            "try another node, and give every node the current keyring",
+        )
+    })
 }
 
 /// Rotates the authorizers' signing key. The next key is already in the JWKS, so no request fails.

@@ -44,7 +44,7 @@ pub(in crate::api) async fn report(
     }
     state.deps.measures.authorizers.record_usage(&caller.name, &report.instance, report.window_seconds);
     let (instance, window_seconds) = (report.instance.clone(), report.window_seconds);
-    let (projector, keyring) = (state.deps.projector.clone(), state.deps.keyring.clone());
+    let (projector, keyring) = (state.deps.projector.clone(), state.deps.keyring.current());
     let select = move || usage_entries(&projector, &keyring, &report);
     let (mut entries, mut addresses) = match large {
         Some(place) => place.work(select).await?,

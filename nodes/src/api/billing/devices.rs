@@ -37,7 +37,8 @@ pub(in crate::api) async fn detach_device(
         body.issue_code.then(|| given_or_made(&target.state, None, seed.as_deref())).transpose()?.unzip();
     let event = LicenseAssigned { license: target.license, device: None, swap: false, code, by, reason };
     let Json(changed) = target.commit(key, event.into()).await?;
-    Ok(Json(LicenseChanged { code: made.flatten(), ..changed }))
+    let made = made.map(|made| made.registered(changed.index, changed.duplicate)).transpose()?;
+    Ok(Json(LicenseChanged { code: made.unwrap_or_default().pop(), ..changed }))
 }
 
 /// Issues a code for a license, and voids its former one. If the license has no device, entering the code attaches it.
@@ -51,7 +52,7 @@ pub(in crate::api) async fn issue_license_code(
     let (code, made) = given_or_made(&target.state, body.code.as_ref(), seed.as_deref())?;
     let event = LicenseCodeIssued { license: target.license, code, by, reason };
     let Json(changed) = target.commit(key, event.into()).await?;
-    Ok(Json(LicenseChanged { code: made, ..changed }))
+    Ok(Json(LicenseChanged { code: made.registered(changed.index, changed.duplicate)?.pop(), ..changed }))
 }
 
 /// Confirms which terminal is the customer's, as entering the activation code would. Copies lose their sessions.

@@ -76,7 +76,7 @@ pub(in crate::api) fn lot_created(
 ) -> LotCreated {
     let rng = &mut EntropyRng(state.deps.entropy.as_ref());
     let (lot, policy) = (declared.lot(), declared.policy());
-    let keyring = &state.deps.keyring;
+    let keyring = &state.deps.keyring.current();
     LotCreated {
         lot,
         sku: declared.sku().to_owned(),

@@ -12,8 +12,9 @@ use events::identity::key::PublicKey;
 use events::identity::manifest::{EntryBody, Manifest, ManifestError, OpenEntries, OpenedManifest};
 use events::ids::LogIndex;
 use events::keyring::Purpose;
+use events::keyring::rotation::KeyList;
 use events::vocabulary::{DeviceProvisioned, Event, HardwareKeyProvisioned};
-use nodes_api::{ImportManifest, ImportReport, RefusedUnit};
+use nodes_api::{ImportManifest, ImportReport, RefusalCode, RefusedUnit};
 use nodes_common::crypto_engine::node_engine;
 use nodes_common::entropy::EntropyRng;
 use projector::Outcome;
@@ -32,7 +33,7 @@ pub(in crate::api) async fn manifest(
     let factory = factory_key(&state, &import.factory_key)?;
     let opening = state.clone();
     let open = move || open(&opening, &import.manifest.0, &factory);
-    let opened = match large {
+    let (opened, warning) = match large {
         Some(place) => place.work(open).await??,
         None => open()?,
     };
@@ -47,6 +48,7 @@ pub(in crate::api) async fn manifest(
         imported: 0,
         duplicate: 0,
         refused: Vec::new(),
+        warning,
     };
     let mut index = announce(&state, &opened).await?;
     for some in opened.entries.chunks(DEVICES_PER_BATCH) {
@@ -70,13 +72,35 @@ pub(in crate::api) async fn manifest(
     Ok(Json(report))
 }
 
-/// Decrypts all units or none. Blocking: each unit costs a P-384 operation.
-fn open(state: &ApiState, bytes: &[u8], factory: &PublicKey) -> Result<OpenedManifest, Refused> {
-    let malformed = |e: ManifestError| Refused::malformed(format!("`manifest`: {e}"));
-    let verified = Manifest::parse(bytes).and_then(|manifest| manifest.verify(factory)).map_err(malformed)?;
+/// Decrypts all units or none, and warns of a stolen import key. Blocking: each unit costs a P-384 operation.
+fn open(
+    state: &ApiState,
+    bytes: &[u8],
+    factory: &PublicKey,
+) -> Result<(OpenedManifest, Option<String>), Refused> {
+    let keyring = state.deps.keyring.current();
+    let keys = keyring.progress(KeyList::Import);
+    let malformed = |error| refusal(&error, keys.newest);
+    let manifest = Manifest::parse(bytes).map_err(malformed)?;
+    let warning = manifest.oldest_import_key().filter(|key| *key <= keys.stolen_through).map(|key| {
+format!("the manifest uses the stolen import key {key}, so a thief who obtains it can read its pre-shared \
+             keys; keep it private, and run `muster station equip` with the current cluster file") });
+    let verified = manifest.verify(factory).map_err(malformed)?;
     let threads = state.deps.config.limits.activations_parallel;
     let open_all = |sealed: &[Vec<u8>], open: &OpenEntries<'_>| open_on_threads(threads, sealed, open);
-    verified.open_with(&node_engine(), &state.deps.keyring, open_all).map_err(malformed)
+    Ok((verified.open_with(&node_engine(), &keyring, open_all).map_err(malformed)?, warning))
+}
+
+fn refusal(error: &ManifestError, newest_key: u32) -> Refused {
+    let why = format!("`manifest`: {error}");
+    let ManifestError::ImportKey(key) = *error else { return Refused::malformed(why) };
+    let what_to_do = if key > newest_key {
+        "give every node the current keyring"
+    } else {
+        "the key was retired: copy it back from an earlier keyring (docs/factory.md), and run \
+         `muster station equip` with the current cluster file"
+    };
+    Refused::new(RefusalCode::Malformed, why, what_to_do)
 }
 
 /// Gives the same result as a single thread: the units in order, or the error for the first invalid one.
@@ -129,7 +153,7 @@ fn provisioned(state: &ApiState, entry: &EntryBody) -> DeviceProvisioned {
     let rng = &mut EntropyRng(state.deps.entropy.as_ref());
     let device = entry.device();
     let secret = pre_shared_key.as_bytes();
-    let keyring = &state.deps.keyring;
+    let keyring = &state.deps.keyring.current();
     DeviceProvisioned {
         device,
         lot,

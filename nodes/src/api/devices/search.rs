@@ -167,7 +167,7 @@ fn why_nothing(words: &str) -> Option<String> {
 fn typing_error(state: &ApiState, words: &str) -> Option<String> {
     let mut meant = ActivationCode::corrections_of(words);
     meant.retain(|code| {
-        let digest = state.deps.keyring.code_digest(code);
+        let digest = state.deps.keyring.current().code_digest(code);
         state.read(|projector| projector.code(&digest)) != CodeState::Unknown
     });
     let [code] = &meant[..] else { return None };
@@ -197,7 +197,7 @@ fn difference(typed: &str, code: &ActivationCode) -> String {
 /// detects.
 async fn similar(state: &ApiState, words: &str, sought: &SearchWords) -> Vec<SearchResult> {
     let meant = ActivationCode::corrections_of(words);
-    let digests: Vec<_> = meant.iter().map(|code| state.deps.keyring.code_digest(code)).collect();
+    let digests: Vec<_> = meant.iter().map(|code| state.deps.keyring.current().code_digest(code)).collect();
     let mut similar: Vec<(u8, SearchResult)> = state.read(|projector| {
         let found = digests.iter().filter_map(|code| of_code(projector, code, FoundBy::Code));
         found.map(|found| (1, SearchResult { whole: false, ..found })).collect()

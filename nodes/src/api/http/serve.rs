@@ -4,7 +4,7 @@ use super::connections::{ApiConnections, ConnectionSlot, GuardedStream, visit};
 use crate::api::ApiError;
 use crate::api::auth::access::ClientCertificate;
 use crate::config::ApiConfig;
-use crate::tls::{TlsError, certificates, private_key, provider, roots};
+use crate::tls::{ReloadingTls, TlsError, TrustWatch, TrustedStream, certificates, private_key, provider};
 use axum::middleware::{AddExtension, from_fn};
 use axum::{Extension, Router};
 use axum_server::Handle;
@@ -12,9 +12,8 @@ use axum_server::accept::Accept;
 use axum_server::tls_rustls::{RustlsAcceptor, RustlsConfig};
 use futures::future::BoxFuture;
 use hyper_util::rt::TokioTimer;
-use nodes_common::reloadable::Reloadable;
-use rustls::ServerConfig;
 use rustls::server::WebPkiClientVerifier;
+use rustls::{RootCertStore, ServerConfig};
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
@@ -39,14 +38,13 @@ pub struct TlsFiles {
 }
 
 impl TlsFiles {
-    fn load(self) -> Result<Reloadable<Arc<ServerConfig>>, ApiError> {
-        let files =
-            [self.certificate.clone(), self.key.clone()].into_iter().chain(self.client_authority.clone());
-        Reloadable::load(files, move || read_tls(&self))
+    fn load(self) -> Result<ReloadingTls<ServerConfig>, ApiError> {
+        let files = [self.certificate.clone(), self.key.clone()];
+        Ok(ReloadingTls::load(files, self.client_authority.clone(), move |roots| read_tls(&self, roots))?)
     }
 }
 
-pub(in crate::api) fn tls(config: &ApiConfig) -> Result<Reloadable<Arc<ServerConfig>>, ApiError> {
+pub(in crate::api) fn tls(config: &ApiConfig) -> Result<ReloadingTls<ServerConfig>, ApiError> {
     let ApiConfig { certificate, key, client_authority, .. } = config.clone();
     TlsFiles { certificate, key, client_authority }.load()
 }
@@ -80,7 +78,7 @@ pub(in crate::api) fn serve(
     Ok(Box::pin(server.serve(app.into_make_service())))
 }
 
-fn read_tls(config: &TlsFiles) -> Result<Arc<ServerConfig>, ApiError> {
+fn read_tls(config: &TlsFiles, roots: Arc<RootCertStore>) -> Result<Arc<ServerConfig>, TlsError> {
     let unfit =
         |e: &dyn std::fmt::Display| TlsError::Unfit { file: config.certificate.clone(), why: e.to_string() };
     let builder = ServerConfig::builder_with_provider(provider())
@@ -88,8 +86,7 @@ fn read_tls(config: &TlsFiles) -> Result<Arc<ServerConfig>, ApiError> {
         .map_err(|e| unfit(&e))?;
     let builder = match &config.client_authority {
         None => builder.with_no_client_auth(),
-        Some(authority) => {
-            let roots = Arc::new(roots(authority)?);
+        Some(_) => {
             let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider())
                 .allow_unauthenticated()
                 .build()
@@ -106,12 +103,12 @@ fn read_tls(config: &TlsFiles) -> Result<Arc<ServerConfig>, ApiError> {
 /// Accepts connections, and attaches the client certificate to each request.
 #[derive(Clone)]
 pub(in crate::api) struct ApiAcceptor {
-    tls: Reloadable<Arc<ServerConfig>>,
+    tls: ReloadingTls<ServerConfig>,
     connections: ApiConnections,
 }
 
 impl ApiAcceptor {
-    pub(in crate::api) fn new(tls: Reloadable<Arc<ServerConfig>>, connections: usize) -> Self {
+    pub(in crate::api) fn new(tls: ReloadingTls<ServerConfig>, connections: usize) -> Self {
         ApiAcceptor { tls, connections: ApiConnections::new(connections) }
     }
 }
@@ -119,7 +116,7 @@ impl ApiAcceptor {
 type TlsService<S> = <RustlsAcceptor as Accept<GuardedStream<TcpStream>, S>>::Service;
 
 impl<S: Send + 'static> Accept<TcpStream, S> for ApiAcceptor {
-    type Stream = TlsStream<GuardedStream<TcpStream>>;
+    type Stream = TrustedStream<TlsStream<GuardedStream<TcpStream>>>;
     type Service = AddExtension<AddExtension<TlsService<S>, ClientCertificate>, Arc<ConnectionSlot>>;
     type Future = BoxFuture<'static, io::Result<(Self::Stream, Self::Service)>>;
 
@@ -130,13 +127,14 @@ impl<S: Send + 'static> Accept<TcpStream, S> for ApiAcceptor {
             // client acknowledges the first part.
             stream.set_nodelay(true)?;
             let place = connections.enter(stream.peer_addr()?.ip());
-            let tls =
-                RustlsAcceptor::new(RustlsConfig::from_config(tls.current())).handshake_timeout(HEAD_WITHIN);
+            let (config, trust) = tls.current();
+            let tls = RustlsAcceptor::new(RustlsConfig::from_config(config)).handshake_timeout(HEAD_WITHIN);
             let (stream, service) = tls.accept(place.guard(stream), service).await?;
             let certificates = stream.get_ref().1.peer_certificates();
             let leaf = certificates.and_then(<[_]>::first).map(|leaf| Arc::new(leaf.clone().into_owned()));
+            let trust = if leaf.is_some() { trust } else { TrustWatch::none() };
             let service = Extension(ClientCertificate(leaf)).layer(service);
-            Ok((stream, Extension(place).layer(service)))
+            Ok((trust.guard(stream), Extension(place).layer(service)))
         })
     }
 }

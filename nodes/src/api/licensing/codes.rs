@@ -1,5 +1,6 @@
 //! Activation codes. Requests carry them in plain text inside TLS; the node keeps and logs only keyed digests.
 
+use super::generated_codes::GeneratedCodes;
 use crate::api::ApiState;
 use crate::api::devices::naming;
 use crate::api::http::extract::Write;
@@ -20,10 +21,8 @@ use nodes_api::{
     CodeFate, CodeFound, CodesDone, Done, FindCode, IssueCodes, PlainCode, ROWS_MAX, RefusalCode, RowsDone,
     TopUp, UseCode, VoidCode, VoidCodes,
 };
-use nodes_common::entropy::EntropyRng;
 use projector::Decline;
 use projector::view::{CodeBatchView, CodeState};
-use zeroize::Zeroizing;
 
 /// The maximum number of codes that a node generates per request.
 const MADE_MAX: u32 = 1_000;
@@ -42,9 +41,11 @@ pub(in crate::api) async fn issue(
 ) -> ApiResult<CodesDone> {
     let (made, codes) = match (issue.count, issue.codes) {
         (Some(count @ 1..=MADE_MAX), given) if given.is_empty() => {
-            (true, make(&state, seed.as_deref(), count))
+            let made = GeneratedCodes::new(&state, seed.as_deref(), count)?;
+            let codes = made.proposed();
+            (Some(made), codes)
         }
-        (None, given) if !given.is_empty() => (false, given),
+        (None, given) if !given.is_empty() => (None, given),
         (None, _) => return Err(Refused::malformed("expected either a non-empty `codes` or `count`")),
         (Some(_), given) if !given.is_empty() => {
             return Err(Refused::malformed("expected `codes` or `count`, not both"));
@@ -63,7 +64,7 @@ pub(in crate::api) async fn issue(
     let reference = naming::name("reference", issue.reference)?;
     let by = caller.to_string();
     let batch = issue.batch.unwrap_or_else(|| name(&state, key.as_ref()));
-    let (answered, digesting) = (if made { codes.clone() } else { Vec::new() }, state.clone());
+    let digesting = state.clone();
     let digests = move || {
         let digests = codes.iter().enumerate().map(|(n, code)| digest(&digesting, code, Some(n)));
         digests.collect::<Result<Vec<_>, _>>()
@@ -72,7 +73,8 @@ pub(in crate::api) async fn issue(
         Some(place) => place.work(digests).await??,
         None => digests()?,
     };
-    let mut all = CodesDone { index: 0, duplicate: true, batch, codes: answered };
+    let mut all = CodesDone { index: 0, duplicate: true, batch, codes: Vec::new() };
+    let mut has_duplicate = false;
     for (part, some) in digests.chunks(CODES_PER_EVENT_MAX).enumerate() {
         let (plan, reseller) = (plan.clone(), reseller.clone());
         let event = CodesIssued { batch, plan, reseller, codes: some.to_vec() };
@@ -85,19 +87,12 @@ pub(in crate::api) async fn issue(
         let key = key_of(key.as_ref(), part);
         let Done { index, duplicate, .. } = commit_with(&state, key, event, called).await?;
         (all.index, all.duplicate) = (index, all.duplicate && duplicate);
+        has_duplicate |= duplicate;
+    }
+    if let Some(made) = made {
+        all.codes = made.registered(all.index, has_duplicate)?;
     }
     Ok(Json(all))
-}
-
-/// Generates codes. A retry with the same idempotency key generates the same codes.
-fn make(state: &ApiState, seed: Option<&[u8; 32]>, count: u32) -> Vec<PlainCode> {
-    let rng = &mut EntropyRng(state.deps.entropy.as_ref());
-    let code = |number| match seed {
-        Some(seed) => state.deps.keyring.made_code(seed, number),
-        None => ActivationCode::generate(rng),
-    };
-    let codes: Vec<ActivationCode> = (0..count).map(code).collect();
-    codes.iter().map(|code| PlainCode(Zeroizing::new(code.to_string()))).collect()
 }
 
 /// Returns the digest of the caller's new code, or generates a code and returns it with its digest.
@@ -105,9 +100,10 @@ pub(in crate::api) fn given_or_made(
     state: &ApiState,
     given: Option<&PlainCode>,
     seed: Option<&[u8; 32]>,
-) -> Result<(CodeDigest, Option<PlainCode>), Refused> {
-    let made = make(state, seed, u32::from(given.is_none())).pop();
-    let code = made.as_ref().or(given).ok_or_else(|| Refused::malformed("`code` is missing"))?;
+) -> Result<(CodeDigest, GeneratedCodes), Refused> {
+    let made = GeneratedCodes::new(state, seed, u32::from(given.is_none()))?;
+    let proposed = made.proposed();
+    let code = proposed.first().or(given).ok_or_else(|| Refused::malformed("`code` is missing"))?;
     Ok((digest(state, code, None)?, made))
 }
 
@@ -236,7 +232,7 @@ pub(in crate::api) fn digest(
             .because("not_a_code")
             .in_rows(place)
     })?;
-    Ok(state.deps.keyring.code_digest(&code))
+    Ok(state.deps.keyring.current().code_digest(&code))
 }
 
 /// Checks a name against the projector's length limit. The projector would reject it without saying which name is too

@@ -253,7 +253,7 @@ pub(in crate::api) async fn reissue(
     let (code, made) = codes::given_or_made(&state, body.code.as_ref(), seed.as_deref())?;
     let event = LicenseReissued { license, code, by, reason };
     let Json(done) = commit(&state, key, license, event.into()).await?;
-    Ok(Json(LicenseDone { code: made, ..done }))
+    Ok(Json(LicenseDone { code: made.registered(done.index, done.duplicate)?.pop(), ..done }))
 }
 
 /// Removes a license from a device, and recalls the device's token.

@@ -2,6 +2,7 @@
 
 pub(super) mod batches;
 pub(super) mod codes;
+pub(super) mod generated_codes;
 pub(super) mod licenses;
 pub(super) mod sales;
 pub(super) mod subscriptions;

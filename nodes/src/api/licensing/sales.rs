@@ -212,6 +212,8 @@ pub(in crate::api) async fn replace(
             ),
             false => refused,
         })?;
+    let made = made.registered(done.index, done.duplicate)?.pop();
+    let new = made.as_ref().map_or(Ok(new), |code| codes::digest(&state, code, None))?;
     Ok(Json(CodeReplacement {
         index: done.index,
         duplicate: done.duplicate,

@@ -90,7 +90,7 @@ pub(in crate::api) async fn convert_to_code(
     let (code, made) = codes::given_or_made(&state, body.code.as_ref(), seed.as_deref())?;
     let event = LicenseConvertedToCode { license, code, by, reason };
     let Json(done) = commit(&state, key, license, event.into()).await?;
-    Ok(Json(LicenseDone { code: made, ..done }))
+    Ok(Json(LicenseDone { code: made.registered(done.index, done.duplicate)?.pop(), ..done }))
 }
 
 /// Undoes one change to a license's end date, plan or suspension. A top-up code becomes unused again, and a

@@ -10,8 +10,8 @@ use crate::leader::checkpoint_signer::SignCheckpointError;
 use axum::Json;
 use axum::extract::Extension;
 use data_encoding::BASE64;
-use events::identity::key::PublicKey;
 use events::ids::ClusterId;
+use events::log::checkpoint_keys::CheckpointKeys;
 use events::log::prover::{ProofRequest, ProverError};
 use nodes_api::{
     AskProof, CheckpointAnswer, CheckpointList, CheckpointVerdict, ProofAnswer, RefusalCode, SignCheckpoint,
@@ -25,7 +25,7 @@ use projector::view::CheckpointView;
     responses((status = 200, body = CheckpointList)))]
 pub(in crate::api) async fn checkpoints(state: ApiState) -> Json<CheckpointList> {
     let (cluster, projector) = (state.deps.config.cluster, &state.deps.projector);
-    let key = state.deps.checkpoint_signer.key.public();
+    let keys = CheckpointKeys::of(&state.deps.keyring.current());
     let verdict = match projector.tree().compared().borrow().verdict {
         Verdict::Equal => CheckpointVerdict::Equal,
         Verdict::Differs => CheckpointVerdict::Differs,
@@ -36,7 +36,7 @@ pub(in crate::api) async fn checkpoints(state: ApiState) -> Json<CheckpointList>
     Json(CheckpointList {
         tree: projector.tree().head().map(shown),
         verdict,
-        checkpoints: kept.iter().map(|checkpoint| show(checkpoint, cluster, &key)).collect(),
+        checkpoints: kept.iter().map(|checkpoint| show(checkpoint, cluster, &keys)).collect(),
     })
 }
 
@@ -50,8 +50,8 @@ pub(in crate::api) async fn sign(
     let signed = state.deps.checkpoint_signer.checkpoint().await.map_err(refused)?;
     // So that the next request for a proof finds this checkpoint.
     state.caught_up(signed.index).await;
-    let key = state.deps.checkpoint_signer.key.public();
-    Ok(Json(show(&signed, state.deps.config.cluster, &key)))
+    let keys = CheckpointKeys::of(&state.deps.keyring.current());
+    Ok(Json(show(&signed, state.deps.config.cluster, &keys)))
 }
 
 /// Returns a Merkle proof against the latest checkpoint. It proves the inclusion of an entry, the inclusion
@@ -79,7 +79,7 @@ pub(in crate::api) async fn prove(
         Refused::new(RefusalCode::NotFound, why, "create one with `muster log checkpoint`")
     })?;
     let head = last.checkpoint(state.deps.config.cluster);
-    let note = head.note(&last.signature, &state.deps.checkpoint_signer.key.public());
+    let note = CheckpointKeys::of(&state.deps.keyring.current()).note(&head, &last.signature);
     let index = state.deps.history.tree_index(&state.deps.config.storage(), &state.deps.keyring);
     let size = state.deps.projector.read(|projector| projector.applied()) + 1;
     let proof = with_history(&state.deps.history, place, move |log| {
@@ -91,7 +91,7 @@ pub(in crate::api) async fn prove(
     Ok(Json(ProofAnswer { size: last.size, proof: proof.await?.write() }))
 }
 
-fn show(checkpoint: &CheckpointView, cluster: ClusterId, key: &PublicKey) -> CheckpointAnswer {
+fn show(checkpoint: &CheckpointView, cluster: ClusterId, keys: &CheckpointKeys) -> CheckpointAnswer {
     let signed = checkpoint.checkpoint(cluster);
     CheckpointAnswer {
         index: checkpoint.index,
@@ -99,7 +99,7 @@ fn show(checkpoint: &CheckpointView, cluster: ClusterId, key: &PublicKey) -> Che
         generation: checkpoint.generation,
         size: checkpoint.size,
         root: BASE64.encode(&checkpoint.root),
-        note: signed.note(&checkpoint.signature, key),
+        note: keys.note(&signed, &checkpoint.signature),
     }
 }
 
@@ -111,6 +111,7 @@ fn refused(error: SignCheckpointError) -> Refused {
         SignCheckpointError::Declined(decline) => Refused::declined(decline),
         SignCheckpointError::NotServing => unavailable("try again in a moment, or try another node"),
         SignCheckpointError::TreeUnknown => unavailable("try another node"),
+        SignCheckpointError::KeyMissing(_) => unavailable("give every node the current keyring"),
         SignCheckpointError::LogDiffers => unavailable("check the status of every node"),
     }
 }

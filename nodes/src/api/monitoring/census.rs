@@ -67,7 +67,7 @@ impl Census {
             state.read(|projector| (projector.freeze(), projector.charts(), projector.counts().burned));
         // While a key is missing, recount every time, so that the health issue clears as soon as its cause does.
         let counts_keys = now >= last.keys_until || !last.counts.lacking.is_empty();
-        let keyring = state.deps.keyring.clone();
+        let keyring = state.deps.keyring.current();
         let counting = tokio::task::spawn_blocking(move || {
             let lacking = if counts_keys { missing_keys(&frozen, &keyring) } else { Vec::new() };
             FleetCounts { lacking, ..count_terminals(&frozen, &charts) }
@@ -83,7 +83,7 @@ impl Census {
 
 fn missing_keys(frozen: &FrozenState, keyring: &Keyring) -> Vec<KeyUse> {
     let has = |one: &KeyUse| {
-        let list = KeyList::ALL.into_iter().find(|list| list.as_str() == one.purpose);
+        let list = KeyList::WRAPPING.into_iter().find(|list| list.as_str() == one.purpose);
         list.is_some_and(|list| keyring.key_numbers(list).0.contains(&one.key))
     };
     key_uses(&frozen.wrapped_under()).into_iter().filter(|one| one.is_needed() && !has(one)).collect()

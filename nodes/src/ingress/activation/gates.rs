@@ -4,8 +4,9 @@
 //! Invariants: an unknown device takes the same time and gets the same reply as a bad MAC (rule 16); a duplicate costs
 //! its source one rate-limit token, but no P-384 operation and none of the device's tokens.
 
+use super::limits::{self, Allowance};
 use crate::bus::Outgoing;
-use crate::ingress::buckets::{Buckets, PairBuckets, Rate};
+use crate::ingress::buckets::{PairBuckets, Rate};
 use crate::ingress::context::IngressContext;
 use crate::ingress::grant::AnswerBasis;
 use crate::ingress::hardware_key::KeyCheck;
@@ -14,29 +15,30 @@ use crate::ingress::inbound_message::InboundMessage;
 use crate::ingress::parking::WaitCondition;
 use crate::ingress::{AdmissionOutput, WaitState};
 use events::envelope::ReceivedActivation;
+use events::envelope::activation::key_set_of;
 use events::identity::key::PreSharedKey;
 use events::ids::{DeviceId, Generation, LogIndex, Slot};
+use events::keyring::KeyNumbers;
 use events::time::Timestamp;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::Wrapped;
+use nodes_api::health_issues::TERMINALS_PIN_NEWER_KEYS;
 use projector::Projector;
 use projector::outcome::Grant;
 use sha2::{Digest, Sha256};
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
-/// The rate limit for authentic activations of one device, which allows for mistyped codes and retries.
-const RATE: Rate = Rate { burst: 12, every_millis: 10_000 };
-/// Additional activations of a cloned device, which are decrypted only to find the one with the owner's code. Otherwise
-/// the re-keys of many clones would lock the owner out.
-const CONTESTED_RATE: Rate = Rate { burst: 64, every_millis: 500 };
-const DEVICES_MAX: usize = 65_536;
+/// This many devices with an unknown key set are a health issue. The owner of a single terminal could fake one.
+const AHEAD_DEVICES_MIN: usize = 3;
 /// The rate limit for duplicates of an activation, which anyone can send while its ticket is valid.
 const REPEATED_RATE: Rate = Rate { burst: 8, every_millis: 5_000 };
 
 pub struct Gates {
     context: Arc<IngressContext>,
-    buckets: Buckets<DeviceId>,
-    contested: Buckets<DeviceId>,
+    /// Devices that have asked for a newer key set than this cluster has.
+    ahead: BTreeSet<Slot>,
     repeated: PairBuckets,
     keys: KeyCheck,
 }
@@ -53,9 +55,9 @@ pub struct CheckedActivation {
     pub stamp: Timestamp,
     /// Collects duplicates with the same transcript that arrive in the meantime.
     pub first: FirstActivation,
-    /// True if the activation exceeds the device's rate limit. It is then accepted only with the code of the device's
-    /// own license.
-    pub needs_own_code: bool,
+    pub allowance: Allowance,
+    /// A thief has the pre-shared key, and the NATS login does not identify the device.
+    pub may_be_forged: bool,
 }
 
 type FirstActivation = FirstRequest<[u8; 32], InboundMessage>;
@@ -66,6 +68,8 @@ struct View {
     stamp: Timestamp,
     applied: LogIndex,
     known: Option<KnownDevice>,
+    /// `None` below the feature level that logs them.
+    key_sets: Option<KeyNumbers>,
 }
 
 struct KnownDevice {
@@ -88,13 +92,7 @@ enum Failure {
 impl Gates {
     pub fn new(context: Arc<IngressContext>) -> Self {
         let repeated = PairBuckets::new(REPEATED_RATE, &*context.entropy);
-        Gates {
-            keys: KeyCheck::new(Arc::clone(&context)),
-            context,
-            buckets: Buckets::new(RATE, DEVICES_MAX),
-            contested: Buckets::new(CONTESTED_RATE, DEVICES_MAX),
-            repeated,
-        }
+        Gates { keys: KeyCheck::new(Arc::clone(&context)), context, ahead: BTreeSet::new(), repeated }
     }
 
     /// `expired` says that the message has waited long enough for this node to catch up.
@@ -124,7 +122,7 @@ impl Gates {
                 return None;
             }
         };
-        let View { generation, stamp, applied, .. } = view;
+        let View { generation, stamp, applied, key_sets, .. } = view;
         // The sender's code or license may be in an entry that this node has not applied.
         let patience = self.context.patience(received.arrived_millis, applied, expired);
         if heard_after > applied && matches!(patience, WaitState::Waits) {
@@ -133,8 +131,21 @@ impl Gates {
         }
         let KnownDevice { slot, public_key, .. } = known;
         let offered = ReceivedActivation::parse(&received.payload).ok()?.header().offered();
-        let received = self.keys.pass(received, (slot, offered), admitted)?;
-        let (received, first, needs_own_code) = self.once(received, slot, device, admitted)?;
+        let may_be_forged =
+            key_sets.is_some_and(|sets| sets.stolen_through > 0) && received.terminal().is_none();
+        let key_set = key_set_of(&received.payload)?;
+        let is_logged = key_sets.is_none_or(|sets| (sets.oldest..=sets.newest).contains(&key_set));
+        if !is_logged || self.context.keyring.current().key_set(key_set).is_none() {
+            if !may_be_forged {
+                self.note_unknown_key_set(slot, key_set);
+            }
+            admitted
+                .answers
+                .extend(self.context.refuse_unjudged(received.refused(RejectionReason::Unavailable)));
+            return None;
+        }
+        let received = self.keys.pass(received, (slot, offered), may_be_forged, admitted)?;
+        let (received, first, allowance) = self.once(received, (slot, device), may_be_forged, admitted)?;
         Some(CheckedActivation {
             received,
             slot,
@@ -143,19 +154,31 @@ impl Gates {
             generation,
             stamp,
             first,
-            needs_own_code,
+            allowance,
+            may_be_forged,
         })
     }
 
-    /// Passes only new activations. Duplicates get the cached reply, or wait for the one in progress. The boolean is
-    /// [`CheckedActivation::needs_own_code`].
+    /// Terminals pin newer keys than the cluster after it was restored with an outdated keyring.
+    fn note_unknown_key_set(&mut self, slot: Slot, key_set: u32) {
+        if self.context.keyring.current().key_sets.iter().all(|set| set.number() < key_set) {
+            self.ahead.insert(slot);
+        }
+        if self.ahead.len() >= AHEAD_DEVICES_MIN {
+            self.ahead.clear();
+            let finding = TERMINALS_PIN_NEWER_KEYS.because(TERMINALS_PIN_NEWER_KEYS.cause);
+            self.context.projector.measures().troubles.raise_for(finding, Duration::from_secs(600));
+        }
+    }
+
+    /// Passes only new activations. Duplicates get the cached reply, or wait for the one in progress.
     fn once(
         &mut self,
         received: InboundMessage,
-        slot: Slot,
-        device: DeviceId,
+        (slot, device): (Slot, DeviceId),
+        may_be_forged: bool,
         admitted: &mut AdmissionOutput,
-    ) -> Option<(InboundMessage, FirstActivation, bool)> {
+    ) -> Option<(InboundMessage, FirstActivation, Allowance)> {
         let transcript = ReceivedActivation::parse(&received.payload).ok()?.transcript().to_vec();
         let key: [u8; 32] = Sha256::digest(&transcript).into();
         let under_way = self.context.activations_under_way.contains(&key);
@@ -184,17 +207,19 @@ impl Gates {
         if self.context.is_under_way(&received.tag()) {
             return None;
         }
-        let is_above_limit = !repeats && !self.buckets.take(device, now);
-        let is_contested = |fold: &Projector| fold.device(slot).is_some_and(|device| device.is_contested());
-        if is_above_limit && !(self.context.projector.read(is_contested) && self.contested.take(device, now))
-        {
+        let allowance = match (repeats, may_be_forged) {
+            (true, _) => Allowance::Granted,
+            (false, true) => Allowance::Deferred,
+            (false, false) => limits::charge(&self.context, slot, device),
+        };
+        if allowance == Allowance::Exceeded {
             // The decryption was wasted, so it counts against the source.
             self.context.failures.note(&received, now);
             let refused = received.refused(RejectionReason::RateExceeded);
             admitted.answers.extend(self.context.refuse_device(refused, device));
             return None;
         }
-        Some((received, first, is_above_limit))
+        Some((received, first, allowance))
     }
 
     /// Whether a cached reply is still consistent with the current state.
@@ -219,7 +244,7 @@ impl Gates {
         let parsed = ReceivedActivation::parse(&received.payload).map_err(refused)?;
         let heard_after = parsed.ticket().applied;
         self.context.note_foreign_ticket(parsed.ticket(), view.generation);
-        let ticket_key = &self.context.keyring.ticket_key;
+        let ticket_key = &self.context.ticket_key(parsed.ticket());
         let ticketed = parsed.check_ticket(ticket_key, view.generation, view.stamp).map_err(refused)?;
         let pre_shared =
             self.context.pre_shared_key(&device, view.known.as_ref().map(|known| &known.pre_shared));
@@ -285,6 +310,12 @@ impl View {
             public_key: known.public_key().to_vec(),
             pre_shared: known.pre_shared_key(),
         });
-        View { generation: fold.generation(), stamp: fold.stamp(), applied: fold.applied(), known }
+        View {
+            generation: fold.generation(),
+            stamp: fold.stamp(),
+            applied: fold.applied(),
+            known,
+            key_sets: fold.has_level(projector::features::KEY_ROTATION).then(|| fold.key_rotation().key_sets),
+        }
     }
 }

@@ -14,11 +14,14 @@
 //! decrypted while the first is in progress, nor proposed after it was granted.
 
 mod gates;
+mod limits;
 mod open;
+
+pub(super) use limits::ActivationLimits;
 
 use super::AdmissionOutput;
 use super::context::IngressContext;
-use super::grant::{AnswerBasis, grant_body};
+use super::grant::{AnswerBasis, bundle_version_seen, grant_body};
 use super::hardware_key::logged_about;
 use super::in_progress::FirstRequest;
 use super::inbound_message::InboundMessage;
@@ -26,6 +29,7 @@ use super::pool::Work;
 use super::settle::{EventWaiter, Moment};
 use crate::bus::Outgoing;
 use bytes::Bytes;
+use events::envelope::activation::key_set_of;
 use events::envelope::session::EpochBinding;
 use events::envelope::{
     ActivationBody, Answer, VerifiedActivation, after_activation, seal_activation_answer,
@@ -58,6 +62,8 @@ pub(super) struct ActivationWaiter {
     suite: Suite,
     code: Option<CodeDigest>,
     mismatched: Vec<ComponentKind>,
+    /// A thief may have attached a new ticket to an old activation, so it is not counted against the device.
+    may_be_replayed: bool,
     attempts: u32,
     /// Duplicates with the same transcript, each with a valid MAC and its own ticket.
     first: FirstRequest<[u8; 32], InboundMessage>,
@@ -130,7 +136,9 @@ impl ActivationWaiter {
         };
         let seen = (says_something && is_known())
             .then(|| AbilitiesSeen { device, boot, abilities, signed_ticket }.into());
-        key.into_iter().chain(seen).collect()
+        let bundle =
+            context.projector.read(|projector| bundle_version_seen(projector, (device, boot), *offered, 0));
+        key.into_iter().chain(seen).chain(bundle).collect()
     }
 
     /// A fresh server nonce for every proposal; the resumption secret of the new epoch goes into the event, wrapped.
@@ -152,7 +160,13 @@ impl ActivationWaiter {
         let binding = EpochBinding { device: *device, epoch, offered: *offered, suite: self.suite };
         let secret = after_activation(exporter, &server_nonce, &binding);
         let wrap = |secret| {
-            context.keyring.wrap(&mut context.rng(), Purpose::Resumption, device.as_bytes(), epoch, secret)
+            context.keyring.current().wrap(
+                &mut context.rng(),
+                Purpose::Resumption,
+                device.as_bytes(),
+                epoch,
+                secret,
+            )
         };
         DeviceActivated {
             device: *device,
@@ -208,7 +222,7 @@ impl ActivationWaiter {
             context,
             moment.stamp,
             grant,
-            Some(&self.public_key),
+            Some(&self.public_key).zip(key_set_of(&self.verified.transcript)),
             spread,
             self.verified.offered.extensions(),
         ));
@@ -230,6 +244,7 @@ impl ActivationWaiter {
         if context.refused_transcripts.lock().insert(&refusal, ()) {
             let (source, device) = (self.received.charged_id(), self.verified.device);
             match self.code.filter(|_| reason == RejectionReason::CodeRefused) {
+                _ if self.may_be_replayed => context.charge(source, reason, None),
                 Some(code) => context.charge_code(code, device, source),
                 None => context.charge(source, reason, Some(device)),
             }

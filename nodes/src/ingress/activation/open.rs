@@ -2,14 +2,15 @@
 
 use super::ActivationWaiter;
 use super::gates::CheckedActivation;
+use super::limits::{self, Allowance};
 use crate::bus::Outgoing;
 use crate::ingress::context::{IngressContext, SUITES_ALLOWED};
-use crate::ingress::in_progress::FirstRequest;
-use crate::ingress::inbound_message::InboundMessage;
+use events::envelope::activation::key_set_of;
 use events::envelope::{EnvelopeError, ReceivedActivation, VerifiedActivation};
 use events::identity::fingerprint::{Comparison, ComponentPolicy, compare};
 use events::identity::key::PublicKey;
 use events::ids::Slot;
+use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
 use events::vocabulary::rejection::{RejectionReason, TamperReason};
 use events::vocabulary::shared::ComponentKind;
 use events::vocabulary::{ActivationLost, Event, TamperReported};
@@ -20,14 +21,18 @@ use std::sync::Arc;
 pub fn run(context: &Arc<IngressContext>, gated: CheckedActivation) {
     let span = gated.received.trace.as_ref().map(|trace| trace.admission());
     let entered = span.as_ref().map(tracing::Span::enter);
+    if gated.allowance == Allowance::Deferred {
+        // Only the source's limit bounds this work.
+        context.failures.note(&gated.received, context.now_millis());
+    }
     let answers = match open(context, &gated) {
-        Ok((verified, _)) if gated.needs_own_code && !has_own_code(context, gated.slot, &verified) => {
+        Ok((verified, _)) if !is_within_limit(context, &gated, &verified) => {
             let refused = gated.received.refused(RejectionReason::RateExceeded);
             context.refuse_device(refused, verified.device).into_iter().collect()
         }
         Ok((verified, public_key)) => {
             drop(entered);
-            judge(context, gated.received, gated.first, verified, public_key, gated.slot)
+            judge(context, gated, verified, public_key)
         }
         Err(error) => context.refuse(gated.received.refused(error.reason())).into_iter().collect(),
     };
@@ -41,15 +46,51 @@ fn open(
     gated: &CheckedActivation,
 ) -> Result<(VerifiedActivation, PublicKey), EnvelopeError> {
     let public_key = PublicKey::from_bytes(&gated.public_key).map_err(|_| EnvelopeError::NotAuthentic)?;
-    let verified = ReceivedActivation::parse(&gated.received.payload)?
-        .check_ticket(&context.keyring.ticket_key, gated.generation, gated.stamp)?
+    let parsed = ReceivedActivation::parse(&gated.received.payload)?;
+    let verified = parsed
+        .check_ticket(&context.ticket_key(parsed.ticket()), gated.generation, gated.stamp)?
         .check_mac(&gated.pre_shared)?
-        .open_with(&context.engine, &context.keyring, &public_key)?;
+        .open_with(&context.engine, &context.keyring.current(), &public_key)?;
     Ok((verified, public_key))
 }
 
+fn is_within_limit(
+    context: &IngressContext,
+    gated: &CheckedActivation,
+    verified: &VerifiedActivation,
+) -> bool {
+    let allowance = match gated.allowance {
+        Allowance::Deferred if !may_be_replayed(gated, verified) => {
+            limits::charge(context, gated.slot, verified.device)
+        }
+        allowance => allowance,
+    };
+    match allowance {
+        Allowance::Granted | Allowance::Deferred => true,
+        Allowance::OnlyOwnCode => has_own_code(context, gated.slot, verified),
+        Allowance::Exceeded => false,
+    }
+}
+
+/// The ticket and the MAC need only the pre-shared key.
+fn may_be_replayed(gated: &CheckedActivation, verified: &VerifiedActivation) -> bool {
+    gated.may_be_forged && !verified.body.is_signed_over(&verified.ticket)
+}
+
+/// Whether a possible replay predates the device's session, and redeems nothing.
+fn is_outdated(projector: &Projector, waiter: &ActivationWaiter) -> bool {
+    let Some(device) = projector.device(waiter.slot) else { return true };
+    let VerifiedActivation { offered, transcript, body, .. } = &waiter.verified;
+    // The oldest agents never sign over the ticket, and must still be able to recover from lost state.
+    let cannot_be_fresh = offered.abilities() & ANSWERS_CHALLENGES == 0
+        && key_set_of(transcript) >= device.trust().map(|trust| trust.key_set);
+    device.is_past(body.epoch_claimed)
+        && !cannot_be_fresh
+        && !waiter.code.is_some_and(|code| projector.is_redeemable(&code))
+}
+
 fn has_own_code(context: &IngressContext, slot: Slot, verified: &VerifiedActivation) -> bool {
-    let code = verified.body.code.as_ref().map(|code| context.keyring.code_digest(code));
+    let code = verified.body.code.as_ref().map(|code| context.keyring.current().code_digest(code));
     code.is_some_and(|code| {
         context.projector.read(|fold| fold.device(slot).is_some_and(|device| device.has_code(&code)))
     })
@@ -57,15 +98,21 @@ fn has_own_code(context: &IngressContext, slot: Slot, verified: &VerifiedActivat
 
 fn judge(
     context: &Arc<IngressContext>,
-    received: InboundMessage,
-    first: FirstRequest<[u8; 32], InboundMessage>,
+    gated: CheckedActivation,
     verified: VerifiedActivation,
     public_key: PublicKey,
-    slot: Slot,
 ) -> Vec<Outgoing> {
-    let code = verified.body.code.as_ref().map(|code| context.keyring.code_digest(code));
+    let may_be_replayed = may_be_replayed(&gated, &verified);
+    let CheckedActivation { received, first, slot, .. } = gated;
+    let code = verified.body.code.as_ref().map(|code| context.keyring.current().code_digest(code));
     let (applied, allowed, comparison) = context.projector.read(|fold| {
-        let allowed = fold.judge_activation(slot, code.as_ref(), &verified.body.boot, &verified.transcript);
+        let VerifiedActivation { body, transcript, .. } = &verified;
+        let is_move = code.is_none()
+            && fold
+                .device(slot)
+                .is_some_and(|device| device.moves_key_set(transcript, &body.boot, body.epoch_claimed));
+        let allowed =
+            if is_move { Ok(()) } else { fold.judge_activation(slot, code.as_ref(), &body.boot, transcript) };
         (fold.applied(), allowed, compare_hardware(fold, slot, &verified))
     });
     let suite = verified.offered.choose(SUITES_ALLOWED);
@@ -73,6 +120,7 @@ fn judge(
     let waiter = ActivationWaiter {
         suite: suite.unwrap_or(SUITES_ALLOWED[0]),
         mismatched: comparison.mismatched,
+        may_be_replayed,
         received,
         verified,
         public_key,
@@ -84,8 +132,13 @@ fn judge(
     if let Some((moment, grant)) = waiter.kept(context) {
         return waiter.seal_grant(context, moment, &grant);
     }
+    if may_be_replayed && context.projector.read(|projector| is_outdated(projector, &waiter)) {
+        return waiter.refuse(context, allowed.err().unwrap_or(RejectionReason::EpochStale));
+    }
     if !hardware_holds {
-        report(context, &waiter);
+        if !may_be_replayed {
+            report(context, &waiter);
+        }
         return waiter.refuse(context, RejectionReason::NotAuthentic);
     }
     match (allowed, suite) {

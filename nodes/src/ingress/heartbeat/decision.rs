@@ -37,6 +37,8 @@ pub(super) enum Decision {
     Unavailable,
     /// The heartbeat's epoch is no longer retained.
     Gone,
+    /// The epoch belongs to a stolen key set. Its owner may not know that yet.
+    Revoked,
 }
 
 /// How a heartbeat is added to the batch.
@@ -56,12 +58,16 @@ pub(super) struct BatchPlacement {
 /// Decides how to handle a heartbeat whose tag has been verified.
 pub(super) fn decide(
     fold: &Projector,
-    heartbeat: &VerifiedHeartbeat,
+    heartbeat: &mut VerifiedHeartbeat,
     patience: impl Fn(u64) -> WaitState,
 ) -> Decision {
     let slot = heartbeat.session.slot;
     let Some(device) = fold.device(slot) else { return Decision::Gone };
     let epoch = heartbeat.heard.epoch;
+    heartbeat.trust = device.epoch_trust(epoch);
+    if heartbeat.trust.is_revoked {
+        return Decision::Revoked;
+    }
     let judgement = match fold.judge(slot, &heartbeat.heard) {
         Judgement::BehindSeen => match patience(heartbeat.received.arrived_millis) {
             WaitState::Waits => return Decision::Wait,

@@ -12,9 +12,9 @@ use crate::leader::generation::Generations;
 use crate::peers::PeerTransport;
 use crate::raft::MusterRaft;
 use crate::rare_log::RareLog;
-use events::keyring::Keyring;
 use futures::future::join_all;
 use nodes_api::health_issues::{FENCED, FENCING_UNAVAILABLE, PREDECESSOR_RUNNING, REHEARSAL, TWO_CLUSTERS};
+use nodes_common::shared_keyring::SharedKeyring;
 use openraft::async_runtime::watch::WatchReceiver;
 use probes::Prober;
 use std::sync::Arc;
@@ -48,7 +48,7 @@ impl FencingTask {
     pub fn new(
         (generations, raft): (Generations, MusterRaft),
         transport: Arc<dyn PeerTransport>,
-        keyring: Arc<Keyring>,
+        keyring: SharedKeyring,
         deps: &NodeDeps,
     ) -> Self {
         let prober = Prober {

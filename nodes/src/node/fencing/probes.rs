@@ -2,7 +2,8 @@
 
 use crate::bus::{Bus, BusHealth, HISTORY_SUBJECT, Message, Outgoing, Subject};
 use crate::fence::{Fence, Probe};
-use events::keyring::Keyring;
+use events::keyring::{NumberedKey, TicketKey};
+use nodes_common::shared_keyring::SharedKeyring;
 use parking_lot::Mutex;
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ const ECHOES_MISSED_MAX: u32 = 10;
 pub(super) struct Prober {
     pub bus: Arc<dyn Bus>,
     pub fence: Arc<Fence>,
-    pub keyring: Arc<Keyring>,
+    pub keyring: SharedKeyring,
     /// A queue group of this process alone, so that it gets every message.
     pub group: String,
     /// How long the node waits for replies on a new connection.
@@ -65,16 +66,21 @@ impl Prober {
                 _ = due.tick() => {
                     missed += 1;
                     let sender = self.fence.short_announcement(self.fence.generation());
-                    self.send(Probe { asker: self.fence.instance, asked_at_millis: self.uptime(), sender }).await;
+                    let probe = Probe { asker: self.fence.instance, asked_at_millis: self.uptime(), sender };
+                    // Another cluster may have an older or a newer keyring.
+                    for ticket in &self.keyring.current().ticket_keys {
+                        self.send(&probe, &ticket.key).await;
+                    }
                 }
                 goes_on = poll_fn(|cx| subscription.poll_burst(cx, &mut messages, 64)) => if !goes_on { return },
             }
             for Message { payload, .. } in messages.drain(..) {
-                match Probe::open(&payload, &self.keyring.ticket_key) {
-                    Some(probe) if probe.sender.instance == self.fence.instance => {
+                let keyring = self.keyring.current();
+                match keyring.ticket_keys.iter().find_map(|it| Some((Probe::open(&payload, &it.key)?, it))) {
+                    Some((probe, _)) if probe.sender.instance == self.fence.instance => {
                         (missed, self.link.lock().is_forbidden) = (0, false);
                     }
-                    Some(probe) => self.receive(probe).await,
+                    Some((probe, ticket)) => self.receive(probe, ticket).await,
                     None => {}
                 }
             }
@@ -82,22 +88,26 @@ impl Prober {
         self.link.lock().is_forbidden = true;
     }
 
-    async fn receive(&self, probe: Probe) {
-        self.fence.learn(&probe.sender, false);
+    /// A probe under a stolen key is not believed. It still gets a reply, which fences a predecessor that has only that key.
+    async fn receive(&self, probe: Probe, ticket: &NumberedKey<TicketKey>) {
+        let is_trusted = self.fence.keys().trusts_ticket_key(ticket.id);
+        if is_trusted {
+            self.fence.learn(&probe.sender, false);
+        }
         if probe.asker == self.fence.instance {
-            if self.uptime().abs_diff(probe.asked_at_millis) <= REPLY_WITHIN_MILLIS {
+            if is_trusted && self.uptime().abs_diff(probe.asked_at_millis) <= REPLY_WITHIN_MILLIS {
                 self.fence.sightings.lock().note_reply(&probe.sender, None);
             }
         } else if probe.asker == probe.sender.instance && !self.fence.sightings.lock().is_member(probe.asker)
         {
-            self.send(Probe { sender: self.fence.short_announcement(probe.sender.generation), ..probe })
-                .await;
+            for sender in self.fence.replies(probe.sender.generation) {
+                self.send(&Probe { sender, ..probe }, &ticket.key).await;
+            }
         }
     }
 
-    async fn send(&self, probe: Probe) {
-        let (subject, payload) =
-            (Subject::from_static(HISTORY_SUBJECT), probe.seal(&self.keyring.ticket_key));
+    async fn send(&self, probe: &Probe, key: &TicketKey) {
+        let (subject, payload) = (Subject::from_static(HISTORY_SUBJECT), probe.seal(key));
         let _lost = self.bus.publish(&mut vec![Outgoing { subject, payload }]).await;
     }
 

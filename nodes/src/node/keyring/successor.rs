@@ -56,7 +56,10 @@ fn is_needed(list: KeyList, key: u32, new: &Keyring, projector: &SharedProjector
         KeyList::Device => wrapped().device.contains_key(&key),
         KeyList::Session => !is_old && wrapped().speaking.contains_key(&key),
         KeyList::Cluster | KeyList::Ticket => {
-            !is_old && logged_keys(projector).iter().any(|(of, logged)| *of == list && logged.active == key)
+            !is_old
+                && logged_keys(projector)
+                    .iter()
+                    .any(|(of, logged)| *of == list && [logged.active, logged.newest].contains(&key))
         }
         KeyList::Import => false,
     }

@@ -120,9 +120,9 @@ impl Chunk {
                 Ok(Event::CheckpointSigned(CheckpointSigned { generation, size, root, signature })) => {
                     let head = SignedHead { generation, size, root, signature };
                     if self.signed.as_ref().is_none_or(|known| known.size <= size)
-                        && head
-                            .checkpoint(index.cluster)
-                            .verify(&head.signature, &index.checkpoint_key)
+                        && index
+                            .checkpoint_keys()
+                            .signer(&head.checkpoint(index.cluster), &head.signature)
                             .is_ok()
                     {
                         self.signed = Some(head);

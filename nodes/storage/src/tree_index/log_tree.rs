@@ -92,8 +92,8 @@ impl<'a, S: HistorySource> LogTree<'a, S> {
 
     /// The largest checkpoint in the history with a valid signature, and its note.
     pub fn newest_checkpoint(&mut self) -> Result<Option<(Checkpoint, String)>, S> {
-        let (last, TreeIndex { cluster, checkpoint_key, .. }) = (self.chunk_near(LogIndex::MAX)?, self.index);
-        Ok(last.checkpoint(*cluster).map(|(head, signature)| (head, head.note(signature, checkpoint_key))))
+        let (last, keys) = (self.chunk_near(LogIndex::MAX)?, self.index.checkpoint_keys());
+        Ok(last.checkpoint(self.index.cluster).map(|(head, signature)| (head, keys.note(&head, signature))))
     }
 
     /// The head of the whole history, to be signed.

@@ -21,11 +21,12 @@ pub use writer::IndexWriter;
 use super::disk::Disk;
 use super::log_reader::EntryLocation;
 use super::view::LogEntry;
-use events::identity::key::PublicKey;
 use events::ids::{ClusterId, LogIndex};
 use events::keyring::Keyring;
+use events::log::checkpoint_keys::CheckpointKeys;
 use events::log::keys::{SegmentKeys, SegmentKeysError};
 use folder::IndexFolder;
+use nodes_common::shared_keyring::SharedKeyring;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -41,7 +42,8 @@ pub struct TreeIndex {
     pub dirs: Vec<PathBuf>,
     pub cluster: ClusterId,
     pub keys: SegmentKeys,
-    pub checkpoint_key: PublicKey,
+    /// Provides the checkpoint keys.
+    pub keyring: SharedKeyring,
 }
 
 /// Receives an entry, and its location if it was read from a file. Returns true once it needs no more entries.
@@ -63,8 +65,19 @@ pub trait HistorySource {
 
 impl TreeIndex {
     pub fn new(disk: Arc<dyn Disk>, dirs: Vec<PathBuf>, keyring: &Keyring) -> Result<Self, SegmentKeysError> {
-        let (cluster, checkpoint_key) = (keyring.cluster, keyring.checkpoint_key.public());
-        Ok(TreeIndex { disk, dirs, cluster, keys: keyring.segment_keys()?, checkpoint_key })
+        let cluster = keyring.cluster;
+        Ok(TreeIndex {
+            disk,
+            dirs,
+            cluster,
+            keys: keyring.segment_keys()?,
+            keyring: SharedKeyring::new(keyring.clone()),
+        })
+    }
+
+    #[must_use]
+    pub fn checkpoint_keys(&self) -> CheckpointKeys {
+        CheckpointKeys::of(&self.keyring.current())
     }
 
     fn folders(&self) -> impl Iterator<Item = IndexFolder<'_>> {

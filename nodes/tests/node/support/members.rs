@@ -20,6 +20,7 @@ use nodes::supervisor::Supervisor;
 use nodes::telemetry::measures::Measures;
 use nodes_api::roles::AccessRole;
 use nodes_common::entropy::OsEntropy;
+use nodes_common::shared_keyring::SharedKeyring;
 use nodes_storage::bootstrap::BootstrapFile;
 use nodes_storage::disk::{Disk, OsDisk};
 use nodes_storage::error::StorageError;
@@ -184,7 +185,7 @@ impl Members {
             supervisor: Supervisor::default(),
             roster: Arc::new(Roster::open(&config, self.disks[&node].clone())),
             config: Arc::new(config),
-            keyring: self.keyring.clone(),
+            keyring: SharedKeyring::new(self.keyring.clone()),
             clock: self.clocks[&node].clone(),
             entropy: Arc::new(OsEntropy),
             disk: self.disks[&node].clone(),
@@ -374,6 +375,7 @@ pub fn config(dir: &Path, node: NodeId, count: NodeId, raft: RaftTimers) -> Node
             gate: false,
         },
         api: ApiConfig {
+            token_sources: Vec::new(),
             listen: "127.0.0.1:0".parse().unwrap(),
             certificate: nowhere.clone(),
             key: nowhere,

@@ -97,7 +97,7 @@ pub async fn served_by(members: Members, change: impl FnOnce(&mut NodeConfig)) -
         roster: core.roster().clone(),
         projector: core.projector().clone(),
         proposer: core.proposer().clone(),
-        keyring: members.keyring().clone(),
+        keyring: core.checkpoint_signer().keyring.clone(),
         entropy: Arc::new(OsEntropy),
         transport: members.transport(1),
         reports: core.reports(),

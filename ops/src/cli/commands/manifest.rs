@@ -10,6 +10,7 @@ use events::identity::lot::DeclarationError;
 use events::identity::manifest::{Manifest, ManifestError};
 use nodes_api::ImportReport;
 use nodes_client::exit::{REFUSED, answered};
+use nodes_client::stderr::say;
 use provisioning::ceremony::load_factory_public;
 use std::path::{Path, PathBuf};
 
@@ -46,6 +47,11 @@ pub(crate) async fn run(global: &Global, command: ManifestCommand) -> Result<()>
                 format!("importing {} (manifests imported before it: {imported})", file.display())
             })?,
         });
+    }
+    for (file, report) in files.iter().zip(&reports) {
+        if let Some(warning) = &report.warning {
+            say(&format!("muster: warning: {}: {warning}", file.display()));
+        }
     }
     match reports.as_slice() {
         [report] => global.print(report, human)?,

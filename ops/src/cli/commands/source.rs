@@ -3,6 +3,7 @@
 mod auth_callout;
 mod bans;
 mod keepalive;
+mod rotate;
 mod websocket;
 
 use crate::cli::shared::options::Global;
@@ -26,6 +27,7 @@ pub(crate) enum SourceCommand {
     Websocket(websocket::WebsocketArguments),
     Limit(LimitArguments),
     Keepalive(keepalive::KeepaliveArguments),
+    Rotate(rotate::RotateArguments),
     Add(AddArguments),
     /// Remove a source
     Remove {
@@ -168,6 +170,7 @@ pub(crate) async fn run(global: &Global, command: SourceCommand) -> Result<()> {
         SourceCommand::Certify(arguments) => certify(global, &arguments),
         SourceCommand::Limit(arguments) => limit(global, &arguments),
         SourceCommand::Keepalive(arguments) => keepalive::set(global, &arguments),
+        SourceCommand::Rotate(arguments) => rotate::run(global, arguments),
         SourceCommand::Add(arguments) => add(global, arguments),
         SourceCommand::Remove { source, place } => remove(global, &source, &place.dir),
         SourceCommand::List(place) => list(global, &place.dir),

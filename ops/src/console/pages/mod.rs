@@ -20,6 +20,7 @@ pub(super) mod finding;
 mod forms;
 mod held;
 mod icons;
+pub(super) mod keys;
 mod labels;
 mod lanes;
 pub(super) mod license;

@@ -39,7 +39,7 @@ pub(in crate::console) async fn show(State(console): Shared) -> Page {
     let forms = Forms::of(&console);
     let main = html! {
         div.live data-live="" {
-            div.title { h1 { "Rollouts" } }
+            div.title { h1 { "Rollouts" } a href="/keys" { "Keys and trust bundles" } }
             @if running.is_empty() {
                 div.nothing {
                     h2 { "No active rollouts" }

@@ -57,6 +57,9 @@ impl Step<'_> {
         count: u64,
         found: Option<ScenarioMatch>,
     ) -> bool {
+        if matches!(&subject, FlagSubject::Device(device) if self.state.may_be_impersonated(device)) {
+            return false;
+        }
         if found.is_none() {
             self.note_proof(kind, &subject, evidence, count);
         }

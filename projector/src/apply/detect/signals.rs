@@ -19,6 +19,9 @@ impl Step<'_> {
         if signal.count == 0 || !self.state.listens_to(signal.kind) || self.now < self.state.quiet_until {
             return;
         }
+        if signal.device.is_some_and(|device| self.state.may_be_impersonated(&device)) {
+            return;
+        }
         let signal = self.state.fill(signal);
         self.signals.push(signal);
     }

@@ -52,6 +52,10 @@ impl Step<'_> {
         if !is_bounded || !self.state.has_level(features::AUTHORIZERS) {
             return Outcome::Declined(Decline::Malformed);
         }
+        // A thief can issue access tokens in any device's name.
+        if self.state.additions.keys.ticket_keys.accepts_stolen() {
+            return Outcome::Accepted;
+        }
         for entry in &event.entries {
             if let Some(slot) = self.state.slot_of(&entry.device) {
                 self.take_usage(slot, entry, event.window_seconds);

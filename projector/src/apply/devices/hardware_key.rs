@@ -205,7 +205,7 @@ impl Step<'_> {
     /// Records the key that signed a granted request.
     pub(crate) fn note_hardware_key(&mut self, slot: Slot, link: &Link) {
         let has_lost = self.beside && self.state.is_decided_for_one(slot);
-        if !link.is_signed_in_hardware() || has_lost {
+        if !link.is_signed_in_hardware() || has_lost || self.state.additions.keys.is_exposed(link) {
             return;
         }
         let known = self.state.key_record(slot).copied();

@@ -39,7 +39,21 @@ impl Step<'_> {
         let brings_code = event.code.is_some_and(|code| self.state.extended_by(slot, &code).is_none());
         let license = self.state.records.get(slot).and_then(|record| record.license);
         let usage_flags = self.state.answerable_usage_flags(slot);
-        let (place, outcome) = match self.state.place_of(slot, &event.boot) {
+        let place = match self.state.place_of(slot, &event.boot) {
+            // The terminal was off, and would have resumed this session under the previous keys.
+            HolderPosition::Unknown
+                if self.state.is_move(slot, &event)
+                    && self
+                        .state
+                        .records
+                        .get(slot)
+                        .is_some_and(|it| it.session.current_epoch() == event.epoch_claimed) =>
+            {
+                HolderPosition::Device
+            }
+            place => place,
+        };
+        let (place, outcome) = match place {
             HolderPosition::Device => {
                 (HolderPosition::Device, self.begin_root(slot, event, transcript, seen))
             }
@@ -95,7 +109,9 @@ impl Step<'_> {
         if let Err(reason) = self.check_ticket(event.ticket_generation, event.ticket_applied) {
             return Outcome::Refused(reason);
         }
-        if let Err(reason) = self.state.judge_root(slot, event.code.as_ref(), &event.boot) {
+        if let Err(reason) = self.state.judge_root(slot, event.code.as_ref(), &event.boot)
+            && !self.is_own_move(slot, &event)
+        {
             return Outcome::Refused(reason);
         }
         if !self.has_place(slot, event.ticket_applied) {
@@ -135,6 +151,11 @@ impl Step<'_> {
         Ok(())
     }
 
+    /// A terminal that has lost the identity to its owner cannot move.
+    fn is_own_move(&self, slot: Slot, event: &DeviceActivated) -> bool {
+        self.state.is_move(slot, event) && !(self.beside && self.state.is_decided_for_one(slot))
+    }
+
     fn has_place(&self, slot: Slot, ticket: LogIndex) -> bool {
         let session = self.state.records.get(slot).map(|record| &record.session);
         session.is_some_and(|session| session.has_place(session.current_epoch(), ticket))
@@ -147,7 +168,8 @@ impl Step<'_> {
         transcript: [u8; 32],
         seen: Option<&AbilitiesSeen>,
     ) -> Outcome {
-        let demanded = self.state.root_is_demanded(slot, event.code.as_ref(), &event.boot);
+        let (is_move, pins) = (self.is_own_move(slot, &event), self.pins_after_activation(&event));
+        let demanded = is_move || self.state.root_is_demanded(slot, event.code.as_ref(), &event.boot);
         let is_top_up = event.code.take_if(|code| self.top_up_at_terminal(slot, *code)).is_some();
         self.prove(slot, &event, seen.is_some_and(|seen| seen.signed_ticket));
         let source = self.source(&event.source);
@@ -172,7 +194,7 @@ impl Step<'_> {
             ..Signal::of_device(kind, event.device)
         };
         // Top-ups raise no signal, because a customer may enter a dozen cards in a row.
-        if !is_top_up {
+        if !is_top_up && !is_move {
             self.signal(signal);
         }
         self.compare_parts(slot, &event, first);
@@ -183,10 +205,14 @@ impl Step<'_> {
         // Any activation, with or without a code, counts as the re-key that a restore requires. Only a re-key delays
         // further re-keys.
         record.incidents.rekeyed_in = self.state.stored.generation;
-        if event.code.is_none() && !is_top_up {
+        if event.code.is_none() && !is_top_up && !is_move {
             record.incidents.rekeyed_at = self.now;
         }
+        if is_move && !self.beside && record.incidents.contest.coded != 0 {
+            record.incidents.contest.coded = event.epoch;
+        }
         let link = Link {
+            pins,
             epoch: event.epoch,
             parent: record.session.current_epoch(),
             branch: event.epoch,

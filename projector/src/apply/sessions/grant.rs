@@ -9,7 +9,7 @@ use crate::state::session::{Link, Origin};
 use crate::vocabulary::LicenseState;
 use events::ids::Slot;
 use events::time::Timestamp;
-use events::vocabulary::shared::Legitimacy;
+use events::vocabulary::shared::{Legitimacy, OperationKind};
 
 const URGENT_INTERVAL_MILLIS: u32 = 2_000;
 
@@ -41,7 +41,18 @@ impl WorkingState {
         let is_returning = matches!(link.origin, Origin::Activation(_))
             && self.has_level(features::RESTORE_RECOVERY)
             && self.spoke_before_restore(slot);
-        if must_prove || lacks_token || is_returning { usual.min(URGENT_INTERVAL_MILLIS) } else { usual }
+        // The terminal may pin another key set than the one that signed its token.
+        let must_rekey = self.additions.keys.key_sets.active > 1
+            && self
+                .records
+                .get(slot)
+                .and_then(|record| record.directive())
+                .is_some_and(|it| it.kind == OperationKind::Rekey);
+        if must_prove || lacks_token || is_returning || must_rekey {
+            usual.min(URGENT_INTERVAL_MILLIS)
+        } else {
+            usual
+        }
     }
 
     /// Builds the reply for the granted epoch `link`.

@@ -60,8 +60,11 @@ impl WorkingState {
         else {
             return Judgement::UnknownEpoch;
         };
-        match session.find(heard.epoch) {
+        let (keys, found) = (&self.additions.keys, session.find(heard.epoch));
+        let is_exposed = found.is_some_and(|it| keys.is_exposed(it.link()));
+        match found {
             None => Judgement::UnknownEpoch,
+            Some(found) if keys.is_revoked(session, found.link()) => Judgement::UnknownEpoch,
             Some(_) if heard.sequence == 0 => Judgement::Stale,
             Some(EpochState::Pending(_)) => Judgement::Irregular,
             Some(EpochState::Current(_)) => {
@@ -69,29 +72,32 @@ impl WorkingState {
                 // A routine heartbeat row always belongs to the terminal in the device's row.
                 let is_beside = judged == Judgement::Routine && record.session.find(heard.epoch).is_none();
                 let judged = if is_beside { Judgement::Irregular } else { judged };
-                self.unless_shown(record, judged, || match row.window.place(heard.sequence, heard.digest) {
-                    SequenceStatus::New => Judgement::Irregular,
-                    SequenceStatus::Repeated
-                    | SequenceStatus::Answered
-                    | SequenceStatus::AnsweredLongAgo
-                    | SequenceStatus::Contradicted
-                    | SequenceStatus::TooOld => Judgement::Stale,
+                self.unless_shown(record, judged, is_exposed, || {
+                    match row.window.place(heard.sequence, heard.digest) {
+                        SequenceStatus::New => Judgement::Irregular,
+                        SequenceStatus::Repeated
+                        | SequenceStatus::Answered
+                        | SequenceStatus::AnsweredLongAgo
+                        | SequenceStatus::Contradicted
+                        | SequenceStatus::TooOld => Judgement::Stale,
+                    }
                 })
             }
             Some(EpochState::Superseded(old)) => {
                 let judged = judge_superseded(self.generation, old, session, heard);
-                self.unless_shown(record, judged, || Judgement::Stale)
+                self.unless_shown(record, judged, is_exposed, || Judgement::Stale)
             }
         }
     }
 
     /// Classifies a message as clone evidence until enough has been logged, and as `otherwise` after that, because the
     /// holder of a key could produce evidence indefinitely. For a device that is bound to a hardware key, it never
-    /// counts as evidence: the sender is told to resume, which only the original can do.
+    /// counts as evidence: the sender is told to resume, which only the original can do. Nor does it count in an exposed session.
     fn unless_shown(
         &self,
         record: &Record,
         judged: Judgement,
+        is_exposed: bool,
         otherwise: impl FnOnce() -> Judgement,
     ) -> Judgement {
         if judged != Judgement::CloneEvidence {
@@ -99,7 +105,7 @@ impl WorkingState {
         }
         let flag = self.open_flag(FlagKind::Clone, &FlagSubject::Device(record.factory.device));
         let is_bound = record.incidents.hardware_key.as_ref().is_some_and(|key| key.is_bound);
-        if is_bound || flag.is_some_and(|flag| flag.evidence.len() >= CLONE_EVIDENCE_ENOUGH) {
+        if is_bound || is_exposed || flag.is_some_and(|flag| flag.evidence.len() >= CLONE_EVIDENCE_ENOUGH) {
             otherwise()
         } else {
             judged
@@ -164,7 +170,7 @@ impl WorkingState {
         proof.is_some_and(|proof| !proof.missing().without(Factors::CODE).is_empty())
     }
 
-    fn redeems(&self, code: Option<&CodeDigest>) -> bool {
+    pub(crate) fn redeems(&self, code: Option<&CodeDigest>) -> bool {
         code.is_some_and(|digest| {
             self.code(digest).is_some_and(|code| code.status == CodeStatus::Unused)
                 || self.license_attached_by(digest).is_some()

@@ -37,7 +37,7 @@ impl Resumption {
 
 impl Step<'_> {
     /// First commit wins per (device, from epoch, client nonce).
-    pub(crate) fn session_resumed(&mut self, event: SessionResumed) -> Outcome {
+    pub(crate) fn session_resumed(&mut self, ordinal: u16, event: SessionResumed) -> Outcome {
         let Some(slot) = self.state.slot_of(&event.device) else {
             return Outcome::Refused(RejectionReason::NotAuthentic);
         };
@@ -45,10 +45,10 @@ impl Step<'_> {
             return Outcome::Resumed(kept);
         }
         let seen = self.take_seen(&event.device, &event.boot).map(|seen| seen.abilities);
-        self.on_behalf(slot, event.from_epoch, |step| step.resume_from(slot, event, seen))
+        self.on_behalf(slot, event.from_epoch, |step| step.resume_from(slot, ordinal, event, seen))
     }
 
-    fn resume_from(&mut self, slot: Slot, event: SessionResumed, seen: Option<u8>) -> Outcome {
+    fn resume_from(&mut self, slot: Slot, ordinal: u16, event: SessionResumed, seen: Option<u8>) -> Outcome {
         if let Err(reason) = self.check_ticket(event.ticket_generation, event.ticket_applied) {
             return Outcome::Refused(reason);
         }
@@ -74,7 +74,7 @@ impl Step<'_> {
             let Some(at) = self.part(slot, event.from_epoch) else {
                 return Outcome::Refused(RejectionReason::EpochStale);
             };
-            return self.in_place_of(slot, at, |step| step.resume_from(slot, event, seen));
+            return self.in_place_of(slot, at, |step| step.resume_from(slot, ordinal, event, seen));
         }
         if resumption.forks {
             self.fork(slot, event.from_epoch);
@@ -82,6 +82,9 @@ impl Step<'_> {
             self.signal_session(SignalKind::Fork, event.device, source, (event.firmware, event.boot_count));
         }
         let resumption = Resumption { abilities: seen.unwrap_or(resumption.abilities), ..resumption };
+        if !self.beside {
+            self.rekey_after_firmware_change(slot, ordinal, &event);
+        }
         self.resume(slot, event, &resumption)
     }
 
@@ -103,7 +106,9 @@ impl Step<'_> {
         let awaits_owner = self.state.has_level(features::OWNER_RECOVERY)
             && event.from_epoch < coded
             && record.session.pending.iter().any(|link| link.branch == coded);
+        let keys = &self.state.additions.keys;
         match standing {
+            _ if keys.is_revoked(&record.session, standing.link()) => Err(RejectionReason::EpochStale),
             // The owner has typed the code, and has not used the new epoch yet. A copy may hold the current one.
             EpochState::Current(_) if awaits_owner => Err(RejectionReason::EpochStale),
             EpochState::Pending(_) => {
@@ -122,7 +127,8 @@ impl Step<'_> {
                 Ok(Resumption::apart(event.epoch, false, abilities))
             }
             EpochState::Superseded(old) if event.ticket_applied >= old.at => {
-                Ok(Resumption::apart(event.epoch, !self.state.session_predates_binding(slot), abilities))
+                let forks = !self.state.session_predates_binding(slot) && !keys.is_exposed(&old.link);
+                Ok(Resumption::apart(event.epoch, forks, abilities))
             }
             EpochState::Superseded(_) => Err(RejectionReason::EpochStale),
         }
@@ -137,6 +143,7 @@ impl Step<'_> {
         self.signal_session(SignalKind::Resumed, event.device, source, (event.firmware, event.boot_count));
         let history_event = HistoryEvent::Resumed { from: event.from_epoch, epoch: event.epoch };
         let link = Link {
+            pins: self.pins_after_resume(slot, &event),
             epoch: event.epoch,
             parent: event.from_epoch,
             branch: resumption.branch,
@@ -207,6 +214,8 @@ impl Step<'_> {
     /// The first message in a pending epoch makes it the current one.
     pub(crate) fn confirm(&mut self, slot: Slot, epoch: Epoch) {
         let generation = self.state.generation;
+        let was_exposed =
+            self.state.rows.get(slot).is_some_and(|row| self.state.is_epoch_exposed(slot, row.epoch));
         let Some((row, record)) = self.state.device_mut(slot) else {
             return;
         };
@@ -242,8 +251,11 @@ impl Step<'_> {
         self.add_history(slot, HistoryEvent::Confirmed { epoch });
         self.lease_arrived(slot, lease);
         self.keep_other_starts(slot, others);
-        self.note_source(slot, source_before, source, heard);
-        rollback::runs(self, slot, firmware_before, firmware);
+        // A thief may have made up the previous values.
+        if !was_exposed {
+            self.note_source(slot, source_before, source, heard);
+            rollback::runs(self, slot, firmware_before, firmware);
+        }
     }
 
     /// Pending epochs that were granted to other agent boots may belong to other terminals. If the identity is
@@ -311,6 +323,9 @@ impl Step<'_> {
     pub(crate) fn hear(&mut self, slot: Slot, epoch: Epoch, fresh: LogIndex) -> bool {
         let Some(record) = self.state.records.get(slot) else { return false };
         let Some(standing) = record.session.find(epoch) else { return false };
+        if self.state.additions.keys.is_exposed(standing.link()) {
+            return false;
+        }
         let fresh = if fresh < self.index { fresh } else { 0 };
         let Some(fork) = record.session.clone_proof(standing.link(), fresh, self.state.generation) else {
             return false;

@@ -54,6 +54,7 @@ pub(crate) fn record(number: u32) -> Record {
         source: 0,
         lease: 1,
         abilities: 0,
+        pins: Default::default(),
     });
     for index in 1..=4 {
         record.story.add_history(index, Timestamp::from_millis(index), HistoryEvent::Imported);

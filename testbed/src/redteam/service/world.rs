@@ -115,8 +115,8 @@ impl World {
         world.fleet.activate(&Rules::shipped());
         (world.began, world.bytes_at_start) = (world.fleet.now(), world.fleet.logged_bytes());
         let numbers = world.fleet.projector().read(|fold| fold.authorizer_keys().clone());
-        let keys =
-            authorizer_keys(world.fleet.keyring(), &numbers).context("deriving the authorizer's keys")?;
+        let keys = authorizer_keys(world.fleet.keyring(), &numbers, &Default::default())
+            .context("deriving the authorizer's keys")?;
         world.authorizer.set_keys(KeySet::new(&keys)?);
         world.follow_feed();
         Ok(world)

@@ -118,7 +118,7 @@ pub async fn run(plan: &AuthorizerPlan, say: &dyn Fn(&str)) -> Result<Authorizer
     let context = stage.cluster.authorizer_context();
     let api = Api::of(&Context::load(Some(&context))?)?;
     let keyring = read_keyring(&stage.cluster.files.keyring)?;
-    let issuer = Issuer::new(fetch_keys(&api, keyring.cluster).await?, keyring.license_key)?;
+    let issuer = Issuer::new(fetch_keys(&api, keyring.cluster).await?, keyring.license_key().clone())?;
     let players = issuer.players(&licensees(&api).await?)?;
     ensure!(players.len() == terminals as usize, "only {} of {terminals} terminals may play", players.len());
     // The revoked players are not used in the flood.

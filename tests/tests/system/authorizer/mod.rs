@@ -1,6 +1,7 @@
 //! `muster authorizer` with real nodes and agents.
 
 mod changes;
+mod keyring;
 mod outages;
 mod relay;
 

@@ -19,7 +19,7 @@ use testbed::service::AuthorizerProcess;
 use tests::wait::until;
 
 /// Backs up a site, sells `lost`, cuts the power, and restores it as `new`.
-async fn recover(old: &mut Site) -> Site {
+pub(super) async fn recover(old: &mut Site) -> Site {
     old.json(&old.backup("backups"));
     old.sell("lost").await;
     old.cut_power();
@@ -155,7 +155,7 @@ async fn forged_statements_and_replayed_replies_stop_nobody() {
     let mut lineage = Lineage::default();
     lineage.push(Branch::at_unknown_index(9));
     let sign =
-        |keys: &Keyring, cluster| Takeover::new(lineage.clone(), []).sign(&keys.checkpoint_key, cluster);
+        |keys: &Keyring, cluster| Takeover::new(lineage.clone(), []).sign(keys.checkpoint_key(), cluster);
     let valid = sign(&keyring, keyring.cluster);
     let mut altered = valid.clone();
     altered.takeover.replaces.insert(2);
@@ -169,24 +169,24 @@ async fn forged_statements_and_replayed_replies_stop_nobody() {
         };
         Probe { asker, asked_at_millis: 0, sender }
     };
-    let recorded = Probe::open(&heard.next().await.unwrap().payload, &keyring.ticket_key).unwrap();
+    let recorded = Probe::open(&heard.next().await.unwrap().payload, keyring.ticket_key()).unwrap();
     tokio::time::sleep(Duration::from_millis(3_100)).await;
     for message in [
-        probe(1, vec![valid.clone()]).seal(&other.ticket_key),
-        probe(1, vec![valid.clone()]).seal(&keyring.ticket_key).slice(1..),
-        Probe { sender: probe(1, Vec::new()).sender, ..recorded }.seal(&keyring.ticket_key),
+        probe(1, vec![valid.clone()]).seal(other.ticket_key()),
+        probe(1, vec![valid.clone()]).seal(keyring.ticket_key()).slice(1..),
+        Probe { sender: probe(1, Vec::new()).sender, ..recorded }.seal(keyring.ticket_key()),
         probe(2, vec![altered, sign(&other, keyring.cluster), sign(&keyring, other.cluster)])
-            .seal(&keyring.ticket_key),
+            .seal(keyring.ticket_key()),
     ] {
         nats.publish(HISTORY_SUBJECT, message).await.unwrap();
     }
     let is_reply = |probe: Probe| probe.asker == 2 && probe.sender.instance != 2;
-    while !Probe::open(&heard.next().await.unwrap().payload, &keyring.ticket_key).is_some_and(is_reply) {}
+    while !Probe::open(&heard.next().await.unwrap().payload, keyring.ticket_key()).is_some_and(is_reply) {}
     // It would start a generation if the node believed that another cluster is serving.
     assert_eq!(site.json("cluster take-over")["duplicate"], true);
     assert!(sell(&site.api(), "served").await.is_some());
 
-    nats.publish(HISTORY_SUBJECT, probe(3, vec![valid]).seal(&keyring.ticket_key)).await.unwrap();
+    nats.publish(HISTORY_SUBJECT, probe(3, vec![valid]).seal(keyring.ticket_key())).await.unwrap();
     site.until_all_report(&FENCED).await;
 }
 

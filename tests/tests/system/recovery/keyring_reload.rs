@@ -106,6 +106,7 @@ async fn a_node_keeps_its_keyring_if_the_new_one_is_broken_foreign_or_older() {
     let cut_off = || Some(site.run("keys status --devices --cut-off").stdout);
     let list = until("a list of six", || cut_off().filter(|list| list.lines().count() == 7)).await;
     assert_eq!(provisioning::table::read(&list, &["device"]).unwrap().len(), 6);
+    assert_refused(&site, "keys retire --purpose ticket --key 2", 5, "cannot be withdrawn");
     site.json("keys retire --purpose cluster --key 1 --danger-unasked");
     let is_retired = |all: &[Status]| !all[0].keys.iter().any(|it| it.purpose == "cluster" && it.key == 1);
     let (loaded, newest) = (site.until("it is retired", is_retired).await.remove(0).keys, text());
@@ -135,6 +136,7 @@ async fn a_node_keeps_its_keyring_if_the_new_one_is_broken_foreign_or_older() {
     fs::write(at(KEYRING), newest).unwrap();
     site.json("keys promote --all");
     assert_refused(&site, "keys stage --stolen", 2, "--again");
+    assert_refused(&site, "keys retire --purpose ticket --key 1", 5, "NATS servers still use");
     site.json("keys retire --purpose ticket --key 1 --danger-unasked");
     site.until("both issues end", |all| {
         !reports(&all[0], &KEYRING_REFUSED) && !reports(&all[0], &STOLEN_KEYS_ACCEPTED)

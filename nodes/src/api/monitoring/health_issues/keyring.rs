@@ -22,7 +22,6 @@ pub(super) fn others(state: &ApiState) -> impl Iterator<Item = Finding> {
     behind.filter(|_| obsolete(state).is_none()).into_iter().chain(stolen(&keyring))
 }
 
-/// A missing staged key does not count, because the operator may have withdrawn it.
 fn behind(list: KeyList, own: KeyNumbers, logged: KeyNumbers) -> Option<Finding> {
     let (step, key) = if own.stolen_through < logged.stolen_through {
         ("theft", logged.stolen_through)
@@ -30,6 +29,8 @@ fn behind(list: KeyList, own: KeyNumbers, logged: KeyNumbers) -> Option<Finding>
         ("promotion", logged.active)
     } else if own.oldest < logged.oldest {
         ("retirement", own.oldest)
+    } else if own.newest < logged.newest {
+        ("staging", logged.newest)
     } else {
         return None;
     };

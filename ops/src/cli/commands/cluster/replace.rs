@@ -61,7 +61,7 @@ pub(super) fn run(global: &Global, arguments: &ReplaceArguments) -> Result<()> {
     }
     if !certificate_requests.is_empty() {
         lines.push(
-            "The cluster uses your own CA. Have it sign these requests before you restore (docs/keys.md):"
+            "The cluster uses your own CA. Have it sign these requests before you restore (docs/certificates.md):"
                 .to_owned(),
         );
     }

@@ -106,8 +106,17 @@ pub(super) async fn retire(global: &Global, keyring: &Keyring, list: KeyList, ke
     let has_promoted = |node: &Status| loaded(node, keyring, list, active).is_some_and(|it| it.active);
     let problem = format!("{} key {active} is not active", list.as_str());
     let survey = on_every_member(&api, &status, &problem, has_promoted).await?;
+    let trust: TrustStatus = api.get("/v1/trust").await?;
+    require_quorum(&api)?;
+    if [(KeyList::Cluster, trust.key_sets.newest), (KeyList::Ticket, trust.ticket_keys.newest)]
+        .contains(&(list, key))
+    {
+        return Err(refusal(format!(
+            "the cluster has logged the staged key {key}, so it cannot be withdrawn. Promote it, or leave it staged"
+        )));
+    }
     match list {
-        KeyList::Cluster => check_terminals(&api, keyring, key).await,
+        KeyList::Cluster => check_terminals(&trust, keyring, key),
         KeyList::Ticket => check_nats(&survey, key),
         _ => Ok(()),
     }
@@ -203,14 +212,12 @@ fn check_nats(survey: &Survey, key: u32) -> Result<()> {
     )))
 }
 
-async fn check_terminals(api: &Api, keyring: &Keyring, key: u32) -> Result<()> {
-    let trust: TrustStatus = api.get("/v1/trust").await?;
-    require_quorum(api)?;
+fn check_terminals(trust: &TrustStatus, keyring: &Keyring, key: u32) -> Result<()> {
     let (following, stranded): (Vec<&TrustCount>, Vec<_>) = trust
         .terminals
         .iter()
         .filter(|it| it.key_set == key)
-        .partition(|it| can_catch_up(it, &trust, keyring));
+        .partition(|it| can_catch_up(it, trust, keyring));
     let total = |groups: &[&TrustCount]| groups.iter().map(|it| it.terminals).sum::<u64>();
     if trust.never_seen > 0 && key < keyring.progress(KeyList::Cluster).active {
         say(&format!(

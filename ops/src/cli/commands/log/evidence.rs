@@ -53,14 +53,23 @@ pub(crate) fn read_document(path: &Path) -> Result<String> {
 }
 
 /// Verifies a checkpoint. A file that is not a checkpoint is reported as the wrong file, not as a damaged log.
-pub(crate) fn open_checkpoint(path: &Path, key: &PublicKey) -> Result<Checkpoint> {
-    open_note(path, &read_document(path)?, key)
+pub(crate) fn open_checkpoint<'a>(
+    path: &Path,
+    keys: impl IntoIterator<Item = &'a PublicKey>,
+) -> Result<Checkpoint> {
+    open_note(path, &read_document(path)?, keys)
 }
 
-fn open_note(path: &Path, note: &str, key: &PublicKey) -> Result<Checkpoint> {
-    Checkpoint::open(note, key).map_err(|error| match error {
+fn open_note<'a>(
+    path: &Path,
+    note: &str,
+    keys: impl IntoIterator<Item = &'a PublicKey>,
+) -> Result<Checkpoint> {
+    let unknown = Err(CheckpointError::UnknownKey);
+    let opened = keys.into_iter().map(|key| Checkpoint::open(note, key)).find(|result| *result != unknown);
+    opened.unwrap_or(unknown).map_err(|error| match error {
         CheckpointError::Malformed => coded(USAGE, format!("{} is not a checkpoint", path.display())),
-        CheckpointError::UnknownKey | CheckpointError::Signature => {
+        CheckpointError::UnknownKey | CheckpointError::Signature | CheckpointError::Retired(_) => {
             coded(CHECK_FAILED, format!("THE CHECKPOINT IS NOT VALID: {}: {error}", path.display()))
         }
     })

@@ -20,7 +20,9 @@ use control::offline::{Logs, Moment, Replay, Span, open_after_point, open_folder
 use data_encoding::BASE64;
 use events::ids::{LogIndex, NodeId};
 use events::keyring::Keyring;
+use events::keyring::rotation::KeyList;
 use events::log::checkpoint::Checkpoint;
+use events::log::checkpoint_keys::CheckpointKeys;
 use folder::Folder;
 use nodes_api::Status;
 use nodes_client::exit::{CHECK_FAILED, answered, coded};
@@ -121,7 +123,9 @@ pub(super) async fn run(global: &Global, arguments: VerifyArguments) -> Result<(
     let verified = arguments.since.as_ref().and(expected.iter().map(|head| head.size).min()).unwrap_or(0);
     let read = |point: OpenPoint| {
         let binding = point.binding.clone();
-        let state = if arguments.cluster { point.load(|_, _| true)? } else { None };
+        // The state says which key sets the skipped entries have retired.
+        let needs_state = arguments.cluster || keyring.progress(KeyList::Cluster).oldest > 1;
+        let state = if needs_state { point.load(|_, _| true)? } else { None };
         Ok(Some((binding, state.map(|start| start.state))))
     };
     let span = Span { since: Moment::Index(verified), until: Moment::END };
@@ -157,7 +161,7 @@ pub(super) async fn run(global: &Global, arguments: VerifyArguments) -> Result<(
     };
     let sizes = folders.iter().flat_map(|folder| folder.sizes.iter().copied());
     expected.retain(|head| head.size >= from);
-    let mut audit = Audit::new(keyring.cluster, keyring.checkpoint_key.public(), expected).keeping(sizes);
+    let mut audit = Audit::new(keyring.cluster, CheckpointKeys::of(&keyring), expected).keeping(sizes);
     if let Some(binding) = binding {
         audit = audit.after(binding.tree, verified);
     }
@@ -241,7 +245,8 @@ const PASSES: u64 = 2;
 fn kept_checkpoints(arguments: &VerifyArguments, keyring: &Keyring) -> Result<Vec<ExpectedHead>> {
     let open = |path: &PathBuf| {
         let from = path.display().to_string();
-        let Checkpoint { cluster, size, root, .. } = open_checkpoint(path, &keyring.checkpoint_key.public())?;
+        let Checkpoint { cluster, size, root, .. } =
+            open_checkpoint(path, keyring.checkpoint_keys().values())?;
         match cluster == keyring.cluster {
             true => Ok(ExpectedHead { from, size, root }),
             false => Err(coded(CHECK_FAILED, format!("{from} is a checkpoint of cluster {cluster}"))),
@@ -278,6 +283,7 @@ fn read_history(
         digests.into_iter().map(|at| (at.index, String::new()))
     };
     digests.extend(statuses.iter().flat_map(|(_, status)| asked(status)));
+    audit.retire_before(replay.projector().key_rotation().key_sets.oldest);
     let (mut broken, mut next) = (None, audit.tree().size());
     loop {
         let entry = match replay.read_up_to(Moment::END) {

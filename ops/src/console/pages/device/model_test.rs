@@ -77,7 +77,9 @@ impl Model {
         let app = config.apps[0].clone();
         let authorizer = Authorizer::new(config, nodes_common::crypto_engine::node_engine());
         let numbers = fleet.projector().read(|fold| fold.authorizer_keys().clone());
-        authorizer.set_keys(KeySet::new(&authorizer_keys(fleet.keyring(), &numbers).unwrap()).unwrap());
+        authorizer.set_keys(
+            KeySet::new(&authorizer_keys(fleet.keyring(), &numbers, &Default::default()).unwrap()).unwrap(),
+        );
         (0..TERMINALS).for_each(|terminal| fleet.switch_on(terminal));
         let customers = (0..TERMINALS).map(|_| Customer::default()).collect();
         Model {

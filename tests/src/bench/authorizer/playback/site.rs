@@ -94,7 +94,7 @@ impl<'a> Site<'a> {
         let origin = start_origin(nginx, &dir.join("origin"), authorizer.address()).await?;
         let api = Api::of(&Context::load(Some(&context))?)?;
         let keyring = read_keyring(&stage.cluster.files.keyring)?;
-        let issuer = Issuer::new(fetch_keys(&api, keyring.cluster).await?, keyring.license_key)?;
+        let issuer = Issuer::new(fetch_keys(&api, keyring.cluster).await?, keyring.license_key().clone())?;
         let player = issuer.players(&licensees(&api).await?)?.pop().context("no terminal may play")?;
         Ok(Site { programs, nginx, stage, origin, player, proxies_started: 0, _authorizer: authorizer })
     }

@@ -19,12 +19,16 @@ pub(crate) struct CheckArguments {
     /// File with a proof or a checkpoint
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Public checkpoint key, in hexadecimal or as the cluster's public key file
-    #[arg(long, value_name = "KEY")]
-    key: String,
+    /// Public checkpoint key, in hexadecimal or as the cluster's public key file; can be repeated after a key
+    /// rotation
+    #[arg(long, value_name = "KEY", required = true)]
+    key: Vec<String>,
     /// The older checkpoint, for a consistency proof
     #[arg(long, value_name = "CHECKPOINT")]
     since: Option<PathBuf>,
+    /// A key that is trusted only for the older checkpoint, such as one that was stolen later [default: --key]
+    #[arg(long, value_name = "KEY", requires = "since")]
+    since_key: Option<String>,
 }
 
 /// The result of a check.
@@ -60,16 +64,22 @@ struct BatchSummary {
 }
 
 pub(crate) fn check(global: &Global, arguments: CheckArguments) -> Result<()> {
-    let key = public_key(&arguments.key)?;
-    let since = arguments.since.as_deref().map(|path| open_checkpoint(path, &key)).transpose()?;
+    let keys = arguments.key.iter().map(|key| public_key(key)).collect::<Result<Vec<_>>>()?;
+    let since_key = arguments.since_key.as_deref().map(public_key).transpose()?;
+    let since_keys = since_key.as_ref().map_or(&keys[..], std::slice::from_ref);
+    let since = arguments.since.as_deref().map(|path| open_checkpoint(path, since_keys)).transpose()?;
     let file = &arguments.file;
     let text = read_document(file)?;
     let checked = match ProofFile::parse(&text) {
         Some(proof) => {
-            CheckReport::of(proof.check(&key, since.as_ref()).map_err(|error| proof_error(file, &error))?)
+            let mut results = keys.iter().map(|key| proof.check(key, since.as_ref()));
+            let result =
+                results.find(|it| !matches!(it, Err(ProofError::Checkpoint(CheckpointError::UnknownKey))));
+            let result = result.unwrap_or(Err(CheckpointError::UnknownKey.into()));
+            CheckReport::of(result.map_err(|error| proof_error(file, &error))?)
         }
         None if text.starts_with("muster/clu_") => {
-            CheckReport::at(open_note(file, &text, &key)?, ProvenFact::Checkpoint)
+            CheckReport::at(open_note(file, &text, &keys)?, ProvenFact::Checkpoint)
         }
         None => {
             let why = format!("{} is neither a proof nor a checkpoint, or it is damaged", file.display());
@@ -87,7 +97,9 @@ fn proof_error(file: &Path, error: &ProofError) -> anyhow::Error {
         }
         ProofError::NoOlder => coded(USAGE, format!("{error} with --since")),
         ProofError::Item(_) => coded(FAILED, error.to_string()),
-        ProofError::Checkpoint(CheckpointError::UnknownKey | CheckpointError::Signature)
+        ProofError::Checkpoint(
+            CheckpointError::UnknownKey | CheckpointError::Signature | CheckpointError::Retired(_),
+        )
         | ProofError::NotInTheLog
         | ProofError::NotInTheBatch
         | ProofError::NotGrown => coded(CHECK_FAILED, format!("THE PROOF IS NOT VALID: {error}")),

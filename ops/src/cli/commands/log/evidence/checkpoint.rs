@@ -57,5 +57,5 @@ fn from_files(global: &Global, arguments: &CheckpointArguments) -> Result<(Strin
     let keyring = read_keyring(&options::keyring_path(global, arguments.keyring.clone())?)?;
     let history = FolderHistory::new(global, arguments.progress, &arguments.data, &keyring)?;
     let head = history.tree().head().map_err(not_proven)?;
-    Ok((head.sign(&keyring.checkpoint_key), head.size))
+    Ok((head.sign(keyring.checkpoint_key()), head.size))
 }

@@ -10,7 +10,9 @@ use clap::Args;
 use control::offline::{Moment, Span, items_about, open_replay, read_keyring};
 use events::ids::{DeviceId, LogIndex};
 use events::keyring::Keyring;
+use events::keyring::rotation::KeyList;
 use events::log::checkpoint::Checkpoint;
+use events::log::checkpoint_keys::CheckpointKeys;
 use events::log::prover::ProofRequest;
 use nodes_api::ProofAnswer;
 use nodes_client::exit::{CHECK_FAILED, USAGE, coded};
@@ -83,7 +85,6 @@ fn query(arguments: &ProveArguments, since: Option<&str>) -> Result<String> {
 
 fn from_files(global: &Global, arguments: &ProveArguments, since: Option<&str>) -> Result<(String, u64)> {
     let keyring = read_keyring(&options::keyring_path(global, arguments.keyring.clone())?)?;
-    let key = keyring.checkpoint_key.public();
     let ask = match (arguments.index, arguments.item, arguments.device, since) {
         (Some(index), Some(item), ..) => ProofRequest::Item(index, item),
         (Some(index), None, Some(device), _) => {
@@ -92,16 +93,22 @@ fn from_files(global: &Global, arguments: &ProveArguments, since: Option<&str>) 
         (Some(index), None, None, _) => ProofRequest::Entry(index),
         (None, _, _, Some(since)) => {
             let path = arguments.since.as_deref().unwrap_or(Path::new("--since"));
-            ProofRequest::Growth(open_note(path, since, &key)?.size)
+            ProofRequest::Growth(open_note(path, since, keyring.checkpoint_keys().values())?.size)
         }
         (None, _, _, None) => return Err(coded(USAGE, "specify a log index or --since")),
     };
     let history = FolderHistory::new(global, arguments.progress, &arguments.data, &keyring)?;
     let mut tree = history.tree();
-    let covers = |(head, _): &(Checkpoint, String)| !arguments.sign && ask.subtrees(head.size).is_ok();
+    let sets = keyring.progress(KeyList::Cluster);
+    let is_trusted = |(set, _)| set >= sets.oldest && set > sets.stolen_through;
+    let covers = |(head, note): &(Checkpoint, String)| {
+        !arguments.sign
+            && ask.subtrees(head.size).is_ok()
+            && CheckpointKeys::of(&keyring).open(note).is_ok_and(is_trusted)
+    };
     let (head, note) = match tree.newest_checkpoint().map_err(not_proven)?.filter(covers) {
         Some(signed) => signed,
-        None => tree.head().map(|head| (head, head.sign(&keyring.checkpoint_key))).map_err(not_proven)?,
+        None => tree.head().map(|head| (head, head.sign(keyring.checkpoint_key()))).map_err(not_proven)?,
     };
     Ok((tree.prove(ask, head, &note).map_err(not_proven)?.write(), head.size))
 }

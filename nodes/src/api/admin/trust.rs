@@ -1,0 +1,159 @@
+//! Publishes trust bundles, and reports which terminals have followed.
+
+use crate::api::ApiState;
+use crate::api::devices::listing::LOOKED_AT_MAX;
+use crate::api::http::extract::{QueryParams, Write};
+use crate::api::http::refusal::{ApiResult, Refused};
+use crate::api::writes::levels;
+use crate::api::writes::write::{author_and_reason, commit};
+use axum::Json;
+use events::keyring::Keyring;
+use events::trust_bundle::{BundleError, SignedBundle, TrustBundle};
+use events::vocabulary::TrustBundlePublished;
+use nodes_api::{
+    Base64, Done, OutdatedTerminal, OutdatedTerminals, PublishBundle, PublishedBundle, RefusalCode,
+    TrustStatus,
+};
+use projector::view::TerminalTrust;
+use projector::{DeviceView, KeyRotation, Projector, features};
+
+const PAGE_MAX: usize = 1_000;
+
+fn published(state: &ApiState) -> (KeyRotation, Option<SignedBundle>) {
+    let logged = state.read(|projector| projector.key_rotation().clone());
+    let bundle = SignedBundle::parse(&logged.bundle).ok();
+    (logged, bundle)
+}
+
+/// Returns the published trust bundle, and counts the terminals on each key set and bundle version.
+#[utoipa::path(get, path = "/v1/trust", tag = "cluster", operation_id = "trust_status",
+    responses((status = 200, body = TrustStatus)))]
+pub(in crate::api) async fn status(state: ApiState) -> ApiResult<TrustStatus> {
+    let (KeyRotation { key_sets, ticket_keys, bundle: bytes, .. }, bundle) = published(&state);
+    let frozen = state.read(Projector::freeze);
+    let counted = tokio::task::spawn_blocking(move || frozen.trust_counts()).await;
+    let (terminals, never_seen) = counted
+        .map_err(|error| Refused::new(RefusalCode::Unavailable, error.to_string(), "try another node"))?;
+    let bundle = bundle.as_ref().map(SignedBundle::contents).map(|it| PublishedBundle {
+        version: it.version,
+        key_set: it.key_set(),
+        revoked_through: it.revoked_through,
+        signed: Base64(bytes),
+    });
+    Ok(Json(TrustStatus { key_sets, ticket_keys, bundle, terminals, never_seen }))
+}
+
+#[derive(serde::Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub(in crate::api) struct OutdatedQuery {
+    /// The `next` of the previous page.
+    from: Option<u32>,
+}
+
+/// Lists the terminals that lack the active key set or the published bundle, up to 1,000 at a time.
+#[utoipa::path(get, path = "/v1/trust/devices", tag = "cluster", operation_id = "outdated_terminals",
+    params(OutdatedQuery), responses((status = 200, body = OutdatedTerminals)))]
+pub(in crate::api) async fn outdated(
+    state: ApiState,
+    QueryParams(query): QueryParams<OutdatedQuery>,
+) -> ApiResult<OutdatedTerminals> {
+    let (logged, bundle) = published(&state);
+    let bundle = bundle.as_ref().map(SignedBundle::contents);
+    let mut slots = query.from.unwrap_or(0)..state.read(|projector| projector.counts().burned);
+    let mut devices = Vec::new();
+    while !slots.is_empty() && devices.len() < PAGE_MAX {
+        state.read(|projector| {
+            let part = slots.by_ref().take(LOOKED_AT_MAX).filter_map(|slot| projector.device(slot));
+            devices.extend(
+                part.filter_map(|device| if_outdated(&device, logged.key_sets.active, bundle))
+                    .take(PAGE_MAX - devices.len()),
+            );
+        });
+        tokio::task::yield_now().await;
+    }
+    Ok(Json(OutdatedTerminals { devices, next: slots.next() }))
+}
+
+fn if_outdated(
+    device: &DeviceView<'_>,
+    active: u32,
+    bundle: Option<&TrustBundle>,
+) -> Option<OutdatedTerminal> {
+    let TerminalTrust { key_set, bundle_version } = device.trust()?;
+    let lacks_bundle = bundle.is_some_and(|bundle| match bundle_version {
+        Some(version) => version != bundle.version,
+        None => !bundle.endpoints.is_empty() || !bundle.authorities.is_empty(),
+    });
+    (key_set < active || lacks_bundle).then(|| OutdatedTerminal {
+        device: device.id(),
+        key_set,
+        bundle_version,
+        firmware: device.firmware(),
+        last_heard: device.last_heard(),
+        would_be_cut_off: bundle_version.is_none()
+            || bundle.is_none_or(|bundle| bundle.key_set().max(key_set) < active),
+    })
+}
+
+/// Publishes a signed trust bundle. Terminals learn of it with their next verdict.
+#[utoipa::path(post, path = "/v1/trust/bundle", tag = "cluster", operation_id = "publish_trust_bundle",
+    request_body = PublishBundle, responses((status = 200, body = Done)))]
+pub(in crate::api) async fn publish(
+    state: ApiState,
+    Write { body, caller, key, .. }: Write<PublishBundle>,
+) -> ApiResult<Done> {
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    levels::require(&state, features::KEY_ROTATION, "publishing a trust bundle")?;
+    let signed = SignedBundle::parse(&body.bundle.0).map_err(refused)?;
+    let ((logged, current), keyring) = (published(&state), state.deps.keyring.current());
+    if current.as_ref() != Some(&signed) {
+        let shares_signer =
+            |current: &SignedBundle| current.signers().iter().any(|key| signed.signers().contains(key));
+        let current = current.filter(|current| !body.new_signers || shares_signer(current));
+        let signers = current.as_ref().unwrap_or(&signed).signers();
+        let bundle = signed
+            .accept(signers, keyring.cluster, current.as_ref().map(SignedBundle::contents))
+            .map_err(refused)?;
+        check_keys(bundle, &keyring, &logged)?;
+    }
+    let event = TrustBundlePublished {
+        bundle_version: signed.contents().version,
+        previous_version: logged.bundle_version,
+        bundle: signed.as_bytes().to_vec(),
+        by,
+        reason,
+    };
+    commit(&state, key, event.into()).await
+}
+
+fn refused(error: BundleError) -> Refused {
+    let advice = match error {
+        BundleError::UnknownSigner => {
+            "it shares no signer with the published bundle; if terminals list its signer, pass --new-signers"
+        }
+        BundleError::NotNewer { .. } | BundleError::LiftsRevocation(_) => {
+            "sign it with --previous; `muster keys bundle show --out FILE` saves the published bundle"
+        }
+        _ => "sign it again with `muster keys bundle sign`",
+    };
+    Refused::new(RefusalCode::Malformed, error.to_string(), advice)
+}
+
+/// Terminals that accepted other keys than the cluster's would be stranded.
+fn check_keys(bundle: &TrustBundle, keyring: &Keyring, logged: &KeyRotation) -> Result<(), Refused> {
+    let (own, keys, stolen) = (keyring.public(), &bundle.keys, logged.key_sets.stolen_through);
+    let is_active = (own.cluster_key, own.license_key, own.checkpoint_key)
+        == (keys.cluster_key, keys.license_key, keys.checkpoint_key);
+    let (cause, advice) = if !is_active || bundle.key_set() != logged.key_sets.active {
+        (
+            format!("the bundle's key set {} is not the cluster's active one", bundle.key_set()),
+            "install the promoted keyring on every node, and sign the output of `muster keys public`",
+        )
+    } else if u32::from(bundle.revoked_through) < stolen {
+        (format!("key set {stolen} is stolen, but the bundle does not revoke it"), "sign it with --revoke")
+    } else {
+        return Ok(());
+    };
+    Err(Refused::new(RefusalCode::Malformed, cause, advice))
+}

@@ -1,0 +1,161 @@
+//! `muster keys bundle sign`: works offline, from public files and the signers' keys.
+
+use crate::cli::shared::options::Global;
+use anyhow::Result;
+use clap::Args;
+use events::ids::RegionName;
+use events::trust_bundle::{BundleError, RegionEndpoints, TrustBundle};
+use nodes_client::exit::usage;
+use nodes_client::files::load_toml;
+use provisioning::ceremony::{load_cluster_public, load_update_key};
+use reqwest::Url;
+use serde::Deserialize;
+use std::path::{Path, PathBuf};
+
+/// Sign a trust bundle; needs no cluster and no keyring
+#[derive(Args)]
+pub(crate) struct SignArguments {
+    /// Private update key that terminals list in `[trust] keys`; can be repeated
+    #[arg(long, value_name = "FILE", required = true)]
+    key: Vec<PathBuf>,
+    /// The cluster's public keys, from `muster keys public`
+    #[arg(long, value_name = "FILE")]
+    cluster: PathBuf,
+    /// The last bundle. The new one gets the next version, and keeps its revocations, URLs and CAs [default: --out, if it exists]
+    #[arg(long, value_name = "FILE")]
+    previous: Option<PathBuf>,
+    /// Version of the bundle, if not the next one
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..))]
+    bundle_version: Option<u16>,
+    /// Revoke all earlier key sets, because they are stolen. This cannot be undone
+    #[arg(long)]
+    revoke: bool,
+    /// Replace a region's NATS URLs with those in its `terminals.toml`
+    #[arg(long, value_name = "FILE", num_args = 1..)]
+    nats: Vec<PathBuf>,
+    /// Replace the NATS URLs of all regions; can be repeated, in the order in which terminals try them
+    #[arg(long, value_name = "URL", conflicts_with = "nats")]
+    nats_url: Vec<String>,
+    /// Replace the NATS CAs with the certificates in these PEM files
+    #[arg(long, value_name = "FILE", num_args = 1..)]
+    ca: Vec<PathBuf>,
+    /// Output file
+    #[arg(long, value_name = "FILE")]
+    out: PathBuf,
+}
+
+/// The part of an agent's configuration that a bundle replaces.
+#[derive(Deserialize)]
+struct TerminalSettings {
+    region: RegionName,
+    nats: NatsSettings,
+}
+
+#[derive(Deserialize)]
+struct NatsSettings {
+    url: Urls,
+    own_servers: Option<u8>,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "expected a URL or a list of URLs")]
+enum Urls {
+    One(String),
+    Many(Vec<String>),
+}
+
+pub(super) fn run(global: &Global, arguments: &SignArguments) -> Result<()> {
+    let mut bundle = successor(arguments)?;
+    if arguments.revoke {
+        let earlier = u16::try_from(bundle.key_set().saturating_sub(1)).ok().filter(|set| *set > 0);
+        bundle.revoked_through = bundle.revoked_through.max(earlier.ok_or_else(|| {
+            usage(
+                "there is no earlier key set to revoke; run `muster keys public` after `muster keys promote`",
+            )
+        })?);
+    }
+    if !arguments.nats_url.is_empty() {
+        bundle.endpoints = vec![RegionEndpoints {
+            region: String::new(),
+            own_servers: 1,
+            urls: checked(&arguments.nats_url)?,
+        }];
+    }
+    for file in &arguments.nats {
+        let endpoints = read_endpoints(file)?;
+        bundle.endpoints.retain(|it| it.region != endpoints.region);
+        bundle.endpoints.push(endpoints);
+    }
+    if !arguments.ca.is_empty() {
+        bundle.authorities = read_authorities(&arguments.ca).map_err(|error| usage(error.to_string()))?;
+    }
+    let keys = arguments.key.iter().map(|path| load_update_key(path)).collect::<Result<Vec<_>, _>>()?;
+    let signed = bundle.sign(&keys).map_err(|error| usage(error.to_string()))?;
+    super::write(&arguments.out, &signed)?;
+    super::print(global, &signed)
+}
+
+/// The previous bundle, with the new version and keys.
+fn successor(arguments: &SignArguments) -> Result<TrustBundle> {
+    let keys = load_cluster_public(&arguments.cluster)?;
+    let existing =
+        Some(&arguments.out).filter(|out| out.metadata().is_ok_and(|it| it.is_file() && it.len() > 0));
+    let Some(path) = arguments.previous.as_ref().or(existing) else {
+        let version = arguments.bundle_version.unwrap_or(1);
+        return Ok(TrustBundle {
+            version,
+            revoked_through: 0,
+            keys,
+            endpoints: Vec::new(),
+            authorities: Vec::new(),
+        });
+    };
+    let previous = super::read(path)?.contents().clone();
+    let version = arguments.bundle_version.unwrap_or(previous.version.saturating_add(1));
+    let cause = if previous.keys.cluster != keys.cluster {
+        BundleError::OtherCluster(previous.keys.cluster).to_string()
+    } else if version <= previous.version {
+        format!("it has version {}, so the new bundle needs a higher one", previous.version)
+    } else if keys.cluster_key.id < previous.key_set() {
+        format!("it has a newer key set than {}; run `muster keys public` again", arguments.cluster.display())
+    } else {
+        return Ok(TrustBundle { version, keys, ..previous });
+    };
+    Err(usage(format!("{}: {cause}", path.display())))
+}
+
+fn read_endpoints(path: &Path) -> Result<RegionEndpoints> {
+    let TerminalSettings { region, nats } = load_toml(path)?;
+    let urls = match nats.url {
+        Urls::One(url) => vec![url],
+        Urls::Many(urls) => urls,
+    };
+    Ok(RegionEndpoints {
+        region: region.to_string(),
+        own_servers: nats.own_servers.unwrap_or(1),
+        urls: checked(&urls)?,
+    })
+}
+
+/// The error does not repeat a URL, which may contain a password.
+fn checked(urls: &[String]) -> Result<Vec<String>> {
+    let check = |(at, text): (usize, &String)| match Url::parse(events::text::trim(text)) {
+        Ok(url) if url.host_str().is_some_and(|host| !host.contains('%')) => Ok(url.to_string()),
+        _ => Err(usage(format!(
+            "NATS URL {}: expected tls://host:port, wss://host or nats://host:port",
+            at + 1
+        ))),
+    };
+    urls.iter().enumerate().map(check).collect()
+}
+
+fn read_authorities(files: &[PathBuf]) -> Result<Vec<Vec<u8>>> {
+    let mut all = Vec::new();
+    for file in files {
+        nodes::tls::roots(file)?;
+        all.extend(nodes::tls::certificates(file)?.iter().map(|der| der.to_vec()));
+    }
+    all.sort();
+    all.dedup();
+    Ok(all)
+}

@@ -1,0 +1,6 @@
+//! Replaces the CAs, tokens, NATS credentials and NATS host name of a running cluster.
+
+mod authorities;
+mod nats;
+mod site;
+mod tokens;
