@@ -1,12 +1,13 @@
 //! Authorizers follow the nodes' keyring, but never back to stolen keys.
 
-use super::Protected;
+use super::{PATIENCE, Protected};
 use crate::released::programs::released;
 use control::offline::read_keyring;
 use events::keyring::Keyring;
 use events::keyring::rotation::KeyList;
 use nodes_common::entropy::{EntropyRng, OsEntropy};
 use testbed::service::AuthorizerProcess;
+use testbed::wait;
 use tests::wait::until_true;
 
 impl Protected {
@@ -36,7 +37,10 @@ impl Protected {
             self.expect(&player, "200").await;
             for at in 0..2 {
                 player.site = self.site(at);
-                assert!(player.renew().await.unwrap().is_ok());
+                // The agent limits how often it signs.
+                let reply =
+                    wait::answer("a proof", PATIENCE, async || Ok(player.renew().await.ok())).await.unwrap();
+                assert!(reply.is_ok(), "{reply:?}");
                 self.expect(&player, "200").await;
             }
         }

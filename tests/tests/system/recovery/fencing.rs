@@ -1,5 +1,6 @@
 //! Two clusters with one ID: docs/fencing.md.
 
+use super::fencing_keys::{install, rotate};
 use super::site::{Shared, Site, reports, sell};
 use crate::released::programs::released;
 use control::offline::read_keyring;
@@ -188,6 +189,14 @@ async fn forged_statements_and_replayed_replies_stop_nobody() {
 
     nats.publish(HISTORY_SUBJECT, probe(3, vec![valid]).seal(keyring.ticket_key())).await.unwrap();
     site.until_all_report(&FENCED).await;
+
+    // That statement came from a thief, so the declaration ends the fence.
+    let mut keyring = keyring;
+    keyring.declare_stolen();
+    rotate(&mut keyring);
+    install(&shared, &site, &keyring);
+    site.start().await;
+    site.until_heartbeats().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -9,14 +9,14 @@ use nodes_api::health_issues::FENCED;
 use nodes_common::entropy::{EntropyRng, OsEntropy};
 use std::time::Duration;
 
-fn rotate(keyring: &mut Keyring) {
+pub(super) fn rotate(keyring: &mut Keyring) {
     for list in [KeyList::Cluster, KeyList::Ticket] {
         keyring.stage(list, &mut EntropyRng(&OsEntropy)).unwrap();
         keyring.promote(list).unwrap();
     }
 }
 
-fn install(shared: &Shared, site: &Site, keyring: &Keyring) {
+pub(super) fn install(shared: &Shared, site: &Site, keyring: &Keyring) {
     std::fs::write(
         shared.staged.dir.path().join(&site.name).join("keyring.json"),
         keyring.to_json().as_bytes(),
@@ -39,7 +39,6 @@ async fn a_theft_lifts_a_fence_until_the_statement_is_signed_with_a_new_key() {
     // The other cluster repeats its statement every second.
     tokio::time::sleep(Duration::from_secs(2)).await;
     old.sell("served").await;
-    old.until_heartbeats().await;
     old.json(&old.backup("later"));
 
     install(&shared, &new, &keyring);
