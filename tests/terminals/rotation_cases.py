@@ -175,7 +175,8 @@ def case_stolen_keyring():
     def assert_the_thief_has_nothing():
         until("the thief's license token is refused", lambda: not token(accomplice, "--renew || true"))
         assert not is_served(thief.access_token(accomplice))
-        assert fails("muster --context thief/cluster/context.json cluster status")
+        request = "curl -so /dev/null -w '%{http_code}' --cacert cluster/ca.pem https://127.0.0.1:7500/v1/trust"
+        assert shell(f"{request} --oauth2-bearer $(cat thief/cluster/operator.token)") == "401"
         epoch = status(stolen_session)["state"]["epoch"]
         stolen_session.start()
         until("it has connected", stolen_session.wire.is_connected)

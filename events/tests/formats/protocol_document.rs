@@ -177,7 +177,7 @@ fn labels(source: &str) -> Vec<String> {
 
 /// The source files of the wire and OTP formats. The log's on-disk formats are not included.
 fn sources() -> Vec<String> {
-    let mut files = Vec::new();
+    let mut files = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join("src/trust_bundle.rs")];
     for room in ["envelope", "identity", "keyring", "license", "update"] {
         collect(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(room), &mut files);
     }

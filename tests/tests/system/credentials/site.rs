@@ -6,7 +6,7 @@ use nodes_api::Status;
 use nodes_client::Api;
 use nodes_client::context::Context;
 use serde_json::Value;
-use std::net::TcpListener;
+use std::net::{TcpListener, UdpSocket};
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::atomic::Ordering;
@@ -19,13 +19,18 @@ pub struct Site {
     nodes: Vec<Child>,
     pub ports: Vec<u16>,
     dir: tempfile::TempDir,
+    _reserved: Vec<UdpSocket>,
 }
 
-/// A port for which these offsets are free too.
-fn port_with(offsets: [u16; 2]) -> u16 {
-    let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
+/// A free port. The ports at these offsets are reserved too, in the same way as by [`testbed::ports::free`].
+fn port_with(offsets: [u16; 2], reserved: &mut Vec<UdpSocket>) -> u16 {
+    let mut reserve = |port| {
+        let address = ("127.0.0.1", port);
+        UdpSocket::bind(address).map(|socket| reserved.push(socket)).is_ok()
+            && TcpListener::bind(address).is_ok()
+    };
     let mut ports = std::iter::repeat_with(|| testbed::ports::free(1).unwrap()[0].port());
-    ports.find(|port| *port < 29_000 && offsets.iter().all(|offset| is_free(port + offset))).unwrap()
+    ports.find(|port| *port < 29_000 && offsets.iter().all(|offset| reserve(port + offset))).unwrap()
 }
 
 impl Site {
@@ -33,8 +38,11 @@ impl Site {
     pub fn init(options: &str) -> Site {
         let dir = tempfile::tempdir().unwrap();
         control::dirs::close_dir(dir.path()).unwrap();
-        let [one, two, peers, api] = [[2_000, 3_000], [2_000, 3_000], [1, 2], [1, 2]].map(port_with);
-        let site = Site { servers: Vec::new(), nodes: Vec::new(), ports: vec![one, two], dir };
+        let mut reserved = Vec::new();
+        let [one, two, peers, api] =
+            [[2_000, 3_000], [2_000, 3_000], [1, 2], [1, 2]].map(|offsets| port_with(offsets, &mut reserved));
+        let site =
+            Site { servers: Vec::new(), nodes: Vec::new(), ports: vec![one, two], dir, _reserved: reserved };
         site.run(&format!(
             "cluster init --dir . --nats-host 127.0.0.1:{one} --nats-host 127.0.0.1:{two} \
              --peers-port {peers} --api-port {api} {options}"
@@ -42,10 +50,7 @@ impl Site {
         site
     }
 
-    /// Starts all processes, after stopping any that run.
     pub async fn start(&mut self) {
-        self.nodes.clear();
-        self.servers.clear();
         self.servers = vec![self.server(0), self.server(1)];
         for (id, config) in control::cluster::node_configs(self.dir.path()) {
             let mut node = Command::new(tests::muster());
@@ -70,14 +75,18 @@ impl Site {
         self.servers[at] = self.server(at);
     }
 
-    pub async fn until_connected(&self) {
+    pub async fn until_connected(&mut self) {
         let is_connected =
             |status: &Status| status.leader.is_some() && status.nats.as_ref().unwrap().connected;
         self.until_all("nodes have a leader and NATS", is_connected).await;
     }
 
-    pub async fn until_all(&self, what: &str, condition: impl Fn(&Status) -> bool) {
-        until_true(what, async || self.statuses().await.is_ok_and(|all| all.iter().all(&condition))).await;
+    async fn until_all(&mut self, what: &str, condition: impl Fn(&Status) -> bool) {
+        until_true(what, async || {
+            self.nodes.iter_mut().for_each(|node| node.still_running().unwrap());
+            self.statuses().await.is_ok_and(|all| all.iter().all(&condition))
+        })
+        .await;
     }
 
     pub async fn statuses(&self) -> anyhow::Result<Vec<Status>> {
