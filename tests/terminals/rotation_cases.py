@@ -231,7 +231,8 @@ def case_new_address():
     def until_it_has_followed(terminal):
         until(f"{terminal.name} has followed", lambda: terminal.device not in shell("muster keys status --devices"), PATIENCE)
 
-    muster("keys bundle sign --key signer/update.key --cluster cluster/cluster.public.json --nats-url tls://typo.example:4222 --out trust.bundle")
+    sign = "keys bundle sign --key signer/update.key --cluster cluster/cluster.public.json"
+    muster(f"{sign} --nats-url tls://typo.example:4222 --out trust.bundle")
     muster("keys bundle publish trust.bundle --reason mistake")
     until("it has the wrong bundle", lambda: status(player.terminal)["trust"]["endpoints_pending"], PATIENCE)
     drill.next_step()
@@ -253,3 +254,14 @@ def case_new_address():
         until_served(terminal)
     player.assert_no_frame_was_lost()
     drill.cluster.assert_nobody_is_flagged()
+
+    # The cluster refuses mistakes that would strand terminals.
+    shell("muster keys update --dir spare; sed 's/\"eu\"/\"ue\"/' cluster/nats/eu/terminals.toml >typo.toml")
+    spare = "--key spare/update.key"
+    shell(f"cp trust.bundle old.bundle; muster {sign} {spare} --out trust.bundle; muster keys bundle publish trust.bundle --reason spare")
+    assert fails("muster keys bundle publish old.bundle --reason old")
+    for options in [f"{spare} --nats typo.toml", f"{spare} --bundle-version 65535", ""]:
+        muster(f"{sign} {options} --previous trust.bundle --out wrong.bundle")
+        assert fails("muster keys bundle publish wrong.bundle --reason mistake")
+    assert muster("keys bundle show") == muster("keys bundle show trust.bundle")
+    muster("keys bundle publish wrong.bundle --new-signers --reason intended")

@@ -56,7 +56,7 @@ impl KeySet {
         let parse = |point: &[u8]| PublicKey::from_bytes(point).context("invalid license key");
         let license_key = parse(&fetched.license_key.0)?;
         let license_keys = match &fetched.license_keys[..] {
-            [] => vec![(1, license_key.clone())],
+            [] => vec![(1, license_key)],
             keys => {
                 keys.iter().map(|key| Ok((key.key_set, parse(&key.public_key.0)?))).collect::<Result<_>>()?
             }

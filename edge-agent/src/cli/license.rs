@@ -7,7 +7,7 @@ use crate::license::LICENSE_SOCKET;
 use crate::license::client::{self, ClientError};
 use crate::license::wire::Nonce;
 use crate::platform::entropy::Entropy;
-use crate::shell::config::Config;
+use crate::shell::config::{Config, ConfigError};
 use events::license::proof::NONCE_BYTES;
 use rand_core::Rng;
 use std::path::{Path, PathBuf};
@@ -36,7 +36,11 @@ pub fn exit_code(error: &ClientError) -> u8 {
 
 /// Apps may be unable to read the config, in which case they use the default socket.
 pub fn socket_of(config_file: &Path) -> PathBuf {
-    Config::load(config_file).map_or_else(|_| LICENSE_SOCKET.into(), |config| config.license.socket)
+    let config = Config::load(config_file);
+    if let Err(error @ ConfigError::Parse { .. }) = &config {
+        tracing::warn!(%error, "the configuration is invalid; using the default license socket");
+    }
+    config.map_or_else(|_| LICENSE_SOCKET.into(), |config| config.license.socket)
 }
 
 fn fresh_nonce() -> Nonce {

@@ -34,8 +34,9 @@ pub struct OutdatedTerminal {
     pub key_set: u32,
     /// Null if it does not accept bundles.
     pub bundle_version: Option<u16>,
-    pub firmware: u32,
-    pub last_heard: Timestamp,
+    /// Both are null before its first heartbeat.
+    pub firmware: Option<u32>,
+    pub last_heard: Option<Timestamp>,
     /// It cannot catch up by itself, so it loses service when the old keys or endpoints are removed.
     pub would_be_cut_off: bool,
 }
@@ -51,7 +52,7 @@ pub struct OutdatedTerminals {
 #[serde(deny_unknown_fields)]
 pub struct PublishBundle {
     pub bundle: Base64,
-    /// Accept a bundle that shares no signer with the published one, whatever its version.
+    /// Accept a bundle that lacks a signer of the published one. If it shares none, it may have a lower version.
     #[serde(default)]
     pub new_signers: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]

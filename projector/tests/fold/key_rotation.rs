@@ -5,6 +5,7 @@ use crate::world::World;
 use events::envelope::Header;
 use events::keyring::KeyNumbers;
 use events::vocabulary::KeyringChanged;
+use events::vocabulary::challenge::{abilities::HAS_EXTENSIONS, extensions::READS_TRUST_BUNDLES};
 use events::vocabulary::shared::OperationKind;
 use projector::Outcome;
 
@@ -58,4 +59,17 @@ fn other_firmware_must_rekey_only_if_it_may_pin_another_set() {
     terminal.obey();
     assert!(!must_rekey(&mut world, &mut terminal, 4));
     assert!(must_rekey(&mut world, &mut terminal, 2), "a rollback");
+}
+
+#[test]
+fn an_agent_that_stops_accepting_bundles_must_rekey() {
+    let mut world = World::new();
+    let mut terminal = Terminal::alive(&mut world, 1);
+    promote_second_set(&mut world, 0);
+    terminal.abilities = HAS_EXTENSIONS | (READS_TRUST_BUNDLES as u8) << 4;
+    assert!(move_to_second_set(&mut world, &mut terminal));
+    terminal.abilities = HAS_EXTENSIONS;
+    assert!(terminal.resume(&mut world));
+    assert_eq!(terminal.beat(&mut world), COMMITTED);
+    assert_eq!(terminal.directive.map(|directive| directive.kind), Some(OperationKind::Rekey));
 }

@@ -15,9 +15,22 @@ use nodes_api::{
     TrustStatus,
 };
 use projector::view::TerminalTrust;
-use projector::{DeviceView, KeyRotation, Projector, features};
+use projector::{DeviceView, FrozenState, KeyRotation, Projector, RegionTerminals, features};
+use std::collections::BTreeMap;
 
 const PAGE_MAX: usize = 1_000;
+/// Terminals never accept a lower version, so a mistyped one must not use up the rest.
+const VERSION_STEP_MAX: u16 = 1_000;
+
+const SIGN_AGAIN: &str =
+    "fetch the published bundle with `muster keys bundle show --out FILE`, and sign again with that --out";
+
+/// Counts on a copy of the state, to avoid blocking the projector.
+async fn count<T: Send + 'static>(state: &ApiState, counter: fn(&FrozenState) -> T) -> Result<T, Refused> {
+    let frozen = state.read(Projector::freeze);
+    let counted = tokio::task::spawn_blocking(move || counter(&frozen)).await;
+    counted.map_err(|error| Refused::new(RefusalCode::Unavailable, error.to_string(), "try another node"))
+}
 
 fn published(state: &ApiState) -> (KeyRotation, Option<SignedBundle>) {
     let logged = state.read(|projector| projector.key_rotation().clone());
@@ -30,10 +43,7 @@ fn published(state: &ApiState) -> (KeyRotation, Option<SignedBundle>) {
     responses((status = 200, body = TrustStatus)))]
 pub(in crate::api) async fn status(state: ApiState) -> ApiResult<TrustStatus> {
     let (KeyRotation { key_sets, ticket_keys, bundle: bytes, .. }, bundle) = published(&state);
-    let frozen = state.read(Projector::freeze);
-    let counted = tokio::task::spawn_blocking(move || frozen.trust_counts()).await;
-    let (terminals, never_seen) = counted
-        .map_err(|error| Refused::new(RefusalCode::Unavailable, error.to_string(), "try another node"))?;
+    let (terminals, never_seen) = count(&state, FrozenState::trust_counts).await?;
     let bundle = bundle.as_ref().map(SignedBundle::contents).map(|it| PublishedBundle {
         version: it.version,
         key_set: it.key_set(),
@@ -81,6 +91,7 @@ fn if_outdated(
     bundle: Option<&TrustBundle>,
 ) -> Option<OutdatedTerminal> {
     let TerminalTrust { key_set, bundle_version } = device.trust()?;
+    let last_heard = Some(device.last_heard()).filter(|at| at.as_millis() > 0);
     let lacks_bundle = bundle.is_some_and(|bundle| match bundle_version {
         Some(version) => version != bundle.version,
         None => !bundle.endpoints.is_empty() || !bundle.authorities.is_empty(),
@@ -89,8 +100,8 @@ fn if_outdated(
         device: device.id(),
         key_set,
         bundle_version,
-        firmware: device.firmware(),
-        last_heard: device.last_heard(),
+        firmware: last_heard.map(|_| device.firmware()),
+        last_heard,
         would_be_cut_off: bundle_version.is_none()
             || bundle.is_none_or(|bundle| bundle.key_set().max(key_set) < active),
     })
@@ -116,6 +127,16 @@ pub(in crate::api) async fn publish(
             .accept(signers, keyring.cluster, current.as_ref().map(SignedBundle::contents))
             .map_err(refused)?;
         check_keys(bundle, &keyring, &logged)?;
+        if !body.new_signers && !signers.iter().all(|key| signed.signers().contains(key)) {
+            return Err(mistake(
+                "a signer of the published bundle has not signed this one",
+                "sign with every key; if no terminal lists only the missing one, pass --new-signers",
+            ));
+        }
+        if bundle.version.saturating_sub(logged.bundle_version) > VERSION_STEP_MAX {
+            return Err(mistake(format!("the version may rise by at most {VERSION_STEP_MAX}"), SIGN_AGAIN));
+        }
+        check_regions(bundle, &count(&state, FrozenState::terminals_by_region).await?)?;
     }
     let event = TrustBundlePublished {
         bundle_version: signed.contents().version,
@@ -132,12 +153,10 @@ fn refused(error: BundleError) -> Refused {
         BundleError::UnknownSigner => {
             "it shares no signer with the published bundle; if terminals list its signer, pass --new-signers"
         }
-        BundleError::NotNewer { .. } | BundleError::LiftsRevocation(_) => {
-            "sign it with --previous; `muster keys bundle show --out FILE` saves the published bundle"
-        }
+        BundleError::NotNewer { .. } | BundleError::LiftsRevocation(_) => SIGN_AGAIN,
         _ => "sign it again with `muster keys bundle sign`",
     };
-    Refused::new(RefusalCode::Malformed, error.to_string(), advice)
+    mistake(error.to_string(), advice)
 }
 
 /// Terminals that accepted other keys than the cluster's would be stranded.
@@ -155,5 +174,25 @@ fn check_keys(bundle: &TrustBundle, keyring: &Keyring, logged: &KeyRotation) -> 
     } else {
         return Ok(());
     };
-    Err(Refused::new(RefusalCode::Malformed, cause, advice))
+    Err(mistake(cause, advice))
+}
+
+/// Terminals of a misspelled region would report the version, and keep their old URLs.
+fn check_regions(bundle: &TrustBundle, in_use: &BTreeMap<String, RegionTerminals>) -> Result<(), Refused> {
+    let unused = bundle.endpoints.iter().find(|it| !in_use.contains_key(&it.region));
+    match unused.zip(in_use.keys().find(|region| !region.is_empty() && bundle.endpoints_of(region).is_none()))
+    {
+        Some((unused, omitted)) => Err(mistake(
+            format!(
+                "the bundle has URLs for region `{}`, which has no terminals, but none for `{omitted}`",
+                unused.region
+            ),
+            "sign it with the terminals.toml of every region",
+        )),
+        None => Ok(()),
+    }
+}
+
+fn mistake(cause: impl Into<String>, advice: &str) -> Refused {
+    Refused::new(RefusalCode::Malformed, cause, advice)
 }

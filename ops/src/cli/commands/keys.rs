@@ -86,7 +86,7 @@ pub(crate) async fn run(global: &Global, command: KeysCommand) -> Result<()> {
             let text = format!(
                 "The update key is in {}. Keep it offline, and store a copy in a safe: anyone who has it \
                  can install any software on every terminal that pins it.\nPin it in the terminals' \
-                 agent.toml:\n\n[update]\nkeys = [\"{public_key}\"]",
+                 agent.toml:\n\n[update]\nkeys = [\"{public_key}\"]\n\nTo let it sign trust bundles, list it under [trust] in the same way.",
                 secret_file.display()
             );
             global.answer(fields! { public_key, public_file, secret_file }, &text)

@@ -5,7 +5,7 @@ use super::parts::{since, table};
 use super::{Page, page};
 use crate::console::Shared;
 use axum::extract::State;
-use control::output::thousands;
+use control::output::{or_dash, thousands};
 use events::keyring::KeyNumbers;
 use maud::{Markup, html};
 use nodes_api::{OutdatedTerminals, TrustStatus};
@@ -51,8 +51,8 @@ pub(in crate::console) async fn show(State(console): Shared) -> Page {
                         td { (labels.link(it.device)) }
                         td { (key_set(it.key_set, status.key_sets)) }
                         td { (version(it.bundle_version)) }
-                        td.minor { (it.firmware) }
-                        td { (since(it.last_heard, now)) }
+                        td.minor { (or_dash(it.firmware)) }
+                        td { @if let Some(at) = it.last_heard { (since(at, now)) } }
                         td { @if it.would_be_cut_off { span.state.restricted { "would be cut off" } } @else { "can catch up" } }
                     }
                 })))

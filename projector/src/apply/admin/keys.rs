@@ -10,6 +10,7 @@ use events::envelope::activation::key_set_of;
 use events::ids::{BootId, DeviceId, Epoch, Slot};
 use events::time::Timestamp;
 use events::trust_bundle::BUNDLE_BYTES_MAX;
+use events::vocabulary::challenge::extensions::{READS_TRUST_BUNDLES, is_logged};
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::{DirectiveId, OperationKind};
 use events::vocabulary::{
@@ -132,14 +133,21 @@ impl Step<'_> {
     }
 
     /// Other firmware may pin another key set. Agents up to 0.2.0 do not notice that, and only a re-key reveals it.
-    pub(crate) fn rekey_after_firmware_change(&mut self, slot: Slot, ordinal: u16, event: &SessionResumed) {
+    pub(crate) fn rekey_after_firmware_change(
+        &mut self,
+        slot: Slot,
+        ordinal: u16,
+        event: &SessionResumed,
+        abilities: u8,
+    ) {
         let sets = self.state.additions.keys.key_sets;
         let Some(record) = self.state.records.get(slot).filter(|record| record.license.is_some()) else {
             return;
         };
         let Some(parent) = record.session.find(event.from_epoch).map(|it| it.link()) else { return };
+        let drops_bundle = is_logged(parent.abilities & !abilities, READS_TRUST_BUNDLES);
         let may_differ = event.firmware != parent.firmware && parent.key_set() < sets.active
-            || event.firmware < parent.firmware && parent.key_set() > sets.oldest;
+            || (event.firmware < parent.firmware || drops_bundle) && parent.key_set() > sets.oldest;
         if !may_differ || record.directives.iter().any(|it| it.view.kind == OperationKind::Rekey) {
             return;
         }

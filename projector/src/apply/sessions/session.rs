@@ -83,7 +83,7 @@ impl Step<'_> {
         }
         let resumption = Resumption { abilities: seen.unwrap_or(resumption.abilities), ..resumption };
         if !self.beside {
-            self.rekey_after_firmware_change(slot, ordinal, &event);
+            self.rekey_after_firmware_change(slot, ordinal, &event, resumption.abilities);
         }
         self.resume(slot, event, &resumption)
     }

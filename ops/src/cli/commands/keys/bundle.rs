@@ -30,7 +30,7 @@ pub(crate) enum BundleCommand {
     Publish {
         /// Bundle file written by `muster keys bundle sign`
         file: PathBuf,
-        /// Accept a bundle that shares no signer with the published one, whatever its version
+        /// Accept a bundle that lacks a signer of the published one. If it shares none, it may have a lower version
         #[arg(long)]
         new_signers: bool,
         #[command(flatten)]

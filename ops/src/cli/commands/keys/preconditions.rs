@@ -14,7 +14,6 @@ use nodes_client::stderr::say;
 use nodes_common::key_fingerprints::fingerprints;
 use projector::features::KEY_ROTATION;
 use projector::view::TrustCount;
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 /// How long to wait for nodes to load a keyring that was just installed.
@@ -181,34 +180,13 @@ async fn on_every_member(
 }
 
 fn check_nats(survey: &Survey, key: u32) -> Result<()> {
-    let reports =
-        || survey.answered().into_iter().filter_map(|node| node.nats.as_ref()?.ticket_keys.as_ref());
-    let servers_with = |key| {
-        let servers = reports().flat_map(|it| &it.servers).filter(|it| it.key == key);
-        joined(BTreeSet::from_iter(servers.map(|it| &it.server)), ", ")
-    };
-    let (using, unknown) = (servers_with(Some(key)), servers_with(None));
-    if !using.is_empty() {
-        return Err(refusal(format!(
-            "these NATS servers still use ticket key {key}: {using}. Switch them to the active key (docs/nats.md)"
-        )));
-    }
-    if !unknown.is_empty() {
-        say(&format!(
-            "muster: warning: a node does not know the ticket key of these NATS servers: {unknown}"
-        ));
-    }
-    let mut logins = Vec::from_iter(reports().flat_map(|it| &it.passwords));
-    logins.sort_by_key(|login| login.last_login);
-    let mut users = BTreeMap::from_iter(logins.iter().map(|login| (&login.source, login.key)));
-    users.retain(|_, last| *last == key);
+    let users = nodes_api::ticket_key_users(survey.answered(), key);
     if users.is_empty() {
         return Ok(());
     }
     Err(refusal(format!(
-        "these NATS users last logged in with a password from ticket key {key}: {}. Give them new passwords \
-         (docs/nats.md), or pass --danger-unasked to lock them out",
-        joined(users.keys(), ", ")
+        "ticket key {key} may still be used by {}. Install the files of `muster source rotate`, or pass --danger-unasked to lock them out",
+        users.join(", ")
     )))
 }
 

@@ -246,6 +246,15 @@ pub(super) async fn retire(global: &Global, arguments: &RetireArguments) -> Resu
     let (store, mut keyring) = LockedStore::open(global, arguments.keyring.clone())?;
     let (list, key) = (arguments.purpose.list(), arguments.key);
     keyring.retire(list, key).map_err(|error| refused(list, error))?;
+    // The log records only the oldest accepted key.
+    let numbers = keyring.progress(list);
+    if matches!(list, KeyList::Cluster | KeyList::Ticket) && (numbers.oldest..numbers.active).contains(&key) {
+        return Err(usage(format!(
+            "retire {} key {} first, because it is older",
+            list.as_str(),
+            numbers.oldest
+        )));
+    }
     if !arguments.danger_unasked {
         preconditions::retire(global, &keyring, list, key).await?;
     }

@@ -62,6 +62,7 @@ pub(super) async fn run(global: &Global, arguments: &StatusArguments) -> Result<
     }
     let keyring = read_keyring(&options::keyring_path(global, arguments.keyring.clone())?)?;
     let cluster = ClusterState::ask(global, &keyring).await;
+    cluster.trust.iter().for_each(warn_of_lost_bundle);
     let rows =
         |lists: &[KeyList]| Vec::from_iter(lists.iter().flat_map(|list| cluster.rows(&keyring, *list)));
     // Scripts for earlier releases know three purposes, so the JSON has the others only once they are in use.
@@ -163,6 +164,16 @@ fn difference(node: &Status, keyring: &Keyring, list: KeyList) -> Option<String>
     lacks.or(uses).or(extra).map(|(verb, key)| format!("{verb} {purpose} key {key}"))
 }
 
+/// A restore can lose the latest bundle.
+fn warn_of_lost_bundle(trust: &TrustStatus) {
+    let newest = trust.terminals.iter().filter_map(|it| it.bundle_version).max().unwrap_or(0);
+    if newest > trust.bundle.as_ref().map_or(0, |it| it.version) {
+        say(&format!(
+            "muster: warning: terminals report trust bundle {newest}, which is not published; publish the latest bundle again"
+        ));
+    }
+}
+
 fn terminal_table(trust: &TrustStatus, keyring: &Keyring) -> String {
     let mut table = Table::with_head(&["key set", "bundle", "terminals", "online", "keys"]);
     for group in &trust.terminals {
@@ -205,7 +216,8 @@ async fn list_devices(global: &Global, only_cut_off: bool) -> Result<()> {
     let row = |terminal: &OutdatedTerminal| {
         let OutdatedTerminal { device, key_set, bundle_version, firmware, last_heard, would_be_cut_off } =
             terminal;
-        let bundle = bundle_version.map(|version| version.to_string()).unwrap_or_default();
+        let (bundle, firmware, last_heard) =
+            (joined(bundle_version, ""), joined(firmware, ""), joined(last_heard, ""));
         format!("{device},{key_set},{bundle},{firmware},{last_heard},{would_be_cut_off}")
     };
     global.print(&devices, |devices| {

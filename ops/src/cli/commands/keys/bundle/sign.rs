@@ -1,12 +1,15 @@
 //! `muster keys bundle sign`: works offline, from public files and the signers' keys.
 
 use crate::cli::shared::options::Global;
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::Args;
+use control::times::now;
 use events::ids::RegionName;
 use events::trust_bundle::{BundleError, RegionEndpoints, TrustBundle};
+use nodes::certificate_ends::Validity;
 use nodes_client::exit::usage;
 use nodes_client::files::load_toml;
+use nodes_client::stderr::say;
 use provisioning::ceremony::{load_cluster_public, load_update_key};
 use reqwest::Url;
 use serde::Deserialize;
@@ -30,7 +33,7 @@ pub(crate) struct SignArguments {
     /// Revoke all earlier key sets, because they are stolen. This cannot be undone
     #[arg(long)]
     revoke: bool,
-    /// Replace a region's NATS URLs with those in its `terminals.toml`
+    /// Replace the NATS URLs with those in the `terminals.toml` of each region
     #[arg(long, value_name = "FILE", num_args = 1..)]
     nats: Vec<PathBuf>,
     /// Replace the NATS URLs of all regions; can be repeated, in the order in which terminals try them
@@ -81,10 +84,8 @@ pub(super) fn run(global: &Global, arguments: &SignArguments) -> Result<()> {
             urls: checked(&arguments.nats_url)?,
         }];
     }
-    for file in &arguments.nats {
-        let endpoints = read_endpoints(file)?;
-        bundle.endpoints.retain(|it| it.region != endpoints.region);
-        bundle.endpoints.push(endpoints);
+    if !arguments.nats.is_empty() {
+        bundle.endpoints = arguments.nats.iter().map(|file| read_endpoints(file)).collect::<Result<_>>()?;
     }
     if !arguments.ca.is_empty() {
         bundle.authorities = read_authorities(&arguments.ca).map_err(|error| usage(error.to_string()))?;
@@ -140,7 +141,9 @@ fn read_endpoints(path: &Path) -> Result<RegionEndpoints> {
 /// The error does not repeat a URL, which may contain a password.
 fn checked(urls: &[String]) -> Result<Vec<String>> {
     let check = |(at, text): (usize, &String)| match Url::parse(events::text::trim(text)) {
-        Ok(url) if url.host_str().is_some_and(|host| !host.contains('%')) => Ok(url.to_string()),
+        Ok(url) if url.host_str().is_some_and(|host| !host.contains('%') && !host.contains("..")) => {
+            Ok(url.to_string())
+        }
         _ => Err(usage(format!(
             "NATS URL {}: expected tls://host:port, wss://host or nats://host:port",
             at + 1
@@ -153,7 +156,18 @@ fn read_authorities(files: &[PathBuf]) -> Result<Vec<Vec<u8>>> {
     let mut all = Vec::new();
     for file in files {
         nodes::tls::roots(file)?;
-        all.extend(nodes::tls::certificates(file)?.iter().map(|der| der.to_vec()));
+        let certificates = nodes::tls::certificates(file)?;
+        let valid = Vec::from_iter(
+            certificates.iter().filter_map(|der| Validity::of(der)).filter(|it| it.end > now()),
+        );
+        ensure!(!valid.is_empty(), "{}: the certificate has expired", file.display());
+        if valid.iter().any(|it| it.authority_among(&valid).is_none()) {
+            say(&format!(
+                "muster: warning: {} is not a root CA; check that it is not a server's certificate",
+                file.display()
+            ));
+        }
+        all.extend(certificates.iter().map(|der| der.to_vec()));
     }
     all.sort();
     all.dedup();
