@@ -23,6 +23,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 /// A member that is currently the leader.
 pub struct RunningLeader {
     pub node: NodeId,
+    /// Its address, or that of a follower if it is not a listed member.
     pub address: String,
     /// Without a majority the cluster is unavailable. However, a leader running a released version remembers the length
     /// of this node's log, and would halt on seeing a shorter one.
@@ -90,14 +91,36 @@ pub async fn running_leader(
         (is_configured || !theirs.is_some_and(|it| it.is_fenced)).then_some((member, status.leader?))
     });
     let answers: Vec<_> = futures::future::join_all(asks).await.into_iter().flatten().collect();
+    Ok(leader_among(members, &answers))
+}
+
+/// `answers` has the leader that each responding member follows.
+fn leader_among(members: &[RecordedMember], answers: &[(&RecordedMember, NodeId)]) -> Option<RunningLeader> {
     let voters = members.iter().filter(|member| member.votes).count();
-    let leaders = answers.iter().filter(|(member, leader)| member.id == *leader).map(|(member, leader)| {
+    let leaders = answers.iter().filter_map(|(member, leader)| {
         let followers = answers.iter().filter(|(member, its)| member.votes && its == leader).count();
-        RunningLeader {
-            node: member.id,
+        let has_majority = 2 * followers > voters;
+        // A leader that joined after the backup cannot be asked.
+        let is_unlisted = members.iter().all(|it| it.id != *leader);
+        (member.id == *leader || is_unlisted && has_majority).then(|| RunningLeader {
+            node: *leader,
             address: member.address.clone(),
-            has_majority: 2 * followers > voters,
-        }
+            has_majority,
+        })
     });
-    Ok(leaders.max_by_key(|leader| leader.has_majority))
+    leaders.max_by_key(|leader| leader.has_majority)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn followers_reveal_a_leader_that_the_backup_does_not_know() {
+        let members = [1, 2, 3].map(|id| RecordedMember { id, address: format!("n{id}:7400"), votes: true });
+        let found = |leader| {
+            leader_among(&members, &[(&members[0], leader), (&members[1], leader)]).map(|it| it.node)
+        };
+        assert_eq!([1, 3, 4].map(found), [Some(1), None, Some(4)]);
+    }
 }

@@ -39,6 +39,8 @@ pub struct Gates {
     context: Arc<IngressContext>,
     /// Devices that have asked for a newer key set than this cluster has.
     ahead: BTreeSet<Slot>,
+    /// When the next warning about an unusable key set may be logged.
+    warns_at_millis: u64,
     repeated: PairBuckets,
     keys: KeyCheck,
 }
@@ -92,7 +94,13 @@ enum Failure {
 impl Gates {
     pub fn new(context: Arc<IngressContext>) -> Self {
         let repeated = PairBuckets::new(REPEATED_RATE, &*context.entropy);
-        Gates { keys: KeyCheck::new(Arc::clone(&context)), context, ahead: BTreeSet::new(), repeated }
+        Gates {
+            keys: KeyCheck::new(Arc::clone(&context)),
+            context,
+            ahead: BTreeSet::new(),
+            warns_at_millis: 0,
+            repeated,
+        }
     }
 
     /// `expired` says that the message has waited long enough for this node to catch up.
@@ -136,6 +144,10 @@ impl Gates {
         let key_set = key_set_of(&received.payload)?;
         let is_logged = key_sets.is_none_or(|sets| (sets.oldest..=sets.newest).contains(&key_set));
         if !is_logged || self.context.keyring.current().key_set(key_set).is_none() {
+            if self.warns_at_millis <= self.context.now_millis() {
+                self.warns_at_millis = self.context.now_millis() + 60_000;
+                tracing::warn!(%device, key_set, "a terminal pins a retired or unknown key set, and cannot activate");
+            }
             if !may_be_forged {
                 self.note_unknown_key_set(slot, key_set);
             }

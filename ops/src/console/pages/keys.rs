@@ -24,6 +24,9 @@ pub(in crate::console) async fn show(State(console): Shared) -> Page {
     let now = control::times::now();
     let main = html! {
         div.title { h1 { "Keys and trust bundles" } }
+        @if status.key_sets.accepts_stolen() || status.ticket_keys.accepts_stolen() {
+            p.said.bad { "Stolen keys are accepted until you retire them." }
+        }
         section.panel {
             h2 { "Terminals" }
             p {
@@ -45,15 +48,15 @@ pub(in crate::console) async fn show(State(console): Shared) -> Page {
         }
         @if !outdated.devices.is_empty() {
             section.panel {
-                h2 { "Terminals that have not followed" }
-                (table(&["Device", "Key set", "Trust bundle", "Firmware.minor", "Last seen", "Outlook"], outdated.devices.iter().map(|it| html! {
+                h2 { "Outdated terminals" }
+                (table(&["Device", "Key set", "Trust bundle", "Firmware.minor", "Last seen", "Status"], outdated.devices.iter().map(|it| html! {
                     tr {
                         td { (labels.link(it.device)) }
                         td { (key_set(it.key_set, status.key_sets)) }
                         td { (version(it.bundle_version)) }
                         td.minor { (or_dash(it.firmware)) }
                         td { @if let Some(at) = it.last_heard { (since(at, now)) } }
-                        td { @if it.would_be_cut_off { span.state.restricted { "would be cut off" } } @else { "can catch up" } }
+                        td { @if it.would_be_cut_off { span.state.restricted { "would be cut off" } } @else { "will catch up" } }
                     }
                 })))
                 @if has_more { p.quiet { code { "muster keys status --devices" } " lists all of them." } }

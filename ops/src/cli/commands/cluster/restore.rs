@@ -323,7 +323,7 @@ async fn refuse_running_cluster(
     };
     let why = match has_majority {
         true => format!(
-            "the cluster is running, and node {node} at {address} is its leader. To restore the whole cluster, \
+            "the cluster is running at {address}, and node {node} is its leader. To restore the whole cluster, \
              stop all nodes first. To test a recovery, add --rehearsal. To replace one lost node, use `muster \
              cluster extend`, `muster member add` and `muster member remove`"
         ),

@@ -176,7 +176,7 @@ pub(super) async fn stage(global: &Global, arguments: &StageArguments) -> Result
             Err(RotationError::Staged(key)) if rotate.purpose.is_empty() => key,
             staged => staged.map_err(|error| refused(list, error))?,
         };
-        changes.push(store.change(list, key, "Then run: muster keys promote"));
+        changes.push(store.change(list, key, "Then run: muster keys promote --all"));
     }
     if rotate.asks_cluster(&lists) {
         preconditions::stage(global, &keyring).await?;

@@ -178,7 +178,7 @@ fn terminal_table(trust: &TrustStatus, keyring: &Keyring) -> String {
     let mut table = Table::with_head(&["key set", "bundle", "terminals", "online", "keys"]);
     for group in &trust.terminals {
         let bundle = match group.bundle_version {
-            None => "not accepted".to_owned(),
+            None => "not supported".to_owned(),
             Some(0) => "none".to_owned(),
             Some(version) => version.to_string(),
         };

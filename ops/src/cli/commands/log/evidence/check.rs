@@ -97,9 +97,13 @@ fn proof_error(file: &Path, error: &ProofError) -> anyhow::Error {
         }
         ProofError::NoOlder => coded(USAGE, format!("{error} with --since")),
         ProofError::Item(_) => coded(FAILED, error.to_string()),
-        ProofError::Checkpoint(
-            CheckpointError::UnknownKey | CheckpointError::Signature | CheckpointError::Retired(_),
-        )
+        ProofError::Checkpoint(CheckpointError::UnknownKey) => coded(
+            CHECK_FAILED,
+            format!(
+                "THE PROOF IS NOT VALID: {error}. If the keys were rotated, also pass the other key with --key"
+            ),
+        ),
+        ProofError::Checkpoint(CheckpointError::Signature | CheckpointError::Retired(_))
         | ProofError::NotInTheLog
         | ProofError::NotInTheBatch
         | ProofError::NotGrown => coded(CHECK_FAILED, format!("THE PROOF IS NOT VALID: {error}")),
