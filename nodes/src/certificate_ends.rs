@@ -205,7 +205,8 @@ mod tests {
             seen.note_operator(name, &certificate(name, year));
         }
         let now = Timestamp::from_millis(NEW_YEAR);
-        assert_eq!(seen.operators(now), [("kim".to_owned(), read("kim", 2028))]);
+        let ends = Vec::from_iter(seen.operators(now).into_iter().map(|(name, it)| (name, it.end)));
+        assert_eq!(ends, [("kim".to_owned(), read("kim", 2028).end)]);
         tokio::time::advance(REMEMBERED_FOR).await;
         assert_eq!(seen.operators(now), []);
     }

@@ -210,7 +210,12 @@ def case_stolen_keyring():
     restore = f"muster cluster restore {node} --from backups --until {earlier}"
     shell("rm -r cluster/nodes/1/data; mv cluster/keyring.json current.json; cp thief/cluster/keyring.json cluster")
     assert fails(restore), "with the stolen keyring"
-    shell(f"mv current.json cluster/keyring.json; {restore}")
+    shell(f"{restore} --allow-stolen-keys")
+    forced = drill.cluster.start_node(1)
+    until("the cluster warns", lambda: "TERMINALS_PIN_NEWER_KEYS" in shell("muster cluster status --json || true"))
+    assert not is_served(thief.access_token(accomplice))
+    stop(forced)
+    shell(f"rm -r cluster/nodes/1/data; mv current.json cluster/keyring.json; {restore}")
     drill.cluster.start_node(1)
     until("the bundle is published again", lambda: muster("keys bundle publish trust.bundle --reason restore"))
     until("the fleet has returned", lambda: muster("keys status --devices") == [], PATIENCE)

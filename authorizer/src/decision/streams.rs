@@ -14,6 +14,7 @@ use super::{Authorizer, seconds};
 use crate::config::Config;
 use events::ids::DeviceId;
 use events::time::Timestamp;
+use nodes_api::StreamKeys;
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
@@ -196,6 +197,16 @@ impl Authorizer {
         if is_same_network && standing.plan.is_some() {
             (stream.licensed.license, stream.licensed.lease) = (device.license, renewal.lease);
         }
+    }
+
+    #[must_use]
+    pub fn stream_keys(&self) -> Option<StreamKeys> {
+        let table = self.streams.0.lock();
+        let origins = || table.values().flatten().map(|stream| stream.origin);
+        Some(StreamKeys {
+            key_set: origins().map(|it| it.key_set).min()?,
+            ticket_key: origins().map(|it| it.ticket_key).min()?,
+        })
     }
 
     /// The sessions of open streams whose renewal is due.

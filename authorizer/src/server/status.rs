@@ -54,6 +54,7 @@ fn current(shared: &Shared, identity: &ProcessIdentity, started: u64) -> Authori
         },
         key_set: rotation.map(|it| it.key_sets.newest),
         ticket_key: rotation.map(|it| it.ticket_keys.newest),
+        stream_keys: shared.authorizer.stream_keys(),
         stopping: false,
     }
 }

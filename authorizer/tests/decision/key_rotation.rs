@@ -91,6 +91,9 @@ fn retiring_a_key_ends_its_sessions_and_streams_unless_they_were_renewed() {
         sync(&world, &authorizer);
         let new = world.with_lease(&old, 2);
         let renewed = is_renewed.then(|| world.renew(&authorizer, &new, &token).unwrap());
+        authorizer.review_streams(world.now());
+        let in_use = authorizer.stream_keys().unwrap();
+        assert_eq!([in_use.key_set, in_use.ticket_key], [1 + u32::from(is_renewed); 2]);
         world.keyring.retire(list, 1).unwrap();
         sync(&world, &authorizer);
         authorizer.review_streams(world.now());

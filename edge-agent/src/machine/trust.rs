@@ -97,7 +97,7 @@ impl Core {
     /// The suites, capabilities and pins for a request.
     pub fn offered(&self) -> SuiteSet {
         let key_set = u16::try_from(self.cluster.cluster_key.id).unwrap_or(0);
-        match self.reads_bundles() || key_set > 1 {
+        match self.reads_bundles() {
             true => {
                 self.settings.offered.with_pins(Pins { key_set, bundle_version: self.trust.bundle_version })
             }

@@ -34,9 +34,19 @@ pub struct AuthorizerStatus {
     /// The newest ticket key whose access tokens it accepts; null until it has keys.
     #[serde(default)]
     pub ticket_key: Option<u32>,
+    /// Null if it relays no stream.
+    #[serde(default)]
+    pub stream_keys: Option<StreamKeys>,
     /// True in the last report before a clean shutdown, which removes the authorizer from the list.
     #[serde(default)]
     pub stopping: bool,
+}
+
+/// The oldest keys behind the streams that an authorizer relays. Retiring one would end a stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct StreamKeys {
+    pub key_set: u32,
+    pub ticket_key: u32,
 }
 
 /// Request counts since an authorizer started.
@@ -74,6 +84,9 @@ pub struct AuthorizerView {
     /// The newest ticket key whose access tokens it accepts.
     #[serde(default)]
     pub ticket_key: Option<u32>,
+    /// Null if it relays no stream.
+    #[serde(default)]
+    pub stream_keys: Option<StreamKeys>,
 }
 
 impl AuthorizerStatus {

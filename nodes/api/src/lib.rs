@@ -45,7 +45,7 @@ mod subscriptions;
 mod trust;
 mod update;
 
-pub use crate::authorizer_status::{AuthorizerRequests, AuthorizerStatus, AuthorizerView};
+pub use crate::authorizer_status::{AuthorizerRequests, AuthorizerStatus, AuthorizerView, StreamKeys};
 pub use access::*;
 pub use archive::*;
 pub use authorizer::*;

@@ -237,6 +237,7 @@ impl Row {
             requests: status.map(|status| status.requests.clone()),
             key_set: status.and_then(|status| status.key_set),
             ticket_key: status.and_then(|status| status.ticket_key),
+            stream_keys: status.and_then(|status| status.stream_keys),
         }
     }
 }

@@ -34,6 +34,7 @@ fn status(instance: &str, installation: &str, host: &str, uptime_ms: u64) -> Aut
     AuthorizerStatus {
         key_set: Some(1),
         ticket_key: Some(1),
+        stream_keys: None,
         instance: instance.to_owned(),
         installation: installation.to_owned(),
         host: host.to_owned(),

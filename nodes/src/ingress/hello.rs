@@ -10,14 +10,19 @@ use events::envelope::Header;
 use events::envelope::signed_request::{announce_support, is_support_requested};
 use events::envelope::ticket::parse_hello;
 use events::envelope::{DeviceStatus, RestoreNotice, Ticket};
-use events::ids::{DeviceId, Generation, LogIndex};
+use events::ids::{DeviceId, Generation, LogIndex, Slot};
 use events::time::Timestamp;
 use events::trust_bundle;
 use events::vocabulary::challenge::extensions::REQUESTS_BUNDLE;
 use events::vocabulary::rejection::RejectionReason;
+use nodes_api::health_issues::TERMINALS_PIN_NEWER_KEYS;
 use projector::features;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
+
+/// This many devices with an unknown key set are a health issue. The owner of a single terminal could fake one.
+const AHEAD_DEVICES_MIN: usize = 3;
 
 /// Issues tickets. A ticket is the same for all senders, so one ticket answers all hellos until the log advances.
 pub(super) struct Hellos {
@@ -26,13 +31,21 @@ pub(super) struct Hellos {
     /// Signed once for each generation and key set.
     notices: BTreeMap<(Generation, u32), RestoreNotice>,
     bundle_budget: UpdateBudget,
+    /// Devices that have announced a newer key set than this node has.
+    ahead: BTreeSet<Slot>,
 }
 
 type Moment = (Generation, LogIndex, Timestamp);
 
 impl Hellos {
     pub fn new(context: Arc<IngressContext>) -> Self {
-        Hellos { context, last: None, notices: BTreeMap::new(), bundle_budget: UpdateBudget::new() }
+        Hellos {
+            context,
+            last: None,
+            notices: BTreeMap::new(),
+            bundle_budget: UpdateBudget::new(),
+            ahead: BTreeSet::new(),
+        }
     }
 
     pub fn admit(&mut self, received: InboundMessage) -> Option<Outgoing> {
@@ -41,6 +54,7 @@ impl Hellos {
             return self.context.refuse(received.refused(RejectionReason::Malformed));
         };
         let offered = header.offered();
+        self.note_key_set(&header.device, offered.pins().key_set.into());
         let published = || self.context.projector.read(|projector| projector.key_rotation().bundle_version);
         if offered.extensions() & REQUESTS_BUNDLE != 0 && offered.pins().bundle_version < published() {
             return self.bundle(received, &header.device);
@@ -74,6 +88,18 @@ impl Hellos {
         let (wrapped, status) = known.unzip();
         let key = self.context.pre_shared_key(device, wrapped.as_ref()).ok()?;
         Some(status.unwrap_or_default().append_to(ticket, &key, request, self.context.random()).into())
+    }
+
+    /// Terminals pin newer keys than the cluster after it was restored with an outdated keyring.
+    fn note_key_set(&mut self, device: &DeviceId, key_set: u32) {
+        if self.context.keyring.current().key_sets.iter().all(|set| set.number() < key_set) {
+            self.ahead.extend(self.context.projector.read(|projector| projector.slot_of(device)));
+        }
+        if self.ahead.len() >= AHEAD_DEVICES_MIN {
+            self.ahead.clear();
+            let finding = TERMINALS_PIN_NEWER_KEYS.because(TERMINALS_PIN_NEWER_KEYS.cause);
+            self.context.projector.measures().troubles.raise_for(finding, Duration::from_secs(600));
+        }
     }
 
     fn bundle(&mut self, received: InboundMessage, device: &DeviceId) -> Option<Outgoing> {

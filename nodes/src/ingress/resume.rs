@@ -62,6 +62,7 @@ struct View {
     applied: LogIndex,
     from: Option<(Slot, Wrapped)>,
     trust: EpochTrust,
+    firmware: u32,
 }
 
 enum Failure {
@@ -71,6 +72,8 @@ enum Failure {
     NotAuthentic,
     /// The epoch is revoked, or this node lacks its key.
     NoKey,
+    /// The epoch is revoked, but the terminal has other firmware, which may pin the new keys.
+    NeedsRekey,
 }
 
 /// The first of a set of identical resumes, keyed by device, epoch and client nonce.
@@ -117,6 +120,12 @@ impl Resumes {
             }
             Err(Failure::NotAuthentic) => self.fail(received, view.applied, expired, admitted),
             Err(Failure::Refused(reason)) => self.refuse(received, reason, admitted),
+            Err(Failure::NeedsRekey) => {
+                let prove = self.prover(&received, true);
+                admitted.answers.extend(
+                    self.context.refuse_unjudged(received.refused(RejectionReason::NotAuthentic)).map(prove),
+                );
+            }
             Err(Failure::NoKey) => {
                 let refused = received.refused(RejectionReason::NotAuthentic);
                 admitted.answers.extend(self.context.refuse_unjudged(refused));
@@ -142,6 +151,9 @@ impl Resumes {
             self.context.resumption_secret(&device, from_epoch, view.from.as_ref().map(|from| &from.1));
         let secret = secret.or(Err(Failure::NoKey))?;
         match (ticketed.open(&secret), &view.from) {
+            (Ok(verified), _) if view.trust.is_revoked && verified.body.firmware != view.firmware => {
+                Err(Failure::NeedsRekey)
+            }
             _ if view.trust.is_revoked => Err(Failure::NoKey),
             (Ok(verified), Some((slot, _))) => Ok((verified, secret, *slot)),
             (Ok(_), None) | (Err(_), _) => Err(Failure::NotAuthentic),
@@ -249,11 +261,21 @@ impl Resumes {
             WaitState::CaughtUp | WaitState::Over => RejectionReason::NotAuthentic,
         };
         self.context.failures.note(&received, self.context.now_millis());
-        let (key, request) = (self.key_for_proof(&received, is_caught_up), received.payload.clone());
-        admitted.answers.extend(self.context.refuse(received.refused(reason)).map(|answer| match key {
+        let prove = self.prover(&received, is_caught_up);
+        admitted.answers.extend(self.context.refuse(received.refused(reason)).map(prove));
+    }
+
+    /// Returns a function that appends the proof to this request's refusal, so that the agent re-keys without delay.
+    fn prover(
+        &self,
+        received: &InboundMessage,
+        is_caught_up: bool,
+    ) -> impl FnOnce(Outgoing) -> Outgoing + use<> {
+        let (key, request) = (self.key_for_proof(received, is_caught_up), received.payload.clone());
+        move |answer| match key {
             Some(key) => Outgoing { payload: append_proof(&answer.payload, &key, &request).into(), ..answer },
             None => answer,
-        }));
+        }
     }
 
     /// Returns `None` if the agent does not support proofs. Returns a decoy key if the device is unknown (protocol.md
@@ -292,16 +314,16 @@ impl View {
             let epoch = fold.device(slot)?.epoch_view(from_epoch)?;
             Some((slot, epoch.resumption()))
         });
-        let trust = from
-            .as_ref()
-            .and_then(|(slot, _)| fold.device(*slot))
-            .map(|device| device.epoch_trust(from_epoch));
+        let known = from.as_ref().and_then(|(slot, _)| fold.device(*slot));
+        let (trust, firmware) =
+            known.map(|it| (it.epoch_trust(from_epoch), it.firmware())).unwrap_or_default();
         View {
             generation: fold.generation(),
             stamp: fold.stamp(),
             applied: fold.applied(),
             from,
-            trust: trust.unwrap_or_default(),
+            trust,
+            firmware,
         }
     }
 }

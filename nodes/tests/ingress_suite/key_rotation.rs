@@ -2,14 +2,19 @@
 
 use crate::terminal::{Live, Terminal};
 use crate::world::{START, World, reason, rng};
-use events::envelope::{ActivationBody, Answer, GrantBody, Pins, PreparedActivation, RequestDigest, Ticket};
+use events::envelope::refusal::split_proof;
+use events::envelope::{
+    ActivationBody, Answer, GrantBody, Pins, PreparedActivation, RequestDigest, ResumeBody, Ticket,
+    seal_resume,
+};
+use events::ids::BootId;
 use events::keyring::Keyring;
 use events::keyring::rotation::KeyList;
 use events::license::token;
 use events::trust_bundle::{encode_request, parse_response};
 use events::vocabulary::TrustBundlePublished;
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
-use events::vocabulary::challenge::extensions::READS_TRUST_BUNDLES;
+use events::vocabulary::challenge::extensions::{READS_REFUSAL_PROOFS, READS_TRUST_BUNDLES};
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::Legitimacy;
 use nodes::bus::subject::UpKind;
@@ -212,4 +217,21 @@ async fn only_a_terminal_that_accepts_bundles_and_lacks_the_published_one_is_tol
         counts.iter().map(|it| (it.bundle_version, it.terminals)).collect::<Vec<_>>(),
         [(None, 1), (Some(3), 1)]
     );
+}
+
+#[tokio::test]
+async fn only_other_firmware_is_hurried_into_a_rekey_after_the_retirement() {
+    let mut world = World::new().await;
+    let (mut terminal, live) = active(&mut world).await;
+    terminal.offered = terminal.offered.with_extensions(READS_REFUSAL_PROOFS);
+    world.change_keyring(declare_theft);
+    world.change_keyring(|keyring| keyring.retire(KeyList::Cluster, 1).unwrap());
+    for (firmware, has_proof) in [(7, false), (8, true)] {
+        let (head, _) = terminal.seal_resume(&live, &terminal.hello(&world).await, firmware);
+        let body = ResumeBody { boot: BootId::from_bytes([2; 16]), boot_count: 2, firmware: firmware.into() };
+        let resume = seal_resume(&live.secret, &head, &body);
+        let answer = world.ask(UpKind::Resume, &terminal.source, &terminal.name(), resume.clone()).await;
+        assert_eq!(split_proof(&answer, &terminal.seed.pre_shared_key(), &resume).1, has_proof);
+    }
+    assert_not_blamed(&world, &terminal).await;
 }

@@ -160,6 +160,8 @@ fn needed(method: &str, path: &str) -> Option<Right> {
             | "/v1/checkpoints"
             | "/v1/proofs"
             | "/v1/events"
+            | "/v1/trust"
+            | "/v1/trust/devices"
             | "/v1/events/past",
         ) => Right::Read,
         other => panic!("{other:?} is new: say here what right it needs"),
@@ -253,5 +255,5 @@ async fn every_write_documents_an_idempotency_key_or_is_idempotent() {
         assert_eq!(listed, usize::from(!REPEATED_AS_IT_IS.contains(&path.as_str())), "{path}");
         keyed += listed;
     }
-    assert_eq!(keyed, 84, "count a new write here if it commits with its key; else it belongs in both lists");
+    assert_eq!(keyed, 85, "count a new write here if it commits with its key; else it belongs in both lists");
 }

@@ -183,7 +183,11 @@ impl<'a> Script<'a> {
         let sessions = saved.current.iter().chain(&saved.next);
         let secrets = sessions.map(|session| (session.epoch, session.secret().unwrap())).collect();
         let flash = shown(&saved);
-        let core = Core::new(settings, Arc::new(world.keyring.public()), world.check.clone(), saved);
+        let public = world.keyring.public();
+        let mut core = Core::new(settings, Arc::new(public.clone()), world.check.clone(), saved);
+        // The stored sessions belong to the pinned key set.
+        core.saved.keys =
+            Some(crate::machine::saved_keys::SavedKeys::new(public.cluster_key.id, public.license_key));
         let mut script = Script {
             world,
             case: json!({ "says": says, "see": parts, "flash": flash }),

@@ -325,7 +325,7 @@ troubles! {
         cause: "many devices get no session because they cannot sign with their hardware keys",
         next_step: "run `muster device list --hardware-key refused`; if they share a firmware version, pause its rollout",
     }
-    /// At least three devices have sent an activation for a newer key set than any in the node's keyring.
+    /// An authorizer, or at least three devices, announce a newer key set than any in the node's keyring.
     TERMINALS_PIN_NEWER_KEYS {
         is_confidential: true, alert: critical("MusterTerminalsPinNewerKeys", "1m"),
         cause: "terminals pin a newer key set than this node has, so its keyring is outdated and may be stolen",

@@ -5,7 +5,9 @@ use crate::api::http::extract::Write;
 use crate::api::http::refusal::Refused;
 use crate::peers::PeerRequest;
 use axum::http::StatusCode;
-use nodes_api::AuthorizerStatus;
+use events::keyring::rotation::KeyList;
+use nodes_api::authorizer_status::{AuthorizerStatus, STATUS_INTERVAL};
+use nodes_api::health_issues::TERMINALS_PIN_NEWER_KEYS;
 use std::time::Duration;
 
 const SHARE_EVERY: Duration = Duration::from_secs(1);
@@ -22,6 +24,11 @@ pub(in crate::api) async fn report(
     Write { body: status, caller, .. }: Write<AuthorizerStatus>,
 ) -> Result<StatusCode, Refused> {
     status.validate().map_err(Refused::malformed)?;
+    let logged = state.read(|projector| projector.key_rotation().key_sets.newest);
+    if status.key_set > Some(logged.max(state.deps.keyring.current().progress(KeyList::Cluster).newest)) {
+        let finding = TERMINALS_PIN_NEWER_KEYS.because("an authorizer knows a newer key set than this node, so the node's keyring is outdated and may be stolen");
+        state.deps.measures.troubles.raise_for(finding, 5 * STATUS_INTERVAL);
+    }
     state.deps.measures.authorizers.record_status(&caller.name, status);
     Ok(StatusCode::NO_CONTENT)
 }

@@ -22,23 +22,16 @@ use events::keyring::KeyNumbers;
 use events::time::Timestamp;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::Wrapped;
-use nodes_api::health_issues::TERMINALS_PIN_NEWER_KEYS;
 use projector::Projector;
 use projector::outcome::Grant;
 use sha2::{Digest, Sha256};
-use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
-/// This many devices with an unknown key set are a health issue. The owner of a single terminal could fake one.
-const AHEAD_DEVICES_MIN: usize = 3;
 /// The rate limit for duplicates of an activation, which anyone can send while its ticket is valid.
 const REPEATED_RATE: Rate = Rate { burst: 8, every_millis: 5_000 };
 
 pub struct Gates {
     context: Arc<IngressContext>,
-    /// Devices that have asked for a newer key set than this cluster has.
-    ahead: BTreeSet<Slot>,
     /// When the next warning about an unusable key set may be logged.
     warns_at_millis: u64,
     repeated: PairBuckets,
@@ -94,13 +87,7 @@ enum Failure {
 impl Gates {
     pub fn new(context: Arc<IngressContext>) -> Self {
         let repeated = PairBuckets::new(REPEATED_RATE, &*context.entropy);
-        Gates {
-            keys: KeyCheck::new(Arc::clone(&context)),
-            context,
-            ahead: BTreeSet::new(),
-            warns_at_millis: 0,
-            repeated,
-        }
+        Gates { keys: KeyCheck::new(Arc::clone(&context)), context, warns_at_millis: 0, repeated }
     }
 
     /// `expired` says that the message has waited long enough for this node to catch up.
@@ -148,9 +135,6 @@ impl Gates {
                 self.warns_at_millis = self.context.now_millis() + 60_000;
                 tracing::warn!(%device, key_set, "a terminal pins a retired or unknown key set, and cannot activate");
             }
-            if !may_be_forged {
-                self.note_unknown_key_set(slot, key_set);
-            }
             admitted
                 .answers
                 .extend(self.context.refuse_unjudged(received.refused(RejectionReason::Unavailable)));
@@ -169,18 +153,6 @@ impl Gates {
             allowance,
             may_be_forged,
         })
-    }
-
-    /// Terminals pin newer keys than the cluster after it was restored with an outdated keyring.
-    fn note_unknown_key_set(&mut self, slot: Slot, key_set: u32) {
-        if self.context.keyring.current().key_sets.iter().all(|set| set.number() < key_set) {
-            self.ahead.insert(slot);
-        }
-        if self.ahead.len() >= AHEAD_DEVICES_MIN {
-            self.ahead.clear();
-            let finding = TERMINALS_PIN_NEWER_KEYS.because(TERMINALS_PIN_NEWER_KEYS.cause);
-            self.context.projector.measures().troubles.raise_for(finding, Duration::from_secs(600));
-        }
     }
 
     /// Passes only new activations. Duplicates get the cached reply, or wait for the one in progress.

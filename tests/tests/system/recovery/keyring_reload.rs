@@ -136,7 +136,7 @@ async fn a_node_keeps_its_keyring_if_the_new_one_is_broken_foreign_or_older() {
     fs::write(at(KEYRING), newest).unwrap();
     site.json("keys promote --all");
     assert_refused(&site, "keys stage --stolen", 2, "--again");
-    assert_refused(&site, "keys retire --purpose ticket --key 1", 5, "NATS servers still use");
+    assert_refused(&site, "keys retire --purpose ticket --key 1", 5, "the NATS server 127.0.0.1");
     site.json("keys retire --purpose ticket --key 1 --danger-unasked");
     site.until("both issues end", |all| {
         !reports(&all[0], &KEYRING_REFUSED) && !reports(&all[0], &STOLEN_KEYS_ACCEPTED)

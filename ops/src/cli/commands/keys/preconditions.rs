@@ -115,10 +115,27 @@ pub(super) async fn retire(global: &Global, keyring: &Keyring, list: KeyList, ke
         )));
     }
     match list {
-        KeyList::Cluster => check_terminals(&trust, keyring, key),
-        KeyList::Ticket => check_nats(&survey, key),
-        _ => Ok(()),
+        KeyList::Cluster => check_terminals(&trust, keyring, key)?,
+        KeyList::Ticket => check_nats(&survey, key)?,
+        _ => return Ok(()),
     }
+    check_streams(&survey, list, key)
+}
+
+/// A player renews a refused token, but often does not reopen a stream.
+fn check_streams(survey: &Survey, list: KeyList, key: u32) -> Result<()> {
+    let authorizers =
+        survey.answered().into_iter().flat_map(|node| &node.authorizers).filter(|it| !it.silent);
+    let mut oldest = authorizers
+        .filter_map(|it| it.stream_keys)
+        .map(|it| if list == KeyList::Cluster { it.key_set } else { it.ticket_key });
+    if oldest.all(|oldest| oldest > key) {
+        return Ok(());
+    }
+    Err(refusal(format!(
+        "relayed streams still depend on {} key {key}. Players renew their tokens within the authorizers' `token_lifetime`; after that, pass --danger-unasked to end the remaining streams",
+        list.as_str()
+    )))
 }
 
 fn refusal(why: String) -> anyhow::Error {
