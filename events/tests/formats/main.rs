@@ -10,6 +10,7 @@ mod factory_vectors;
 mod golden;
 mod hardware_key_vectors;
 mod hpke_cross;
+mod key_samples;
 mod protocol_document;
 mod samples;
 mod trust_bundle;

@@ -1,7 +1,6 @@
 //! One sample of each kind of event.
 
 use events::ids::*;
-use events::keyring::KeyNumbers;
 use events::time::Timestamp;
 use events::vocabulary::heartbeat::{HeartbeatBody, SpooledBody, condition};
 use events::vocabulary::license::Plan;
@@ -458,6 +457,7 @@ pub fn samples() -> Vec<Event> {
     .into_iter()
     .chain(subscriptions())
     .chain(crate::billing_samples::samples())
+    .chain(crate::key_samples::samples(device()))
     .collect()
 }
 
@@ -490,20 +490,6 @@ fn subscriptions() -> Vec<Event> {
         HardwareKeyBound { device: device(), key: Some(key()), by: by(), reason: reason() }.into(),
         HardwareKeyUnbound { device: device(), by: by(), reason: reason() }.into(),
         HardwareKeyReplaced { device: device(), key: key(), by: by(), reason: reason() }.into(),
-        KeyringChanged {
-            key_sets: KeyNumbers { oldest: 2, active: 3, newest: 4, stolen_through: 1 },
-            ticket_keys: KeyNumbers::default(),
-        }
-        .into(),
-        TrustBundlePublished {
-            bundle_version: 3,
-            previous_version: 2,
-            bundle: vec![1, 2, 3],
-            by: by(),
-            reason: reason(),
-        }
-        .into(),
-        BundleVersionSeen { device: device(), boot: BootId::from_bytes([7; 16]), bundle_version: 3 }.into(),
         HeartbeatIntervalSet { heartbeat_millis: 300_000, by: by(), reason: reason() }.into(),
         BindingChangeUndone { device: device(), change: 812, by: by(), reason: reason() }.into(),
     ]

@@ -11,34 +11,30 @@
 //! rule 5), and a duplicate resume is neither logged nor signed again; an unknown device, an unknown epoch and a bad
 //! tag take the same time and get the same reply (rules 9 and 16).
 
-use super::activation::ATTEMPTS_MAX;
+mod commit;
+
 use super::buckets::{Buckets, PairBuckets, Rate};
 use super::context::{IngressContext, SUITES_ALLOWED};
-use super::grant::{AnswerBasis, bundle_version_seen, grant_body};
-use super::hardware_key::{KeyCheck, logged_about};
+use super::grant::AnswerBasis;
+use super::hardware_key::KeyCheck;
 use super::in_progress::{FirstRequest, JoinResult};
 use super::inbound_message::InboundMessage;
 use super::parking::WaitCondition;
-use super::pool::Work;
-use super::settle::{EventWaiter, Moment};
 use super::{AdmissionOutput, WaitState};
 use crate::bus::Outgoing;
-use bytes::Bytes;
+use commit::answer;
 use events::envelope::refusal::append_proof;
-use events::envelope::resume::{ReceivedResume, ResumeBody, VerifiedResume};
-use events::envelope::session::EpochBinding;
-use events::envelope::{Answer, EnvelopeError, ResumptionSecret, after_resume, seal_resume_answer};
-use events::identity::key::{PreSharedKey, PublicKey};
+use events::envelope::resume::{ReceivedResume, VerifiedResume};
+use events::envelope::{EnvelopeError, ResumptionSecret};
+use events::identity::key::PreSharedKey;
 use events::ids::{DeviceId, Epoch, Generation, LogIndex, Slot};
-use events::keyring::Purpose;
 use events::time::Timestamp;
 use events::vocabulary::challenge::extensions::READS_REFUSAL_PROOFS;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{Suite, Wrapped};
-use events::vocabulary::{AbilitiesSeen, Event, SessionResumed};
-use projector::outcome::{Grant, Outcome};
+use projector::Projector;
+use projector::outcome::Grant;
 use projector::view::EpochTrust;
-use projector::{Projector, features};
 use std::sync::Arc;
 
 /// The rate limit for authentic resumes of one device, which follow reboots and lost replies.
@@ -326,192 +322,4 @@ impl View {
             firmware,
         }
     }
-}
-
-impl ResumeWaiter {
-    pub fn received(&self) -> &InboundMessage {
-        &self.received
-    }
-
-    /// The earlier grant for the same message, and the log time.
-    fn kept(&self, context: &IngressContext) -> Option<(Timestamp, Box<Grant>)> {
-        let head = &self.verified.head;
-        context.projector.read(|fold| {
-            let grant = fold.device(self.slot)?.resumed_before(head.from_epoch, &head.client_nonce)?;
-            Some((fold.stamp(), grant))
-        })
-    }
-
-    /// Proposes the next epoch: the one that this node expects, or the one that the projector returned.
-    fn propose(mut self, context: &Arc<IngressContext>, expected: Option<Epoch>) -> Vec<Outgoing> {
-        if let Some(trace) = &mut self.received.trace {
-            trace.propose();
-        }
-        let known = context.projector.read(|fold| Some(fold.device(self.slot)?.next_epoch()));
-        let Some(epoch) = expected.or(known) else {
-            return self.unavailable(context);
-        };
-        let event = Event::from(self.event(context, epoch));
-        // If the message lost a race, the queue still remembers its first proposal.
-        let tag = (self.attempts == 0).then(|| self.received.tag());
-        if self.attempts == 0 {
-            context.tell_connection(self.slot, self.verified.head.device, &self.received);
-        }
-        let seen = self.abilities(context);
-        self.attempts += 1;
-        context.propose(seen, event, tag, EventWaiter::Resume(Box::new(self)))
-    }
-
-    /// The agent's capabilities and hardware key, if they differ from those in the log. This happens once per version.
-    fn abilities(&self, context: &IngressContext) -> Vec<Event> {
-        let VerifiedResume { head, body } = &self.verified;
-        let (device, boot, signed_ticket) = (head.device, body.boot, false);
-        context.projector.read(|fold| {
-            let (abilities, key) = logged_about(fold, &self.received, (self.slot, boot), head.offered);
-            let known = fold.device(self.slot).and_then(|device| device.epoch_view(head.from_epoch));
-            let is_news = (fold.policies().is_some() || fold.has_level(features::AGENT_EXTENSIONS))
-                && known.is_some_and(|known| known.abilities != abilities);
-            let seen = is_news.then(|| AbilitiesSeen { device, boot, abilities, signed_ticket }.into());
-            let bundle = bundle_version_seen(fold, (device, boot), head.offered, self.trust.bundle_version);
-            key.into_iter().chain(seen).chain(bundle).collect()
-        })
-    }
-
-    fn event(&self, context: &IngressContext, epoch: Epoch) -> SessionResumed {
-        let VerifiedResume { head, body } = &self.verified;
-        let ResumeBody { boot, boot_count, firmware } = *body;
-        let server_nonce = context.random();
-        let binding = EpochBinding { device: head.device, epoch, offered: head.offered, suite: self.suite };
-        let secret = after_resume(&self.secret, &head.client_nonce, &server_nonce, &binding);
-        let subject = head.device.as_bytes();
-        let wrapped = context.keyring.current().wrap(
-            &mut context.rng(),
-            Purpose::Resumption,
-            subject,
-            epoch,
-            secret.as_bytes(),
-        );
-        SessionResumed {
-            device: head.device,
-            from_epoch: head.from_epoch,
-            epoch,
-            client_nonce: head.client_nonce,
-            server_nonce,
-            ticket_generation: head.ticket.generation,
-            ticket_applied: head.ticket.applied,
-            boot,
-            boot_count,
-            firmware,
-            suite: self.suite,
-            resumption: wrapped,
-            source: self.received.source_id(),
-        }
-    }
-
-    /// Answers the resume and its repetitions with the outcome.
-    pub fn settle(
-        mut self,
-        context: &Arc<IngressContext>,
-        moment: Moment,
-        outcome: Outcome,
-    ) -> Vec<Outgoing> {
-        match outcome {
-            Outcome::Resumed(grant) => {
-                let mut waiters = self.companions();
-                waiters.insert(0, self);
-                answer(waiters, context, moment.stamp, grant)
-            }
-            Outcome::Raced { expected } if self.attempts < ATTEMPTS_MAX => {
-                self.propose(context, Some(expected))
-            }
-            Outcome::Refused(reason) => self.refuse(context, reason),
-            _ => self.unavailable(context),
-        }
-    }
-
-    fn companions(&mut self) -> Vec<ResumeWaiter> {
-        self.first.take().map(FirstRequest::companions).unwrap_or_default()
-    }
-
-    /// Rejects all waiting messages with an unencrypted reply.
-    pub fn unavailable(mut self, context: &IngressContext) -> Vec<Outgoing> {
-        let companions = self.companions();
-        let all = std::iter::once(self).chain(companions);
-        all.filter_map(|waiter| context.refuse(waiter.received.refused(RejectionReason::Unavailable)))
-            .collect()
-    }
-
-    /// Refuses all waiting messages with a sealed answer. Anybody can repeat the message, so the source is charged,
-    /// not the device.
-    fn refuse(mut self, context: &IngressContext, reason: RejectionReason) -> Vec<Outgoing> {
-        let index = context.applied();
-        let companions = self.companions();
-        let refuse = |waiter: ResumeWaiter| {
-            context.charge(waiter.received.charged_id(), reason, None);
-            let (request, sealed) = waiter.seal(context, index, &Answer::Refused(reason));
-            Outgoing::to(request.inbox, sealed)
-        };
-        std::iter::once(self).chain(companions).map(refuse).collect()
-    }
-
-    /// Seals the answer to the request.
-    fn seal(mut self, context: &IngressContext, index: LogIndex, answer: &Answer) -> (InboundMessage, Bytes) {
-        let span = self.received.trace.as_mut().map(|trace| trace.verdict());
-        let _entered = span.as_ref().map(tracing::Span::enter);
-        let head = &self.verified.head;
-        let request = &self.received.payload;
-        let sealed = seal_resume_answer(&self.secret, head, request, index, context.random(), answer);
-        (self.received, sealed.into())
-    }
-}
-
-/// A license token needs a P-384 signature, so it is made on those threads, once for all waiting messages. If they
-/// are busy, the grant is not answered: the projector assumes that the device has its token once it uses the new epoch, so
-/// no grant may lack its token. A repetition of the message finds the grant.
-fn answer(
-    waiters: Vec<ResumeWaiter>,
-    context: &Arc<IngressContext>,
-    stamp: Timestamp,
-    grant: Box<Grant>,
-) -> Vec<Outgoing> {
-    // All waiters sent the same message.
-    let spread = waiters
-        .first()
-        .and_then(|first| context.spread_for(first.verified.head.offered, &first.received.source_id()));
-    let extensions = waiters.first().map_or(0, |first| first.verified.head.offered.extensions());
-    if grant.license.is_none() {
-        context.counters.resumes.add(waiters.len());
-        let answer = Answer::Granted(grant_body(context, stamp, &grant, None, spread, extensions));
-        let seal = |waiter: ResumeWaiter| {
-            let (request, sealed) = waiter.seal(context, grant.granted, &answer);
-            Outgoing::to(request.inbox, sealed)
-        };
-        return waiters.into_iter().map(seal).collect();
-    }
-    let Ok(place) = context.pool.reserve(Work::Answer) else {
-        return waiters.into_iter().flat_map(|waiter| waiter.unavailable(context)).collect();
-    };
-    context.counters.resumes.add(waiters.len());
-    let context = Arc::clone(context);
-    place.submit(move || {
-        let key = context.projector.read(|fold| fold.device(grant.slot).map(|d| d.public_key().to_vec()));
-        let key = key.and_then(|key| PublicKey::from_bytes(&key).ok());
-        let answer = Answer::Granted(grant_body(
-            &context,
-            stamp,
-            &grant,
-            key.as_ref().zip(waiters.first().map(|first| first.trust.key_set)),
-            spread,
-            extensions,
-        ));
-        for waiter in waiters {
-            let (request, sealed) = waiter.seal(&context, grant.granted, &answer);
-            context
-                .answered
-                .lock()
-                .insert(&request.payload, (AnswerBasis::Granted(grant.epoch), sealed.clone()));
-            context.outbox.send_blocking(Outgoing::to(request.inbox, sealed));
-        }
-    });
-    Vec::new()
 }

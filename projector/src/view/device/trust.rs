@@ -1,10 +1,11 @@
 //! The key set and trust bundle that each terminal uses.
 
 use super::DeviceView;
+use crate::apply::projector::Projector;
+use crate::history::frozen::FrozenState;
 use crate::state::device::Record;
 use crate::state::keys::KeyRotation;
 use crate::state::row::Row;
-use crate::{FrozenState, Projector};
 
 use events::ids::{BootId, CodeDigest, Epoch};
 use events::vocabulary::challenge::extensions::{READS_TRUST_BUNDLES, is_logged};

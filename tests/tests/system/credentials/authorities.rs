@@ -56,7 +56,7 @@ async fn the_members_ca_is_replaced_while_the_cluster_commits_and_old_certificat
         ]
     };
     let commit =
-        |name: &str| site.run(&format!("source ban home.{name} --reason test --context kim/context.json"));
+        |name: &str| site.run(&format!("source ban eu.{name} --reason test --context kim/context.json"));
 
     for name in ["trust", "issue", "drop"] {
         assert_eq!(old_access().await, [true, true], "before {name}");
@@ -79,8 +79,8 @@ async fn the_members_ca_is_replaced_while_the_cluster_commits_and_old_certificat
 #[tokio::test(flavor = "multi_thread")]
 async fn the_nats_ca_is_replaced_one_server_at_a_time() {
     let mut site = Site::init("--nodes 1 --auth-callout");
-    site.run("source add gateway --token crowd --dir nats/home");
-    let (old_ca, password) = (site.read("nats-ca.pem"), site.read("nats/home/gateway.password"));
+    site.run("source add gateway --token crowd --dir nats/eu");
+    let (old_ca, password) = (site.read("nats-ca.pem"), site.read("nats/eu/gateway.password"));
     site.start().await;
     for step in ["trust", "issue --terminals-ready", "drop"] {
         site.run(&format!("cluster replace-ca nats {step} --dir ."));
@@ -95,7 +95,7 @@ async fn the_nats_ca_is_replaced_one_server_at_a_time() {
         }
     }
     until_installed(&site, "nats").await;
-    assert!(!site.read("nats/home/ca.pem").contains(&old_ca));
+    assert!(!site.read("nats/eu/ca.pem").contains(&old_ca));
     site.write("nats-ca.pem", &old_ca);
     assert!(site.try_login("127.0.0.1", 0, "gateway", &password).await.is_none());
 }

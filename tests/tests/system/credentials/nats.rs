@@ -5,7 +5,7 @@ use nodes_api::ticket_key_users;
 use serde_json::json;
 use tests::wait::until_true;
 
-const GATEWAY: &str = "nats/home/gateway.password";
+const GATEWAY: &str = "nats/eu/gateway.password";
 
 async fn until_old_key_has_users(site: &Site, count: usize) {
     let users = async || ticket_key_users(&site.statuses().await.unwrap(), 1);
@@ -17,10 +17,10 @@ async fn the_ticket_key_rotates_one_server_at_a_time_and_its_retirement_closes_o
     let mut site = Site::init("--nodes 2 --auth-callout");
     // Node 1 logs in with a password, and node 2 with the nkey from its keyring.
     site.edit("nodes/2/node.toml", "user = \"nodes\"\npassword_file = \"../../nats.password\"\n", "");
-    site.run("source add gateway --token crowd --dir nats/home");
-    site.run("source add shop --token shop --static --dir nats/home");
+    site.run("source add gateway --token crowd --dir nats/eu");
+    site.run("source add shop --token shop --static --dir nats/eu");
     let [old, old_of_nodes, of_shop] =
-        [GATEWAY, "nats.password", "nats/home/shop.password"].map(|file| site.read(file));
+        [GATEWAY, "nats.password", "nats/eu/shop.password"].map(|file| site.read(file));
     site.write("old-keyring.json", &site.read("keyring.json"));
     site.start().await;
 
@@ -29,9 +29,9 @@ async fn the_ticket_key_rotates_one_server_at_a_time_and_its_retirement_closes_o
         site.exit_code("keys promote --purpose ticket --context context.json") == 0
     })
     .await;
-    assert_eq!(site.exit_code("source rotate --dir nats/home --keyring keyring.json"), 2);
+    assert_eq!(site.exit_code("source rotate --dir nats/eu --keyring keyring.json"), 2);
     let rotated = site.run("source rotate --dir .");
-    assert_eq!((&rotated["ticket_key"], &rotated["kept"]), (&json!(2), &json!(["home.shop"])));
+    assert_eq!((&rotated["ticket_key"], &rotated["kept"]), (&json!(2), &json!(["eu.shop"])));
     assert_eq!(site.exit_code("source rotate --dir . --keyring old-keyring.json"), 2);
     let new = site.read(GATEWAY);
 
@@ -61,7 +61,7 @@ async fn the_ticket_key_rotates_one_server_at_a_time_and_its_retirement_closes_o
 #[tokio::test(flavor = "multi_thread")]
 async fn without_auth_callout_a_reload_closes_only_the_logins_whose_password_changed() {
     let mut site = Site::init("--nodes 1");
-    site.run("source add gateway --token crowd --dir nats/home");
+    site.run("source add gateway --token crowd --dir nats/eu");
     site.start().await;
     let gateway = site.login(0, "gateway", &site.read(GATEWAY)).await;
     let node = site.login(0, "nodes", &site.read("nats.password")).await;
@@ -96,20 +96,20 @@ fn a_moved_name_stays_in_the_certificate_until_it_is_dropped() {
     for _ in 0..2 {
         let moved = site.run("cluster move-nats --dir . --from OLD.example. --to new.example");
         assert_eq!(moved["install"].as_array().unwrap().len(), 1, "only the certificate changes");
-        assert_eq!(names("home"), ["localhost", "127.0.0.1", "new.example", "old.example"]);
+        assert_eq!(names("eu"), ["localhost", "127.0.0.1", "new.example", "old.example"]);
     }
-    for file in ["nats/home/terminals.toml", "nats/us/terminals.toml", "context.json"] {
+    for file in ["nats/eu/terminals.toml", "nats/us/terminals.toml", "context.json"] {
         assert!(
             site.read(file).contains("//new.example:443") && !site.read(file).contains("old.example"),
             "{file}"
         );
     }
     site.run("cluster move-nats --dir . --drop old.example");
-    assert_eq!(names("home"), ["localhost", "127.0.0.1", "new.example"]);
+    assert_eq!(names("eu"), ["localhost", "127.0.0.1", "new.example"]);
 
     site.run("cluster move-nats --dir . --from us.example --to west.example");
     assert_eq!(names("us"), ["localhost", "west.example", "us.example"]);
-    for file in ["nodes/1/node.toml", "nats/home/server-1.conf", "nats/us/server.conf"] {
+    for file in ["nodes/1/node.toml", "nats/eu/server-1.conf", "nats/us/server.conf"] {
         assert!(
             site.read(file).contains("//west.example:") && !site.read(file).contains("us.example"),
             "{file}"

@@ -44,7 +44,7 @@ impl Site {
         let site =
             Site { servers: Vec::new(), nodes: Vec::new(), ports: vec![one, two], dir, _reserved: reserved };
         site.run(&format!(
-            "cluster init --dir . --nats-host 127.0.0.1:{one} --nats-host 127.0.0.1:{two} \
+            "cluster init --dir . --region eu --nats-host 127.0.0.1:{one} --nats-host 127.0.0.1:{two} \
              --peers-port {peers} --api-port {api} {options}"
         ));
         site
@@ -62,7 +62,7 @@ impl Site {
 
     pub fn server(&self, at: usize) -> Child {
         let mut server = Command::new(tests::nats_server());
-        server.args(["--config", &format!("server-{}.conf", at + 1)]).current_dir(self.path("nats/home"));
+        server.args(["--config", &format!("server-{}.conf", at + 1)]).current_dir(self.path("nats/eu"));
         spawn("nats-server", server, &self.path(&format!("nats-{at}.log"))).unwrap()
     }
 
