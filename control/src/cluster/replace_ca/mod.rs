@@ -218,9 +218,15 @@ impl AuthorityReplacement {
             return Ok(leaves);
         }
         for (node, host) in member_hosts(&NodeFile::all(&self.dir)?)? {
-            let install = |name| {
-                Install::new(pair(self.dir.join(format!("nodes/{node}/{name}"))), format!("node {node}"))
+            let dir = self.dir.join(format!("nodes/{node}"));
+            // The other nodes' files may still list a member that was removed.
+            let on = match dir.join("node.toml").exists() {
+                true => format!("node {node}"),
+                false => {
+                    format!("node {node}, only if it is still a member (otherwise delete {})", dir.display())
+                }
             };
+            let install = |name| Install::new(pair(dir.join(name)), &on);
             for install in ["node", "api"].map(install) {
                 if install.files[0].exists() {
                     leaves.extend(Leaf::existing(install, &self.name, false)?);

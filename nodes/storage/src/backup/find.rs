@@ -21,6 +21,8 @@ pub struct BackupCatalog {
     pub(super) backups: Vec<Backup>,
     /// The backups that cannot be used, with the reason.
     skipped: Vec<(PathBuf, BackupError)>,
+    /// The backups that need a newer keyring.
+    pub undecryptable: Vec<StorageError>,
     /// These two include what incomplete backups say, so that damage to a history does not revive its predecessor.
     pub replaced: BTreeSet<Generation>,
     pub generations: BTreeSet<Generation>,
@@ -34,7 +36,7 @@ impl BackupCatalog {
         keys: &SegmentKeys,
         for_rehearsal: bool,
     ) -> Result<Self, BackupError> {
-        let (mut opened, mut skipped) = (Vec::new(), Vec::new());
+        let (mut opened, mut skipped, mut undecryptable) = (Vec::new(), Vec::new(), Vec::new());
         for parent in [dir.to_owned()].into_iter().chain(node_folders_in(dir)) {
             // Damage to a numbered backup does not matter if a later one is intact.
             let (is_numbered, mut has_later) = (!numbered_in(&parent)?.is_empty(), false);
@@ -48,7 +50,7 @@ impl BackupCatalog {
                     Ok(()) => has_later = is_numbered,
                     Err(_) if has_later => {}
                     Err(BackupError::Storage(error)) if is_keyring_older(&error, keys) => {
-                        return Err(BackupError::OldKeyring(error));
+                        undecryptable.push(error);
                     }
                     Err(error) => skipped.push((dir, error)),
                 }
@@ -74,11 +76,19 @@ impl BackupCatalog {
         }
         let generations = histories().flat_map(|history| &history.known).copied().collect();
         let backups = best_of_each(opened.into_iter().rev().filter(|it| it.1).map(|it| it.0).collect());
-        Ok(BackupCatalog { dir: dir.to_owned(), backups, skipped, replaced, generations })
+        Ok(BackupCatalog { dir: dir.to_owned(), backups, skipped, undecryptable, replaced, generations })
+    }
+
+    /// Fails if a backup needs a newer keyring, because using an earlier one would lose changes.
+    pub fn require_current_keyring(&mut self) -> Result<(), BackupError> {
+        self.undecryptable.pop().map_or(Ok(()), |error| Err(BackupError::OldKeyring(error)))
     }
 
     /// Fails with the most specific cause unless there is a usable backup: of `node` if one is given, or else of any node.
     pub fn require_backup(&mut self, node: Option<NodeId>) -> Result<(), BackupError> {
+        if self.backups.is_empty() {
+            self.require_current_keyring()?;
+        }
         let Some(node) = node else {
             return match self.backups.is_empty() {
                 true => {

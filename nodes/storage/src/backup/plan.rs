@@ -42,6 +42,8 @@ pub struct RestoreRequest<'a> {
     pub also: &'a [PathBuf],
     /// The operator chose the backup's generation, so the restore stays in it even if it was replaced.
     pub keeps_generation: bool,
+    /// The newest keyring is lost, so archives are read only as far as this one decrypts them.
+    pub allows_old_keyring: bool,
 }
 
 /// Entries after the recovery point that still exist.
@@ -83,7 +85,7 @@ impl<'a> RestorePlan<'a> {
     pub fn new(
         backup: &'a Backup,
         config: &StorageConfig,
-        RestoreRequest { target, also, keeps_generation }: RestoreRequest<'_>,
+        RestoreRequest { target, also, keeps_generation, allows_old_keyring }: RestoreRequest<'_>,
         progress: ReportProgress<'_>,
     ) -> Result<Self, BackupError> {
         let own = backup.source().ok_or_else(|| BackupError::NoHistory { dir: backup.dir.clone() })?;
@@ -96,7 +98,7 @@ impl<'a> RestorePlan<'a> {
             config.retention.iter().flat_map(|retention| node_folders_in(&retention.archive_directory));
         let archives = archives_set_aside(config).into_iter().chain(archives);
         others.extend(archives.filter_map(|archive| HistorySource::at(&archive, &backup.keys)));
-        if target != RestoreTarget::BackupFiles {
+        if target != RestoreTarget::BackupFiles && !allows_old_keyring {
             others.iter().try_for_each(|source| source.check_readable(None))?;
         }
         let mut plan = RestorePlan {
@@ -284,6 +286,8 @@ pub fn name_of_change(event: &Event) -> Option<String> {
         | Event::CheckpointSigned(_)
         | Event::SessionResumed(_)
         | Event::AbilitiesSeen(_)
+        | Event::BundleVersionSeen(_)
+        | Event::KeyringChanged(_)
         | Event::ConnectionSeen(_)
         | Event::HeartbeatObserved(_)
         | Event::SpoolDrained(_)

@@ -44,6 +44,7 @@ impl HistorySource {
     /// Like [`HistorySource::at`]; `path` may also hold the archives or the backups of several nodes.
     pub fn all_at(path: &Path, like: &Backup) -> Result<Vec<Self>, BackupError> {
         let mut catalog = BackupCatalog::read(path, like.summary.cluster, &like.keys, false)?;
+        catalog.require_current_keyring()?;
         if let Err(error @ (BackupError::OtherCluster { .. } | BackupError::Rehearsal { .. })) =
             catalog.require_backup(None)
         {

@@ -73,7 +73,8 @@ pub(crate) struct RestoreArguments {
     /// Restore although the keyring lacks a device key, and list the devices that are locked out
     #[arg(long)]
     allow_missing_device_keys: bool,
-    /// Restore although this keyring was declared stolen. The cluster then trusts the thief's keys again
+    /// Restore although this keyring was declared stolen. The cluster then trusts the thief's keys again, and data that
+    /// needs the newer keyring is lost
     #[arg(long)]
     allow_stolen_keys: bool,
     /// Run all checks and print what would be kept and lost, but change nothing
@@ -116,6 +117,9 @@ pub(super) async fn run(global: &Global, arguments: RestoreArguments) -> Result<
     let node = (target == RestoreTarget::BackupFiles).then_some(config.node);
     let mut catalog = BackupCatalog::read(&arguments.from, config.cluster, &keys, arguments.rehearsal)
         .map_err(with_code)?;
+    if !arguments.allow_stolen_keys {
+        catalog.require_current_keyring().map_err(with_code)?;
+    }
     catalog.require_backup(node).map_err(with_code)?;
     let mut skipped = catalog.take_skipped();
     if arguments.check
@@ -124,6 +128,12 @@ pub(super) async fn run(global: &Global, arguments: RestoreArguments) -> Result<
         return Err(with_code(error));
     }
     let mut notes: Vec<_> = skipped.map(|why| format!("skipped a backup: {why}")).collect();
+    notes.extend(
+        catalog
+            .undecryptable
+            .iter()
+            .map(|why| format!("skipped a newer backup, whose changes are lost: {why}")),
+    );
     let backup = catalog.choose(node, arguments.generation).map_err(|error| {
         notes.iter().for_each(|note| say(note));
         with_code(error)
@@ -169,7 +179,12 @@ impl Restore<'_> {
         let RestoreArguments { also, generation, allow_missing_device_keys, .. } = self.arguments;
         with_progress(self.global, |progress| self.backup.check(progress))?;
         self.backup.check_segment_keys().map_err(with_code)?;
-        let request = RestoreRequest { target, also, keeps_generation: generation.is_some() };
+        let request = RestoreRequest {
+            target,
+            also,
+            keeps_generation: generation.is_some(),
+            allows_old_keyring: self.arguments.allow_stolen_keys,
+        };
         let plan = with_progress(self.global, |progress| {
             RestorePlan::new(self.backup, &self.config.storage(), request, progress)
         })?;

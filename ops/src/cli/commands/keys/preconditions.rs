@@ -226,7 +226,7 @@ fn check_terminals(trust: &TrustStatus, keyring: &Keyring, key: u32) -> Result<(
         (0, online) => (counted(online, "online terminal"), "Wait until they have re-keyed"),
         (stranded, _) => (
             counted(stranded, "terminal"),
-            "They would be cut off. Publish a trust bundle with the active key set, and update the software of \
+            "To avoid cutting off terminals, publish a trust bundle with the active key set, and update the software of \
              terminals that do not accept bundles",
         ),
     };

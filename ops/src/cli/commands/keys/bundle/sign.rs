@@ -92,6 +92,15 @@ pub(super) fn run(global: &Global, arguments: &SignArguments) -> Result<()> {
     }
     let keys = arguments.key.iter().map(|path| load_update_key(path)).collect::<Result<Vec<_>, _>>()?;
     let signed = bundle.sign(&keys).map_err(|error| usage(error.to_string()))?;
+    let signers = signed.signers();
+    if signers.iter().enumerate().any(|(at, signer)| signers[..at].contains(signer)) {
+        return Err(usage("two --key files contain the same key"));
+    }
+    if signed.contents().version == u16::MAX {
+        say(
+            "muster: warning: this is the highest version, so terminals will accept no later bundle from this signer",
+        );
+    }
     super::write(&arguments.out, &signed)?;
     super::print(global, &signed)
 }
