@@ -265,6 +265,9 @@ def case_new_address():
     spare = "--key spare/update.key"
     shell(f"cp trust.bundle old.bundle; muster {sign} {spare} --out trust.bundle; muster keys bundle publish trust.bundle --reason spare")
     assert fails("muster keys bundle publish old.bundle --reason old")
+    muster(f"{sign} {spare} --bundle-version 99 --out without-urls.bundle")
+    assert fails("muster keys bundle publish without-urls.bundle --reason mistake")
+    assert fails(f"muster {sign} {spare} {spare} --out twice.bundle")
     for options in [f"{spare} --nats typo.toml", f"{spare} --bundle-version 65535", ""]:
         muster(f"{sign} {options} --previous trust.bundle --out wrong.bundle")
         assert fails("muster keys bundle publish wrong.bundle --reason mistake")

@@ -212,7 +212,7 @@ async fn only_a_terminal_that_accepts_bundles_and_lacks_the_published_one_is_tol
     terminal.offered = terminal.offered.with_pins(pins(3));
     live = terminal.resume(&world, &live, 2).await;
     assert_eq!(hint(&terminal, &mut live).await, None);
-    let (counts, _) = world.nodes[0].fold.read(|projector| projector.freeze().trust_counts());
+    let (counts, _) = world.nodes[0].fold.read(|projector| projector.freeze().trust_counts(0));
     assert_eq!(
         counts.iter().map(|it| (it.bundle_version, it.terminals)).collect::<Vec<_>>(),
         [(None, 1), (Some(3), 1)]

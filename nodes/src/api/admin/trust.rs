@@ -26,7 +26,10 @@ const SIGN_AGAIN: &str =
     "fetch the published bundle with `muster keys bundle show --out FILE`, and sign again with that --out";
 
 /// Counts on a copy of the state, to avoid blocking the projector.
-async fn count<T: Send + 'static>(state: &ApiState, counter: fn(&FrozenState) -> T) -> Result<T, Refused> {
+async fn count<T: Send + 'static>(
+    state: &ApiState,
+    counter: impl FnOnce(&FrozenState) -> T + Send + 'static,
+) -> Result<T, Refused> {
     let frozen = state.read(Projector::freeze);
     let counted = tokio::task::spawn_blocking(move || counter(&frozen)).await;
     counted.map_err(|error| Refused::new(RefusalCode::Unavailable, error.to_string(), "try another node"))
@@ -43,7 +46,10 @@ fn published(state: &ApiState) -> (KeyRotation, Option<SignedBundle>) {
     responses((status = 200, body = TrustStatus)))]
 pub(in crate::api) async fn status(state: ApiState) -> ApiResult<TrustStatus> {
     let (KeyRotation { key_sets, ticket_keys, bundle: bytes, .. }, bundle) = published(&state);
-    let (terminals, never_seen) = count(&state, FrozenState::trust_counts).await?;
+    let rate = state.deps.config.limits.logins_per_second.unwrap_or(events::spread::LOGINS_PER_SECOND);
+    let spread =
+        events::spread::spread_millis(state.read(|projector| projector.counts().burned).into(), rate);
+    let (terminals, never_seen) = count(&state, move |frozen| frozen.trust_counts(spread)).await?;
     let bundle = bundle.as_ref().map(SignedBundle::contents).map(|it| PublishedBundle {
         version: it.version,
         key_set: it.key_set(),
@@ -59,6 +65,9 @@ pub(in crate::api) async fn status(state: ApiState) -> ApiResult<TrustStatus> {
 pub(in crate::api) struct OutdatedQuery {
     /// The `next` of the previous page.
     from: Option<u32>,
+    /// List only the terminals that would be cut off.
+    #[serde(default)]
+    cut_off: bool,
 }
 
 /// Lists the terminals that lack the active key set or the published bundle, up to 1,000 at a time.
@@ -77,6 +86,7 @@ pub(in crate::api) async fn outdated(
             let part = slots.by_ref().take(LOOKED_AT_MAX).filter_map(|slot| projector.device(slot));
             devices.extend(
                 part.filter_map(|device| if_outdated(&device, logged.key_sets.active, bundle))
+                    .filter(|terminal| terminal.would_be_cut_off || !query.cut_off)
                     .take(PAGE_MAX - devices.len()),
             );
         });
@@ -136,7 +146,11 @@ pub(in crate::api) async fn publish(
         if bundle.version.saturating_sub(logged.bundle_version) > VERSION_STEP_MAX {
             return Err(mistake(format!("the version may rise by at most {VERSION_STEP_MAX}"), SIGN_AGAIN));
         }
-        check_regions(bundle, &count(&state, FrozenState::terminals_by_region).await?)?;
+        check_regions(
+            bundle,
+            current.as_ref().map(SignedBundle::contents),
+            &count(&state, FrozenState::terminals_by_region).await?,
+        )?;
     }
     let event = TrustBundlePublished {
         bundle_version: signed.contents().version,
@@ -145,7 +159,14 @@ pub(in crate::api) async fn publish(
         by,
         reason,
     };
-    commit(&state, key, event.into()).await
+    let mut done = commit(&state, key, event.into()).await?;
+    if !done.duplicate && signed.contents().version <= logged.bundle_version {
+        done.warning = Some(format!(
+            "terminals that still list the earlier signer will ignore this bundle; to reach them, sign a version above {}",
+            logged.bundle_version
+        ));
+    }
+    Ok(done)
 }
 
 fn refused(error: BundleError) -> Refused {
@@ -178,7 +199,22 @@ fn check_keys(bundle: &TrustBundle, keyring: &Keyring, logged: &KeyRotation) -> 
 }
 
 /// Terminals of a misspelled region would report the version, and keep their old URLs.
-fn check_regions(bundle: &TrustBundle, in_use: &BTreeMap<String, RegionTerminals>) -> Result<(), Refused> {
+fn check_regions(
+    bundle: &TrustBundle,
+    current: Option<&TrustBundle>,
+    in_use: &BTreeMap<String, RegionTerminals>,
+) -> Result<(), Refused> {
+    let is_dropped = |region: &&String| {
+        !region.is_empty()
+            && bundle.endpoints_of(region).is_none()
+            && current.is_some_and(|it| it.endpoints_of(region).is_some())
+    };
+    if let Some(region) = in_use.keys().find(is_dropped) {
+        let cause = format!(
+            "the bundle has no URLs for region `{region}`, whose terminals would return to those of their firmware"
+        );
+        return Err(mistake(cause, "sign it with the terminals.toml of every region"));
+    }
     let unused = bundle.endpoints.iter().find(|it| !in_use.contains_key(&it.region));
     match unused.zip(in_use.keys().find(|region| !region.is_empty() && bundle.endpoints_of(region).is_none()))
     {

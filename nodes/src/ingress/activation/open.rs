@@ -21,12 +21,17 @@ use std::sync::Arc;
 pub fn run(context: &Arc<IngressContext>, gated: CheckedActivation) {
     let span = gated.received.trace.as_ref().map(|trace| trace.admission());
     let entered = span.as_ref().map(tracing::Span::enter);
-    if gated.allowance == Allowance::Deferred {
-        // Only the source's limit bounds this work.
+    let opened = open(context, &gated);
+    let allowed = opened.as_ref().ok().filter(|(verified, _)| is_within_limit(context, &gated, verified));
+    if gated.allowance == Allowance::Deferred
+        && allowed.is_none_or(|(verified, _)| may_be_replayed(&gated, verified))
+    {
+        // The device's limit does not bound this work, so the source's must.
         context.failures.note(&gated.received, context.now_millis());
     }
-    let answers = match open(context, &gated) {
-        Ok((verified, _)) if !is_within_limit(context, &gated, &verified) => {
+    let is_allowed = allowed.is_some();
+    let answers = match opened {
+        Ok((verified, _)) if !is_allowed => {
             let refused = gated.received.refused(RejectionReason::RateExceeded);
             context.refuse_device(refused, verified.device).into_iter().collect()
         }

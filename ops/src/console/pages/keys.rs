@@ -13,12 +13,13 @@ use nodes_api::{OutdatedTerminals, TrustStatus};
 const DEVICES_SHOWN: usize = 50;
 
 pub(in crate::console) async fn show(State(console): Shared) -> Page {
-    let (status, mut outdated) = tokio::try_join!(
+    let (status, mut outdated, all) = tokio::try_join!(
         console.api.get::<TrustStatus>("/v1/trust"),
+        console.api.get::<OutdatedTerminals>("/v1/trust/devices?cut_off=true"),
         console.api.get::<OutdatedTerminals>("/v1/trust/devices")
     )?;
+    outdated.devices.extend(all.devices.into_iter().filter(|it| !it.would_be_cut_off));
     let has_more = outdated.devices.len() > DEVICES_SHOWN;
-    outdated.devices.sort_by_key(|it| !it.would_be_cut_off);
     outdated.devices.truncate(DEVICES_SHOWN);
     let labels = Labels::of(&console.api, outdated.devices.iter().map(|it| it.device).collect()).await;
     let now = control::times::now();

@@ -29,7 +29,7 @@ pub struct TrustCount {
     /// As in `TerminalTrust`.
     pub bundle_version: Option<u16>,
     pub terminals: u64,
-    /// Those of them that send heartbeats.
+    /// Those of them that are licensed and send heartbeats, or may be waiting for their turn to leave a stolen key set.
     pub online: u64,
 }
 
@@ -105,9 +105,10 @@ impl Projector {
 }
 
 impl FrozenState {
-    /// Terminals by what they trust, and the number of devices that never had a session.
+    /// Terminals by what they trust, and the number of devices that never had a session. A terminal whose key set is
+    /// revoked is silent for up to `spread_millis` before it re-keys.
     #[must_use]
-    pub fn trust_counts(&self) -> (Vec<TrustCount>, u64) {
+    pub fn trust_counts(&self, spread_millis: u32) -> (Vec<TrustCount>, u64) {
         let (mut counts, mut unseen) = (BTreeMap::new(), 0);
         for ((slot, row), record) in self.state.rows.numbered().zip(self.state.records.iter()) {
             unseen += u64::from(record.session.all().next().is_none());
@@ -119,7 +120,10 @@ impl FrozenState {
                     online: 0,
                 });
                 count.terminals += 1;
-                count.online += u64::from(row.epoch != 0 && !self.state.is_silent(slot, row));
+                let is_stolen = key_set <= self.state.additions.keys.key_sets.stolen_through;
+                let last_heard = row.last_heard.plus_millis(if is_stolen { spread_millis.into() } else { 0 });
+                let is_silent = self.state.is_silent(slot, &Row { last_heard, ..row.clone() });
+                count.online += u64::from(row.epoch != 0 && record.license.is_some() && !is_silent);
             }
         }
         (counts.into_values().collect(), unseen)

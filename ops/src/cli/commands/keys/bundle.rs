@@ -63,6 +63,9 @@ pub(super) async fn run(global: &Global, command: BundleCommand) -> Result<()> {
                 reason,
             };
             let done: Done = global.api()?.post("/v1/trust/bundle", &request).await?;
+            done.warning
+                .iter()
+                .for_each(|warning| nodes_client::stderr::say(&format!("muster: warning: {warning}")));
             let version = signed.contents().version;
             global.print(&done, |_| format!("trust bundle {version} is published. Also upload the file to the terminals' `[trust] url`.\nFollow the progress with: muster keys status"))
         }

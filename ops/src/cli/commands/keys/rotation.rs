@@ -176,7 +176,9 @@ pub(super) async fn stage(global: &Global, arguments: &StageArguments) -> Result
             Err(RotationError::Staged(key)) if rotate.purpose.is_empty() => key,
             staged => staged.map_err(|error| refused(list, error))?,
         };
-        changes.push(store.change(list, key, "Then run: muster keys promote --all"));
+        let named = lists.iter().map(|list| format!(" --purpose {}", list.as_str()));
+        let options = if rotate.purpose.is_empty() { " --all".to_owned() } else { named.collect() };
+        changes.push(store.change(list, key, &format!("Then run: muster keys promote{options}")));
     }
     if rotate.asks_cluster(&lists) {
         preconditions::stage(global, &keyring).await?;
