@@ -146,7 +146,9 @@ impl Backup {
     /// Fails if a segment was encrypted with a key that has been retired since.
     pub fn check_segment_keys(&self) -> Result<(), BackupError> {
         let owner = Owner { cluster: None, node: None, keys: self.keys.clone() };
-        for (name, segment) in self.digests.keys().filter_map(|name| Some((name, segment_number_of(name)?))) {
+        // A restore does not read the histories that earlier restores have ended.
+        let needed = self.digests.keys().filter(|name| !name.to_string_lossy().contains("/before-restore-"));
+        for (name, segment) in needed.filter_map(|name| Some((name, segment_number_of(name)?))) {
             if let Err(error @ StorageError::Key { .. }) =
                 SegmentFile::open_path(&OsDisk, &self.dir.join(name), segment, &owner)
             {
