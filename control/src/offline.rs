@@ -35,7 +35,7 @@ pub use logs::Logs;
 pub use moment::{Moment, Span};
 pub use replay::{Replay, ReplayedEntry};
 pub use signals::SignalStore;
-pub use start::{open_after_point, open_near, open_replay, starting_points};
+pub use start::{horizon_of, open_after_point, open_near, open_replay, starting_points};
 
 use anyhow::{Context as _, Result};
 use events::ids::LogIndex;
@@ -74,8 +74,12 @@ pub fn open_log(data: &Path, keyring: &Keyring) -> Result<LogReader> {
 }
 
 /// Opens the logs of several nodes of one cluster as one history, including the entries that each node fetched to
-/// fill its gaps.
+/// fill its gaps. It begins after the horizon.
 pub fn open_logs(data: &[PathBuf], keyring: &Keyring) -> Result<Logs> {
+    Ok(start::after_horizon(open_segments(data, keyring)?, horizon_of(data).as_ref()))
+}
+
+fn open_segments(data: &[PathBuf], keyring: &Keyring) -> Result<Logs> {
     let mut readers = Vec::new();
     for data in data {
         readers.extend(open_folders(data, keyring)?);

@@ -96,13 +96,19 @@ def handle(event: dict[str, Any]) -> None:
     payment = f"{invoice}|{event['plan']}"
     is_due = kind in ("invoice.issued", "invoice.paid")
     if is_due:
-        change("payments", reference=payment, starts=starts * 1000, until=(ends + LEEWAY) * 1000)
+        period = {"reference": payment, "starts": starts * 1000, "until": (ends + LEEWAY) * 1000}
+        is_new = not call(f"/v2/licenses/{license_id}/payments", reason=kind, **period)["duplicate"]
     else:
         change("refunds", reference=payment)
     if kind == "invoice.issued":
         known = change("holds", name="unpaid", reference=invoice, starts=(starts + GRACE) * 1000)
     else:
         known = change("holds/lift", name="unpaid", reference=invoice)
+    if known["customer"] is None or any((it["reference"] or "").startswith("erased-") for it in known["payments"]):
+        # After an erasure, the references are digests and name no plans. Only a new invoice changes the plan.
+        if is_due and is_new and ends > time.time() and event["plan"] != known["plan"]:
+            change("plan", plan=event["plan"], starts=starts * 1000 if starts > time.time() else None)
+        return
     update_plan(known, kind)
 
     # A customer who has cancelled, and then pays for a new period, has come back.

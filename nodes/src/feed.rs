@@ -75,6 +75,19 @@ struct Inner {
     restore: LastRestore,
 }
 
+impl Inner {
+    fn drop_while(&mut self, has_excess: impl Fn(&Inner) -> bool) {
+        while has_excess(self)
+            && let Some(oldest) = self.recent.pop_front()
+        {
+            self.complete_above = oldest.index;
+            if let FeedContent::Changes { changes, .. } = &oldest.content {
+                self.changes -= changes.len();
+            }
+        }
+    }
+}
+
 /// Where a new watcher begins.
 pub struct FeedSubscription {
     pub kept: VecDeque<Arc<FeedEntry>>,
@@ -109,17 +122,17 @@ impl ChangeFeed {
         }
         inner.changes += changes.len();
         let changed = Arc::new(FeedEntry { index, content: FeedContent::Changes { stamp, changes } });
-        while (inner.recent.len() == RECENT_KEPT || inner.changes > CHANGES_KEPT)
-            && let Some(oldest) = inner.recent.pop_front()
-        {
-            inner.complete_above = oldest.index;
-            if let FeedContent::Changes { changes, .. } = &oldest.content {
-                inner.changes -= changes.len();
-            }
-        }
+        inner.drop_while(|inner| inner.recent.len() == RECENT_KEPT || inner.changes > CHANGES_KEPT);
         inner.recent.push_back(changed.clone());
         // Sent under the lock, so that a watcher that subscribes now gets it exactly once.
         let _ = self.live.send(changed);
+    }
+
+    /// Drops the changes up to the horizon.
+    pub fn expire(&self, horizon: LogIndex) {
+        self.inner
+            .lock()
+            .drop_while(|inner| inner.recent.front().is_some_and(|oldest| oldest.index <= horizon));
     }
 
     /// Publishes who leads now. It is not kept.

@@ -1,5 +1,6 @@
 //! Rereads this node's log while the node is serving, for queries that the current state cannot answer.
 
+mod horizon;
 mod past_changes;
 mod snapshot_upkeep;
 
@@ -13,9 +14,10 @@ use nodes_storage::retention::MissingSegments;
 use nodes_storage::tree_index::{EntrySink, HistorySource};
 
 use events::ids::LogIndex;
+use events::log::horizon::Expired;
 use events::log::record::EntryBody;
 use events::time::Timestamp;
-use nodes_storage::replay_snapshots::ReplayStart;
+use nodes_storage::replay_snapshots::{PointError, ReplayStart};
 use nodes_storage::view::LogEntry;
 use projector::{AppliedEntry, ApplyError, Projector};
 use std::ops::RangeInclusive;
@@ -44,6 +46,10 @@ pub enum HistoryError {
     TooManyDevices(usize),
     #[error("the entries before entry {checkpoint} do not match the Merkle root that its checkpoint signs")]
     Altered { checkpoint: LogIndex },
+    #[error(transparent)]
+    Expired(#[from] Expired),
+    #[error("the snapshot of the horizon is unusable: {0}")]
+    Horizon(PointError),
     #[error(transparent)]
     Unreadable(#[from] StorageError),
     #[error(transparent)]
@@ -94,7 +100,11 @@ impl HistoryReader {
                 tracing::warn!(file = %point.path.display(), %why, "skipping a replay snapshot");
             },
         );
-        Ok(found?.unwrap_or_default())
+        match (found?, self.horizon()) {
+            (Some(start), _) => Ok(start),
+            (None, Some(horizon)) if !is_early(horizon.index, horizon.stamp) => Err(horizon.expired().into()),
+            (None, _) => self.beginning(),
+        }
     }
 
     /// The first entry of a span.
@@ -152,6 +162,9 @@ impl HistoryReader {
                 return Err(HistoryError::NobodyAsks);
             }
             let began = Instant::now();
+            if let Some(horizon) = self.horizon().filter(|horizon| next <= horizon.index) {
+                return Err(horizon.expired().into());
+            }
             let entries = self.archive.placed_range(next, hint, bytes_max);
             if !entries.as_ref().is_ok_and(|entries| !entries.is_empty())
                 && let Some(absent) = self.archive.missing(&(next..=through))

@@ -84,3 +84,5 @@ pub const BILLING: u16 = 13;
 pub const CHALLENGE_CHANGE_TIMES: u16 = 13;
 /// Key sets and ticket keys rotate, a theft can be declared, and trust bundles are published.
 pub const KEY_ROTATION: u16 = 13;
+/// History expires, devices can be retired, and customers can be erased.
+pub const RETENTION: u16 = 13;

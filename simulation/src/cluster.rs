@@ -243,6 +243,8 @@ fn parts(
 
 /// The default limits of a node.
 pub(crate) const LIMITS: Limits = Limits {
+    history_age_min_ms: 30 * events::time::DAY_MILLIS,
+    expiry_delay_ms: 3 * events::time::DAY_MILLIS,
     heartbeat_ms: 60_000,
     queue_messages: 16_384,
     parked_per_source: 256,

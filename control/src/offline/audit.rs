@@ -10,6 +10,7 @@ use events::batch::{access, split_stamp};
 use events::ids::{ClusterId, LogIndex};
 use events::log::checkpoint::Checkpoint;
 use events::log::checkpoint_keys::CheckpointKeys;
+use events::log::horizon::Horizon;
 use events::log::leaf::entry_leaf_hash;
 use events::log::merkle::{Frontier, TreeHash};
 use events::log::recent::RecentTree;
@@ -65,6 +66,10 @@ pub struct Audit {
     good: u64,
     /// The heads in entries before this one were checked by an earlier run.
     first_new: LogIndex,
+    /// The number of expired entries.
+    expired: u64,
+    /// The horizon in the files, until the entry that logged it has been read.
+    unconfirmed: Option<Horizon>,
 }
 
 impl Audit {
@@ -83,6 +88,8 @@ impl Audit {
 
             good: 0,
             first_new: 0,
+            expired: 0,
+            unconfirmed: None,
         }
     }
 
@@ -93,6 +100,28 @@ impl Audit {
         let mut audit = Audit { tree: tree.into(), first_new: verified, ..self };
         audit.check_due();
         audit
+    }
+
+    /// Begins after a horizon, and checks its signature.
+    #[must_use]
+    pub fn after_horizon(self, horizon: Horizon, verified: u64) -> Audit {
+        let tree = horizon.tree();
+        let (size, root) = (tree.size(), tree.root());
+        let signed = CheckpointSigned {
+            generation: horizon.generation,
+            size,
+            root,
+            signature: horizon.signature.clone(),
+        };
+        let mut audit = Audit { expired: size, unconfirmed: Some(horizon), ..self.after(tree, verified) };
+        audit.check_signed("the horizon".to_owned(), signed);
+        audit
+    }
+
+    /// Whether no entry so far has logged the horizon. Someone may then have made it up to hide deleted entries.
+    #[must_use]
+    pub fn is_horizon_unconfirmed(&self) -> bool {
+        self.unconfirmed.is_some()
     }
 
     /// Keeps the roots at these tree sizes until the entries with their heads are read, however much later that is. A
@@ -117,8 +146,13 @@ impl Audit {
         let place = || format!("{} at offset {}: entry {}", entry.file.display(), entry.offset, at.index);
         for event in audited_events(entry).with_context(place)? {
             match event {
-                Event::CheckpointSigned(signed) if at.index >= self.first_new => {
-                    self.check_logged(at.index, signed)
+                Event::CheckpointSigned(signed)
+                    if at.index >= self.first_new && signed.size >= self.expired =>
+                {
+                    self.check_signed(format!("log index {}", at.index), signed);
+                }
+                Event::HorizonAdvanced(logged) => {
+                    drop(self.unconfirmed.take_if(|own| *own == logged.horizon))
                 }
                 Event::KeyringChanged(changed) => self.retire_before(changed.key_sets.oldest),
                 _ => {}
@@ -138,10 +172,9 @@ impl Audit {
         }
     }
 
-    fn check_logged(&mut self, index: LogIndex, signed: CheckpointSigned) {
+    fn check_signed(&mut self, from: String, signed: CheckpointSigned) {
         let CheckpointSigned { generation, size, root, signature } = signed;
         let checkpoint = Checkpoint { cluster: self.cluster, generation: Some(generation), size, root };
-        let from = format!("log index {index}");
         match self.keys.verify(&checkpoint, &signature, self.oldest_key_set) {
             Ok(()) => self.check_head(ExpectedHead { from, size, root }),
             Err(error) => {
@@ -223,5 +256,5 @@ fn audited_events(entry: &HistoryEntry) -> Result<Vec<Event>> {
     audited.map(|event| Ok(Event::decode(event.kind.to_native(), &event.bytes)?)).collect()
 }
 
-/// The kinds of `CheckpointSigned` and `KeyringChanged`. Other events are not decoded.
-const AUDITED_KINDS: [u16; 2] = [3, 161];
+/// The kinds of `CheckpointSigned`, `KeyringChanged` and `HorizonAdvanced`. Other events are not decoded.
+const AUDITED_KINDS: [u16; 3] = [3, 161, 166];

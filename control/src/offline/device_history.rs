@@ -26,7 +26,10 @@ pub fn device_story(
     until: Moment,
     mut on_entry: impl FnMut(&Replay),
 ) -> Result<ReplayedHistory> {
-    let mut story = FullHistory::of(device);
+    let mut story = match since {
+        Moment::BEGINNING => FullHistory::after_horizon(device, replay.state()),
+        _ => FullHistory::of(device),
+    };
     // Include the history lines that the replay snapshot already contains.
     story.follow(replay.state(), false);
     while let Some(folded) = replay.next_up_to(until)? {

@@ -127,6 +127,11 @@ pub fn of_logs(
     mut on_entry: impl FnMut(&Replay),
 ) -> Result<Differences> {
     let (mut causes, mut other) = (CausePair::default(), None);
+    // The logs may have different horizons.
+    if let Some(later) = left.started_after.max(right.started_after) {
+        left.run_to(Moment::Index(later))?;
+        right.run_to(Moment::Index(later))?;
+    }
     loop {
         let (one, two) = (left.read_up_to(until)?, right.read_up_to(until)?);
         let (Some(one), Some(two)) = (one, two) else { break };

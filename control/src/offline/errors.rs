@@ -1,6 +1,7 @@
 //! Converts storage errors into messages and exit codes for commands that only read the log.
 
 use events::ids::LogIndex;
+use events::log::horizon::Horizon;
 use nodes_client::exit::{CHECK_FAILED, USAGE, coded};
 use nodes_storage::error::StorageError;
 
@@ -46,4 +47,8 @@ pub(super) fn advice(readable: Option<LogIndex>) -> String {
         Some(last) => format!("Earlier entries can be read with --until {last}. {others}"),
         None => format!("Nothing can be read before it. {others}"),
     }
+}
+
+pub(super) fn expired(horizon: &Horizon) -> anyhow::Error {
+    coded(CHECK_FAILED, format!("{}; choose a later moment, or read an older backup", horizon.expired()))
 }

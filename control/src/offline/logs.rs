@@ -2,7 +2,7 @@
 //! entries with the same index must be equal.
 
 use super::bytes_read::BytesRead;
-use super::errors::{advice, refusal};
+use super::errors::{advice, expired, refusal};
 use super::moment::Moment;
 use super::read_ahead::ReadAhead;
 use anyhow::Result;
@@ -11,6 +11,7 @@ use events::time::Timestamp;
 use nodes_client::exit::{CHECK_FAILED, coded};
 use nodes_storage::disk::OsDisk;
 use nodes_storage::error::StorageError;
+use nodes_storage::horizon::read_record;
 use nodes_storage::log_reader::{EntryLocation, History, HistoryEntry, LogReader, LogReport};
 use nodes_storage::retention::{Manifest, MissingSegments};
 use std::path::PathBuf;
@@ -215,10 +216,19 @@ impl Logs {
         self.sources.iter().filter_map(failed).collect()
     }
 
+    /// A running node may delete expired files while they are being read.
+    fn end(&mut self) -> Result<()> {
+        self.check_end().map_err(|error| {
+            let dirs = self.folders.iter().flat_map(|folder| folder.ancestors().take(2));
+            let mut horizons = dirs.filter_map(|dir| read_record(&OsDisk, dir).ok().flatten());
+            horizons.find(|it| Some(it.index) >= self.next).map_or(error, |horizon| expired(&horizon))
+        })
+    }
+
     /// Called when no log has the next entry: either all have ended, or it is missing everywhere. A log that ended
     /// cleanly at the last entry makes up for damage in another one, unless the damaged log continues. In that case the
     /// clean log is an older copy, and the history is incomplete.
-    fn end(&mut self) -> Result<()> {
+    fn check_end(&mut self) -> Result<()> {
         if let Some(cold) = self.in_cold_storage(self.next.unwrap_or(0), LogIndex::MAX) {
             let (from, through) = (self.next.unwrap_or(0), cold.through);
             let why = format!(

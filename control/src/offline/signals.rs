@@ -16,6 +16,7 @@ use events::ids::LogIndex;
 use events::keyring::Keyring;
 use events::time::Timestamp;
 use file::{EntryRange, NotedEntry, NotesFile, Origin, Owner};
+use nodes_storage::SIGNALS_FOLDER;
 use projector::scenario::{Note, Scenario, ScenarioSet};
 use projector::signal::SignalKind;
 use sha2::{Digest, Sha256};
@@ -25,8 +26,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
 
-/// The directory in a node's data directory.
-const FOLDER: &str = "signals";
 /// Release 0.1.1 kept projector state here.
 const STATE_FOLDER: &str = "state";
 /// The maximum number of notes per file. They stay in memory until the file is written.
@@ -66,7 +65,7 @@ impl SignalStore {
         let dir = match folder {
             Some(folder) => folder.to_owned(),
             None if log_bytes < LOG_BYTES_MIN => return Ok(None),
-            None => data.join(FOLDER),
+            None => data.join(SIGNALS_FOLDER),
         };
         let keys = keyring.segment_keys().context("the segment keys in the keyring")?;
         Ok(Some(SignalStore { data: data.to_owned(), dir, owner: Owner { cluster: keyring.cluster, keys } }))
@@ -169,13 +168,13 @@ impl SignalStore {
     }
 
     fn files(&self) -> BTreeSet<PathBuf> {
-        let is_notes = |path: &PathBuf| path.extension().is_some_and(|ending| ending == FOLDER);
+        let is_notes = |path: &PathBuf| path.extension().is_some_and(|ending| ending == SIGNALS_FOLDER);
         let entries = std::fs::read_dir(&self.dir).into_iter().flatten();
         entries.filter_map(|entry| Some(entry.ok()?.path())).filter(is_notes).collect()
     }
 
     fn path(&self, first: LogIndex) -> PathBuf {
-        self.dir.join(format!("{first:020}.{FOLDER}"))
+        self.dir.join(format!("{first:020}.{SIGNALS_FOLDER}"))
     }
 
     /// Deletes the files from this entry on, so that they are rebuilt.

@@ -1,7 +1,7 @@
 //! Finds the writes in a replaced history that the current history does not have.
 
 use super::affected::{devices_by_event, in_words};
-use super::{Moment, Replay, entries_end, open_log, open_near, refusal};
+use super::{Moment, Replay, Span, entries_end, horizon_of, open_log, open_near, refusal};
 use anyhow::Result;
 use events::batch::access;
 use events::ids::{DeviceId, LogIndex};
@@ -124,8 +124,10 @@ pub fn last_shared_entry(one: &[PathBuf], other: &[PathBuf], keyring: &Keyring) 
     let (own_end, other_end) = (end(one)?, end(other)?);
     let mut low = own_end.min(other_end);
     let (mut high, mut step) = (low + 1, 1);
+    let first_kept =
+        [one, other].into_iter().filter_map(horizon_of).map(|it| it.index + 1).max().unwrap_or(0);
     while low > 0 && !is_shared(low)? {
-        (low, high, step) = (low.saturating_sub(step), low, 2 * step);
+        (low, high, step) = (low.saturating_sub(step).max(first_kept.min(low - 1)), low, 2 * step);
     }
     while high - low > 1 {
         let middle = low.midpoint(high);
@@ -154,7 +156,8 @@ fn last_index(dir: &Path, keyring: &Keyring) -> Result<LogIndex> {
 }
 
 fn entry_at(dirs: &[PathBuf], keyring: &Keyring, index: LogIndex) -> Result<LogEntry> {
-    let mut logs = open_near(dirs, keyring, Moment::Index(index))?;
+    let mut logs =
+        open_near(dirs, keyring, Span { since: Moment::Index(index), until: Moment::Index(index) })?;
     while let Some(held) = logs.next_entry()? {
         if held.entry.at.index == index {
             return Ok(held.entry);

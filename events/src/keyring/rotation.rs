@@ -153,6 +153,15 @@ impl Keyring {
         Ok(id)
     }
 
+    /// Removes a former segment key. The caller must have checked that all history under it has expired.
+    pub fn retire_expired_segment_key(&mut self, id: u32) -> Result<(), RotationError> {
+        match self.retire(KeyList::Segment, id) {
+            Err(RotationError::History(_)) => self.segment_keys.retain(|key| key.id != id),
+            other => other?,
+        }
+        Ok(())
+    }
+
     /// Removes a key.
     pub fn retire(&mut self, list: KeyList, id: u32) -> Result<(), RotationError> {
         let (numbers, staged) = self.key_numbers(list);

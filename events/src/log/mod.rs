@@ -27,6 +27,7 @@ pub mod compact_range;
 pub mod frame;
 pub mod hard_state;
 mod header;
+pub mod horizon;
 pub mod keys;
 pub mod leaf;
 pub mod merkle;

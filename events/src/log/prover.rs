@@ -37,6 +37,8 @@ pub enum ProverError {
     TooShort { got: u64, size: u64 },
     #[error("these entries are not those that the checkpoint covers: their root hash differs")]
     OtherRoot,
+    #[error(transparent)]
+    Expired(#[from] super::horizon::Expired),
 }
 
 /// An item's bytes, and its path to the batch's root.

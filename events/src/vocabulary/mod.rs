@@ -28,6 +28,7 @@ pub mod policy;
 pub mod provisioning;
 pub mod rejection;
 pub mod request;
+pub mod retention;
 pub mod rollout;
 pub mod scenario;
 pub mod session;
@@ -71,6 +72,7 @@ pub use policy::{
 pub use provisioning::{DeviceProvisioned, LotCreated, SecretsRewrapped, StationCertified, StationRevoked};
 pub use rejection::{RejectionSummary, TamperReported};
 pub use request::{RequestKeyed, WriteConditioned, WriteKeyed, WriteSubject};
+pub use retention::{CustomerErased, DeviceRetired, HorizonAdvanced, RetentionChanged, SegmentBoundary};
 pub use rollout::{DeviceGroupChanged, UpdatePlanned, UpdatePushed, UpdateReported, UpdateRetried};
 pub use scenario::{AllowanceEnded, ScenariosAdopted, SubjectAllowed};
 pub use session::SessionResumed;
@@ -281,6 +283,11 @@ vocabulary! {
     161 => KeyringChanged since 13,
     162 => TrustBundlePublished since 13,
     163 => BundleVersionSeen since 13,
+    164 => RetentionChanged since 13,
+    165 => SegmentBoundary since 13,
+    166 => HorizonAdvanced since 13,
+    167 => DeviceRetired since 13,
+    168 => CustomerErased since 13,
     old:
 }
 

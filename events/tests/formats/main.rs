@@ -12,6 +12,7 @@ mod hardware_key_vectors;
 mod hpke_cross;
 mod key_samples;
 mod protocol_document;
+mod retention_samples;
 mod samples;
 mod trust_bundle;
 mod update_vectors;

@@ -457,7 +457,7 @@ pub fn samples() -> Vec<Event> {
     .into_iter()
     .chain(subscriptions())
     .chain(crate::billing_samples::samples())
-    .chain(crate::key_samples::samples(device()))
+    .chain([crate::key_samples::samples(device()), crate::retention_samples::samples(device())].concat())
     .collect()
 }
 

@@ -37,6 +37,7 @@ mod pages;
 mod reaction;
 mod refusal;
 mod regions;
+mod retention;
 pub mod roles;
 mod sales;
 mod scenarios;
@@ -69,6 +70,7 @@ pub use pages::*;
 pub use reaction::*;
 pub use refusal::*;
 pub use regions::*;
+pub use retention::*;
 pub use sales::*;
 pub use scenarios::*;
 pub use search::*;
@@ -175,6 +177,12 @@ pub struct Status {
     /// Null if `[retention]` is not configured. Older nodes omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive: Option<ArchiveView>,
+    /// The last horizon for which this node has finished deleting since it started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deleted_through: Option<LogIndex>,
+    /// The last entry that has not expired, and that this node has never received.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_missing_entry: Option<LogIndex>,
     /// Older nodes omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub distance: Option<DistanceView>,

@@ -108,10 +108,7 @@ pub struct ApiDeps {
     pub measures: Arc<Measures>,
     /// Counters of other components, by name.
     pub more_counters: Arc<dyn Fn() -> BTreeMap<String, u64> + Send + Sync>,
-    /// The number of historical entries that are missing from this node's log.
-    pub missing_history: watch::Receiver<u64>,
-    /// The number of fetched historical entries that are not yet verified against a signed checkpoint.
-    pub unproven_history: watch::Receiver<u64>,
+    pub gaps: Arc<nodes_storage::gaps::GapTracker>,
     /// Webhook delivery statistics.
     pub webhooks: WebhookReadings,
     /// Signs checkpoints of the log.

@@ -1,12 +1,12 @@
 //! The route table: each route's required permission, its limits, and its entry in the OpenAPI document.
 
-use super::admin::{cluster, heartbeat_interval, members, takeover, trust};
+use super::admin::{cluster, heartbeat_interval, members, retention, takeover, trust};
 use super::auth::access::Requirement;
 use super::auth::{access, audit, logins};
 use super::authorizer::{feed, keys, presence, usage};
 use super::billing::{creation, details, devices, ledger, plans};
 use super::detection::{flags, report, scenarios};
-use super::devices::{device_history, factory, hardware_keys, import, naming, reads, search, theft};
+use super::devices::{device_history, factory, hardware_keys, import, naming, reads, removal, search, theft};
 use super::enforcement::{bans, breaker, cases, commands, held_steps, policies};
 use super::http::limits::{Bounds, bound};
 use super::http::refusal::Refused;
@@ -141,7 +141,14 @@ fn plain_groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
         (
             Right::Read,
             Bounds::Small,
-            group![audit::list, logins::list, logins::access, trust::status, trust::outdated],
+            group![
+                audit::list,
+                logins::list,
+                logins::access,
+                trust::status,
+                trust::outdated,
+                retention::status
+            ],
         ),
         // A command that reduces a device's service also requires `Right::Operate`.
         (
@@ -187,6 +194,7 @@ fn plain_groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
             group![
                 commands::order_many,
                 hardware_keys::change_bindings,
+                removal::retire,
                 theft::mark_found,
                 breaker::reset_breaker,
                 breaker::trip_breaker,
@@ -254,6 +262,9 @@ fn plain_groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
                 cluster::keys,
                 heartbeat_interval::set,
                 trust::publish,
+                retention::change,
+                retention::segment_key,
+                removal::erase,
                 keys::rotate,
                 logins::revoke,
                 logins::restore,

@@ -92,7 +92,7 @@ fn terminal(
 ) -> Result<Visitor, LoginRefusal> {
     projector.read(|fold| {
         let record = fold.slot_of(&device).and_then(|slot| fold.device(slot));
-        if record.is_none_or(|record| *record.nats_key() != key) {
+        if record.is_none_or(|record| *record.nats_key() != key || record.public_key().is_empty()) {
             return Err(LoginRefusal::Unknown);
         }
         if fold.is_banned_at_gate(&device.to_string()) { Err(LoginRefusal::Banned) } else { Ok(()) }

@@ -227,6 +227,8 @@ impl Checker<'_> {
         self.within("limits.activations_parallel", limits.activations_parallel as u64, 1, 256)?;
         self.within("limits.disk_reserve_bytes", limits.disk_reserve_bytes, 0, 1 << 50)?;
         self.within("limits.checkpoint_ms", limits.checkpoint_ms, 0, 86_400_000)?;
+        self.within("limits.history_age_min_ms", limits.history_age_min_ms, 1_000, 3_155_760_000_000)?;
+        self.within("limits.expiry_delay_ms", limits.expiry_delay_ms, 0, 31_557_600_000)?;
         if let Some(logins) = limits.logins_per_second {
             self.within("limits.logins_per_second", logins.into(), 1, 1_000_000)?;
         }

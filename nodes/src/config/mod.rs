@@ -239,6 +239,12 @@ pub struct Limits {
     /// How often the leader signs a checkpoint, in milliseconds; 0 disables checkpoints.
     #[serde(deserialize_with = "span::millis")]
     pub checkpoint_ms: u64,
+    /// The shortest maximum age of history that the API accepts, in milliseconds.
+    #[serde(deserialize_with = "span::millis")]
+    pub history_age_min_ms: u64,
+    /// How long a shorter maximum age waits before it takes effect, in milliseconds.
+    #[serde(deserialize_with = "span::millis")]
+    pub expiry_delay_ms: u64,
     /// Makes rejections name the check that failed. This helps when developing an agent, and must not be used where
     /// attacks are possible.
     pub danger_explain_refusals: bool,
@@ -261,6 +267,8 @@ impl Default for Limits {
             activations_parallel: 2,
             disk_reserve_bytes: 268_435_456,
             checkpoint_ms: 300_000,
+            history_age_min_ms: 2_592_000_000,
+            expiry_delay_ms: 259_200_000,
             danger_explain_refusals: false,
             danger_disable_fencing: false,
             adopt_shipped: false,

@@ -98,7 +98,8 @@ impl<'a> SnapshotUpkeep<'a> {
     /// Creates a replay snapshot that is never thinned, at the last batch that satisfies `is_early`.
     pub fn pin(&mut self, is_early: impl Fn(LogIndex, Timestamp) -> bool) -> Result<(), HistoryError> {
         let mut fold = self.fold_from(self.log.start(&is_early, 0)?);
-        if let Some(last) = fold.tree.size().checked_sub(1) {
+        let expired = self.log.horizon().map(|horizon| horizon.index);
+        if let Some(last) = fold.tree.size().checked_sub(1).filter(|last| Some(*last) > expired) {
             fold.leaf = Some(leaf_of(&self.log.first_of(last..=last, None)?.0)?);
         }
         // Entries without a batch are applied only together with the next batch.
@@ -121,8 +122,11 @@ impl<'a> SnapshotUpkeep<'a> {
         through: LogIndex,
         known: Option<Spacing>,
     ) -> Result<(), HistoryError> {
-        let is_early = |index, _| previous.is_some_and(|previous| index <= previous.name.index);
-        let (mut fold, end) = (self.fold_from(self.log.start(is_early, through)?), self.through);
+        let start = match previous {
+            Some(previous) => self.log.start(|index, _| index <= previous.name.index, through)?,
+            None => self.log.beginning()?,
+        };
+        let (mut fold, end) = (self.fold_from(start), self.through);
         let (mut last, mut size) = (fold.position(), previous.map_or(0, |previous| previous.bytes));
         let mut measure_at = last.doubled().max(Position::FIRST);
         self.read(fold.tree.size(), through, |entry| {
@@ -207,7 +211,7 @@ impl SnapshotReplay<'_> {
     }
 }
 
-fn leaf_of(entry: &LogEntry) -> Result<TreeHash, ApplyError> {
+pub(super) fn leaf_of(entry: &LogEntry) -> Result<TreeHash, ApplyError> {
     let index = entry.at.index;
     entry_leaf_hash(entry.at.term, &entry.body).map_err(|source| ApplyError::Entry { index, source })
 }

@@ -103,7 +103,7 @@ impl IngressContext {
     }
 
     fn activation(&self, device: &DeviceId, payload: &[u8]) -> Explanation {
-        let wrapped = self.projector.read(|fold| Some(fold.device(fold.slot_of(device)?)?.pre_shared_key()));
+        let wrapped = self.projector.read(|fold| fold.device(fold.slot_of(device)?)?.pre_shared_key());
         let secret = wrapped.map(|wrapped| self.pre_shared_key(device, Some(&wrapped)));
         let Some(Ok(secret)) = secret else {
             return Explanation(19, "this node has no key for the device's secret".to_owned());

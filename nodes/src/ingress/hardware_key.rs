@@ -58,7 +58,7 @@ impl KeyCheck {
             })
         });
         let Some((device, bound, wrapped, is_news)) = known else { return Some(received) };
-        let Ok(pre_shared) = context.pre_shared_key(&device, Some(&wrapped)) else {
+        let Ok(pre_shared) = context.pre_shared_key(&device, wrapped.as_ref()) else {
             admitted.answers.extend(context.refuse_unjudged(received.refused(RejectionReason::Unavailable)));
             return None;
         };

@@ -83,7 +83,7 @@ impl Hellos {
                 interval_millis: view.interval_millis(),
                 service: view.service().notice(),
             };
-            Some((view.pre_shared_key(), status))
+            Some((view.pre_shared_key()?, status))
         });
         let (wrapped, status) = known.unzip();
         let key = self.context.pre_shared_key(device, wrapped.as_ref()).ok()?;

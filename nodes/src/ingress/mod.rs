@@ -173,6 +173,8 @@ impl From<&Limits> for IngressLimits {
             heartbeat_ms: _,
             danger_disable_fencing: _,
             checkpoint_ms: _,
+            history_age_min_ms: _,
+            expiry_delay_ms: _,
             adopt_shipped: _,
             disk_reserve_bytes: _,
         } = *limits;

@@ -282,7 +282,7 @@ impl Resumes {
         (head.offered.extensions() & READS_REFUSAL_PROOFS != 0).then_some(())?;
         let wrapped = self.context.projector.read(|fold| {
             let device = fold.device(fold.slot_of(&head.device)?)?;
-            (is_caught_up || head.from_epoch < device.next_epoch()).then(|| device.pre_shared_key())
+            (is_caught_up || head.from_epoch < device.next_epoch()).then(|| device.pre_shared_key())?
         });
         self.context.pre_shared_key(&head.device, wrapped.as_ref()).ok()
     }

@@ -98,7 +98,11 @@ impl CheckpointSigner {
     }
 
     fn sign_head(&self) -> Result<CheckpointSigned, SignCheckpointError> {
-        let Head { size, root } = self.projector.tree().head().ok_or(SignCheckpointError::TreeUnknown)?;
+        self.sign(self.projector.tree().head().ok_or(SignCheckpointError::TreeUnknown)?)
+    }
+
+    /// Signs a head of this node's log.
+    pub fn sign(&self, Head { size, root }: Head) -> Result<CheckpointSigned, SignCheckpointError> {
         let generation = self.projector.read(|fold| fold.generation());
         let checkpoint = Checkpoint { cluster: self.cluster, generation: Some(generation), size, root };
         // The log decides, so that the other members know about a key before they see its signature.

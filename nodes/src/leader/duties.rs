@@ -15,7 +15,9 @@ use crate::shared_projector::{EntryEffect, SharedProjector};
 use events::ids::{ClusterId, LogIndex, Slot};
 use events::keyring::rotation::KeyList;
 use events::limits::BATCH_EVENTS_MAX;
-use events::vocabulary::{ClusterCreated, Event, KeyringChanged, OperationOrdered, SourceBanned, Tick};
+use events::vocabulary::{
+    ClusterCreated, Event, KeyringChanged, OperationOrdered, SegmentBoundary, SourceBanned, Tick,
+};
 use projector::{Effect, Projector, WantBan, WantOperation};
 use std::sync::Arc;
 use std::time::Duration;
@@ -90,6 +92,9 @@ impl Duties {
                     }
                     founded = founded || self.found().await;
                     self.log_keyring().await;
+                    if self.projector.read(|state| state.retention().is_boundary_due(state.stamp())) {
+                        self.propose(vec![SegmentBoundary {}.into()]).await;
+                    }
                     let before = std::mem::replace(&mut applied, self.applied());
                     if before != applied {
                         quiet_since = now;

@@ -73,8 +73,7 @@ impl Rewrapper {
             while devices.len() < REWRAPPED_AT_ONCE && next < slot.saturating_add(LOOKED_AT) {
                 let Some(device) = fold.device(next) else { break };
                 next += 1;
-                let pre_shared_key = device.pre_shared_key();
-                if pre_shared_key.key < newest {
+                if let Some(pre_shared_key) = device.pre_shared_key().filter(|it| it.key < newest) {
                     devices.push((device.id(), pre_shared_key));
                 }
             }

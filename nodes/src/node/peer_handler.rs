@@ -56,6 +56,7 @@ pub struct PeerHandler {
     pub log: Arc<DurableLog>,
     /// For peers that repair their log.
     pub archive: Arc<NodeHistory>,
+    pub history_start: Arc<super::history_start::HistoryStartService>,
     pub webhook_cursors: Arc<Cursors>,
     pub authorizers: Arc<AuthorizerRegistry>,
     pub disk_space: watch::Receiver<DiskSpace>,
@@ -110,6 +111,7 @@ impl PeerHandler {
             PeerRequest::Status => PeerReply::Status(self.status()),
             PeerRequest::LogStatus => self.log_standing(),
             PeerRequest::LogRange { from } => log_range(self.archive.clone(), from).await,
+            PeerRequest::History(request) => self.history_start.clone().answer(request).await,
             PeerRequest::WebhookCursors(theirs) => {
                 self.webhook_cursors.learn(&theirs);
                 PeerReply::WebhookCursors(self.webhook_cursors.all())
@@ -280,6 +282,7 @@ fn speaks_for(request: &PeerRequest) -> Option<NodeId> {
         | PeerRequest::Disks(_)
         | PeerRequest::Authorizers(_)
         | PeerRequest::Announce(_)
+        | PeerRequest::History(_)
         | PeerRequest::DiskSpace => None,
     }
 }

@@ -10,13 +10,16 @@ use crate::config::NodeConfig;
 use crate::feed::KeptChanges;
 use crate::raft::MusterRaft;
 use crate::shared_projector::SharedProjector;
+use events::ids::LogIndex;
 use nodes_common::shared_keyring::SharedKeyring;
 use nodes_storage::snapshot_file::{SnapshotFiles, SnapshotOptions};
 use openraft::async_runtime::watch::WatchReceiver;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The folder's name within the data directory.
 const FOLDER: &str = "changes";
+const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 pub(super) struct RecentChanges {
     files: SnapshotFiles,
@@ -59,11 +62,19 @@ impl RecentChanges {
 
     /// Blocks on disk I/O.
     fn keep(&self) {
+        let horizon = self.horizon().inspect(|horizon| self.projector.feed().expire(*horizon));
         let kept = self.projector.feed().kept();
-        let written = serde_json::to_vec(&kept).map(|state| self.files.save(kept.through, b"", &state));
+        let written = serde_json::to_vec(&kept).map(|state| {
+            self.files.save(kept.through, b"", &state)?;
+            horizon.map_or(Ok(()), |_| self.files.remove_before(kept.through))
+        });
         if let Ok(Err(error)) = written {
             tracing::warn!(%error, "cannot save the recent changes for the next startup");
         }
+    }
+
+    fn horizon(&self) -> Option<LogIndex> {
+        self.projector.read(|state| Some(state.retention().horizon.as_ref()?.index))
     }
 
     pub async fn keep_now(self: &Arc<Self>) {
@@ -71,12 +82,17 @@ impl RecentChanges {
         let _ = tokio::task::spawn_blocking(move || own.keep()).await;
     }
 
-    /// Saves the changes after each snapshot, since the next start resumes from there. Never returns.
+    /// Saves the changes after each snapshot, since the next start resumes from there, and after each expiry. Never returns.
     pub async fn run(self: Arc<Self>, raft: MusterRaft) {
         let mut metrics = raft.data_metrics();
-        let mut last = metrics.borrow_watched().snapshot;
-        while metrics.changed().await.is_ok() {
-            let newest = metrics.borrow_watched().snapshot;
+        let (mut last, mut ticks) =
+            ((metrics.borrow_watched().snapshot, None), tokio::time::interval(CHECK_EVERY));
+        loop {
+            let horizon = tokio::select! {
+                _ = ticks.tick() => self.horizon(),
+                Ok(()) = metrics.changed() => last.1,
+            };
+            let newest = (metrics.borrow_watched().snapshot, horizon);
             if newest != last {
                 last = newest;
                 self.keep_now().await;

@@ -262,6 +262,7 @@ impl PeerService for RepairService {
                 | PeerRequest::Disks(_)
                 | PeerRequest::Authorizers(_)
                 | PeerRequest::Announce(_)
+                | PeerRequest::History(_)
                 | PeerRequest::DiskSpace => takes_no_part(),
                 PeerRequest::LogStatus => self.standing.map_or_else(takes_no_part, PeerReply::LogStatus),
             }

@@ -10,15 +10,46 @@ use super::ranges::fetch;
 use crate::config::NodeConfig;
 use crate::peers::{PeerAddress, PeerTransport};
 use crate::raft::machine::Machine;
+use crate::raft::snapshot::{Snapshot, of_state};
 use nodes_common::entropy::Entropy;
 use nodes_storage::SNAPSHOT_FOLDER;
 use nodes_storage::error::StorageError;
 use nodes_storage::gaps::GapTracker;
 use nodes_storage::log::DurableLog;
 use nodes_storage::node_history::NodeHistory;
+use nodes_storage::replay_snapshots::ReplaySnapshots;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
+
+/// Rebuilds the state from the horizon, if Raft's snapshots are lost and the entries before it have expired.
+pub(super) async fn from_horizon(
+    mut machine: Machine,
+    (history, points): (Arc<NodeHistory>, &ReplaySnapshots),
+    transport: &dyn PeerTransport,
+    peers: &[PeerAddress],
+) -> Result<Machine, NodeError> {
+    let Some(horizon) =
+        machine.below_floor().and_then(|next| points.horizons().current().filter(|it| next <= it.index))
+    else {
+        return Ok(machine);
+    };
+    let state = super::history_start::horizon_state(points, transport, peers, &horizon).await.ok_or_else(|| {
+        NodeError::Recovery(format!(
+            "no snapshot is usable, {}, and no reachable node has an intact copy of that horizon. Start this node \
+             when a peer is reachable, or replace it",
+            horizon.expired()
+        ))
+    })?;
+    let rebuild = move || {
+        machine.skip_to(&Snapshot::of(of_state(
+            &horizon.membership,
+            (horizon.position(), horizon.tree(), state),
+        )?)?)?;
+        machine.reach_floor(&history).map(|()| machine)
+    };
+    blocking(move || rebuild().map_err(|error| NodeError::Recovery(error.to_string()))).await
+}
 
 /// Brings the state to the purge floor with committed entries of peers. If no reachable peer has the next one, the
 /// state stays below.

@@ -95,7 +95,7 @@ impl ReplaySnapshotKeeper {
         let (end_of_state, Some(tree)) = split_frontier(&tail) else { return Ok(()) };
         let (entry, place) = match log.first_of(index..=index, None) {
             // The snapshot came from the leader, and its entries are still being fetched.
-            Err(HistoryError::Incomplete { .. }) => return Ok(()),
+            Err(HistoryError::Incomplete { .. } | HistoryError::Expired(_)) => return Ok(()),
             first => first?,
         };
         let Some(stamp) = entry.stamp() else { return Ok(()) };

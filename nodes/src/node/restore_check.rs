@@ -75,7 +75,9 @@ pub fn configured_membership(config: &NodeConfig) -> Result<NewMembership, NodeE
     let nodes = PeerNode::configured(config);
     let membership = Membership::new(vec![nodes.keys().copied().collect()], nodes);
     let membership = membership.map_err(|error| NodeError::Failed(error.to_string()))?;
-    encode_membership(&membership).map(NewMembership).map_err(NodeError::io)
+    encode_membership(&membership)
+        .map(|body| NewMembership { body, snapshot_of: crate::raft::snapshot::of_state })
+        .map_err(NodeError::io)
 }
 
 /// Asks the members of one cluster. A fenced leader does not count, unless the restored node would join it.

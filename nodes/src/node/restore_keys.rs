@@ -34,7 +34,10 @@ pub fn missing_keys(plan: &RestorePlan<'_>, keyring: &Keyring) -> Result<Missing
     let used = state.freeze().wrapped_under();
     let devices = (0..).map_while(|slot| state.device(slot));
     Ok(MissingKeys {
-        devices: devices.filter(|it| !device.contains(&it.pre_shared_key().key)).map(|it| it.id()).collect(),
+        devices: devices
+            .filter(|it| it.pre_shared_key().is_some_and(|secret| !device.contains(&secret.key)))
+            .map(|it| it.id())
+            .collect(),
         device: used.device.into_iter().filter(|(key, _)| !device.contains(key)).collect(),
         session: used.speaking.into_iter().filter(|(key, _)| !session.contains(key)).collect(),
     })
@@ -54,7 +57,10 @@ fn restored_state(plan: &RestorePlan<'_>) -> Result<Projector, Box<dyn std::erro
     let stored = plan.snapshot()?.filter(|stored| snapshot::other_level(&stored.state).is_none());
     let (from, mut state) = match stored {
         Some(stored) => (stored.index + 1, snapshot::read(&Snapshot::of(stored)?)?.0),
-        None => (0, Projector::new()),
+        None => match plan.initial_state()? {
+            Some((at, _, state)) => (at.index + 1, Projector::from_snapshot(&state)?),
+            None => (0, Projector::new()),
+        },
     };
     for entry in plan.entries(from) {
         apply(&mut state, &entry?)?;

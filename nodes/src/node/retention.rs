@@ -67,12 +67,13 @@ impl RetentionTask {
         })
     }
 
-    pub(super) async fn run(self) {
+    pub(super) async fn run(self, archive_lock: Arc<tokio::sync::Mutex<()>>) {
         let mut due = tokio::time::interval(Duration::from_secs(self.config.check_seconds));
         due.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut report = ArchiveView::default();
         for looks in 0_u64.. {
             due.tick().await;
+            let _without_expiry = archive_lock.lock().await;
             let mut waiting_segments = 0;
             let failure = self.look(&mut waiting_segments).await.err();
             if looks % LOOKS_PER_CHECK == 0 || report.failure.is_some() || report.mixed.is_some() {

@@ -185,8 +185,7 @@ impl Node {
                     all.extend(at_gate.iter().flat_map(|gate| gate.by_name()));
                     all
                 }),
-                missing_history: core.gaps().missing(),
-                unproven_history: core.gaps().unproven(),
+                gaps: core.gaps().clone(),
                 webhooks: core.webhook_readings().clone(),
                 checkpoint_signer: core.checkpoint_signer().clone(),
                 history: core.history().clone(),

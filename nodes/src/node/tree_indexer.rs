@@ -34,6 +34,7 @@ pub(super) struct TreeIndexer {
     pub entropy: Arc<dyn Entropy>,
     /// While this is above 0, fetched entries are unverified, so they are not indexed.
     pub unproven: watch::Receiver<u64>,
+    pub gaps: Arc<nodes_storage::gaps::GapTracker>,
     pub disk_space: watch::Receiver<DiskSpace>,
 }
 
@@ -46,6 +47,7 @@ struct Progress {
     stuck: Option<((LogIndex, LogIndex), Instant)>,
     /// The index is rebuilt only once, since rebuilding does not help if the log itself is wrong.
     was_cleared: bool,
+    was_unproven: bool,
 }
 
 impl TreeIndexer {
@@ -100,8 +102,13 @@ impl TreeIndexer {
         )?;
         if let Some((tree, generation)) = applied {
             writer.follow(tree, generation);
+            if *self.unproven.borrow() == 0 && self.gaps.unavailable().is_some() {
+                writer.resume_at(self.gaps.start(), generation);
+            }
         }
-        let is_resting = progress.stuck.is_some_and(|(_, tried)| tried.elapsed() < HOLES_AGAIN_AFTER);
+        let is_unproven = *self.unproven.borrow() > 0;
+        let is_resting = std::mem::replace(&mut progress.was_unproven, is_unproven) == is_unproven
+            && progress.stuck.is_some_and(|(_, tried)| tried.elapsed() < HOLES_AGAIN_AFTER);
         if let Some(hole) = writer.first_hole().filter(|_| !is_resting) {
             writer.fill_holes(&mut source(), &mut goes_on)?;
             if writer.first_hole().is_none() {

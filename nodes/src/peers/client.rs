@@ -41,9 +41,10 @@ impl Lane {
         match request {
             PeerRequest::Append(append) if append.entries.is_empty() => Lane::Small,
             PeerRequest::Append(_) | PeerRequest::Forward(_) => Lane::Log,
-            PeerRequest::Snapshot(_) | PeerRequest::LogRange { .. } | PeerRequest::Authorizers(_) => {
-                Lane::Bulk
-            }
+            PeerRequest::Snapshot(_)
+            | PeerRequest::LogRange { .. }
+            | PeerRequest::Authorizers(_)
+            | PeerRequest::History(_) => Lane::Bulk,
             PeerRequest::Vote(_)
             | PeerRequest::PreVote(_)
             | PeerRequest::TransferLeader(_)

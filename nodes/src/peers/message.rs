@@ -9,6 +9,7 @@ use crate::shared_projector::LevelDigest;
 use bytes::Bytes;
 use events::ids::{LogIndex, NodeId};
 use events::limits::{BATCH_BYTES_MAX, FRAME_BYTES_MAX};
+use events::log::horizon::Horizon;
 use events::log::record::{EntryBody, LogPosition};
 use events::time::Timestamp;
 use nodes_storage::view::LogEntry;
@@ -71,6 +72,8 @@ pub enum PeerRequest {
     /// The sender's history. The sender may belong to another cluster with the same ID. Older versions do not support this
     /// request.
     Announce(Announcement),
+    /// Older versions do not support this request.
+    History(HistoryRequest),
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -104,6 +107,45 @@ pub enum PeerReply {
     AuthorizersMerged,
     /// The receiver has stored the sender's statements.
     Announce(Announcement),
+    /// Unsigned. `None` while the member is still computing it.
+    PreparedHorizon(Option<Box<Horizon>>),
+    HistoryStart(Option<HistoryStart>),
+    StatePiece {
+        total: u64,
+        data: Bytes,
+    },
+}
+
+/// Requests about the beginning of a member's history.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub enum HistoryRequest {
+    /// Asks the member to compute this horizon from its own log, and to store its snapshot.
+    PrepareHorizon {
+        index: LogIndex,
+        stamp: Timestamp,
+    },
+    /// Asks where the member's history continues, if this entry is in cold storage or was never available to it.
+    Start {
+        from: LogIndex,
+    },
+    StatePiece {
+        of: PastState,
+        offset: u64,
+    },
+}
+
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub enum PastState {
+    Horizon(LogIndex),
+    ReplaySnapshot(LogIndex),
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct HistoryStart {
+    /// The encoded Merkle frontier of all earlier entries.
+    pub frontier: Vec<u8>,
+    /// The file name and the encoded binding of the first replay snapshot after it.
+    pub replay_snapshot: Option<(String, Vec<u8>)>,
 }
 
 /// The report that two members exchange to detect that one restarted from an older copy of its disk.

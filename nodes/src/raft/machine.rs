@@ -111,6 +111,14 @@ impl Machine {
         Ok(())
     }
 
+    /// Continues from this snapshot, because the entries before it have expired.
+    pub fn skip_to(&mut self, snapshot: &Snapshot) -> Result<(), io::Error> {
+        let (state, frontier) = snapshot::read(snapshot)?;
+        self.stand_at(snapshot, state, frontier);
+        self.grown.lost_one();
+        Ok(())
+    }
+
     /// The next entry needed to reach the purge floor, or `None` if the machine is at or above it.
     #[must_use]
     pub fn below_floor(&self) -> Option<LogIndex> {

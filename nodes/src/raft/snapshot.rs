@@ -1,12 +1,13 @@
 //! Stores and reads the state machine's snapshots.
 
 use super::snapshot_bytes::SnapshotBytes;
-use crate::applied_tree::split_frontier;
+use crate::applied_tree::{split_frontier, with_frontier};
 use crate::raft_format;
-use crate::raft_types::SnapshotMeta;
+use crate::raft_types::{SnapshotMeta, StoredMembership, log_id};
 use bytes::Bytes;
 use events::ids::LogIndex;
 use events::log::merkle::Frontier;
+use events::log::record::LogPosition;
 use nodes_storage::snapshot_cores::on_all_cores;
 use nodes_storage::snapshot_file::{SnapshotFiles, StoredSnapshot};
 use projector::{Projector, SNAPSHOT_LEVEL_BYTES, SNAPSHOT_LEVELS, snapshot_level};
@@ -51,6 +52,19 @@ pub fn read(snapshot: &Snapshot) -> Result<(Projector, Option<Frontier>), io::Er
         return Err(io::Error::other(why));
     }
     Ok((fold, frontier))
+}
+
+/// A Raft snapshot of a past state. `membership` may be newer than the state, since the log's own entries supersede it.
+pub fn of_state(
+    membership: &[u8],
+    (at, tree, state): (LogPosition, Frontier, Vec<u8>),
+) -> io::Result<StoredSnapshot> {
+    let last_log_id = Some(log_id(at.term, at.index));
+    let last_membership =
+        StoredMembership::new(last_log_id, super::log_store::decode_membership(membership)?);
+    let meta =
+        raft_format::to_bytes(&SnapshotMeta { last_log_id, last_membership }).map_err(io::Error::other)?;
+    Ok(StoredSnapshot { index: at.index, meta, state: with_frontier(state, Some(&tree)) })
 }
 
 /// Returns a snapshot's feature level, read from its first bytes, if this program does not support it. Such a state was

@@ -60,6 +60,8 @@ pub struct Measures {
     pub archive_failures: Counter,
     /// The result of the last archive check; `None` without retention.
     pub archive: Mutex<Option<ArchiveView>>,
+    /// The last horizon whose files this process has deleted.
+    pub deleted_through: Mutex<Option<events::ids::LogIndex>>,
     /// None if no backup of this node was recorded.
     pub backup_age_seconds: Mutex<Option<u64>>,
     /// The generation of the last new ticket that another cluster issued, and when a terminal presented it here.
@@ -125,6 +127,7 @@ impl Default for Measures {
             damaged_segments: Gauge::default(),
             archive_failures: Counter::default(),
             archive: Mutex::default(),
+            deleted_through: Mutex::default(),
             ticket_keys: Mutex::default(),
             backup_age_seconds: Mutex::default(),
             foreign_ticket: Mutex::default(),

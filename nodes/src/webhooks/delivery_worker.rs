@@ -105,7 +105,7 @@ impl DeliveryWorker {
     /// Delivers changes that the feed no longer retains (those below `from`, or some of them) by replaying the log. If
     /// the log cannot be read, the receiver gets a gap event instead.
     async fn deliver_from_log(&self, outbox: &mut Outbox, from: LogIndex) {
-        let (after, through) = (outbox.read(), from - 1);
+        let (after, mut through) = (outbox.read(), from - 1);
         match self.past_changes.between(after, through, READ_AT_ONCE).await {
             Ok(past) => {
                 for changed in &past {
@@ -116,6 +116,11 @@ impl DeliveryWorker {
                 }
             }
             Err(why) => {
+                // The changes after the horizon can still be delivered.
+                if let crate::history::HistoryError::Expired(expired) = why {
+                    through = through.min(expired.index);
+                }
+                let from = through + 1;
                 tracing::warn!(
                     webhook = self.hook.name,
                     after,

@@ -85,6 +85,27 @@ impl BackfillLocation {
         }
     }
 
+    #[must_use]
+    pub fn options(&self) -> &LogOptions {
+        &self.options
+    }
+
+    /// Starts a new segment, so that the last one can expire too. Returns false if the log is in use.
+    pub fn seal(&self, gaps: &GapTracker) -> Result<bool, StorageError> {
+        if !self
+            .names()
+            .unwrap_or_default()
+            .iter()
+            .any(|name| crate::segment_number_of(name.as_ref()).is_some())
+        {
+            return Ok(true);
+        }
+        if gaps.first().is_some() {
+            return Ok(false);
+        }
+        self.open(gaps).map(|_| true)
+    }
+
     fn holds(&self, index: LogIndex) -> Result<bool, StorageError> {
         Ok(self.first_entry_from(index)?.is_some_and(|held| held.entry.at.index == index))
     }

@@ -5,6 +5,8 @@
 //! remembered, since their entries may prove damaged or invalid until a signed checkpoint covers them (proven_tree.rs).
 //! These files affect only history: damaged ones are set aside and logged, and the node still starts. A scrub of the
 //! whole log rediscovers the gaps (scrub.rs).
+//!
+//! Gaps count only from the *start* on: the horizon, or the first entry that any peer can supply.
 
 use super::disk::Disk;
 use super::error::StorageError;
@@ -24,6 +26,7 @@ pub const BACKFILL_FOLDER: &str = "backfill";
 
 const FILE: &str = "gaps.json";
 const FILLED_FILE: &str = "filled.json";
+const SKIPPED_FILE: &str = "skipped.json";
 
 /// Entries that are missing; both ends are included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,6 +54,10 @@ struct Gaps {
     filled: Vec<Gap>,
     /// The Merkle tree of the entries verified against a signed checkpoint.
     proven: Frontier,
+    /// The Merkle tree of the expired entries.
+    expired: Frontier,
+    /// The first entry that no peer can supply, and the Merkle tree up to the last one.
+    skipped: Option<(LogIndex, Frontier)>,
 }
 
 /// Contiguous history whose last part is not verified yet.
@@ -69,9 +76,13 @@ impl GapTracker {
         let open = read(&*disk, &dir.join(FILE))?;
         let filled = read(&*disk, &dir.join(FILLED_FILE))?;
         let proven = proven_tree::read(&*disk, &dir)?;
-        let gaps = Gaps { open, filled, proven };
-        let (missing, unproven) =
-            (watch::Sender::new(count(&gaps.open)), watch::Sender::new(gaps.unproven()));
+        let horizon = dir.parent().and_then(|data| crate::horizon::read_record(&*disk, data).ok()?);
+        let skipped: Option<(LogIndex, Vec<u8>)> =
+            json_file::read(&*disk, &dir.join(SKIPPED_FILE)).ok().flatten();
+        let skipped = skipped.and_then(|(from, tree)| Some((from, Frontier::decode(&tree).ok()?)));
+        let gaps =
+            Gaps { open, filled, proven, expired: horizon.map(|it| it.tree()).unwrap_or_default(), skipped };
+        let (missing, unproven) = (watch::Sender::new(gaps.missing()), watch::Sender::new(gaps.unproven()));
         Ok(GapTracker { disk, dir, gaps: Mutex::new(gaps), missing, unproven })
     }
 
@@ -87,8 +98,11 @@ impl GapTracker {
     /// Records that a gap was filled. Blocks on disk I/O.
     pub fn close(&self, filled: Gap) -> Result<(), StorageError> {
         self.change(|gaps| {
-            gaps.open.retain(|gap| *gap != filled);
-            gaps.filled.push(filled);
+            // The part before the start stays on record, in case it is needed again.
+            let start = gaps.start().size();
+            let is_filled =
+                |gap: &mut Gap| gap.through == filled.through && gap.from.max(start) >= filled.from;
+            gaps.filled.extend(gaps.open.extract_if(.., is_filled).chain([filled]));
         })
     }
 
@@ -117,14 +131,65 @@ impl GapTracker {
     pub fn reopen(&self) -> Result<(), StorageError> {
         // Done first, since newly fetched entries must not count as verified.
         self.keep_proven(&mut self.gaps.lock(), Frontier::default())?;
-        self.change(|gaps| gaps.open.append(&mut gaps.filled))
+        self.change(|gaps| gaps.open.append(&mut gaps.filled))?;
+        if self.gaps.lock().skipped.is_some() {
+            crate::files::remove_if_there(&*self.disk, &self.dir.join(SKIPPED_FILE))?;
+            self.change_start(|gaps| gaps.skipped = None);
+        }
+        Ok(())
+    }
+
+    /// Stops fetching the entries from `from` to the end of `tree`, because no peer can supply them. The tree is verified
+    /// together with the entries after it. Blocks on disk I/O.
+    pub fn skip(&self, from: LogIndex, tree: Frontier) -> Result<(), StorageError> {
+        let from = self.unavailable().map_or(from, |(earlier, _)| earlier.min(from));
+        json_file::persist(&*self.disk, &self.dir.join(SKIPPED_FILE), &(from, tree.encode()))?;
+        self.change_start(|gaps| gaps.skipped = Some((from, tree)));
+        Ok(())
+    }
+
+    /// Stops fetching the entries of `tree`, which have expired.
+    pub fn expire(&self, tree: Frontier) {
+        if tree.size() > self.gaps.lock().expired.size() {
+            self.change_start(|gaps| gaps.expired = tree);
+        }
+    }
+
+    fn change_start(&self, change: impl FnOnce(&mut Gaps)) {
+        let mut gaps = self.gaps.lock();
+        change(&mut gaps);
+        self.missing.send_replace(gaps.missing());
+        self.unproven.send_replace(gaps.unproven());
+    }
+
+    /// The Merkle tree of the entries before the start.
+    #[must_use]
+    pub fn start(&self) -> Frontier {
+        self.gaps.lock().start().clone()
+    }
+
+    /// The first and the last entry that have not expired, and that no peer could supply.
+    #[must_use]
+    pub fn unavailable(&self) -> Option<(LogIndex, LogIndex)> {
+        let gaps = self.gaps.lock();
+        let (from, tree) = gaps.skipped.as_ref()?;
+        let recorded = gaps.open.iter().chain(&gaps.filled).filter(|gap| gap.from < tree.size());
+        let through = recorded.map(|gap| gap.through.min(tree.size() - 1)).max()?;
+        Some((gaps.expired.size().max(*from), through)).filter(|(from, through)| from <= through)
+    }
+
+    /// The last entry that this node lacks, and that has not expired.
+    #[must_use]
+    pub fn last_missing(&self) -> Option<LogIndex> {
+        let open = self.gaps.lock().wanted().map(|gap| gap.through).max();
+        open.or(self.unavailable().map(|(_, through)| through))
     }
 
     /// Records that this tree matches a signed checkpoint. Returns false if the history has a gap again. Blocks on disk
     /// I/O.
     pub fn prove(&self, tree: Frontier) -> Result<bool, StorageError> {
         let mut gaps = self.gaps.lock();
-        if !gaps.open.is_empty() {
+        if gaps.missing() > 0 {
             return Ok(false);
         }
         self.keep_proven(&mut gaps, tree)?;
@@ -145,15 +210,15 @@ impl GapTracker {
     pub fn to_prove(&self) -> Option<UnprovenHistory> {
         let gaps = self.gaps.lock();
         let through = gaps.filled.last().map(|last| last.through)?;
-        let from =
-            gaps.filled.iter().find(|gap| gap.through >= gaps.proven.size())?.from.max(gaps.proven.size());
-        gaps.open.is_empty().then(|| UnprovenHistory { from, through, proven: gaps.proven.clone() })
+        let proven = gaps.base().clone();
+        let from = gaps.filled.iter().find(|gap| gap.through >= proven.size())?.from.max(proven.size());
+        (gaps.missing() == 0).then_some(UnprovenHistory { from, through, proven })
     }
 
     /// The Merkle tree of the verified entries.
     #[must_use]
     pub fn proven(&self) -> Frontier {
-        self.gaps.lock().proven.clone()
+        self.gaps.lock().base().clone()
     }
 
     /// The first unverified entry.
@@ -186,14 +251,14 @@ impl GapTracker {
             persist(FILE, &changed.open)?;
         }
         *gaps = changed;
-        self.missing.send_replace(count(&gaps.open));
+        self.missing.send_replace(gaps.missing());
         self.unproven.send_replace(gaps.unproven());
         Ok(())
     }
 
     #[must_use]
     pub fn first(&self) -> Option<Gap> {
-        self.gaps.lock().open.first().copied()
+        self.gaps.lock().wanted().next()
     }
 
     /// Watches the number of missing entries.
@@ -210,10 +275,35 @@ impl GapTracker {
 }
 
 impl Gaps {
+    fn start(&self) -> &Frontier {
+        self.skipped
+            .as_ref()
+            .map(|(_, tree)| tree)
+            .filter(|tree| tree.size() > self.expired.size())
+            .unwrap_or(&self.expired)
+    }
+
+    /// The tree from which verification continues.
+    fn base(&self) -> &Frontier {
+        std::cmp::max_by_key(self.start(), &self.proven, |tree| tree.size())
+    }
+
+    fn wanted(&self) -> impl Iterator<Item = Gap> {
+        let start = self.start().size();
+        self.open
+            .iter()
+            .filter(move |gap| gap.through >= start)
+            .map(move |gap| Gap { from: gap.from.max(start), ..*gap })
+    }
+
+    fn missing(&self) -> u64 {
+        self.wanted().map(|gap| gap.through - gap.from + 1).sum()
+    }
+
     fn unproven(&self) -> u64 {
-        let filled = self.filled.iter().filter(|gap| gap.through >= self.proven.size());
-        let fetched: u64 = filled.map(|gap| gap.through + 1 - gap.from.max(self.proven.size())).sum();
-        count(&self.open) + fetched
+        let filled = self.filled.iter().filter(|gap| gap.through >= self.base().size());
+        let fetched: u64 = filled.map(|gap| gap.through + 1 - gap.from.max(self.base().size())).sum();
+        self.missing() + fetched
     }
 }
 
@@ -244,8 +334,4 @@ fn coalesced(mut gaps: Vec<Gap>) -> Vec<Gap> {
         touches
     });
     gaps
-}
-
-fn count(gaps: &[Gap]) -> u64 {
-    gaps.iter().map(|gap| gap.through - gap.from + 1).sum()
 }

@@ -21,10 +21,12 @@
 //!   old segments ────▶ retention/          copies them to the archive, and removes them if so configured
 //!   cluster backup ──▶ backup/             backs up a running node, and restores it
 //!   history queries ─▶ replay_snapshots.rs projector states at past entries, derived from the log
+//!   expiry ──────────▶ horizon.rs          the state from which history continues; retention/expiry.rs deletes the rest
 //! ```
 //!
 //! Written data is never overwritten: a segment only grows, a truncation starts a new one, a purge only raises the
-//! purge floor, and segments that retention removes remain unchanged in the archive. The formats are in `events::log`.
+//! purge floor, and segments that retention removes remain unchanged in the archive until they expire.
+//! The formats are in `events::log`.
 
 #![warn(clippy::print_stderr, reason = "it panics on a full disk")]
 
@@ -40,7 +42,9 @@ mod files;
 pub mod gaps;
 mod history;
 pub mod history_record;
+pub mod horizon;
 pub mod inspect;
+pub mod key_usage;
 pub mod log;
 pub mod log_reader;
 pub mod node_history;
@@ -80,3 +84,5 @@ pub const LOG_FOLDER: &str = "log";
 pub const CURSORS_FILE: &str = "webhooks.json";
 /// The snapshots' folder within the data directory.
 pub const SNAPSHOT_FOLDER: &str = "snapshots";
+/// The folder within the data directory in which back-tests cache signals.
+pub const SIGNALS_FOLDER: &str = "signals";

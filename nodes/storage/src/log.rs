@@ -28,6 +28,7 @@ use std::io::ErrorKind;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Sender, channel};
 use std::thread::JoinHandle;
 
@@ -53,6 +54,7 @@ pub struct LogOptions {
 pub struct DurableLog {
     view: Arc<RwLock<LogView>>,
     poison: Poison,
+    is_roll_requested: Arc<AtomicBool>,
     writer: Mutex<Option<WriterThread>>,
 }
 
@@ -119,6 +121,7 @@ impl DurableLog {
         lock: Box<dyn DiskLock>,
     ) -> Result<DurableLog, StorageError> {
         let (view, poison) = (Arc::new(RwLock::new(view)), Poison::default());
+        let is_roll_requested = segments.is_roll_requested.clone();
         let writer = Writer { segments, view: Arc::clone(&view), poison: poison.clone() };
         let (requests, queue) = channel();
         let thread = std::thread::Builder::new()
@@ -126,13 +129,18 @@ impl DurableLog {
             .spawn(move || writer.run(&queue))
             .map_err(StorageError::io("starting the writer of", Path::new("")))?;
         let writer = Mutex::new(Some(WriterThread { requests, thread, _lock: lock }));
-        Ok(DurableLog { view, poison, writer })
+        Ok(DurableLog { view, poison, is_roll_requested, writer })
     }
 
     /// The state of the log, including changes that are not durable yet.
     #[must_use]
     pub fn standing(&self) -> HardState {
         *self.view.read().standing()
+    }
+
+    /// Makes the next entry start a segment, whose header records the current purge floor.
+    pub fn roll(&self) {
+        self.is_roll_requested.store(true, Ordering::Relaxed);
     }
 
     /// Signals a storage failure.

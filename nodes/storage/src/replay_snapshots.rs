@@ -22,6 +22,7 @@ pub use spacing::{Position, Spacing};
 use super::disk::{Disk, DiskLock};
 use super::error::StorageError;
 use super::files::remove_if_there;
+use super::horizon::HorizonStore;
 use super::log_reader::EntryLocation;
 use super::retention::MANIFEST_FILE;
 use super::snapshot_cores::on_all_cores;
@@ -94,7 +95,7 @@ pub struct Binding {
 
 /// An open replay snapshot with an authenticated header.
 pub struct OpenPoint {
-    file: SnapshotOnDisk,
+    pub file: SnapshotOnDisk,
     pub binding: Binding,
 }
 
@@ -136,9 +137,33 @@ impl ReplaySnapshots {
         ReplaySnapshots { disk, entropy, options, archives }
     }
 
-    /// The points up to an entry, oldest first. A folder that cannot be listed has none.
+    /// The horizon in the same directories.
+    #[must_use]
+    pub fn horizons(&self) -> HorizonStore {
+        let SnapshotOptions { dir, cluster, keys, reserve_bytes, .. } = self.options.clone();
+        let dirs = [&dir]
+            .into_iter()
+            .chain(&self.archives)
+            .filter_map(|dir| dir.parent())
+            .map(Path::to_owned)
+            .collect();
+        HorizonStore { disk: self.disk.clone(), dirs, cluster, keys, reserve_bytes }
+    }
+
+    /// The points after the horizon and up to an entry, oldest first. A folder that cannot be listed has none.
     #[must_use]
     pub fn list(&self, through: LogIndex) -> Vec<PointFile> {
+        let (mut points, horizon) = (self.list_all(through), self.horizons().current().map(|it| it.index));
+        points.retain(|point| Some(point.name.index) > horizon);
+        points
+    }
+
+    /// Removes the points up to the horizon, pinned ones too.
+    pub fn expire(&self, horizon: LogIndex) -> Result<(), StorageError> {
+        self.list_all(horizon).iter().try_for_each(|point| self.remove(point))
+    }
+
+    fn list_all(&self, through: LogIndex) -> Vec<PointFile> {
         let mut points = Vec::new();
         for dir in std::iter::once(&self.options.dir).chain(&self.archives) {
             points.extend(self.disk.list(dir).unwrap_or_default().iter().filter_map(|file| {
@@ -302,24 +327,28 @@ impl ReplayStart {
 }
 
 impl Binding {
-    fn encode(&self) -> Vec<u8> {
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
         // Numbers and bytes always have an encoding.
         postcard::to_stdvec(&(self.leaf, self.tree.encode(), self.place)).unwrap_or_default()
     }
 
-    fn decode(bytes: &[u8]) -> Option<Self> {
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (leaf, tree, place): (_, Vec<u8>, _) = postcard::from_bytes(bytes).ok()?;
         Some(Binding { leaf, tree: Frontier::decode(&tree).ok().filter(|tree| tree.size() > 0)?, place })
     }
 }
 
 impl PointName {
-    fn file(self) -> String {
+    #[must_use]
+    pub fn file(self) -> String {
         let extension = if self.is_pinned { PINNED } else { THINNED };
         format!("{:020}-{}-{}.{extension}", self.index, self.stamp.as_millis(), self.position.0)
     }
 
-    fn parse(file: &str) -> Option<Self> {
+    #[must_use]
+    pub fn parse(file: &str) -> Option<Self> {
         let (numbers, extension) = file.split_once('.').filter(|(_, end)| [PINNED, THINNED].contains(end))?;
         let numbers = numbers.split('-').map(str::parse).collect::<Result<Vec<u64>, _>>().ok()?;
         let [index, stamp, position] = numbers[..] else { return None };

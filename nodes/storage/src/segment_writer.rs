@@ -1,8 +1,8 @@
 //! Writes the log: encrypts records into frames, and starts new segments.
 //!
 //! A new segment starts on open and on truncation (both start a new generation), when the current one is full,
-//! when the segment key changes, and after a jump to a purge floor past the last entry. It starts only after the
-//! previous one is completely durable. It receives frames only after its own header and name are durable and
+//! when the segment key changes, at a `SegmentBoundary`, and after a jump to a purge floor past the last entry.
+//! It starts only after the previous one is completely durable. It receives frames only after its own header and name are durable and
 //! newest_segment.rs has recorded it.
 
 use super::disk::Disk;
@@ -14,10 +14,12 @@ use bytes::Bytes;
 use events::log::frame::FramePosition;
 use events::log::hard_state::HardState;
 use events::log::keys::SALT_BYTES;
-use events::log::record::Record;
+use events::log::record::{EntryBody, Record};
 use events::log::segment::{HEADER_BYTES, SegmentHeader, SegmentIdentity};
+use events::vocabulary::SegmentBoundary;
 use nodes_common::entropy::Entropy;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// What every segment of this log shares.
 pub(crate) struct WriterOptions {
@@ -50,6 +52,8 @@ pub(crate) struct SegmentWriter {
     /// indices within a segment consecutive, so that missing frames between two entries can be recognized as entries by
     /// their count.
     jumped: bool,
+    /// Makes the next entry start a segment.
+    pub(crate) is_roll_requested: Arc<AtomicBool>,
 }
 
 impl SegmentWriter {
@@ -70,6 +74,7 @@ impl SegmentWriter {
             durable: HEADER_BYTES as u32,
             counter: 0,
             jumped: false,
+            is_roll_requested: Arc::default(),
         })
     }
 
@@ -77,9 +82,16 @@ impl SegmentWriter {
     pub(crate) fn push(&mut self, record: &Record<Bytes>) -> Result<FrameLocation, StorageError> {
         let is_full = u64::from(self.end()) >= self.options.log.segment_bytes_target;
         let has_old_key = self.key_id != self.options.log.keys.newest().id();
+        let is_boundary = match record {
+            Record::Entry { body: EntryBody::Batch(payload), .. } => {
+                self.is_roll_requested.swap(false, Ordering::Relaxed) || SegmentBoundary::is_in(payload)
+            }
+            _ => false,
+        };
         if matches!(record, Record::Truncation { .. }) {
             self.begin_next(self.current.cipher.identity().generation + 1)?;
-        } else if is_full || (self.jumped || has_old_key) && !matches!(record, Record::Closed) {
+        } else if is_full || is_boundary || (self.jumped || has_old_key) && !matches!(record, Record::Closed)
+        {
             self.begin_next(self.current.cipher.identity().generation)?;
         }
         let last = self.standing.last.map(|last| last.index);

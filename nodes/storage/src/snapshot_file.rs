@@ -165,6 +165,13 @@ impl SnapshotFiles {
         Ok(loaded)
     }
 
+    /// Removes the snapshots from before this entry, except the newest one.
+    pub fn remove_before(&self, index: LogIndex) -> Result<(), StorageError> {
+        let _saving = self.saving.lock();
+        let mut old = self.indices()?.into_iter().rev().skip(1).filter(|at| *at < index);
+        old.try_for_each(|at| remove_if_there(&*self.disk, &self.path(at, "snap")))
+    }
+
     /// Renames an intact snapshot of another level. It stays until there is one with the same or a higher index.
     pub fn set_aside_other_level(&self, index: LogIndex) -> Result<(), StorageError> {
         rename_durably(&*self.disk, &self.path(index, "snap"), &self.path(index, OTHER_LEVEL))

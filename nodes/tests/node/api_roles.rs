@@ -59,6 +59,9 @@ fn needed(method: &str, path: &str) -> Option<Right> {
         ("post", "/v2/licenses" | "/v2/license-imports" | "/v2/plans") => Right::License,
         ("post", path) if path.starts_with("/v2/licenses/{id}/") || path == "/v2/payments" => Right::License,
         ("post", "/v1/devices/{id}/confirm-owner") => Right::Assist,
+        ("get", "/v1/retention") => Right::Read,
+        ("post", "/v1/retirements") => Right::Operate,
+        ("get", "/v1/segment-keys/{id}") | ("post", "/v1/retention" | "/v1/erasures") => Right::Administer,
         ("get", "/v1/me") => Right::Identify,
         // And the role `console`, once the body is read.
         ("post", "/v1/accounts") => Right::Identify,

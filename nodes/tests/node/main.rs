@@ -34,6 +34,7 @@ mod checkpoints;
 mod clock;
 mod cluster;
 mod config;
+mod expiry;
 mod false_history;
 mod identity;
 mod key_rotation;

@@ -564,3 +564,35 @@ groups:
           summary: "OPERATOR_CERTIFICATE_ENDS at {{ $labels.instance }}: the certificate of an operator or API client expires within a month"
           next_step: "if access is still needed, issue a new certificate with `muster cluster enrol`"
           runbook: docs/troubles.md#operator_certificate_ends
+      - alert: MusterHorizonDamaged
+        expr: muster_trouble{code="HORIZON_DAMAGED"} == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "HORIZON_DAMAGED at {{ $labels.instance }}: the snapshot from which history continues is damaged, and cannot be repaired from a peer"
+          next_step: "start the other nodes, or copy the file in `data/horizon` from a backup"
+          runbook: docs/troubles.md#horizon_damaged
+      - alert: MusterHistoryIncomplete
+        expr: muster_trouble{code="HISTORY_INCOMPLETE"} == 1
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "HISTORY_INCOMPLETE at {{ $labels.instance }}: the node lacks old entries, because its peers have moved them to cold storage or lack them too"
+          next_step: "keep the cold copies; to give the node these entries, copy them back into a peer's archive"
+          runbook: docs/troubles.md#history_incomplete
+      - alert: MusterExpiryBlocked
+        expr: muster_trouble{code="EXPIRY_BLOCKED"} == 1
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "EXPIRY_BLOCKED at {{ $labels.instance }}: history is being kept beyond its maximum age"
+          next_step: "fix the reported cause; after a restore, check the legal holds and run `muster retention release restore`"
+          runbook: docs/troubles.md#expiry_blocked
+      - alert: MusterExpiryScheduled
+        expr: max(muster_trouble{code="EXPIRY_SCHEDULED"}) == 1
+        for: 0s
+        labels: { severity: warning }
+        annotations:
+          summary: "EXPIRY_SCHEDULED: an administrator has scheduled the deletion of old history"
+          next_step: "see `muster retention status`; if this is a mistake, run `muster retention cancel`"
+          runbook: docs/troubles.md#expiry_scheduled

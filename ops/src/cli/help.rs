@@ -5,10 +5,21 @@ use clap::Command;
 const GROUPS: [(&str, &[&str]); 7] = [
     (
         "Cluster administrators",
-        &["cluster", "node", "member", "authorizer", "source", "keys", "access", "webhook", "manual"],
+        &[
+            "cluster",
+            "node",
+            "member",
+            "authorizer",
+            "source",
+            "keys",
+            "retention",
+            "access",
+            "webhook",
+            "manual",
+        ],
     ),
     ("Fleet operators", &["console", "top", "rollout", "operation", "bulk-change"]),
-    ("Sales and support", &["find", "code", "license", "plan", "device", "case"]),
+    ("Sales and support", &["find", "code", "license", "plan", "device", "customer", "case"]),
     ("Security analysts", &["flag", "rule", "policy"]),
     ("Auditors", &["audit", "log", "replay"]),
     ("Factories", &["lot", "station", "manifest"]),

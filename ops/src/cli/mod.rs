@@ -9,9 +9,9 @@ mod shared;
 use anyhow::Result;
 use clap::{CommandFactory, Parser, Subcommand};
 use commands::{
-    access, audit, authorizer, bulk_change, case, cluster, code, console, dev, device, find, flag, fleet,
-    keys, license, link, log, lot, manifest, manual, member, node, operation, plan, policy, redteam, replay,
-    rollout, rule, simulate, source, station, top, webhook,
+    access, audit, authorizer, bulk_change, case, cluster, code, console, customer, dev, device, find, flag,
+    fleet, keys, license, link, log, lot, manifest, manual, member, node, operation, plan, policy, redteam,
+    replay, retention, rollout, rule, simulate, source, station, top, webhook,
 };
 use control::output::name_of;
 use nodes_client::exit;
@@ -64,6 +64,9 @@ enum Command {
     /// List, add and remove cluster members
     #[command(subcommand)]
     Member(member::MemberCommand),
+    /// Expire old history, and place legal holds
+    #[command(subcommand)]
+    Retention(retention::RetentionCommand),
     /// Show permissions, and revoke or restore logins
     #[command(subcommand)]
     Access(access::AccessCommand),
@@ -92,6 +95,9 @@ enum Command {
     /// List, explain, restrict, reinstate and revoke devices
     #[command(subcommand)]
     Device(device::DeviceCommand),
+    /// Erase a customer's personal data
+    #[command(subcommand)]
+    Customer(customer::CustomerCommand),
     Find(find::FindArguments),
     /// Review flags (detected attacks) and their evidence
     #[command(subcommand)]
@@ -182,6 +188,8 @@ async fn dispatch(global: Global, command: Command) -> Result<()> {
         Command::Authorizer(arguments) => authorizer::run(&global, arguments).await,
         Command::Cluster(command) => cluster::run(&global, command).await,
         Command::Member(command) => member::run(&global, command).await,
+        Command::Retention(command) => retention::run(&global, command).await,
+        Command::Customer(command) => customer::run(&global, command).await,
         Command::Access(command) => access::run(&global, command).await,
         Command::Audit(arguments) => audit::run(&global, arguments).await,
         Command::Keys(command) => keys::run(&global, command).await,

@@ -20,6 +20,7 @@ pub(crate) mod lookup;
 pub mod outcome;
 pub(crate) mod projector;
 mod repeated_batch;
+mod retention;
 mod rollouts;
 pub(crate) mod sessions;
 pub(crate) mod step;
@@ -69,6 +70,10 @@ pub(crate) fn entry(
         return Err(unreadable(EventError::UnknownKind(later.kind()).into()));
     }
 
+    if state.has_level(features::RETENTION) {
+        let before = state.stamp;
+        state.additions.retention.pass_time(before, stamp.max(before));
+    }
     let mut step = Step::begin(state, index, stamp);
     let remembers_long = step.state.has_level(features::LONG_BATCH_MEMORY);
     let duplicate = step.state.batches.is_repetition(batch.batch_id(), remembers_long);
@@ -92,6 +97,7 @@ pub(crate) fn entry(
     }
     step.recall_tokens();
     step.judge_signals();
+    step.state.sweep();
     if step.state.has_level(features::LOG_TIMES) {
         step.state.additions.log_times.note(index, step.now);
     }
@@ -191,6 +197,20 @@ impl Step<'_> {
             Event::BundleVersionSeen(event) => self.bundle_version_seen(event),
             Event::KeyringChanged(event) => self.keyring_changed(&event),
             Event::TrustBundlePublished(event) => self.trust_bundle_published(event),
+            Event::RetentionChanged(_)
+            | Event::SegmentBoundary(_)
+            | Event::HorizonAdvanced(_)
+            | Event::DeviceRetired(_)
+            | Event::CustomerErased(_)
+                if !self.state.has_level(features::RETENTION) =>
+            {
+                Outcome::Declined(Decline::Unsupported)
+            }
+            Event::RetentionChanged(event) => self.retention_changed(event),
+            Event::SegmentBoundary(_) => self.segment_boundary(),
+            Event::HorizonAdvanced(event) => self.horizon_advanced(event.horizon),
+            Event::DeviceRetired(event) => self.device_retired(ordinal, &event),
+            Event::CustomerErased(event) => self.customer_erased(&event),
             Event::AbilitiesSeen(event) => self.abilities_seen(event),
             Event::ChallengeOrdered(event) => self.challenge_ordered(ordinal, event),
             Event::HeartbeatObserved(event) => self.heartbeat_observed(&event),

@@ -99,7 +99,10 @@ impl<'a> Step<'a> {
     }
 
     pub(crate) fn set_legitimacy(&mut self, slot: Slot, to: Legitimacy) {
-        let Some(row) = self.state.rows.get_mut(slot) else { return };
+        let Some(row) = self.state.rows.get_mut(slot).filter(|row| row.legitimacy != Legitimacy::Retired)
+        else {
+            return;
+        };
         let from = std::mem::replace(&mut row.legitimacy, to);
         if from != to {
             if let Some(record) = self.state.records.get_mut(slot) {

@@ -52,7 +52,7 @@ impl FrozenState {
     #[must_use]
     pub fn wrapped_under(&self) -> WrappedCounts {
         let mut under = WrappedCounts::default();
-        for record in self.state.records.iter() {
+        for record in self.state.records.iter().filter(|record| record.factory.has_keys()) {
             *under.device.entry(record.factory.pre_shared_key.key()).or_default() += 1;
             for standing in record.sessions().flat_map(Session::all) {
                 *under.session.entry(standing.link().resumption.key()).or_default() += 1;

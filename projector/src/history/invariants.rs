@@ -82,7 +82,7 @@ pub(crate) fn check_indexed(state: &WorkingState, do_all: DoAll<'_>) -> Result<(
         && state.index.codes.len() == state.codes.len()
         && state.index.code_batches.len() == state.code_batches.len()
         && state.index.sources.len() == state.sources.len()
-        && state.index.flags.len() == state.flags.len();
+        && state.index.flags.len() == state.flags.count();
     let named = state.labels.len() <= records && state.references.len() <= state.codes.len();
     if !named || !state.labels.is_sound() || !state.references.is_sound() {
         return Err(Violation::Names);

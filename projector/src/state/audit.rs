@@ -83,6 +83,35 @@ impl Login {
         self.newer.push(record);
     }
 
+    pub(crate) fn expire(&mut self, through: LogIndex) {
+        for list in [&mut self.older, &mut self.newer] {
+            if list.get(0).is_some_and(|first| first.index <= through) {
+                for record in std::mem::take(list).iter().filter(|record| record.index > through) {
+                    list.push(record.clone());
+                }
+            }
+        }
+    }
+
+    /// Returns the log indices of the matching records.
+    pub(crate) fn replace_reasons(
+        &mut self,
+        matches: impl Fn(&AuditRecord) -> bool,
+        text: &str,
+    ) -> Vec<LogIndex> {
+        let mut indices = Vec::new();
+        for list in [&mut self.older, &mut self.newer] {
+            let found = list.numbered().filter(|(_, record)| !record.reason.is_empty() && matches(record));
+            for at in Vec::from_iter(found.map(|(at, _)| at)) {
+                if let Some(record) = list.get_mut(at) {
+                    record.reason = text.into();
+                    indices.push(record.index);
+                }
+            }
+        }
+        indices
+    }
+
     /// The login's changes, newest first, skipping those that are too recent. The skipped changes must form a suffix of
     /// the list.
     pub(crate) fn latest_first(

@@ -75,6 +75,11 @@ impl Bans {
         self.bans.contains_key(name)
     }
 
+    /// The cause of the ban of a terminal's own NATS user.
+    pub(crate) fn cause_at_gate_mut(&mut self, name: &str) -> Option<&mut Cause> {
+        self.bans.get_mut(name).map(|ban| &mut ban.cause)
+    }
+
     pub(crate) fn is_full(&self) -> bool {
         self.bans.len() >= BANS_MAX
     }

@@ -34,6 +34,8 @@ pub(crate) struct Account {
     pub attached: LogIndex,
     /// Its code was issued while it had no device, and has not been entered yet.
     pub code_attaches: bool,
+    /// Its customer was erased, so its ledger stores digests in place of references.
+    pub is_erased: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

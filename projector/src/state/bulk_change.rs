@@ -56,6 +56,8 @@ pub(crate) enum Harm {
     /// A license is created, or one without a device is changed. Since feature level 13.
     LicenseCreated,
     UnattachedChanged,
+    /// Unlike the variants just above, it removes service. Since feature level 13.
+    Retired,
 }
 
 impl Harm {

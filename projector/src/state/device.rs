@@ -14,6 +14,7 @@ use crate::vocabulary::DirectiveView;
 use events::ids::{DeviceId, Epoch, Generation, LogIndex, LotId, RecordDigest, StationId};
 use events::time::Timestamp;
 use events::vocabulary::provisioning::{ComponentDigest, DeviceProvisioned};
+use events::vocabulary::shared::Wrapped;
 use serde::{Deserialize, Serialize};
 
 /// Open directives kept per device; the oldest is dropped and settled as expired.
@@ -103,6 +104,23 @@ impl FactoryData {
             record: event.record,
             burned_at: event.burned_at,
             imported,
+        }
+    }
+
+    /// False once the device is retired.
+    pub(crate) fn has_keys(&self) -> bool {
+        !self.public_key.is_empty()
+    }
+
+    /// What prevents the reuse of the device's ID, OTP record and unit number.
+    pub(crate) fn without_keys(&self) -> Self {
+        let pre_shared_key = Wrapped { key: 0, salt: [0; 16], sealed: Vec::new() }.into();
+        FactoryData {
+            public_key: Vec::new().into(),
+            pre_shared_key,
+            nats_key: [0; 32],
+            components: Vec::new().into(),
+            ..*self
         }
     }
 

@@ -215,16 +215,30 @@ impl SpoolSummary {
 impl DeviceHistory {
     pub(crate) fn add_history(&mut self, index: LogIndex, stamp: Timestamp, what: HistoryEvent) {
         let line = StoredHistoryLine { index, stamp, what };
-        if self.first.len() < FIRST_KEPT {
+        if self.first.len() < FIRST_KEPT && self.end.is_none() {
             self.first.push(line);
             return;
         }
         let end = self.end.get_or_insert_default();
-        if end.last.len() == LAST_KEPT {
+        if end.last.len() >= LAST_KEPT {
             end.last.remove_first();
             end.dropped += 1;
         }
         end.last.push(line);
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = StoredHistoryLine> + '_ {
+        self.first.iter().chain(self.last().into_iter().flat_map(PackedList::iter))
+    }
+
+    /// Drops the lines up to this entry. The others count as last lines from then on.
+    pub(crate) fn expire(&mut self, through: LogIndex) {
+        let last: PackedList<_> = self.iter().filter(|line| line.index > through).collect();
+        let dropped = self.told() - last.len() as u64;
+        if dropped > self.dropped() {
+            *self =
+                DeviceHistory { first: PackedList::default(), end: Some(Box::new(End { last, dropped })) };
+        }
     }
 
     /// The total number of lines so far, including dropped ones.
@@ -250,8 +264,7 @@ impl DeviceHistory {
     /// The epochs that an entry granted, or found in use alongside the granted one, if its history lines are still
     /// kept.
     pub(crate) fn epochs_at(&self, index: LogIndex) -> impl Iterator<Item = Epoch> + '_ {
-        let all = self.first.iter().chain(self.last().into_iter().flat_map(PackedList::iter));
-        all.filter(move |line| line.index == index).filter_map(|line| match line.what {
+        self.iter().filter(move |line| line.index == index).filter_map(|line| match line.what {
             HistoryEvent::Activated { epoch, .. }
             | HistoryEvent::Rekeyed { epoch }
             | HistoryEvent::Resumed { epoch, .. }

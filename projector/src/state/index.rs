@@ -53,8 +53,8 @@ pub(crate) struct Index {
     pub unsettled_count: BTreeMap<OperationKind, u32>,
     /// The commands issued for each device, in log order.
     pub operations_of: BTreeMap<DeviceId, Vec<u32>>,
-    /// Commands by flag, because each kind is issued only once per flag.
-    pub ordered_for: BTreeSet<(FlagId, OperationKind)>,
+    /// The number of commands by flag, because each kind is issued only once per flag.
+    pub ordered_for: BTreeMap<(FlagId, OperationKind), u32>,
     pub legitimacy: BTreeMap<Legitimacy, u32>,
     pub licenses: BTreeMap<LicenseState, u32>,
     /// The changes of each license, in log order.
@@ -172,7 +172,7 @@ impl Index {
             Index::recount(&mut self.unsettled_count, None, Some(kind));
         }
         if let Cause::Flag(flag) = operation.cause {
-            self.ordered_for.insert((flag, kind));
+            Index::recount(&mut self.ordered_for, None, (flag, kind));
         }
     }
 

@@ -37,6 +37,11 @@ impl LogTimes {
         }
     }
 
+    /// The first marked entry after this time.
+    pub(crate) fn first_after(&self, time: Timestamp) -> Option<LogIndex> {
+        self.0.iter().find(|(_, marked)| *marked > time).map(|(index, _)| *index)
+    }
+
     /// None for an entry before the first mark.
     pub(crate) fn of(&self, index: LogIndex) -> Option<Timestamp> {
         let after = self.0.partition_point(|(marked, _)| *marked <= index);

@@ -53,6 +53,7 @@ pub(crate) mod pages;
 mod rare_list;
 mod requests;
 pub(crate) mod restore;
+pub(crate) mod retention;
 pub(crate) mod rollout_progress;
 pub(crate) mod row;
 pub(crate) mod secret;
@@ -61,6 +62,7 @@ pub(crate) mod session;
 pub(crate) mod silence;
 mod sorted_set;
 pub(crate) mod source;
+mod sparse_list;
 pub(crate) mod subscription;
 pub(crate) mod timers;
 pub(crate) mod update;
@@ -104,6 +106,7 @@ use row::Row;
 use serde::{Deserialize, Serialize};
 use silence::Round;
 use source::Source;
+use sparse_list::SparseList;
 use std::collections::BTreeMap;
 use subscription::CodeHistory;
 use timers::Timers;
@@ -131,15 +134,15 @@ pub(crate) struct State {
     pub codes: Pages<Code>,
     pub licenses: Pages<License>,
     pub sources: Pages<Source>,
-    pub flags: Pages<Flag>,
+    pub flags: SparseList<Flag>,
     /// In the order in which they were issued.
-    pub operations: Pages<Command>,
+    pub operations: SparseList<Command>,
     pub buckets: Buckets,
     pub timers: Timers,
     pub batches: Batches,
     pub breaker: Breaker,
     /// Operators' changes to licenses.
-    pub moves: Pages<LicenseChange>,
+    pub moves: SparseList<LicenseChange>,
     pub requests: Requests,
     pub keyed_writes: KeyedWrites,
     /// In the order in which they were created.
@@ -154,7 +157,7 @@ pub(crate) struct State {
     pub charts: Charts,
     pub reactions: Reactions,
     /// In the order in which they were opened.
-    pub cases: Pages<Case>,
+    pub cases: SparseList<Case>,
     /// Named groups of devices, each ascending.
     pub groups: BTreeMap<String, Vec<DeviceId>>,
     pub bans: Bans,
@@ -198,6 +201,8 @@ pub(crate) struct Additions {
     pub billing: billing::Billing,
     #[serde(with = "Since::<13>")]
     pub keys: keys::KeyRotation,
+    #[serde(with = "Since::<13>")]
+    pub retention: retention::Retention,
 }
 
 impl State {
@@ -221,6 +226,10 @@ impl State {
 
     pub(crate) fn legitimacy_at(&self, slot: Slot) -> Option<Legitimacy> {
         self.rows.get(slot).map(|row| row.legitimacy)
+    }
+
+    pub(crate) fn is_retired(&self, slot: Slot) -> bool {
+        self.legitimacy_at(slot) == Some(Legitimacy::Retired)
     }
 
     /// The last challenge for a device's identity.

@@ -187,7 +187,7 @@ impl Projector {
     /// How many cases were opened.
     #[must_use]
     pub fn case_count(&self) -> u32 {
-        u32::try_from(self.state.cases.len()).unwrap_or(u32::MAX)
+        self.state.cases.next_number()
     }
 
     /// The case that was opened as number `at`, counted from 0.

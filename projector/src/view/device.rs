@@ -89,9 +89,10 @@ impl<'a> DeviceView<'a> {
         &self.record.factory.public_key
     }
 
+    /// `None` for a retired device.
     #[must_use]
-    pub fn pre_shared_key(&self) -> Wrapped {
-        (&self.record.factory.pre_shared_key).into()
+    pub fn pre_shared_key(&self) -> Option<Wrapped> {
+        self.record.factory.has_keys().then(|| (&self.record.factory.pre_shared_key).into())
     }
 
     #[must_use]

@@ -174,10 +174,15 @@ impl From<StoredHistoryLine> for DeviceHistoryLine {
 impl DeviceHistory {
     /// The lines in order, without their reasons; one line says how many were left out.
     pub(crate) fn lines(&self) -> Vec<DeviceHistoryLine> {
-        let gap = self.first.last().filter(|_| self.dropped() > 0).map(|line| DeviceHistoryLine {
-            index: line.index,
-            stamp: line.stamp,
-            what: format!("({} lines left out; the log has them)", self.dropped()),
+        let (index, stamp) =
+            self.first.last().or(self.iter().next()).map(|it| (it.index, it.stamp)).unwrap_or_default();
+        let gap = (self.dropped() > 0).then(|| DeviceHistoryLine {
+            index,
+            stamp,
+            what: match self.first.is_empty() {
+                true => format!("({} earlier lines have expired, or are only in the log)", self.dropped()),
+                false => format!("({} lines left out; the log has them)", self.dropped()),
+            },
             left_out: Some(self.dropped()),
             routine: false,
             large_change: None,

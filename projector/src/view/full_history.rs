@@ -21,6 +21,23 @@ impl FullHistory {
         FullHistory { device, lines: Vec::new(), told: 0, last: None }
     }
 
+    /// Starts with the state at the horizon, and with a line that counts what has expired.
+    #[must_use]
+    pub fn after_horizon(device: DeviceId, state: &Projector) -> Self {
+        let mut history = FullHistory::of(device);
+        history.follow(state, false);
+        history.lines.extend((history.told > 0).then(|| DeviceHistoryLine {
+            index: state.applied(),
+            stamp: state.stamp(),
+            what: format!("({} earlier lines have expired)", history.told),
+            left_out: Some(history.told),
+            routine: false,
+            large_change: None,
+            reason: None,
+        }));
+        history
+    }
+
     /// Collects the new lines of the last applied entry; hidden ones are only counted. To be called after each entry.
     pub fn follow(&mut self, state: &Projector, is_shown: bool) {
         let Some(slot) = state.slot_of(&self.device) else { return };

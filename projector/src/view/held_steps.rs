@@ -173,6 +173,7 @@ impl Projector {
             | Guarded::HeldStepAllowed(_)
             | Guarded::BreakerReset(_)
             | Guarded::DeviceMarkedStolen(_)
+            | Guarded::DeviceRetired(_)
             | Guarded::UpdateCreated(_)
             | Guarded::UpdatePlanned(_)
             | Guarded::UpdatePushed(_) => action.to_owned(),

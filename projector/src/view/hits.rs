@@ -51,8 +51,9 @@ impl WorkingState {
     /// Each comes with whether it was taken, and whether it applies to the subject.
     fn steps_for(&self, at: u32, flag: &Flag) -> Vec<(OperationKind, bool, bool)> {
         let in_case = self.case_of_flag(at).and_then(|(_, case)| case.step);
-        let is_taken =
-            |kind: OperationKind| in_case == Some(kind) || self.index.ordered_for.contains(&(flag.id, kind));
+        let is_taken = |kind: OperationKind| {
+            in_case == Some(kind) || self.index.ordered_for.contains_key(&(flag.id, kind))
+        };
         let policies = self.index.reactions.policies.as_deref().filter(|_| flag.cleared.is_none());
         let finding = self.finding(flag);
         let rungs = answering(policies.map(Vec::as_slice).unwrap_or_default(), &finding)

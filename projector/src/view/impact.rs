@@ -63,7 +63,11 @@ const fn words(harm: Harm, effect: &'static str, will: &'static str, did: &'stat
     Words { harm, effect, will, did, irreversible: None }
 }
 
-const WORDS: [Words; 18] = [
+const WORDS: [Words; 19] = [
+    Words {
+        irreversible: Some("retiring cannot be undone: the devices' keys are deleted"),
+        ..words(Harm::Retired, "retired", "{} get retired", "{} were retired")
+    },
     words(Harm::LosesService, "loses_service", "{} lose their service now", "{} lost their service"),
     words(
         Harm::LosesServiceLater,

@@ -165,15 +165,7 @@ impl TrialCopy {
 impl WorkingState {
     /// The number of the first flag that was raised at this time or later.
     fn first_flag_since(&self, time: Timestamp) -> u32 {
-        let (mut low, mut high) = (0, self.flags.len() as u32);
-        while low < high {
-            let middle = low.midpoint(high);
-            match self.flags.get(middle).is_some_and(|flag| flag.raised_at < time) {
-                true => low = middle + 1,
-                false => high = middle,
-            }
-        }
-        low
+        self.flags.partition_point(|flag| flag.raised_at < time)
     }
 
     fn finding_in_report(&self, at: u32) -> Option<Finding<'_>> {
@@ -207,6 +199,9 @@ impl WorkingState {
 
     fn missing(&self, findings: &[Finding<'_>], since: Timestamp, ends_at: Timestamp) -> Vec<String> {
         let mut missing = Vec::new();
+        if let Some(horizon) = self.additions.retention.horizon.as_ref().filter(|it| it.stamp >= since) {
+            missing.push(format!("{}, so flags that were closed by then are not counted", horizon.expired()));
+        }
         if self.stamp < ends_at {
             missing.push("the month is not over, and is compared with a whole one".to_owned());
         }

@@ -271,7 +271,13 @@ impl Projector {
 
     pub(crate) fn story_without_reasons(&self, device: &DeviceId) -> Vec<DeviceHistoryLine> {
         let record = self.slot_of(device).and_then(|slot| self.state.records.get(slot));
-        record.map(|record| record.story.lines()).unwrap_or_default()
+        let mut lines = record.map(|record| record.story.lines()).unwrap_or_default();
+        if let ([only], Some(horizon)) = (&mut lines[..], &self.retention().horizon)
+            && only.left_out.is_some()
+        {
+            (only.index, only.stamp) = (horizon.index, horizon.stamp);
+        }
+        lines
     }
 
     /// How many lines a device's history has had so far, dropped ones included, which shows whether an entry added
@@ -289,7 +295,7 @@ impl Projector {
     /// How many flags were raised, cleared ones included.
     #[must_use]
     pub fn flag_count(&self) -> u32 {
-        u32::try_from(self.state.flags.len()).unwrap_or(u32::MAX)
+        self.state.flags.next_number()
     }
 
     /// The flag that was raised as number `at`, counted from 0.
@@ -301,7 +307,7 @@ impl Projector {
     /// The number of commands issued, including completed ones.
     #[must_use]
     pub fn operation_count(&self) -> u32 {
-        u32::try_from(self.state.operations.len()).unwrap_or(u32::MAX)
+        self.state.operations.next_number()
     }
 
     /// The command that was issued as number `at`, counted from 0.

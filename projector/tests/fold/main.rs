@@ -50,6 +50,7 @@ mod recall;
 mod renamed_policies;
 mod repeated_clones;
 mod restore;
+mod retention;
 mod reworded;
 mod rivals;
 mod rule_files;

@@ -11,7 +11,7 @@ use events::vocabulary::heartbeat::{HeartbeatBody, SpooledBody};
 use events::vocabulary::operation::{Cause, OperationOrdered, Settlement};
 use events::vocabulary::provisioning::{RewrappedDevice, RewrappedLot};
 use events::vocabulary::rejection::{RejectionCount, RejectionReason, TamperReason};
-use events::vocabulary::shared::{DirectiveId, OperationKind, Suite};
+use events::vocabulary::shared::{DirectiveId, Legitimacy, OperationKind, Suite};
 use events::vocabulary::{
     CheckpointSigned, ClusterCreated, CodeVoided, CodesIssued, DeviceActivated, Event, FlagCleared,
     HeartbeatObserved, OperationSettled, RejectionSummary, SecretsRewrapped, SessionResumed, SpoolDrained,
@@ -221,6 +221,9 @@ proptest! {
                     let other = Batch::new(BatchId { node: 2, boot: u64::from(spice), counter: 1 });
                     let _ = world.commit_batch(&other);
                 }
+                24..36 => crate::retention::expire_all(&mut world),
+                36..39 => drop(world.tell(crate::retention::retirement(device_id(u32::from(spice) % 6), true))),
+                39..45 => world.accept(crate::retention::erasure(&world, &device_id(u32::from(spice) % 6).to_string())),
                 _ => {}
             }
             for device in world.fold.devices() {
@@ -229,7 +232,8 @@ proptest! {
                 prop_assert!(before.1 <= now.1, "a number is granted once");
                 if before.0 != now.0 {
                     left.insert((device.id(), before.0));
-                    prop_assert!(!left.contains(&(device.id(), now.0)), "an epoch that was left does not come back");
+                    let is_retired = world.legitimacy(device.id()) == Legitimacy::Retired;
+                    prop_assert!(is_retired || !left.contains(&(device.id(), now.0)), "an epoch that was left does not come back");
                 }
                 let json = serde_json::to_string(&device.summary()).unwrap();
                 prop_assert_eq!(

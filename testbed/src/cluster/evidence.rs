@@ -3,7 +3,7 @@
 use crate::cluster::members::DevCluster;
 use crate::cluster::tap::HeartbeatName;
 use anyhow::{Context as _, Result};
-use control::offline::{Replay, open_logs, read_keyring};
+use control::offline::{Span, open_replay, read_keyring};
 use events::batch::access;
 use events::ids::{Epoch, LogIndex, NodeId};
 use events::vocabulary::Event;
@@ -143,7 +143,7 @@ fn read_log(
     let keyring = read_keyring(keyring)?;
     let archive = data.with_file_name(ARCHIVE).join(format!("node-{node}"));
     let folders: Vec<_> = [data.to_owned(), archive].into_iter().filter(|folder| folder.exists()).collect();
-    let mut fold = Replay::new(open_logs(&folders, &keyring)?);
+    let mut fold = open_replay(&folders, &keyring, Span::WHOLE)?;
     let (mut heartbeats, mut orders) = (Heartbeats::default(), BTreeSet::new());
     let mut digest_at_fixed = None;
     let mut terms = BTreeMap::new();

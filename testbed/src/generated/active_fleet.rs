@@ -50,6 +50,7 @@ impl ActiveFleet {
     pub fn new(devices: u32, interval_seconds: u32, sources: Vec<SourceId>) -> Self {
         let setup = SETUP_MILLIS + u64::from(devices) * SETUP_MICROS_PER_DEVICE / 1_000;
         let plan = LogPlan {
+            max_age_days: None,
             devices,
             heartbeats: 0,
             batch: 1,

@@ -3,6 +3,7 @@
 
 use super::LogPlan;
 use super::active_fleet::UsableSessions;
+use super::daily_work::DailyWork;
 use super::factory::{code, device, source, wrapped};
 use super::writer::LogWriter;
 use anyhow::Result;
@@ -73,6 +74,7 @@ pub(super) struct Fleet<'a> {
     /// Terminals with an event in the open batch. The projector applies a batch's rows before its events.
     outspoken: Vec<u32>,
     refusals_due: u64,
+    daily: DailyWork,
     /// Committed batches of heartbeats, and the rows in them.
     batches: u64,
     written: u64,
@@ -89,6 +91,7 @@ impl<'a> Fleet<'a> {
             late: Vec::new(),
             outspoken: Vec::new(),
             refusals_due: 0,
+            daily: DailyWork::default(),
             batches: 0,
             written: 0,
         }
@@ -209,6 +212,7 @@ impl<'a> Fleet<'a> {
         let (before, part) = (self.written, (self.plan.heartbeats / LEADERS).max(1));
         self.written += batch.heartbeats.len() as u64;
         writer.commit(&batch)?;
+        self.daily.write_if_due(writer, self.plan)?;
         if self.written / part > before / part && self.written < self.plan.heartbeats {
             writer.lead()?;
         }

@@ -12,6 +12,7 @@
 //! can use.
 
 mod active_fleet;
+mod daily_work;
 pub(crate) mod factory;
 mod fleet;
 mod pending_folder;
@@ -62,6 +63,8 @@ pub struct LogPlan {
     pub seed: u64,
     /// The size at which a segment is sealed.
     pub segment_bytes: u64,
+    /// Adds daily commands, payments and expiries.
+    pub max_age_days: Option<u32>,
 }
 
 /// A summary of the generated log.

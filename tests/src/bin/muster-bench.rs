@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use testbed::programs::find_nats_server;
-use tests::bench::age::{self, AgePlan};
+use tests::bench::age::{self, AgePlan, ExpiryPlan};
 use tests::bench::authorizer::{self, AuthorizerPlan};
 use tests::bench::logins::{self, LoginsPlan};
 use tests::bench::replay::{ReplayPlan, fold};
@@ -300,7 +300,11 @@ fn age_plan_of(muster: PathBuf, smoke: bool, flags: &Age) -> AgePlan {
         false => (flags.devices, flags.heartbeats, flags.factors.clone(), flags.segment_mib << 20),
     };
     factors.sort_unstable();
-    AgePlan { muster, released, devices, heartbeats, factors, segment_bytes }
+    let expiry = match smoke {
+        true => ExpiryPlan { devices: 100, max_age_days: 16, days: [30, 60], restarts: 1 },
+        false => ExpiryPlan { devices: 2_000, max_age_days: 396, days: [730, 1_826], restarts: 7 },
+    };
+    AgePlan { muster, released, devices, heartbeats, factors, segment_bytes, expiry }
 }
 
 fn authorizer_plan_of(cluster: Plan, flags: &Authorizer) -> AuthorizerPlan {

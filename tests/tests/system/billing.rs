@@ -208,4 +208,18 @@ async fn the_shop_guides_handler_survives_a_year_of_disordered_events() {
         assert_eq!(deliver(address, SECRET, &event("invoice.paid", month)), 204);
         assert_eq!(business.licenses_of("cus_1").await[0]["cancellation"].is_object(), is_cancelled);
     }
+
+    let statement = format!("license statement {}", license.as_str().unwrap());
+    business.json("customer erase cus_1 --yes");
+    let erased = business.run(&statement).stdout;
+    for month in [11, 14] {
+        assert_eq!(deliver(address, SECRET, &event("invoice.paid", month)), 204, "{}", handler.log());
+    }
+    assert_eq!((business.run(&statement).stdout, business.licenses_of("cus_1").await), (erased, json!([])));
+    assert_eq!(business.run("find sub_").code, 5);
+    let mut upgrade = event("invoice.paid", 15);
+    business.json("plan set gold --entitlement tv --reason new");
+    upgrade["plan"] = "gold".into();
+    assert_eq!(deliver(address, SECRET, &upgrade), 204, "{}", handler.log());
+    assert!(business.run(&statement).stdout.contains("gold"));
 }

@@ -3,6 +3,7 @@
 //! Audit records and the impact of bulk changes are replicated state. For a released event, only `action` may change
 //! without a new feature level.
 
+mod retention;
 mod table;
 
 use super::operation::Cause;
@@ -92,6 +93,7 @@ pub enum Guarded<'a> {
     ChallengeOrdered(&'a super::ChallengeOrdered),
     SourceBanned(&'a super::SourceBanned),
     DeviceMarkedStolen(&'a super::DeviceMarkedStolen),
+    DeviceRetired(&'a super::DeviceRetired),
     UpdateCreated(&'a super::UpdateCreated),
     UpdatePlanned(&'a super::UpdatePlanned),
     UpdatePushed(&'a super::UpdatePushed),

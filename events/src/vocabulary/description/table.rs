@@ -27,6 +27,11 @@ impl Event {
             Event::HeartbeatIntervalSet(event) => describe("set the heartbeat interval", [], Unguarded)
                 .by(&event.by, &event.reason)
                 .about(format!("{} ms", event.heartbeat_millis)),
+            Event::RetentionChanged(event) => super::retention::change(event),
+            Event::DeviceRetired(event) => super::retention::retirement(event),
+            Event::CustomerErased(event) => super::retention::erasure(event),
+            Event::SegmentBoundary(_) => describe("start a log segment", [], Unguarded).audit(Audit::Kind),
+            Event::HorizonAdvanced(_) => describe("expire old history", [], Unguarded).audit(Audit::Kind),
             Event::KeyringChanged(_) => describe("change the keyring", [], Unguarded).audit(Audit::Kind),
             Event::TrustBundlePublished(event) => describe("publish a trust bundle", [], Unguarded)
                 .by(&event.by, &event.reason)

@@ -31,8 +31,7 @@ macro_rules! troubles {
             $(#[$doc])+
             pub static $code: HealthIssue = HealthIssue { code: stringify!($code), $($field: $value,)+ ..USUAL };
         )+
-        /// Every entry.
-        pub static ALL: &[&HealthIssue] = &[$(&$code),+];
+        pub(super) static ENTRIES: &[&HealthIssue] = &[$(&$code),+];
     };
 }
 

@@ -12,8 +12,10 @@
 //! says how.
 
 mod define;
+mod history;
 mod list;
 
+pub use history::{EXPIRY_BLOCKED, EXPIRY_SCHEDULED, HISTORY_INCOMPLETE, HORIZON_DAMAGED};
 pub use list::*;
 
 use serde::{Deserialize, Serialize};
@@ -61,6 +63,10 @@ impl PartialEq for HealthIssue {
         self.code == other.code
     }
 }
+
+/// Every entry.
+pub static ALL: std::sync::LazyLock<Vec<&HealthIssue>> =
+    std::sync::LazyLock::new(|| [list::ENTRIES, history::ENTRIES].concat());
 
 /// The position of a code in the catalog, which lists causes before their effects. Codes from a newer version come
 /// last.

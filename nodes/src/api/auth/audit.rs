@@ -12,7 +12,7 @@ use projector::Projector;
 use projector::view::AuditFilter;
 
 /// Lists the audit log, newest first. From feature level 11, it contains at least the last 50000 changes made
-/// by each user or API client.
+/// by each user or API client, unless they have expired.
 #[utoipa::path(get, path = "/v1/audit", tag = "access", operation_id = "list_audit", params(AuditQuery),
     responses((status = 200, body = AuditPage)))]
 pub(in crate::api) async fn list(
@@ -33,5 +33,7 @@ pub(in crate::api) async fn list(
             unknown_names::device(projector, device),
         ]
     });
-    Ok(Json(AuditPage { changes, next, warning }))
+    let expired = state.read(|projector| Some(projector.retention().horizon.as_ref()?.expired()));
+    let expired = expired.filter(|it| next.is_none() && since <= Some(it.stamp)).map(|it| it.to_string());
+    Ok(Json(AuditPage { changes, next, warning: expired.or(warning) }))
 }

@@ -106,6 +106,9 @@ fn creation(
 fn license_with_reference(state: &ApiState, reference: &str) -> Result<LicenseId, Refused> {
     let derived = derived_id(&format!("reference\n{reference}"));
     let known: Vec<_> = state.read(|projector| {
+        let is_known = projector.licenses_with_reference(reference).next().is_some();
+        let erased = projector.erased_reference(reference).filter(|_| !is_known);
+        let reference = erased.as_deref().unwrap_or(reference);
         let licenses = projector
             .licenses_with_reference(reference)
             .filter_map(|(at, _)| projector.license_details_numbered(at));

@@ -155,10 +155,14 @@ fn judge(
     through: LogIndex,
 ) -> Result<BackTestReport, HistoryError> {
     let is_before = |stamp| since.is_some_and(|since| stamp < since);
-    let start = log.start(|index, stamp| index <= through && is_before(stamp), through)?;
+    // The report says when the tested range begins.
+    let start = match log.start(|index, stamp| index <= through && is_before(stamp), through) {
+        Err(HistoryError::Expired(_)) => log.beginning()?,
+        start => start?,
+    };
     let (next, mut projector, mut fleet) =
         (start.next(), start.state.keeping_signals(), FleetWatch::default());
-    let mut test = since.is_none().then(|| BackTest::new(rules.clone()));
+    let mut test = (since.is_none() && next == 0).then(|| BackTest::new(rules.clone()));
     log.try_read(next, through, |entry| {
         if test.is_none() && entry.stamp().is_some_and(|stamp| !is_before(stamp)) {
             test = Some(BackTest::after(&projector, rules.clone()));

@@ -11,8 +11,8 @@ use axum::Json;
 use axum::extract::Extension;
 use events::ids::{DeviceId, LogIndex};
 use nodes_api::DeviceHistory;
+use projector::FullHistory;
 use projector::view::FlagSubject;
-use projector::{FullHistory, Projector};
 
 /// Returns a device's complete history, read from this node's log. This takes twice as long as a replay of the log.
 #[utoipa::path(get, path = "/v1/devices/{id}/story/whole", tag = "devices", params(("id" = DeviceId, Path)),
@@ -47,8 +47,10 @@ pub(in crate::api) fn refuse_large_fold(state: &ApiState, what_to_do: &str) -> R
 
 /// Replays the log to collect a device's history. Blocking.
 fn fold_story(log: &HistoryReader, device: DeviceId, through: LogIndex) -> Result<DeviceHistory, Refused> {
-    let (mut projector, mut story) = (Projector::new(), FullHistory::of(device));
-    log.try_read(0, through, |entry| {
+    let start = log.beginning()?;
+    let (next, mut story, mut projector) =
+        (start.next(), FullHistory::after_horizon(device, &start.state), start.state);
+    log.try_read(next, through, |entry| {
         apply(&mut projector, entry)?;
         story.follow(&projector, true);
         Ok(true)

@@ -7,5 +7,6 @@ pub(super) mod import;
 pub(super) mod listing;
 pub(super) mod naming;
 pub(super) mod reads;
+pub(super) mod removal;
 pub(super) mod search;
 pub(super) mod theft;

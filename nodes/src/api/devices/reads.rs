@@ -247,6 +247,7 @@ pub(in crate::api) async fn flags(
             unknown_names::device(projector, *device),
             source.as_ref().and_then(|source| projector.unknown_source(source)),
             scenario.as_ref().and_then(|scenario| projector.unknown_scenario(scenario)),
+            unknown_names::expired(projector).filter(|_| open != Some(true)),
         ]
     });
     Ok(Json(FlagPage { warning, ..page }))
@@ -287,7 +288,10 @@ pub(in crate::api) async fn operations(
         }
     });
     let warning = of_empty_page(&state, (&operations, &query.after), |projector| {
-        [unknown_names::device(projector, *device)]
+        [
+            unknown_names::device(projector, *device),
+            unknown_names::expired(projector).filter(|_| open != Some(true)),
+        ]
     });
     Ok(Json(OperationPage { operations: operations.iter().map(Into::into).collect(), next, warning }))
 }

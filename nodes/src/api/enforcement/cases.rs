@@ -44,8 +44,12 @@ pub(in crate::api) async fn list(
             from_end(&ask, count, |at| theirs.get(at as usize).filter(|case| is_wanted(case)).cloned())
         }
     });
-    let warning =
-        of_empty_page(&state, (&cases, &query.after), |projector| [unknown_names::device(projector, device)]);
+    let warning = of_empty_page(&state, (&cases, &query.after), |projector| {
+        [
+            unknown_names::device(projector, device),
+            unknown_names::expired(projector).filter(|_| open != Some(true)),
+        ]
+    });
     Ok(Json(CasePage { cases, next, warning }))
 }
 

@@ -23,6 +23,11 @@ pub(in crate::api) fn of_empty_page<T, const N: usize>(
     (!unknown.is_empty()).then(|| unknown.join("; "))
 }
 
+/// For a list whose finished items expire.
+pub(in crate::api) fn expired(projector: &Projector) -> Option<String> {
+    Some(projector.retention().horizon.as_ref()?.expired().to_string())
+}
+
 pub(in crate::api) fn device(projector: &Projector, device: Option<DeviceId>) -> Option<String> {
     projector.unknown_name(&FlagSubject::Device(device?))
 }

@@ -122,6 +122,7 @@ fn not_proven(error: ProverError) -> Refused {
         ProverError::NotCovered { .. } | ProverError::NotOlder { .. } => {
             Refused::new(RefusalCode::NotFound, why, "create a newer checkpoint with `muster log checkpoint`")
         }
+        ProverError::Expired(expired) => expired.into(),
         ProverError::NoItem { .. } => {
             Refused::new(RefusalCode::NotFound, why, "check which items the entry contains")
         }

@@ -34,10 +34,24 @@ impl From<HistoryError> for Refused {
                 let what_to_do = "read the log files offline, on a machine with enough memory: `muster replay export --data DIR`";
                 return Refused::conflict("too_many_devices", error.to_string(), what_to_do);
             }
-            HistoryError::Altered { .. } | HistoryError::Unreadable(_) | HistoryError::Unfoldable(_) => {
+            HistoryError::Expired(expired) => return (*expired).into(),
+            HistoryError::Altered { .. }
+            | HistoryError::Horizon(_)
+            | HistoryError::Unreadable(_)
+            | HistoryError::Unfoldable(_) => {
                 (RefusalCode::Unavailable, "run `muster log verify` on this node's log")
             }
         };
         Refused::new(code, error.to_string(), what_to_do)
+    }
+}
+
+impl From<events::log::horizon::Expired> for Refused {
+    fn from(expired: events::log::horizon::Expired) -> Self {
+        Refused::conflict(
+            "history_expired",
+            expired.to_string(),
+            "ask for later entries, or read an earlier backup",
+        )
     }
 }

@@ -85,6 +85,8 @@ pub(in crate::api) fn without_troubles(state: &ApiState, counted: &FleetCounts) 
         members: members(state, &reports, applied),
         webhook_receivers: Some(receivers_digest(&deps.config.webhooks)),
         archive: deps.measures.archive.lock().clone(),
+        deleted_through: *deps.measures.deleted_through.lock(),
+        last_missing_entry: deps.gaps.last_missing(),
         distance: Some(distance(state, &reports)),
         nats: Some(nats(deps)),
         counts,

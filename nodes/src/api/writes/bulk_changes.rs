@@ -251,7 +251,14 @@ fn with_actions(state: &ApiState, change: BulkChangeView) -> BulkChangeView {
 /// The id is a log index, which this node may not have applied yet.
 async fn read(state: &ApiState, id: LogIndex) -> Result<BulkChangeView, Refused> {
     state.caught_up(id).await;
-    state
-        .read(|projector| projector.large_change(id))
-        .ok_or_else(|| Refused::not_found(format!("bulk change {id}")))
+    state.read(|projector| projector.large_change(id)).ok_or_else(|| {
+        match state.read(|projector| projector.retention().has_expired(id)) {
+            true => Refused::new(
+                nodes_api::RefusalCode::NotFound,
+                format!("log index {id} has expired, and any bulk change with it"),
+                "change the devices or licenses directly",
+            ),
+            false => Refused::not_found(format!("bulk change {id}")),
+        }
+    })
 }

@@ -103,7 +103,8 @@ pub(in crate::api) async fn append(state: &ApiState, events: &[Event]) -> Result
     let head = guarded.clone().map(Event::from);
     let list = write_guard::list(state).filter(|_| head.is_some());
     let list = list.map(|list| Event::from(WriteListed { list: list.to_owned() }));
-    let batch = [key, head.as_slice(), write, list.as_slice(), attribution.as_slice()].concat();
+    let mut batch = [key, head.as_slice(), write, list.as_slice(), attribution.as_slice()].concat();
+    state.read(|projector| batch.iter_mut().for_each(|event| projector.conceal_erased(event)));
     if let Some((place, caller)) = state.place.as_ref().zip(state.caller()) {
         place.wait_for_the_log(&state.places, caller);
     }

@@ -238,6 +238,7 @@ fn title(event: Guarded<'_>, now: Timestamp) -> String {
         Guarded::HardwareKeyUnbound(_) => "unbind devices from hardware keys".to_owned(),
         Guarded::BindingChangeUndone(_) => "undo bindings or unbindings".to_owned(),
         Guarded::DeviceMarkedStolen(_) => "mark devices as stolen".to_owned(),
+        Guarded::DeviceRetired(_) => "retire devices".to_owned(),
         Guarded::CodeVoided(_) => "void codes".to_owned(),
         Guarded::CodeReplaced(_) => "replace codes".to_owned(),
         Guarded::SaleVoided(_) => "void what was sold".to_owned(),

@@ -289,10 +289,12 @@ impl CheckedActivation {
 
 impl View {
     fn of(fold: &Projector, device: &DeviceId) -> Self {
-        let known = fold.slot_of(device).and_then(|slot| fold.device(slot)).map(|known| KnownDevice {
-            slot: known.slot(),
-            public_key: known.public_key().to_vec(),
-            pre_shared: known.pre_shared_key(),
+        let known = fold.slot_of(device).and_then(|slot| fold.device(slot)).and_then(|known| {
+            Some(KnownDevice {
+                slot: known.slot(),
+                public_key: known.public_key().to_vec(),
+                pre_shared: known.pre_shared_key()?,
+            })
         });
         View {
             generation: fold.generation(),

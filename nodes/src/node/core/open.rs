@@ -11,6 +11,8 @@ use crate::leader::levels::{LEVELS_FILE, MemberLevels};
 use crate::leader::succession::LeaderHeard;
 use crate::node::addresses::ConfiguredTransport;
 use crate::node::backfill::BackfillTask;
+use crate::node::expiry::ExpiryTask;
+use crate::node::history_start::HistoryStartService;
 use crate::node::history_verifier::HistoryVerifier;
 use crate::node::opening::{archive, log_options, open_disk, segment_keys};
 use crate::node::peer_handler::PeerHandler;
@@ -73,7 +75,16 @@ impl Core {
         let (recovered, machine) = recover(&deps).await?;
         let grown = machine.grown();
         let disk_space = watch::Sender::new(DiskSpace::unknown(deps.config.limits.disk_reserve_bytes));
-        let backfilling = backfilling(&deps, &recovered, &disk_space)?;
+        let point_keeper = point_keeper(&deps, &recovered);
+        let history = point_keeper.history.clone();
+        let history_start = Arc::new(HistoryStartService {
+            history: history.clone(),
+            points: recovered.points.clone(),
+            index: history.tree_index(&deps.config.storage(), &deps.keyring),
+            gaps: recovered.gaps.clone(),
+            preparation: Arc::default(),
+        });
+        let backfilling = backfilling(&deps, &recovered, &disk_space, &history_start)?;
         let scrubbing = scrubbing(&deps, &recovered, &disk_space, &machine)?;
         let segment_watch = SegmentWatch {
             logs: [scrubbing.own.clone(), scrubbing.fetched.clone()],
@@ -98,8 +109,6 @@ impl Core {
             deps.transport.clone(),
             deps.clock.clone(),
         );
-        let point_keeper = point_keeper(&deps, &recovered)?;
-        let history = point_keeper.history.clone();
         let past_changes = PastChanges::new(
             history.clone(),
             recovered.shelf.clone(),
@@ -110,7 +119,12 @@ impl Core {
             webhooks(&deps, &recovered, (&leadership, proposer.fence()), &past_changes)?;
         let webhook_readings = webhooks.readings();
         let (disk, dir) = (deps.disk.clone(), deps.config.data_directory.clone());
+        let serving = watch::Sender::new(false);
+        let checkpoint_signer = Arc::new(checkpoint_signer(&deps, &recovered, &proposer, &serving)?);
+        let expiry = expiry(&deps, &recovered, &backfilling, (&raft, &checkpoint_signer))?;
+        let archive_lock = expiry.archive_lock.clone();
         let mut maintenance = vec![
+            ("expiry", expiry.run().boxed()),
             ("backfill", backfilling.run().boxed()),
             ("webhook cursors", webhooks.keep_cursors().boxed()),
             ("webhooks", webhooks.run().boxed()),
@@ -121,9 +135,7 @@ impl Core {
             ("replay snapshots", point_keeper.run().boxed()),
             ("Merkle tree index", tree_indexer(&deps, &recovered, &disk_space).run().boxed()),
         ];
-        maintenance.extend(retaining.map(|retaining| ("retention", retaining.run().boxed())));
-        let serving = watch::Sender::new(false);
-        let checkpoint_signer = checkpoint_signer(&deps, &recovered, &proposer, &serving)?;
+        maintenance.extend(retaining.map(|retaining| ("retention", retaining.run(archive_lock).boxed())));
         let (held, heard) = (LeadershipHold::default(), LeaderHeard::default());
         let peer_handler = PeerHandler {
             held: held.clone(),
@@ -138,6 +150,7 @@ impl Core {
             inbound: Inbound::new(recovered.shelf),
             log: recovered.store.log().clone(),
             archive: Arc::new(archive(&deps.config, &deps.keyring, deps.disk.clone())?),
+            history_start,
             webhook_cursors,
             authorizers: deps.measures.authorizers.clone(),
             disk_space: disk_space.subscribe(),
@@ -162,7 +175,7 @@ impl Core {
             clock_guard,
             disk_guard,
             automation: AutomationSwitch::default(),
-            checkpoint_signer: Arc::new(checkpoint_signer),
+            checkpoint_signer,
             keyring: deps.keyring,
             entropy: deps.entropy,
             serving,
@@ -184,6 +197,7 @@ struct RecoveredNode {
     history: Arc<NodeHistory>,
     gaps: Arc<GapTracker>,
     shelf: Arc<SnapshotStore>,
+    points: ReplaySnapshots,
 }
 
 /// Opens the log and snapshots, and replays the state. Entries missing from this node's disk are fetched from peers.
@@ -201,10 +215,19 @@ async fn recover(deps: &CoreDeps) -> Result<(RecoveredNode, Machine), NodeError>
         measures.clone(),
     )
     .await?;
+    let archive = config.retention.as_ref().map(|retention| retention.archive_of(config.node));
+    let points = ReplaySnapshots::new(
+        (disk.clone(), entropy.clone()),
+        (&config.data_directory, archive.as_slice()),
+        (config.cluster, segment_keys(config, keyring)?),
+        config.limits.disk_reserve_bytes,
+    );
+    let machine =
+        replay::from_horizon(machine, (history.clone(), &points), &**transport, &roster.peers()).await?;
     let machine = replay::from_peers(machine, &**transport, roster.peers(), &**entropy).await?;
     let machine = replay::check_state(config, history.clone(), &log, machine, &gaps).await?;
     let store = LogStore::new(log).noting(gaps.clone());
-    Ok((RecoveredNode { store, projector, history, gaps, shelf }, machine))
+    Ok((RecoveredNode { store, projector, history, gaps, shelf, points }, machine))
 }
 
 /// Fetches the history that the log lacks.
@@ -212,6 +235,7 @@ fn backfilling(
     deps: &CoreDeps,
     recovered: &RecoveredNode,
     disk_space: &watch::Sender<DiskSpace>,
+    history: &Arc<HistoryStartService>,
 ) -> Result<BackfillTask, NodeError> {
     let own_log = log_options(&deps.config, segment_keys(&deps.config, &deps.keyring)?);
     let dir = deps.config.data_directory.join(BACKFILL_FOLDER);
@@ -224,6 +248,32 @@ fn backfilling(
         verifier: verifier(deps, recovered),
         measures: deps.measures.clone(),
         ranking: PeerRanking::default(),
+        history: history.clone(),
+        stuck_at: None,
+    })
+}
+
+fn expiry(
+    deps: &CoreDeps,
+    recovered: &RecoveredNode,
+    backfill: &BackfillTask,
+    (raft, signer): (&MusterRaft, &Arc<CheckpointSigner>),
+) -> Result<ExpiryTask, NodeError> {
+    Ok(ExpiryTask {
+        config: deps.config.storage(),
+        store: recovered.points.horizons(),
+        history: backfill.history.clone(),
+        log: recovered.store.log().clone(),
+        log_options: log_options(&deps.config, segment_keys(&deps.config, &deps.keyring)?),
+        backfill: backfill.place.clone(),
+        snapshots: recovered.shelf.clone(),
+        archive_lock: Arc::default(),
+        raft: raft.clone(),
+        projector: recovered.projector.clone(),
+        signer: signer.clone(),
+        transport: deps.transport.clone(),
+        roster: deps.roster.clone(),
+        measures: deps.measures.clone(),
     })
 }
 
@@ -284,6 +334,7 @@ fn tree_indexer(
         projector: recovered.projector.clone(),
         entropy: deps.entropy.clone(),
         unproven: recovered.gaps.unproven(),
+        gaps: recovered.gaps.clone(),
         disk_space: disk_space.subscribe(),
     }
 }
@@ -293,24 +344,17 @@ fn retaining(deps: &CoreDeps, recovered: &RecoveredNode) -> Result<Option<Retent
     Ok(RetentionTask::of(config, &segment_keys(config, keyring)?, disk, clock, measures, &recovered.gaps))
 }
 
-fn point_keeper(deps: &CoreDeps, recovered: &RecoveredNode) -> Result<ReplaySnapshotKeeper, NodeError> {
-    let CoreDeps { config, keyring, disk, entropy, .. } = deps;
-    let archive = config.retention.as_ref().map(|retention| retention.archive_of(config.node));
-    let points = ReplaySnapshots::new(
-        (disk.clone(), entropy.clone()),
-        (&config.data_directory, archive.as_slice()),
-        (config.cluster, segment_keys(config, keyring)?),
-        config.limits.disk_reserve_bytes,
-    );
+fn point_keeper(deps: &CoreDeps, recovered: &RecoveredNode) -> ReplaySnapshotKeeper {
+    let (config, points) = (&deps.config, recovered.points.clone());
     let history = recovered.history.beside(recovered.store.log()).with_starting_points(points.clone());
-    Ok(ReplaySnapshotKeeper {
+    ReplaySnapshotKeeper {
         points,
         history: Arc::new(history),
         snapshots: recovered.shelf.clone(),
         projector: recovered.projector.clone(),
         devices_max: config.api.limits.whole_story_devices,
         unproven: recovered.gaps.unproven(),
-    })
+    }
 }
 
 async fn build_raft(

@@ -52,7 +52,7 @@ impl Reloader {
         if old.to_json() == new.to_json() {
             return Ok(());
         }
-        successor::check(&old, &new, &self.projector)
+        successor::check(&old, &new, &self.projector, &self.config.storage())
             .map_err(|why| format!("the keyring {} was refused: {why}", self.config.keyring.display()))?;
         let keys =
             KeyList::ALL.map(|list| format!("{} {:?}", list.as_str(), new.key_numbers(list).0)).join(", ");

@@ -5,9 +5,16 @@ use crate::shared_projector::SharedProjector;
 use events::keyring::rotation::KeyList;
 use events::keyring::{CalloutSecret, Keyring};
 use nodes_common::key_fingerprints::fingerprints;
+use nodes_storage::config::StorageConfig;
+use nodes_storage::key_usage::node_file_needing;
 
 /// The error says what is wrong with `new`.
-pub(super) fn check(old: &Keyring, new: &Keyring, projector: &SharedProjector) -> Result<(), String> {
+pub(super) fn check(
+    old: &Keyring,
+    new: &Keyring,
+    projector: &SharedProjector,
+    storage: &StorageConfig,
+) -> Result<(), String> {
     let network_key = |keyring: &Keyring| keyring.gate_secret(CalloutSecret::Networks);
     if old.code_key.as_bytes() != new.code_key.as_bytes() || network_key(old) != network_key(new) {
         return Err("it has another key for code or network digests, which never rotate".to_owned());
@@ -16,7 +23,7 @@ pub(super) fn check(old: &Keyring, new: &Keyring, projector: &SharedProjector) -
         check_list(old, new, list)?;
         let kept = new.key_numbers(list).0;
         let mut removed = old.key_numbers(list).0.into_iter().filter(|key| !kept.contains(key));
-        if let Some(key) = removed.find(|key| is_needed(list, *key, new, projector)) {
+        if let Some(key) = removed.find(|key| is_needed(list, *key, new, projector, storage)) {
             return Err(format!("it lacks {} key {key}, which is still needed", list.as_str()));
         }
     }
@@ -48,11 +55,17 @@ fn check_list(old: &Keyring, new: &Keyring, list: KeyList) -> Result<(), String>
 }
 
 /// A key that is only staged here may be active on other nodes. An operator may retire an old session key that is in use.
-fn is_needed(list: KeyList, key: u32, new: &Keyring, projector: &SharedProjector) -> bool {
+fn is_needed(
+    list: KeyList,
+    key: u32,
+    new: &Keyring,
+    projector: &SharedProjector,
+    storage: &StorageConfig,
+) -> bool {
     let is_old = key < new.progress(list).active;
     let wrapped = || projector.read(|projector| projector.freeze()).wrapped_under();
     match list {
-        KeyList::Segment => is_old,
+        KeyList::Segment => is_old && !matches!(node_file_needing(storage, key), Ok(None)),
         KeyList::Device => wrapped().device.contains_key(&key),
         KeyList::Session => !is_old && wrapped().speaking.contains_key(&key),
         KeyList::Cluster | KeyList::Ticket => {

@@ -71,6 +71,8 @@ pub enum BackupError {
     BeyondEnd { wanted: LogIndex, last: LogIndex },
     #[error("the backup has no entry at or before that time")]
     BeforeBeginning,
+    #[error("{0} in this backup; choose a later point, or pass the directory of an earlier backup as --from")]
+    Expired(events::log::horizon::Expired),
     #[error(
         "the state at entry {last} cannot be computed: the backup lacks the entries before {first}, and has \
          no snapshot between the two. Choose a later point or an earlier backup, or copy the segments from \

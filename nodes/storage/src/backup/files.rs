@@ -22,7 +22,7 @@ pub(super) fn entries_of(dir: &Path) -> Result<Vec<PathBuf>, StorageError> {
 }
 
 /// All files below `dir`, without the locks of logs. A file that is removed meanwhile is left out.
-pub(super) fn files_below(dir: &Path) -> Result<Vec<(PathBuf, Metadata)>, StorageError> {
+pub(crate) fn files_below(dir: &Path) -> Result<Vec<(PathBuf, Metadata)>, StorageError> {
     let mut found = Vec::new();
     // Only root may read `lost+found`, at the top of a volume.
     for path in

@@ -42,7 +42,9 @@ impl SourceFile {
     /// Whether this file determines the valid segments, or is the snapshot that the log continues from.
     pub(super) fn defines_the_log(&self) -> bool {
         let is_beside_segments = self.is_in(LOG_FOLDER) || self.is_in(BACKFILL_FOLDER);
-        (is_beside_segments && self.has_extension("json")) || self.is_in(SNAPSHOT_FOLDER)
+        (is_beside_segments && self.has_extension("json"))
+            || self.is_in(SNAPSHOT_FOLDER)
+            || self.is_in(crate::horizon::HORIZON_FOLDER)
     }
 
     pub(super) fn only_grows(&self) -> bool {

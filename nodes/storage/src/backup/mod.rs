@@ -22,8 +22,9 @@
 //! | `rebuild` | Writes a new log from a backup, for any node and up to any entry |
 
 mod copier;
+mod derived;
 mod error;
-mod files;
+pub(crate) mod files;
 mod find;
 mod identity;
 mod lineage;

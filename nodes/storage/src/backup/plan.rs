@@ -6,10 +6,13 @@ use super::restore::archives_set_aside;
 use super::sources::HistorySource;
 use super::{Backup, BackupError, ReportProgress};
 use crate::config::StorageConfig;
+use crate::replay_snapshots::PointFile;
 use crate::snapshot_file::StoredSnapshot;
 use crate::view::LogEntry;
 use events::batch::{access, split_stamp};
 use events::ids::{Generation, LogIndex, NodeId};
+use events::log::horizon::Horizon;
+use events::log::merkle::Frontier;
 use events::log::record::{EntryBody, LogPosition};
 use events::log::takeover::Lineage;
 use events::time::Timestamp;
@@ -76,6 +79,10 @@ pub struct RestorePlan<'a> {
     pub removed_members: BTreeSet<NodeId>,
     /// The index of the backup's snapshot, unless the snapshot is newer than the last restored entry.
     pub(super) snapshot: Option<LogIndex>,
+    /// The backup's horizon.
+    pub horizon: Option<Horizon>,
+    /// What replaces the snapshot if the log lacks its beginning: a replay snapshot with its entry, or else the horizon.
+    point: Option<(PointFile, LogPosition, Frontier)>,
     /// The backup and the sources that continue it, each with the last entry that is read from it.
     pub(super) parts: Vec<(HistorySource, LogIndex)>,
 }
@@ -114,6 +121,8 @@ impl<'a> RestorePlan<'a> {
             generations: others.iter().flat_map(|source| source.record().generations()).collect(),
             removed_members: BTreeSet::new(),
             snapshot: None,
+            horizon: crate::horizon::read_record(&crate::disk::OsDisk, &backup.data_directory())?,
+            point: None,
             parts: vec![(own, backup.summary.last_index)],
         };
         plan.connect(others, keeps_generation)?;
@@ -142,6 +151,22 @@ impl<'a> RestorePlan<'a> {
     /// The snapshot from which the restored node starts.
     pub fn snapshot(&self) -> Result<Option<StoredSnapshot>, BackupError> {
         Ok(if self.replays_log() { None } else { self.backup.snapshot()? })
+    }
+
+    /// The encoded state from which a log without its beginning and without a usable snapshot is replayed.
+    pub fn initial_state(&self) -> Result<Option<(LogPosition, Frontier, Vec<u8>)>, BackupError> {
+        let points = self.backup.replay_snapshots();
+        Ok(match (&self.point, &self.horizon) {
+            _ if self.snapshot.is_some() => None,
+            (Some((point, at, tree)), _) => {
+                let file = points.open(point).map_err(|_| BackupError::Unreadable { index: at.index })?.file;
+                Some((*at, tree.clone(), file.piece(0, file.total() as usize)?))
+            }
+            (None, Some(horizon)) => {
+                Some((horizon.position(), horizon.tree(), points.horizons().read(horizon)?))
+            }
+            (None, None) => None,
+        })
     }
 
     /// The restored entries, starting at `from`.
@@ -211,7 +236,9 @@ impl<'a> RestorePlan<'a> {
             RestoreTarget::Index(index) => (0, index, None),
             RestoreTarget::Time(time) => (0, end, Some(time)),
         };
-        let (mut stamp, mut expected, mut first_after_gap) = (Timestamp::ZERO, 0, None);
+        self.base = self.horizon.as_ref().map(Horizon::position);
+        next = next.max(self.first_index());
+        let (mut stamp, mut expected, mut first_after_gap) = (Timestamp::ZERO, self.first_index(), None);
         for (source, last) in &self.parts {
             let history = source.history();
             while next <= *last {
@@ -245,24 +272,50 @@ impl<'a> RestorePlan<'a> {
             return Ok(());
         }
         if self.recovery_point == Timestamp::ZERO {
-            return Err(BackupError::BeforeBeginning);
+            return Err(self
+                .horizon
+                .as_ref()
+                .map_or(BackupError::BeforeBeginning, |it| BackupError::Expired(it.expired())));
         }
         self.snapshot = self.snapshot.filter(|index| *index <= self.last.index);
         if until_time.is_none() && self.last.index != until_index {
             return Err(BackupError::NoSnapshot { first: until_index + 1, last: until_index });
         }
-        first_after_gap.map_or(Ok(()), |first| self.begin_at(first))
+        if let Some(first) = first_after_gap {
+            self.begin_at(first);
+        }
+        self.choose_state()
     }
 
-    /// The entries before `first` are missing, so the log must continue the snapshot.
-    fn begin_at(&mut self, first: LogPosition) -> Result<(), BackupError> {
-        let floor = self.parts.first().and_then(|(own, _)| own.purge_floor());
-        // The log must know the term of the entry after which it begins.
-        let base = floor.filter(|floor| floor.index + 1 == first.index).unwrap_or(first);
-        self.base = Some(base);
-        match self.snapshot >= Some(base.index) {
+    /// The entries before `first` are missing. The log must know the term of the entry after which it begins.
+    fn begin_at(&mut self, first: LogPosition) {
+        let before = |own: &HistorySource| {
+            own.purge_floor()
+                .filter(|floor| floor.index + 1 == first.index)
+                .or_else(|| own.position_before(first.index))
+        };
+        self.base = self.parts.first().and_then(|(own, _)| before(own)).or(Some(first));
+    }
+
+    /// A log without its beginning needs a state from within it.
+    fn choose_state(&mut self) -> Result<(), BackupError> {
+        let Some(base) = self.base.filter(|base| self.snapshot < Some(base.index)) else { return Ok(()) };
+        let points = self.backup.replay_snapshots();
+        let usable = |point: PointFile| {
+            let entry = self.entries(point.name.index).next()?.ok()?;
+            let open = points.open(&point).and_then(|open| open.bound_to(&entry)).ok()?;
+            open.check().ok().map(|()| (point, entry.at, open.binding.tree))
+        };
+        let newest = points
+            .list(self.last.index)
+            .into_iter()
+            .rev()
+            .filter(|it| it.name.index >= base.index)
+            .find_map(usable);
+        (self.snapshot, self.point) = (None, newest);
+        match self.point.is_some() || self.horizon.as_ref().is_some_and(|it| it.index == base.index) {
             true => Ok(()),
-            false => Err(BackupError::NoSnapshot { first: first.index, last: self.last.index }),
+            false => Err(BackupError::NoSnapshot { first: base.index + 1, last: self.last.index }),
         }
     }
 }
@@ -288,6 +341,8 @@ pub fn name_of_change(event: &Event) -> Option<String> {
         | Event::AbilitiesSeen(_)
         | Event::BundleVersionSeen(_)
         | Event::KeyringChanged(_)
+        | Event::SegmentBoundary(_)
+        | Event::HorizonAdvanced(_)
         | Event::ConnectionSeen(_)
         | Event::HeartbeatObserved(_)
         | Event::SpoolDrained(_)

@@ -16,15 +16,17 @@ use crate::disk::OsDisk;
 use crate::error::StorageError;
 use crate::files::write_file;
 use crate::gaps::{BACKFILL_FOLDER, Gap, GapTracker};
+use crate::horizon::HorizonStore;
 use crate::log::{DurableLog, LogOptions};
 use crate::retention::ArchiveIdentity;
-use crate::snapshot_file::{SnapshotFiles, SnapshotOptions};
+use crate::snapshot_file::{SnapshotFiles, SnapshotOptions, StoredSnapshot};
 use crate::view::LogEntry;
 use crate::writer::Completion;
 use crate::{CURSORS_FILE, LOG_FOLDER, SNAPSHOT_FOLDER};
 use bytes::Bytes;
 use events::ids::LogIndex;
 use events::limits::SEGMENT_BYTES_TARGET;
+use events::log::merkle::Frontier;
 use events::log::record::{EntryBody, LogPosition, VoteRecord};
 use nodes_common::entropy::OsEntropy;
 use sha2::{Digest as _, Sha256};
@@ -35,8 +37,15 @@ pub(super) const TERMS_APART: u64 = 10_000_000_000;
 /// The number of terms from that multiple that are reserved for the new membership entry. Elections use later terms.
 pub const REBUILD_TERMS: u64 = 1_000_000;
 
-/// The members of the new cluster, as the body of a log entry.
-pub struct NewMembership(pub Bytes);
+/// The members of the new cluster.
+pub struct NewMembership {
+    /// The body of their log entry.
+    pub body: Bytes,
+    /// Turns that body and an encoded state into a Raft snapshot.
+    pub snapshot_of: SnapshotEncoder,
+}
+
+type SnapshotEncoder = fn(&[u8], (LogPosition, Frontier, Vec<u8>)) -> std::io::Result<StoredSnapshot>;
 
 impl NewMembership {
     fn term_after(&self, plan: &RestorePlan<'_>, is_rehearsal: bool) -> u64 {
@@ -47,7 +56,7 @@ impl NewMembership {
         };
         let kind = kind | u8::from(is_rehearsal) << 7;
         let (digest, last) =
-            (Sha256::digest([&[kind][..], &value.to_le_bytes(), &self.0].concat()), plan.last);
+            (Sha256::digest([&[kind][..], &value.to_le_bytes(), &self.body].concat()), plan.last);
         let digest = u64::from_le_bytes(std::array::from_fn(|at| digest[at]));
         (last.term / TERMS_APART + 1) * TERMS_APART + digest % REBUILD_TERMS
     }
@@ -69,7 +78,13 @@ pub fn rebuild(
         LogOptions::new(data.join(LOG_FOLDER), config.cluster, config.node, keys.clone(), beginning);
     let log = DurableLog::open(Arc::new(OsDisk), Arc::new(OsEntropy), options)?;
     let outcome = restoring.set_archive_aside()?;
-    copy_snapshot(plan, config)?;
+    copy_snapshot(plan, config, &membership)?;
+    if let Some(horizon) = &plan.horizon {
+        let from = plan.backup.replay_snapshots().horizons();
+        let to = HorizonStore { dirs: vec![data.clone()], ..from.clone() };
+        to.save(data, horizon, &from.read(horizon)?)?;
+        to.adopt(horizon)?;
+    }
     // Without their cursors, webhook receivers would miss undelivered events, and would not be notified of the restore.
     if let Ok(cursors) = std::fs::read(plan.backup.data_directory().join(CURSORS_FILE)) {
         write_file(&OsDisk, &data.join(CURSORS_FILE), &cursors)?;
@@ -80,6 +95,8 @@ pub fn rebuild(
         durably(|done| log.purge(base, done))?;
     }
     copy_entries(plan, config, &log, &outcome, progress)?;
+    let archive = config.retention.as_ref().map(|retention| retention.archive_of(config.node));
+    plan.backup.copy_derived(&(plan.first_index()..=plan.last.index), data, archive.as_deref())?;
 
     let at = LogPosition { term: membership.term_after(plan, note.rehearsal), index: plan.last.index + 1 };
     // The term includes the time, so two rebuilds from one backup never elect leaders in the same term.
@@ -89,15 +106,22 @@ pub fn rebuild(
         committed: false,
     };
     durably(|done| log.save_vote(vote, done))?;
-    durably(|done| log.append(vec![LogEntry { at, body: EntryBody::Membership(membership.0) }], done))?;
+    durably(|done| log.append(vec![LogEntry { at, body: EntryBody::Membership(membership.body) }], done))?;
     log.close()?;
     note.rebuilt_in_term = Some(at.term);
     restoring.finish(&note)?;
     Ok(outcome)
 }
 
-fn copy_snapshot(plan: &RestorePlan<'_>, config: &StorageConfig) -> Result<(), BackupError> {
-    let Some(snapshot) = plan.snapshot()? else { return Ok(()) };
+fn copy_snapshot(
+    plan: &RestorePlan<'_>,
+    config: &StorageConfig,
+    membership: &NewMembership,
+) -> Result<(), BackupError> {
+    let made = plan.initial_state()?.map(|state| (membership.snapshot_of)(&membership.body, state));
+    let made =
+        made.transpose().map_err(StorageError::io("encoding a snapshot for", &config.data_directory))?;
+    let Some(snapshot) = made.or(plan.snapshot()?) else { return Ok(()) };
     let options = SnapshotOptions {
         dir: config.data_directory.join(SNAPSHOT_FOLDER),
         cluster: config.cluster,

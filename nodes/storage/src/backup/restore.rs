@@ -209,6 +209,10 @@ fn fits(backup: &Backup, archive: &Path) -> Result<bool, StorageError> {
     else {
         return Ok(false);
     };
+    let horizon = |dir: &Path| crate::horizon::read_record(&OsDisk, dir).ok().flatten();
+    if horizon(archive) != horizon(&backup.data_directory()) {
+        return Ok(false);
+    }
     let digest = |manifest: &Manifest, segment| manifest.find(segment).map(|line| line.sha256.clone());
     let mut needed = 1..=retired.map_or(0, |retired| retired.through);
     Ok(needed.all(|segment| {

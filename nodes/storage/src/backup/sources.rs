@@ -10,7 +10,7 @@ use crate::history_record::{HistoryRecord, is_rehearsal};
 use crate::log_reader::{History, LogReader};
 use crate::node_history::NodeHistory;
 use crate::retention::RetiredSegments;
-use crate::segment_file::Owner;
+use crate::segment_file::{Owner, SegmentFile, numbers_of_segments};
 use crate::view::LogEntry;
 use crate::{LOG_FOLDER, segment_number_of};
 use events::ids::{ClusterId, LogIndex};
@@ -124,6 +124,18 @@ impl HistorySource {
         let mut reader = self.reader(self.log()?, LogIndex::MAX)?;
         reader.by_ref().for_each(drop);
         reader.report().standing.floor
+    }
+
+    /// The position before `index`, if a segment begins there.
+    pub fn position_before(&self, index: LogIndex) -> Option<LogPosition> {
+        let owner = Owner { cluster: None, node: None, keys: self.keys.clone() };
+        self.dirs.iter().find_map(|dir| {
+            let segments = numbers_of_segments(&OsDisk, dir).unwrap_or_default().into_iter();
+            let mut ends = segments.filter_map(|segment| {
+                SegmentFile::open_in(&OsDisk, dir, segment, &owner).ok()?.1.standing.last
+            });
+            ends.find(|last| last.index + 1 >= index).filter(|last| last.index + 1 == index)
+        })
     }
 
     /// The index of the first entry at or after `from`.

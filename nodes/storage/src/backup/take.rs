@@ -12,6 +12,7 @@ use crate::error::{CorruptionKind, StorageError};
 use crate::files::write_file;
 use crate::gaps::{BACKFILL_FOLDER, GapTracker};
 use crate::history_record::{HistoryRecord, RecordedMember};
+use crate::horizon::read_record;
 use crate::log_reader::LogReader;
 use crate::retention::{AcceptedLoss, ArchiveIdentity};
 use crate::scrub::Scrub;
@@ -119,6 +120,13 @@ pub fn take(
         stolen_through: theft.map(|it| it.stolen_through),
     };
     let mut backup = Backup { dir: copier.dir.clone(), summary, digests: copier.digests, keys: keys.clone() };
+    if let Some(horizon) = read_record(&OsDisk, &backup.data_directory()).map_err(BackupError::FailedCheck)? {
+        backup
+            .replay_snapshots()
+            .horizons()
+            .verify(&backup.data_directory(), &horizon)
+            .map_err(BackupError::FailedCheck)?;
+    }
     let held = |list: KeyList| (list.as_str().to_owned(), keyring.key_numbers(list).0.into_iter().collect());
     let mut history = backup.derive_identity(&earlier);
     (history.members, history.keys) = (members.to_vec(), KeyList::WRAPPING.map(held).into());
@@ -229,7 +237,9 @@ fn check_history(
         };
         not_included.extend(absent.cold_through.map(cold));
     }
-    let missing = *GapTracker::open(Arc::new(OsDisk), copied.data.join(BACKFILL_FOLDER))?.missing().borrow();
+    let gaps = GapTracker::open(Arc::new(OsDisk), copied.data.join(BACKFILL_FOLDER))?;
+    let missing =
+        *gaps.missing().borrow() + gaps.unavailable().map_or(0, |(from, through)| through + 1 - from);
     not_included.extend(
         (missing > 0)
             .then(|| format!("{missing} older entries that the node has not received from its peers")),

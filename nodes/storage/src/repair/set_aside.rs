@@ -23,6 +23,7 @@ pub(crate) fn set_all_aside(disk: &dyn Disk, options: &LogOptions) -> Result<(),
         rename_damaged(disk, &segment_path(dir, number), &names)?;
     }
     NewestSegment::forget(disk, dir)?;
+    crate::retention::ExpiredSegments::forget(disk, dir)?;
     DamageNote::clear(disk, dir)
 }
 

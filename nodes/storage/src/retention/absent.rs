@@ -56,7 +56,8 @@ impl Retention {
         let present: BTreeSet<u64> =
             names.iter().filter_map(|name| segment_number_of(name.as_ref())).collect();
         let mut absent = AbsentSegments { archive: self.archive.clone(), ..AbsentSegments::default() };
-        for segment in (1..=retired).filter(|segment| !present.contains(segment)) {
+        let expired = super::ExpiredSegments::read(&*self.disk, &self.log).through;
+        for segment in (expired + 1..=retired).filter(|segment| !present.contains(segment)) {
             match manifest.as_ref().and_then(|manifest| manifest.find(segment)) {
                 None => absent.unlisted = segment,
                 Some(_) if present.first().is_some_and(|first| *first < segment) => absent.hole = segment,

@@ -75,7 +75,10 @@ impl Retention {
     /// when the log was restored from a backup of that history.
     fn source_of_retired(&self, survey: &Survey) -> Result<Option<(PathBuf, Manifest)>, StorageError> {
         let retired = survey.headers.retired;
-        let Some(first) = survey.headers.find(retired + 1).filter(|_| retired > 0) else { return Ok(None) };
+        let expired = super::ExpiredSegments::read(&*self.disk, &self.log).through;
+        let Some(first) = survey.headers.find(retired + 1).filter(|_| retired > expired) else {
+            return Ok(None);
+        };
         let fits =
             |manifest: &Manifest| manifest.find(retired).is_some_and(|line| line.is_followed_by(first));
         if fits(&survey.manifest) {

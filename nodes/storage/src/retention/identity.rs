@@ -117,8 +117,11 @@ impl ArchiveIdentity {
     }
 
     fn has_removed_segments(&self) -> Result<bool, StorageError> {
-        let has =
-            |log| open_if_there(&*self.disk, &self.data.join(log).join(RETIRED_FILE)).map(|it| it.is_some());
+        let has = |log| {
+            let (disk, log) = (&*self.disk, self.data.join(log));
+            open_if_there(disk, &log.join(RETIRED_FILE))
+                .map(|it| it.is_some() && !super::ExpiredSegments::read(disk, &log).is_all_removed)
+        };
         Ok(has(LOG_FOLDER)? || has(BACKFILL_FOLDER)?)
     }
 

@@ -50,7 +50,8 @@ impl MissingSegments {
         for line in manifest.covering(&(0..=LogIndex::MAX)).take_while(|it| it.segment < first_present) {
             Self::add(&mut missing, archive, line);
         }
-        missing.filter(|missing| missing.from == 0)
+        let first = crate::horizon::read_record(disk, archive).ok().flatten().map_or(0, |it| it.index + 1);
+        missing.filter(|missing| missing.from <= first)
     }
 
     pub fn files(&self) -> impl Iterator<Item = PathBuf> + '_ {

@@ -1,4 +1,4 @@
-//! Retention: copies closed segments to an archive directory. Only archived segments may be removed from the node.
+//! Retention: copies closed segments to an archive directory. Only archived or expired segments may be removed from the node.
 //!
 //! ```text
 //!   log/segment-k ─ copied, synced ─▶ archive/segment-k ─▶ a line in archive/manifest.jsonl, synced
@@ -27,6 +27,7 @@
 mod absent;
 mod check;
 mod compare;
+mod expiry;
 mod guard;
 mod headers;
 mod histories;
@@ -37,6 +38,8 @@ mod retired;
 
 pub use absent::AbsentSegments;
 pub use check::check_archive;
+pub(crate) use expiry::ExpiredSegments;
+pub use expiry::expire_segments;
 pub use guard::ArchiveGuard;
 pub use identity::{ARCHIVE_ID_FILE, AcceptedLoss, ArchiveIdentity};
 pub use manifest::{ArchivedSegment, MANIFEST_FILE, Manifest};

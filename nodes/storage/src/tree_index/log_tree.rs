@@ -16,6 +16,7 @@ use crate::view::LogEntry;
 use events::ids::LogIndex;
 use events::log::checkpoint::Checkpoint;
 use events::log::compact_range::{CompactRange, root_from};
+use events::log::horizon::Horizon;
 use events::log::merkle::{Frontier, TreeHash};
 use events::log::proof_file::ProofFile;
 use events::log::prover::{ProofRequest, ProverError, prove};
@@ -40,6 +41,8 @@ pub struct LogTree<'a, S> {
     folders: Vec<LoadedFolder<'a>>,
     /// Stored chunks that contain this entry or later ones belong to a different history.
     pub(super) valid_before: LogIndex,
+    /// Stored chunks that begin at or before it cannot be read any more.
+    horizon: Option<Horizon>,
     /// Chunks that no file has, by their first entry.
     computed: BTreeMap<LogIndex, Chunk>,
     subtrees: BTreeMap<(u64, u64), TreeHash>,
@@ -68,6 +71,7 @@ impl<'a, S: HistorySource> LogTree<'a, S> {
             source,
             folders: index.folders().map(loaded).collect(),
             valid_before: size_max,
+            horizon: index.horizon(),
             computed: BTreeMap::new(),
             subtrees: BTreeMap::new(),
             leaves: BTreeMap::new(),
@@ -108,11 +112,35 @@ impl<'a, S: HistorySource> LogTree<'a, S> {
 
     /// The largest tree that the index has.
     pub fn stored_frontier(&mut self) -> Frontier {
-        self.newest_stored().and_then(|newest| newest.tree().frontier()).unwrap_or_default()
+        self.newest_stored().unwrap_or_else(|| self.beginning()).tree().frontier().unwrap_or_default()
+    }
+
+    /// The smallest tree in the index that has at least `size` entries.
+    pub fn frontier_from(&mut self, size: u64) -> Option<Frontier> {
+        let later_files =
+            self.folders.iter().flat_map(|it| &it.starts).copied().filter(|start| *start > size).min();
+        let chunks = [size].into_iter().chain(later_files).filter_map(|index| self.stored_near(index));
+        chunks
+            .flat_map(|chunk| [chunk.before.clone(), chunk.tree()])
+            .find(|tree| tree.leaves().end >= size)?
+            .frontier()
+    }
+
+    /// An empty chunk before the first kept entry.
+    fn beginning(&self) -> Chunk {
+        self.horizon
+            .as_ref()
+            .map(|it| Chunk::after(it.tree().into(), Some(it.generation)))
+            .unwrap_or_default()
     }
 
     fn prove_once(&mut self, request: ProofRequest, head: Checkpoint, note: &str) -> Result<ProofFile, S> {
         request.subtrees(head.size)?;
+        let (ProofRequest::Entry(first) | ProofRequest::Item(first, _) | ProofRequest::Growth(first)) =
+            request;
+        if let Some(horizon) = self.horizon.as_ref().filter(|horizon| first <= horizon.index) {
+            return Err(ProverError::from(horizon.expired()).into());
+        }
         let last = head.size.saturating_sub(1);
         let got = self.chunk_near(last)?.entries().end;
         if got < head.size {
@@ -173,7 +201,7 @@ impl<'a, S: HistorySource> LogTree<'a, S> {
     fn chunk_near(&mut self, index: LogIndex) -> Result<Chunk, S> {
         let computed = self.computed.range(..=index).next_back().map(|(_, chunk)| chunk.clone());
         let nearest = computed.into_iter().chain(self.stored_near(index)).max_by_key(|it| it.entries().end);
-        let mut chunk = nearest.unwrap_or_default();
+        let mut chunk = nearest.unwrap_or_else(|| self.beginning());
         if chunk.entries().end <= index {
             chunk = self.compute(chunk.next(), index)?.unwrap_or(chunk);
         }
@@ -224,6 +252,7 @@ impl<'a, S: HistorySource> LogTree<'a, S> {
             }
         }
         nearest
+            .filter(|chunk| self.horizon.as_ref().is_none_or(|horizon| chunk.entries().start > horizon.index))
     }
 
     /// Reads the entries of a chunk, and caches its leaves.

@@ -80,6 +80,10 @@ impl TreeIndex {
         CheckpointKeys::of(&self.keyring.current())
     }
 
+    fn horizon(&self) -> Option<events::log::horizon::Horizon> {
+        crate::horizon::horizon_of(&*self.disk, &self.dirs)
+    }
+
     fn folders(&self) -> impl Iterator<Item = IndexFolder<'_>> {
         self.dirs.iter().map(|dir| IndexFolder { index: self, dir: dir.join(TREE_FOLDER) })
     }

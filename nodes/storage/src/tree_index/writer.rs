@@ -23,6 +23,8 @@ pub struct IndexWriter {
     end: Edge,
     /// Two parts of the index that should be equal were found to differ.
     is_contradictory: bool,
+    /// The files before this entry were removed.
+    first_kept: LogIndex,
 }
 
 /// A position at which the index is being extended.
@@ -57,7 +59,14 @@ impl IndexWriter {
     /// A writer for folders without an index.
     #[must_use]
     pub fn empty(index: TreeIndex, entropy: Arc<dyn Entropy>) -> IndexWriter {
-        IndexWriter { index, entropy, holes: Vec::new(), end: Edge::default(), is_contradictory: false }
+        IndexWriter {
+            index,
+            entropy,
+            holes: Vec::new(),
+            end: Edge::default(),
+            is_contradictory: false,
+            first_kept: 0,
+        }
     }
 
     /// Adds the entries before `size`, as far as they can be read. `goes_on` is called between two chunks.
@@ -67,6 +76,7 @@ impl IndexWriter {
         size: u64,
         goes_on: &mut dyn FnMut() -> bool,
     ) -> Result<(), StorageError> {
+        self.expire()?;
         let mut end = std::mem::take(&mut self.end);
         let grown = self.grow(&mut end, source, size, goes_on);
         self.end = end;
@@ -107,6 +117,37 @@ impl IndexWriter {
             Some((_, after)) if after.leaves().end == stuck.size() => *after = applied,
             _ => self.holes.push((stuck, applied)),
         }
+    }
+
+    /// Lets the index continue from this tree, if it lacks the entries just before it.
+    pub fn resume_at(&mut self, tree: Frontier, generation: Generation) {
+        let size = tree.size();
+        if self.end.size() < size {
+            self.follow(tree, generation);
+        } else if let Some(at) =
+            self.holes.iter().position(|(edge, after)| edge.size() < size && size < after.leaves().end)
+        {
+            let after = std::mem::replace(&mut self.holes[at].1, tree.clone().into());
+            let edge = Edge { file: Vec::new(), open: Chunk::after(tree.into(), Some(generation)) };
+            self.holes.insert(at + 1, (edge, after));
+        }
+    }
+
+    /// Drops the holes and the files that cover only expired entries.
+    fn expire(&mut self) -> Result<(), StorageError> {
+        let Some(horizon) = self.index.horizon() else { return Ok(()) };
+        let first_kept = horizon.index + 1;
+        self.resume_at(horizon.tree(), horizon.generation);
+        self.holes.retain(|(_, after)| after.leaves().end > first_kept);
+        if std::mem::replace(&mut self.first_kept, first_kept) == first_kept {
+            return Ok(());
+        }
+        for (number, folder) in self.index.folders().enumerate() {
+            for pair in folder.starts().windows(2).take_while(|pair| pair[1] <= first_kept) {
+                of_folder(number, folder.remove(pair[0]))?;
+            }
+        }
+        Ok(())
     }
 
     /// The first and the last entry of the lowest hole.

@@ -391,6 +391,8 @@ pub fn config(dir: &Path, node: NodeId, count: NodeId, raft: RaftTimers) -> Node
         webhooks: vec![],
         raft,
         limits: Limits {
+            history_age_min_ms: 1_000,
+            expiry_delay_ms: 0,
             heartbeat_ms: 1_000,
             queue_messages: 64,
             parked_per_source: 4,

@@ -2,6 +2,7 @@
 //! together hold the full history, and entries that Raft needs are untouched.
 
 mod copies;
+mod expiry;
 mod restores;
 mod seeking;
 

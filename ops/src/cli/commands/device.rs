@@ -2,6 +2,7 @@
 
 mod binding;
 mod owner;
+mod retire;
 mod send;
 mod theft;
 
@@ -16,7 +17,7 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 use control::listing::Listing;
 use control::offline::device_history::device_story;
-use control::offline::{Moment, Replay, open_logs, read_keyring};
+use control::offline::{Moment, Span, open_replay, read_keyring};
 use control::output::{Column, or_dash};
 use control::views::search::service_text;
 use events::ids::{DeviceId, LotId, RegionName, SourceId};
@@ -71,6 +72,7 @@ pub(crate) enum DeviceCommand {
     MarkStolen(theft::StolenArguments),
     MarkFound(theft::FoundArguments),
     Label(LabelArguments),
+    Retire(retire::RetireArguments),
 }
 
 #[derive(Args)]
@@ -161,7 +163,7 @@ pub(crate) async fn run(global: &Global, command: DeviceCommand) -> Result<()> {
         }
         DeviceCommand::Explain(arguments) if arguments.data.is_empty() => {
             let story = ask_story(&global.api()?, arguments.device, arguments.whole).await?;
-            global.show(&story, human_story)
+            global.show(&story, |story| human_story(story, arguments.whole))
         }
         DeviceCommand::Explain(arguments) => explain_from_files(global, arguments),
         DeviceCommand::Restrict(arguments) => send::timed(global, OperationKind::Restrict, arguments).await,
@@ -177,6 +179,7 @@ pub(crate) async fn run(global: &Global, command: DeviceCommand) -> Result<()> {
         DeviceCommand::Unbind(arguments) => binding::unbind(global, arguments).await,
         DeviceCommand::MarkStolen(arguments) => theft::mark_stolen(global, arguments).await,
         DeviceCommand::MarkFound(arguments) => theft::mark_found(global, arguments).await,
+        DeviceCommand::Retire(arguments) => retire::run(global, arguments).await,
         DeviceCommand::Label(arguments) => naming::label(global, arguments).await,
     }
 }
@@ -192,9 +195,8 @@ pub(crate) async fn ask_story<T: DeserializeOwned + Send>(
 
 fn explain_from_files(global: &Global, arguments: ExplainArguments) -> Result<()> {
     let keyring = read_keyring(&options::keyring_path(global, arguments.keyring)?)?;
-    let logs = open_logs(&arguments.data, &keyring)?;
-    let mut progress = Progress::new(global, arguments.progress, logs.bytes_total()?);
-    let mut replay = Replay::new(logs);
+    let mut replay = open_replay(&arguments.data, &keyring, Span::WHOLE)?;
+    let mut progress = Progress::new(global, arguments.progress, replay.logs.bytes_total()?);
     let (from, until) = (Moment::Index(0), Moment::END);
     let story = device_story(&mut replay, arguments.device, from, until, |replay| progress.show(replay))?;
     progress.end();

@@ -14,7 +14,7 @@ use crate::cli::shared::options::Global;
 use crate::cli::shared::progress::Progress;
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use control::offline::{Moment, entries_end, open_near, read_keyring};
+use control::offline::{Moment, Span, entries_end, open_near, read_keyring};
 use events::batch::{BatchId, access, split_stamp};
 use events::ids::{LogIndex, NodeId, Sequence, Slot};
 use events::log::record::EntryBody;
@@ -223,7 +223,7 @@ impl PrintedEntry {
 fn cat(global: &Global, arguments: CatArguments) -> Result<()> {
     let keyring = read_keyring(&options::keyring_path(global, arguments.log.keyring)?)?;
     let (from, until) = (arguments.from.unwrap_or(Moment::BEGINNING), arguments.until.unwrap_or(Moment::END));
-    let mut logs = open_near(&[arguments.log.data], &keyring, from)?.needed_until(until);
+    let mut logs = open_near(&[arguments.log.data], &keyring, Span { since: from, until })?;
     let mut progress = Progress::new(global, arguments.log.progress, logs.bytes_total()?);
     let mut stamp = Timestamp::ZERO;
     while let Some(history) = logs.next_history()? {

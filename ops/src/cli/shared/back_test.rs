@@ -5,10 +5,10 @@ use super::options::Global;
 use anyhow::Result;
 use clap::Args;
 use control::offline::back_test::LogBackTest;
-use control::offline::{Moment, SignalStore, Span, open_logs, read_keyring};
+use control::offline::{Moment, SignalStore, Span, horizon_of, open_logs, read_keyring};
 use nodes_client::exit::{USAGE, coded};
 use nodes_client::stderr::say;
-use projector::scenario::{BackTestReport, TrialRules};
+use projector::scenario::{BackTestReport, TrialRules, TrialStart};
 use std::path::PathBuf;
 
 /// Options for the cache of detection signals.
@@ -33,6 +33,14 @@ pub(crate) fn back_test(
 ) -> Result<BackTestReport> {
     let keyring = read_keyring(&files.keyring(global)?)?;
     let data = files.data()?;
+    // The signal cache begins with the first entry.
+    if horizon_of(data).is_some() {
+        let since = instead.since.map_or(Moment::BEGINNING, |start| match start {
+            TrialStart::Index(index) => Moment::Index(index),
+            TrialStart::Time(time) => Moment::Time(time),
+        });
+        return back_test_from_state(global, files, instead, Span { since, until });
+    }
     // With several directories, the origin of an entry is unknown, so nothing is cached.
     let store = match data {
         [folder] => {

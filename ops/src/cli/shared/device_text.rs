@@ -81,8 +81,8 @@ pub(crate) fn human_detail(detail: &DeviceDetail) -> String {
     text
 }
 
-pub(crate) fn human_story(story: &DeviceHistory) -> String {
-    let hint = match story.lines.iter().any(|line| line.left_out.is_some()) {
+pub(crate) fn human_story(story: &DeviceHistory, is_whole: bool) -> String {
+    let hint = match !is_whole && story.lines.iter().any(|line| line.left_out.is_some()) {
         true => "\n`muster device explain --whole` shows the omitted lines",
         false => "",
     };

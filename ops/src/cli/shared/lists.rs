@@ -26,8 +26,8 @@ const LONG_ROWS: usize = 1_000;
 
 #[derive(Args, Clone, Copy)]
 pub(crate) struct Consent {
-    /// Confirm a bulk or harmful change. Without a TTY there is no prompt, and only a bulk change with a personal
-    /// token needs this flag
+    /// Confirm a bulk or harmful change. Without a TTY there is no prompt, and only a deletion, or a bulk change
+    /// with a personal token, needs this flag
     #[arg(long)]
     yes: bool,
     /// Show which devices would be affected, and change nothing
@@ -36,10 +36,24 @@ pub(crate) struct Consent {
 }
 
 impl Consent {
+    /// Like [`Consent::ask`], for a change that deletes data: without a TTY, it needs `--yes`.
+    pub(crate) fn require(self, question: &str) -> Result<()> {
+        if !self.yes && !self.impact_only && !std::io::stdin().is_terminal() {
+            return Err(usage(
+                "nothing was changed: this deletes data permanently, so confirm it with --yes",
+            ));
+        }
+        self.prompt(question)
+    }
+
     /// Fails unless the user confirms at the prompt. With `--json` there is never a prompt, even on a TTY.
     pub(crate) fn ask(self, global: &Global, question: &str) -> Result<()> {
         let is_program = global.json && !std::io::stdout().is_terminal();
-        match self.yes || self.impact_only || is_program || agrees(question)? {
+        if is_program { Ok(()) } else { self.prompt(question) }
+    }
+
+    fn prompt(self, question: &str) -> Result<()> {
+        match self.yes || self.impact_only || agrees(question)? {
             true => Ok(()),
             false => Err(coded(FAILED, "nothing was changed")),
         }

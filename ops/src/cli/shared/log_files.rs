@@ -4,7 +4,7 @@ use super::options::Global;
 use super::progress::Progress;
 use anyhow::Result;
 use clap::Args;
-use control::offline::{Moment, Replay, Span, open_replay, read_keyring};
+use control::offline::{Moment, Replay, Span, horizon_of, open_replay, read_keyring};
 use nodes_client::exit::{USAGE, coded};
 use nodes_client::stderr::say;
 use std::num::NonZero;
@@ -23,7 +23,7 @@ pub(crate) struct Files {
     /// Skip and count event types that this version does not recognize. The resulting state differs from the cluster's
     #[arg(long, global = true)]
     pub(crate) skip_unknown: bool,
-    /// Ignore replay snapshots and replay from the first entry
+    /// Ignore replay snapshots and replay from the first entry that has not expired
     #[arg(long, global = true)]
     from_first_entry: bool,
     /// Number of cores to use. With two or more, a separate thread reads ahead in each log [default: all]
@@ -53,7 +53,12 @@ impl Files {
     ) -> Result<(Replay, Progress)> {
         let keyring = read_keyring(&self.keyring(global)?)?;
         // Counting skipped events requires a replay from the first entry.
-        let since = if self.from_first_entry || self.skip_unknown { Moment::BEGINNING } else { span.since };
+        let is_kept = || horizon_of(data).is_none_or(|it| span.since.is_after(it.index, it.stamp));
+        let since = if (self.from_first_entry || self.skip_unknown) && is_kept() {
+            Moment::BEGINNING
+        } else {
+            span.since
+        };
         let mut replay =
             open_replay(data, &keyring, Span { since, ..span })?.skipping_unknown(self.skip_unknown);
         let progress = Progress::new(global, self.progress, replay.logs.bytes_total()?);

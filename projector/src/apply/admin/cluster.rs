@@ -37,6 +37,7 @@ impl Step<'_> {
                 self.state.buckets.empty_all();
                 self.state.detection.empty_all();
                 self.note_lost_period();
+                self.hold_expiry_after_restore();
                 self.all_changed();
                 self.note(|| Note::Restored);
             }

@@ -59,7 +59,7 @@ pub(crate) fn wanted_for(state: &WorkingState, subject: &FlagSubject) -> Option<
     let flag = state.open_flag(FlagKind::Clone, subject)?;
     let FlagSubject::Device(device) = *subject else { return None };
     let slot = state.slot_of(&device)?;
-    let ordered = state.index.ordered_for.contains(&(flag.id, OperationKind::Restrict));
+    let ordered = state.index.ordered_for.contains_key(&(flag.id, OperationKind::Restrict));
     let wanted = state.settings.restrict_clones
         && !ordered
         && !state.breaker.is_open()

@@ -86,7 +86,7 @@ impl Step<'_> {
             }
             return counts_now;
         }
-        let number = self.state.flags.len();
+        let number = self.state.flags.next_number() as usize;
         let first = evidence.first().copied().unwrap_or(self.index);
         let mut flag = Flag {
             id: flag_id(kind, &subject, first, number),

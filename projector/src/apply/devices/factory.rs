@@ -49,7 +49,9 @@ impl Step<'_> {
             return Outcome::Declined(Decline::Malformed);
         }
         for RewrappedDevice { device, pre_shared_key } in event.devices {
-            let Some(slot) = self.state.slot_of(&device) else { continue };
+            let Some(slot) = self.state.slot_of(&device).filter(|slot| !self.state.is_retired(*slot)) else {
+                continue;
+            };
             if let Some(record) = self.state.records.get_mut(slot) {
                 record.factory.pre_shared_key = pre_shared_key.into();
             }
@@ -103,7 +105,9 @@ impl Step<'_> {
     pub(crate) fn device_provisioned(&mut self, event: DeviceProvisioned) -> Outcome {
         let known = self.state.slot_of(&event.device);
         if let Some(record) = known.and_then(|slot| self.state.records.get(slot)) {
-            return match record.factory.matches(&event) {
+            return match record.factory.matches(&event)
+                || !record.factory.has_keys() && record.factory.record == event.record
+            {
                 true => Outcome::Duplicate,
                 false => Outcome::Declined(Decline::DeviceConflict),
             };

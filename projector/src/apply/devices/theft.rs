@@ -23,6 +23,9 @@ impl Step<'_> {
         if self.state.theft(slot).is_some() {
             return Outcome::Duplicate;
         }
+        if self.state.is_retired(slot) {
+            return Outcome::Declined(Decline::NotApplicable);
+        }
         let was_revoked =
             matches!(self.state.legitimacy_at(slot), Some(Legitimacy::Revoked | Legitimacy::Retired));
         self.set_theft(slot, Some(Theft { at: self.now, by: clip(&by), reason: clip(&reason), was_revoked }));

@@ -65,7 +65,7 @@ impl Step<'_> {
     pub(crate) fn was_ordered(&self, event: &OperationOrdered) -> bool {
         match event.cause {
             Cause::Flag(flag) => {
-                self.state.index.ordered_for.contains(&(flag, event.kind))
+                self.state.index.ordered_for.contains_key(&(flag, event.kind))
                     && self.state.wanting(&event.device, event.kind, flag).is_none()
             }
             Cause::Operator { .. } => {

@@ -21,7 +21,9 @@ impl WorkingState {
     pub(crate) fn ledger_after(&self, at: u32, event: &LedgerChanged) -> Result<Ledger, Outcome> {
         let mut ledger = self.ledger(at);
         let open_holds = ledger.open_holds(self.stamp).count();
-        let facts = match &event.change {
+        let mut change = event.change.clone();
+        self.conceal_reference(at, &mut change);
+        let facts = match &change {
             LedgerChange::PayPeriod { reference, starts, until } => {
                 vec![self.period(&ledger, reference, *starts, *until)?]
             }

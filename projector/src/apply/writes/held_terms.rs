@@ -127,6 +127,7 @@ fn subject_and_terms(event: &Event, asked: Timestamp) -> ((u16, Vec<u8>), Terms)
         | Guarded::HeldStepAllowed(_)
         | Guarded::BreakerReset(_)
         | Guarded::DeviceMarkedStolen(_)
+        | Guarded::DeviceRetired(_)
         | Guarded::UpdateCreated(_)
         | Guarded::UpdatePlanned(_)
         | Guarded::UpdatePushed(_) => return whole(),

@@ -141,6 +141,9 @@ impl WorkingState {
             Guarded::UpdateCreated(event) => self.add_rollout(&event.offer, |_| true, targets),
             Guarded::UpdatePlanned(event) => self.add_rollout(&event.offer, |_| true, targets),
             Guarded::UpdatePushed(event) => self.add_phase(event, targets),
+            Guarded::DeviceRetired(event) => targets.terminals.extend(
+                self.retirable(&event.device, event.detach_license).map(|slot| (slot, Harm::Retired)),
+            ),
             Guarded::DeviceMarkedStolen(event) => {
                 targets.terminals.extend(self.hit(&event.device, Harm::LosesService))
             }

@@ -111,7 +111,7 @@ impl FrozenState {
     pub fn trust_counts(&self, spread_millis: u32) -> (Vec<TrustCount>, u64) {
         let (mut counts, mut unseen) = (BTreeMap::new(), 0);
         for ((slot, row), record) in self.state.rows.numbered().zip(self.state.records.iter()) {
-            unseen += u64::from(record.session.all().next().is_none());
+            unseen += u64::from(record.factory.has_keys() && record.session.all().next().is_none());
             if let Some(trust @ TerminalTrust { key_set, bundle_version }) = TerminalTrust::of(row, record) {
                 let count = counts.entry(trust).or_insert(TrustCount {
                     key_set,

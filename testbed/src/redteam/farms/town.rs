@@ -70,6 +70,7 @@ impl Town {
         let inhabitants = at_places + MOBILE;
         let devices = inhabitants + 2 * FARM_MAX + SHOP.end;
         let plan = LogPlan {
+            max_age_days: None,
             devices,
             heartbeats: 0,
             batch: 1,

@@ -1,12 +1,12 @@
 //! Measures whether operations slow down as the log grows. It runs the same jobs through the `muster` program on one
-//! fleet
-//! with a short and a long history. docs/benchmark.md describes the method.
+//! fleet with a short and a long history. docs/benchmark.md describes the method.
 //!
 //! ```text
 //!   `muster log make` ─▶ a released node replays it ─▶ upgrade ─▶ derived data ─▶ commands ─▶ restart
 //! ```
 
 mod cost;
+mod expiry;
 mod report;
 
 use super::log_bytes;
@@ -15,6 +15,7 @@ use crate::generated::GeneratedCluster;
 use anyhow::{Context as _, Result};
 use cost::{Cost, read_bytes};
 use events::time::Timestamp;
+pub use expiry::ExpiryPlan;
 use nodes_storage::{LOG_FOLDER, SNAPSHOT_FOLDER};
 pub use report::AgeReport;
 use report::{History, JobResult};
@@ -35,6 +36,8 @@ const STOP_WITHIN: Duration = Duration::from_secs(60);
 /// A node that reads fewer bytes than this in the sampling period has no background work.
 const IDLE_BYTES: u64 = 64 * 1024;
 const IDLE_FOR: Duration = Duration::from_secs(3);
+/// By default, a node takes no snapshot of a log as short as the shortest one, and retains all entries for its peers.
+const RAFT: &str = "\n[raft]\nsnapshot_entries = 20\nkeep_entries = 1000\n";
 
 pub struct AgePlan {
     pub muster: PathBuf,
@@ -46,6 +49,7 @@ pub struct AgePlan {
     /// The length of each history, as a multiple of `heartbeats`.
     pub factors: Vec<u64>,
     pub segment_bytes: u64,
+    pub expiry: ExpiryPlan,
 }
 
 /// Measures all histories. `say` gets each result at once.
@@ -61,7 +65,11 @@ pub async fn run(plan: &AgePlan, say: &dyn Fn(&str)) -> Result<AgeReport> {
         histories
             .push(measure(plan, plan.heartbeats * factor, &std::path::absolute(dir.path())?, &say).await?);
     }
-    Ok(AgeReport::of(machine, plan.devices, histories))
+    let mut report = AgeReport::of(machine, plan.devices, histories);
+    let [early, late] = plan.expiry.days.map(|days| expiry::measure(&plan.muster, &plan.expiry, days));
+    say("measuring a cluster with a maximum age");
+    report.add_expiry(early.await?, late.await?);
+    Ok(report)
 }
 
 async fn measure(plan: &AgePlan, heartbeats: u64, dir: &Path, say: &dyn Fn(&str)) -> Result<History> {
@@ -131,10 +139,7 @@ fn generate(plan: &AgePlan, heartbeats: u64, dir: &Path) -> Result<GeneratedClus
     let flags = format!(
         "--devices {devices} --heartbeats {heartbeats} --interval {INTERVAL_SECONDS} --segment-bytes {segment_bytes} --begin {begin}s"
     );
-    // By default, a node takes no snapshot of a log as short as the shortest one, and retains all entries for its
-    // peers.
-    let raft = "\n[raft]\nsnapshot_entries = 20\nkeep_entries = 1000\n";
-    GeneratedCluster::lay_out(&plan.muster, dir, &flags, |text| text + raft)
+    GeneratedCluster::lay_out(&plan.muster, dir, &flags, |text| text + RAFT)
 }
 
 /// The time that the fleet takes to send this many heartbeats.

@@ -1,6 +1,7 @@
 //! The costs of each job by the length of the history, and whether they stay within the goals.
 
 use super::cost::Cost;
+use super::expiry::Footprint;
 use crate::bench::goals::{self, Goal, at_most};
 use crate::bench::machine::Machine;
 use serde::Serialize;
@@ -10,6 +11,8 @@ use std::fmt::Write as _;
 const RATIO_MAX: f64 = 2.0;
 /// The maximum size of derived data, as a percentage of the longest log.
 const DERIVED_PERCENT_MAX: f64 = 3.0;
+/// The maximum growth of a node with a maximum age.
+const EXPIRY_RATIO_MAX: f64 = 1.2;
 
 #[derive(Serialize)]
 pub struct AgeReport {
@@ -18,6 +21,7 @@ pub struct AgeReport {
     devices: u32,
     /// The shortest first.
     histories: Vec<History>,
+    with_expiry: Vec<Footprint>,
     goals: Vec<Goal>,
 }
 
@@ -50,7 +54,8 @@ impl History {
 
 impl AgeReport {
     pub(super) fn of(machine: Machine, devices: u32, histories: Vec<History>) -> Self {
-        let mut report = AgeReport { machine, devices, histories, goals: Vec::new() };
+        let mut report =
+            AgeReport { machine, devices, histories, with_expiry: Vec::new(), goals: Vec::new() };
         let worst =
             |job| report.ratios(job).map_or(f64::NAN, |ratios| ratios.into_iter().fold(0.0, f64::max));
         let mut goals: Vec<_> = report
@@ -61,6 +66,16 @@ impl AgeReport {
         goals.push(at_most("derived data in percent of the longest log", DERIVED_PERCENT_MAX, derived));
         report.goals = goals;
         report
+    }
+
+    pub(super) fn add_expiry(&mut self, early: Footprint, late: Footprint) {
+        let [time, memory, _] = late.restart.ratios_to(early.restart);
+        let disk = late.disk_bytes as f64 / early.disk_bytes as f64;
+        for (what, ratio) in [("disk", disk), ("memory", memory), ("restart time", time)] {
+            let name = format!("with a maximum age, {what} on day {} to day {}", late.days, early.days);
+            self.goals.push(at_most(&name, EXPIRY_RATIO_MAX, ratio));
+        }
+        self.with_expiry = vec![early, late];
     }
 
     /// Whether every job ran to its end on every history.
@@ -89,7 +104,13 @@ impl AgeReport {
             let _ = writeln!(text, "| {job} | {} | {} |", cells.join(" | "), ratios.unwrap_or_default());
         }
         let derived = self.histories.iter().map(|history| format!(" {:.1} % |", history.derived_percent()));
-        format!("{text}| derived data |{} |\n{}", derived.collect::<String>(), goals::table(&self.goals))
+        let _ = writeln!(text, "| derived data |{} |", derived.collect::<String>());
+        text += "\n| with a maximum age | log written | on disk | restart |\n|---|---|---|---|\n";
+        for Footprint { days, written_bytes, disk_bytes, restart } in &self.with_expiry {
+            let [written, disk] = [written_bytes, disk_bytes].map(|bytes| *bytes as f64 / 1e6);
+            let _ = writeln!(text, "| day {days} | {written:.1} MB | {disk:.1} MB | {restart} |");
+        }
+        text + &goals::table(&self.goals)
     }
 
     fn jobs(&self) -> impl Iterator<Item = &'static str> {

@@ -1,7 +1,9 @@
 //! Disaster recovery with real processes: docs/backups.md and docs/recovery.md.
 
 mod checker;
+mod cold_storage;
 mod drill;
+mod expiry;
 mod fencing;
 mod fencing_keys;
 mod histories;

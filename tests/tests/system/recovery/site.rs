@@ -6,8 +6,8 @@ use control::uploads::register_codes;
 use events::ids::{LogIndex, NodeId};
 use events::vocabulary::license::Plan;
 use nodes::config::NodeConfig;
-use nodes_api::Status;
 use nodes_api::health_issues::HealthIssue;
+use nodes_api::{MembershipStatus, Status};
 use nodes_client::Api;
 use nodes_client::context::Context;
 use nodes_common::entropy::{EntropyRng, OsEntropy};
@@ -173,6 +173,26 @@ impl Site {
     /// The data directories, as arguments.
     pub fn data(&self) -> String {
         self.nodes.keys().map(|node| format!("{}/nodes/{node}/data", self.name)).collect::<Vec<_>>().join(" ")
+    }
+
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.root.join(name)
+    }
+
+    /// Adds a member with the settings of the first, and waits until it votes.
+    pub async fn add_member(&mut self) -> NodeId {
+        let (first, new) = (self.config(self.ids()[0]), self.ids().last().unwrap() + 1);
+        self.json(&format!(
+            "cluster extend --dir {} --like {first} --host 127.0.0.1 {}",
+            self.name,
+            free_ports()
+        ));
+        self.boot_node(new);
+        self.json(&format!("member add {} --reason test", self.config(new)));
+        let voters =
+            |it: &Status| it.members.iter().filter(|it| it.standing == Some(MembershipStatus::Voter)).count();
+        self.until("the new member votes", |all| all.iter().all(|it| voters(it) == all.len())).await;
+        new
     }
 
     pub fn edit_configs(&self, edit: impl Fn(&str) -> String) {

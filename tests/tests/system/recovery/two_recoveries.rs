@@ -2,9 +2,9 @@
 //! every site keeps selling. `MUSTER_DRILL_SEED` chooses the sequence.
 
 use super::checker::{ConfirmedSale, ReplacedSite, STOPS_WITHIN, Violation, check};
-use super::site::{Shared, Site, faketime, free_ports, sell};
+use super::expiry::allow_quick_expiry;
+use super::site::{Shared, Site, faketime, sell};
 use nodes_api::health_issues::PREDECESSOR_RUNNING;
-use nodes_api::{MembershipStatus, Status};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -33,6 +33,8 @@ enum Step {
     },
     RotateKeys,
     ReplaceMember,
+    /// All history so far expires, and the next backup follows.
+    Expire,
     Rehearse,
     /// Someone follows the runbook without `--rehearsal`, and cannot reach the peer ports of production.
     RehearseCarelessly,
@@ -57,6 +59,8 @@ fn draw(chance: &mut Chance) -> Vec<Step> {
         let earliest = after.last().map_or(1, |(at, _)| at + 1);
         steps.insert(earliest + chance.index(steps.len() + 1 - earliest), event);
     }
+    let last = steps.iter().rposition(|it| matches!(it, Step::BackUp)).unwrap();
+    steps.insert(1 + chance.index(last), Step::Expire);
     // The abandoned history always has the most recent backup.
     let second = steps.iter().rposition(|it| matches!(it, Step::Recover { .. })).unwrap();
     steps.insert(second, Step::OldTimerRuns { site: 0, clock_offset: 3_600 });
@@ -141,6 +145,7 @@ impl Drill {
                 Step::OldTimerRuns { site, clock_offset } => self.run_old_timer(site, clock_offset),
                 Step::RotateKeys => self.rotate_keys().await,
                 Step::ReplaceMember => self.replace_member().await,
+                Step::Expire => self.expire().await,
                 Step::Rehearse => self.rehearse(&format!("rehearsal-{number}")).await,
                 Step::RehearseCarelessly => self.rehearse_carelessly(&format!("rehearsal-{number}")).await,
             }
@@ -233,16 +238,21 @@ impl Drill {
         site.start().await;
     }
 
+    async fn expire(&mut self) {
+        let site = self.current();
+        site.cut_power();
+        site.edit_configs(allow_quick_expiry);
+        site.start().await;
+        let now = site.applied().await;
+        site.expire_through(now).await;
+        site.stop_expiry().await;
+        self.back_up().await;
+    }
+
     async fn replace_member(&mut self) {
         let site = self.current();
         let old = *site.ids().last().unwrap();
-        site.json(&format!("cluster extend --dir {} --host 127.0.0.1 {}", site.name, free_ports()));
-        site.boot_node(old + 1);
-        site.json(&format!("member add {} --reason drill", site.config(old + 1)));
-        site.until("the new member.standing == Some(MemberStanding::Voter)", |all| {
-            all.iter().all(|it| voters(it) == all.len())
-        })
-        .await;
+        site.add_member().await;
         site.json(&format!("member remove {old} --reason drill"));
         site.nodes.remove(&old);
         site.until("the old member is gone", |all| all.iter().all(|it| it.members.len() == all.len())).await;
@@ -268,10 +278,6 @@ impl Drill {
         copy.until_all_report(&PREDECESSOR_RUNNING).await;
         assert_eq!((sell(&copy.api(), name).await, self.shared.webhooks_of(&copy)), (None, Vec::new()));
     }
-}
-
-fn voters(status: &Status) -> usize {
-    status.members.iter().filter(|member| member.standing == Some(MembershipStatus::Voter)).count()
 }
 
 #[tokio::test(flavor = "multi_thread")]

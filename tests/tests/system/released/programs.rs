@@ -28,6 +28,22 @@ pub(crate) fn released() -> Option<Programs> {
     Some(Programs::of(folder.join("muster"), tests::nats_server()).unwrap())
 }
 
+/// Makes the segments of a stopped node's archive two days older. Returns whether there are any.
+pub(crate) fn backdate_manifest(archive: &Path) -> bool {
+    let older = |line: &str| {
+        let mut line: Value = serde_json::from_str(line).unwrap();
+        line.as_object_mut().unwrap().remove("check");
+        line["last_stamp"] = (line["last_stamp"].as_u64().unwrap() - 2 * 86_400_000).into();
+        let text = line.to_string();
+        let open = text.strip_suffix('}').unwrap();
+        format!("{open},\"check\":\"{}\"}}\n", data_encoding::HEXLOWER.encode(&Sha256::digest(open)))
+    };
+    let manifest = archive.join("manifest.jsonl");
+    let Ok(text) = std::fs::read_to_string(&manifest) else { return false };
+    std::fs::write(manifest, text.lines().map(older).collect::<String>()).unwrap();
+    !text.is_empty()
+}
+
 fn has_newest_level(status: &Status) -> bool {
     status.level_in_force == Some(projector::SNAPSHOT_VERSION)
 }
@@ -165,15 +181,7 @@ impl Cluster {
         let manifest = self.data(node).with_file_name(ARCHIVE).join(format!("node-{node}/manifest.jsonl"));
         until("an archived segment", || manifest.metadata().ok().filter(|file| file.len() > 0)).await;
         self.stop(node).await;
-        let older = |line: &str| {
-            let mut line: Value = serde_json::from_str(line).unwrap();
-            line.as_object_mut().unwrap().remove("check");
-            line["last_stamp"] = (line["last_stamp"].as_u64().unwrap() - 2 * 86_400_000).into();
-            let text = line.to_string();
-            let open = text.strip_suffix('}').unwrap();
-            format!("{open},\"check\":\"{}\"}}\n", data_encoding::HEXLOWER.encode(&Sha256::digest(open)))
-        };
-        std::fs::write(&manifest, text_of(manifest.clone()).lines().map(older).collect::<String>()).unwrap();
+        backdate_manifest(manifest.parent().unwrap());
         self.start_as(node, released).await;
         let first = self.data(node).join("log/segment-0000000000000001.log");
         until("the first segment to be removed", || (!first.exists()).then_some(())).await;

@@ -100,7 +100,7 @@ fn the_guide_has_a_section_for_each_health_issue_and_no_others() {
     sections.sort_unstable();
     codes.sort_unstable();
     assert_eq!(sections, codes);
-    for trouble in ALL {
+    for trouble in ALL.iter() {
         let section = guide.split(&format!("\n### {}\n", trouble.code)).nth(1).unwrap();
         let section = section.split("\n### ").next().unwrap().to_lowercase();
         let alert = trouble.alert.map(|alert| alert.name);

@@ -136,9 +136,9 @@ fn raft(deps: &ApiDeps, page: &mut Page) {
     page.gauge("raft_committed_index", "Highest log index known to be committed", committed);
     page.gauge("raft_applied_index", "Highest applied log index", applied);
     let help = "Entries covered by a received snapshot that have not been fetched from a peer yet";
-    page.gauge("log_missing_entries", help, *deps.missing_history.borrow());
+    page.gauge("log_missing_entries", help, *deps.gaps.missing().borrow());
     let help = "Fetched entries that have not been verified against a signed checkpoint yet";
-    page.gauge("log_unproven_entries", help, *deps.unproven_history.borrow());
+    page.gauge("log_unproven_entries", help, *deps.gaps.unproven().borrow());
     let help = "Entries covered by the last signed checkpoint";
     page.gauge("log_checkpoint_entries", help, checkpoint_entries);
     let help = "1 if the Raft timeouts are long enough for the round-trip time to the furthest voter";

@@ -260,6 +260,7 @@ pub(super) fn with_code(error: BackupError) -> anyhow::Error {
         | BackupError::OldKeyring(_)
         | BackupError::BeyondEnd { .. }
         | BackupError::BeforeBeginning
+        | BackupError::Expired(_)
         | BackupError::NoSnapshot { .. }
         | BackupError::Storage(StorageError::Key { .. }) => USAGE,
         BackupError::Busy { .. }

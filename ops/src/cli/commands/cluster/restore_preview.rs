@@ -70,7 +70,10 @@ impl Preview {
             _ => {}
         }
         notes.extend(clock_warning(plan.backup.history().last_entry_at, now()));
-        if plan.first_index() > 0 {
+        notes.extend(plan.horizon.as_ref().map(|horizon| {
+            format!("{}. Further expiry waits for `muster retention release restore`; repeat any later erasures first", horizon.expired())
+        }));
+        if plan.first_index() > plan.horizon.as_ref().map_or(0, |horizon| horizon.index + 1) {
             notes.push(format!(
                 "the backup lacks entries before {}. The state is complete, but the new cluster cannot replay or prove them",
                 plan.first_index()

@@ -7,13 +7,15 @@ use control::views::health_issues::Survey;
 use events::keyring::Keyring;
 use events::keyring::rotation::KeyList;
 use nodes_api::authorizer_status::STATUS_INTERVAL;
-use nodes_api::{AuthorizerView, KeyUse, LoadedKey, Status, TrustStatus};
+use nodes_api::{AuthorizerView, KeyUse, LoadedKey, SegmentKeyUse, Status, TrustStatus};
 use nodes_client::Api;
 use nodes_client::exit::{CHECK_FAILED, UNREACHABLE, coded, usage};
 use nodes_client::stderr::say;
 use nodes_common::key_fingerprints::fingerprints;
+use nodes_storage::key_usage::file_needing;
 use projector::features::KEY_ROTATION;
 use projector::view::TrustCount;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// How long to wait for nodes to load a keyring that was just installed.
@@ -120,6 +122,35 @@ pub(super) async fn retire(global: &Global, keyring: &Keyring, list: KeyList, ke
         _ => return Ok(()),
     }
     check_streams(&survey, list, key)
+}
+
+pub(super) async fn retire_segment_key(
+    global: &Global,
+    keyring: &Keyring,
+    key: u32,
+    backups: &[PathBuf],
+) -> Result<()> {
+    let (api, status) = connect(global, keyring).await?;
+    require_quorum(&api)?;
+    let responses = api.patient().get_from_each::<SegmentKeyUse>(&format!("/v1/segment-keys/{key}")).await;
+    let uses: Vec<_> = responses.into_iter().filter_map(|(_, response)| response.ok()).collect();
+    for member in &status.members {
+        let why = match uses.iter().find(|it| it.node == member.id).map(|it| &it.needed_by) {
+            Some(None) => continue,
+            Some(Some(file)) => format!("may need segment key {key} until {file} has expired"),
+            None => "does not respond, is not in the context, or cannot read its archive".to_owned(),
+        };
+        return Err(refusal(format!("{} {why}", member.name)));
+    }
+    for dir in backups {
+        if !dir.is_dir() {
+            return Err(usage(format!("--backups: {} is not a directory", dir.display())));
+        }
+        if let Some(file) = file_needing(dir, key)? {
+            return Err(refusal(format!("a backup needs segment key {key} for {}", file.display())));
+        }
+    }
+    Ok(())
 }
 
 /// A player renews a refused token, but often does not reopen a stream.

@@ -72,7 +72,7 @@ pub(crate) struct StageArguments {
 /// The command refuses to remove a device key while any secret is still encrypted with it; the leader
 /// re-encrypts those secrets automatically. It refuses to remove a session key while terminals have sessions
 /// that use it; each terminal gets a new session when it renews its license token. A segment key is needed
-/// for as long as old segments exist.
+/// until the history that it encrypts has expired on every node, and from every backup.
 ///
 /// It refuses to remove a cluster key while terminals would be cut off, and a ticket key while a NATS server
 /// uses it.
@@ -87,6 +87,10 @@ pub(crate) struct RetireArguments {
     /// Number of the key
     #[arg(long, value_name = "NUMBER")]
     key: u32,
+    /// For a segment key: the directories of all backups that you keep. They and every node are searched for files that
+    /// need the key
+    #[arg(long, value_name = "DIR", num_args = 1.., conflicts_with = "danger_unasked")]
+    backups: Vec<PathBuf>,
     /// Do not check whether the cluster still uses the key. Secrets encrypted with a removed device key are
     /// lost. Terminals whose sessions use a removed session key stay silent until they re-key, for up to an
     /// hour. Terminals that pin a removed cluster key need a trust bundle or a software update
@@ -247,7 +251,18 @@ fn refused(list: KeyList, error: RotationError) -> anyhow::Error {
 pub(super) async fn retire(global: &Global, arguments: &RetireArguments) -> Result<()> {
     let (store, mut keyring) = LockedStore::open(global, arguments.keyring.clone())?;
     let (list, key) = (arguments.purpose.list(), arguments.key);
-    keyring.retire(list, key).map_err(|error| refused(list, error))?;
+    match keyring.retire(list, key) {
+        Err(error @ RotationError::History(_)) if arguments.backups.is_empty() => {
+            return Err(usage(format!(
+                "segment keys: {error}. If that history has expired, pass --backups DIR"
+            )));
+        }
+        Err(RotationError::History(_)) => {
+            preconditions::retire_segment_key(global, &keyring, key, &arguments.backups).await?;
+            keyring.retire_expired_segment_key(key)?;
+        }
+        retired => retired.map_err(|error| refused(list, error))?,
+    }
     // The log records only the oldest accepted key.
     let numbers = keyring.progress(list);
     if matches!(list, KeyList::Cluster | KeyList::Ticket) && (numbers.oldest..numbers.active).contains(&key) {

@@ -43,7 +43,7 @@ pub(crate) struct IndexArguments {
     /// The cluster's keyring [default: the keyring in the context]
     #[arg(long, value_name = "FILE")]
     keyring: Option<PathBuf>,
-    /// Create only a snapshot just before this point, and never prune it; can be repeated
+    /// Create only a snapshot just before this point, and keep it until that point expires; can be repeated
     #[arg(long, value_name = "MOMENT", value_parser = moment, allow_hyphen_values = true)]
     before: Vec<Moment>,
     /// Show progress even with --json or when the output is not a TTY

@@ -66,6 +66,9 @@ pub(crate) struct MakeArguments {
     /// Seal segments at this size, so that a small log has several; for benchmarks
     #[arg(long, hide = true, value_name = "BYTES", default_value_t = SEGMENT_BYTES_TARGET, value_parser = clap::value_parser!(u64).range(4_096..=SEGMENT_BYTES_TARGET))]
     segment_bytes: u64,
+    /// Add daily commands, payments and expiries with this maximum age, for benchmarks
+    #[arg(long, hide = true, value_name = "DAYS")]
+    max_age_days: Option<u32>,
     /// Show progress even with --json or when the output is not a TTY
     #[arg(long)]
     progress: bool,
@@ -84,6 +87,7 @@ pub(super) fn run(global: &Global, arguments: MakeArguments) -> Result<()> {
         begin,
         seed,
         segment_bytes,
+        max_age_days,
         progress,
     } = arguments;
     let plan = LogPlan {
@@ -96,6 +100,7 @@ pub(super) fn run(global: &Global, arguments: MakeArguments) -> Result<()> {
         begin: begin.unwrap_or(BEGIN),
         seed,
         segment_bytes,
+        max_age_days,
     };
 
     let keyring = keyring.unwrap_or_else(|| {

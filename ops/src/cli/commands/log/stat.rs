@@ -5,7 +5,7 @@ use crate::cli::shared::options;
 use crate::cli::shared::options::Global;
 use crate::cli::shared::progress::Progress;
 use anyhow::{Context as _, Result};
-use control::offline::{open_logs, read_keyring};
+use control::offline::{horizon_of, open_logs, read_keyring};
 use control::output::Table;
 use events::batch::{access, split_stamp};
 use events::ids::{ClusterId, LogIndex};
@@ -25,6 +25,8 @@ struct Stat {
     bytes: u64,
     entries: u64,
     uncommitted: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expired_through: Option<LogIndex>,
     first: Option<LogIndex>,
     last: Option<LogIndex>,
     /// The first and last index of each range of missing entries.
@@ -51,8 +53,9 @@ struct Weight {
 
 pub(super) fn run(global: &Global, arguments: LogArguments) -> Result<()> {
     let keyring = read_keyring(&options::keyring_path(global, arguments.keyring)?)?;
-    let mut logs = open_logs(&[arguments.data], &keyring)?;
-    let (mut stat, mut term) = (Stat::default(), None);
+    let data = [arguments.data];
+    let (mut logs, expired_through) = (open_logs(&data, &keyring)?, horizon_of(&data).map(|it| it.index));
+    let (mut stat, mut term) = (Stat { expired_through, ..Stat::default() }, None);
     let mut progress = Progress::new(global, arguments.progress, logs.bytes_total()?);
     let fault = loop {
         progress.read(logs.bytes_passed(), stat.last.unwrap_or(0));
@@ -121,12 +124,14 @@ fn human(stat: &Stat) -> String {
         true => String::new(),
         false => format!("MISSING     entries {}\n", gaps.join(", ")),
     };
+    let expired =
+        stat.expired_through.map(|last| format!("expired     entries 0 to {last}\n")).unwrap_or_default();
     let fault = stat.fault.as_ref().map_or_else(String::new, |fault| format!("DAMAGED: {fault}\n"));
     format!(
         "{fault}cluster     {}, node {}\n\
          files       {} segments, {} bytes\n\
          entries     {}, log index {} to {}, {} terms; {} more are not known to be committed\n\
-         {gaps}\
+         {expired}{gaps}\
          log time    {} to {}\n\
          heartbeats  {} routine, in {} batches{each}\n{table}",
         stat.cluster.map_or_else(|| "-".to_owned(), |cluster| cluster.to_string()),

@@ -6,8 +6,9 @@ use crate::cli::shared::options::Global;
 use crate::cli::shared::progress::Progress;
 use anyhow::Result;
 use clap::Args;
-use control::offline::{BytesRead, entries_end, open_log, read_keyring, refusal};
+use control::offline::{BytesRead, entries_end, horizon_of, open_log, read_keyring, refusal};
 use events::ids::LogIndex;
+use nodes_client::stderr::say;
 use nodes_storage::log_reader::{History, LogReader};
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -47,6 +48,12 @@ pub(super) async fn run(global: &Global, arguments: TailArguments) -> Result<()>
         Ok(())
     })?;
     progress.end();
+    if let Some(horizon) = horizon_of(&[arguments.log.data]) {
+        last.retain(|history| entries_end(history) > horizon.index);
+        if last.len() < arguments.lines {
+            say(&format!("muster: {}", horizon.expired()));
+        }
+    }
     last.into_iter().try_for_each(|history| print(global, history))?;
     if !arguments.follow {
         return Ok(());

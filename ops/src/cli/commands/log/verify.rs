@@ -16,7 +16,9 @@ use crate::cli::shared::progress::Progress;
 use anyhow::Result;
 use clap::Args;
 use control::offline::audit::{Audit, ExpectedHead, HeadCheck};
-use control::offline::{Logs, Moment, Replay, Span, open_after_point, open_folders, read_keyring};
+use control::offline::{
+    Logs, Moment, Replay, Span, horizon_of, open_after_point, open_folders, read_keyring, starting_points,
+};
 use data_encoding::BASE64;
 use events::ids::{LogIndex, NodeId};
 use events::keyring::Keyring;
@@ -25,12 +27,14 @@ use events::log::checkpoint::Checkpoint;
 use events::log::checkpoint_keys::CheckpointKeys;
 use folder::Folder;
 use nodes_api::Status;
-use nodes_client::exit::{CHECK_FAILED, answered, coded};
+use nodes_client::exit::{CHECK_FAILED, FAILED, answered, coded};
 use nodes_storage::LOG_FOLDER;
+use nodes_storage::backup::RESTORED_FILE;
 use nodes_storage::disk::OsDisk;
 use nodes_storage::error::StorageError;
+use nodes_storage::horizon::read_record;
 use nodes_storage::replay_snapshots::OpenPoint;
-use nodes_storage::retention::{MissingSegments, check_archive};
+use nodes_storage::retention::{MANIFEST_FILE, MissingSegments, check_archive};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -40,8 +44,8 @@ use std::path::PathBuf;
 /// Each error gives a file and an offset. If someone with the keys altered the log, the error gives the range
 /// of entries that contains the change.
 ///
-/// Signed checkpoints can be verified only against the complete history. If retention has removed the start
-/// of the log, pass the archive as an additional --data, or use --since to verify only new entries.
+/// Signed checkpoints can be verified only against all history that has not expired. If the start of the log
+/// is archived, pass the archive as an additional --data, or use --since to verify only new entries.
 #[derive(Args)]
 pub(crate) struct VerifyArguments {
     /// A node's data directory; directories of several nodes in one cluster are verified separately and
@@ -73,6 +77,9 @@ struct VerifyReport {
     /// With --since: the first entry that was read.
     #[serde(skip_serializing_if = "Option::is_none")]
     checked_from: Option<LogIndex>,
+    /// Entries up to this index have expired.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expired_through: Option<LogIndex>,
     /// The first directory.
     #[serde(flatten)]
     folder: Folder,
@@ -89,7 +96,7 @@ struct VerifyReport {
     /// Entries up to this index are archived, and are in none of the given directories.
     #[serde(skip_serializing_if = "Option::is_none")]
     archived_through: Option<LogIndex>,
-    /// What could not be checked without the archived entries.
+    /// What could not be checked without the archived or expired entries.
     #[serde(skip_serializing_if = "Option::is_none")]
     unchecked: Option<String>,
     /// The errors that report an archive with segments from two different histories.
@@ -118,40 +125,67 @@ struct NodeComparison {
 
 pub(super) async fn run(global: &Global, arguments: VerifyArguments) -> Result<()> {
     let keyring = read_keyring(&options::keyring_path(global, arguments.keyring.clone())?)?;
-    let mut expected = kept_checkpoints(&arguments, &keyring)?;
+    // Files that expire during an attempt look like damage.
+    let horizons = || Vec::from_iter(arguments.data.iter().map(|dir| read_record(&OsDisk, dir).ok()));
+    for _ in 0..ATTEMPTS {
+        let (before, result) = (horizons(), verify(global, &arguments, &keyring).await);
+        if result.as_ref().is_ok_and(|report| report.ok) || horizons() == before {
+            let result = result?;
+            global.format().print(&result, human::human)?;
+            return result.fault.map_or(Ok(()), |why| Err(answered(CHECK_FAILED, why)));
+        }
+    }
+    Err(coded(
+        FAILED,
+        "history expires while it is being verified; verify a backup, or run `muster retention hold` first",
+    ))
+}
+
+const ATTEMPTS: usize = 3;
+
+async fn verify(global: &Global, arguments: &VerifyArguments, keyring: &Keyring) -> Result<VerifyReport> {
+    let (mut expected, horizon) = (kept_checkpoints(arguments, keyring)?, horizon_of(&arguments.data));
+    let expired_through = horizon.as_ref().map(|it| it.index);
+    let expired_checkpoint = horizon.as_ref().and_then(|horizon| {
+        let head = expected.iter().find(|head| head.size <= horizon.index)?;
+        Some(format!("{} cannot be compared, because {}", head.from, horizon.expired()))
+    });
     // Every given checkpoint is compared, so reading begins before the oldest.
     let verified = arguments.since.as_ref().and(expected.iter().map(|head| head.size).min()).unwrap_or(0);
+    // The state says which key sets the skipped entries have retired.
+    let needs_state = arguments.cluster || keyring.progress(KeyList::Cluster).oldest > 1;
     let read = |point: OpenPoint| {
         let binding = point.binding.clone();
-        // The state says which key sets the skipped entries have retired.
-        let needs_state = arguments.cluster || keyring.progress(KeyList::Cluster).oldest > 1;
         let state = if needs_state { point.load(|_, _| true)? } else { None };
         Ok(Some((binding, state.map(|start| start.state))))
     };
     let span = Span { since: Moment::Index(verified), until: Moment::END };
-    let (logs, point) = open_after_point(&arguments.data, &keyring, span, read)?;
-    let (binding, state) = point.unzip();
+    let (mut logs, point) = open_after_point(&arguments.data, keyring, span, read)?;
+    let (binding, mut state) = point.unzip();
     let checked_from = binding.as_ref().map(|binding| binding.tree.size());
-    let (from, hint) = (checked_from.unwrap_or(0), binding.as_ref().and_then(|binding| binding.place));
+    let from = checked_from.or(expired_through.map(|last| last + 1)).unwrap_or(0);
+    let hint = binding.as_ref().and_then(|binding| binding.place);
+    let horizons = starting_points(&arguments.data, keyring, 0)?.horizons();
     let bytes = logs.bytes_total()?;
     let mut progress = Progress::new(global, arguments.progress, PASSES * bytes);
     let mut folders = Vec::new();
     for data in &arguments.data {
         let mut folder = Folder { data: data.clone(), ..Folder::default() };
-        for reader in open_folders(data, &keyring)? {
+        for reader in open_folders(data, keyring)? {
             let reader = if from > 0 { reader.with_hint(hint).starting_near(from) } else { reader };
             let bytes = reader.bytes_total()?;
             folder.read(reader, from, &mut progress);
             progress.pass_done(bytes);
         }
-        folder.read_notes(&keyring)?;
+        folder.read_notes(keyring)?;
+        folder.read_horizon(&horizons);
         folder.absent = MissingSegments::at_beginning(&OsDisk, data);
         folder.archived_through = folder.archived_through.max(folder.absent.as_ref().map(|it| it.through));
         expected.extend(super::snapshots::heads(
             &mut folder.snapshot_faults,
             &mut folder.snapshots,
             data,
-            &keyring,
+            keyring,
         )?);
         folders.push(folder);
     }
@@ -161,9 +195,13 @@ pub(super) async fn run(global: &Global, arguments: VerifyArguments) -> Result<(
     };
     let sizes = folders.iter().flat_map(|folder| folder.sizes.iter().copied());
     expected.retain(|head| head.size >= from);
-    let mut audit = Audit::new(keyring.cluster, CheckpointKeys::of(&keyring), expected).keeping(sizes);
+    let mut audit = Audit::new(keyring.cluster, CheckpointKeys::of(keyring), expected).keeping(sizes);
     if let Some(binding) = binding {
         audit = audit.after(binding.tree, verified);
+    } else if let Some(horizon) = horizon {
+        let start = needs_state.then(|| horizons.load(&horizon)).transpose();
+        state = Some(start.map_err(|why| coded(CHECK_FAILED, why.to_string()))?.map(|start| start.state));
+        (logs, audit) = (logs.starting_at(from, None), audit.after_horizon(horizon, verified));
     }
     let archived_through = folders.iter().map(|folder| folder.archived_through).min().flatten();
     let archived_through = archived_through.filter(|through| *through >= from);
@@ -177,7 +215,7 @@ pub(super) async fn run(global: &Global, arguments: VerifyArguments) -> Result<(
         }
         Some(through) => read_rest(logs.starting_at(through + 1, None)),
     };
-    let unchecked = archived_through.map(|through| unchecked(through, &folders));
+    let unchecked = archived_through.map(|through| unchecked(from, through, &folders)).or(expired_checkpoint);
     progress.end();
 
     // The per-directory check may already have reported why reading stopped, unless the cause is a difference between
@@ -189,6 +227,14 @@ pub(super) async fn run(global: &Global, arguments: VerifyArguments) -> Result<(
     let mut faults = mixed.clone();
     faults.extend(folders.iter().flat_map(|folder| &folder.faults).filter(|it| !mixed.contains(it)).cloned());
     faults.extend(history.broken.filter(|broken| !is_reported(broken)));
+    // These end before the present, and so possibly before the entry that logged the horizon.
+    let ends_early =
+        |dir: &PathBuf| [MANIFEST_FILE, RESTORED_FILE].iter().any(|file| dir.join(file).exists());
+    if history.is_horizon_unconfirmed && !arguments.data.iter().all(ends_early) {
+        faults.push(format!(
+            "the entries before {from} are marked as expired, but the log has no record of that expiry"
+        ));
+    }
     let snapshot_faults: Vec<_> = folders.iter().flat_map(|folder| folder.snapshot_faults.clone()).collect();
     let folder = folders.remove(0);
     faults.extend(history.heads.iter().filter(|head| !head.holds && !head.unknown).map(described));
@@ -197,9 +243,10 @@ pub(super) async fn run(global: &Global, arguments: VerifyArguments) -> Result<(
     let compares = arguments.cluster || arguments.since.is_some() || !arguments.checkpoint.is_empty();
     let not_compared = unchecked.clone().filter(|_| compares);
     let fault = faults.first().or(snapshot_faults.first()).cloned().or(not_compared);
-    let result = VerifyReport {
+    Ok(VerifyReport {
         ok: fault.is_none(),
         checked_from,
+        expired_through,
         folder,
         others: folders,
         tree: history.tree,
@@ -211,20 +258,18 @@ pub(super) async fn run(global: &Global, arguments: VerifyArguments) -> Result<(
         fault,
         faults,
         snapshot_faults,
-    };
-    global.format().print(&result, human::human)?;
-    result.fault.map_or(Ok(()), |why| Err(answered(CHECK_FAILED, why)))
+    })
 }
 
 /// Where the oldest entries are, and what could not be checked without them.
-fn unchecked(through: LogIndex, folders: &[Folder]) -> String {
+fn unchecked(from: LogIndex, through: LogIndex, folders: &[Folder]) -> String {
     let what_to_do = match folders.iter().find_map(|folder| folder.absent.as_ref()) {
         Some(absent) => format!("{absent}; restore any files that were moved to cold storage"),
         None => "pass the archive as an additional --data (`node-<id>` in `retention.archive_directory`)"
             .to_owned(),
     };
     format!(
-        "Entries 0 to {through} are archived. Signed checkpoints and digests cannot be verified without \
+        "Entries {from} to {through} are archived. Signed checkpoints and digests cannot be verified without \
          them: {what_to_do}"
     )
 }
@@ -262,13 +307,14 @@ struct WholeHistory {
     nodes: Vec<NodeComparison>,
     /// Why the history could not be read to its end.
     broken: Option<String>,
+    is_horizon_unconfirmed: bool,
 }
 
 /// Reads a history whose beginning is archived: the directories must agree, and nothing else may be missing.
 fn read_rest(mut logs: Logs) -> WholeHistory {
     let broken = std::iter::from_fn(|| logs.next_entry().transpose()).find_map(Result::err);
     let broken = broken.map(|error| format!("{error:#}"));
-    WholeHistory { tree: None, heads: Vec::new(), nodes: Vec::new(), broken }
+    WholeHistory { tree: None, heads: Vec::new(), nodes: Vec::new(), broken, is_horizon_unconfirmed: false }
 }
 
 fn read_history(
@@ -318,6 +364,7 @@ fn read_history(
     let tree = audit.tree();
     Ok(WholeHistory {
         tree: broken.is_none().then(|| (tree.size(), BASE64.encode(&tree.root()))),
+        is_horizon_unconfirmed: broken.is_none() && audit.is_horizon_unconfirmed(),
         heads: audit.checks(),
         nodes: statuses.iter().map(|(url, status)| compare(url, status, level, &digests)).collect(),
         broken,

@@ -71,7 +71,7 @@ pub(super) fn run(global: &Global, files: &Files, arguments: &DiffArguments) -> 
             let (mut left, mut progress) = files.open(global, span)?;
             // This projector has no log of its own; it receives the entries that `left` reads.
             let mut right = Replay::new(Logs::new(Vec::new())).skipping_unknown(files.skip_unknown);
-            if arguments.since.is_some() {
+            if arguments.since.is_some() || left.started_after.is_some() {
                 left.run_before(span, |replay| progress.show(replay))?;
                 right = right.after(left.state().clone());
             }

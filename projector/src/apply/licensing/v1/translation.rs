@@ -111,7 +111,7 @@ impl Step<'_> {
             return operation(self);
         }
         let mut ledger = self.state.ledger(edit.at);
-        let first = u32::try_from(self.state.moves.len()).unwrap_or(u32::MAX);
+        let first = self.state.moves.next_number();
         let result = operation(self);
         let state = &*self.state;
         let changes: Vec<_> = (first..).map_while(|at| state.moves.get(at)).collect();

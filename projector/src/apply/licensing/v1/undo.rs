@@ -66,6 +66,9 @@ impl WorkingState {
 
     pub(crate) fn reversal(&self, at: u32, entry: LogIndex) -> Result<Reversal, Outcome> {
         let nothing = || Outcome::Declined(Decline::NothingToUndo);
+        if self.additions.retention.has_expired(entry) {
+            return Err(nothing());
+        }
         let own = self.changes_of(at).filter(|change| change.index == entry && change.has_terms());
         let (first, from) = own.clone().next().zip(self.terms(at)).ok_or_else(nothing)?;
         let parts: BTreeSet<_> = own.clone().filter_map(LicenseChange::part).collect();

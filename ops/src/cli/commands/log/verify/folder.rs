@@ -10,6 +10,7 @@ use events::keyring::Keyring;
 use nodes_storage::disk::OsDisk;
 use nodes_storage::error::StorageError;
 use nodes_storage::gaps::BACKFILL_FOLDER;
+use nodes_storage::horizon::{HorizonStore, read_record};
 use nodes_storage::log_reader::{History, LogReader};
 use nodes_storage::retention::MissingSegments;
 use nodes_storage::{LOG_FOLDER, notes};
@@ -68,6 +69,12 @@ impl Folder {
         Ok(())
     }
 
+    pub(super) fn read_horizon(&mut self, store: &HorizonStore) {
+        let record = read_record(&OsDisk, &self.data);
+        let checked = record.and_then(|it| it.map_or(Ok(()), |horizon| store.verify(&self.data, &horizon)));
+        self.snapshot_faults.extend(checked.err().map(|error| error.to_string()));
+    }
+
     /// Checks the order of the entries, and that each batch and event can be read, from entry `from` on.
     pub(super) fn read(&mut self, mut reader: LogReader, from: LogIndex, progress: &mut Progress) {
         let (mut last, mut passed) = (None, BytesRead::default());
@@ -88,8 +95,8 @@ impl Folder {
                     self.first = Some(self.first.map_or(index, |first| first.min(index)));
                     last = Some(index);
                 }
-                Ok(CheckedItem::Gap(from, through)) => {
-                    self.gaps.push((from, through));
+                Ok(CheckedItem::Gap(first, through)) => {
+                    self.gaps.push((first.max(from), through));
                     last = Some(through);
                 }
                 Err(Fault { why, place }) => {

@@ -15,6 +15,9 @@ pub(super) fn human(report: &VerifyReport) -> String {
             None => "The log is intact.\n".to_owned(),
         },
     };
+    if let Some(last) = report.expired_through {
+        text.push_str(&format!("Entries 0 to {last} have expired.\n"));
+    }
     if let Some(unchecked) = &report.unchecked {
         text.push_str(&format!("{unchecked}\n"));
     }

@@ -1,0 +1,86 @@
+//! `muster customer`.
+
+use super::retention::status;
+use crate::cli::shared::lists::Consent;
+use crate::cli::shared::options::Global;
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use control::output::{counted, joined, shell_word};
+use events::span::in_words;
+use nodes_api::{CustomerErasure, EraseCustomer};
+use nodes_client::confirmation::Confirmation;
+use nodes_client::stderr::say;
+use projector::view::CustomerRecords;
+
+const PATH: &str = "/v1/erasures";
+
+#[derive(Subcommand)]
+pub(crate) enum CustomerCommand {
+    Erase(EraseArguments),
+}
+
+/// Erase a customer's labels, references, reasons and network digests
+///
+/// They are removed from the state at once, and from the log when it expires (`muster retention`). Service continues;
+/// to end it, cancel the license. The command takes no reason, because a reason might name the customer.
+#[derive(Args)]
+pub(crate) struct EraseArguments {
+    /// A whole customer, reference or label, or the ID of a license or a device
+    name: String,
+    #[command(flatten)]
+    consent: Consent,
+    /// Name of the operator who makes the change, recorded in the log
+    #[arg(long, value_name = "NAME", env = "USER", default_value = "operator")]
+    by: String,
+}
+
+pub(crate) async fn run(global: &Global, CustomerCommand::Erase(arguments): CustomerCommand) -> Result<()> {
+    let (EraseArguments { name, consent, by }, api) = (arguments, global.api()?);
+    let request = EraseCustomer { name, confirm: false, by: Some(by) };
+    let found: CustomerErasure = Confirmation::Unasked.during(api.post(PATH, &request)).await.0?;
+    let records = records_text(&found.records);
+    if Confirmation::current() == Confirmation::DryRun {
+        return global.print(&found, |_| format!("{records}\nnothing was changed"));
+    }
+    say(&records);
+    let retention = status(&api).await?;
+    if !retention.holds.is_empty() {
+        say(&format!(
+            "warning: expiry is on hold ({}), so the log keeps the data",
+            joined(retention.holds.keys(), ", ")
+        ));
+    }
+    consent.require("Erase it?")?;
+    let erased: CustomerErasure = api.post(PATH, &EraseCustomer { confirm: true, ..request }).await?;
+    let log = match retention.scheduled_max_age_seconds.or(retention.max_age_seconds) {
+        Some(age) if retention.holds.is_empty() => {
+            format!("until that entry expires, in about {}", in_words(age))
+        }
+        Some(_) => "until that entry expires, but a hold has suspended expiry".to_owned(),
+        None => "forever, because expiry is off; see `muster retention set --help`".to_owned(),
+    };
+    let index = erased.index.unwrap_or_default();
+    global.print(&erased, |_| {
+        format!("erased from the state at log index {index}. The log keeps the data {log}")
+    })
+}
+
+fn records_text(records: &CustomerRecords) -> String {
+    let licenses = records.licenses.iter().map(ToString::to_string);
+    let devices = records.devices.union(&records.licensed_devices).map(ToString::to_string);
+    let mut text =
+        format!("This erases the personal data of:\n  {}", joined(licenses.chain(devices), "\n  "));
+    if records.paid_licenses > 0 {
+        let paid = counted(records.paid_licenses, "license");
+        text += &format!(
+            "\nwarning: service continues for {paid}, but nobody can look it up by name or reference any more"
+        );
+    }
+    for reference in &records.shared_references {
+        text += &format!(
+            "\nwarning: other codes keep the reference {}; erase it too if it is personal",
+            shell_word(reference)
+        );
+    }
+    text
+}

@@ -1,0 +1,237 @@
+//! Erases the text and the network digests that belong to a customer's licenses and devices. Service continues.
+
+use crate::apply::outcome::Outcome;
+use crate::apply::step::Step;
+use crate::apply::working_state::WorkingState;
+use crate::state::audit::AuditRecord;
+use crate::state::index::Index;
+use crate::state::ledger::{Fact, Origin};
+use crate::state::license::code_of;
+use crate::state::networks::Network;
+use crate::state::service_addresses::ServiceAddresses;
+use crate::vocabulary::LicenseMove;
+use crate::vocabulary::subject::FlagSubject;
+use events::ids::{AddressDigest, DeviceId, LicenseId, LogIndex, Slot};
+use events::vocabulary::CustomerErased;
+use events::vocabulary::billing::LedgerChange;
+use events::vocabulary::operation::Cause;
+use events::vocabulary::retention::ReferenceKey;
+use std::collections::BTreeSet;
+
+const ERASED: &str = "(erased)";
+
+impl WorkingState {
+    /// The devices that have or had a license.
+    pub(crate) fn devices_of_license(&self, at: u32) -> impl Iterator<Item = DeviceId> {
+        let former = self.changes_of(at).filter_map(|change| match change.what {
+            LicenseMove::Transferred { from, .. } => Some(from),
+            _ => None,
+        });
+        former.chain(self.licenses.get(at).and_then(|license| self.device_at(license.slot)))
+    }
+
+    /// Makes a change of an erased license comparable with its ledger.
+    pub(crate) fn conceal_reference(&self, at: u32, change: &mut LedgerChange) {
+        let key = self
+            .additions
+            .retention
+            .reference_key
+            .filter(|_| self.account(at).is_some_and(|it| it.is_erased));
+        if let Some(key) = key
+            && let LedgerChange::PayPeriod { reference, .. }
+            | LedgerChange::AddCredit { reference, .. }
+            | LedgerChange::Refund { reference }
+            | LedgerChange::PlaceHold { reference: Some(reference), .. }
+            | LedgerChange::LiftHold { reference: Some(reference), .. } = change
+            // The references that the projector made up stay as they are.
+            && !self.ledger(at).facts().any(|fact| fact.payment_reference() == Some(reference))
+        {
+            conceal(&key, reference);
+        }
+    }
+}
+
+/// The projector finds the payments of codes and imports by their references, which name nobody.
+fn conceal(key: &ReferenceKey, reference: &mut String) {
+    let is_import = reference.strip_prefix("import-").is_some_and(|end| end.parse::<u64>().is_ok());
+    if !is_import && reference.parse::<LicenseId>().is_err() {
+        key.conceal(reference);
+    }
+}
+
+fn erase(text: &mut String) {
+    if !text.is_empty() {
+        *text = ERASED.to_owned();
+    }
+}
+
+fn erase_cause(cause: Option<&mut Cause>) {
+    if let Some(Cause::Operator { reason, .. }) = cause {
+        erase(reason);
+    }
+}
+
+impl Step<'_> {
+    pub(crate) fn customer_erased(&mut self, event: &CustomerErased) -> Outcome {
+        let retention = &mut self.state.additions.retention;
+        let key = *retention.reference_key.get_or_insert(event.key);
+        // The horizon must pass an erasure only at a segment boundary.
+        if retention.boundaries.is_empty() {
+            retention.boundaries.push_back((self.index, self.now));
+        }
+        let licenses =
+            BTreeSet::from_iter(event.licenses.iter().filter_map(|id| self.state.license_by_id(id)));
+        let mut devices = BTreeSet::from_iter(event.devices.iter().copied());
+        devices.extend(licenses.iter().flat_map(|at| self.state.devices_of_license(*at)));
+        let mut codes = BTreeSet::from_iter(event.licenses.iter().map(code_of));
+        codes.extend(
+            licenses
+                .iter()
+                .flat_map(|at| self.state.changes_of(*at))
+                .filter_map(|change| change.detail.code()),
+        );
+        let changes = licenses.iter().flat_map(|at| self.state.changes_of(*at));
+        let entries = changes.map(|change| change.index).collect();
+        for code in &codes {
+            if let Some(at) = self.state.code_at(code) {
+                // A late webhook still finds its license by the digest.
+                let mut reference = self.state.references.get(at).unwrap_or_default().to_owned();
+                if !reference.is_empty() {
+                    key.conceal(&mut reference);
+                    self.refer(at, &reference);
+                }
+            }
+        }
+        licenses.iter().for_each(|at| self.erase_license(*at, &key));
+        for device in &devices {
+            let Some(slot) = self.state.slot_of(device) else { continue };
+            self.erase_device_reasons(*device, slot);
+            // A terminal that was resold has its new owner's label and networks.
+            let license = self.state.records.get(slot).and_then(|record| record.license);
+            if event.devices.contains(device) || license.is_none_or(|at| licenses.contains(&at)) {
+                self.forget_label_and_networks(slot);
+            }
+        }
+        let names =
+            event.licenses.iter().map(ToString::to_string).chain(codes.iter().map(ToString::to_string));
+        self.erase_write_reasons(&devices, &names.collect(), entries);
+        Outcome::Accepted
+    }
+
+    fn erase_license(&mut self, at: u32, key: &ReferenceKey) {
+        let WorkingState { stored, index, .. } = &mut *self.state;
+        index.customers.rename(&mut stored.additions.billing.customers, at, "");
+        for number in stored.id_of_license(at).and_then(|id| index.moves_of.get(&id)).into_iter().flatten() {
+            if let Some(change) = stored.moves.get_mut(*number) {
+                erase(&mut change.reason);
+            }
+        }
+        if let Some(mut ledger) = stored.stored_ledger(at) {
+            let derived = ledger.entries.iter().filter(|entry| entry.origin == Origin::Derived);
+            let own = BTreeSet::from_iter(
+                derived.filter_map(|entry| entry.fact.payment_reference().map(str::to_owned)),
+            );
+            let references = ledger.entries.iter_mut().filter_map(|entry| match &mut entry.fact {
+                Fact::Period { reference, .. }
+                | Fact::Credit { reference, .. }
+                | Fact::Refund { reference } => Some(reference),
+                Fact::Hold { id, .. } | Fact::Lift { id } => id.reference.as_mut(),
+                Fact::EndSet { .. } | Fact::Balance { .. } | Fact::Cancellation { .. } => None,
+            });
+            references
+                .filter(|reference| !own.contains(*reference))
+                .for_each(|reference| conceal(key, reference));
+            stored.change_account(at, |account| account.ledger = ledger.pack());
+        }
+        stored.change_account(at, |account| account.is_erased = true);
+        self.license_changed(at);
+    }
+
+    fn erase_device_reasons(&mut self, device: DeviceId, slot: Slot) {
+        let WorkingState { stored, index, .. } = &mut *self.state;
+        for at in index.operations_of.get(&device).into_iter().flatten() {
+            erase_cause(stored.operations.get_mut(*at).map(|command| &mut command.cause));
+        }
+        let name = device.to_string();
+        erase_cause(stored.bans.cause_at_gate_mut(&name));
+        if stored.theft(slot).is_some()
+            && let Some(theft) = stored.records.get_mut(slot).and_then(|it| it.incidents.theft.as_mut())
+        {
+            erase(&mut theft.reason);
+        }
+        let source = stored.rows.get(slot).and_then(|row| stored.sources.get(row.source));
+        let own_source = source
+            .filter(|it| it.name.at_gate() == Some(&name))
+            .map(|it| FlagSubject::Source(it.name.clone()));
+        let record = stored.record_at(slot).map(FlagSubject::Record);
+        for subject in [Some(FlagSubject::Device(device)), own_source, record].iter().flatten() {
+            if let Some(allowance) = stored.detection.allowed.get_mut(subject) {
+                erase(&mut allowance.reason);
+            }
+            stored.detection.counts.values_mut().for_each(|groups| groups.empty(subject));
+            for at in index.flags_of.get(subject).into_iter().flatten() {
+                if let Some(case) = index.reactions.cases.get(at).and_then(|case| stored.cases.get_mut(*case))
+                {
+                    let approvals =
+                        case.ask.iter_mut().flat_map(|ask| &mut ask.given).map(|it| &mut it.reason);
+                    approvals.chain(case.decided.as_mut().map(|it| &mut it.reason)).for_each(erase);
+                }
+                let Some(flag) = stored.flags.get_mut(*at) else { continue };
+                let reviews = flag.cleared.iter_mut().chain(flag.confirmed.as_deref_mut());
+                reviews
+                    .filter(|it| it.by != crate::apply::decide::POLICY)
+                    .for_each(|review| erase(&mut review.reason));
+                if let Some(found) = &mut flag.found {
+                    for network in found.members.extract_if(.., |it| it.who.parse::<AddressDigest>().is_ok())
+                    {
+                        found.says = found.says.replace(&network.who, ERASED);
+                    }
+                }
+            }
+        }
+    }
+
+    pub(super) fn forget_label_and_networks(&mut self, slot: Slot) {
+        let WorkingState { stored, index, .. } = &mut *self.state;
+        index.labels.rename(&mut stored.labels, slot, "");
+        let Some((row, record)) = stored.device_mut(slot) else { return };
+        let network = *std::mem::take(&mut row.places).here();
+        Index::recount(&mut index.addresses, (network != Network::default()).then_some(network), None);
+        if record.incidents.service_addresses != ServiceAddresses::EMPTY
+            || !record.incidents.contest.holders.is_empty()
+        {
+            record.incidents.service_addresses = ServiceAddresses::EMPTY;
+            record.incidents.contest.holders.iter_mut().for_each(|holder| holder.row.places = row.places);
+        }
+        self.device_changed(slot);
+    }
+
+    /// Erases the reasons of audit records and bulk changes.
+    fn erase_write_reasons(
+        &mut self,
+        devices: &BTreeSet<DeviceId>,
+        names: &BTreeSet<String>,
+        mut entries: BTreeSet<LogIndex>,
+    ) {
+        let slots = BTreeSet::from_iter(devices.iter().filter_map(|device| self.state.slot_of(device)));
+        let matches = |record: &AuditRecord| {
+            entries.contains(&record.index)
+                || names.contains(&*record.about)
+                || record.devices.iter().any(|device| devices.contains(device))
+        };
+        let additions = &mut self.state.additions;
+        let audited = Vec::from_iter(
+            additions.audit.logins.values_mut().flat_map(|login| login.replace_reasons(matches, ERASED)),
+        );
+        entries.extend(audited);
+        for change in &mut additions.large_changes.all {
+            if change.entries.iter().any(|index| entries.contains(index))
+                || change.hits.named.iter().any(|slot| slots.contains(slot))
+            {
+                let signatures =
+                    [&mut change.asked].into_iter().chain(&mut change.confirmed).chain(&mut change.ended);
+                signatures.for_each(|signature| erase(&mut signature.reason));
+            }
+        }
+    }
+}

@@ -1,0 +1,6 @@
+//! Removal of data from the state: by age, for a retired device, and for an erased customer.
+
+mod erasure;
+mod policy;
+mod retirement;
+mod sweep;

@@ -1,0 +1,142 @@
+//! What expiry and erasure will remove.
+
+use crate::apply::outcome::Outcome;
+use crate::apply::projector::Projector;
+use crate::history::frozen::FrozenState;
+use crate::state::license::{code_of, license_id};
+use crate::state::retention::Retention;
+use events::ids::{DeviceId, LicenseId, LogIndex};
+use events::time::Timestamp;
+use events::vocabulary::Event;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// The history up to a time. Items that are still in force stay, so the counts are upper bounds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct ExpiryPreview {
+    pub until: Timestamp,
+    /// An estimate of the number of log entries.
+    pub entries: u64,
+    pub flags: usize,
+    pub cases: usize,
+    pub commands: usize,
+    pub audit_records: usize,
+}
+
+/// The records of one customer.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct CustomerRecords {
+    /// Licenses, and codes that have created none.
+    pub licenses: BTreeSet<LicenseId>,
+    /// The devices that the name identifies directly.
+    pub devices: BTreeSet<DeviceId>,
+    /// The devices that have or had one of the licenses.
+    pub licensed_devices: BTreeSet<DeviceId>,
+    /// The number of the licenses that have paid time left.
+    pub paid_licenses: usize,
+    /// References of the licenses that other codes or licenses have too, and keep.
+    pub shared_references: BTreeSet<String>,
+}
+
+impl FrozenState {
+    #[must_use]
+    pub fn expiry_preview(&self, until: Timestamp) -> ExpiryPreview {
+        let (state, additions) = (&self.state, &self.state.additions);
+        let expired: LogIndex = additions.retention.horizon.as_ref().map_or(0, |horizon| horizon.index);
+        let audited =
+            additions.audit.logins.values().flat_map(|login| login.latest_first(|it| it.stamp > until));
+        ExpiryPreview {
+            until,
+            entries: additions.log_times.first_after(until).unwrap_or(state.applied).saturating_sub(expired),
+            flags: state
+                .flags
+                .iter()
+                .filter(|it| it.cleared.is_some() && it.last_changed().1 <= until)
+                .count(),
+            cases: state.cases.iter().filter(|it| !it.is_open() && it.ended_at <= until).count(),
+            commands: state
+                .operations
+                .iter()
+                .filter(|it| it.settled.is_some_and(|end| end.stamp <= until))
+                .count(),
+            audit_records: audited.count(),
+        }
+    }
+}
+
+impl Projector {
+    #[must_use]
+    pub fn retention(&self) -> &Retention {
+        &self.state.additions.retention
+    }
+
+    #[must_use]
+    pub fn can_retire(&self, device: &DeviceId, detach_license: bool) -> bool {
+        !matches!(self.state.retirable(device, detach_license), Err(Outcome::Declined(_)))
+    }
+
+    /// Finds records by a whole customer, reference or label, or by the ID of a license or a device. Returns `None` if
+    /// they belong to more than one customer.
+    #[must_use]
+    pub fn customer_records(&self, name: &str) -> Option<CustomerRecords> {
+        let (state, index) = (&self.state, &self.state.index);
+        let by_id = name.parse().ok().and_then(|device| state.slot_of(&device));
+        let slots = Vec::from_iter(index.labels.find(&state.labels, name, 0).chain(by_id));
+        let of_devices = slots.iter().filter_map(|slot| state.records.get(*slot)?.license);
+        let of_customer = index.customers.find(&state.additions.billing.customers, name, 0);
+        let mut licenses =
+            BTreeSet::from_iter(of_customer.chain(of_devices).filter_map(|at| state.id_of_license(at)));
+        let by_id = name.parse().ok().and_then(|license| state.code_at(&code_of(&license)));
+        let codes = index.references.find(&state.references, name, 0).chain(by_id);
+        licenses.extend(codes.filter_map(|at| state.code_digest_at(at)).map(|code| license_id(&code)));
+        let numbers = licenses.iter().filter_map(|id| state.license_by_id(id));
+        let customer = |at| state.additions.billing.customers.get(at).map(str::to_ascii_lowercase);
+        let codes = BTreeSet::from_iter(licenses.iter().filter_map(|id| state.code_at(&code_of(id))));
+        let mut references = BTreeSet::from_iter(codes.iter().filter_map(|at| state.references.get(*at)));
+        references
+            .retain(|it| index.references.find(&state.references, it, 0).any(|at| !codes.contains(&at)));
+        let records = CustomerRecords {
+            paid_licenses: numbers
+                .clone()
+                .filter(|at| state.licenses.get(*at).is_some_and(|it| !it.has_ended()))
+                .count(),
+            shared_references: references.into_iter().map(str::to_owned).collect(),
+            licensed_devices: numbers.clone().flat_map(|at| state.devices_of_license(at)).collect(),
+            devices: slots.iter().filter_map(|slot| state.device_at(*slot)).collect(),
+            licenses: licenses.clone(),
+        };
+        (BTreeSet::from_iter(numbers.map(customer)).len() <= 1).then_some(records)
+    }
+
+    /// What an erasure has made of this reference.
+    #[must_use]
+    pub fn erased_reference(&self, reference: &str) -> Option<String> {
+        let mut reference = reference.to_owned();
+        self.retention().reference_key?.conceal(&mut reference);
+        Some(reference)
+    }
+
+    /// Keeps a shop's late or repeated request from logging erased text again.
+    pub fn conceal_erased(&self, event: &mut Event) {
+        let state = &self.state;
+        let erased = |id: &LicenseId| {
+            state.license_by_id(id).filter(|at| state.account(*at).is_some_and(|it| it.is_erased))
+        };
+        let has_no_customer = |at| state.additions.billing.customers.get(at).is_none();
+        match event {
+            Event::LedgerChanged(event) if let Some(at) = erased(&event.license) => {
+                let plain = event.change.clone();
+                state.conceal_reference(at, &mut event.change);
+                if has_no_customer(at) && event.change != plain {
+                    event.reason.clear();
+                }
+            }
+            Event::LicenseCreated(event) if erased(&event.license).is_some_and(has_no_customer) => {
+                (event.customer, event.reference, event.reason) = Default::default();
+            }
+            _ => {}
+        }
+    }
+}

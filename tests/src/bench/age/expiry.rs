@@ -1,0 +1,65 @@
+//! Measures a node with a maximum age and a constant fleet, at two ages of its cluster.
+
+use super::cost::Cost;
+use super::{PATIENCE, RAFT, STOP_WITHIN, wait_until_idle};
+use crate::bench::{log_bytes, own_folder};
+use crate::generated::GeneratedCluster;
+use anyhow::Result;
+use nodes_api::{RetentionStatus, Status};
+use serde::Serialize;
+use std::path::Path;
+use std::time::Instant;
+use testbed::wait;
+
+const HEARTBEATS_A_DAY: u32 = 6;
+/// Entries must be less than an hour apart, or the time between them counts as an outage.
+const ENTRIES_AN_INTERVAL: u32 = 10;
+
+pub struct ExpiryPlan {
+    pub devices: u32,
+    pub max_age_days: u32,
+    pub days: [u32; 2],
+    pub restarts: usize,
+}
+
+#[derive(Serialize)]
+pub struct Footprint {
+    pub days: u32,
+    pub written_bytes: u64,
+    pub disk_bytes: u64,
+    /// The restart with the median time.
+    pub restart: Cost,
+}
+
+pub(super) async fn measure(muster: &Path, plan: &ExpiryPlan, days: u32) -> Result<Footprint> {
+    let (dir, ExpiryPlan { devices, max_age_days, .. }) = (own_folder()?, plan);
+    let flags = format!(
+        "--devices {devices} --heartbeats {} --interval {} --batch {} --max-age-days {max_age_days} --begin {}d",
+        devices * days * HEARTBEATS_A_DAY,
+        86_400 / HEARTBEATS_A_DAY,
+        devices / ENTRIES_AN_INTERVAL,
+        days * 101 / 100 + 1,
+    );
+    let cluster =
+        GeneratedCluster::lay_out(muster, &std::path::absolute(dir.path())?, &flags, |text| text + RAFT)?;
+    let mut node = cluster.start(muster, PATIENCE).await?;
+    wait::answer("the node deletes expired history", super::SNAPSHOT_WITHIN, async || {
+        node.still_running()?;
+        let horizon = cluster.api.get::<RetentionStatus>("/v1/retention").await?.horizon.map(|it| it.index);
+        let status: Status = cluster.api.get("/v1/status").await?;
+        Ok(horizon.filter(|_| status.deleted_through == horizon))
+    })
+    .await?;
+    wait_until_idle(&mut node).await?;
+    let mut restarts = Vec::new();
+    for _ in 0..plan.restarts {
+        node.stop(STOP_WITHIN).await?;
+        let began = Instant::now();
+        node = cluster.start(muster, PATIENCE).await?;
+        restarts.push(Cost::of_process(node.pid(), began)?);
+    }
+    node.stop(STOP_WITHIN).await?;
+    restarts.sort_by(|one, other| one.seconds.total_cmp(&other.seconds));
+    let (written_bytes, disk_bytes) = (cluster.log.bytes, log_bytes::of(&cluster.log.data)?);
+    Ok(Footprint { days, written_bytes, disk_bytes, restart: restarts[plan.restarts / 2] })
+}
