@@ -44,8 +44,9 @@ use nodes_client::exit::{USAGE, coded};
 use nodes_common::keyring_store::{KeyringStore, ReadError};
 use nodes_storage::disk::OsDisk;
 use nodes_storage::gaps::BACKFILL_FOLDER;
+use nodes_storage::horizon::HORIZON_FOLDER;
 use nodes_storage::log_reader::{History, LogReader};
-use nodes_storage::retention::MANIFEST_FILE;
+use nodes_storage::retention::{ARCHIVE_ID_FILE, MANIFEST_FILE};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -81,10 +82,23 @@ pub fn open_logs(data: &[PathBuf], keyring: &Keyring) -> Result<Logs> {
 
 fn open_segments(data: &[PathBuf], keyring: &Keyring) -> Result<Logs> {
     let mut readers = Vec::new();
-    for data in data {
-        readers.extend(open_folders(data, keyring)?);
+    for data in without_empty_archives(data) {
+        readers.extend(open_folders(&data, keyring)?);
     }
     Ok(Logs::new(readers))
+}
+
+/// Leaves out the archives that have never had a segment, unless there is nothing else.
+#[must_use]
+pub fn without_empty_archives(data: &[PathBuf]) -> Vec<PathBuf> {
+    let is_empty = |dir: &PathBuf| {
+        let is_archive = [ARCHIVE_ID_FILE, HORIZON_FOLDER].iter().any(|name| dir.join(name).exists());
+        is_archive
+            && !dir.join(nodes_storage::LOG_FOLDER).exists()
+            && matches!(holds_segments(dir), Ok(false))
+    };
+    let others: Vec<_> = data.iter().filter(|dir| !is_empty(dir)).cloned().collect();
+    if others.is_empty() { data.to_vec() } else { others }
 }
 
 /// The log of one node and, separately, the entries that it fetched to fill its gaps.
@@ -113,8 +127,7 @@ fn log_folder(data: &Path) -> Result<PathBuf> {
     }
     let within = data.join(nodes_storage::LOG_FOLDER);
     let folder = if within.is_dir() { within } else { data.to_owned() };
-    // All segments of an archive may be in cold storage.
-    if holds_segments(&folder)? || folder.join(MANIFEST_FILE).exists() {
+    if holds_segments(&folder)? {
         return Ok(folder);
     }
     Err(coded(

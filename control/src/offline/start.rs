@@ -15,6 +15,7 @@ use nodes_client::exit::{CHECK_FAILED, coded};
 use nodes_client::stderr::say;
 use nodes_common::entropy::OsEntropy;
 use nodes_storage::disk::OsDisk;
+use nodes_storage::error::StorageError;
 use nodes_storage::log_reader::EntryLocation;
 use nodes_storage::replay_snapshots::{OpenPoint, PointError, ReplaySnapshots};
 use std::path::PathBuf;
@@ -60,6 +61,12 @@ pub fn open_replay(data: &[PathBuf], keyring: &Keyring, span: Span) -> Result<Re
         (Some(start), _) => Replay::new(logs).after(start.state),
         (None, Some(horizon)) => {
             let start = starting_points(data, keyring, 0)?.horizons().load(&horizon).map_err(|why| {
+                let why = match why {
+                    PointError::Unreadable(StorageError::Corrupt(it)) => {
+                        format!("{}: {}", it.path.display(), it.what)
+                    }
+                    other => other.to_string(),
+                };
                 let advice =
                     "A running node repairs it; or pass another node's directory as an additional --data";
                 coded(CHECK_FAILED, format!("cannot read the horizon's snapshot: {why}. {advice}"))

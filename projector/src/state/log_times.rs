@@ -37,9 +37,9 @@ impl LogTimes {
         }
     }
 
-    /// The first marked entry after this time.
-    pub(crate) fn first_after(&self, time: Timestamp) -> Option<LogIndex> {
-        self.0.iter().find(|(_, marked)| *marked > time).map(|(index, _)| *index)
+    /// The last marked entry up to this time, or 0.
+    pub(crate) fn last_until(&self, time: Timestamp) -> LogIndex {
+        self.0.iter().rfind(|(_, marked)| *marked <= time).map_or(0, |(index, _)| *index)
     }
 
     /// None for an entry before the first mark.

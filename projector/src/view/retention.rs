@@ -49,7 +49,7 @@ impl FrozenState {
             additions.audit.logins.values().flat_map(|login| login.latest_first(|it| it.stamp > until));
         ExpiryPreview {
             until,
-            entries: additions.log_times.first_after(until).unwrap_or(state.applied).saturating_sub(expired),
+            entries: additions.log_times.last_until(until).saturating_sub(expired),
             flags: state
                 .flags
                 .iter()

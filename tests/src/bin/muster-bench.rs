@@ -302,7 +302,7 @@ fn age_plan_of(muster: PathBuf, smoke: bool, flags: &Age) -> AgePlan {
     factors.sort_unstable();
     let expiry = match smoke {
         true => ExpiryPlan { devices: 100, max_age_days: 16, days: [30, 60], restarts: 1 },
-        false => ExpiryPlan { devices: 2_000, max_age_days: 396, days: [730, 1_826], restarts: 7 },
+        false => ExpiryPlan { devices: 1_000, max_age_days: 396, days: [730, 1_826], restarts: 7 },
     };
     AgePlan { muster, released, devices, heartbeats, factors, segment_bytes, expiry }
 }

@@ -38,7 +38,7 @@ pub(in crate::api) async fn status(
     let (retention, now) = state.read(|projector| (projector.retention().clone(), projector.stamp()));
     let (delay, mut preview) = (state.deps.config.limits.expiry_delay_ms, None);
     if let Some(seconds) = query.max_age_seconds {
-        let age = if retention.max_age_millis == seconds.checked_mul(1_000) {
+        let age = if retention.max_age_millis == Some(seconds.saturating_mul(1_000)) {
             seconds.saturating_mul(1_000)
         } else {
             age_millis(&state, seconds)?

@@ -73,6 +73,11 @@ pub(in crate::api) async fn prove(
             return Err(Refused::malformed(why));
         }
     };
+    let (ProofRequest::Entry(first) | ProofRequest::Item(first, _) | ProofRequest::Growth(first)) = ask;
+    let expired = state.read(|projector| Some(projector.retention().horizon.as_ref()?.expired()));
+    if let Some(expired) = expired.filter(|it| first <= it.index) {
+        return Err(expired.into());
+    }
     let last = state.read(|projector| projector.checkpoints().next_back().cloned());
     let last = last.ok_or_else(|| {
         let why = "the log has no checkpoint yet";

@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::Path;
 
-const EXPIRED_FILE: &str = "expired.json";
+pub const EXPIRED_FILE: &str = "expired.json";
 
 /// Tells expired segments from those that an archive must have.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

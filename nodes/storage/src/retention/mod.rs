@@ -39,7 +39,7 @@ mod retired;
 pub use absent::AbsentSegments;
 pub use check::check_archive;
 pub(crate) use expiry::ExpiredSegments;
-pub use expiry::expire_segments;
+pub use expiry::{EXPIRED_FILE, expire_segments};
 pub use guard::ArchiveGuard;
 pub use identity::{ARCHIVE_ID_FILE, AcceptedLoss, ArchiveIdentity};
 pub use manifest::{ArchivedSegment, MANIFEST_FILE, Manifest};

@@ -26,7 +26,7 @@ pub(crate) enum RetentionCommand {
     /// Turning expiry on or shortening the age shows what will be deleted, and asks for confirmation. It takes effect
     /// after a delay, 3 days by default, in which `muster retention cancel` withdraws it.
     Set {
-        /// The age with its unit, such as 13months, 400d or 2y
+        /// The age with its unit, such as 13months, 400d or 2y. It is rounded up to whole days
         #[arg(value_parser = age_seconds)]
         age: u64,
         #[command(flatten)]
@@ -59,6 +59,8 @@ pub(crate) struct HoldArguments {
 
 fn age_seconds(text: &str) -> Result<u64, String> {
     match read_term(text) {
+        // Months and years are fractional days.
+        Ok(age) if age.as_secs() > 30 * 86_400 => Ok(age.as_secs().div_ceil(86_400).saturating_mul(86_400)),
         Ok(age) if !age.is_zero() => Ok(age.as_secs()),
         Err(why) if text.contains(char::is_numeric) => Err(why.to_string()),
         _ => Err("expected an age such as 13months; to keep history forever, run `muster retention off`"
@@ -115,7 +117,7 @@ pub(crate) async fn run(global: &Global, command: RetentionCommand) -> Result<()
         RetentionAction::Set => {
             preview_text(&format!("After a delay of {}", in_words(planned.delay_seconds)), preview)
         }
-        _ => preview_text("At once", preview),
+        _ => preview_text("Immediately", preview),
     });
     if Confirmation::current() == Confirmation::DryRun {
         let preview = preview.as_deref().unwrap_or("This deletes no additional history.");
@@ -154,7 +156,7 @@ fn status_text(status: &RetentionStatus) -> String {
     let mut lines = vec![format!("maximum age  {age}")];
     if let Some((age, due)) = status.scheduled_max_age_seconds.zip(status.scheduled_for) {
         lines.push(format!(
-            "scheduled    {} from {due}; `muster retention cancel` withdraws it",
+            "scheduled    {} from {due}; `muster retention cancel --reason …` withdraws it",
             in_words(age)
         ));
     }

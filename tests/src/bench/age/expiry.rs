@@ -5,9 +5,12 @@ use super::{PATIENCE, RAFT, STOP_WITHIN, wait_until_idle};
 use crate::bench::{log_bytes, own_folder};
 use crate::generated::GeneratedCluster;
 use anyhow::Result;
+use events::time::{DAY_MILLIS, Timestamp};
 use nodes_api::{RetentionStatus, Status};
+use nodes_storage::SNAPSHOT_FOLDER;
 use serde::Serialize;
 use std::path::Path;
+use std::process::Command;
 use std::time::Instant;
 use testbed::wait;
 
@@ -27,6 +30,8 @@ pub struct Footprint {
     pub days: u32,
     pub written_bytes: u64,
     pub disk_bytes: u64,
+    /// The size of a snapshot. Unlike memory, it leaves out what a node needs without any fleet.
+    pub state_bytes: u64,
     /// The restart with the median time.
     pub restart: Cost,
 }
@@ -42,6 +47,12 @@ pub(super) async fn measure(muster: &Path, plan: &ExpiryPlan, days: u32) -> Resu
     );
     let cluster =
         GeneratedCluster::lay_out(muster, &std::path::absolute(dir.path())?, &flags, |text| text + RAFT)?;
+    // A node that has run all along replays only one day to each horizon.
+    let near =
+        Timestamp::from_millis(cluster.log.until.as_millis() - u64::from(max_age_days + 5) * DAY_MILLIS);
+    let mut index = Command::new(muster);
+    index.args(["log", "index", "--before", &near.to_string(), "--data"]).arg(&cluster.log.data);
+    Cost::of_command(index.arg("--keyring").arg(&cluster.log.keyring))?;
     let mut node = cluster.start(muster, PATIENCE).await?;
     wait::answer("the node deletes expired history", super::SNAPSHOT_WITHIN, async || {
         node.still_running()?;
@@ -61,5 +72,7 @@ pub(super) async fn measure(muster: &Path, plan: &ExpiryPlan, days: u32) -> Resu
     node.stop(STOP_WITHIN).await?;
     restarts.sort_by(|one, other| one.seconds.total_cmp(&other.seconds));
     let (written_bytes, disk_bytes) = (cluster.log.bytes, log_bytes::of(&cluster.log.data)?);
-    Ok(Footprint { days, written_bytes, disk_bytes, restart: restarts[plan.restarts / 2] })
+    let snapshots = std::fs::read_dir(cluster.log.data.join(SNAPSHOT_FOLDER))?.flatten();
+    let state_bytes = snapshots.filter_map(|file| Some(file.metadata().ok()?.len())).max().unwrap_or(0);
+    Ok(Footprint { days, written_bytes, disk_bytes, state_bytes, restart: restarts[plan.restarts / 2] })
 }

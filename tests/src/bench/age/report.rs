@@ -71,7 +71,8 @@ impl AgeReport {
     pub(super) fn add_expiry(&mut self, early: Footprint, late: Footprint) {
         let [time, memory, _] = late.restart.ratios_to(early.restart);
         let disk = late.disk_bytes as f64 / early.disk_bytes as f64;
-        for (what, ratio) in [("disk", disk), ("memory", memory), ("restart time", time)] {
+        let state = late.state_bytes as f64 / early.state_bytes as f64;
+        for (what, ratio) in [("disk", disk), ("state", state), ("memory", memory), ("restart time", time)] {
             let name = format!("with a maximum age, {what} on day {} to day {}", late.days, early.days);
             self.goals.push(at_most(&name, EXPIRY_RATIO_MAX, ratio));
         }
@@ -105,10 +106,12 @@ impl AgeReport {
         }
         let derived = self.histories.iter().map(|history| format!(" {:.1} % |", history.derived_percent()));
         let _ = writeln!(text, "| derived data |{} |", derived.collect::<String>());
-        text += "\n| with a maximum age | log written | on disk | restart |\n|---|---|---|---|\n";
-        for Footprint { days, written_bytes, disk_bytes, restart } in &self.with_expiry {
-            let [written, disk] = [written_bytes, disk_bytes].map(|bytes| *bytes as f64 / 1e6);
-            let _ = writeln!(text, "| day {days} | {written:.1} MB | {disk:.1} MB | {restart} |");
+        text += "\n| with a maximum age | log written | on disk | state | restart |\n|---|---|---|---|---|\n";
+        for Footprint { days, written_bytes, disk_bytes, state_bytes, restart } in &self.with_expiry {
+            let [written, disk, state] =
+                [written_bytes, disk_bytes, state_bytes].map(|bytes| *bytes as f64 / 1e6);
+            let _ =
+                writeln!(text, "| day {days} | {written:.1} MB | {disk:.1} MB | {state:.2} MB | {restart} |");
         }
         text + &goals::table(&self.goals)
     }

@@ -210,6 +210,8 @@ async fn after_an_expiry_every_job_works_from_the_horizon() {
 
     fs::remove_file(&segments(&site.path("cluster/nodes/1/data/log"))[0]).unwrap();
     assert_eq!(site.run("log verify --data cluster/nodes/1/data").code, 5);
+    fs::remove_dir_all(site.path("cluster/nodes/3/data/horizon")).unwrap();
+    assert_eq!(site.run("log verify --data cluster/nodes/3/data").code, 5);
 }
 
 #[tokio::test(flavor = "multi_thread")]

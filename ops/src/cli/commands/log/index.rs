@@ -7,7 +7,7 @@ use crate::cli::shared::options::Global;
 use crate::cli::shared::progress::Progress;
 use anyhow::Result;
 use clap::Args;
-use control::offline::{Moment, open_folders, read_keyring, starting_points};
+use control::offline::{Moment, open_folders, read_keyring, starting_points, without_empty_archives};
 use control::output::Table;
 use events::ids::LogIndex;
 use events::keyring::Keyring;
@@ -72,7 +72,7 @@ struct Point {
 pub(super) fn run(global: &Global, arguments: &IndexArguments) -> Result<()> {
     let keyring = read_keyring(&options::keyring_path(global, arguments.keyring.clone())?)?;
     let mut readers = Vec::new();
-    for data in &arguments.data {
+    for data in &without_empty_archives(&arguments.data) {
         readers.extend(open_folders(data, &keyring)?);
     }
     let through = readers.iter().filter_map(LogReader::last_committed).max().ok_or_else(|| {

@@ -18,6 +18,7 @@ use clap::Args;
 use control::offline::audit::{Audit, ExpectedHead, HeadCheck};
 use control::offline::{
     Logs, Moment, Replay, Span, horizon_of, open_after_point, open_folders, read_keyring, starting_points,
+    without_empty_archives,
 };
 use data_encoding::BASE64;
 use events::ids::{LogIndex, NodeId};
@@ -169,7 +170,7 @@ async fn verify(global: &Global, arguments: &VerifyArguments, keyring: &Keyring)
     let bytes = logs.bytes_total()?;
     let mut progress = Progress::new(global, arguments.progress, PASSES * bytes);
     let mut folders = Vec::new();
-    for data in &arguments.data {
+    for data in &without_empty_archives(&arguments.data) {
         let mut folder = Folder { data: data.clone(), ..Folder::default() };
         for reader in open_folders(data, keyring)? {
             let reader = if from > 0 { reader.with_hint(hint).starting_near(from) } else { reader };

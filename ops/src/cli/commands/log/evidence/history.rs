@@ -3,7 +3,7 @@
 use crate::cli::shared::options::Global;
 use crate::cli::shared::progress::Progress;
 use anyhow::Result;
-use control::offline::{Logs, Moment, open_folders};
+use control::offline::{Logs, Moment, open_folders, without_empty_archives};
 use events::ids::LogIndex;
 use events::keyring::Keyring;
 use nodes_client::exit::{CHECK_FAILED, coded};
@@ -30,7 +30,10 @@ impl<'a> FolderHistory<'a> {
         data: &[PathBuf],
         keyring: &Keyring,
     ) -> Result<Self> {
-        let folders = data.iter().map(|data| open_folders(data, keyring)).collect::<Result<Vec<_>>>()?;
+        let folders = without_empty_archives(data)
+            .iter()
+            .map(|data| open_folders(data, keyring))
+            .collect::<Result<Vec<_>>>()?;
         Ok(FolderHistory {
             global,
             shows_progress,

@@ -12,7 +12,7 @@ use nodes_storage::error::StorageError;
 use nodes_storage::gaps::BACKFILL_FOLDER;
 use nodes_storage::horizon::{HorizonStore, read_record};
 use nodes_storage::log_reader::{History, LogReader};
-use nodes_storage::retention::MissingSegments;
+use nodes_storage::retention::{EXPIRED_FILE, MissingSegments};
 use nodes_storage::{LOG_FOLDER, notes};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -71,8 +71,19 @@ impl Folder {
 
     pub(super) fn read_horizon(&mut self, store: &HorizonStore) {
         let record = read_record(&OsDisk, &self.data);
-        let checked = record.and_then(|it| it.map_or(Ok(()), |horizon| store.verify(&self.data, &horizon)));
-        self.snapshot_faults.extend(checked.err().map(|error| error.to_string()));
+        let has_expired = self.data.join(LOG_FOLDER).join(EXPIRED_FILE).exists();
+        let fault =
+            match record.and_then(|it| it.map(|horizon| store.verify(&self.data, &horizon)).transpose()) {
+                Ok(None) if has_expired => {
+                    format!("history has expired, but {} has no horizon", self.data.display())
+                }
+                Ok(_) => return,
+                Err(StorageError::Corrupt(damage)) => {
+                    format!("{} is corrupt: {}", damage.path.display(), damage.what)
+                }
+                Err(error) => error.to_string(),
+            };
+        self.snapshot_faults.push(format!("{fault}. A running node repairs its horizon from its peers"));
     }
 
     /// Checks the order of the entries, and that each batch and event can be read, from entry `from` on.
