@@ -77,9 +77,7 @@ impl GapTracker {
         let filled = read(&*disk, &dir.join(FILLED_FILE))?;
         let proven = proven_tree::read(&*disk, &dir)?;
         let horizon = dir.parent().and_then(|data| crate::horizon::read_record(&*disk, data).ok()?);
-        let skipped: Option<(LogIndex, Vec<u8>)> =
-            json_file::read(&*disk, &dir.join(SKIPPED_FILE)).ok().flatten();
-        let skipped = skipped.and_then(|(from, tree)| Some((from, Frontier::decode(&tree).ok()?)));
+        let skipped = read_skipped(&*disk, &dir);
         let gaps =
             Gaps { open, filled, proven, expired: horizon.map(|it| it.tree()).unwrap_or_default(), skipped };
         let (missing, unproven) = (watch::Sender::new(gaps.missing()), watch::Sender::new(gaps.unproven()));
@@ -334,4 +332,10 @@ fn coalesced(mut gaps: Vec<Gap>) -> Vec<Gap> {
         touches
     });
     gaps
+}
+
+/// The first entry that no peer could supply, and the Merkle tree up to the last one.
+pub fn read_skipped(disk: &dyn Disk, dir: &Path) -> Option<(LogIndex, Frontier)> {
+    let (from, tree): (LogIndex, Vec<u8>) = json_file::read(disk, &dir.join(SKIPPED_FILE)).ok()??;
+    Some((from, Frontier::decode(&tree).ok()?))
 }

@@ -258,5 +258,5 @@ async fn every_write_documents_an_idempotency_key_or_is_idempotent() {
         assert_eq!(listed, usize::from(!REPEATED_AS_IT_IS.contains(&path.as_str())), "{path}");
         keyed += listed;
     }
-    assert_eq!(keyed, 85, "count a new write here if it commits with its key; else it belongs in both lists");
+    assert_eq!(keyed, 88, "count a new write here if it commits with its key; else it belongs in both lists");
 }

@@ -263,6 +263,8 @@ fn the_defaults_of_the_reference_are_those_of_the_code() {
         ("limits.sessions_kept", limits.sessions_kept.to_string()),
         ("limits.disk_reserve_bytes", limits.disk_reserve_bytes.to_string()),
         ("limits.activations_parallel", limits.activations_parallel.to_string()),
+        ("limits.history_age_min_ms", limits.history_age_min_ms.to_string()),
+        ("limits.expiry_delay_ms", limits.expiry_delay_ms.to_string()),
         ("limits.checkpoint_ms", limits.checkpoint_ms.to_string()),
         ("limits.danger_disable_fencing", limits.danger_disable_fencing.to_string()),
         ("limits.danger_explain_refusals", limits.danger_explain_refusals.to_string()),

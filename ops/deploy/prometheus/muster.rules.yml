@@ -578,7 +578,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "HISTORY_INCOMPLETE at {{ $labels.instance }}: the node lacks old entries, because its peers have moved them to cold storage or lack them too"
-          next_step: "keep the cold copies; to give the node these entries, copy them back into a peer's archive"
+          next_step: "keep the cold copies; return them only to the archive that they came from, never to that of a restored node"
           runbook: docs/troubles.md#history_incomplete
       - alert: MusterExpiryBlocked
         expr: muster_trouble{code="EXPIRY_BLOCKED"} == 1

@@ -4,7 +4,7 @@ use crate::support::{muster, muster_json};
 use std::path::Path;
 use std::time::Duration;
 
-const NOUNS: [&str; 34] = [
+const NOUNS: [&str; 36] = [
     "node",
     "authorizer",
     "cluster",
@@ -24,6 +24,8 @@ const NOUNS: [&str; 34] = [
     "case",
     "operation",
     "bulk-change",
+    "retention",
+    "customer",
     "rule",
     "source",
     "rollout",

@@ -5,6 +5,7 @@
 
 use anyhow::{Context as _, Result};
 use events::vocabulary::billing::{End, LedgerChange};
+use events::vocabulary::retention::RetentionChange;
 use events::vocabulary::shared::ComponentKind;
 use events::vocabulary::{Event, WriteConditioned, WriteSubject};
 use serde_json::{Value, json};
@@ -39,6 +40,17 @@ pub(super) fn data_of(event: &Event) -> Result<Value> {
         Event::LedgerChanged(event) => {
             fields.remove("change");
             fields.insert("ledger_change".to_owned(), ledger_change(&event.change));
+        }
+        Event::RetentionChanged(event) => {
+            fields.remove("change");
+            let is_cancel = event.change == RetentionChange::Cancel;
+            let change = if is_cancel { json!({ "cancel": true }) } else { json!(event.change) };
+            fields.insert("retention_change".to_owned(), change);
+        }
+        // `devices` is a list of objects in `SecretsRewrapped`.
+        Event::CustomerErased(event) => {
+            fields.remove("devices");
+            fields.insert("erased_devices".to_owned(), json!(event.devices));
         }
         _ => {}
     }

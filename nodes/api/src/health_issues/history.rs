@@ -16,7 +16,7 @@ troubles! {
     HISTORY_INCOMPLETE {
         alert: warning("MusterHistoryIncomplete", "1h"),
         cause: "the node lacks old entries, because its peers have moved them to cold storage or lack them too",
-        next_step: "keep the cold copies; to give the node these entries, copy them back into a peer's archive",
+        next_step: "keep the cold copies; return them only to the archive that they came from, never to that of a restored node",
     }
     /// The last attempt to advance the horizon or to delete files failed, or a restore has placed its hold.
     EXPIRY_BLOCKED {

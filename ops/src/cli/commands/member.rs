@@ -86,8 +86,8 @@ pub(crate) async fn run(global: &Global, command: MemberCommand) -> Result<()> {
 async fn warn_of_last_copy(api: &Api, node: NodeId) -> bool {
     let survey = Survey::of(api).await;
     let members = survey.newest().map_or(&[][..], |status| &status.members);
-    let statuses =
-        survey.answered().into_iter().filter(|it| members.iter().any(|member| member.id == it.node));
+    let stays = |id| members.iter().any(|it| it.id == id && it.standing != Some(MembershipStatus::Leaving));
+    let statuses = survey.answered().into_iter().filter(|it| it.node == node || stays(it.node));
     let (own, others): (Vec<_>, Vec<_>) = statuses.partition(|status| status.node == node);
     let lacking = others.iter().map(|status| status.last_missing_entry).min().flatten();
     let Some(last) = lacking.filter(|last| own.iter().all(|it| it.last_missing_entry < Some(*last))) else {

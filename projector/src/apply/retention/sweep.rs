@@ -8,6 +8,7 @@ use crate::state::retention::SweptList;
 use crate::state::subscription::ChangeDetail;
 use crate::vocabulary::LicenseMove;
 use events::log::horizon::{Expired, Horizon};
+use events::time::HOUR_MILLIS;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::OperationKind;
 use std::collections::BTreeMap;
@@ -39,12 +40,13 @@ impl WorkingState {
     }
 
     fn finish_sweep(&mut self, horizon: Expired) {
-        let additions = &mut self.additions;
+        let (now, additions) = (self.stamp, &mut self.additions);
         additions.audit.logins.values_mut().for_each(|login| login.expire(horizon.index));
-        additions
-            .large_changes
-            .all
-            .retain(|change| change.waits() || change.is_counted || change.changed_at > horizon.stamp);
+        additions.large_changes.all.retain(|change| {
+            change.waits()
+                || change.is_counted && now.millis_since(change.changed_at) <= HOUR_MILLIS
+                || change.changed_at > horizon.stamp
+        });
         additions.retention.sweep = None;
     }
 

@@ -36,8 +36,32 @@ pub struct Footprint {
     pub restart: Cost,
 }
 
-pub(super) async fn measure(muster: &Path, plan: &ExpiryPlan, days: u32) -> Result<Footprint> {
-    let (dir, ExpiryPlan { devices, max_age_days, .. }) = (own_folder()?, plan);
+pub(super) async fn measure(muster: &Path, plan: &ExpiryPlan) -> Result<Vec<Footprint>> {
+    let (dir, mut clusters) = (own_folder()?, Vec::new());
+    for days in plan.days {
+        let dir = std::path::absolute(dir.path())?.join(days.to_string());
+        std::fs::create_dir(&dir)?;
+        clusters.push((days, expired_cluster(muster, plan, days, &dir).await?, Vec::new()));
+    }
+    // In turns, so that other load on the machine affects both alike.
+    for _ in 0..plan.restarts {
+        for (_, cluster, restarts) in &mut clusters {
+            let began = Instant::now();
+            let mut node = cluster.start(muster, PATIENCE).await?;
+            restarts.push(Cost::of_process(node.pid(), began)?);
+            node.stop(STOP_WITHIN).await?;
+        }
+    }
+    clusters.into_iter().map(|(days, cluster, restarts)| footprint(days, &cluster, restarts)).collect()
+}
+
+async fn expired_cluster(
+    muster: &Path,
+    plan: &ExpiryPlan,
+    days: u32,
+    dir: &Path,
+) -> Result<GeneratedCluster> {
+    let ExpiryPlan { devices, max_age_days, .. } = plan;
     let flags = format!(
         "--devices {devices} --heartbeats {} --interval {} --batch {} --max-age-days {max_age_days} --begin {}d",
         devices * days * HEARTBEATS_A_DAY,
@@ -45,8 +69,7 @@ pub(super) async fn measure(muster: &Path, plan: &ExpiryPlan, days: u32) -> Resu
         devices / ENTRIES_AN_INTERVAL,
         days * 101 / 100 + 1,
     );
-    let cluster =
-        GeneratedCluster::lay_out(muster, &std::path::absolute(dir.path())?, &flags, |text| text + RAFT)?;
+    let cluster = GeneratedCluster::lay_out(muster, dir, &flags, |text| text + RAFT)?;
     // A node that has run all along replays only one day to each horizon.
     let near =
         Timestamp::from_millis(cluster.log.until.as_millis() - u64::from(max_age_days + 5) * DAY_MILLIS);
@@ -62,17 +85,14 @@ pub(super) async fn measure(muster: &Path, plan: &ExpiryPlan, days: u32) -> Resu
     })
     .await?;
     wait_until_idle(&mut node).await?;
-    let mut restarts = Vec::new();
-    for _ in 0..plan.restarts {
-        node.stop(STOP_WITHIN).await?;
-        let began = Instant::now();
-        node = cluster.start(muster, PATIENCE).await?;
-        restarts.push(Cost::of_process(node.pid(), began)?);
-    }
     node.stop(STOP_WITHIN).await?;
+    Ok(cluster)
+}
+
+fn footprint(days: u32, cluster: &GeneratedCluster, mut restarts: Vec<Cost>) -> Result<Footprint> {
     restarts.sort_by(|one, other| one.seconds.total_cmp(&other.seconds));
     let (written_bytes, disk_bytes) = (cluster.log.bytes, log_bytes::of(&cluster.log.data)?);
     let snapshots = std::fs::read_dir(cluster.log.data.join(SNAPSHOT_FOLDER))?.flatten();
     let state_bytes = snapshots.filter_map(|file| Some(file.metadata().ok()?.len())).max().unwrap_or(0);
-    Ok(Footprint { days, written_bytes, disk_bytes, state_bytes, restart: restarts[plan.restarts / 2] })
+    Ok(Footprint { days, written_bytes, disk_bytes, state_bytes, restart: restarts[restarts.len() / 2] })
 }

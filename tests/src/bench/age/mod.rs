@@ -66,9 +66,8 @@ pub async fn run(plan: &AgePlan, say: &dyn Fn(&str)) -> Result<AgeReport> {
             .push(measure(plan, plan.heartbeats * factor, &std::path::absolute(dir.path())?, &say).await?);
     }
     let mut report = AgeReport::of(machine, plan.devices, histories);
-    let [early, late] = plan.expiry.days.map(|days| expiry::measure(&plan.muster, &plan.expiry, days));
     say("measuring a cluster with a maximum age");
-    report.add_expiry(early.await?, late.await?);
+    report.add_expiry(expiry::measure(&plan.muster, &plan.expiry).await?);
     Ok(report)
 }
 

@@ -68,7 +68,8 @@ impl AgeReport {
         report
     }
 
-    pub(super) fn add_expiry(&mut self, early: Footprint, late: Footprint) {
+    pub(super) fn add_expiry(&mut self, footprints: Vec<Footprint>) {
+        let [early, late] = &footprints[..] else { return };
         let [time, memory, _] = late.restart.ratios_to(early.restart);
         let disk = late.disk_bytes as f64 / early.disk_bytes as f64;
         let state = late.state_bytes as f64 / early.state_bytes as f64;
@@ -76,7 +77,7 @@ impl AgeReport {
             let name = format!("with a maximum age, {what} on day {} to day {}", late.days, early.days);
             self.goals.push(at_most(&name, EXPIRY_RATIO_MAX, ratio));
         }
-        self.with_expiry = vec![early, late];
+        self.with_expiry = footprints;
     }
 
     /// Whether every job ran to its end on every history.

@@ -51,6 +51,8 @@ async fn new_members_and_restores_get_all_history_after_the_cold_segment() {
         Some(until("the backfill", || site.digest("--data cluster/nodes/2/data", point)).await),
         digest
     );
+    let verify = format!("log verify {}", site.history(2));
+    until(&verify, || (site.run(&verify).code == 0).then_some(())).await;
     assert!(site.run("member remove 1 --reason test").stderr.contains("warning"));
     site.cut_power();
 

@@ -46,7 +46,7 @@ impl Preview {
             if horizon.is_some_and(|it| it.index >= plan.last_index()) {
                 return format!(
                     "{} has NEWER entries, up to {last}, which this restore drops because the entries in between have expired. To \
-                     keep them, run `muster cluster backup` with that node's configuration, and restore from the new backup",
+                     keep them, run `muster cluster backup` with a node.toml that names this data directory, and restore from the new backup",
                     path.display()
                 );
             }

@@ -33,6 +33,7 @@ use nodes_storage::LOG_FOLDER;
 use nodes_storage::backup::RESTORED_FILE;
 use nodes_storage::disk::OsDisk;
 use nodes_storage::error::StorageError;
+use nodes_storage::gaps::{BACKFILL_FOLDER, read_skipped};
 use nodes_storage::horizon::read_record;
 use nodes_storage::replay_snapshots::OpenPoint;
 use nodes_storage::retention::{MANIFEST_FILE, MissingSegments, check_archive};
@@ -182,6 +183,8 @@ async fn verify(global: &Global, arguments: &VerifyArguments, keyring: &Keyring)
         folder.read_horizon(&horizons);
         folder.absent = MissingSegments::at_beginning(&OsDisk, data);
         folder.archived_through = folder.archived_through.max(folder.absent.as_ref().map(|it| it.through));
+        let skipped = read_skipped(&OsDisk, &data.join(BACKFILL_FOLDER)).filter(|(first, _)| *first <= from);
+        folder.unavailable_through = skipped.and_then(|(_, tree)| tree.size().checked_sub(1));
         expected.extend(super::snapshots::heads(
             &mut folder.snapshot_faults,
             &mut folder.snapshots,
@@ -205,7 +208,10 @@ async fn verify(global: &Global, arguments: &VerifyArguments, keyring: &Keyring)
         (logs, audit) = (logs.starting_at(from, None), audit.after_horizon(horizon, verified));
     }
     let archived_through = folders.iter().map(|folder| folder.archived_through).min().flatten();
-    let archived_through = archived_through.filter(|through| *through >= from);
+    let has_start = folders.iter().any(|folder| folder.first == Some(from));
+    let unavailable =
+        folders.iter().filter_map(|folder| folder.unavailable_through).min().filter(|_| !has_start);
+    let archived_through = archived_through.max(unavailable).filter(|through| *through >= from);
     let history = match archived_through {
         None => {
             let replay = match state.flatten() {
@@ -266,6 +272,10 @@ async fn verify(global: &Global, arguments: &VerifyArguments, keyring: &Keyring)
 fn unchecked(from: LogIndex, through: LogIndex, folders: &[Folder]) -> String {
     let what_to_do = match folders.iter().find_map(|folder| folder.absent.as_ref()) {
         Some(absent) => format!("{absent}; restore any files that were moved to cold storage"),
+        None if folders.iter().any(|folder| folder.unavailable_through == Some(through)) => {
+            "this node has never had them (HISTORY_INCOMPLETE); verify the node whose archive they came from"
+                .to_owned()
+        }
         None => "pass the archive as an additional --data (`node-<id>` in `retention.archive_directory`)"
             .to_owned(),
     };

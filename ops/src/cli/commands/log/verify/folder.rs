@@ -43,6 +43,9 @@ pub(super) struct Folder {
     /// The last entry that retention removed from this directory, or that was moved out of this archive.
     #[serde(skip)]
     pub archived_through: Option<LogIndex>,
+    /// The last entry that the node could not fetch, because its peers have moved it to cold storage.
+    #[serde(skip)]
+    pub unavailable_through: Option<LogIndex>,
     /// The oldest files of this archive, if they were moved.
     #[serde(skip)]
     pub absent: Option<MissingSegments>,
