@@ -19,7 +19,7 @@ use tests::wait::until;
 
 /// Lets a node's history expire within seconds.
 pub fn allow_quick_expiry(config: &str) -> String {
-    config.replace("[limits]\n", "[limits]\nhistory_age_min_ms = 1000\nexpiry_delay_ms = 2000\n")
+    config.replace("[limits]\n", "[limits]\nhistory_age_min_ms = 1000\nexpiry_delay_ms = 5000\n")
 }
 
 /// A cluster that archives its segments soon after a snapshot.
