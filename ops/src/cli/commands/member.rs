@@ -4,12 +4,11 @@ use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use control::config::read_node_config;
-use control::output::{Table, agrees, or_dash};
+use control::output::{Table, or_dash};
 use control::views::health_issues::Survey;
 use events::ids::NodeId;
 use nodes_api::{AddMember, Done, MemberView, MembershipStatus, RemoveMember, Status};
 use nodes_client::Api;
-use nodes_client::exit::{FAILED, coded};
 use nodes_client::stderr::say;
 use std::path::PathBuf;
 
@@ -52,23 +51,14 @@ pub(crate) struct RemoveArguments {
     /// Reason for the change, which is recorded in the log
     #[arg(long, value_name = "TEXT")]
     reason: String,
-    /// Do not prompt if the member may have the last copy of some history
-    #[arg(long)]
-    yes: bool,
 }
 
 pub(crate) async fn run(global: &Global, command: MemberCommand) -> Result<()> {
     match command {
         MemberCommand::List => list(global).await,
         MemberCommand::Add(arguments) => add(global, arguments).await,
-        MemberCommand::Remove(RemoveArguments { node, reason, yes }) => {
-            if warn_of_last_copy(&global.api()?, node).await
-                && !yes
-                && !global.json
-                && !agrees("Remove it anyway?")?
-            {
-                return Err(coded(FAILED, "nothing was changed"));
-            }
+        MemberCommand::Remove(RemoveArguments { node, reason }) => {
+            warn_of_last_copy(&global.api()?, node).await;
             let remove = RemoveMember { by: None, reason };
             let done: Done = global.api()?.post(&format!("/v1/members/{node}/remove"), &remove).await?;
             global.print(&done, |done| match done.duplicate {
@@ -82,8 +72,8 @@ pub(crate) async fn run(global: &Global, command: MemberCommand) -> Result<()> {
     }
 }
 
-/// Returns whether all other members lack entries that this one may have.
-async fn warn_of_last_copy(api: &Api, node: NodeId) -> bool {
+/// Warns if all other members lack entries that this one may have.
+async fn warn_of_last_copy(api: &Api, node: NodeId) {
     let survey = Survey::of(api).await;
     let members = survey.newest().map_or(&[][..], |status| &status.members);
     let stays = |id| members.iter().any(|it| it.id == id && it.standing != Some(MembershipStatus::Leaving));
@@ -91,14 +81,12 @@ async fn warn_of_last_copy(api: &Api, node: NodeId) -> bool {
     let (own, others): (Vec<_>, Vec<_>) = statuses.partition(|status| status.node == node);
     let lacking = others.iter().map(|status| status.last_missing_entry).min().flatten();
     let Some(last) = lacking.filter(|last| own.iter().all(|it| it.last_missing_entry < Some(*last))) else {
-        return false;
+        return;
     };
     say(&format!(
         "muster: warning: node {node} may have the last copy of entries up to log index {last}, which the other \
-         responding members lack. Keep its archive and its files in cold storage, or first restore those files so that \
-         the others can fetch them"
+         responding members lack. Keep its data directory, its archive and its files in cold storage"
     ));
-    true
 }
 
 async fn add(global: &Global, arguments: AddArguments) -> Result<()> {
