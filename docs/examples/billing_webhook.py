@@ -104,7 +104,7 @@ def handle(event: dict[str, Any]) -> None:
         known = change("holds", name="unpaid", reference=invoice, starts=(starts + GRACE) * 1000)
     else:
         known = change("holds/lift", name="unpaid", reference=invoice)
-    if known["customer"] is None or any((it["reference"] or "").startswith("erased-") for it in known["payments"]):
+    if any((it["reference"] or "").startswith("erased-") for it in [known, *known["payments"]]):
         # After an erasure, the references are digests and name no plans. Only a new invoice changes the plan.
         if is_due and is_new and ends > time.time() and event["plan"] != known["plan"]:
             change("plan", plan=event["plan"], starts=starts * 1000 if starts > time.time() else None)
