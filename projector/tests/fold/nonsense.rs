@@ -232,8 +232,11 @@ proptest! {
                 prop_assert!(before.1 <= now.1, "a number is granted once");
                 if before.0 != now.0 {
                     left.insert((device.id(), before.0));
-                    let is_retired = world.legitimacy(device.id()) == Legitimacy::Retired;
-                    prop_assert!(is_retired || !left.contains(&(device.id(), now.0)), "an epoch that was left does not come back");
+                    if world.legitimacy(device.id()) == Legitimacy::Retired {
+                        prop_assert_eq!(now.0, 0, "a retired device has no session");
+                    } else {
+                        prop_assert!(!left.contains(&(device.id(), now.0)), "an epoch that was left does not come back");
+                    }
                 }
                 let json = serde_json::to_string(&device.summary()).unwrap();
                 prop_assert_eq!(

@@ -199,3 +199,16 @@ fn a_name_that_is_also_the_label_of_another_customers_device_is_ambiguous() {
     world.accept(UnitsLabelled { labels, by: "kim".into() });
     assert_eq!(world.fold.customer_records("K-1"), None);
 }
+
+#[test]
+fn an_erasure_removes_the_network_digests_of_only_that_customer() {
+    let world = &mut small_world();
+    let [erased, other] = [1, 2].map(|unit| Terminal::alive(world, unit));
+    for (terminal, network) in [(&erased, *b"NET-HOME"), (&erased, *b"NET-AWAY"), (&other, *b"NET-ELSE")] {
+        world.accept(ConnectionSeen { device: terminal.id, source: terminal.source.clone(), network });
+    }
+    let known = |world: &World| ["NET-HOME", "NET-AWAY", "NET-ELSE"].map(|it| state_has(world, it));
+    assert_eq!(known(world), [true; 3]);
+    world.accept(erasure(world, &erased.id.to_string()));
+    assert_eq!(known(world), [false, false, true]);
+}
