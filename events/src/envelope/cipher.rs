@@ -1,4 +1,4 @@
-//! The two AEAD ciphers. Keys are set up once, and messages are encrypted and decrypted in place.
+//! The two AEAD ciphers. Messages are encrypted and decrypted in place.
 
 use super::EnvelopeError;
 use crate::vocabulary::shared::Suite;
@@ -8,17 +8,17 @@ use chacha20poly1305::ChaCha20Poly1305;
 
 pub(super) const TAG_BYTES: usize = 16;
 
-#[derive(Clone)]
+#[allow(clippy::large_enum_variant, reason = "it lives on the stack, for one message")]
 pub(super) enum Cipher {
-    Aes256Gcm(Box<Aes256Gcm>),
-    ChaCha20Poly1305(Box<ChaCha20Poly1305>),
+    Aes256Gcm(Aes256Gcm),
+    ChaCha20Poly1305(ChaCha20Poly1305),
 }
 
 impl Cipher {
     pub(super) fn new(suite: Suite, key: &[u8; 32]) -> Self {
         match suite {
-            Suite::Aes256Gcm => Cipher::Aes256Gcm(Box::new(Aes256Gcm::new(key.into()))),
-            Suite::ChaCha20Poly1305 => Cipher::ChaCha20Poly1305(Box::new(ChaCha20Poly1305::new(key.into()))),
+            Suite::Aes256Gcm => Cipher::Aes256Gcm(Aes256Gcm::new(key.into())),
+            Suite::ChaCha20Poly1305 => Cipher::ChaCha20Poly1305(ChaCha20Poly1305::new(key.into())),
         }
     }
 

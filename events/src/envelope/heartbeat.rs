@@ -109,7 +109,7 @@ impl SessionKeys {
         message.extend_from_slice(&header);
         encode_body(body, &mut message);
         encode_spooled(spooled, &mut message);
-        self.up.seal(&nonce(head.sequence), &[&header], &mut message, Header::BYTES);
+        self.up_cipher().seal(&nonce(head.sequence), &[&header], &mut message, Header::BYTES);
         message
     }
 
@@ -128,7 +128,7 @@ impl SessionKeys {
         let (aad, sealed) = message.split_at(Header::BYTES);
         // Avoids an allocation, since a node decrypts every heartbeat of the fleet, including forged ones.
         let mut room = [0; PLAIN_BYTES_MAX];
-        let body = self.up.open_into(&nonce(header.sequence), &[aad], sealed, &mut room)?;
+        let body = self.up_cipher().open_into(&nonce(header.sequence), &[aad], sealed, &mut room)?;
         let (body, rest) = body.split_at_checked(BODY_BYTES).ok_or(EnvelopeError::Malformed)?;
         Ok((header, parse_body(body)?, parse_spooled(rest)?))
     }
@@ -257,7 +257,7 @@ mod tests {
         let mut message = keys.seal_heartbeat(&head(3), &HeartbeatBody::default())[..Header::BYTES].to_vec();
         let header = message.clone();
         message.extend_from_slice(body);
-        keys.up.seal(&nonce(3), &[&header], &mut message, Header::BYTES);
+        keys.up_cipher().seal(&nonce(3), &[&header], &mut message, Header::BYTES);
         message
     }
 

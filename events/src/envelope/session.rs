@@ -22,12 +22,13 @@ secret_bytes!(
     ResumptionSecret, 48
 );
 
-/// The initialized ciphers of one epoch, so that messages need no key setup.
+/// The keys of one epoch. They are expanded for each message, because a node caches those of its whole fleet, and
+/// expanded keys are 20 times as large.
 #[derive(Clone)]
 pub struct SessionKeys {
     pub(super) suite: Suite,
-    pub(super) up: Cipher,
-    pub(super) down: Cipher,
+    pub(super) up: Zeroizing<[u8; 32]>,
+    pub(super) down: Zeroizing<[u8; 32]>,
 }
 
 /// The values to which a new epoch is bound.
@@ -83,14 +84,14 @@ impl EpochBinding {
 impl ResumptionSecret {
     #[must_use]
     pub fn session_keys(&self, device: DeviceId, epoch: Epoch, suite: Suite) -> SessionKeys {
-        let cipher = |label: &[u8]| {
+        let key = |label: &[u8]| {
             let mut key = Zeroizing::new([0; 32]);
             let number = [suite as u8];
             let info = [label, device.as_bytes(), &epoch.to_le_bytes(), &number];
             derive(&[], self.as_bytes(), &info, &mut key[..]);
-            Cipher::new(suite, &key)
+            key
         };
-        SessionKeys { suite, up: cipher(b"muster v1 session up"), down: cipher(b"muster v1 session down") }
+        SessionKeys { suite, up: key(b"muster v1 session up"), down: key(b"muster v1 session down") }
     }
 }
 
@@ -98,6 +99,14 @@ impl SessionKeys {
     #[must_use]
     pub const fn suite(&self) -> Suite {
         self.suite
+    }
+
+    pub(super) fn up_cipher(&self) -> Cipher {
+        Cipher::new(self.suite, &self.up)
+    }
+
+    pub(super) fn down_cipher(&self) -> Cipher {
+        Cipher::new(self.suite, &self.down)
     }
 }
 

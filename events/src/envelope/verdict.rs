@@ -128,7 +128,7 @@ impl SessionKeys {
         }
         sealed.extend(trailer.service.into_iter().flat_map(ServiceNotice::encode));
         sealed.extend(trailer.bundle_version.into_iter().flat_map(u16::to_le_bytes));
-        let tag = self.down.seal_in_place(&nonce, &[&header, request.as_bytes()], &mut sealed);
+        let tag = self.down_cipher().seal_in_place(&nonce, &[&header, request.as_bytes()], &mut sealed);
         [&header[..], &sealed, &tag].concat()
     }
 
@@ -176,7 +176,11 @@ impl SessionKeys {
         let (sealed, tag) = rest.split_at_mut(BODY_BYTES);
         head.copy_from_slice(&header);
         sealed.copy_from_slice(body);
-        tag.copy_from_slice(&self.down.seal_in_place(&nonce, &[&header, request.as_bytes()], sealed));
+        tag.copy_from_slice(&self.down_cipher().seal_in_place(
+            &nonce,
+            &[&header, request.as_bytes()],
+            sealed,
+        ));
         message
     }
 
@@ -209,7 +213,7 @@ impl SessionKeys {
             return Err(EnvelopeError::Malformed);
         }
         let (aad, sealed) = message.split_at(DownHeader::BYTES);
-        Ok((header.index, self.down.open(&header.nonce, &[aad, request.as_bytes()], sealed)?))
+        Ok((header.index, self.down_cipher().open(&header.nonce, &[aad, request.as_bytes()], sealed)?))
     }
 }
 

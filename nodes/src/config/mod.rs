@@ -263,7 +263,7 @@ impl Default for Limits {
             heartbeat_ms: 60_000,
             queue_messages: 16_384,
             parked_per_source: 256,
-            sessions_kept: 131_072,
+            sessions_kept: 1_800_000,
             activations_parallel: 2,
             disk_reserve_bytes: 268_435_456,
             checkpoint_ms: 300_000,

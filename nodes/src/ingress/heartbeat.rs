@@ -65,7 +65,7 @@ struct HeartbeatBudget {
 struct ParsedHeartbeat {
     received: InboundMessage,
     header: Header,
-    session: Option<Arc<Session>>,
+    session: Option<Session>,
     /// A tag was verified under this key before.
     proven: bool,
 }
@@ -149,39 +149,37 @@ impl Heartbeats {
             unproven.iter().map(find).collect()
         });
         for (headed, found) in unproven.iter_mut().zip(found) {
-            let outdated = |session: &Arc<Session>| session.exists != found.is_some();
+            let outdated = |session: &Session| session.exists != found.is_some();
             if headed.session.as_ref().is_none_or(outdated) {
                 headed.session = self.make_session(&headed.header, found);
             }
         }
     }
 
-    fn make_session(
-        &mut self,
-        header: &Header,
-        found: Option<(Slot, Suite, Wrapped)>,
-    ) -> Option<Arc<Session>> {
+    fn make_session(&mut self, header: &Header, found: Option<(Slot, Suite, Wrapped)>) -> Option<Session> {
         let (device, epoch) = (header.device, header.epoch);
         let exists = found.is_some();
         let secret = self.context.resumption_secret(&device, epoch, found.as_ref().map(|found| &found.2));
         let (slot, suite) = found.map_or((Slot::MAX, Suite::Aes256Gcm), |(slot, suite, _)| (slot, suite));
         self.context.counters.derived.add(1);
         let keys = secret.ok()?.session_keys(device, epoch, suite);
-        let session = Arc::new(Session { slot, device, epoch, keys, exists });
-        self.sessions.keep_unproven(Arc::clone(&session));
+        let session = Session { slot, device, epoch, keys, exists };
+        self.sessions.keep_unproven(&session);
         Some(session)
     }
 
     /// Decrypts with the session's key, or with a decoy key for an unknown device.
     fn open(&mut self, headed: ParsedHeartbeat) -> OpenResult {
-        let ParsedHeartbeat { received, header, session, proven: _ } = headed;
+        let ParsedHeartbeat { received, header, session, proven } = headed;
         let span = received.trace.as_ref().map(|trace| trace.admission());
         let _entered = span.as_ref().map(tracing::Span::enter);
         let keys = session.as_ref().map_or(&self.decoy, |session| &session.keys);
         let judged = session.is_some();
         let reason = match (keys.open_heartbeat(&received.payload), session) {
             (Ok(opened), Some(session)) if session.exists => {
-                self.sessions.prove(&session);
+                if !proven {
+                    self.sessions.prove(&session);
+                }
                 return OpenResult::Opened(VerifiedHeartbeat::new(session, opened, received));
             }
             (Ok(_), Some(_) | None) => RejectionReason::NotAuthentic,

@@ -10,7 +10,6 @@
 use events::envelope::SessionKeys;
 use events::ids::{DeviceId, Epoch, Slot};
 use std::collections::HashMap;
-use std::sync::Arc;
 
 /// Sessions without a verified heartbeat; up to twice as many are in memory.
 const UNPROVEN_MAX: usize = 2_048;
@@ -28,8 +27,8 @@ pub struct Session {
 
 /// A cached session.
 pub enum CachedSession {
-    Proven(Arc<Session>),
-    Unproven(Arc<Session>),
+    Proven(Session),
+    Unproven(Session),
 }
 
 pub struct Sessions {
@@ -50,26 +49,34 @@ impl Sessions {
     }
 
     /// Keeps a session without a verified heartbeat.
-    pub fn keep_unproven(&mut self, session: Arc<Session>) {
+    pub fn keep_unproven(&mut self, session: &Session) {
         self.unproven.insert(session);
     }
 
     /// Marks the session as verified, after a tag was verified with its key.
-    pub fn prove(&mut self, session: &Arc<Session>) {
+    pub fn prove(&mut self, session: &Session) {
         if !self.proven.is_young((session.device, session.epoch)) {
-            self.proven.insert(Arc::clone(session));
+            self.proven.insert(session);
         }
     }
 }
 
 type Key = (DeviceId, Epoch);
 
+/// A [`Session`] without its [`Key`]. It is stored inline, so a lookup follows no pointer.
+#[derive(Clone)]
+struct Entry {
+    slot: Slot,
+    keys: SessionKeys,
+    exists: bool,
+}
+
 /// A cache of two generations: when the young one is full, the old one is dropped and the young one takes its place.
 /// What is used moves into the young one.
 struct TwoGenerations {
     young_max: usize,
-    young: HashMap<Key, Arc<Session>>,
-    old: HashMap<Key, Arc<Session>>,
+    young: HashMap<Key, Entry>,
+    old: HashMap<Key, Entry>,
 }
 
 impl TwoGenerations {
@@ -81,20 +88,23 @@ impl TwoGenerations {
         self.young.contains_key(&key)
     }
 
-    fn find(&mut self, key: Key) -> Option<Arc<Session>> {
-        if let Some(session) = self.young.get(&key) {
-            return Some(Arc::clone(session));
+    fn find(&mut self, key: Key) -> Option<Session> {
+        let session =
+            |Entry { slot, keys, exists }| Session { slot, device: key.0, epoch: key.1, keys, exists };
+        if let Some(entry) = self.young.get(&key) {
+            return Some(session(entry.clone()));
         }
-        let session = self.old.remove(&key)?;
-        self.insert(Arc::clone(&session));
+        let session = session(self.old.remove(&key)?);
+        self.insert(&session);
         Some(session)
     }
 
-    fn insert(&mut self, session: Arc<Session>) {
+    fn insert(&mut self, session: &Session) {
         if self.young.len() >= self.young_max {
             self.old = std::mem::take(&mut self.young);
         }
-        self.young.insert((session.device, session.epoch), session);
+        let entry = Entry { slot: session.slot, keys: session.keys.clone(), exists: session.exists };
+        self.young.insert((session.device, session.epoch), entry);
     }
 }
 
@@ -104,12 +114,12 @@ mod tests {
     use events::envelope::ResumptionSecret;
     use events::vocabulary::shared::Suite;
 
-    fn a_session(number: u32) -> Arc<Session> {
+    fn a_session(number: u32) -> Session {
         let mut bytes = [0; 16];
         bytes[..4].copy_from_slice(&number.to_le_bytes());
         let device = DeviceId::from_bytes(bytes);
         let keys = ResumptionSecret::from_bytes([1; 48]).session_keys(device, 1, Suite::Aes256Gcm);
-        Arc::new(Session { slot: number, device, epoch: 1, keys, exists: true })
+        Session { slot: number, device, epoch: 1, keys, exists: true }
     }
 
     fn kept(sessions: &mut Sessions, number: u32) -> bool {
@@ -120,9 +130,17 @@ mod tests {
     fn guessing_cannot_evict_active_sessions() {
         let mut sessions = Sessions::new(4);
         (0..4).for_each(|number| sessions.prove(&a_session(number)));
-        (100..100 + 5 * UNPROVEN_MAX as u32).for_each(|number| sessions.keep_unproven(a_session(number)));
+        (100..100 + 5 * UNPROVEN_MAX as u32).for_each(|number| sessions.keep_unproven(&a_session(number)));
         assert!((0..4).all(|number| kept(&mut sessions, number)));
         assert!(sessions.unproven.young.len() + sessions.unproven.old.len() <= 2 * UNPROVEN_MAX);
+    }
+
+    /// docs/planning.md states these figures.
+    #[test]
+    fn the_default_cache_holds_a_million_sessions_in_200_megabytes_per_generation() {
+        let sessions = crate::config::Limits::default().sessions_kept;
+        let buckets = HashMap::<Key, Entry>::with_capacity(sessions).capacity().next_power_of_two();
+        assert!(sessions > 1_000_000 && buckets * (size_of::<(Key, Entry)>() + 1) < 200_000_000);
     }
 
     #[test]

@@ -12,11 +12,10 @@ use events::vocabulary::heartbeat::{HeartbeatBody, SpooledBody};
 use events::vocabulary::{Event, HeartbeatObserved, SpoolDrained};
 use projector::HeardHeader;
 use projector::view::EpochTrust;
-use std::sync::Arc;
 
 #[derive(Debug)]
 pub struct VerifiedHeartbeat {
-    pub session: Arc<Session>,
+    pub session: Session,
     pub heard: HeardHeader,
     pub body: HeartbeatBody,
     /// The heartbeat bodies that it carries from the terminal's spool.
@@ -33,7 +32,7 @@ pub struct VerifiedHeartbeat {
 impl VerifiedHeartbeat {
     #[must_use]
     pub fn new(
-        session: Arc<Session>,
+        session: Session,
         (header, body, spooled): (Header, HeartbeatBody, Vec<SpooledBody>),
         received: InboundMessage,
     ) -> Self {
