@@ -9,6 +9,7 @@ pub mod key_fingerprints;
 pub mod keyring_store;
 pub mod reloadable;
 pub mod shared_keyring;
+pub mod ticks;
 
 /// What `muster` and its nodes send as `User-Agent`.
 pub const USER_AGENT: &str = concat!("muster/", env!("CARGO_PKG_VERSION"));

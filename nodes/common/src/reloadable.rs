@@ -10,6 +10,8 @@ use std::time::{Duration, Instant};
 
 /// A digest that no files have.
 const NOT_READ: [u8; 32] = [0; 32];
+/// Slightly less than a second, so that a caller that checks once a second always gets the current value.
+const RECENT: Duration = Duration::from_millis(900);
 
 /// The value is rebuilt when the content of one of its files changes. While the files are unusable, for example between
 /// writing a certificate and writing its key, the last value is kept.
@@ -56,11 +58,11 @@ impl<T: Clone> Reloadable<T> {
         }
     }
 
-    /// Like [`Reloadable::current`], for frequent callers: it reads the files at most once a second.
+    /// Like [`Reloadable::current`], for frequent callers: it reads the files about once a second.
     #[must_use]
     pub fn recent(&self) -> T {
         let mut checked = self.checked.lock();
-        if checked.elapsed() < Duration::from_secs(1) {
+        if checked.elapsed() < RECENT {
             return self.last.lock().1.clone();
         }
         *checked = Instant::now();

@@ -69,6 +69,7 @@ use nodes_api::health_issues::GATE_FAILS;
 use nodes_common::clock::Clock;
 use nodes_common::entropy::Entropy;
 use nodes_common::shared_keyring::SharedKeyring;
+use nodes_common::ticks;
 use parking_lot::Mutex;
 use service::CalloutService;
 use std::sync::Arc;
@@ -178,8 +179,10 @@ async fn run(supervisor: Supervisor, deps: AuthCalloutDeps, counters: Arc<Callou
 /// The auth callout's connection can fail while the node's other one works.
 async fn report_link(link: &NatsBus, troubles: &HealthBoard) {
     const LOOK_EVERY: Duration = Duration::from_secs(1);
+    // Allow time for the first connection.
+    tokio::time::sleep(LOOK_EVERY).await;
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+        ticks::next(LOOK_EVERY).await;
         let what = match link.health().borrow().clone() {
             BusHealth::Connected => continue,
             BusHealth::Disconnected => "NATS auth callout is not connected to NATS".to_owned(),

@@ -12,6 +12,7 @@ use futures::future::join_all;
 use nodes_api::{PasswordTicketKey, ServerTicketKey, TicketKeyUse};
 use nodes_common::clock::Clock;
 use nodes_common::shared_keyring::SharedKeyring;
+use nodes_common::ticks;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -70,7 +71,7 @@ pub async fn watch_passwords(logins: &Mutex<PasswordLogins>, cutter: &Cutter, cl
         }
         let report = logins.lock().report();
         cutter.projector.measures().ticket_keys.lock().get_or_insert_default().passwords = report;
-        tokio::time::sleep(PASSWORDS_INTERVAL).await;
+        ticks::next(PASSWORDS_INTERVAL).await;
     }
 }
 

@@ -18,16 +18,17 @@ use events::limits::BATCH_EVENTS_MAX;
 use events::vocabulary::{
     ClusterCreated, Event, KeyringChanged, OperationOrdered, SegmentBoundary, SourceBanned, Tick,
 };
+use nodes_common::ticks;
 use projector::{Effect, Projector, WantBan, WantOperation};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::broadcast;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::Instant;
 
 /// A tick is committed after the log has been idle for this long, so that timers fire.
 const TICK_AFTER: Duration = Duration::from_secs(1);
 /// How often a leader checks whether anything was committed.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// A checkpoint that could not be made is tried again after this long.
 const CHECKPOINT_AGAIN_AFTER: Duration = Duration::from_secs(1);
@@ -73,8 +74,7 @@ impl Duties {
         // Polled, since a task that waits for the applied index is woken for each entry.
         let (mut applied, mut quiet_since) = (self.applied(), Instant::now());
         let mut founded = false;
-        let mut look = interval(LOOK_EVERY);
-        look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut look = ticks::every(LOOK_EVERY);
         loop {
             tokio::select! {
                 () = until(Some(rewrap_at)) => {

@@ -12,6 +12,7 @@ use crate::raft::MusterRaft;
 use crate::shared_projector::SharedProjector;
 use events::ids::LogIndex;
 use nodes_common::shared_keyring::SharedKeyring;
+use nodes_common::ticks;
 use nodes_storage::snapshot_file::{SnapshotFiles, SnapshotOptions};
 use openraft::async_runtime::watch::WatchReceiver;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use std::time::Duration;
 
 /// The folder's name within the data directory.
 const FOLDER: &str = "changes";
-const CHECK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_EVERY: Duration = Duration::from_millis(250);
 
 pub(super) struct RecentChanges {
     files: SnapshotFiles,
@@ -84,14 +85,12 @@ impl RecentChanges {
 
     /// Saves the changes after each snapshot, since the next start resumes from there, and after each expiry. Never returns.
     pub async fn run(self: Arc<Self>, raft: MusterRaft) {
-        let mut metrics = raft.data_metrics();
-        let (mut last, mut ticks) =
-            ((metrics.borrow_watched().snapshot, None), tokio::time::interval(CHECK_EVERY));
+        // Polled, because the metrics change with every entry and every Raft heartbeat.
+        let metrics = raft.data_metrics();
+        let mut last = (metrics.borrow_watched().snapshot, None);
         loop {
-            let horizon = tokio::select! {
-                _ = ticks.tick() => self.horizon(),
-                Ok(()) = metrics.changed() => last.1,
-            };
+            ticks::next(CHECK_EVERY).await;
+            let horizon = self.horizon();
             let newest = (metrics.borrow_watched().snapshot, horizon);
             if newest != last {
                 last = newest;

@@ -4,6 +4,7 @@ use super::{PeerAddress, PeerReply, PeerRequest, PeerStatus, PeerTransport, Rost
 use crate::supervisor::Supervisor;
 use events::ids::NodeId;
 use nodes_common::clock::Clock;
+use nodes_common::ticks;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -109,7 +110,7 @@ async fn ask_for_ever(
             return;
         }
         let hurry = !all && rounds < ROUNDS_AT_FIRST;
-        tokio::time::sleep(if hurry { ASK_EVERY_AT_FIRST } else { ASK_EVERY }).await;
+        ticks::next(if hurry { ASK_EVERY_AT_FIRST } else { ASK_EVERY }).await;
     }
 }
 

@@ -11,14 +11,15 @@
 
 use super::MusterRaft;
 use events::ids::{LogIndex, NodeId};
+use nodes_common::ticks;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::Instant;
 
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// Purging stops waiting for a member that has made no progress for this long.
 const STILL_MAX: Duration = Duration::from_secs(120);
 /// Purging also stops waiting for a member that is further behind than this, since opening the log reads every unpurged
@@ -70,8 +71,7 @@ impl PurgeTask {
     /// Checks at an interval, until Raft ends.
     pub async fn run(self) {
         let (metrics, mut asked) = (self.raft.data_metrics(), None);
-        let mut look = interval(LOOK_EVERY);
-        look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut look = ticks::every(LOOK_EVERY);
         loop {
             look.tick().await;
             let through = {

@@ -10,12 +10,16 @@ use std::sync::Arc;
 const APPEND_ENTRIES_MAX: u64 = 1024;
 /// The timeout for one snapshot chunk, in milliseconds.
 const SNAPSHOT_PIECE_MS: u64 = 30_000;
+/// A follower that answered this recently gets no heartbeat. On a LAN, an idle leader therefore skips every other one,
+/// but retries an unanswered one after a single interval. The longer intervals of a WAN are not affected.
+const RECENTLY_ANSWERED_MS: u64 = 90;
 
 /// openraft's configuration: pre-vote on, leadership never restored without an election.
 pub fn settings(cluster: ClusterId, timers: &RaftTimers) -> Result<Arc<Config>, openraft::ConfigError> {
     let config = Config {
         cluster_name: cluster.to_string(),
         heartbeat_interval: timers.heartbeat_ms,
+        heartbeat_min_interval: Some(RECENTLY_ANSWERED_MS.min(timers.heartbeat_ms * 3 / 2)),
         election_timeout_min: timers.election_ms_min,
         election_timeout_max: timers.election_ms_max,
         install_snapshot_timeout: SNAPSHOT_PIECE_MS,

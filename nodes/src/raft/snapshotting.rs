@@ -8,13 +8,14 @@
 
 use super::MusterRaft;
 use events::ids::LogIndex;
+use nodes_common::ticks;
 use openraft::async_runtime::watch::WatchReceiver;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::Instant;
 
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// If a requested snapshot was not made, since another was in progress, it is requested again after this time.
 const AGAIN_AFTER: Duration = Duration::from_secs(2);
 /// The log must grow by the last snapshot's size divided by this.
@@ -79,8 +80,7 @@ impl SnapshotTask {
     pub async fn run(self) {
         let metrics = self.raft.data_metrics();
         let mut asked: Option<(Option<LogIndex>, Instant)> = None;
-        let mut look = interval(LOOK_EVERY);
-        look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut look = ticks::every(LOOK_EVERY);
         loop {
             look.tick().await;
             let (applied, last) = {

@@ -4,6 +4,7 @@ use super::{TlsError, roots};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Fuse, FusedFuture as _};
 use nodes_common::reloadable::Reloadable;
+use nodes_common::ticks;
 use rustls::RootCertStore;
 use std::io;
 use std::path::PathBuf;
@@ -40,7 +41,7 @@ impl<C: Send + Sync + 'static> ReloadingTls<C> {
         let is_intact = move |now: &RootCertStore| trusted.roots.iter().all(|ca| now.roots.contains(ca));
         let removed = async move {
             while is_intact(&files.recent().1) {
-                tokio::time::sleep(CHECK_INTERVAL).await;
+                ticks::next(CHECK_INTERVAL).await;
             }
         };
         (config, TrustWatch(removed.boxed().fuse()))

@@ -2,6 +2,7 @@
 //! reports why.
 
 use super::disk::Disk;
+use nodes_common::ticks;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,8 +40,7 @@ pub struct DiskSpaceWatch {
 
 impl DiskSpaceWatch {
     pub async fn run(self) {
-        let mut due = tokio::time::interval(LOOK_EVERY);
-        due.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut due = ticks::every(LOOK_EVERY);
         loop {
             due.tick().await;
             let (disk, dir) = (self.disk.clone(), self.dir.clone());

@@ -8,6 +8,7 @@ use axum::http::StatusCode;
 use events::keyring::rotation::KeyList;
 use nodes_api::authorizer_status::{AuthorizerStatus, STATUS_INTERVAL};
 use nodes_api::health_issues::TERMINALS_PIN_NEWER_KEYS;
+use nodes_common::ticks;
 use std::time::Duration;
 
 const SHARE_EVERY: Duration = Duration::from_secs(1);
@@ -37,7 +38,7 @@ pub(in crate::api) async fn report(
 /// node that restarted cannot hear from a silent one.
 pub(in crate::api) async fn share(state: ApiState) {
     let deps = &state.deps;
-    while state.stopping.run_until_cancelled(tokio::time::sleep(SHARE_EVERY)).await.is_some() {
+    while state.stopping.run_until_cancelled(ticks::next(SHARE_EVERY)).await.is_some() {
         let Some(table) = deps.measures.authorizers.export() else { continue };
         let (mut peers, reports) = (deps.roster.peers(), deps.reports.borrow().clone());
         peers.retain(|peer| {

@@ -23,6 +23,7 @@ use crate::telemetry::measures::Measures;
 use events::span::in_words;
 use events::vocabulary::retention::RESTORE_HOLD;
 use nodes_api::health_issues::{EXPIRY_BLOCKED, EXPIRY_SCHEDULED};
+use nodes_common::ticks;
 use nodes_storage::backfill::BackfillLocation;
 use nodes_storage::config::StorageConfig;
 use nodes_storage::horizon::HorizonStore;
@@ -71,7 +72,7 @@ impl ExpiryTask {
                 format!("history older than {} is scheduled to be deleted", in_words(age / 1_000))
             });
             task.measures.troubles.set(&EXPIRY_SCHEDULED, notice);
-            tokio::time::sleep(CHECK_EVERY).await;
+            ticks::next(CHECK_EVERY).await;
         }
     }
 

@@ -15,12 +15,13 @@ use crate::rare_log::RareLog;
 use futures::future::join_all;
 use nodes_api::health_issues::{FENCED, FENCING_UNAVAILABLE, PREDECESSOR_RUNNING, REHEARSAL, TWO_CLUSTERS};
 use nodes_common::shared_keyring::SharedKeyring;
+use nodes_common::ticks;
 use openraft::async_runtime::watch::WatchReceiver;
 use probes::Prober;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout_at};
 
 /// On a new NATS connection, a node waits for this long plus two round trips. Silence then means that it may serve.
 const LISTEN_MILLIS: u64 = 250;
@@ -78,7 +79,7 @@ impl FencingTask {
                 join_all(predecessors.iter().map(Vec::as_slice).map(visit)).await;
             }
             self.has_visited.store(true, Ordering::Relaxed);
-            sleep(ROUND_EVERY).await;
+            ticks::next(ROUND_EVERY).await;
         }
     }
 
@@ -106,7 +107,7 @@ impl FencingTask {
             let is_urgent =
                 fence.closed() == Some(Closed::Restoring) || self.prober.started.elapsed() < SURVEY_FOR;
             let pause = if is_urgent { ROUND_EVERY_AFTER_RESTORE } else { ROUND_EVERY };
-            let _ = timeout(pause, fence.differs_from(&record)).await;
+            let _ = timeout_at(ticks::next(pause).deadline(), fence.differs_from(&record)).await;
         }
     }
 

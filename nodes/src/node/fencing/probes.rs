@@ -4,11 +4,12 @@ use crate::bus::{Bus, BusHealth, HISTORY_SUBJECT, Message, Outgoing, Subject};
 use crate::fence::{Fence, Probe};
 use events::keyring::{NumberedKey, TicketKey};
 use nodes_common::shared_keyring::SharedKeyring;
+use nodes_common::ticks;
 use parking_lot::Mutex;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::Instant;
 
 const PROBE_EVERY: Duration = Duration::from_secs(1);
 /// A later reply may be a replay.
@@ -59,8 +60,7 @@ impl Prober {
 
     async fn probe_while_heard(&self) {
         let Ok(mut subscription) = self.bus.subscribe(HISTORY_SUBJECT, &self.group).await else { return };
-        let (mut due, mut missed, mut messages) = (interval(PROBE_EVERY), 0, Vec::new());
-        due.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut due, mut missed, mut messages) = (ticks::every(PROBE_EVERY), 0, Vec::new());
         while missed <= ECHOES_MISSED_MAX {
             tokio::select! {
                 _ = due.tick() => {

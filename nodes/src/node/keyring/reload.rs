@@ -8,11 +8,12 @@ use events::keyring::rotation::KeyList;
 use nodes_api::health_issues::KEYRING_REFUSED;
 use nodes_common::keyring_store::file_digest;
 use nodes_common::shared_keyring::SharedKeyring;
+use nodes_common::ticks;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout_at};
 
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 
@@ -33,7 +34,8 @@ impl Reloader {
     pub async fn run(self, mut seen: Option<[u8; 32]>) {
         let mut retry_at = None;
         loop {
-            let is_requested = timeout(CHECK_EVERY, self.requests.notified()).await.is_ok();
+            let is_requested =
+                timeout_at(ticks::next(CHECK_EVERY).deadline(), self.requests.notified()).await.is_ok();
             let path = self.config.keyring.clone();
             let digest = spawn_blocking(move || file_digest(&path)).await.unwrap_or(seen);
             if is_requested || digest != seen || retry_at.is_some_and(|at| at <= Instant::now()) {

@@ -7,6 +7,7 @@ use crate::shared_projector::SharedProjector;
 use events::keyring::Keyring;
 use events::keyring::rotation::KeyList;
 use nodes_common::shared_keyring::SharedKeyring;
+use nodes_common::ticks;
 use nodes_storage::disk::Disk;
 use nodes_storage::theft_record::{THEFT_FILE, TheftRecord};
 use std::path::PathBuf;
@@ -51,6 +52,6 @@ pub(in crate::node) async fn record_theft(
                 }
             }
         }
-        tokio::time::sleep(CHECK_EVERY).await;
+        ticks::next(CHECK_EVERY).await;
     }
 }

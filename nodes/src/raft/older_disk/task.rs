@@ -10,6 +10,7 @@ use crate::raft::leadership::vote_for_nobody;
 use crate::raft_types::{LogId, Vote};
 use events::ids::NodeId;
 use futures::future::join_all;
+use nodes_common::ticks;
 use nodes_storage::backup::RESTORED_FILE;
 use nodes_storage::json_file;
 use openraft::raft::VoteRequest;
@@ -18,7 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 /// The first feature level that supports [`PeerRequest::Disks`].
 const LEVEL: u16 = 11;
@@ -68,7 +69,7 @@ impl DiskTask {
                 }
                 DiskState::Unchecked | DiskState::Current | DiskState::LeftOut { .. } => ASK_EVERY,
             };
-            sleep(pause).await;
+            ticks::next(pause).await;
         }
     }
 
