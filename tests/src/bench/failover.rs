@@ -4,9 +4,11 @@ use super::heartbeats::{check, count_sent, seal};
 use super::load::number_of;
 use super::report::FailoverFigures;
 use super::stage::Stage;
+use super::{Plan, activations};
 use anyhow::{Context as _, Result, bail};
 use events::ids::NodeId;
 use futures::StreamExt as _;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 const EVERY: Duration = Duration::from_millis(2);
@@ -14,9 +16,11 @@ const BEFORE: Duration = Duration::from_millis(300);
 const WITHIN: Duration = Duration::from_secs(15);
 const REQUESTS: usize = 10_000;
 
-pub async fn measure(stage: &mut Stage, kills: usize) -> Result<FailoverFigures> {
-    let mut millis = Vec::with_capacity(kills);
-    for _ in 0..kills {
+pub async fn measure(plan: &Plan, dir: &Path) -> Result<FailoverFigures> {
+    let stage = &mut Stage::set_up(plan, dir).await?;
+    activations::activate(stage).await?;
+    let mut millis = Vec::with_capacity(plan.kills);
+    for _ in 0..plan.kills {
         let leader = stage.cluster.wait_until_ready().await?;
         millis.push(one(stage, leader).await?.as_secs_f64() * 1e3);
         stage.cluster.start(leader)?;

@@ -78,7 +78,7 @@ pub async fn measure(plan: &Plan, terminals: u32, dir: &Path, say: &dyn Fn(&str)
         terminals,
         node_micros_each: heartbeats.micros_each(|process| process.starts_with("node ")),
         heartbeats,
-        idle_cores: node_cores(lasts / 3).await,
+        idle_cores: node_cores(if plan.smoke { lasts / 3 } else { lasts }).await,
         node_memory_bytes: resident_bytes_of_nodes(),
     })
 }
@@ -175,6 +175,9 @@ fn user_name(worker: usize) -> String {
 }
 
 pub fn table(fleets: &[FleetFigures]) -> String {
+    if fleets.is_empty() {
+        return String::new();
+    }
     let mut text = String::from(
         "| terminals that send once a minute | heartbeats/s | log bytes each | µs of CPU each, all nodes | p50 ms | p99 ms \
          | cores when idle, all nodes | MB of memory, one node |\n|---|---|---|---|---|---|---|---|\n",

@@ -38,9 +38,14 @@ impl Goal {
 }
 
 pub fn table(goals: &[Goal]) -> String {
-    let rows =
-        goals.iter().map(|goal| format!("| {} | {:.2} | {} |\n", goal.goal, goal.measured, goal.verdict()));
-    format!("\n| goal | measured | |\n|---|---|---|\n{}", rows.collect::<String>())
+    let (absent, measured): (Vec<_>, Vec<_>) = goals.iter().partition(|goal| goal.measured.is_nan());
+    let rows = measured
+        .iter()
+        .map(|goal| format!("| {} | {:.2} | {} |\n", goal.goal, goal.measured, goal.verdict()));
+    let head = if measured.is_empty() { "" } else { "\n| goal | measured | |\n|---|---|---|\n" };
+    let note =
+        (!absent.is_empty()).then(|| format!("\nGoals that this run did not measure: {}\n", absent.len()));
+    head.to_owned() + &rows.chain(note).collect::<String>()
 }
 
 impl Report {
@@ -51,6 +56,7 @@ impl Report {
         let changes = |at: usize| self.changes.get(at).map_or(f64::NAN, ChangeFigures::least);
         let real = format!("{} connections with TLS, heartbeats to", plan.connected);
         let mut goals = super::fleet::goals(&self.fleets);
+        goals.extend(self.baseline.iter().flat_map(|baseline| baseline.goals(self)));
         goals.extend(self.connected.as_ref().map(|c| c.open_loop.clone()).unwrap_or_default().goals());
         goals.extend(CLOSED_LOOP_FLOORS.map(|(window, least)| {
             let goal = format!("window {window}, no worse than without the latency budget: heartbeats to JetStream sync always");
@@ -118,5 +124,14 @@ mod tests {
         let mut report = Report::begin(&plan);
         report.conclude(&plan);
         assert!(!report.goals.is_empty() && report.goals.iter().all(|goal| !goal.met), "{:?}", report.goals);
+    }
+
+    #[test]
+    fn a_partial_run_prints_only_the_goals_that_it_measured() {
+        let plan = Plan::smoke("muster".into(), "nats-server".into());
+        let mut report = Report { folded_per_second: Some(13e6), ..Report::begin(&plan) };
+        report.conclude(&plan);
+        let text = report.table();
+        assert!(!text.contains("NaN") && text.contains("| 13.00 | met |"), "{text}");
     }
 }

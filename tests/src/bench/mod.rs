@@ -11,6 +11,7 @@
 //!   activations.rs, heartbeats.rs, failover.rs   the workloads for (c)
 //!   fleet.rs       (c) in an open loop, with up to a million terminals that send once a minute
 //!   connected.rs   (a), (b) and (c) with a TLS connection per terminal; open_loop.rs: at fixed rates
+//!   baseline.rs    the fleets and the failover of another build, for comparison
 //!   changes.rs     API writes, in one region and across regions
 //!   servers.rs, plain_load.rs   shared by (a), (b) and (d)
 //!   processes.rs   CPU and memory by process      log_bytes.rs   log size on disk
@@ -35,6 +36,7 @@ pub mod age;
 pub mod alone;
 pub mod authorizer;
 pub mod back_test;
+mod baseline;
 mod changes;
 mod connected;
 pub mod detection;
@@ -78,6 +80,8 @@ use std::time::Duration;
 #[derive(Clone, Debug)]
 pub struct Plan {
     pub muster: PathBuf,
+    /// Another build, with which the fleets and the failover are measured too.
+    pub baseline: Option<PathBuf>,
     pub nats_server: PathBuf,
     pub terminals: u32,
     /// The interval that the cluster grants. Closed loops need the shortest one, since nodes enforce it.
@@ -123,6 +127,8 @@ pub enum Part {
     Connected,
     /// Heartbeats over a few connections, activations, resumes and fail-over
     Windows,
+    /// Only the failover of `windows`
+    Failover,
     /// Writes through the operator API
     Changes,
     /// Log replay
@@ -139,6 +145,7 @@ impl Plan {
     pub fn full(muster: PathBuf, nats_server: PathBuf) -> Self {
         Plan {
             muster,
+            baseline: None,
             nats_server,
             terminals: 4_000,
             heartbeat_millis: 100,
@@ -198,14 +205,28 @@ impl Plan {
 pub async fn run(plan: &Plan, say: &dyn Fn(&str)) -> Result<Report> {
     let mut report = Report::begin(plan);
     let has = |part| plan.only.is_empty() || plan.only.contains(&part);
+    let baseline = plan.baseline.clone().map(|muster| Plan { muster, ..plan.clone() });
     for &terminals in plan.fleets.iter().filter(|_| has(Part::Fleet)) {
         report.fleets.push(fleet::measure(plan, terminals, own_folder()?.path(), say).await?);
+        if let Some(baseline) = &baseline {
+            say("the same with the baseline");
+            let figures = fleet::measure(baseline, terminals, own_folder()?.path(), say).await?;
+            report.baseline.get_or_insert_default().fleets.push(figures);
+        }
     }
     if has(Part::Connected) {
         report.connected = Some(connected::measure(plan, own_folder()?.path(), say).await?);
     }
     if has(Part::Windows) {
         windows(plan, own_folder()?.path(), &mut report, say).await?;
+    }
+    if (has(Part::Windows) || has(Part::Failover)) && plan.kills > 0 {
+        say(&format!("killing the leader {} times", plan.kills));
+        report.failover = Some(failover::measure(plan, own_folder()?.path()).await?);
+        if let Some(baseline) = &baseline {
+            report.baseline.get_or_insert_default().failover =
+                Some(failover::measure(baseline, own_folder()?.path()).await?);
+        }
     }
     if has(Part::Changes) {
         say("operators' changes");
@@ -255,9 +276,6 @@ async fn windows(plan: &Plan, dir: &Path, report: &mut Report, say: &dyn Fn(&str
     report.half_load.insert(System::Echo, echo.measure(plan, pace).await?);
     report.half_load.insert(System::Muster, heartbeats::measure(&mut stage, plan, pace).await?);
     drop((echo, echo_processes, default, always, pipeline, default_servers, always_servers));
-
-    say(&format!("killing the leader {} times", plan.kills));
-    report.failover = Some(failover::measure(&mut stage, plan.kills).await?);
     Ok(())
 }
 

@@ -103,14 +103,17 @@ impl OpenLoopFigures {
         for (system, results) in &self.systems {
             let _ = writeln!(
                 text,
-                "| {} | {:.0} | {:.1} | {:.1} | {:.1} | {} | {:.0} |",
+                "| {} | {:.0} | {:.1} | {:.1} | {:.1} | {} | {} |",
                 system.name(),
                 results.median(|round| round.per_second),
                 results.median(|round| round.p50_ms),
                 results.median(|round| round.p99_ms),
                 results.server_micros(),
                 results.steady.last().map(|round| by_process(&round.cpu_cores)).unwrap_or_default(),
-                results.highest_rate(),
+                results
+                    .highest
+                    .as_ref()
+                    .map_or("none".to_owned(), |highest| format!("{:.0}", highest.per_second)),
             );
         }
         if let Some(Measurement { answered, p50_ms, p99_ms, .. }) = &self.activations {

@@ -19,7 +19,7 @@ impl CpuMark {
         CpuMark { at: Instant::now(), seconds: by_name(cpu_seconds) }
     }
 
-    /// The cores used since, by process, without those that used almost nothing.
+    /// The cores used since, by process, without those that used nothing.
     #[must_use]
     pub fn cores_since(&self) -> BTreeMap<String, f64> {
         let elapsed = self.at.elapsed().as_secs_f64();
@@ -27,7 +27,7 @@ impl CpuMark {
             let before = self.seconds.get(&name).copied().unwrap_or(0.0);
             (name, (seconds - before) / elapsed)
         });
-        used.filter(|(_, cores)| *cores >= 0.005).collect()
+        used.filter(|(_, cores)| *cores > 0.0).collect()
     }
 }
 

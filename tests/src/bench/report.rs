@@ -1,6 +1,7 @@
 //! Formats the benchmark results as JSON or as a table, and reports which goals were met.
 
 use super::Plan;
+use super::baseline::BaselineFigures;
 use super::changes::ChangeFigures;
 use super::connected::ConnectedFigures;
 use super::fleet::{self, FleetFigures};
@@ -119,6 +120,13 @@ pub struct FailoverFigures {
 }
 
 impl FailoverFigures {
+    pub(super) fn line(&self) -> String {
+        format!(
+            "leader killed to next verdict, {} kills: p50 {:.0} ms, p99 {:.0} ms\n",
+            self.kills, self.p50_ms, self.p99_ms
+        )
+    }
+
     #[must_use]
     pub fn of(all_ms: Vec<f64>) -> Self {
         let mut sorted: Vec<_> = all_ms.iter().map(|millis| Duration::from_secs_f64(millis / 1e3)).collect();
@@ -155,6 +163,7 @@ pub struct Report {
     pub changes: Vec<ChangeFigures>,
     /// Heartbeats per second that one core applies, with 100,000 devices.
     pub folded_per_second: Option<f64>,
+    pub baseline: Option<BaselineFigures>,
     pub goals: Vec<Goal>,
 }
 
@@ -177,6 +186,7 @@ impl Report {
             connected: None,
             changes: Vec::new(),
             folded_per_second: None,
+            baseline: None,
             goals: Vec::new(),
         }
     }
@@ -213,9 +223,7 @@ impl Report {
     pub fn table(&self) -> String {
         let smoke = if self.smoke { "; a smoke run shows nothing about speed" } else { "" };
         let mut text = format!("{}; payload {} bytes{smoke}\n\n", self.machine, self.payload_bytes);
-        if !self.fleets.is_empty() {
-            text += &fleet::table(&self.fleets);
-        }
+        text += &fleet::table(&self.fleets);
         text.extend(self.connected.as_ref().map(ConnectedFigures::table));
         if !self.rounds.is_empty() {
             self.windows(&mut text);
@@ -231,6 +239,8 @@ impl Report {
                 );
             }
         }
+        text.extend(self.failover.as_ref().map(FailoverFigures::line));
+        text.extend(self.baseline.as_ref().map(BaselineFigures::table));
         self.failures(&mut text);
         text + &goals::table(&self.goals)
     }
@@ -287,13 +297,6 @@ impl Report {
                 by_process(&pass.cpu_cores)
             );
         }
-        if let Some(figures) = &self.failover {
-            let _ = writeln!(
-                text,
-                "leader killed to next verdict, {} kills: p50 {:.0} ms, p99 {:.0} ms",
-                figures.kills, figures.p50_ms, figures.p99_ms
-            );
-        }
     }
 
     fn line(&self, text: &mut String, window: usize, system: System) {
@@ -341,7 +344,12 @@ impl Report {
 }
 
 pub(super) fn by_process(figures: &BTreeMap<String, f64>) -> String {
-    figures.iter().map(|(name, figure)| format!("{name} {figure:.2}")).collect::<Vec<_>>().join(", ")
+    figures
+        .iter()
+        .filter(|(_, figure)| figure.abs() >= 0.005)
+        .map(|(name, figure)| format!("{name} {figure:.2}"))
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 pub fn millis(duration: Duration) -> f64 {

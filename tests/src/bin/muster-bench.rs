@@ -52,6 +52,9 @@ struct Arguments {
     /// The nodes' `limits.sessions_kept` in the part `fleet`
     #[arg(long, value_name = "N")]
     sessions_kept: Option<u32>,
+    /// Also measure the fleets and the failover with this `muster` program, such as that of the last release
+    #[arg(long, value_name = "FILE")]
+    baseline: Option<PathBuf>,
     /// Only these parts
     #[arg(long, value_name = "PART", value_delimiter = ',')]
     only: Vec<Part>,
@@ -357,6 +360,8 @@ fn plan_of(arguments: &Arguments) -> Result<Plan> {
     plan.connections = arguments.connections.unwrap_or(plan.connections);
     plan.connected = arguments.connected.unwrap_or(plan.connected);
     plan.sessions_kept = arguments.sessions_kept;
+    plan.baseline =
+        arguments.baseline.as_ref().map(std::fs::canonicalize).transpose().context("--baseline")?;
     plan.only.clone_from(&arguments.only);
     check_connections(&mut plan)?;
     if !arguments.fleets.is_empty() {

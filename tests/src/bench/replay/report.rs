@@ -156,17 +156,17 @@ impl ReplayReport {
              to it | bytes per device | hot row | log bytes each | other events/s |\n|---|---|---|---|---|---|---|---|---|---|---|\n",
         );
         for size in &self.sizes {
-            let consumer = size.consumer.unwrap_or(f64::NAN);
+            let consumer = size.consumer.map_or("|".to_owned(), |rate| {
+                format!("{:.2} | {:.0} ×", rate / 1e6, size.one_core() / rate)
+            });
             let _ = writeln!(
                 text,
-                "| {} | {:.1} | {:.1} | {:.1} | {:.1} | {:.2} | {:.0} × | {:.0} | {:.0} | {:.1} | {:.0} |",
+                "| {} | {:.1} | {:.1} | {:.1} | {:.1} | {consumer} | {:.0} | {:.0} | {:.1} | {:.0} |",
                 size.devices,
                 size.plain() / 1e6,
                 size.reader() / 1e6,
                 size.one_core() / 1e6,
                 rate(&size.all_cores) / 1e6,
-                consumer / 1e6,
-                size.one_core() / consumer,
                 size.memory(),
                 size.hot_row(),
                 size.bytes_per_heartbeat(),
