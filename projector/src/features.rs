@@ -86,3 +86,5 @@ pub const CHALLENGE_CHANGE_TIMES: u16 = 13;
 pub const KEY_ROTATION: u16 = 13;
 /// History expires, devices can be retired, and customers can be erased.
 pub const RETENTION: u16 = 13;
+/// API tokens can be created and revoked through the API.
+pub const API_TOKENS: u16 = 13;

@@ -1,5 +1,6 @@
-//! Events for the audit log and for revoking API access.
+//! Events for the audit log and for granting and revoking API access.
 
+use crate::time::Timestamp;
 use rkyv::{Archive, Deserialize, Serialize};
 
 /// The last event of a write through the API: the caller that the node authenticated.
@@ -34,4 +35,31 @@ pub struct AccountNamed {
     /// A digest of the issuer and the subject.
     pub account: String,
     pub name: String,
+}
+
+/// Nodes accept the bearer token with this digest until it expires. For a known token, only the expiry changes.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct ApiTokenCreated {
+    pub token_id: String,
+    /// Omitted from exports, where it would let readers guess a weak token offline.
+    #[serde(skip)]
+    pub sha256: [u8; 32],
+    pub name: String,
+    /// One service role, or the roles of a user.
+    pub roles: Vec<String>,
+    pub is_person: bool,
+    pub expires: Timestamp,
+    /// The caller that the token counts as, for approvals and bulk limits.
+    pub creator: String,
+    pub creator_is_person: bool,
+    pub by: String,
+    pub reason: String,
+}
+
+/// Nodes refuse this token for good.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct ApiTokenRevoked {
+    pub token_id: String,
+    pub by: String,
+    pub reason: String,
 }

@@ -37,7 +37,9 @@ pub mod signal;
 pub mod subscription;
 pub mod update;
 
-pub use access::{AccountNamed, LoginRestored, LoginRevoked, WriteAttributed};
+pub use access::{
+    AccountNamed, ApiTokenCreated, ApiTokenRevoked, LoginRestored, LoginRevoked, WriteAttributed,
+};
 pub use activation::{ActivationLost, DeviceActivated};
 pub use authorizer::{AuthorizerKeysRotated, ServiceAddressesSeen, UsageReported};
 pub use ban::{SourceBanned, SourceUnbanned};
@@ -288,6 +290,8 @@ vocabulary! {
     166 => HorizonAdvanced since 13,
     167 => DeviceRetired since 13,
     168 => CustomerErased since 13,
+    169 => ApiTokenCreated since 13,
+    170 => ApiTokenRevoked since 13,
     old:
 }
 

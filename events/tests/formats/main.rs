@@ -14,6 +14,11 @@ mod key_samples;
 mod protocol_document;
 mod retention_samples;
 mod samples;
+mod token_samples;
 mod trust_bundle;
 mod update_vectors;
 mod wycheproof;
+
+fn samples_of_other_modules(device: events::ids::DeviceId) -> Vec<events::vocabulary::Event> {
+    [key_samples::samples(device), retention_samples::samples(device), token_samples::samples()].concat()
+}

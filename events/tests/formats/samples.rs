@@ -457,7 +457,7 @@ pub fn samples() -> Vec<Event> {
     .into_iter()
     .chain(subscriptions())
     .chain(crate::billing_samples::samples())
-    .chain([crate::key_samples::samples(device()), crate::retention_samples::samples(device())].concat())
+    .chain(crate::samples_of_other_modules(device()))
     .collect()
 }
 

@@ -105,11 +105,11 @@ pub struct AccessList {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CallerAccess {
     pub name: String,
-    /// `token`, `certificate` or `person`; `program` for a token or certificate that this node's configuration does not list.
+    /// `token`, `certificate` or `person`; `program` for a token or certificate that is known only from the audit log.
     pub kind: String,
     /// The role, or the user's roles (jobs). Empty if the name is known only from a revocation.
     pub role: String,
-    /// True if the role comes from this node's configuration. Otherwise it is the role used for the last change.
+    /// True if the role comes from this node's configuration. Otherwise it is that of a managed token, or of the last change.
     pub is_configured: bool,
     pub is_revoked: bool,
     /// The time of the caller's last change, or 0 if it has made none.

@@ -43,6 +43,7 @@ mod sales;
 mod scenarios;
 mod search;
 mod subscriptions;
+mod tokens;
 mod trust;
 mod update;
 
@@ -75,6 +76,7 @@ pub use sales::*;
 pub use scenarios::*;
 pub use search::*;
 pub use subscriptions::*;
+pub use tokens::*;
 pub use trust::{OutdatedTerminal, OutdatedTerminals, PublishBundle, PublishedBundle, TrustStatus};
 pub use update::*;
 

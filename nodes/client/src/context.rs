@@ -84,6 +84,24 @@ impl Context {
         write(path, text.as_bytes())
     }
 
+    /// A context without credentials for another client of this cluster, and the public files that belong beside it.
+    pub fn for_client(&self) -> Result<(Context, [(&'static str, String); 2])> {
+        let files = [("ca.pem", read_text(&self.ca)?), ("cluster.public.json", read_text(&self.public)?)];
+        let context = Context {
+            cluster: self.cluster,
+            apis: self.apis.clone(),
+            ca: files[0].0.into(),
+            token: None,
+            client: None,
+            public: files[1].0.into(),
+            keyring: None,
+            factory: None,
+            // A NATS URL may contain the nodes' credentials.
+            nats: Vec::new(),
+        };
+        Ok((context, files))
+    }
+
     fn resolve(&mut self, dir: &Path) {
         let client = self.client.iter_mut().flat_map(|client| [&mut client.certificate, &mut client.key]);
         let maybe = [&mut self.token, &mut self.keyring, &mut self.factory].into_iter().flatten();

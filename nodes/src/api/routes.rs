@@ -2,7 +2,7 @@
 
 use super::admin::{cluster, heartbeat_interval, members, retention, takeover, trust};
 use super::auth::access::Requirement;
-use super::auth::{access, audit, logins};
+use super::auth::{access, audit, logins, managed_tokens};
 use super::authorizer::{feed, keys, presence, usage};
 use super::billing::{creation, details, devices, ledger, plans};
 use super::detection::{flags, report, scenarios};
@@ -145,6 +145,7 @@ fn plain_groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
                 audit::list,
                 logins::list,
                 logins::access,
+                managed_tokens::list,
                 trust::status,
                 trust::outdated,
                 retention::status
@@ -268,6 +269,8 @@ fn plain_groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
                 keys::rotate,
                 logins::revoke,
                 logins::restore,
+                managed_tokens::create,
+                managed_tokens::revoke,
                 members::add,
                 members::remove,
                 takeover::restored,

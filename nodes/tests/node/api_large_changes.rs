@@ -11,9 +11,9 @@ use nodes_api::roles::{AccessRole, Job};
 use serde_json::{Value, json};
 
 const VOID_CODES: &str = "/v1/codes/void-many";
-const ORDERS: &str = "/v1/operations";
+pub(crate) const ORDERS: &str = "/v1/operations";
 
-async fn fleet(served: &Served, count: u32) -> Vec<DeviceId> {
+pub(crate) async fn fleet(served: &Served, count: u32) -> Vec<DeviceId> {
     let ((devices, events), core) = (burned(count), served.members.core(1));
     core.proposer().propose_events(&[vec![lot_created(1)], events].concat()).await.unwrap();
     let mut applied = core.projector().applied();
@@ -23,7 +23,7 @@ async fn fleet(served: &Served, count: u32) -> Vec<DeviceId> {
     devices
 }
 
-fn revoke(devices: &[DeviceId], reason: &str) -> Value {
+pub(crate) fn revoke(devices: &[DeviceId], reason: &str) -> Value {
     json!({ "devices": devices, "order": { "kind": "revoke", "by": "kim", "reason": reason } })
 }
 
@@ -41,7 +41,7 @@ pub(crate) async fn post(
     (answer.status().as_u16(), answer.json().await.unwrap())
 }
 
-fn revoked(served: &Served, devices: &[DeviceId]) -> usize {
+pub(crate) fn revoked(served: &Served, devices: &[DeviceId]) -> usize {
     served.members.core(1).projector().read(|fold| {
         let stands =
             devices.iter().map(|device| fold.device(fold.slot_of(device).unwrap()).unwrap().legitimacy());

@@ -66,6 +66,8 @@ fn needed(method: &str, path: &str) -> Option<Right> {
         // And the role `console`, once the body is read.
         ("post", "/v1/accounts") => Right::Identify,
         ("get", "/v1/audit" | "/v1/logins" | "/v1/access" | "/v1/code-batches/{id}") => Right::Read,
+        ("get", "/v1/tokens") => Right::Read,
+        ("post", "/v1/tokens" | "/v1/tokens/{id}/revoke") => Right::Administer,
         ("post", "/v1/logins/revoke" | "/v1/logins/restore") => Right::Administer,
         (
             "post",
@@ -258,5 +260,5 @@ async fn every_write_documents_an_idempotency_key_or_is_idempotent() {
         assert_eq!(listed, usize::from(!REPEATED_AS_IT_IS.contains(&path.as_str())), "{path}");
         keyed += listed;
     }
-    assert_eq!(keyed, 88, "count a new write here if it commits with its key; else it belongs in both lists");
+    assert_eq!(keyed, 90, "count a new write here if it commits with its key; else it belongs in both lists");
 }

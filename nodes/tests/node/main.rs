@@ -28,6 +28,7 @@ mod api_rules;
 mod api_shop;
 mod api_story;
 mod api_subscriptions;
+mod api_tokens;
 mod api_updates;
 mod automation;
 mod checkpoints;

@@ -14,6 +14,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
             "keys",
             "retention",
             "access",
+            "token",
             "webhook",
             "manual",
         ],

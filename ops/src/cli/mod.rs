@@ -11,7 +11,7 @@ use clap::{CommandFactory, Parser, Subcommand};
 use commands::{
     access, audit, authorizer, bulk_change, case, cluster, code, console, customer, dev, device, find, flag,
     fleet, keys, license, link, log, lot, manifest, manual, member, node, operation, plan, policy, redteam,
-    replay, retention, rollout, rule, simulate, source, station, top, webhook,
+    replay, retention, rollout, rule, simulate, source, station, token, top, webhook,
 };
 use control::output::name_of;
 use nodes_client::exit;
@@ -70,6 +70,9 @@ enum Command {
     /// Show permissions, and revoke or restore logins
     #[command(subcommand)]
     Access(access::AccessCommand),
+    /// Create, list and revoke API tokens
+    #[command(subcommand)]
+    Token(token::TokenCommand),
     Audit(audit::AuditArguments),
     /// Create and manage cryptographic keys
     #[command(subcommand)]
@@ -191,6 +194,7 @@ async fn dispatch(global: Global, command: Command) -> Result<()> {
         Command::Retention(command) => retention::run(&global, command).await,
         Command::Customer(command) => customer::run(&global, command).await,
         Command::Access(command) => access::run(&global, command).await,
+        Command::Token(command) => token::run(&global, command).await,
         Command::Audit(arguments) => audit::run(&global, arguments).await,
         Command::Keys(command) => keys::run(&global, command).await,
         Command::Lot(command) => lot::run(&global, command).await,

@@ -254,6 +254,8 @@ impl Step<'_> {
             Event::UpdateRetried(event) => self.update_retried(&event),
             Event::UpdatePushed(event) => self.update_pushed(&event),
             Event::DeviceGroupChanged(event) => self.device_group_changed(event),
+            Event::ApiTokenCreated(event) => self.api_token_created(event),
+            Event::ApiTokenRevoked(event) => self.api_token_revoked(&event),
             Event::LoginRevoked(event) => self.login_revoked(&event),
             Event::LoginRestored(event) => self.login_restored(&event),
             Event::AccountNamed(event) => self.account_named(&event),

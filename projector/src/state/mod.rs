@@ -8,6 +8,7 @@
 //! ```
 
 mod accounts;
+pub(crate) mod api_token;
 pub(crate) mod audit;
 pub(crate) mod awaited;
 pub(crate) mod bans;
@@ -203,6 +204,9 @@ pub(crate) struct Additions {
     pub keys: keys::KeyRotation,
     #[serde(with = "Since::<13>")]
     pub retention: retention::Retention,
+    /// By token ID.
+    #[serde(with = "Since::<13>")]
+    pub api_tokens: BTreeMap<String, api_token::ManagedToken>,
 }
 
 impl State {

@@ -1,11 +1,13 @@
-//! Read models for the audit log and for revoked logins.
+//! Read models for the audit log, revoked logins and API tokens.
 
 use crate::apply::projector::Projector;
+use crate::state::api_token::ManagedToken;
 use crate::state::audit::{AuditRecord, AuditTrail, Login, key_of};
 use events::ids::{DeviceId, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::Event;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// The maximum number of devices that an audit entry lists.
 const DEVICES_NAMED: usize = 10;
@@ -132,6 +134,20 @@ impl LoginView {
 }
 
 impl Projector {
+    /// The tokens that were created through the API, by ID.
+    #[must_use]
+    pub fn api_tokens(&self) -> &BTreeMap<String, ManagedToken> {
+        &self.state.additions.api_tokens
+    }
+
+    /// Whether an account at the identity provider has, or had, this name.
+    #[must_use]
+    pub fn is_account_name(&self, name: &str) -> bool {
+        let accounts = &self.state.additions.accounts;
+        let names = accounts.names_of(name);
+        accounts.names.values().any(|first| names.contains(first))
+    }
+
     #[must_use]
     pub fn audit(&self) -> AuditCopy {
         AuditCopy(self.state.additions.audit.clone())

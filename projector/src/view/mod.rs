@@ -42,6 +42,7 @@ mod usage;
 mod usage_site;
 
 pub use crate::apply::changes::{LicenseMoveView, PlanChange};
+pub use crate::state::api_token::ManagedToken;
 pub use crate::state::audit::CHANGES_KEPT_PER_NAME;
 pub use crate::state::billing::CATALOG_PLANS_MAX;
 pub use crate::state::checkpoints::CheckpointView;

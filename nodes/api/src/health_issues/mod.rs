@@ -11,10 +11,12 @@
 //! Each entry has a section in `docs/troubles.md`. The alert rules are generated from the catalog; `docs/changing.md`
 //! says how.
 
+mod access;
 mod define;
 mod history;
 mod list;
 
+pub use access::TOKEN_EXPIRES;
 pub use history::{EXPIRY_BLOCKED, EXPIRY_SCHEDULED, HISTORY_INCOMPLETE, HORIZON_DAMAGED};
 pub use list::*;
 
@@ -66,7 +68,7 @@ impl PartialEq for HealthIssue {
 
 /// Every entry.
 pub static ALL: std::sync::LazyLock<Vec<&HealthIssue>> =
-    std::sync::LazyLock::new(|| [list::ENTRIES, history::ENTRIES].concat());
+    std::sync::LazyLock::new(|| [list::ENTRIES, history::ENTRIES, access::ENTRIES].concat());
 
 /// The position of a code in the catalog, which lists causes before their effects. Codes from a newer version come
 /// last.

@@ -10,7 +10,9 @@
 //! the configuration. If a request has both a token and a certificate, the token takes precedence. Only a caller with
 //! the role `console` may act on behalf of a user ([`Person`]), who then becomes the caller.
 
+use super::managed_tokens;
 use crate::api::ApiState;
+use crate::api::http::freshness;
 use crate::api::http::refusal::Refused;
 use crate::config::{ApiConfig, TokenDigest};
 use axum::body::Body;
@@ -25,8 +27,8 @@ use events::vocabulary::billing::{Actor, HoldAuthority};
 use events::vocabulary::{Event, LicenseAssigned, LicenseResumed, LicenseSuspended, WriteAttributed};
 use futures::StreamExt as _;
 use nodes_api::roles::{AccessRole, CallerRole, Job, Right};
-use nodes_api::{PERSON_HEADER, Person, RefusalCode};
-use projector::view::LoginView;
+use nodes_api::{PERSON_HEADER, Person, RefusalCode, TOKEN_PREFIX};
+use projector::view::{BulkChangeView, LoginView, ManagedToken};
 use rustls::pki_types::CertificateDer;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -41,6 +43,8 @@ pub const FEW_DEVICES_AT_ONCE: usize = 25;
 pub const FEW_DEVICES_AN_HOUR: usize = 200;
 /// How often an open stream checks whether its caller was revoked.
 const STREAM_CHECKED_EVERY: Duration = Duration::from_millis(200);
+/// How long a follower waits to learn of a token that another node has just acknowledged.
+const NEW_TOKEN_ARRIVES_WITHIN: Duration = Duration::from_millis(500);
 
 /// An authenticated caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,11 +53,25 @@ pub(in crate::api) struct Caller {
     pub(in crate::api) role: CallerRole,
     /// The name of the console that authenticated this user.
     console: Option<String>,
+    /// For a managed token, the name of its creator, and whether that is a user.
+    creator: Option<(String, bool)>,
 }
 
 impl Caller {
     fn new(name: &str, role: impl Into<CallerRole>) -> Self {
-        Caller { name: name.to_owned(), role: role.into(), console: None }
+        Caller { name: name.to_owned(), role: role.into(), console: None, creator: None }
+    }
+
+    pub(super) fn of_managed(token: &ManagedToken) -> Option<Self> {
+        let role = managed_tokens::parse_roles(&token.roles, token.is_person)?;
+        Some(Caller {
+            creator: Some((token.creator.clone(), token.creator_is_person)),
+            ..Caller::new(&token.name, role)
+        })
+    }
+
+    pub(super) fn is_managed(&self) -> bool {
+        self.creator.is_some()
     }
 
     /// Whether the caller is a user with roles (`Job`), rather than a token or a certificate.
@@ -86,9 +104,28 @@ impl Caller {
         Err(forbidden(state, why, format!("ask someone with the {kind} {}", able.join(" or "))))
     }
 
-    /// The name used for limits and approvals. For a user with several names, this is the first one.
-    pub(in crate::api) fn person(&self, state: &ApiState) -> String {
-        self.names(state).swap_remove(0)
+    /// Whom the caller counts as for approvals and bulk limits: the name, and whether that is a user. A user with several
+    /// names counts under the first one, and a managed token as its creator.
+    pub(in crate::api) fn principal(&self, state: &ApiState) -> (String, bool) {
+        match &self.creator {
+            Some((name, true)) => {
+                (state.read(|projector| projector.names_of_person(name)).swap_remove(0), true)
+            }
+            Some((name, false)) => (name.clone(), false),
+            None => (self.names(state).swap_remove(0), self.is_person()),
+        }
+    }
+
+    /// A managed token shares the author's name with its creator and the creator's other tokens, but does not own their
+    /// changes.
+    pub(in crate::api) fn is_author_of(&self, state: &ApiState, change: &BulkChangeView) -> bool {
+        change.author == self.principal(state).0.to_ascii_lowercase()
+            && (!self.is_managed() || change.asked.by.split(", for ").next() == Some(&self.to_string()))
+    }
+
+    /// Whether the caller's bulk changes have the limits of a user's changes.
+    pub(in crate::api) fn has_user_limits(&self) -> bool {
+        self.is_person() || matches!(self.creator, Some((_, true)))
     }
 
     /// The caller as the owner of holds. A token's name includes its role, so that it differs from every user's name.
@@ -98,7 +135,10 @@ impl Caller {
             _ if self.may(Right::Assist) => HoldAuthority::All,
             _ => HoldAuthority::AllButFraud,
         };
-        Actor { name: if self.is_person() { self.person(state) } else { self.to_string() }, authority }
+        Actor {
+            name: if self.is_person() { self.names(state).swap_remove(0) } else { self.to_string() },
+            authority,
+        }
     }
 
     fn names(&self, state: &ApiState) -> Vec<String> {
@@ -110,10 +150,18 @@ impl Caller {
 
     /// The login records for the caller's names and for its console.
     fn logins(&self, state: &ApiState) -> Vec<LoginView> {
-        let names = self.names(state);
+        let mut names = self.names(state);
         state.read(|projector| {
+            // A revoked admin must not keep control through a token. Other tokens stay valid, since services depend on them.
+            if let Some((creator, _)) = self.creator.as_ref().filter(|_| self.may(Right::Administer)) {
+                names.extend(projector.names_of_person(creator));
+            }
             names.iter().chain(&self.console).filter_map(|name| projector.login(name)).collect()
         })
+    }
+
+    pub(super) fn revoked_login(&self, state: &ApiState) -> Option<LoginView> {
+        self.logins(state).into_iter().find(|login| login.is_revoked)
     }
 
     /// The log index at which the caller or its console was last revoked, or 0 if never.
@@ -146,7 +194,10 @@ pub(in crate::api) struct ClientCertificate(pub(in crate::api) Option<Arc<Certif
 pub(in crate::api) async fn identify(state: ApiState, mut request: Request, next: Next) -> Response {
     let config = &state.deps.config;
     let caller = match bearer_token(request.headers()) {
-        Some(token) => of_token(&state, token),
+        Some(token) => match of_token(&state, token).await {
+            Ok(caller) => caller,
+            Err(refused) => return refused.into_response(),
+        },
         None => {
             let shown = request.extensions().get::<ClientCertificate>().and_then(|shown| shown.0.clone());
             shown.and_then(|certificate| {
@@ -185,7 +236,7 @@ fn acting_for(state: &ApiState, caller: Caller, headers: &HeaderMap) -> Result<C
     let person = named.to_str().map_err(|error| error.to_string()).and_then(str::parse);
     let Person { name, jobs } =
         person.map_err(|why| Refused::malformed(format!("header `Muster-Person`: {why}")))?;
-    Ok(Caller { name, role: CallerRole::Person(jobs), console: Some(caller.name) })
+    Ok(Caller { name, role: CallerRole::Person(jobs), console: Some(caller.name), creator: None })
 }
 
 /// What a route requires of its caller.
@@ -213,7 +264,7 @@ pub(in crate::api) async fn allow(
     let caller = caller.ok_or_else(|| {
         Refused::new(RefusalCode::Unauthorized, "the request is not authenticated", "send a token")
     })?;
-    if let Some(revoked) = caller.logins(&state).into_iter().find(|login| login.is_revoked) {
+    if let Some(revoked) = caller.revoked_login(&state) {
         state.counters.unauthorized.fetch_add(1, Ordering::Relaxed);
         let why = format!("the login of {} was revoked", revoked.name);
         return Err(Refused::new(
@@ -228,7 +279,7 @@ pub(in crate::api) async fn allow(
     Ok(next.run(request).await)
 }
 
-/// Ends a stream when its caller is revoked, or its token is removed.
+/// Ends a stream when its caller is revoked, or its token is no longer valid.
 pub(in crate::api) async fn end_when_revoked(state: ApiState, request: Request, next: Next) -> Response {
     let Some(caller) = state.caller().cloned() else { return next.run(request).await };
     let at_first = caller.revoked_index(&state);
@@ -238,9 +289,12 @@ pub(in crate::api) async fn end_when_revoked(state: ApiState, request: Request, 
         return response;
     }
     let revoked = async move {
-        while caller.revoked_index(&state) == at_first
-            && token.as_ref().is_none_or(|token| state.tokens.find(token).is_some())
-        {
+        let is_valid = |token: &TokenDigest| match caller.is_managed() {
+            true => managed_tokens::find(&state, token)
+                .is_some_and(|token| token.is_active(freshness::now(&state))),
+            false => state.tokens.find(token).is_some(),
+        };
+        while caller.revoked_index(&state) == at_first && token.as_ref().is_none_or(is_valid) {
             tokio::time::sleep(STREAM_CHECKED_EVERY).await;
         }
     };
@@ -325,15 +379,42 @@ fn token_of(given: &str) -> Option<&str> {
     scheme.eq_ignore_ascii_case("bearer").then_some(token.trim_start())
 }
 
-fn bearer_token(headers: &HeaderMap) -> Option<&str> {
+pub(in crate::api) fn bearer_token(headers: &HeaderMap) -> Option<&str> {
     token_of(headers.get(AUTHORIZATION)?.to_str().ok()?)
 }
 
-fn of_token(state: &ApiState, token: &str) -> Option<Caller> {
+/// Returns `None` for an unknown token.
+async fn of_token(state: &ApiState, token: &str) -> Result<Option<Caller>, Refused> {
     if token.len() > TOKEN_BYTES_MAX {
-        return None;
+        return Ok(None);
     }
-    state.tokens.find(&TokenDigest::of(token)).map(|known| Caller::new(&known.name, known.role))
+    let digest = TokenDigest::of(token);
+    let mut managed = managed_tokens::find(state, &digest);
+    if managed.is_none()
+        && let Some(known) = state.tokens.find(&digest)
+    {
+        return Ok(Some(Caller::new(&known.name, known.role)));
+    }
+    let is_active = |token: &ManagedToken| token.is_active(freshness::now(state));
+    // The token may have been created or renewed in an entry that this node has not applied yet.
+    if token.starts_with(TOKEN_PREFIX)
+        && managed.as_ref().is_none_or(|token| token.revoked.is_none() && !is_active(token))
+    {
+        tokio::time::sleep(NEW_TOKEN_ARRIVES_WITHIN).await;
+        managed = managed_tokens::find(state, &digest);
+        if !managed.as_ref().is_some_and(is_active) && !freshness::is_in_touch(state) {
+            let why = "this node cannot verify the token, because its state may be outdated";
+            return Err(Refused::new(RefusalCode::Unavailable, why, "try another node"));
+        }
+    }
+    let why = match managed {
+        None => return Ok(None),
+        Some(token) if is_active(&token) => return Ok(Caller::of_managed(&token)),
+        Some(ManagedToken { revoked: Some(at), .. }) => format!("the token was revoked at {at}"),
+        Some(token) => format!("the token expired at {}", token.expires),
+    };
+    state.counters.unauthorized.fetch_add(1, Ordering::Relaxed);
+    Err(Refused::new(RefusalCode::Unauthorized, why, "ask an admin to run `muster token create`"))
 }
 
 /// The TLS handshake already verified the chain, so this checks only the names.

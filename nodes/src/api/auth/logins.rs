@@ -2,6 +2,7 @@
 //! or session is valid.
 
 use super::access::Caller;
+use super::managed_tokens;
 use crate::api::ApiState;
 use crate::api::http::extract::Write;
 use crate::api::http::refusal::{ApiResult, Refused};
@@ -71,7 +72,7 @@ pub(in crate::api) async fn list(state: ApiState) -> Json<LoginList> {
 }
 
 /// Lists who has access, and with which roles. It includes the tokens and certificates in this node's
-/// configuration, and every other name that has made a change.
+/// configuration, managed tokens, and every other name that has made a change.
 #[utoipa::path(get, path = "/v1/access", tag = "access", operation_id = "list_access",
     responses((status = 200, body = AccessList)))]
 pub(in crate::api) async fn access(state: ApiState) -> Json<AccessList> {
@@ -93,6 +94,10 @@ pub(in crate::api) async fn access(state: ApiState) -> Json<AccessList> {
     let clients =
         api.clients.iter().map(|client| caller(&client.name, "certificate", client.role.to_string(), true));
     let mut callers: Vec<_> = tokens.chain(clients).collect();
+    callers.extend(managed_tokens::all(&state).into_iter().map(|token| CallerAccess {
+        is_revoked: token.status != "active",
+        ..caller(&token.name, "token", token.role, false)
+    }));
     for login in state.read(|projector| Vec::from_iter(projector.logins())) {
         let last =
             audit.latest(&AuditFilter { name: Some(login.name.clone()), ..AuditFilter::default() }, 1).pop();
@@ -116,17 +121,28 @@ pub(in crate::api) async fn revoke(
     Write { body, caller, key, .. }: Write<SwitchLogin>,
 ) -> ApiResult<Done> {
     let name = words("name", bare(&body.name).to_owned())?;
-    if state.read(|projector| projector.names_of_person(&name)).contains(&caller.name.to_ascii_lowercase()) {
+    let names = state.read(|projector| projector.names_of_person(&name));
+    let is_named = |name: &str| names.contains(&name.to_ascii_lowercase());
+    if is_named(&caller.name) || is_named(&caller.principal(&state).0) {
         let why = "you cannot revoke your own login, because that could leave the cluster without an admin";
         return Err(Refused::new(RefusalCode::Declined, why, "ask another admin").because("own_login"));
     }
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let is_token = state.tokens.all().iter().any(|token| token.name.eq_ignore_ascii_case(&name));
     let is_known = is_token
+        || managed_tokens::all(&state).iter().any(|token| token.name.eq_ignore_ascii_case(&name))
         || state.read(|projector| projector.names_of_person(&name).len() > 1)
         || state.usage_budgets.has_login(&name);
     let warning = state.read(|projector| unknown_login(projector, &name)).filter(|_| !is_known);
     let Json(done) = commit(&state, key, LoginRevoked { name, by, reason }.into()).await?;
+    let remaining = managed_tokens::all(&state)
+        .iter()
+        .filter(|token| token.status == "active" && is_named(&token.creator))
+        .count();
+    let notice = format!(
+        "API tokens that this login created are still valid: {remaining}. Review them with `muster token list`"
+    );
+    let warning = warning.or((remaining > 0).then_some(notice));
     Ok(Json(Done { warning, ..done }))
 }
 

@@ -3,4 +3,5 @@
 pub(super) mod access;
 pub(super) mod audit;
 pub(super) mod logins;
+pub(super) mod managed_tokens;
 pub(super) mod tokens;

@@ -21,7 +21,7 @@ impl Tokens {
     }
 
     /// A new token works immediately, and a removed one for at most another second.
-    pub(super) fn find(&self, shown: &TokenDigest) -> Option<ApiToken> {
+    pub(in crate::api) fn find(&self, shown: &TokenDigest) -> Option<ApiToken> {
         find_in(&self.0.recent(), shown).or_else(|| find_in(&self.all(), shown))
     }
 }

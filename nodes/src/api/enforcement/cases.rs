@@ -109,7 +109,7 @@ pub(in crate::api) async fn approve(
     Id(number): Id<CaseNumber>,
     Write { body, caller, key, .. }: Write<StepDecision>,
 ) -> ApiResult<Done> {
-    let approver = caller.name.clone();
+    let approver = caller.principal(&state).0;
     let (by, reason) = author_and_reason(&caller, Some(body.by), body.reason)?;
     commit(&state, key, StepApproved { case: number.at(), approver, by, reason }.into()).await
 }

@@ -88,7 +88,7 @@ fn age_seconds(state: &ApiState) -> u64 {
 }
 
 /// Whether this node is the leader with a quorum, or keeps up with a leader. A node without peers needs neither.
-fn is_in_touch(state: &ApiState) -> bool {
+pub(in crate::api) fn is_in_touch(state: &ApiState) -> bool {
     let is_serving = *state.deps.serving.borrow();
     is_serving || (state.deps.roster.peers().is_empty() && state.deps.generations.fence.closed().is_none())
 }

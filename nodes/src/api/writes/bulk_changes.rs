@@ -72,7 +72,7 @@ pub(in crate::api) async fn confirm(
 ) -> ApiResult<BulkChangeDone> {
     let change = read_for(&state, &caller, id).await?;
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
-    let (confirmer, is_person) = (caller.person(&state), caller.is_person());
+    let (confirmer, is_person) = caller.principal(&state);
     if !state.read(|projector| projector.is_second_person(id, &confirmer, is_person)) {
         return Err(Refused::declined(Decline::SamePerson));
     }
@@ -213,7 +213,7 @@ async fn answer(
 async fn read_for(state: &ApiState, caller: &Caller, id: LogIndex) -> Result<BulkChangeView, Refused> {
     let change = read(state, id).await?;
     // The response contains the change, so a caller without read permission can decide only their own changes.
-    if change.author != caller.person(state).to_ascii_lowercase() {
+    if !caller.is_author_of(state, &change) {
         caller.require(state, Right::Read).map_err(|mut refused| {
             "ask its author, or someone who is permitted to make such a change"
                 .clone_into(&mut refused.0.what_to_do);
@@ -236,9 +236,8 @@ fn with_actions(state: &ApiState, change: BulkChangeView) -> BulkChangeView {
     let devices =
         change.impact.total() - change.impact.effects.iter().find(is_void).map_or(0, |codes| codes.count);
     let reaches = caller.may(Right::Many) || devices as usize <= FEW_DEVICES_AT_ONCE;
-    let person = caller.person(state);
-    let is_second =
-        state.read(|projector| projector.is_second_person(change.id, &person, caller.is_person()));
+    let (person, is_person) = caller.principal(state);
+    let is_second = state.read(|projector| projector.is_second_person(change.id, &person, is_person));
     let actions = [
         ("confirm", waits && reaches && is_second),
         ("reject", waits),

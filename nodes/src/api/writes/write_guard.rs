@@ -176,7 +176,7 @@ pub(in crate::api) fn check_all_parts(
 
 fn alone_max(state: &ApiState, caller: &Caller) -> Option<u32> {
     let limits = &state.deps.config.api.limits;
-    (caller.is_person() || limits.second_person_for_tokens).then_some(limits.second_person_above)
+    (caller.has_user_limits() || limits.second_person_for_tokens).then_some(limits.second_person_above)
 }
 
 fn confirmed(state: &ApiState) -> Option<u32> {
@@ -190,8 +190,8 @@ fn guarded(state: &ApiState, caller: &Caller, count: usize, what: String, event:
     let description = event.description();
     WriteGuarded {
         guarded: u16::try_from(count).unwrap_or(u16::MAX),
-        author: caller.person(state),
-        is_person: caller.is_person(),
+        author: caller.principal(state).0,
+        is_person: caller.has_user_limits(),
         right: right.to_owned(),
         what,
         hit_by_rules,

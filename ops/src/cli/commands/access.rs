@@ -81,7 +81,16 @@ const CALLERS: &[Column<CallerAccess>] = &[
     ("name", |caller| caller.name.clone()),
     ("kind", |caller| caller.kind.clone()),
     ("roles", |caller| if caller.role.is_empty() { "-".to_owned() } else { caller.role.clone() }),
-    ("known from", |caller| if caller.is_configured { "configuration" } else { "audit log" }.to_owned()),
+    ("known from", |caller| {
+        if caller.is_configured {
+            "configuration"
+        } else if caller.kind == "token" {
+            "token list"
+        } else {
+            "audit log"
+        }
+        .to_owned()
+    }),
     ("login", |caller| if caller.is_revoked { "revoked" } else { "allowed" }.to_owned()),
     ("last change", |caller| time_text::when(caller.last_change)),
 ];

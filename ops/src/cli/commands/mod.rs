@@ -34,5 +34,6 @@ pub(super) mod rule;
 pub(super) mod simulate;
 pub(super) mod source;
 pub(super) mod station;
+pub(super) mod token;
 pub(super) mod top;
 pub(super) mod webhook;

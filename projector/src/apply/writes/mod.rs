@@ -1,5 +1,6 @@
 //! API writes: idempotency, the audit log, and approval of bulk changes.
 
+mod api_token;
 pub(super) mod audit;
 mod billing_impact;
 pub(super) mod bulk_change;

@@ -9,6 +9,7 @@
 //! | `banned` | whether a ban explains silent terminals |
 //! | `restore` | whether a restore explains silent terminals |
 //! | `times` | a rolled-back disk, and clocks that jumped ahead |
+//! | `tokens` | API tokens that expire soon |
 //! | `trends` | how the status changes over time |
 
 mod banned;
@@ -18,6 +19,7 @@ pub(in crate::api) mod readiness;
 mod reported;
 mod restore;
 mod times;
+mod tokens;
 mod trends;
 
 pub use reported::troubles_in;
@@ -31,6 +33,7 @@ use nodes_api::health_issues::{
     HealthIssue, LAGGING, LOG_STANDS_STILL, NATS_FULL, NATS_SERVER_FAILS, NO_LEADER, NO_QUORUM, NO_ROOM,
     NotReadyCode, RESTORE_WAITS, Severity, TERMINALS_REFUSED, TERMINALS_SILENT, position,
 };
+use nodes_common::ticks;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use trends::{Sample, Trends};
@@ -64,6 +67,7 @@ pub(in crate::api) fn all(state: &ApiState, status: &Status, counted: &FleetCoun
     found.extend(measured::troubles(state, counted));
     found.extend(times::others(state));
     found.extend(keyring::others(state));
+    found.extend(state.read(|projector| tokens::expiring(projector.api_tokens(), projector.stamp())));
     banned::explain_silence(&mut found, counted);
     restore::explain_silence(&mut found, status);
     let has = |trouble: &HealthIssue| found.iter().any(|finding| finding.trouble == trouble);
@@ -89,7 +93,7 @@ pub(in crate::api) async fn watch(state: ApiState) {
         let found = all(&state, &status, &counted);
         log.follow(&found);
         *state.last_troubles.lock() = found;
-        tokio::time::sleep(LOOK_EVERY).await;
+        ticks::next(LOOK_EVERY).await;
     }
 }
 

@@ -1,0 +1,23 @@
+//! One sample of each API token event.
+
+use events::time::Timestamp;
+use events::vocabulary::{ApiTokenCreated, ApiTokenRevoked, Event};
+
+pub(crate) fn samples() -> Vec<Event> {
+    let created = ApiTokenCreated {
+        token_id: "tok_1".into(),
+        sha256: [1; 32],
+        name: "web-shop".into(),
+        roles: vec!["shop".into()],
+        is_person: false,
+        expires: Timestamp::from_millis(9),
+        creator: "kim".into(),
+        creator_is_person: true,
+        by: "kim (admin)".into(),
+        reason: "a new shop".into(),
+    };
+    vec![
+        created.into(),
+        ApiTokenRevoked { token_id: "tok_1".into(), by: "kim".into(), reason: "leaked".into() }.into(),
+    ]
+}

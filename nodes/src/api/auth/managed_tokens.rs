@@ -1,0 +1,205 @@
+//! Endpoints to create, list and revoke API tokens on a running cluster. The client generates the token, and sends only
+//! its digest. So no response or log entry contains a secret, and a retry creates no second token.
+
+use super::access::Caller;
+use crate::api::ApiState;
+use crate::api::http::extract::{Id, Write};
+use crate::api::http::freshness;
+use crate::api::http::refusal::{ApiResult, Refused};
+use crate::api::writes::write::{author_and_reason, commit, words};
+use crate::config::{TokenDigest, check_caller_name};
+use axum::Json;
+use events::vocabulary::{ApiTokenCreated, ApiTokenRevoked};
+use nodes_api::roles::{AccessRole, CallerRole, Job, Right};
+use nodes_api::{CreateToken, Done, RefusalCode, RevokeToken, TokenList, TokenView};
+use projector::view::ManagedToken;
+
+const ID_BYTES: usize = 6;
+
+/// The ID depends only on the token, so it stays the same if the token is registered again after a restore.
+fn id_of(digest: &TokenDigest) -> String {
+    format!("tok_{}", data_encoding::HEXLOWER.encode(&TokenDigest::of(&digest.to_string()).0[..ID_BYTES]))
+}
+
+/// Also finds tokens that are expired or revoked.
+pub(super) fn find(state: &ApiState, shown: &TokenDigest) -> Option<ManagedToken> {
+    let id = id_of(shown);
+    let token = state.read(|projector| projector.api_tokens().get(&id).cloned());
+    token.filter(|token| TokenDigest(token.sha256).equals(shown))
+}
+
+/// `None` for roles that this version does not know, and for `console`, which could act under any name.
+pub(super) fn parse_roles(roles: &[String], is_person: bool) -> Option<CallerRole> {
+    match roles {
+        [_, ..] if is_person => {
+            roles.iter().map(|job| Job::named(job)).collect::<Option<_>>().map(CallerRole::Person)
+        }
+        [role] => AccessRole::named(role).filter(|role| *role != AccessRole::Console).map(CallerRole::Role),
+        _ => None,
+    }
+}
+
+pub(super) fn all(state: &ApiState) -> Vec<TokenView> {
+    let tokens = state.read(|projector| projector.api_tokens().clone());
+    let mut tokens = Vec::from_iter(tokens.into_iter().map(|(id, token)| view(state, id, token)));
+    tokens.sort_by_cached_key(|token| (token.name.to_lowercase(), token.created));
+    tokens
+}
+
+fn view(state: &ApiState, id: String, token: ManagedToken) -> TokenView {
+    let status = if token.revoked.is_some() {
+        "revoked"
+    } else if !token.is_active(freshness::now(state)) {
+        "expired"
+    } else if Caller::of_managed(&token).is_none_or(|caller| caller.revoked_login(state).is_some()) {
+        "suspended"
+    } else {
+        "active"
+    };
+    let ManagedToken { name, roles, is_person, creator, created, expires, .. } = token;
+    TokenView {
+        id,
+        name,
+        role: roles.join(", "),
+        is_person,
+        creator,
+        created,
+        expires,
+        status: status.to_owned(),
+    }
+}
+
+/// Lists the tokens that were created through the API.
+#[utoipa::path(get, path = "/v1/tokens", tag = "access", operation_id = "list_tokens",
+    responses((status = 200, body = TokenList)))]
+pub(in crate::api) async fn list(state: ApiState) -> Json<TokenList> {
+    Json(TokenList { tokens: all(&state) })
+}
+
+/// Registers a token by its digest. If the token exists with the same name and role, only its expiry changes.
+#[utoipa::path(post, path = "/v1/tokens", tag = "access", operation_id = "create_token",
+    request_body = CreateToken, responses((status = 200, body = TokenView)))]
+pub(in crate::api) async fn create(
+    state: ApiState,
+    Write { body, caller, key, .. }: Write<CreateToken>,
+) -> ApiResult<TokenView> {
+    let digest: TokenDigest =
+        body.sha256.parse().map_err(|why| Refused::malformed(format!("`sha256`: {why}")))?;
+    let name = words("name", body.name.trim().to_owned())?;
+    check_caller_name(&name).map_err(|why| Refused::malformed(format!("`name`: {why}")))?;
+    let is_person = body.role.is_none();
+    let role = requested_role(body.role, body.jobs)?;
+    if body.expires <= freshness::now(&state) {
+        return Err(Refused::malformed(format!("`expires`: {} is not in the future", body.expires)));
+    }
+    check_grant(&state, &caller, (&name, &role), &digest)?;
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    let (creator, creator_is_person) = caller.principal(&state);
+    let roles = Vec::from_iter(role.to_string().split(", ").map(str::to_owned));
+    let event = ApiTokenCreated {
+        token_id: id_of(&digest),
+        sha256: digest.0,
+        name: name.clone(),
+        roles: roles.clone(),
+        is_person,
+        expires: body.expires,
+        creator,
+        creator_is_person,
+        by,
+        reason,
+    };
+    let _done = commit(&state, key, event.into()).await?;
+    match find(&state, &digest) {
+        Some(token) if token.revoked.is_some() => {
+            Err(Refused::conflict("token_revoked", "this token was revoked", NEW_TOKEN))
+        }
+        Some(token) if (&token.name, &token.roles, token.is_person) != (&name, &roles, is_person) => {
+            let why = format!("this token already belongs to {} ({})", token.name, token.roles.join(", "));
+            Err(Refused::conflict("token_exists", why, NEW_TOKEN))
+        }
+        Some(token) => Ok(Json(view(&state, id_of(&digest), token))),
+        None => Err(Refused::new(
+            RefusalCode::Unknown,
+            "this node has not applied the change yet",
+            "retry the request",
+        )),
+    }
+}
+
+const NEW_TOKEN: &str = "generate a new token; with `muster token create`, choose another --out directory";
+
+fn requested_role(role: Option<String>, jobs: Vec<String>) -> Result<CallerRole, Refused> {
+    let is_person = role.is_none();
+    parse_roles(&Vec::from_iter(role.into_iter().chain(jobs)), is_person).ok_or_else(|| {
+        let roles = AccessRole::ALL.into_iter().filter(|role| *role != AccessRole::Console).map(AccessRole::as_str);
+        Refused::malformed(format!(
+            "expected either `role` ({}) or `jobs` ({}). The role console needs a certificate, or a token in node.toml",
+            Vec::from_iter(roles).join(", "),
+            Job::ALL.map(Job::as_str).join(", ")
+        ))
+    })
+}
+
+fn check_grant(
+    state: &ApiState,
+    caller: &Caller,
+    (name, role): (&str, &CallerRole),
+    digest: &TokenDigest,
+) -> Result<(), Refused> {
+    if caller.is_managed() && role.may(Right::Administer) {
+        return Err(Refused::new(
+            RefusalCode::Forbidden,
+            "a managed token cannot create or renew an admin token, which would outlast its own expiry and revocation",
+            "use the operator token, an admin certificate, or an admin token from node.toml",
+        ));
+    }
+    if state.tokens.find(digest).is_some() {
+        return Err(Refused::conflict(
+            "token_exists",
+            "this token is in node.toml, so it could not be revoked",
+            NEW_TOKEN,
+        ));
+    }
+    // The audit log goes by name, so such a token would act in another user's name.
+    let configured = state.tokens.all();
+    let mut users = configured.iter().filter(|token| matches!(token.role, CallerRole::Person(_)));
+    let is_user = users.any(|user| user.name.eq_ignore_ascii_case(name))
+        || state.read(|projector| projector.is_account_name(name));
+    if is_user && !caller.principal(state).0.eq_ignore_ascii_case(name) {
+        return Err(Refused::conflict(
+            "name_taken",
+            format!("{name} is the login of another user"),
+            "choose another name",
+        ));
+    }
+    if state.read(|projector| projector.login(name)).is_some_and(|login| login.is_revoked) {
+        let why = format!("the login {name} is revoked, so the token would not work");
+        return Err(Refused::conflict(
+            "login_revoked",
+            why,
+            "choose another name, or run `muster access restore`",
+        ));
+    }
+    Ok(())
+}
+
+/// Revokes a token for good, and ends its console sessions and streams.
+#[utoipa::path(post, path = "/v1/tokens/{id}/revoke", tag = "access", operation_id = "revoke_token",
+    params(("id" = String, Path)), request_body = RevokeToken, responses((status = 200, body = Done)))]
+pub(in crate::api) async fn revoke(
+    state: ApiState,
+    Id(token_id): Id<String>,
+    Write { body, caller, key, .. }: Write<RevokeToken>,
+) -> ApiResult<Done> {
+    // Anything else could be the secret itself, which must not reach the log.
+    if token_id.strip_prefix("tok_").is_none_or(|digits| digits.len() != 2 * ID_BYTES) {
+        return Err(Refused::malformed("expected a token ID from `GET /v1/tokens`"));
+    }
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    // Commit first, because this node may not have applied the token's creation yet.
+    let done = commit(&state, key, ApiTokenRevoked { token_id: token_id.clone(), by, reason }.into()).await?;
+    if done.duplicate && !state.read(|projector| projector.api_tokens().contains_key(&token_id)) {
+        return Err(Refused::not_found(format!("the token {token_id}")));
+    }
+    Ok(done)
+}

@@ -1,0 +1,55 @@
+//! Warns before a service loses access because its token expires.
+
+use events::time::{DAY_MILLIS, Timestamp};
+use nodes_api::health_issues::{Finding, TOKEN_EXPIRES};
+use projector::view::ManagedToken;
+use std::collections::BTreeMap;
+
+/// The warning covers this long before and after the expiry, but at most a quarter of the token's lifetime.
+const NOTICE_MILLIS: u64 = 30 * DAY_MILLIS;
+/// A token with a shorter lifetime is meant to expire.
+const TEMPORARY_MILLIS: u64 = 2 * DAY_MILLIS;
+
+pub(super) fn expiring(tokens: &BTreeMap<String, ManagedToken>, now: Timestamp) -> Option<Finding> {
+    let mut latest = BTreeMap::new();
+    for token in tokens.values().filter(|token| !token.is_person && token.revoked.is_none()) {
+        let known = latest.entry((&token.name, &token.roles)).or_insert(token);
+        *known = std::cmp::max_by_key(*known, token, |token| token.expires);
+    }
+    let due = latest.into_values().filter(|token| {
+        let lifetime = token.expires.millis_since(token.created);
+        lifetime >= TEMPORARY_MILLIS
+            && token.expires.as_millis().abs_diff(now.as_millis()) < NOTICE_MILLIS.min(lifetime / 4)
+    });
+    let ManagedToken { name, expires, .. } = due.min_by_key(|token| token.expires)?;
+    let verb = if now < *expires { "expires" } else { "expired" };
+    Some(TOKEN_EXPIRES.because(format!("the API token of {name} {verb} at {expires}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_service_token_is_reported_around_its_expiry_unless_it_has_a_successor() {
+        let day = |day: u64| Timestamp::from_millis(day * DAY_MILLIS);
+        let until = |expires| ManagedToken {
+            sha256: [0; 32],
+            name: "web".into(),
+            roles: vec!["shop".into()],
+            is_person: false,
+            creator: "kim".into(),
+            creator_is_person: true,
+            created: day(0),
+            expires: day(expires),
+            revoked: None,
+        };
+        let warns = |tokens: &[ManagedToken], now| {
+            expiring(&(0..).map(|id: u8| id.to_string()).zip(tokens.to_vec()).collect(), day(now)).is_some()
+        };
+        assert_eq!([330, 340, 370, 400].map(|now| warns(&[until(365)], now)), [false, true, true, false]);
+        assert_eq!([1, 7].map(|now| warns(&[until(8)], now)), [false, true]);
+        assert!(!warns(&[until(1)], 1) && !warns(&[until(365), until(700)], 360));
+        assert!(warns(&[until(365), ManagedToken { revoked: Some(day(1)), ..until(700) }], 360));
+    }
+}

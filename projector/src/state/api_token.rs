@@ -1,0 +1,25 @@
+//! API tokens that were created through the API.
+
+use events::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+/// `ApiTokenCreated` describes the fields.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ManagedToken {
+    pub sha256: [u8; 32],
+    pub name: String,
+    pub roles: Vec<String>,
+    pub is_person: bool,
+    pub creator: String,
+    pub creator_is_person: bool,
+    pub created: Timestamp,
+    pub expires: Timestamp,
+    pub revoked: Option<Timestamp>,
+}
+
+impl ManagedToken {
+    #[must_use]
+    pub fn is_active(&self, now: Timestamp) -> bool {
+        self.revoked.is_none() && now < self.expires
+    }
+}
