@@ -4,6 +4,7 @@
 //!   muster <noun> <verb> ──▶ cli/<noun>.rs ─┬─▶ control        a running node's API, a log on disk, a new cluster's files
 //!                                           ├─▶ provisioning   the factory's files, offline
 //!                                           ├─▶ nodes          muster node
+//!                                           ├─▶ host/          muster cluster install
 //!                                           ├─▶ console/       muster console
 //!                                           └─▶ testbed        muster dev, fleet, redteam and log make
 //! ```
@@ -19,6 +20,7 @@ pub mod device_list;
 #[cfg(test)]
 mod fixtures;
 mod honest_fleet;
+mod host;
 pub mod ocsf;
 mod rollouts;
 pub mod scenarios;

@@ -115,6 +115,11 @@ impl Authority {
         self.certify_client(name.clone(), vec![name], ends)
     }
 
+    /// The day on which this CA's server certificates expire.
+    pub(super) fn last_day(&self) -> (i32, u8, u8) {
+        (self.last_year, 12, 31)
+    }
+
     pub(super) fn certify_client(
         &self,
         name: String,
@@ -145,7 +150,7 @@ impl Authority {
     /// A certificate for a server with these host names, which also uses it as a client of other servers.
     pub fn certify_host(&self, name: String, hosts: Vec<String>) -> Result<CertificateWithKey> {
         let usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        self.sign(name, hosts, usages, (self.last_year, 12, 31))
+        self.sign(name, hosts, usages, self.last_day())
     }
 
     fn sign(

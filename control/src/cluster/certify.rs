@@ -12,7 +12,7 @@ use nodes::tls::certificates;
 use nodes_api::roles::AccessRole;
 use nodes_client::context::{ClientCertificate, Context};
 use nodes_client::exit::usage;
-use nodes_client::files::{read_pem, read_text, write_public, write_secret};
+use nodes_client::files::{read_pem, write_public, write_secret};
 use serde::Serialize;
 use std::path::{Path, PathBuf};
 
@@ -158,27 +158,17 @@ pub fn enrol(
     let certified =
         authority.certify_operator(context.cluster, role, who, first_day_after(until)?).map_err(usage)?;
     let (certificate, key) = write(&certified, out, "operator")?;
-    for (from, name) in [(&context.ca, "ca.pem"), (&context.public, "cluster.public.json")] {
-        write_public(&out.join(name), read_text(from)?.as_bytes())?;
+    let (mut own, files) = context.for_client()?;
+    for (name, text) in files {
+        write_public(&out.join(name), text.as_bytes())?;
     }
-    let own = Context {
-        ca: "ca.pem".into(),
-        token: None,
-        client: Some(ClientCertificate { certificate: name_of(&certificate), key: name_of(&key) }),
-        public: "cluster.public.json".into(),
-        // The client gets neither the keyring nor the factory's keys.
-        keyring: None,
-        factory: None,
-        // A NATS URL may contain the nodes' credentials.
-        nats: Vec::new(),
-        ..context
-    };
+    own.client = Some(ClientCertificate { certificate: name_of(&certificate), key: name_of(&key) });
     let file = out.join("context.json");
     own.save(&file)?;
     Ok(file)
 }
 
-fn authority_in(dir: &Path, name: &str, this_year: i32) -> Result<(Context, Authority)> {
+pub(super) fn authority_in(dir: &Path, name: &str, this_year: i32) -> Result<(Context, Authority)> {
     let context = Context::load(Some(&dir.join("context.json")))?;
     let own = CertificateWithKey {
         certificate: read_pem(&dir.join(name).with_extension("pem"))?.to_string(),

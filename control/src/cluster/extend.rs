@@ -60,9 +60,15 @@ pub struct ExtensionFiles {
 
 /// Writes `DIR/nodes/N` according to the cluster's description, and adds the node's URL to the context.
 pub fn extend(wanted: &Extension<'_>, entropy: &dyn Entropy, this_year: i32) -> Result<ExtensionFiles> {
-    extend_with(wanted, entropy, this_year, |node, out| {
+    let files = extend_with(wanted, entropy, this_year, |node, out| {
         renew_certificate(wanted.dir, node, wanted.host, out, this_year).map(drop)
-    })
+    })?;
+    // A replacement may have the address of the node that it replaces.
+    let (_lock, mut seen) = (provisioning::files::lock_folder(wanted.dir)?, BTreeSet::new());
+    Context::edit(&wanted.dir.join("context.json"), |context| {
+        context.apis.retain(|url| seen.insert(url.clone()))
+    })?;
+    Ok(files)
 }
 
 /// Like [`extend`], but `certify` writes the node's TLS files to the given directory.

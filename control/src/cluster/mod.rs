@@ -9,11 +9,14 @@
 //!     nodes/<n>/node.toml, node.pem, node.key, data/birth.json (allows the node's first start, once)
 //!     cluster.toml        regions, round trips and nats-servers, from the plan
 //!     nats/<region>/      its nats-servers, if they are part of the plan (nats_servers.rs); nats-ca.key  0600, signs them
+//!     authorizers/<host>/, consoles/<host>/   the settings of these services, for bundles
+//!     bundles/<host>.bundle                   0600, everything that one host needs
 //! ```
 //!
-//! This module does not contact a running node. The operator copies the files to their machines, and `muster node
-//! --config` reads them.
+//! The operator installs the bundles, or copies the files to their machines.
 
+mod bootstrap;
+pub mod bundle;
 pub mod certificates;
 mod certify;
 mod description;
@@ -30,6 +33,7 @@ mod replace_ca;
 mod replace_token;
 mod rotate_nats;
 
+pub use bootstrap::{Bootstrapped, bootstrap};
 pub use certify::{CertificateRequest, enrol, renew_authorities, renew_certificate, renew_nats_certificate};
 pub use description::{RegionAdditions, node_configs};
 pub use extend::{Extension, ExtensionFiles, extend};

@@ -98,7 +98,7 @@ pub(super) fn write_servers(dir: &Path, regions: &Regions, region: &RegionName) 
     Ok(configs)
 }
 
-fn file_name(number: usize, of: usize) -> String {
+pub(super) fn file_name(number: usize, of: usize) -> String {
     if of == 1 { "server.conf".to_owned() } else { format!("server-{number}.conf") }
 }
 

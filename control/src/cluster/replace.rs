@@ -1,5 +1,6 @@
 //! `muster cluster replace`: copies a cluster's directory, replacing all old nodes with new ones.
 
+use super::bundle::{AUTHORIZERS_FOLDER, CONSOLES_FOLDER};
 use super::certify::{CertificateRequest, ExternalCertificates, renew_certificate};
 use super::description::{RegionAdditions, node_configs};
 use super::extend::{Extension, LAST_ID_FILE, copy_contained, extend_with, last_id, named_files};
@@ -166,7 +167,7 @@ fn ports_on(host: &str, addresses: &[String]) -> Vec<u16> {
     ports
 }
 
-/// Copies the keys, credentials and NATS server files, and the template node without its data. Returns the template's
+/// Copies the keys, credentials and the files of other services, and the template node without its data. Returns the template's
 /// configuration.
 fn copy_shared_files(
     wanted: &Replacement<'_>,
@@ -175,8 +176,11 @@ fn copy_shared_files(
     to: &Path,
 ) -> Result<PathBuf> {
     copy_files(wanted.dir, to)?;
-    if wanted.dir.join("nats").is_dir() {
-        copy_dir(&wanted.dir.join("nats"), &to.join("nats"), |_| false)?;
+    for folder in ["nats", AUTHORIZERS_FOLDER, CONSOLES_FOLDER]
+        .into_iter()
+        .filter(|folder| wanted.dir.join(folder).is_dir())
+    {
+        copy_dir(&wanted.dir.join(folder), &to.join(folder), |_| false)?;
     }
     let model = to.join(MODEL_FOLDER);
     copy_files(folder_of(wanted.like), &model)?;

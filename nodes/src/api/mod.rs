@@ -15,6 +15,7 @@ mod admin;
 mod auth;
 mod authorizer;
 mod billing;
+pub mod bootstrap;
 mod detection;
 mod devices;
 pub mod enforcement;

@@ -81,7 +81,10 @@ const MODULES_IN_ORDER: [(&str, &[&str]); 7] = [
             "top",
         ],
     ),
-    ("ops", &["spent", "device_list", "scenarios", "honest_fleet", "ocsf", "rollouts", "console", "cli"]),
+    (
+        "ops",
+        &["spent", "host", "device_list", "scenarios", "honest_fleet", "ocsf", "rollouts", "console", "cli"],
+    ),
     (
         "testbed",
         &[

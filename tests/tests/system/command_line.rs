@@ -4,12 +4,13 @@ use crate::support::{muster, muster_json};
 use std::path::Path;
 use std::time::Duration;
 
-const NOUNS: [&str; 36] = [
+const NOUNS: [&str; 37] = [
     "node",
     "authorizer",
     "cluster",
     "member",
     "access",
+    "token",
     "keys",
     "lot",
     "station",

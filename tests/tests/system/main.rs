@@ -8,6 +8,7 @@ mod authorizer_guide;
 mod authorizer_status;
 mod backup;
 mod billing;
+mod bundles;
 mod command_line;
 mod credential_reload;
 mod credentials;

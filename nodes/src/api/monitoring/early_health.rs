@@ -35,6 +35,17 @@ impl EarlyHealth {
         listener: std::net::TcpListener,
         config: &ApiConfig,
     ) -> Result<Self, ApiError> {
+        Self::with_routes(supervisor, listener, config, Router::new(), STARTING.cause)
+    }
+
+    /// Also serves `routes`. `why` is the reason that other requests are refused.
+    pub(in crate::api) fn with_routes(
+        supervisor: &Supervisor,
+        listener: std::net::TcpListener,
+        config: &ApiConfig,
+        routes: Router,
+        why: &'static str,
+    ) -> Result<Self, ApiError> {
         let door = ApiAcceptor::new(serve::tls(config)?, config.limits.connections);
         let handle = Handle::new();
         let server = axum_server::from_tcp(listener)?
@@ -42,7 +53,7 @@ impl EarlyHealth {
             .handle(handle.clone())
             .first_request_timeout(serve::HEAD_WITHIN);
         let task = supervisor.spawn_finite("startup health server", async move {
-            if let Err(error) = server.serve(router().into_make_service()).await {
+            if let Err(error) = server.serve(router(routes, why).into_make_service()).await {
                 tracing::error!(%error, "health checks are unavailable until the log is open");
             }
         });
@@ -55,13 +66,13 @@ impl EarlyHealth {
     }
 }
 
-fn router() -> Router {
-    let live = async || Json(Liveness { live: true, why: Some(STARTING.cause.to_owned()) });
-    let ready = async || (StatusCode::SERVICE_UNAVAILABLE, Json(with_troubles(vec![STARTING.found()])));
-    let rest = async || {
-        Refused::new(RefusalCode::Unavailable, STARTING.cause, "try another node, or try again later")
-    };
-    Router::new()
+fn router(routes: Router, why: &'static str) -> Router {
+    let live = async move || Json(Liveness { live: true, why: Some(why.to_owned()) });
+    let ready =
+        async move || (StatusCode::SERVICE_UNAVAILABLE, Json(with_troubles(vec![STARTING.because(why)])));
+    let rest =
+        async move || Refused::new(RefusalCode::Unavailable, why, "try another node, or try again later");
+    routes
         .route("/health/live", get(live))
         .route("/health/api", get(ready))
         .route("/health/ready", get(ready))

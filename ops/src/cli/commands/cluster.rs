@@ -1,10 +1,13 @@
 //! `muster cluster`: creates the files of a cluster, and shows the state of a running one.
 
 mod backup;
+mod bootstrap;
+mod bundle;
 mod certify;
 pub(super) mod enrol;
 mod fence;
 mod heartbeat_interval;
+mod install;
 mod move_nats;
 mod replace;
 mod replace_ca;
@@ -40,7 +43,10 @@ const NATS_PORT: u16 = 4222;
 
 #[derive(Subcommand)]
 pub(crate) enum ClusterCommand {
-    Init(InitArguments),
+    Init(Box<InitArguments>),
+    Bundle(bundle::BundleArguments),
+    Install(install::InstallArguments),
+    Bootstrap(bootstrap::BootstrapArguments),
     Extend(ExtendArguments),
     Backup(backup::BackupArguments),
     Restore(restore::RestoreArguments),
@@ -131,9 +137,10 @@ pub(crate) struct ExtendArguments {
 /// Each node's data directory contains a bootstrap file. The node deletes it on its first start, so that a
 /// node that has lost its data cannot start again with its old ID.
 ///
-/// To each host, copy `nodes/<n>`, `keyring.json`, `ca.pem` and, if they exist, `nats-ca.pem` and
-/// `nats.password`. Then run `muster node --config nodes/<n>/node.toml` there. Store `operator.token` (nodes
-/// know only its digest), `ca.key` and a copy of `keyring.json` somewhere other than these hosts.
+/// With --bundles, continue with `muster cluster install` on each host (docs/production.md). Otherwise, copy
+/// `nodes/<n>`, `keyring.json`, `ca.pem` and, if they exist, `nats-ca.pem` and `nats.password` to each host, and
+/// run `muster node --config nodes/<n>/node.toml` there. Store `operator.token` (nodes know only its digest),
+/// `ca.key` and a copy of `keyring.json` somewhere other than these hosts.
 #[derive(Args)]
 pub(crate) struct InitArguments {
     /// Directory for the cluster's files; it must not contain a cluster yet
@@ -195,11 +202,19 @@ pub(crate) struct InitArguments {
     /// keeps all history until its disk is full
     #[arg(long, value_name = "DIR")]
     archive: Option<String>,
+    /// Also write one bundle for each host, for `muster cluster install`; implied by --authorizer and --console
+    #[arg(long)]
+    bundles: bool,
+    #[command(flatten)]
+    services: bundle::ServiceArguments,
 }
 
 pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<()> {
     match command {
         ClusterCommand::Init(arguments) => run_init(global, &arguments),
+        ClusterCommand::Bundle(arguments) => bundle::run(global, &arguments),
+        ClusterCommand::Install(arguments) => install::run(global, arguments),
+        ClusterCommand::Bootstrap(arguments) => bootstrap::run(global, arguments).await,
         ClusterCommand::Extend(arguments) => run_extend(global, &arguments),
         ClusterCommand::Backup(arguments) => backup::run_backup(global, &arguments),
         ClusterCommand::Restore(arguments) => restore::run(global, arguments).await,
@@ -226,25 +241,45 @@ pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<()> 
 
 fn run_init(global: &Global, arguments: &InitArguments) -> Result<()> {
     let plan = arguments.plan()?;
+    let has_bundles = arguments.bundles || !arguments.services.is_empty();
+    if has_bundles {
+        bundle::check(&plan)?;
+    }
     let ClusterFiles { cluster, context, keyring, public, node_configs: nodes, nats_configs } =
         init(&arguments.dir, &plan, &OsEntropy, this_year())?;
     let warnings: Vec<_> = assumed(&plan).into_iter().chain(even(plan.nodes.len())).collect();
     let mut lines = [vec![format!("Cluster {cluster}")], warnings.clone()].concat();
+    let mut bundles = None;
+    if has_bundles {
+        control::cluster::bundle::trust_client_certificates(&arguments.dir)?;
+        lines.push(bundle::instructions(bundles.insert(arguments.services.write(&arguments.dir)?)));
+        lines.push(format!(
+            "Then start the cluster:\n  muster cluster bootstrap --dir {}",
+            shell_word(&arguments.dir)
+        ));
+    } else {
+        lines.extend(start_instructions(&nats_configs, &nodes, &context));
+    }
+    let (nats_servers, warnings) = (if_any(&nats_configs), if_any(&warnings));
+    global.answer(
+        fields! { cluster, context, public, keyring, nodes, nats_servers, warnings, bundles },
+        &lines.join("\n"),
+    )
+}
+
+fn start_instructions(nats_configs: &[PathBuf], nodes: &[PathBuf], context: &Path) -> Vec<String> {
+    let mut lines = Vec::new();
     if !nats_configs.is_empty() {
         lines.push("Start its NATS servers:".to_owned());
     }
-    for config in &nats_configs {
+    for config in nats_configs {
         let (folder, name) = (config.parent().unwrap_or(config), config.file_name().unwrap_or_default());
         lines.push(format!("  cd {} && nats-server --config {}", folder.display(), name.display()));
     }
     lines.push("Start its nodes:".to_owned());
     lines.extend(nodes.iter().map(|config| format!("  muster node --config {}", shell_word(config))));
-    lines.push(format!("Then check its status:\n  muster cluster status --context {}", shell_word(&context)));
-    let (nats_servers, warnings) = (if_any(&nats_configs), if_any(&warnings));
-    global.answer(
-        fields! { cluster, context, public, keyring, nodes, nats_servers, warnings },
-        &lines.join("\n"),
-    )
+    lines.push(format!("Then check its status:\n  muster cluster status --context {}", shell_word(context)));
+    lines
 }
 
 /// `None` for an empty list, which omits it from the output.

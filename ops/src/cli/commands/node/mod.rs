@@ -46,6 +46,9 @@ pub(crate) struct RunArguments {
     /// the archive
     #[arg(long)]
     check: bool,
+    /// If the node has no data, wait for `muster cluster bootstrap` or a restore instead of failing
+    #[arg(long, env = "MUSTER_NODE_AWAIT_BOOTSTRAP")]
+    await_bootstrap: bool,
 }
 
 #[derive(Subcommand)]
@@ -69,7 +72,7 @@ pub(crate) enum NodeCommand {
     Birth(bootstrap::BootstrapArguments),
     /// Print the OpenAPI 3.1 document of the operator API
     Openapi,
-    /// Create a bearer token, and its digest for the node configuration
+    /// Create a bearer token, and its digest for the node configuration; see also `muster token create`
     Token(token::TokenArguments),
 }
 
@@ -89,20 +92,37 @@ pub(crate) async fn run(global: &Global, arguments: NodeArguments) -> Result<()>
             control::output::line(&document.context("encoding the document")?)
         }
         (Some(NodeCommand::Token(arguments)), _) => token::run(global, arguments),
-        (None, Some(RunArguments { config: path, check })) => {
+        (None, Some(RunArguments { config: path, check, await_bootstrap })) => {
             nodes_client::tls::install_provider();
             let config = read_node_config(&path)?;
+            let waits = await_bootstrap && is_empty(&config);
             if check {
-                let warnings = nodes::node::check(&config).map_err(usage)?;
+                let warnings = match waits {
+                    true => vec![
+                        "the node has no data, so it will wait for `muster cluster bootstrap`".to_owned(),
+                    ],
+                    false => nodes::node::check(&config).map_err(usage)?,
+                };
                 // These problems do not prevent the node from starting.
                 let but: String = warnings.iter().map(|warning| format!("\nwarning: {warning}")).collect();
                 let text = format!("{} and the files that it references are valid{but}", path.display());
                 return global.answer(fields! { ok: true, config: path, warnings }, &text);
             }
+            if waits && !bootstrap::wait_with_api(&config).await? {
+                return Ok(());
+            }
+            // The wait can take days.
+            let config = if waits { read_node_config(&path)? } else { config };
             nodes::node::run(config).await.map_err(with_code)
         }
         (None, None) => Err(usage("specify --config FILE or a subcommand: health, birth, openapi, token")),
     }
+}
+
+/// Whether the node lacks only its bootstrap file. A node whose segments were deleted must repair its log instead.
+fn is_empty(config: &NodeConfig) -> bool {
+    !bootstrap::can_start(&config.data_directory)
+        && matches!(nodes::node::check(config), Err(NodeError::Storage(StorageError::NoBootstrapFile { .. })))
 }
 
 /// A failed disk has its own exit code, so that a supervisor does not restart the node in a loop. Other errors may be

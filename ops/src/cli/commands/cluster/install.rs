@@ -1,0 +1,65 @@
+//! `muster cluster install`: installs a bundle on this host.
+
+use crate::cli::shared::answer::fields;
+use crate::cli::shared::options::Global;
+use crate::host::{Step, plan_for};
+use anyhow::{Context as _, Result};
+use clap::Args;
+use control::cluster::bundle::Bundle;
+use control::output::joined;
+use nodes_client::exit::usage;
+use std::io::{IsTerminal as _, stdin};
+use std::net::UdpSocket;
+use std::path::PathBuf;
+
+/// Install this host's bundle: files, owners, systemd units and the backup timer
+///
+/// Run it as root, after installing the package. It downloads nats-server if the host needs it. You can run it
+/// again at any time: it adds what is missing, and never overwrites a file or restarts a service. A new node
+/// then waits for `muster cluster bootstrap`. See docs/production.md.
+#[derive(Args)]
+pub(crate) struct InstallArguments {
+    /// Bundle from `muster cluster init --bundles` or `muster cluster bundle`; `-` for standard input
+    bundle: PathBuf,
+    /// Print the steps, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Install into the system in this directory, such as a disk image. Units are enabled, but not started
+    #[arg(long, value_name = "DIR")]
+    root: Option<PathBuf>,
+}
+
+pub(crate) fn run(
+    global: &Global,
+    InstallArguments { bundle: file, dry_run, root }: InstallArguments,
+) -> Result<()> {
+    let (name, text) = match file.to_str() {
+        Some("-") if stdin().is_terminal() => return Err(usage("expected a bundle on standard input")),
+        Some("-") => ("standard input".to_owned(), fileio::text_file::read_from(stdin())),
+        _ => (file.display().to_string(), fileio::text_file::read_text(&file)),
+    };
+    let bundle = text.map_err(anyhow::Error::from).and_then(|text| Bundle::parse(&text));
+    let bundle = bundle.map_err(|why| usage(format!("{name}: {why}")))?;
+    let plan = plan_for(&bundle, root.as_deref()).context("nothing was installed")?;
+    let (Bundle { cluster, host, .. }, steps, kept) = (&bundle, plan.steps(), &plan.kept);
+    if root.is_none() && UdpSocket::bind(format!("{host}:0")).is_err() {
+        nodes_client::stderr::say(&format!(
+            "muster: warning: the bundle is for {host}, which is not an address of this host. That is expected only behind NAT"
+        ));
+    }
+    if !dry_run {
+        Step::apply_all(&steps)?;
+    }
+    let result = match (steps.is_empty(), dry_run) {
+        (true, _) => "is already installed; nothing was changed",
+        (false, true) => "needs these steps; nothing was changed",
+        (false, false) => "is installed",
+    };
+    let differing = kept.iter().map(|file| format!("keep {}, which differs from the bundle", file.display()));
+    let lines = steps
+        .iter()
+        .map(ToString::to_string)
+        .chain(differing)
+        .chain([format!("The bundle of {host} {result}")]);
+    global.answer(fields! { cluster, host, dry_run, steps, kept }, &joined(lines, "\n"))
+}
