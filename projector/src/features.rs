@@ -88,3 +88,5 @@ pub const KEY_ROTATION: u16 = 13;
 pub const RETENTION: u16 = 13;
 /// API tokens can be created and revoked through the API.
 pub const API_TOKENS: u16 = 13;
+/// Two approvers of an automated step are the same if their names differ only in case.
+pub const APPROVER_NAMES: u16 = 13;

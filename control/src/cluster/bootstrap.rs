@@ -15,6 +15,7 @@ use nodes_client::Api;
 use nodes_client::context::Context;
 use nodes_client::exit::{REFUSED, UNREACHABLE, coded, usage};
 use nodes_client::files::read_text;
+use nodes_client::stderr::say;
 use nodes_storage::bootstrap::{BIRTH_FILE, BootstrapFile};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -22,6 +23,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const SILENT_FOR: Duration = Duration::from_secs(5);
 /// Only `cluster init` creates this node. The nodes of `cluster replace` must be restored instead.
 const FIRST_NODE: NodeId = 1;
 
@@ -90,10 +92,15 @@ pub async fn bootstrap(dir: &Path, timeout: Duration) -> Result<Bootstrapped> {
 }
 
 async fn retry<T>(timeout: Duration, attempt: impl AsyncFn() -> Result<T>) -> Result<T> {
-    let started = Instant::now();
+    let (started, mut is_announced) = (Instant::now(), false);
     loop {
         match attempt().await {
-            Err(_) if started.elapsed() < timeout => sleep(POLL_INTERVAL).await,
+            Err(error) if started.elapsed() < timeout => {
+                if started.elapsed() > SILENT_FOR && !std::mem::replace(&mut is_announced, true) {
+                    say(&format!("waiting: {}", error.to_string().lines().next().unwrap_or_default()));
+                }
+                sleep(POLL_INTERVAL).await;
+            }
             result => return result,
         }
     }

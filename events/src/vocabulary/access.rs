@@ -52,6 +52,8 @@ pub struct ApiTokenCreated {
     /// The caller that the token counts as, for approvals and bulk limits.
     pub creator: String,
     pub creator_is_person: bool,
+    /// The caller that sent the request. It differs from `creator` if that caller is itself such a token.
+    pub issued_by: String,
     pub by: String,
     pub reason: String,
 }
@@ -60,6 +62,8 @@ pub struct ApiTokenCreated {
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct ApiTokenRevoked {
     pub token_id: String,
+    /// Only for the audit log.
+    pub name: String,
     pub by: String,
     pub reason: String,
 }

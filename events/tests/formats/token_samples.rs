@@ -13,11 +13,18 @@ pub(crate) fn samples() -> Vec<Event> {
         expires: Timestamp::from_millis(9),
         creator: "kim".into(),
         creator_is_person: true,
+        issued_by: "kim".into(),
         by: "kim (admin)".into(),
         reason: "a new shop".into(),
     };
     vec![
         created.into(),
-        ApiTokenRevoked { token_id: "tok_1".into(), by: "kim".into(), reason: "leaked".into() }.into(),
+        ApiTokenRevoked {
+            token_id: "tok_1".into(),
+            name: "web-shop".into(),
+            by: "kim".into(),
+            reason: "leaked".into(),
+        }
+        .into(),
     ]
 }

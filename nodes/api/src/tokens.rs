@@ -48,6 +48,8 @@ pub struct TokenView {
     pub is_person: bool,
     /// The token counts as this caller, for approvals and bulk limits.
     pub creator: String,
+    /// The login that sent the request: the creator, or one of its admin tokens.
+    pub issued_by: String,
     pub created: Timestamp,
     pub expires: Timestamp,
     /// `active`, `expired` or `revoked`; or `suspended` while a revoked login blocks it.

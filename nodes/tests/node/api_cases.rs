@@ -1,5 +1,6 @@
 //! Tests policies and cases over the API, with a leader that issues the commands that they require.
 
+use crate::api_tokens::{create, secret};
 use crate::support::device::Device;
 use crate::support::in_time;
 use crate::support::served::{Served, TOKEN, served, token_of};
@@ -92,6 +93,28 @@ async fn a_restriction_has_a_case_number_that_support_looks_up_and_a_decision_re
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn two_spellings_of_a_name_are_one_approver() {
+    let served = served().await;
+    let device = convicted(&served, "{ revoke = \"ask\", approvals = 2 }").await;
+    let approve = format!("{}/v1/cases/{}/approve", served.url, case_of(&served, device).await.case.case);
+    for person in ["Kim operator", "kim operator"] {
+        let request = served
+            .http
+            .post(&approve)
+            .bearer_auth(token_of(AccessRole::Console))
+            .header(nodes_api::PERSON_HEADER, person);
+        request
+            .json(&json!({ "by": "kim", "reason": "seen" }))
+            .send()
+            .await
+            .unwrap()
+            .error_for_status()
+            .unwrap();
+    }
+    assert_eq!(case_of(&served, device).await.case.asks.unwrap().given.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_two_person_step_needs_two_callers_regardless_of_the_names_they_submit() {
     let served = served().await;
     let device = convicted(&served, "{ revoke = \"ask\", approvals = 2 }").await;
@@ -99,6 +122,8 @@ async fn a_two_person_step_needs_two_callers_regardless_of_the_names_they_submit
     let approve = format!("/v1/cases/{case}/approve");
     assert_eq!(say(&served, TOKEN, &approve).await, StatusCode::OK);
     assert_eq!(say(&served, TOKEN, &approve).await, StatusCode::OK, "again, and counted once");
+    assert_eq!(create(&served, TOKEN, "deputy", json!({ "role": "operator" })).await.0, 200);
+    assert_eq!(say(&served, &secret("deputy"), &approve).await, StatusCode::OK, "counted as its creator");
     let asks = case_of(&served, device).await.case.asks.unwrap();
     assert_eq!((asks.given.len(), asks.settled), (1, false));
     assert_eq!(say(&served, &token_of(AccessRole::Operator), &approve).await, StatusCode::OK);

@@ -9,12 +9,12 @@ use nodes_api::{AuditPage, Done, TokenList};
 use nodes_common::clock::{Clock, SystemClock};
 use serde_json::{Value, json};
 
-fn secret(name: &str) -> String {
+pub(crate) fn secret(name: &str) -> String {
     format!("muster_{name:0>32}")
 }
 
 /// `fields` override those of a token that lasts an hour.
-async fn create(served: &Served, creator: &str, name: &str, fields: Value) -> (u16, Value) {
+pub(crate) async fn create(served: &Served, creator: &str, name: &str, fields: Value) -> (u16, Value) {
     let (sha256, expires) =
         (TokenDigest::of(&secret(name)).to_string(), SystemClock::new().now().plus_millis(3_600_000));
     let mut body = json!({ "name": name, "sha256": sha256, "expires": expires, "reason": "a test" });
@@ -107,6 +107,11 @@ async fn a_token_counts_as_its_creator_for_limits_and_approvals() {
     assert_eq!(post(&served, &token_of_job(Job::Operator), &confirm, Some(30), &seen).await.0, 200);
     assert_eq!(revoked(&served, &devices), 60);
 
+    let TokenList { tokens } = served.get("/v1/tokens").await;
+    assert_eq!(
+        [&tokens[1].name, &tokens[1].issued_by, &tokens[1].creator],
+        ["grandchild", "deputy", "admin@example.com"]
+    );
     let done: Done =
         served.done("/v1/logins/revoke", &json!({ "name": "admin@example.com", "reason": "left" })).await;
     assert!(done.warning.is_some());

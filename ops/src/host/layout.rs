@@ -112,5 +112,8 @@ fn require_cluster(file: &Path, found: ClusterId, expected: ClusterId) -> Result
     if found == expected {
         return Ok(());
     }
-    Err(usage(format!("{} belongs to cluster {found}, but the bundle is for {expected}", file.display())))
+    Err(usage(format!(
+        "{} belongs to cluster {found}, but the bundle is for {expected}; see \"Start over\" in docs/production.md",
+        file.display()
+    )))
 }

@@ -69,16 +69,18 @@ impl Step {
         for step in steps {
             step.apply().with_context(|| format!("cannot {step}"))?;
         }
-        let mut wait = FAILS_WITHIN;
+        let (mut wait, mut stopped) = (FAILS_WITHIN, Vec::new());
         for step in steps {
             if let Step::Start { unit } = step {
                 std::thread::sleep(std::mem::take(&mut wait));
-                ensure!(
-                    systemctl(None, &["is-active", unit]).is_ok(),
-                    "{unit} has stopped; `journalctl --unit {unit}` shows why"
-                );
+                stopped.extend(systemctl(None, &["is-active", unit]).is_err().then_some(unit.as_str()));
             }
         }
+        ensure!(
+            stopped.is_empty(),
+            "{} did not keep running; `journalctl --unit 'muster-*'` shows why",
+            stopped.join(" and ")
+        );
         Ok(())
     }
 

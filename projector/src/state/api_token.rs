@@ -12,6 +12,7 @@ pub struct ManagedToken {
     pub is_person: bool,
     pub creator: String,
     pub creator_is_person: bool,
+    pub issued_by: String,
     pub created: Timestamp,
     pub expires: Timestamp,
     pub revoked: Option<Timestamp>,

@@ -17,6 +17,8 @@ use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
 
 const FORMAT: u32 = 1;
+/// In the cluster's directory.
+pub const BUNDLES_FOLDER: &str = "bundles";
 
 /// Contents by path, relative to a service's directory.
 pub type Files = BTreeMap<PathBuf, Base64>;

@@ -59,7 +59,7 @@ pub fn write_bundles(dir: &Path, this_year: i32) -> Result<Vec<WrittenBundle>> {
     }
     bundles.1.values().try_for_each(|bundle| check(dir, bundle))?;
 
-    let out = dir.join("bundles");
+    let out = dir.join(super::BUNDLES_FOLDER);
     create_dir(&out)?;
     close_dir(&out)?;
     // The bundle of a former host has old keys.
@@ -166,7 +166,7 @@ fn read(path: &Path) -> Result<Base64> {
 }
 
 /// Names and paths, without hidden entries. A missing directory is empty.
-fn entries(dir: &Path, is_wanted: fn(&Path) -> bool) -> Result<Vec<(String, PathBuf)>> {
+pub(super) fn entries(dir: &Path, is_wanted: fn(&Path) -> bool) -> Result<Vec<(String, PathBuf)>> {
     if !dir.exists() {
         return Ok(Vec::new());
     }

@@ -2,6 +2,7 @@
 //! are issued for each bundle, so that they always match the current CA and nodes.
 
 use super::Files;
+use super::pack::entries;
 use crate::cluster::certificates::CertificateWithKey;
 use crate::cluster::certify::{OF_MEMBERS, authority_in};
 use crate::cluster::node_files::NodeFile;
@@ -11,12 +12,13 @@ use nodes_api::Base64;
 use nodes_api::roles::AccessRole;
 use nodes_client::context::{ClientCertificate, Context};
 use nodes_client::exit::usage;
-use nodes_client::files::write_public;
+use nodes_client::files::{read_text, write_public};
 use std::fmt::Write as _;
 use std::path::Path;
 
 pub(in crate::cluster) const AUTHORIZERS_FOLDER: &str = "authorizers";
 pub(in crate::cluster) const CONSOLES_FOLDER: &str = "consoles";
+const AUTHORIZER_FILE: &str = "authorizer.toml";
 const AUTHORIZER_PORT: u16 = 7600;
 const CONSOLE_PORT: u16 = 8443;
 
@@ -54,11 +56,13 @@ pub fn trust_client_certificates(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Returns the hosts that keep different settings from before.
-pub fn add_authorizers<'a>(dir: &Path, plan: &AuthorizerPlan<'a>) -> Result<Vec<&'a str>> {
+/// A plan without settings copies those of an existing authorizer. Returns warnings.
+pub fn add_authorizers(dir: &Path, plan: &AuthorizerPlan<'_>) -> Result<Vec<String>> {
     let accepts =
         |file: &NodeFile| file.document.get("api").is_some_and(|api| api.get("client_authority").is_some());
-    let mut kept = Vec::new();
+    let existing =
+        entries(&dir.join(AUTHORIZERS_FOLDER), |own| own.join(AUTHORIZER_FILE).exists())?.into_iter().min();
+    let (has_settings, mut warnings) = (plan.upstream.is_some() || plan.is_shadow, Vec::new());
     for host in plan.hosts {
         let own = dir.join(AUTHORIZERS_FOLDER).join(host);
         if !own.join("context.json").exists() && !NodeFile::all(dir)?.iter().all(accepts) {
@@ -68,11 +72,28 @@ pub fn add_authorizers<'a>(dir: &Path, plan: &AuthorizerPlan<'a>) -> Result<Vec<
                 own.display()
             )));
         }
-        if !add_settings(&own, "authorizer.toml", &plan.settings(host))? {
-            kept.push(host.as_str());
+        let (file, mut text) = (own.join(AUTHORIZER_FILE), plan.settings(host));
+        if let Some((other, its)) = existing.as_ref().filter(|_| !file.exists()) {
+            if !has_settings {
+                text = read_text(&its.join(AUTHORIZER_FILE))?;
+                warnings.push(format!(
+                    "{} is a copy of the settings for {other}; check its `mode`",
+                    file.display()
+                ));
+            }
+            warnings.extend(text.contains("[relay]").then(|| format!(
+                "if {host} and {other} serve the same site, list both in `relay.peers` on both, or their streams \
+                 will end after a few minutes (docs/stream-relay.md)"
+            )));
+        }
+        if !add_settings(&own, AUTHORIZER_FILE, &text)? && has_settings {
+            warnings.push(format!(
+                "{} keeps its earlier settings; edit it and its copy on the host",
+                file.display()
+            ));
         }
     }
-    Ok(kept)
+    Ok(warnings)
 }
 
 pub fn add_console(dir: &Path, host: &str) -> Result<()> {

@@ -39,18 +39,18 @@ impl Event {
             Event::AuthorizerKeysRotated(event) => {
                 describe("rotate the authorizers' keys", [], Unguarded).by(&event.by, &event.reason)
             }
-            Event::ApiTokenCreated(event) => {
-                describe("create an API token", [], Unguarded).by(&event.by, &event.reason).about(format!(
+            Event::ApiTokenCreated(event) => describe("create or renew an API token", [], Unguarded)
+                .by(&event.by, &event.reason)
+                .about(format!(
                     "{} for {} ({}) until {}",
                     event.token_id,
                     event.name,
                     event.roles.join(", "),
                     event.expires
-                ))
-            }
+                )),
             Event::ApiTokenRevoked(event) => describe("revoke an API token", [], Unguarded)
                 .by(&event.by, &event.reason)
-                .about(&event.token_id),
+                .about(format!("{} of {}", event.token_id, event.name)),
             Event::LoginRevoked(event) => {
                 describe("revoke a login", [], Unguarded).by(&event.by, &event.reason).about(&event.name)
             }

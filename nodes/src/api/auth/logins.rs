@@ -135,14 +135,7 @@ pub(in crate::api) async fn revoke(
         || state.usage_budgets.has_login(&name);
     let warning = state.read(|projector| unknown_login(projector, &name)).filter(|_| !is_known);
     let Json(done) = commit(&state, key, LoginRevoked { name, by, reason }.into()).await?;
-    let remaining = managed_tokens::all(&state)
-        .iter()
-        .filter(|token| token.status == "active" && is_named(&token.creator))
-        .count();
-    let notice = format!(
-        "API tokens that this login created are still valid: {remaining}. Review them with `muster token list`"
-    );
-    let warning = warning.or((remaining > 0).then_some(notice));
+    let warning = managed_tokens::still_valid(&state, &names).or(warning);
     Ok(Json(Done { warning, ..done }))
 }
 

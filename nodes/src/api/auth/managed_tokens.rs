@@ -56,13 +56,14 @@ fn view(state: &ApiState, id: String, token: ManagedToken) -> TokenView {
     } else {
         "active"
     };
-    let ManagedToken { name, roles, is_person, creator, created, expires, .. } = token;
+    let ManagedToken { name, roles, is_person, creator, issued_by, created, expires, .. } = token;
     TokenView {
         id,
         name,
         role: roles.join(", "),
         is_person,
         creator,
+        issued_by,
         created,
         expires,
         status: status.to_owned(),
@@ -105,6 +106,7 @@ pub(in crate::api) async fn create(
         expires: body.expires,
         creator,
         creator_is_person,
+        issued_by: caller.name,
         by,
         reason,
     };
@@ -130,12 +132,18 @@ const NEW_TOKEN: &str = "generate a new token; with `muster token create`, choos
 
 fn requested_role(role: Option<String>, jobs: Vec<String>) -> Result<CallerRole, Refused> {
     let is_person = role.is_none();
-    parse_roles(&Vec::from_iter(role.into_iter().chain(jobs)), is_person).ok_or_else(|| {
-        let roles = AccessRole::ALL.into_iter().filter(|role| *role != AccessRole::Console).map(AccessRole::as_str);
+    let given = Vec::from_iter(role.into_iter().chain(jobs));
+    if given == [AccessRole::Console.as_str()] {
+        return Err(Refused::malformed("the role console needs a certificate, or a token in node.toml"));
+    }
+    parse_roles(&given, is_person).ok_or_else(|| {
+        let roles =
+            AccessRole::ALL.into_iter().filter(|role| *role != AccessRole::Console).map(AccessRole::as_str);
         Refused::malformed(format!(
-            "expected either `role` ({}) or `jobs` ({}). The role console needs a certificate, or a token in node.toml",
+            "expected either `role` ({}) or `jobs` ({}), got `{}`",
             Vec::from_iter(roles).join(", "),
-            Job::ALL.map(Job::as_str).join(", ")
+            Job::ALL.map(Job::as_str).join(", "),
+            given.join(", ")
         ))
     })
 }
@@ -196,10 +204,21 @@ pub(in crate::api) async fn revoke(
         return Err(Refused::malformed("expected a token ID from `GET /v1/tokens`"));
     }
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
-    // Commit first, because this node may not have applied the token's creation yet.
-    let done = commit(&state, key, ApiTokenRevoked { token_id: token_id.clone(), by, reason }.into()).await?;
-    if done.duplicate && !state.read(|projector| projector.api_tokens().contains_key(&token_id)) {
-        return Err(Refused::not_found(format!("the token {token_id}")));
-    }
-    Ok(done)
+    freshness::require_current(&state).await?;
+    let name = state.read(|projector| Some(projector.api_tokens().get(&token_id)?.name.clone()));
+    let name = name.ok_or_else(|| Refused::not_found(format!("the token {token_id}")))?;
+    let Json(done) =
+        commit(&state, key, ApiTokenRevoked { token_id, name: name.clone(), by, reason }.into()).await?;
+    Ok(Json(Done { warning: still_valid(&state, &[name]), ..done }))
+}
+
+/// Warns of the active tokens that a caller with these names has created.
+pub(super) fn still_valid(state: &ApiState, names: &[String]) -> Option<String> {
+    let is_named = |name: &str| names.iter().any(|own| own.eq_ignore_ascii_case(name));
+    let mut tokens = all(state);
+    tokens
+        .retain(|token| token.status == "active" && (is_named(&token.creator) || is_named(&token.issued_by)));
+    let listed =
+        Vec::from_iter(tokens.iter().map(|token| format!("{} ({})", token.id, token.name))).join(", ");
+    (!tokens.is_empty()).then(|| format!("API tokens that this login created are still valid: {listed}"))
 }

@@ -133,7 +133,10 @@ impl Refused {
             Decline::ChangedMeanwhile => {
                 "nothing was changed; reload it, and review its current state before you retry"
             }
-            Decline::SamePerson => "ask a colleague who has the same permission",
+            Decline::SamePerson => {
+                "ask a colleague who has the same permission. Tokens from `muster token create` count as their \
+                 creator, so an approver needs single sign-on or a token from `muster node token`"
+            }
             Decline::ContradictsWaiting => {
                 "reject the pending change (`muster bulk-change list --waiting`, `muster bulk-change \
                  reject`), then retry this one"

@@ -360,7 +360,13 @@ fn run_extend(global: &Global, arguments: &ExtendArguments) -> Result<()> {
         assumed_ms.map(assumed).unwrap_or_default(),
         step("First install the new configuration on these nodes, and restart them one at a time", &changed),
         step("Start its NATS servers, each in its own directory (nats-server --config …)", &nats_configs),
-        format!("Start it:\n  muster node --config {file}\n"),
+        match bundle::install_hint(&arguments.dir, &arguments.dir) {
+            Some(hint) => format!(
+                "{hint}\nStart it:\n  muster cluster bootstrap --dir {}\n",
+                shell_word(&arguments.dir)
+            ),
+            None => format!("Start it:\n  muster node --config {file}\n"),
+        },
         format!("Add it:\n  muster member add {file}{learner} --reason …"),
     ];
     let (nats_servers, changed) = (if_any(&nats_configs), if_any(&changed));

@@ -104,8 +104,9 @@ async fn create(global: &Global, arguments: CreateArguments) -> Result<()> {
         }
     });
     let TokenView { id, name, role, expires, creator, .. } = created?;
-    let summary =
-        format!("{id}: {name} has the role {role} until {expires}, and counts as {creator} for approvals");
+    let summary = format!(
+        "{id}: {name} has the role {role} until {expires}, and counts as the login `{creator}` for approvals"
+    );
     let Some(dir) = out else {
         say(&summary);
         return global.answer(fields! { id, name, role, expires, creator, token: secret.as_str() }, &secret);
@@ -171,6 +172,7 @@ async fn revoke(global: &Global, wanted: &str, Signature { reason, by }: Signatu
         others.first().or(revoked.last()).ok_or_else(|| coded(REFUSED, unknown))?;
     let done: Done =
         api.post(&format!("/v1/tokens/{id}/revoke"), &RevokeToken { by: Some(by), reason }).await?;
+    control::listing::pages::warn(done.warning.as_deref());
     global.print(&done, |done| match done.duplicate {
         true => format!("{id} ({name}) was already revoked"),
         false => format!("{id} ({name}) is revoked as of log index {}", done.index),
@@ -182,7 +184,8 @@ const COLUMNS: &[Column<TokenView>] = &[
     ("name", |token| token.name.clone()),
     ("kind", |token| if token.is_person { "user" } else { "service" }.to_owned()),
     ("roles", |token| token.role.clone()),
-    ("creator", |token| token.creator.clone()),
+    ("created by", |token| token.issued_by.clone()),
+    ("counts as", |token| token.creator.clone()),
     ("created", |token| time_text::when(token.created)),
     ("expires", |token| time_text::when(token.expires)),
     ("status", |token| token.status.clone()),

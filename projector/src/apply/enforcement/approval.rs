@@ -46,6 +46,10 @@ impl Step<'_> {
 
     pub(crate) fn step_approved(&mut self, event: &StepApproved) -> Outcome {
         let approval = approval(event, self.now);
+        let ignores_case = self.state.has_level(crate::features::APPROVER_NAMES);
+        let is_same = |name: &str| {
+            name == approval.approver || ignores_case && name.eq_ignore_ascii_case(&approval.approver)
+        };
         let now = self.now;
         let Some(case) = self.state.cases.get_mut(event.case) else {
             return Outcome::Declined(Decline::UnknownCase);
@@ -53,7 +57,7 @@ impl Step<'_> {
         let Some(ask) = case.ask.as_mut().filter(|ask| !ask.settled && ask.until > now) else {
             return Outcome::Declined(Decline::NothingAsked);
         };
-        if ask.given.iter().any(|given| given.approver == approval.approver) {
+        if ask.given.iter().any(|given| is_same(&given.approver)) {
             return Outcome::Duplicate;
         }
         ask.given.push(approval);

@@ -25,6 +25,7 @@ impl Step<'_> {
             expires,
             creator,
             creator_is_person,
+            issued_by,
             ..
         } = event;
         let (tokens, now) = (&mut self.state.additions.api_tokens, self.now);
@@ -47,6 +48,7 @@ impl Step<'_> {
             is_person,
             creator,
             creator_is_person,
+            issued_by,
             created: now,
             expires,
             revoked: None,

@@ -40,6 +40,7 @@ mod tests {
             is_person: false,
             creator: "kim".into(),
             creator_is_person: true,
+            issued_by: "kim".into(),
             created: day(0),
             expires: day(expires),
             revoked: None,

@@ -6,7 +6,7 @@ use anyhow::Result;
 use clap::Args;
 use control::cluster::ClusterPlan;
 use control::cluster::bundle::{
-    AuthorizerPlan, WrittenBundle, add_authorizers, add_console, check_archive, write_bundles,
+    AuthorizerPlan, BUNDLES_FOLDER, WrittenBundle, add_authorizers, add_console, check_archive, write_bundles,
 };
 use control::output::{joined, shell_word};
 use control::times::this_year;
@@ -77,12 +77,7 @@ impl ServiceArguments {
             upstream: self.upstream.as_deref(),
             is_shadow: self.shadow,
         };
-        for host in add_authorizers(dir, &plan)? {
-            say(&format!(
-                "muster: warning: the authorizer on {host} keeps its earlier settings. To change them, edit \
-                 authorizers/{host}/authorizer.toml and its copy on the host"
-            ));
-        }
+        add_authorizers(dir, &plan)?.iter().for_each(|warning| say(&format!("muster: warning: {warning}")));
         self.console.iter().try_for_each(|host| add_console(dir, host))?;
         write_bundles(dir, this_year())
     }
@@ -114,4 +109,13 @@ pub(super) fn instructions(bundles: &[WrittenBundle]) -> String {
         )
     };
     format!("Install each bundle on its host:\n{}", joined(bundles.iter().map(line), "\n"))
+}
+
+/// For a cluster in `dir` that uses bundles, how to install the new nodes in `new_dir`.
+pub(super) fn install_hint(dir: &Path, new_dir: &Path) -> Option<String> {
+    let hint = format!(
+        "Write the bundles, and install them on the new hosts:\n  muster cluster bundle --dir {}",
+        shell_word(new_dir)
+    );
+    dir.join(BUNDLES_FOLDER).exists().then_some(hint)
 }

@@ -24,6 +24,9 @@ pub(crate) struct InstallArguments {
     /// Print the steps, and change nothing
     #[arg(long)]
     dry_run: bool,
+    /// Install even if the bundle's host name is not an address of this host, as behind NAT
+    #[arg(long)]
+    skip_host_check: bool,
     /// Install into the system in this directory, such as a disk image. Units are enabled, but not started
     #[arg(long, value_name = "DIR")]
     root: Option<PathBuf>,
@@ -31,7 +34,7 @@ pub(crate) struct InstallArguments {
 
 pub(crate) fn run(
     global: &Global,
-    InstallArguments { bundle: file, dry_run, root }: InstallArguments,
+    InstallArguments { bundle: file, dry_run, skip_host_check, root }: InstallArguments,
 ) -> Result<()> {
     let (name, text) = match file.to_str() {
         Some("-") if stdin().is_terminal() => return Err(usage("expected a bundle on standard input")),
@@ -40,13 +43,15 @@ pub(crate) fn run(
     };
     let bundle = text.map_err(anyhow::Error::from).and_then(|text| Bundle::parse(&text));
     let bundle = bundle.map_err(|why| usage(format!("{name}: {why}")))?;
-    let plan = plan_for(&bundle, root.as_deref()).context("nothing was installed")?;
-    let (Bundle { cluster, host, .. }, steps, kept) = (&bundle, plan.steps(), &plan.kept);
-    if root.is_none() && UdpSocket::bind(format!("{host}:0")).is_err() {
-        nodes_client::stderr::say(&format!(
-            "muster: warning: the bundle is for {host}, which is not an address of this host. That is expected only behind NAT"
-        ));
+    let Bundle { cluster, host, .. } = &bundle;
+    if root.is_none() && !skip_host_check && UdpSocket::bind(format!("{host}:0")).is_err() {
+        return Err(usage(format!(
+            "nothing was installed: the bundle is for {host}, which does not resolve to an address of this host. \
+             If the host is behind NAT, pass --skip-host-check"
+        )));
     }
+    let plan = plan_for(&bundle, root.as_deref()).context("nothing was installed")?;
+    let (steps, kept) = (plan.steps(), &plan.kept);
     if !dry_run {
         Step::apply_all(&steps)?;
     }

@@ -73,9 +73,12 @@ pub(super) fn run(global: &Global, arguments: &ReplaceArguments) -> Result<()> {
             certificate.display()
         ));
     }
-    lines.push(
-        "Copy each node's directory and the shared files to its host, and restore it there:".to_owned(),
-    );
+    lines.push(match super::bundle::install_hint(&arguments.dir, &arguments.out) {
+        Some(hint) => hint + "\nRestore each node on its host, where its node.toml is under /var/lib/muster:",
+        None => {
+            "Copy each node's directory and the shared files to its host, and restore it there:".to_owned()
+        }
+    });
     let restore = |config: &PathBuf| {
         format!("  muster cluster restore --config {} --from BACKUPS --until latest", shell_word(config))
     };
