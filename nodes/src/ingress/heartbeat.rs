@@ -70,7 +70,8 @@ struct ParsedHeartbeat {
     proven: bool,
 }
 
-/// The result of decryption. Neither variant is boxed, so that a forged heartbeat costs no allocation.
+/// The result of decryption.
+#[allow(clippy::large_enum_variant, reason = "a box would cost an allocation for each heartbeat")]
 enum OpenResult {
     Opened(VerifiedHeartbeat),
     Unopened(FailedHeartbeat),

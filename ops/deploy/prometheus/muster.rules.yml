@@ -596,3 +596,11 @@ groups:
           summary: "EXPIRY_SCHEDULED: an administrator has scheduled the deletion of old history"
           next_step: "see `muster retention status`; if this is a mistake, run `muster retention cancel`"
           runbook: docs/troubles.md#expiry_scheduled
+      - alert: MusterTokenExpires
+        expr: max(muster_trouble{code="TOKEN_EXPIRES"}) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "TOKEN_EXPIRES: the API token of a service expires soon, or has just expired"
+          next_step: "renew it with `muster token create`, or run `muster token revoke` if it is no longer needed"
+          runbook: docs/troubles.md#token_expires

@@ -12,7 +12,7 @@ use serde::Deserialize;
 use std::path::{Path, PathBuf};
 
 const NODE_USER: &str = "muster";
-const NODE_DIR: &str = "/var/lib/muster";
+pub(crate) const NODE_DIR: &str = "/var/lib/muster";
 const BACKUP_DIR: &str = "/srv/muster-backup";
 const DEFAULT_ARCHIVE: &str = "/srv/muster-archive";
 const NATS_SERVER: &str = "/usr/local/bin/nats-server";

@@ -7,5 +7,5 @@ mod layout;
 mod plan;
 mod step;
 
-pub(crate) use layout::plan_for;
+pub(crate) use layout::{NODE_DIR, plan_for};
 pub(crate) use step::Step;

@@ -116,7 +116,7 @@ fn an_installation_has_no_offline_secret_and_a_second_one_overwrites_nothing() {
 
     fs::remove_file(site.path(&changed[1])).unwrap();
     assert_eq!(install(&[]).code, 2, "the old key does not match the renewed certificate");
-    fs::copy(site.path("cluster/ca.key"), site.path("cluster/nats/home/spare.key")).unwrap();
+    fs::copy(site.path("cluster/ca.key"), site.path("cluster/nats/home").join("spare.key")).unwrap();
     assert_eq!(site.code("cluster bundle --dir cluster"), 2);
 }
 

@@ -82,8 +82,8 @@ pub fn add_authorizers(dir: &Path, plan: &AuthorizerPlan<'_>) -> Result<Vec<Stri
                 ));
             }
             warnings.extend(text.contains("[relay]").then(|| format!(
-                "if {host} and {other} serve the same site, list both in `relay.peers` on both, or their streams \
-                 will end after a few minutes (docs/stream-relay.md)"
+                "if {host} and {other} serve the same site, each needs a `listen` address that the other can reach, \
+                     and both in `relay.peers`. Otherwise their streams end after a few minutes (docs/stream-relay.md)"
             )));
         }
         if !add_settings(&own, AUTHORIZER_FILE, &text)? && has_settings {

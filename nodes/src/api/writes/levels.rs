@@ -54,6 +54,7 @@ fn meanwhile(event: &Event) -> &'static str {
         | Event::PlanSelected(_) => {
             "; until then, use `muster license renew`, `pause`, `resume` and the other operations of API version 1"
         }
+        Event::ApiTokenCreated(_) => "; until then, use `muster node token`",
         Event::UpdatePlanned(_) => "; until then, you can start rollouts without a plan",
         Event::LotCreated(_) | Event::DeviceProvisioned(_) => {
             "; older members do not support one of its hardware components"

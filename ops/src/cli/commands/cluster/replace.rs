@@ -3,13 +3,14 @@
 use super::{even, host_and_region, model_node};
 use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
+use crate::host::NODE_DIR;
 use anyhow::Result;
 use clap::Args;
 use control::cluster::{CertificateRequest, Replacement, replace};
 use control::output::shell_word;
 use control::times::this_year;
 use nodes_common::entropy::OsEntropy;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Create the files for new nodes that replace all members of a lost cluster
 ///
@@ -73,19 +74,23 @@ pub(super) fn run(global: &Global, arguments: &ReplaceArguments) -> Result<()> {
             certificate.display()
         ));
     }
-    lines.push(match super::bundle::install_hint(&arguments.dir, &arguments.out) {
-        Some(hint) => hint + "\nRestore each node on its host, where its node.toml is under /var/lib/muster:",
-        None => {
-            "Copy each node's directory and the shared files to its host, and restore it there:".to_owned()
+    let (install, dir_on_host, start) = match super::bundle::install_hint(&arguments.dir, &arguments.out) {
+        Some(hint) => {
+            (hint + "\nRestore each node on its host", Path::new(NODE_DIR), "The nodes then start. Check")
         }
-    });
+        None => (
+            "Copy each node's directory and the shared files to its host, and restore it there".to_owned(),
+            arguments.out.as_path(),
+            "Then start all nodes, and check",
+        ),
+    };
     let restore = |config: &PathBuf| {
+        let config =
+            config.strip_prefix(&arguments.out).map_or_else(|_| config.clone(), |own| dir_on_host.join(own));
         format!("  muster cluster restore --config {} --from BACKUPS --until latest", shell_word(config))
     };
+    lines.push(install + ":");
     lines.extend(nodes.iter().map(restore));
-    lines.push(format!(
-        "Then start all nodes, and check their status:\n  muster cluster status --context {}",
-        shell_word(&context)
-    ));
+    lines.push(format!("{start} their status:\n  muster cluster status --context {}", shell_word(&context)));
     global.answer(fields! { nodes, context, certificate_requests }, &lines.join("\n"))
 }
