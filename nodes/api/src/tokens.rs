@@ -50,7 +50,7 @@ pub struct TokenView {
     pub creator: String,
     /// The login that sent the request: the creator, or one of its admin tokens.
     pub issued_by: String,
-    pub created: Timestamp,
+    pub created_at: Timestamp,
     pub expires: Timestamp,
     /// `active`, `expired` or `revoked`; or `suspended` while a revoked login blocks it.
     pub status: String,

@@ -199,7 +199,9 @@ mod tests {
     fn an_unknown_command_suggests_valid_ones_and_does_nothing() {
         assert_eq!(
             guessed("muster revoke x"),
-            Err(["access", "station", "device"].map(|noun| format!("`muster {noun} revoke`")).to_vec())
+            Err(["access", "token", "station", "device"]
+                .map(|noun| format!("`muster {noun} revoke`"))
+                .to_vec())
         );
         assert_eq!(guessed("muster device transfer x"), Err(vec!["`muster license transfer`".into()]));
         assert!(guessed("muster frobnicate").unwrap_err()[0].contains("unrecognized subcommand"));

@@ -42,7 +42,7 @@ pub(super) fn parse_roles(roles: &[String], is_person: bool) -> Option<CallerRol
 pub(super) fn all(state: &ApiState) -> Vec<TokenView> {
     let tokens = state.read(|projector| projector.api_tokens().clone());
     let mut tokens = Vec::from_iter(tokens.into_iter().map(|(id, token)| view(state, id, token)));
-    tokens.sort_by_cached_key(|token| (token.name.to_lowercase(), token.created));
+    tokens.sort_by_cached_key(|token| (token.name.to_lowercase(), token.created_at));
     tokens
 }
 
@@ -64,7 +64,7 @@ fn view(state: &ApiState, id: String, token: ManagedToken) -> TokenView {
         is_person,
         creator,
         issued_by,
-        created,
+        created_at: created,
         expires,
         status: status.to_owned(),
     }

@@ -186,7 +186,7 @@ const COLUMNS: &[Column<TokenView>] = &[
     ("roles", |token| token.role.clone()),
     ("created by", |token| token.issued_by.clone()),
     ("counts as", |token| token.creator.clone()),
-    ("created", |token| time_text::when(token.created)),
+    ("created", |token| time_text::when(token.created_at)),
     ("expires", |token| time_text::when(token.expires)),
     ("status", |token| token.status.clone()),
 ];

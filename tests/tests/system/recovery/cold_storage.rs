@@ -38,6 +38,10 @@ async fn new_members_and_restores_get_all_history_after_the_cold_segment() {
     site.until_heartbeats().await;
     site.json(&format!("log index --before {pinned} {history}"));
     let digest = site.digest(&history, point);
+    // The node hashes its log in the background, and a segment must stay until then.
+    let without_archive = format!("log prove {point} --data cluster/nodes/1/data");
+    until("the hashes of the archived segment", || (site.run(&without_archive).code == 0).then_some(()))
+        .await;
     let (cold, archived) = (site.path("cold.log"), segments(&archive).remove(0));
     fs::rename(&archived, &cold).unwrap();
     site.json(&site.backup("backups"));
