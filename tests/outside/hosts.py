@@ -81,7 +81,7 @@ def hosts(packages: Path) -> Iterator[Hosts]:
         yield site
     except BaseException:
         for host in site.containers:
-            print(f"--- {host}\n{site.attempt(host, 'journalctl --lines 10 --output cat --unit muster-*; tail ~kim/*.log').stdout}")
+            print(f"--- {host}\n{site.attempt(host, 'journalctl --lines 10 --output cat --unit muster-* || :; tail ~kim/*.log /var/log/nginx/*.log').stdout}")
         raise
     finally:
         for container in site.containers.values():
