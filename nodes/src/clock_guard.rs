@@ -1,7 +1,7 @@
 //! Decides whether this node's clock may timestamp log entries (protocol.md rule 10).
 //!
 //! - A node timestamps entries only while its clock is within 5 s of a majority's clocks, counting its own.
-//! - A node whose clock disagrees with a majority neither leads nor timestamps.
+//! - A node whose clock disagrees with a majority timestamps nothing, and gives up leadership.
 //! - Log time never goes backward, so a forward jump is accepted only after a majority has kept it for a while. Until
 //!   then, timestamps follow the monotonic clock. A starting node cannot detect a jump, and trusts a majority
 //!   immediately.
@@ -53,7 +53,7 @@ pub enum ClockVerdict {
 }
 
 impl ClockVerdict {
-    /// A node whose clock is off neither leads nor timestamps entries.
+    /// A node whose clock is off timestamps nothing, and gives up leadership.
     #[must_use]
     pub fn is_off(self) -> bool {
         matches!(self, ClockVerdict::Off { .. })

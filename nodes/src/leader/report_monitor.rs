@@ -5,6 +5,7 @@ use super::checkpoint_signer::oldest_signer;
 use super::levels::MemberLevels;
 use super::transfer;
 use crate::clock_guard::{ClockGuard, ClockVerdict};
+use crate::fence::Fence;
 use crate::peers::Roster;
 use crate::peers::watch::PeerReports;
 use crate::raft::MusterRaft;
@@ -16,7 +17,12 @@ use events::log::checkpoint_keys::CheckpointKeys;
 use nodes_common::shared_keyring::SharedKeyring;
 use projector::view::CheckpointView;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::watch;
+use tokio::time::Instant;
+
+/// How many election timeouts a node with clock skew leaves the others to elect a leader.
+const ELECTIONS_SKIPPED: u32 = 10;
 
 pub struct ReportMonitor {
     pub raft: MusterRaft,
@@ -28,12 +34,14 @@ pub struct ReportMonitor {
     pub roster: Arc<Roster>,
     pub cluster: ClusterId,
     pub keyring: SharedKeyring,
+    pub fence: Arc<Fence>,
 }
 
 impl ReportMonitor {
     /// Watches until the reports end.
     pub async fn run(mut self) {
         let mut before = self.clock_guard.verdict();
+        let mut waiting_since = Instant::now();
         let mut compared = self.projector.tree().compared();
         // Also verify the checkpoints in the recovered log.
         compared.mark_changed();
@@ -60,6 +68,7 @@ impl ReportMonitor {
             let ahead: Vec<i64> = votes.filter_map(|(_, report)| report.ahead_millis).collect();
             let verdict = self.clock_guard.judge(&ahead);
             self.act_on_clock(&reports, before, verdict).await;
+            self.break_election_deadlock(&reports, &mut waiting_since).await;
             before = verdict;
         }
     }
@@ -85,7 +94,7 @@ impl ReportMonitor {
         }
     }
 
-    /// A node whose clock is off neither leads nor stands for election (protocol.md rule 10).
+    /// A node whose clock is off gives up leadership, and skips ordinary elections (protocol.md rule 10).
     async fn act_on_clock(&self, reports: &PeerReports, before: ClockVerdict, now: ClockVerdict) {
         if before.is_off() != now.is_off() {
             self.raft.runtime_config().elect(!now.is_off());
@@ -94,5 +103,30 @@ impl ReportMonitor {
         if now.is_off() && self.raft.is_leader() {
             transfer::hand_over_for_skew(&self.raft, reports).await;
         }
+    }
+
+    /// A node refuses its vote to a shorter log, so a node with clock skew may be the only one that can win. It then stands
+    /// for election, replicates its log, and transfers leadership. It timestamps nothing meanwhile.
+    async fn break_election_deadlock(&self, reports: &PeerReports, waiting_since: &mut Instant) {
+        let patience = Duration::from_millis(self.raft.config().election_timeout_max) * ELECTIONS_SKIPPED;
+        if !self.is_skewed_without_leader(reports) {
+            *waiting_since = Instant::now();
+        } else if waiting_since.elapsed() >= patience {
+            *waiting_since = Instant::now();
+            tracing::warn!("no other member was elected; starting an election despite clock skew");
+            // If Raft stopped, the node reports it elsewhere.
+            let _ = self.raft.trigger().elect(true).await;
+        }
+    }
+
+    /// False during a restore, which decides by itself when this node may stand for election.
+    fn is_skewed_without_leader(&self, reports: &PeerReports) -> bool {
+        let peer_leads = reports.iter().any(|(&peer, report)| {
+            report.reachable && report.status.as_ref().is_some_and(|status| status.leader == Some(peer))
+        });
+        self.clock_guard.verdict().is_off()
+            && !self.fence.is_restoring()
+            && !self.raft.is_leader()
+            && !peer_leads
     }
 }

@@ -124,6 +124,7 @@ impl Core {
             roster: self.roster.clone(),
             cluster: self.config.cluster,
             keyring: self.checkpoint_signer.keyring.clone(),
+            fence: self.proposer.fence().clone(),
         };
         keep(self.supervisor.spawn("report monitor", report_monitor.run()));
         let keeper = MembershipKeeper {

@@ -1,6 +1,6 @@
 //! Tests that a member with a skewed clock neither leads nor timestamps entries (protocol.md rule 10).
 
-use crate::support::members::{Members, lot_created};
+use crate::support::members::{Members, lot, lot_created};
 use crate::support::{PATIENCE, in_time};
 use events::ids::NodeId;
 use futures::future::BoxFuture;
@@ -75,11 +75,31 @@ async fn rule_10_a_member_whose_clock_is_off_does_not_stand_for_election() {
     let leader = members.leader().await;
     let first_in_turn = members.a_follower().await;
     set_off(&members, leader, first_in_turn).await;
+    // With equal logs, either follower could win. The leader writes its next entry a second later.
+    let last = members.core(leader).proposer().propose_events(&[lot_created(1)]).await.unwrap();
+    members.all_applied(last.index).await;
     members.kill(leader).await;
     let wait = members.core(first_in_turn).raft().wait(Some(PATIENCE));
     let next =
         wait.metrics(|metrics| metrics.current_leader.is_some_and(|now| now != leader), "another leads");
     assert_ne!(next.await.unwrap().current_leader, Some(first_in_turn));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_10_writes_resume_if_the_leader_dies_and_only_a_member_with_clock_skew_has_its_last_entry() {
+    let mut members = Members::start(3).await;
+    let [leader, off, behind] = roles(&members).await;
+    set_off(&members, leader, off).await;
+    members.board.cut_off(behind);
+    let last = members.core(leader).proposer().propose_events(&[lot_created(1)]).await.unwrap();
+    members.kill(leader).await;
+    members.board.heal();
+
+    let core = members.core(behind);
+    core.raft().wait(Some(PATIENCE)).current_leader(behind, "the correct clock leads").await.unwrap();
+    let next = core.proposer().propose_events(&[lot_created(2)]).await.unwrap();
+    assert!(next.stamp.millis_since(last.stamp) < 60_000, "{}", next.stamp);
+    assert!(core.projector().read(|state| state.lot(&lot(1)).is_some()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
