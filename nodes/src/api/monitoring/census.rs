@@ -13,9 +13,9 @@ use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 
 /// Counting visits every device, and health checks run every second, so the cache lifetime grows with the fleet.
-const TERMINALS: Reuse = Reuse { per_device: Duration::from_micros(100), longest: Duration::from_secs(10) };
+const TERMINALS: Reuse = Reuse { per_device: Duration::from_micros(100), longest: Duration::from_secs(30) };
 /// Counting keys costs four times as much, and its result changes only with a key rotation.
-const KEYS: Reuse = Reuse { per_device: Duration::from_micros(600), longest: Duration::from_secs(60) };
+const KEYS: Reuse = Reuse { per_device: Duration::from_micros(600), longest: Duration::from_secs(300) };
 
 /// How long a count is cached.
 struct Reuse {
