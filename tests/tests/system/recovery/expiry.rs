@@ -9,6 +9,7 @@ use nodes_common::entropy::OsEntropy;
 use nodes_storage::disk::OsDisk;
 use nodes_storage::log_reader::History;
 use nodes_storage::replay_snapshots::ReplaySnapshots;
+use nodes_storage::retention::ARCHIVE_ID_FILE;
 use serde_json::Value;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -30,6 +31,11 @@ pub async fn with_archive(nodes: u64) -> (Shared, Site) {
         "\n[raft]\nkeep_entries = 5\n\n[retention]\narchive_directory = \"archive\"\ncheck_seconds = 1\n";
     site.edit_configs(|text| allow_quick_expiry(text) + archive);
     site.start().await;
+    // A node creates its archive in the background, when it first stores hashes there.
+    for node in site.ids() {
+        let archive = site.path(&format!("cluster/nodes/{node}/archive/node-{node}"));
+        until("an archive", || archive.join(ARCHIVE_ID_FILE).exists().then_some(())).await;
+    }
     (shared, site)
 }
 
