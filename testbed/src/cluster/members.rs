@@ -23,6 +23,7 @@ use zeroize::Zeroizing;
 
 /// How long to wait while the nodes make no progress. On a busy machine, startup alone takes a minute.
 const READY_WITHIN: Duration = Duration::from_secs(120);
+const REPLAYED_WITHIN: Duration = Duration::from_secs(900);
 const STOP_WITHIN: Duration = Duration::from_secs(15);
 
 /// The nodes of one cluster, killed when dropped.
@@ -136,6 +137,19 @@ impl DevCluster {
     /// The leader that a majority follows.
     pub async fn leader(&self) -> Option<NodeId> {
         Some(leader(&self.statuses().await, self.nodes.len())?.node)
+    }
+
+    /// Waits until a node responds. It replays its log first, which takes minutes with a million devices and no snapshot.
+    pub(super) async fn wait_for_replay(&mut self) -> Result<()> {
+        let deadline = Instant::now() + REPLAYED_WITHIN;
+        while self.statuses().await.is_empty() {
+            self.still_running()?;
+            if Instant::now() > deadline {
+                bail!("no node has replayed its log within {REPLAYED_WITHIN:?}{}", wait::load_note());
+            }
+            tokio::time::sleep(wait::POLL).await;
+        }
+        Ok(())
     }
 
     /// Waits until every node responds, follows the same leader, and has applied the cluster's initial entries.

@@ -130,6 +130,9 @@ impl LocalCluster {
             let deps = NodeDeps { clock, ..NodeDeps::system(&config).await? };
             in_process.push(Node::start(config, deps).await?);
         }
+        if plan.fleet.is_some() {
+            nodes.wait_for_replay().await?;
+        }
         nodes.wait_until_ready().await?;
         Ok(LocalCluster { nodes, in_process, nats, public: keyring.public(), keyring, tap })
     }
