@@ -33,7 +33,8 @@ pub(crate) fn backdate_manifest(archive: &Path) -> bool {
     let older = |line: &str| {
         let mut line: Value = serde_json::from_str(line).unwrap();
         line.as_object_mut().unwrap().remove("check");
-        line["last_stamp"] = (line["last_stamp"].as_u64().unwrap() - 2 * 86_400_000).into();
+        // A segment without entries has no timestamp.
+        line["last_stamp"] = line["last_stamp"].as_u64().map(|stamp| stamp - 2 * 86_400_000).into();
         let text = line.to_string();
         let open = text.strip_suffix('}').unwrap();
         format!("{open},\"check\":\"{}\"}}\n", data_encoding::HEXLOWER.encode(&Sha256::digest(open)))
