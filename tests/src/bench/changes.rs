@@ -79,7 +79,7 @@ async fn sell_at(plan: &Plan, cluster: &DevCluster, node: NodeId) -> Result<Meas
 }
 
 /// The answer's payload is the error, if there is one.
-async fn sell(api: &Api) -> TimedReply {
+pub(super) async fn sell(api: &Api) -> TimedReply {
     let plan = LicensePlan {
         name: "basic".to_owned(),
         entitlements: vec!["tv".to_owned()],

@@ -21,7 +21,7 @@
 //!   detection.rs   (c) with all rules and without any: `muster-bench detection`
 //!   back_test.rs   a back-test on one month of a million terminals: `muster-bench back-test`
 //!   age/           the same jobs on a short and on a long history: `muster-bench age`
-//!   restart.rs     restart time of a node with a large fleet: `muster-bench restart`
+//!   restart.rs     restart time of a node with a large fleet, and queries.rs on it: `muster-bench restart`
 //!   logins/        all terminals of a region log in through the auth callout at once: `muster-bench logins`
 //!   authorizer/    `muster authorizer` versus an endpoint that always returns 200: `muster-bench authorizer`
 //!   replay/        log replay versus a JetStream consumer: `muster-bench replay`
@@ -58,6 +58,7 @@ mod open_loop;
 mod pipeline;
 mod plain_load;
 mod processes;
+mod queries;
 pub mod replay;
 mod report;
 pub mod restart;

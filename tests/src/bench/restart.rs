@@ -1,51 +1,45 @@
-//! Measures how long a node with a large history takes to restart.
+//! Measures how long a node with a large fleet takes to restart, and then its queries.
 //!
 //! ```text
 //!   setup:  `muster log make` ─▶ replay up to the last snapshot ─▶ store the snapshot, as a node does
-//!   timed:  open the log and the snapshot ─▶ apply the entries after the snapshot ─▶ become the leader
+//!   timed:  start `muster node` ─▶ it applies the entries after the snapshot ─▶ it becomes the leader
 //! ```
 //!
 //! The node is the only member of its cluster, so it waits only for its own disk and projector. Its files are in the
-//! page cache, as after a process crash. Sockets, TLS and NATS are not included.
+//! page cache, as after a process crash. It runs without NATS.
 
+use super::age::flags_ending_now;
 use super::machine::Machine;
-use crate::generated::make_log;
-use anyhow::{Context as _, Result, ensure};
+use super::processes::resident_bytes_of_nodes;
+use super::queries::{self, RequestLatency};
+use crate::generated::GeneratedCluster;
+use anyhow::{Context as _, Result};
 use bytes::Bytes;
-use control::cluster::regions::Regions;
-use control::cluster::{ClusterPlan, NatsAccess, NodePlan, init};
 use control::offline::{Moment, Replay, open_logs, read_keyring};
 use events::ids::NodeId;
 use events::keyring::Keyring;
-use futures::FutureExt as _;
 use nodes::applied_tree::with_frontier;
-use nodes::config::NodeConfig;
-use nodes::node::core::{Core, CoreDeps};
-use nodes::peers::{PeerAddress, PeerError, PeerRequest, PeerTransport, Reply, Roster};
-use nodes::raft::leadership::LeadershipWatch;
 use nodes::raft::snapshot::{Snapshot, SnapshotStore};
 use nodes::raft::snapshot_bytes::SnapshotBytes;
 use nodes::raft_types::{Membership, PeerNode, SnapshotMeta, StoredMembership, log_id};
-use nodes::supervisor::Supervisor;
-use nodes_common::clock::SystemClock;
 use nodes_common::entropy::OsEntropy;
 use nodes_storage::disk::OsDisk;
 use nodes_storage::node_history::NodeHistory;
 use nodes_storage::snapshot_file::{SnapshotFiles, SnapshotOptions};
 use nodes_storage::{LOG_FOLDER, SNAPSHOT_FOLDER};
-use ops::spent::memory_bytes;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use testbed::cluster::members::statuses;
+use testbed::wait;
 
 const NODE: NodeId = 1;
 const NAME: &str = "node-1";
 const REGION: &str = "home";
 const ADDRESS: &str = "nobody:1";
-/// The first year of certificates, which nobody checks here.
-const YEAR: i32 = 2026;
+const START_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// The size of the history.
 #[derive(Clone, Debug)]
@@ -55,6 +49,8 @@ pub struct RestartPlan {
     pub heartbeats: u64,
     /// Entries since the last snapshot: a node makes one every 5,000 by default.
     pub behind: u64,
+    /// How long each kind of request is repeated.
+    pub query_for: Duration,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -67,58 +63,35 @@ pub struct RestartReport {
     pub snapshot_bytes: u64,
     /// Entries applied after the snapshot.
     pub entries_behind: u64,
-    /// The time until the log and the snapshot are read and replayed.
+    /// The time until the log and the snapshot are read, and the API responds.
     pub open_seconds: f64,
     /// The time until the node is the leader and has applied all committed entries.
     pub in_service_seconds: f64,
     pub memory_bytes: u64,
+    pub queries: Vec<RequestLatency>,
 }
 
 /// Makes the history and restarts a node with it. `say` reports the progress.
 pub async fn run(plan: &RestartPlan, say: &dyn Fn(&str)) -> Result<RestartReport> {
     let dir = super::own_folder()?;
-    let data = dir.path().join("data");
     say(&format!("making a log of {} devices and {} heartbeats", plan.devices, plan.heartbeats));
-    let log = make_log(
-        &plan.muster,
-        &data,
-        &format!("--devices {} --heartbeats {}", plan.devices, plan.heartbeats),
-    )?;
-    let keyring = Arc::new(read_keyring(&log.keyring)?);
-    say("folding it up to its last snapshot");
-    let stands_at = log.last.saturating_sub(plan.behind);
-    let (kept, snapshot_bytes) = {
-        let (data, keyring) = (data.clone(), keyring.clone());
-        tokio::task::spawn_blocking(move || keep_snapshot(&data, &keyring, stands_at)).await??
-    };
+    let (folder, flags) = (std::path::absolute(dir.path())?, flags_ending_now(plan.devices, plan.heartbeats));
+    let cluster = GeneratedCluster::lay_out(&plan.muster, &folder, &flags, |config| config)?;
+    let log = &cluster.log;
+    say("replaying it up to its last snapshot");
+    let (data, keyring) = (log.data.clone(), read_keyring(&log.keyring)?);
+    let index = log.last.saturating_sub(plan.behind);
+    let (kept, snapshot_bytes) =
+        tokio::task::spawn_blocking(move || keep_snapshot(&data, &keyring, index)).await??;
     say(&format!("restarting a node with {} entries after its snapshot", log.last - kept));
 
-    let config = Arc::new(config(dir.path(), &data, &keyring)?);
     let began = Instant::now();
-    let core = Core::open(CoreDeps {
-        supervisor: Supervisor::default(),
-        roster: Arc::new(Roster::open(&config, Arc::new(OsDisk))),
-        config,
-        keyring: nodes_common::shared_keyring::SharedKeyring::new(keyring),
-        clock: Arc::new(SystemClock::new()),
-        entropy: Arc::new(OsEntropy),
-        disk: Arc::new(OsDisk),
-        transport: Arc::new(NoPeers),
-        measures: Arc::default(),
-    })
-    .await?;
-    let open_seconds = began.elapsed().as_secs_f64();
-    core.run();
-    let leads = LeadershipWatch::start(&Supervisor::default(), core.raft()).leads().await;
-    let in_service_seconds = began.elapsed().as_secs_f64();
-    let applied = core.projector().read(|fold| fold.applied());
-    ensure!(
-        leads && applied > log.last,
-        "the node leads at entry {applied}, but its log ends with {}",
-        log.last
-    );
-    let memory_bytes = memory_bytes().context("the kernel does not report the memory of this process")?;
-    core.close().await?;
+    let responds = wait::answer("the API responds", START_TIMEOUT, async || {
+        Ok(statuses(&cluster.api).await.pop().map(|_| began.elapsed().as_secs_f64()))
+    });
+    let (_node, open_seconds) = tokio::try_join!(cluster.start(&plan.muster, START_TIMEOUT), responds)?;
+    let (in_service_seconds, memory_bytes) = (began.elapsed().as_secs_f64(), resident_bytes_of_nodes());
+    say("querying it");
     Ok(RestartReport {
         machine: Machine::this(),
         devices: plan.devices,
@@ -129,6 +102,7 @@ pub async fn run(plan: &RestartPlan, say: &dyn Fn(&str)) -> Result<RestartReport
         open_seconds,
         in_service_seconds,
         memory_bytes,
+        queries: queries::measure(&cluster.api, plan.query_for).await?,
     })
 }
 
@@ -173,43 +147,12 @@ impl RestartReport {
             self;
         format!(
             "{}\n\n{devices} devices, {heartbeats} heartbeats, {} MB of log, {} MB of snapshot, {entries_behind} entries after it\n\
-             open after {open_seconds:.2} s, in service after {in_service_seconds:.2} s, {} MB of memory",
+             open after {open_seconds:.2} s, in service after {in_service_seconds:.2} s, {} MB of memory\n\n{}",
             self.machine,
             self.log_bytes / 1_000_000,
             self.snapshot_bytes / 1_000_000,
             self.memory_bytes / 1_000_000,
+            self.queries.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"),
         )
     }
-}
-
-/// There are no peers.
-struct NoPeers;
-
-impl PeerTransport for NoPeers {
-    fn call<'a>(&'a self, to: &'a PeerAddress, _: PeerRequest, _: Duration) -> Reply<'a> {
-        let error = PeerError::Unreachable { node: to.node, why: String::from("there are no peers") };
-        std::future::ready(Err(error)).boxed()
-    }
-}
-
-/// The configuration from `muster cluster init`, with another data folder.
-fn config(dir: &Path, data: &Path, keyring: &Keyring) -> Result<NodeConfig> {
-    let region = REGION.parse().context("a fixed name")?;
-    let node = NodePlan { id: NODE, region, host: String::from("127.0.0.1"), peers_port: 1, api_port: 2 };
-    let plan = ClusterPlan {
-        nodes: vec![node],
-        nats: NatsAccess {
-            urls: vec![String::from("nats://127.0.0.1:4222")],
-            login: None,
-            authority: None,
-            gate: false,
-        },
-        terminal_nats: vec![],
-        archive: None,
-        heartbeat_millis: 60_000,
-        regions: Regions::default(),
-    };
-    let files = init(&dir.join("cluster"), &plan, &OsEntropy, YEAR)?;
-    let written = NodeConfig::load(files.node_configs.first().context("a cluster without nodes")?)?;
-    Ok(NodeConfig { cluster: keyring.cluster, data_directory: data.to_path_buf(), ..written })
 }

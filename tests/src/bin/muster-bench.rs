@@ -90,8 +90,8 @@ enum Command {
     /// Measure replay: plain read, read + checksum + decrypt, and full replay, beside a JetStream consumer that applies the
     /// same heartbeats; at 10,000, 100,000 and 1,000,000 devices
     Replay(Replay),
-    /// Measure how long a node with 1,000,000 devices and 100,000,000 heartbeats takes to restart; takes about two
-    /// minutes
+    /// Measure how long a node with 1,000,000 devices and 100,000,000 heartbeats takes to restart, and to answer
+    /// queries; takes up to ten minutes
     Restart(Restart),
     /// Measure the cost of detection: a cluster with the shipped scenarios and policies, and one without; takes three
     /// minutes
@@ -245,8 +245,9 @@ async fn main() -> Result<()> {
         }
         &Some(Command::Restart(Restart { devices, heartbeats, behind })) => {
             let (devices, heartbeats) = if smoke { (50, 20_000) } else { (devices, heartbeats) };
-            let report = restart::run(&RestartPlan { muster, devices, heartbeats, behind }, &say).await?;
-            show(json, &report, |report| report.text())
+            let query_for = Duration::from_millis(if smoke { 50 } else { 5_000 });
+            let plan = RestartPlan { muster, devices, heartbeats, behind, query_for };
+            show(json, &restart::run(&plan, &say).await?, |report| report.text())
         }
         &Some(Command::BackTest { devices }) => {
             show(json, &back_test::run(&muster, if smoke { 500 } else { devices }, &say)?, |report| {

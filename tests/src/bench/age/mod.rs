@@ -102,9 +102,10 @@ async fn measure(plan: &AgePlan, heartbeats: u64, dir: &Path, say: &dyn Fn(&str)
     jobs.ask(&node, "log prove, old entry", &format!("log prove {} --item 0", log.beats_from))?;
     jobs.ask(&node, "log prove, new entry", &format!("log prove {} --item 0", log.last - 1))?;
     jobs.ask(&node, "log prove --since", "log prove --since checkpoint")?;
-    let span = seconds_of(plan, plan.heartbeats) / SPAN_ONE_IN;
+    let span = seconds_of(plan.devices, plan.heartbeats) / SPAN_ONE_IN;
     let before_end = |seconds: u64| Timestamp::from_millis(log.until.as_millis() - seconds * 1_000);
-    let (since, until, middle) = (before_end(span), log.until, before_end(seconds_of(plan, heartbeats) / 2));
+    let (since, until, middle) =
+        (before_end(span), log.until, before_end(seconds_of(plan.devices, heartbeats) / 2));
     for (job, line) in [
         ("log cat --from", format!("log cat --from {since}")),
         ("replay at, recent", format!("replay at {since}")),
@@ -130,20 +131,22 @@ async fn measure(plan: &AgePlan, heartbeats: u64, dir: &Path, say: &dyn Fn(&str)
     Ok(history)
 }
 
-/// A log that ends about now.
 fn generate(plan: &AgePlan, heartbeats: u64, dir: &Path) -> Result<GeneratedCluster> {
-    let AgePlan { devices, segment_bytes, .. } = plan;
-    // Allow extra time for the import, activations and outages.
-    let begin = seconds_of(plan, heartbeats) * 101 / 100 + u64::from(*devices) / 500 + 60;
-    let flags = format!(
-        "--devices {devices} --heartbeats {heartbeats} --interval {INTERVAL_SECONDS} --segment-bytes {segment_bytes} --begin {begin}s"
-    );
+    let flags =
+        format!("{} --segment-bytes {}", flags_ending_now(plan.devices, heartbeats), plan.segment_bytes);
     GeneratedCluster::lay_out(&plan.muster, dir, &flags, |text| text + RAFT)
 }
 
+/// The flags of `muster log make` for a log that ends about now.
+pub(super) fn flags_ending_now(devices: u32, heartbeats: u64) -> String {
+    // Allow extra time for the import, activations and outages.
+    let begin = seconds_of(devices, heartbeats) * 101 / 100 + u64::from(devices) / 500 + 60;
+    format!("--devices {devices} --heartbeats {heartbeats} --interval {INTERVAL_SECONDS} --begin {begin}s")
+}
+
 /// The time that the fleet takes to send this many heartbeats.
-fn seconds_of(plan: &AgePlan, heartbeats: u64) -> u64 {
-    heartbeats * INTERVAL_SECONDS / u64::from(plan.devices)
+fn seconds_of(devices: u32, heartbeats: u64) -> u64 {
+    heartbeats * INTERVAL_SECONDS / u64::from(devices.max(1))
 }
 
 fn has_snapshot(data: &Path) -> Result<bool> {
