@@ -146,7 +146,7 @@ pub struct IngressLimits {
     pub activations_parallel: usize,
     /// The maximum number of activations waiting for a P-384 thread. Further ones are rejected as `UNAVAILABLE`.
     pub activations_waiting: usize,
-    /// Sessions whose keys are kept ready, about 1.4 kB each; up to twice as many are in memory.
+    /// The size of the session key cache; up to twice as many sessions are in memory.
     pub sessions_kept: usize,
     /// How many messages of one source may fail authentication before its messages are not decrypted any more.
     pub failures: Rate,
