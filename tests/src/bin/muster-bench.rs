@@ -91,7 +91,7 @@ enum Command {
     /// same heartbeats; at 10,000, 100,000 and 1,000,000 devices
     Replay(Replay),
     /// Measure how long a node with 1,000,000 devices and 100,000,000 heartbeats takes to restart, and to answer
-    /// queries; takes up to ten minutes
+    /// queries; takes a few minutes
     Restart(Restart),
     /// Measure the cost of detection: a cluster with the shipped scenarios and policies, and one without; takes three
     /// minutes
