@@ -602,5 +602,5 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "TOKEN_EXPIRES: the API token of a service expires soon, or has just expired"
-          next_step: "renew it with `muster token create`, or run `muster token revoke` if it is no longer needed"
+          next_step: "renew it with `muster token create` and the same --out directory, or run `muster token revoke` if it is no longer needed"
           runbook: docs/troubles.md#token_expires

@@ -9,6 +9,6 @@ troubles! {
     TOKEN_EXPIRES {
         seen: ByAllNodes, alert: warning("MusterTokenExpires", "5m"),
         cause: "the API token of a service expires soon, or has just expired",
-        next_step: "renew it with `muster token create`, or run `muster token revoke` if it is no longer needed",
+        next_step: "renew it with `muster token create` and the same --out directory, or run `muster token revoke` if it is no longer needed",
     }
 }

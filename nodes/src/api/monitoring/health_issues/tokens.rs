@@ -7,23 +7,28 @@ use std::collections::BTreeMap;
 
 /// The warning covers this long before and after the expiry, but at most a quarter of the token's lifetime.
 const NOTICE_MILLIS: u64 = 30 * DAY_MILLIS;
-/// A token with a shorter lifetime is meant to expire.
+/// A token with at most this lifetime is meant to expire.
 const TEMPORARY_MILLIS: u64 = 2 * DAY_MILLIS;
+/// Only the tokens that expire first are reported, to keep the status short.
+const REPORTED_MAX: usize = 10;
 
-pub(super) fn expiring(tokens: &BTreeMap<String, ManagedToken>, now: Timestamp) -> Option<Finding> {
+pub(super) fn expiring(tokens: &BTreeMap<String, ManagedToken>, now: Timestamp) -> Vec<Finding> {
     let mut latest = BTreeMap::new();
     for token in tokens.values().filter(|token| !token.is_person && token.revoked.is_none()) {
         let known = latest.entry((&token.name, &token.roles)).or_insert(token);
         *known = std::cmp::max_by_key(*known, token, |token| token.expires);
     }
-    let due = latest.into_values().filter(|token| {
+    let mut due = Vec::from_iter(latest.into_values().filter(|token| {
         let lifetime = token.expires.millis_since(token.created);
-        lifetime >= TEMPORARY_MILLIS
+        lifetime > TEMPORARY_MILLIS
             && token.expires.as_millis().abs_diff(now.as_millis()) < NOTICE_MILLIS.min(lifetime / 4)
-    });
-    let ManagedToken { name, expires, .. } = due.min_by_key(|token| token.expires)?;
-    let verb = if now < *expires { "expires" } else { "expired" };
-    Some(TOKEN_EXPIRES.because(format!("the API token of {name} {verb} at {expires}")))
+    }));
+    due.sort_by_key(|token| token.expires);
+    let report = |ManagedToken { name, expires, .. }: &ManagedToken| {
+        let verb = if now < *expires { "expires" } else { "expired" };
+        TOKEN_EXPIRES.because(format!("the API token of {name} {verb} at {expires}"))
+    };
+    due.into_iter().take(REPORTED_MAX).map(report).collect()
 }
 
 #[cfg(test)]
@@ -45,9 +50,11 @@ mod tests {
             expires: day(expires),
             revoked: None,
         };
-        let warns = |tokens: &[ManagedToken], now| {
-            expiring(&(0..).map(|id: u8| id.to_string()).zip(tokens.to_vec()).collect(), day(now)).is_some()
+        let warnings = |tokens: &[ManagedToken], now| {
+            expiring(&(0..).map(|id: u8| id.to_string()).zip(tokens.to_vec()).collect(), day(now)).len()
         };
+        let warns = |tokens: &[ManagedToken], now| warnings(tokens, now) > 0;
+        assert_eq!(warnings(&[until(350), ManagedToken { name: "app".into(), ..until(365) }], 360), 2);
         assert_eq!([330, 340, 370, 400].map(|now| warns(&[until(365)], now)), [false, true, true, false]);
         assert_eq!([1, 7].map(|now| warns(&[until(8)], now)), [false, true]);
         assert!(!warns(&[until(1)], 1) && !warns(&[until(365), until(700)], 360));
