@@ -3,7 +3,7 @@
 use super::observer::Observer;
 use events::ids::NodeId;
 use nodes_api::Status;
-use nodes_api::health_issues::{CLOCKS_JUMPED, LOG_TIME_AHEAD, OLDER_DISK};
+use nodes_api::health_issues::{CLOCK_OFF, CLOCKS_JUMPED, LOG_TIME_AHEAD, OLDER_DISK};
 use nodes_common::clock::{Clock, SystemClock};
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt as _;
@@ -136,4 +136,28 @@ async fn clocks_two_days_ahead_and_log_time_that_followed_them_are_reported_ever
     // Real time catches up.
     clocks.set_ahead(seconds_ahead(&status));
     observer.sees_all_clear().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_restarted_nodes_report_the_clock_skew_that_blocks_their_writes() {
+    let mut staged = tests::staged(6).await;
+    let cluster = &mut staged.stage.cluster;
+    (1..=3).for_each(|node| cluster.kill(node).unwrap());
+    cluster.start(1).unwrap();
+    let Some(clocks) = Clocks::of(cluster, staged.dir.path()) else {
+        return eprintln!("SKIPPED: there is no libfaketime, so no clock was set ahead");
+    };
+    clocks.set_ahead(600);
+    cluster.start(2).unwrap();
+    let has_skew =
+        |status: &Status| status.troubles.iter().flatten().any(|issue| issue.code == CLOCK_OFF.code);
+    for node in [1, 2] {
+        let status =
+            status_until(cluster, "the skew", |status| status.node == node && has_skew(status)).await;
+        assert_eq!(seconds_ahead(&status), 0);
+    }
+
+    clocks.set_ahead(0);
+    let corrected = SystemClock::new().now();
+    status_until(cluster, "a new entry", |status| status.stamp > corrected && !has_skew(status)).await;
 }

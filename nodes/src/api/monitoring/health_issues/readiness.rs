@@ -3,6 +3,7 @@
 
 use crate::api::ApiState;
 use crate::bus::BusHealth;
+use crate::clock_guard::ClockVerdict;
 use crate::raft::leadership::Leadership;
 use crate::raft_types::TypeConfig;
 use events::ids::NodeId;
@@ -93,9 +94,13 @@ fn answers(state: &ApiState, peer: NodeId) -> bool {
 
 /// Names the members that the leader is waiting for, so that operators do not look for the fault on the leader.
 fn why_the_leader_waits(state: &ApiState, metrics: &RaftMetrics<TypeConfig>) -> String {
-    if state.deps.clock_guard.verdict().is_off() {
-        return "it is the leader, but its clock differs from those of the other members".to_owned();
-    }
+    let needed = match state.deps.clock_guard.verdict() {
+        ClockVerdict::Off { .. } => {
+            return "it is the leader, but its clock differs from those of the other members".to_owned();
+        }
+        ClockVerdict::Unjudged => "a quorum whose clocks agree with its own",
+        ClockVerdict::Agrees => "a quorum",
+    };
     let peers = metrics.replication.iter().flatten().filter(|(peer, _)| **peer != metrics.id);
     let waited_for = peers.filter_map(|(&peer, matched)| match answers(state, peer) {
         false => Some(format!("node {peer} is not responding")),
@@ -104,7 +109,7 @@ fn why_the_leader_waits(state: &ApiState, metrics: &RaftMetrics<TypeConfig>) -> 
         }
         true => None,
     });
-    ["it is the leader, and is waiting for a quorum".to_owned()]
+    [format!("it is the leader, and is waiting for {needed}")]
         .into_iter()
         .chain(waited_for)
         .collect::<Vec<_>>()

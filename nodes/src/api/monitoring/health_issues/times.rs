@@ -1,7 +1,7 @@
-//! Detects a disk that was rolled back, and clocks that jumped ahead.
+//! Detects a disk that was rolled back, and clocks that jumped ahead or disagree.
 
 use crate::api::ApiState;
-use crate::clock_guard::{ClockJump, catch_up_millis};
+use crate::clock_guard::{CLOCK_APART_MILLIS_MAX, ClockJump, ClockVerdict, catch_up_millis};
 use crate::raft::older_disk::DiskState;
 use events::ids::NodeId;
 use events::span::in_words;
@@ -53,7 +53,22 @@ pub(super) fn others(state: &ApiState) -> Vec<Finding> {
             format!("log time is {by} ahead of the clocks; it runs slower until they catch up in {left}");
         found.push(health_issues::LOG_TIME_AHEAD.because(what));
     }
+    if clock.verdict() == ClockVerdict::Unjudged {
+        found.extend(unresolved_skew(state));
+    }
     found
+}
+
+/// Reports a peer whose clock differs from this node's, unless that peer knows that its own clock is wrong.
+fn unresolved_skew(state: &ApiState) -> Option<Finding> {
+    state.deps.reports.borrow().iter().find_map(|(peer, report)| {
+        let ahead = report.ahead_millis.filter(|ahead| ahead.unsigned_abs() > CLOCK_APART_MILLIS_MAX)?;
+        let (by, way) = (rounded(ahead.unsigned_abs()), if ahead < 0 { "ahead of" } else { "behind" });
+        let what = format!(
+            "its clock is {by} {way} that of node {peer}, and too few members respond to tell which is wrong"
+        );
+        (!report.status.as_ref()?.clock_verdict.is_off()).then(|| health_issues::CLOCK_OFF.because(what))
+    })
 }
 
 fn named(nodes: &BTreeSet<NodeId>) -> String {
