@@ -14,6 +14,8 @@ pub struct ManagedToken {
     pub creator_is_person: bool,
     pub issued_by: String,
     pub created: Timestamp,
+    /// When `expires` was last set, by creation or renewal.
+    pub renewed: Timestamp,
     pub expires: Timestamp,
     pub revoked: Option<Timestamp>,
 }

@@ -35,7 +35,7 @@ impl Step<'_> {
             if !is_same || known.revoked.is_some() || known.expires == expires {
                 return Outcome::Duplicate;
             }
-            known.expires = expires;
+            (known.renewed, known.expires) = (now, expires);
             return Outcome::Accepted;
         }
         tokens.retain(|_, token| {
@@ -50,6 +50,7 @@ impl Step<'_> {
             creator_is_person,
             issued_by,
             created: now,
+            renewed: now,
             expires,
             revoked: None,
         };

@@ -19,7 +19,7 @@ pub(super) fn expiring(tokens: &BTreeMap<String, ManagedToken>, now: Timestamp) 
         *known = std::cmp::max_by_key(*known, token, |token| token.expires);
     }
     let mut due = Vec::from_iter(latest.into_values().filter(|token| {
-        let lifetime = token.expires.millis_since(token.created);
+        let lifetime = token.expires.millis_since(token.renewed);
         lifetime > TEMPORARY_MILLIS
             && token.expires.as_millis().abs_diff(now.as_millis()) < NOTICE_MILLIS.min(lifetime / 4)
     }));
@@ -47,6 +47,7 @@ mod tests {
             creator_is_person: true,
             issued_by: "kim".into(),
             created: day(0),
+            renewed: day(0),
             expires: day(expires),
             revoked: None,
         };
@@ -57,6 +58,8 @@ mod tests {
         assert_eq!(warnings(&[until(350), ManagedToken { name: "app".into(), ..until(365) }], 360), 2);
         assert_eq!([330, 340, 370, 400].map(|now| warns(&[until(365)], now)), [false, true, true, false]);
         assert_eq!([1, 7].map(|now| warns(&[until(8)], now)), [false, true]);
+        let renewed = [ManagedToken { renewed: day(345), ..until(365) }];
+        assert_eq!([346, 361].map(|now| warns(&renewed, now)), [false, true]);
         assert!(!warns(&[until(1)], 1) && !warns(&[until(365), until(700)], 360));
         assert!(warns(&[until(365), ManagedToken { revoked: Some(day(1)), ..until(700) }], 360));
     }
