@@ -23,7 +23,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
-use tokio::task::AbortHandle;
+use tokio::task::{AbortHandle, JoinHandle};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_stream::wrappers::ReceiverStream;
@@ -62,7 +62,8 @@ struct Refusals {
 /// A node's peer RPC server, which runs until [`PeerServer::stop`].
 pub struct PeerServer {
     stop: watch::Sender<bool>,
-    task: tokio::task::JoinHandle<()>,
+    listening: JoinHandle<()>,
+    task: JoinHandle<()>,
 }
 
 impl PeerServer {
@@ -81,7 +82,8 @@ impl PeerServer {
         let refusals = Arc::new(Refusals { handshakes: rare(), names: rare(), heads: rare() });
         let gate = PeerCheck { cluster, own, roster, counters, refusals };
         let (proven, incoming) = mpsc::channel(PROVEN_MAX);
-        supervisor.spawn("peer listener", accept(listener, tls, gate.clone(), proven, stopping.clone()));
+        let listening =
+            supervisor.spawn("peer listener", accept(listener, tls, gate.clone(), proven, stopping.clone()));
         let endpoint = Endpoint { gate, service, stopping: stopping.clone() };
         let endpoint = service_fn(move |request| serve_line(endpoint.clone(), request).boxed());
         let task = supervisor.spawn("peer server", async move {
@@ -98,14 +100,14 @@ impl PeerServer {
                 tracing::error!(%error, "the peer server stopped");
             }
         });
-        PeerServer { stop, task }
+        PeerServer { stop, listening, task }
     }
 
-    /// Stops at once; peers retry interrupted calls elsewhere.
+    /// Stops at once, and releases the port. Peers retry interrupted calls elsewhere.
     pub async fn stop(self) {
         self.stop.send_replace(true);
         self.task.abort();
-        let _ = self.task.await;
+        let _ = tokio::join!(self.listening, self.task);
     }
 }
 
