@@ -63,6 +63,12 @@ async fn the_process_that_is_one_node() {
             },
             ["lots", from, to] => {
                 let [from, to] = [from, to].map(|word| word.parse::<u32>().unwrap());
+                let projector = node.core().projector();
+                // A new leader logs the creation of the cluster shortly after its election.
+                let mut applied = projector.applied();
+                while projector.read(|state| state.cluster().is_none()) {
+                    applied.changed().await.unwrap();
+                }
                 let mut index = 0;
                 for number in from..to {
                     let proposed =
