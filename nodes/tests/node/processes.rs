@@ -3,7 +3,7 @@
 //! `cargo test --release -p nodes --test node -- --ignored --nocapture three_processes` prints the table.
 
 use crate::support::faulty::FaultyDisk;
-use crate::support::members::{config, lot_created, timers};
+use crate::support::members::{config, lot_created, timers, wait_for_cluster};
 use crate::whole::House;
 use events::batch::{Batch, BatchId};
 use events::ids::NodeId;
@@ -15,6 +15,7 @@ use nodes::raft::leadership::Leadership;
 use nodes::supervisor::Supervisor;
 use nodes_common::clock::SystemClock;
 use nodes_common::entropy::OsEntropy;
+use projector::Outcome;
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::path::Path;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
@@ -63,16 +64,12 @@ async fn the_process_that_is_one_node() {
             },
             ["lots", from, to] => {
                 let [from, to] = [from, to].map(|word| word.parse::<u32>().unwrap());
-                let projector = node.core().projector();
-                // A new leader logs the creation of the cluster shortly after its election.
-                let mut applied = projector.applied();
-                while projector.read(|state| state.cluster().is_none()) {
-                    applied.changed().await.unwrap();
-                }
+                wait_for_cluster(node.core()).await;
                 let mut index = 0;
                 for number in from..to {
                     let proposed =
                         node.core().proposer().propose_events(&[lot_created(number)]).await.unwrap();
+                    assert_eq!(proposed.events, [Outcome::Accepted], "lot {number}");
                     index = proposed.index;
                 }
                 index.to_string()
@@ -174,7 +171,6 @@ impl Process {
             .env(ADDRESSES_VARIABLE, addresses.join(","))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            .stderr(Stdio::null())
             .spawn()
             .unwrap();
         let (tell, says) =

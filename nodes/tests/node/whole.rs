@@ -1,7 +1,7 @@
 //! Whole nodes: real sockets between peers, real TLS, a bus in memory.
 
 use crate::support::authority::Authority;
-use crate::support::members::{config, give_birth, lot_created, timers};
+use crate::support::members::{config, give_birth, lot_created, timers, wait_for_cluster};
 use crate::support::{CLUSTER, PATIENCE, in_time};
 use events::ids::{ClusterId, NodeId};
 use events::keyring::Keyring;
@@ -115,13 +115,7 @@ impl House {
         for node in &nodes {
             let mut serving = node.core().serving();
             in_time("readiness to serve", serving.wait_for(|serving| *serving)).await.unwrap();
-            let mut applied = node.core().projector().applied();
-            in_time("the cluster's name", async {
-                while node.core().projector().read(|fold| fold.cluster().is_none()) {
-                    applied.changed().await.unwrap();
-                }
-            })
-            .await;
+            wait_for_cluster(node.core()).await;
         }
         nodes
     }

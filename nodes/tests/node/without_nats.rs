@@ -1,7 +1,7 @@
 //! Tests that only terminals are affected while NATS refuses a node, however long that lasts.
 
 use crate::support::in_time;
-use crate::support::members::lot_created;
+use crate::support::members::{lot_created, wait_for_cluster};
 use crate::support::served::TOKEN;
 use crate::whole::{House, awaits_leader};
 use nodes::config::{NatsConfig, NatsLogin, Secret};
@@ -73,6 +73,7 @@ async fn a_node_whose_nats_password_is_refused_still_votes_and_commits_and_recov
     assert_eq!(awaits_leader(&node).await, 1, "it votes");
     let mut serving = node.core().serving();
     in_time("readiness for operators", serving.wait_for(|serving| *serving)).await.unwrap();
+    wait_for_cluster(node.core()).await;
     let lot = [lot_created(1)];
     let written = node.core().proposer().propose_events(&lot);
     assert_eq!(in_time("a commit", written).await.unwrap().events, [Outcome::Accepted]);

@@ -130,13 +130,7 @@ impl Members {
     /// Waits until every member applied the event that names the cluster; nothing else counts before it.
     async fn all_named(&self) {
         for (_, core) in self.all() {
-            let mut applied = core.projector().applied();
-            in_time("the cluster's name", async {
-                while core.projector().read(|fold| fold.cluster().is_none()) {
-                    applied.changed().await.unwrap();
-                }
-            })
-            .await;
+            wait_for_cluster(core).await;
         }
     }
 
@@ -414,4 +408,15 @@ pub fn config(dir: &Path, node: NodeId, count: NodeId, raft: RaftTimers) -> Node
             filter: "info".to_owned(),
         },
     }
+}
+
+/// The first leader logs `ClusterCreated` shortly after its election. Until then, events are declined.
+pub async fn wait_for_cluster(core: &Core) {
+    let mut applied = core.projector().applied();
+    in_time("the cluster's creation", async {
+        while core.projector().read(|state| state.cluster().is_none()) {
+            applied.changed().await.unwrap();
+        }
+    })
+    .await;
 }
