@@ -126,14 +126,18 @@ impl std::fmt::Display for Preview {
 }
 
 fn clock_warning(last_entry: Timestamp, now: Timestamp) -> Option<String> {
-    let (millis, side) = match (now.millis_since(last_entry), last_entry.millis_since(now)) {
-        (age, _) if age > USUAL_AGE_MILLIS => (age, "after"),
-        (_, ahead) if ahead > GAP_MILLIS => (ahead, "before"),
+    let (millis, side, effect) = match (now.millis_since(last_entry), last_entry.millis_since(now)) {
+        (age, _) if age > USUAL_AGE_MILLIS => {
+            (age, "after", "a clock that is ahead expires licenses, and only another restore undoes that")
+        }
+        (_, ahead) if ahead > GAP_MILLIS => {
+            (ahead, "before", "log time runs slower until a clock that is behind catches up")
+        }
         _ => return None,
     };
     Some(format!(
         "this host's clock shows {now}, which is {} {side} the backup's last entry. If it is wrong, correct it before \
-         you start the node: a clock that is ahead expires licenses, and only another restore undoes that",
+         you start the node: {effect}",
         in_words(millis / 1_000)
     ))
 }
