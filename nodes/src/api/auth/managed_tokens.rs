@@ -91,7 +91,8 @@ pub(in crate::api) async fn create(
     let is_person = body.role.is_none();
     let role = requested_role(body.role, body.jobs)?;
     if body.expires <= freshness::now(&state) {
-        return Err(Refused::malformed(format!("`expires`: {} is not in the future", body.expires)));
+        let expected = freshness::expected_future(&state);
+        return Err(Refused::malformed(format!("`expires` is {}, {expected}", body.expires)));
     }
     check_grant(&state, &caller, (&name, &role), &digest)?;
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;

@@ -4,6 +4,7 @@ use super::commit::{Target, commit_list, require_ready};
 use super::creation::required;
 use crate::api::ApiState;
 use crate::api::http::extract::Write;
+use crate::api::http::freshness::expected_future;
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::licensing::codes;
 use crate::api::writes::write::author_and_reason;
@@ -99,10 +100,11 @@ pub(in crate::api) async fn place_hold(
         starts: body.starts,
         until: end(body.starts, body.until)?,
     };
+    let state = target.state.clone();
     target.change_ledger(key, &caller, (body.by, body.reason), change).await.map_err(|refused| match refused
         .is(Decline::Malformed)
     {
-        true => Refused::malformed("`until` has passed, expected a time in the future"),
+        true => Refused::malformed(format!("`until` has passed, {}", expected_future(&state))),
         false => refused,
     })
 }

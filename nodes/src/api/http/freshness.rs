@@ -83,6 +83,11 @@ pub(in crate::api) fn now(state: &ApiState) -> Timestamp {
     if is_in_touch(state) || clock.verdict().is_off() { stamp } else { stamp.max(clock.now()) }
 }
 
+/// Explains the refusal of a time that has passed. It names log time, which can be ahead of the caller's clock.
+pub(in crate::api) fn expected_future(state: &ApiState) -> String {
+    format!("expected a time in the future (log time is {})", now(state))
+}
+
 fn age_seconds(state: &ApiState) -> u64 {
     state.deps.clock_guard.now().millis_since(state.read(|projector| projector.stamp())) / 1_000
 }

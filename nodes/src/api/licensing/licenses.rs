@@ -4,6 +4,7 @@
 use super::codes;
 use crate::api::ApiState;
 use crate::api::http::extract::{Id, UnchangedSince, Write};
+use crate::api::http::freshness::expected_future;
 use crate::api::http::refusal::{ApiResult, Refused, each_row};
 use crate::api::writes::levels::all_know;
 use crate::api::writes::rows::commit_rows;
@@ -77,7 +78,8 @@ pub(in crate::api) async fn renew(
     // Leave this check to the projector, since a retry may specify a time that has passed in the meantime.
     let Json(done) = done.map_err(|refused| match refused.is(Decline::Malformed) {
         true => Refused::out_of_bounds(format!(
-            "`expires` is {expires}, expected a time in the future, or 0 for no expiry"
+            "`expires` is {expires}, {}, or 0 for no expiry",
+            expected_future(&state)
         )),
         false => refused.with_advice(Decline::DeviceLicensed, KEEP_PAID_TIME),
     })?;

@@ -4,6 +4,7 @@ use super::codes;
 use super::licenses::{commit, joined};
 use crate::api::ApiState;
 use crate::api::http::extract::{Id, Write};
+use crate::api::http::freshness::expected_future;
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::writes::write::author_and_reason;
 use axum::Json;
@@ -48,7 +49,7 @@ pub(in crate::api) async fn pause(
     let until = body.until;
     let done = commit(&state, key, license, LicensePaused { license, until, by, reason }.into()).await;
     done.map_err(|refused| match refused.is(Decline::Malformed) {
-        true => Refused::out_of_bounds(format!("`until` is {until}, expected a time in the future")),
+        true => Refused::out_of_bounds(format!("`until` is {until}, {}", expected_future(&state))),
         false => refused,
     })
 }
