@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 const NOTICE_MILLIS: u64 = 30 * DAY_MILLIS;
 /// A token with at most this lifetime is meant to expire.
 const TEMPORARY_MILLIS: u64 = 2 * DAY_MILLIS;
-/// Only the tokens that expire first are reported, to keep the status short.
+/// Only the tokens that expire first are named, to keep the status short.
 const REPORTED_MAX: usize = 10;
 
 pub(super) fn expiring(tokens: &BTreeMap<String, ManagedToken>, now: Timestamp) -> Vec<Finding> {
@@ -28,7 +28,10 @@ pub(super) fn expiring(tokens: &BTreeMap<String, ManagedToken>, now: Timestamp) 
         let verb = if now < *expires { "expires" } else { "expired" };
         TOKEN_EXPIRES.because(format!("the API token of {name} {verb} at {expires}"))
     };
-    due.into_iter().take(REPORTED_MAX).map(report).collect()
+    let summary = (due.len() > REPORTED_MAX).then(|| {
+        TOKEN_EXPIRES.because(format!("{} API tokens are due in total; see `muster token list`", due.len()))
+    });
+    due.into_iter().take(REPORTED_MAX).map(report).chain(summary).collect()
 }
 
 #[cfg(test)]
@@ -58,6 +61,8 @@ mod tests {
         assert_eq!(warnings(&[until(350), ManagedToken { name: "app".into(), ..until(365) }], 360), 2);
         assert_eq!([330, 340, 370, 400].map(|now| warns(&[until(365)], now)), [false, true, true, false]);
         assert_eq!([1, 7].map(|now| warns(&[until(8)], now)), [false, true]);
+        let many = Vec::from_iter((0..14).map(|n| ManagedToken { name: format!("shop-{n}"), ..until(365) }));
+        assert_eq!([10, 11, 14].map(|count| warnings(&many[..count], 360)), [10, 11, 11]);
         let renewed = [ManagedToken { renewed: day(345), ..until(365) }];
         assert_eq!([346, 361].map(|now| warns(&renewed, now)), [false, true]);
         assert!(!warns(&[until(1)], 1) && !warns(&[until(365), until(700)], 360));
