@@ -1,6 +1,6 @@
 # Scrapes the nodes and authorizers of one cluster. It expects these files in the same directory:
 #   ca.pem       the CA that signs the node certificates (`muster cluster init` writes it)
-#   token        an API token with any role; `viewer` is enough (`muster token create` creates one)
+#   token        an API token with the `viewer` role (`muster token create` creates one)
 #   muster.rules.yml, authorizer.rules.yml
 global:
   scrape_interval: 15s
