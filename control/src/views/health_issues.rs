@@ -235,7 +235,7 @@ fn without_answer(url: &str, error: &anyhow::Error) -> Finding {
     let (trouble, what) = if says(&["invalid peer certificate"]) {
         (
             &health_issues::API_UNTRUSTED,
-            format!("node {address} presents a certificate that does not match this context"),
+            format!("node {address} presents a certificate that this context cannot verify"),
         )
     } else if (is_refusal && refusal_of(error).is_some())
         || says(&["alert: UnknownCA", "Certificate", "DecryptError"])

@@ -47,6 +47,12 @@ fn look(config: &NodeConfig, now: Timestamp, measures: &Measures) {
     }
 }
 
+/// Describes the node's own certificates and CAs that have expired, or expire within a week.
+#[must_use]
+pub fn expiring_certificates(config: &NodeConfig, now: Timestamp) -> Option<String> {
+    in_words(&of_cluster(config, &SeenCertificates::default(), now), Nearness::WithinWeek, now)
+}
+
 fn installed(config: &NodeConfig, seen: &SeenCertificates) -> InstalledCertificates {
     let fingerprints = |file: &Path| Vec::from_iter(read(file).into_iter().map(|it| it.fingerprint));
     let is_usable = PeerTls::of_member(&config.peers, config.cluster, config.node).is_ok();

@@ -48,6 +48,7 @@ mod segment_watch;
 mod service_switch;
 mod tree_indexer;
 
+pub use certificate_watch::expiring_certificates;
 pub use check::check;
 pub use error::NodeError;
 pub use keyring::{LoadedKeyring, load_keys};

@@ -16,7 +16,7 @@ troubles! {
     API_UNTRUSTED {
         severity: Outage, seen: FromOutside,
         cause: "a node's certificate is not trusted by this context",
-        next_step: "check that the context's `ca` is this cluster's CA, and that the certificate is valid for the host in `apis`",
+        next_step: "check this host's clock, that the context's `ca` is this cluster's CA, and that the certificate has not expired and covers the host in `apis`",
     }
     /// The response is not TLS, or not from Muster's API.
     NOT_A_NODE {

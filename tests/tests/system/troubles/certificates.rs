@@ -83,7 +83,15 @@ async fn each_certificate_is_reported_a_month_and_a_week_before_expiry_until_it_
         assert!(part.is_some_and(is_right), "{certificate}: {status}");
     }
 
+    run("cluster backup --config nodes/1/node.toml --to backups");
+    let restore_names_the_ca = || {
+        let preview = run("cluster restore --dry-run --config nodes/1/node.toml --from backups");
+        preview["notes"].to_string().contains("/ca.pem")
+    };
+    assert!(restore_names_the_ca());
+
     run("cluster certify --dir . --authorities --out .");
+    assert!(!restore_names_the_ca());
     run("cluster certify --dir . --node 1 --host 127.0.0.1 --out nodes/1");
     run("cluster certify --dir . --nats home --out nats/home");
     server.signal(libc::SIGHUP);

@@ -13,8 +13,8 @@ use events::ids::{Generation, NodeId};
 use events::keyring::Keyring;
 use nodes::config::{MemberConfig, NodeConfig};
 use nodes::node::{
-    MissingKeys, RunningLeader, check_before_restore, configured_membership, members_of, missing_keys,
-    recorded_members, rehearsal, roster_of, running_leader,
+    MissingKeys, RunningLeader, check_before_restore, configured_membership, expiring_certificates,
+    members_of, missing_keys, recorded_members, rehearsal, roster_of, running_leader,
 };
 use nodes::peers::Roster;
 use nodes_client::exit::{REFUSED, coded, usage};
@@ -140,6 +140,12 @@ pub(super) async fn run(global: &Global, arguments: RestoreArguments) -> Result<
     })?;
     let others = catalog.histories().filter(|it| it.history().generation != backup.history().generation);
     notes.extend(others.map(|other| format!("not used: {}", other.describe())));
+    notes.extend(expiring_certificates(&config, now()).map(|which| {
+        format!(
+            "the node needs valid certificates, but {which}. If this host's clock is correct, renew them with \
+             `muster cluster certify`"
+        )
+    }));
     let restore = Restore {
         global,
         arguments: &arguments,

@@ -127,12 +127,16 @@ impl std::fmt::Display for Preview {
 
 fn clock_warning(last_entry: Timestamp, now: Timestamp) -> Option<String> {
     let (millis, side, effect) = match (now.millis_since(last_entry), last_entry.millis_since(now)) {
-        (age, _) if age > USUAL_AGE_MILLIS => {
-            (age, "after", "a clock that is ahead expires licenses, and only another restore undoes that")
-        }
-        (_, ahead) if ahead > GAP_MILLIS => {
-            (ahead, "before", "log time runs slower until a clock that is behind catches up")
-        }
+        (age, _) if age > USUAL_AGE_MILLIS => (
+            age,
+            "after",
+            "a clock that is ahead expires licenses and API tokens, and only another restore undoes that",
+        ),
+        (_, ahead) if ahead > GAP_MILLIS => (
+            ahead,
+            "before",
+            "a clock that is behind slows log time, and hides the recovery point from the cluster",
+        ),
         _ => return None,
     };
     Some(format!(
