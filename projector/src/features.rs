@@ -90,3 +90,16 @@ pub const RETENTION: u16 = 13;
 pub const API_TOKENS: u16 = 13;
 /// Two approvers of an automated step are the same if their names differ only in case.
 pub const APPROVER_NAMES: u16 = 13;
+
+// Level 14
+
+/// Policies can confine a device's access tokens to the networks from which it has proved its key.
+pub const CONFINEMENT: u16 = 14;
+/// A license token is superseded only by a terminal that has proved more, and a confirmed owner stays confirmed.
+pub const LASTING_OWNERS: u16 = 14;
+/// Each rule has its own circuit breaker, and one decision settles all of a rule's flags, cases and held steps.
+pub const RULE_BREAKERS: u16 = 14;
+/// Terminals that leak NATS connections are reported.
+pub const CONNECTION_LEAKS: u16 = 14;
+/// Rules on usage reports keep a bucket for every device.
+pub const LARGE_BOTNETS: u16 = 14;

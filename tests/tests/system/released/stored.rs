@@ -20,8 +20,8 @@ use tempfile::TempDir;
 /// The ports in the stored files: of NATS, which does not run, of peers, of the API and of webhooks.
 const PORTS: [u16; 4] = [4222, 7400, 7500, 7600];
 /// Only the role `authorizer` may call these routes.
-const AUTHORIZER_ROUTES: [&str; 3] =
-    ["/v1/authorizer/devices", "/v1/authorizer/keys", "/v1/authorizer/usage"];
+const AUTHORIZER_ROUTES: [&str; 4] =
+    ["/v1/authorizer/devices", "/v1/authorizer/keys", "/v1/authorizer/status", "/v1/authorizer/usage"];
 const CONFIG: &str = "cluster/nodes/1/node.toml";
 
 /// The wall clock stands still, so that no license, case or ban of the release ends.
