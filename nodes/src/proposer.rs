@@ -39,7 +39,7 @@ use openraft::impls::ProgressResponder;
 use projector::outcome::Outcomes;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
 use tracing::{Instrument, Span};
 
@@ -65,7 +65,13 @@ pub struct ProposerDeps {
 
 /// A handle for proposing; clones share it.
 #[derive(Clone)]
-pub struct Proposer(Arc<Inner>);
+pub struct Proposer(Arc<Inner>, Option<mpsc::UnboundedSender<SimulatedProposal>>);
+
+/// A batch for the log of a simulation, and the channel for its outcomes.
+pub struct SimulatedProposal {
+    pub batch: Vec<u8>,
+    pub reply: oneshot::Sender<Result<Outcomes, ProposeError>>,
+}
 
 struct Inner {
     deps: ProposerDeps,
@@ -87,7 +93,13 @@ impl Proposer {
             })
         };
         let (in_turn, lanes) = (lane(0), (1..=LANES).map(lane).collect());
-        Proposer(Arc::new(Inner { deps, in_turn, lanes, free_lanes: Semaphore::new(LANES) }))
+        Proposer(Arc::new(Inner { deps, in_turn, lanes, free_lanes: Semaphore::new(LANES) }), None)
+    }
+
+    /// A handle that sends its batches to a simulation instead of Raft, so that the real API can write in virtual time.
+    #[must_use]
+    pub fn for_simulation(&self, log: mpsc::UnboundedSender<SimulatedProposal>) -> Self {
+        Proposer(self.0.clone(), Some(log))
     }
 
     #[must_use]
@@ -157,6 +169,11 @@ impl Proposer {
     /// Commits a batch (the bytes of `Batch::encode`), wherever the leader is. Returns the outcomes from the first time
     /// that the batch was applied.
     pub async fn propose(&self, batch: Vec<u8>) -> Result<Outcomes, ProposeError> {
+        if let Some(log) = &self.1 {
+            let (reply, outcomes) = oneshot::channel();
+            let _ended = log.send(SimulatedProposal { batch, reply });
+            return outcomes.await.unwrap_or(Err(ProposeError::NotLeader));
+        }
         let batch = Bytes::from(batch);
         let deadline = Instant::now() + self.0.deps.within;
         let mut perhaps_proposed = None;

@@ -18,7 +18,9 @@ use events::time::Timestamp;
 use events::vocabulary::Event;
 use events::vocabulary::shared::Legitimacy;
 use nodes::bus::{Message, Outgoing};
+use nodes::proposer::ProposeError;
 use nodes::shared_projector::SharedProjector;
+use projector::Outcomes;
 use std::sync::Arc;
 
 /// Terminals are activated over one heartbeat interval, so that their heartbeats are spread evenly.
@@ -117,7 +119,7 @@ impl DrivenFleet {
     }
 
     #[must_use]
-    pub fn keyring(&self) -> &Keyring {
+    pub fn keyring(&self) -> &Arc<Keyring> {
         &self.base.keyring
     }
 
@@ -127,7 +129,12 @@ impl DrivenFleet {
         self.cluster.logged_bytes
     }
 
-    /// Commits events as the API does.
+    /// Appends an encoded batch, as the leader does.
+    pub fn append(&mut self, batch: &[u8]) -> Result<Outcomes, ProposeError> {
+        self.cluster.append(batch)
+    }
+
+    /// Commits events, without the checks of the API.
     pub fn commit(&mut self, events: &[Event]) {
         self.cluster.commit(events);
     }
@@ -178,6 +185,13 @@ impl DrivenFleet {
     pub fn discard_writes(&mut self, terminal: usize) {
         self.cut_power(terminal);
         self.members[terminal].terminal.lose_writes();
+    }
+
+    /// A factory reset, which erases the flash. The terminal is then switched off.
+    pub fn reset(&mut self, terminal: usize) {
+        let Member { terminal: one, due, identity, .. } = &mut self.members[terminal];
+        *one = Terminal::new(one.device, one.check.clone(), one.home.clone(), &StoredTerminal::new(FIRMWARE));
+        (*due, *identity) = (None, None);
     }
 
     /// Installs a security chip in the terminal; `None` simulates a failed chip. The agent detects the chip at its next

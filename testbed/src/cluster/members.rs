@@ -47,7 +47,7 @@ struct DevNode {
 
 impl DevCluster {
     /// Writes the cluster's files and starts nothing.
-    pub(super) fn lay_out(
+    pub(crate) fn lay_out(
         plan: &LocalPlan<'_>,
         nats_url: String,
         nats_user: &User,

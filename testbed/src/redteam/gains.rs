@@ -66,6 +66,7 @@ const fn brings(signal: SignalKind) -> &'static str {
         SignalKind::Malformed => "nothing, since they are rejected without being processed",
         SignalKind::DowngradeRefused => "no session, since retired suites are never accepted",
         SignalKind::RateExceeded => "nothing, since they are refused before they reach the log",
+        SignalKind::ConnectionLeaked => "nothing, since the nodes close these connections",
         SignalKind::Disobeyed => "heartbeats without a license token",
         SignalKind::Tampered => "terminals that only accept software updates",
         SignalKind::Moved => "use of one license in two places, but not at once",

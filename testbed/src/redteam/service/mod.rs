@@ -1,8 +1,9 @@
-//! Attacks on a service behind an authorizer, among 1,000 legitimate players. Everything runs in one thread, in virtual time
-//! and without sockets, with default settings and the shipped rules.
+//! Attacks on a service behind an authorizer, among 1,000 legitimate players. Everything runs in virtual time,
+//! with default settings and the shipped rules.
 //!
 //! ```text
 //!   world.rs        real agents, ingress and projector (`simulation::DrivenFleet`), and the authorizer's decision core
+//!   api.rs          a node's API on loopback, which receives the usage reports
 //!   player.rs       opens and renews sessions, and sends requests
 //!   people.rs       an operator who releases held steps, and an owner who types the activation code
 //!   legitimate.rs   the legitimate players
@@ -10,6 +11,7 @@
 //!   report.rs       the results
 //! ```
 
+mod api;
 mod below;
 mod flood;
 mod forgery;
@@ -79,12 +81,18 @@ const fn attack(
 const SHARED: &[FlagKind] = &[FlagKind::ImpossibleTravel];
 
 /// All cases.
-pub static CASES: [ServiceCase; 13] = [
+pub static CASES: [ServiceCase; 14] = [
     attack(
         "service-flood",
         &[FlagKind::Flood],
         "50 genuine terminals send 200 requests a second each",
         |layout| Box::new(flood::Flood::new(layout)),
+    ),
+    attack(
+        "service-flood-30",
+        &[FlagKind::Flood],
+        "30 genuine terminals send 40 requests a second each, until all are flagged",
+        |layout| Box::new(flood::ShortFlood::new(layout)),
     ),
     attack("service-copies-5", SHARED, "offline copies of one identity serve 5 players", |layout| {
         Box::new(Sharing::new(layout, Method::Copies, 5))
@@ -182,8 +190,9 @@ pub fn run(cases: &[&ServiceCase], mut progress: impl FnMut(u32)) -> Result<Serv
         legitimate: legitimate.outcomes(&world),
         false_positives: false_positives.map(|flag| format!("{} on {}", flag.rule, flag.subject)).collect(),
         log,
-        failures: Vec::new(),
+        failures: Vec::from_iter(world.refusal),
     };
+    world.api.stop()?;
     Ok(report.judged())
 }
 

@@ -89,9 +89,9 @@ impl AttackOutcome {
 }
 
 impl ServiceReport {
-    /// Fills in `failures` and `ok`.
+    /// Adds the missed targets to `failures`, and sets `ok`.
     pub(super) fn judged(mut self) -> Self {
-        let mut failures = Vec::new();
+        let mut failures = std::mem::take(&mut self.failures);
         for AttackOutcome { name, failures: own, owner_requests_lost: lost, .. } in &self.attacks {
             failures.extend(own.iter().map(|failure| format!("{name}: {failure}")));
             failures.extend((*lost > 0).then(|| format!("{name}: owners lost {lost} requests")));

@@ -17,7 +17,7 @@ pub(super) enum Method {
     Copies,
     /// The terminal signs the nonces of the other players, also after the code was typed.
     Relay,
-    /// The terminal passes on each of its access tokens, also after the code was typed.
+    /// The terminal passes on each of its access tokens. Once it is confined, its owner moves to another network.
     Token,
 }
 
@@ -33,6 +33,9 @@ pub(super) struct Sharing {
     served_after_code: u64,
     /// The owner's refused requests before the code was typed.
     refused_until_code: u64,
+    /// When the device was confined, and the owner's refused requests until then.
+    confined: Option<(u32, u64)>,
+    second_home: IpAddr,
     last_second: u32,
 }
 
@@ -49,6 +52,8 @@ impl Sharing {
             operator: Operator::default(),
             served_after_code: 0,
             refused_until_code: 0,
+            confined: None,
+            second_home: layout.ipv4(),
             last_second: 0,
         }
     }
@@ -76,6 +81,12 @@ impl Script for Sharing {
         self.last_second = world.second;
         if world.second == START {
             self.recruit(world);
+        }
+        if self.confined.is_none() && world.is_confined(self.terminal) {
+            self.confined = Some((world.second, self.own_player.tally.refused()));
+        }
+        if self.method == Method::Token && self.confined.is_some_and(|(at, _)| world.second == at + MINUTE) {
+            self.own_player.address = self.second_home;
         }
         // In the worst case, offline copies take both sessions before the owner starts to play.
         if self.method != Method::Copies || world.second >= START + 10 {
@@ -117,6 +128,20 @@ impl Script for Sharing {
         outcome.detection(world.flagged_at("service-shared-identity", &self.suspects(world)), 5 * MINUTE);
         outcome.requests(Tally::of(&self.pirates), self.is_stopped());
         outcome.require(self.served_after_code == 0, "old credentials worked after the code was entered");
+        let Some((confined, refused_before)) = self.confined else {
+            return outcome.require(false, "the device was not confined");
+        };
+        if self.method == Method::Token {
+            let is_asked = self.owner.typed.is_some() || world.fleet.asks_for_code(self.terminal);
+            outcome.require(!is_asked && !world.is_restricted(self.terminal), "confinement was not enough");
+            // Until then, the other players use up the device's request limit.
+            outcome.owner_requests_lost = self.own_player.tally.refused() - refused_before;
+            outcome.note = format!(
+                "confined after {} s; the owner lost {refused_before} requests before that",
+                confined - START
+            );
+            return;
+        }
         let Some(typed) = self.owner.typed else {
             return outcome.require(false, "the owner was not asked for the code");
         };

@@ -1,15 +1,15 @@
-//! The simulated fleet and one authorizer with default settings. They exchange the feed and usage reports through the
-//! functions behind the node's routes.
+//! The simulated fleet and one authorizer with default settings. Usage reports pass through a node's API, and the feed
+//! comes from the function behind its route.
 
+use super::api::NodeApi;
 use anyhow::{Context as _, Result};
 use authorizer::Config;
 use authorizer::decision::{Authorizer, KeySet};
 use events::batch::{Batch, BatchId, stamped};
 use events::ids::{AddressDigest, AppName, DeviceId};
-use events::limits::USAGE_ENTRIES_MAX;
 use events::time::Timestamp;
-use events::vocabulary::authorizer::{AddressSeen, UsageEntry};
-use events::vocabulary::{Event, ServiceAddressesSeen, UsageReported};
+use events::vocabulary::Event;
+use events::vocabulary::authorizer::UsageEntry;
 use nodes::api::{FeedCursor, feed_page, usage_entries};
 use nodes_api::{DeviceLimit, LimitViolation, UsageReport, authorizer_keys};
 use projector::Flag;
@@ -21,6 +21,8 @@ use std::ops::Range;
 pub(super) const MINUTE: u32 = 60;
 /// The region without outages.
 pub(super) const MAIN_REGION: &str = "eu";
+/// An authorizer takes neighboring networks for one address pool.
+const NETWORK_DISTANCE: u16 = 16;
 
 /// The terminals and addresses that a world needs. Addresses are only values: nothing is sent to them.
 #[derive(Default)]
@@ -33,14 +35,14 @@ pub(super) struct Layout {
 impl Layout {
     /// An address in an IPv4 network of its own.
     pub fn ipv4(&mut self) -> IpAddr {
-        self.networks += 1;
+        self.networks += NETWORK_DISTANCE;
         let [high, low] = self.networks.to_be_bytes();
         Ipv4Addr::new(10, high, low, 1).into()
     }
 
     /// An address in an IPv6 network of its own.
     pub fn ipv6(&mut self) -> IpAddr {
-        self.networks += 1;
+        self.networks += NETWORK_DISTANCE;
         Ipv6Addr::new(0x2001, 0xdb8, self.networks, 0, 0, 0, 0, 1).into()
     }
 
@@ -84,8 +86,11 @@ pub(super) struct World {
     pub second: u32,
     /// The usage reports in the log, each with its second.
     pub reports: Vec<(u32, Vec<UsageEntry>)>,
-    /// The service addresses that were logged with each of `reports`.
-    addresses: Vec<Vec<AddressSeen>>,
+    /// Why the API refused a report, for the first one that it refused.
+    pub refusal: Option<String>,
+    pub api: NodeApi,
+    /// All events that were logged with each of `reports`.
+    report_events: Vec<Vec<Event>>,
     began: Timestamp,
     bytes_at_start: u64,
     cursor: Option<FeedCursor>,
@@ -102,7 +107,9 @@ impl World {
             chance: Chance::new(1),
             second: 0,
             reports: Vec::new(),
-            addresses: Vec::new(),
+            refusal: None,
+            api: NodeApi::start(&fleet)?,
+            report_events: Vec::new(),
             began: fleet.now(),
             bytes_at_start: 0,
             cursor: None,
@@ -143,26 +150,22 @@ impl World {
         }
     }
 
-    /// The node's log budget is not applied, so the measured log growth is an upper bound.
     fn report(&mut self) {
         let report = self.authorizer.take_report("redteam", self.fleet.now());
-        let (entries, addresses) = usage_entries(self.fleet.projector(), self.fleet.keyring(), &report);
-        let events = self.events_of(entries.clone(), &addresses);
-        if !events.is_empty() {
-            self.reports.push((self.second, entries));
-            self.addresses.push(addresses);
-            self.fleet.commit(&events);
+        match self.api.report(&mut self.fleet, &report) {
+            Ok(events) if events.is_empty() => {}
+            Ok(events) => {
+                let entries = events.iter().flat_map(|event| match event {
+                    Event::UsageReported(usage) => usage.entries.clone(),
+                    _ => Vec::new(),
+                });
+                self.reports.push((self.second, entries.collect()));
+                self.report_events.push(events);
+            }
+            Err(error) => {
+                self.refusal.get_or_insert(format!("after {} s: {error:#}", self.second));
+            }
         }
-    }
-
-    fn events_of(&self, entries: Vec<UsageEntry>, addresses: &[AddressSeen]) -> Vec<Event> {
-        let window_seconds = self.authorizer.config().report_interval;
-        let usage =
-            (!entries.is_empty()).then(|| UsageReported { window_seconds, entries, overflow: 0 }.into());
-        let seen = addresses
-            .chunks(USAGE_ENTRIES_MAX)
-            .map(|part| ServiceAddressesSeen { entries: part.to_vec() }.into());
-        usage.into_iter().chain(seen).collect()
     }
 
     /// The bytes that were logged since the players began.
@@ -177,12 +180,23 @@ impl World {
         wanted: impl Fn(&DeviceId) -> bool,
     ) -> Result<Vec<(u32, u64)>> {
         let mut sizes = Vec::new();
-        for ((second, entries), addresses) in self.reports.iter().zip(&self.addresses) {
-            let entries = entries.iter().copied().filter(|entry| wanted(&entry.device)).collect();
-            let addresses: Vec<_> =
-                addresses.iter().copied().filter(|seen| with_addresses && wanted(&seen.device)).collect();
-            let events = self.events_of(entries, &addresses);
-            if !events.is_empty() {
+        for ((second, _), events) in self.reports.iter().zip(&self.report_events) {
+            let mut events = events.clone();
+            events.retain_mut(|event| match event {
+                Event::UsageReported(usage) => {
+                    usage.entries.retain(|entry| wanted(&entry.device));
+                    !usage.entries.is_empty()
+                }
+                Event::ServiceAddressesSeen(seen) => {
+                    seen.entries.retain(|seen| with_addresses && wanted(&seen.device));
+                    !seen.entries.is_empty()
+                }
+                _ => true,
+            });
+            if events
+                .iter()
+                .any(|event| matches!(event, Event::UsageReported(_) | Event::ServiceAddressesSeen(_)))
+            {
                 let mut batch = Batch::new(BatchId { node: 1, boot: 1, counter: 1 });
                 events.iter().try_for_each(|event| batch.push(event))?;
                 sizes.push((*second, stamped(self.began, &batch.encode()?).len() as u64));
@@ -226,6 +240,14 @@ impl World {
         let reason =
             self.fleet.projector().read(|fold| fold.device(fold.slot_of(&device)?)?.service().reason);
         reason == Some(ServiceReason::Restricted)
+    }
+
+    pub fn is_confined(&self, terminal: usize) -> bool {
+        let device = self.fleet.device(terminal);
+        self.fleet.projector().read(|projector| {
+            let view = projector.slot_of(&device).and_then(|slot| projector.device(slot));
+            view.is_some_and(|view| view.authorization().confined)
+        })
     }
 
     /// All stable flags so far, including cleared ones.
