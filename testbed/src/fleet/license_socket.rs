@@ -7,14 +7,14 @@ use events::license::LicenseRefusal;
 use events::license::proof::NONCE_BYTES;
 use tokio::sync::{mpsc, oneshot};
 
-pub(super) struct LicenseRequest {
+pub struct LicenseRequest {
     pub terminal: usize,
     pub app: AppName,
     pub nonce: [u8; NONCE_BYTES],
     pub reply: oneshot::Sender<Result<HandedLicense, LicenseRefusal>>,
 }
 
-pub(super) type LicenseRequests = mpsc::UnboundedReceiver<LicenseRequest>;
+pub type LicenseRequests = mpsc::UnboundedReceiver<LicenseRequest>;
 
 /// The socket of one terminal in a running fleet.
 #[derive(Clone)]
@@ -24,6 +24,13 @@ pub struct SimulatedSocket {
 }
 
 impl SimulatedSocket {
+    /// A socket whose requests the caller answers, for a terminal outside a fleet.
+    #[must_use]
+    pub fn channel() -> (Self, LicenseRequests) {
+        let (fleet, requests) = mpsc::unbounded_channel();
+        (SimulatedSocket { terminal: 0, fleet }, requests)
+    }
+
     /// The terminal's current license token, with a proof over `nonce`.
     pub async fn license(&self, app: AppName, nonce: [u8; NONCE_BYTES]) -> Result<HandedLicense> {
         let (reply, answer) = oneshot::channel();

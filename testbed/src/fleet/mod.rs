@@ -21,7 +21,7 @@ mod terminal;
 mod wire;
 
 pub use counters::Counters;
-pub use license_socket::SimulatedSocket;
+pub use license_socket::{LicenseRequest, LicenseRequests, SimulatedSocket};
 pub use report::{Acknowledgement, FleetReport, TerminalReport};
 pub use terminal::TerminalSpec;
 pub use wire::{FleetConnection, FleetError};
@@ -31,7 +31,6 @@ use edge_agent::platform::clock::Clock;
 use events::identity::lot::LotFirmware;
 use events::keyring::ClusterPublic;
 use futures::future::BoxFuture;
-use license_socket::{LicenseRequest, LicenseRequests};
 use schedule::Schedule;
 use std::collections::VecDeque;
 use std::future::Future;

@@ -24,6 +24,8 @@
 //!   restart.rs     restart time of a node with a large fleet, and queries.rs on it: `muster-bench restart`
 //!   logins/        all terminals of a region log in through the auth callout at once: `muster-bench logins`
 //!   authorizer/    `muster authorizer` versus an endpoint that always returns 200: `muster-bench authorizer`
+//!   botnet/        paying terminals during an attack by zombies: `muster-bench botnet`
+//!   nats_client.rs the terminals' NATS client in logins/ and botnet/
 //!   replay/        log replay versus a JetStream consumer: `muster-bench replay`
 //! ```
 //!
@@ -37,6 +39,7 @@ pub mod alone;
 pub mod authorizer;
 pub mod back_test;
 mod baseline;
+pub mod botnet;
 mod changes;
 mod connected;
 pub mod detection;
@@ -53,6 +56,7 @@ mod load;
 mod log_bytes;
 pub mod logins;
 mod machine;
+mod nats_client;
 mod open_files;
 mod open_loop;
 mod pipeline;

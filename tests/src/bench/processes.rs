@@ -97,6 +97,9 @@ fn name_of(pid: u32) -> String {
     let program = arguments.first().and_then(|path| path.rsplit('/').next()).unwrap_or("?");
     let folder = arguments.last().and_then(|path| path.rsplit('/').nth(1)).unwrap_or("");
     match program {
+        "muster" if arguments.get(1) == Some(&"authorizer") => "authorizer".to_owned(),
+        "nginx" | "ffmpeg" | "muster-agent" => program.to_owned(),
+        "?" => "exited processes".to_owned(),
         "muster" => format!("node {folder}"),
         "nats-server" => format!("nats-server {folder}"),
         _ if arguments.contains(&"--judge") => "judging consumer".to_owned(),

@@ -8,9 +8,10 @@ use events::spread::LOGINS_PER_SECOND;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use testbed::programs::find_nats_server;
+use testbed::programs::{Programs, find_nats_server};
 use tests::bench::age::{self, AgePlan, ExpiryPlan};
 use tests::bench::authorizer::{self, AuthorizerPlan};
+use tests::bench::botnet::{self, BotnetPlan};
 use tests::bench::logins::{self, LoginsPlan};
 use tests::bench::replay::{ReplayPlan, fold};
 use tests::bench::restart::{self, RestartPlan};
@@ -124,6 +125,9 @@ enum Command {
     /// revocation, a flood, memory and restart with 1,000,000 devices, the local proxy and the stream relay; takes about
     /// seven minutes
     Authorizer(Authorizer),
+    /// Measure what paying terminals notice of zombies that flood the service, reconnect in a loop and leak connections;
+    /// runs in its own network namespace, needs root, nginx, nftables and iproute2, and takes about eight minutes
+    Botnet(Botnet),
     /// Measure `license import`, and the memory of licenses with twelve payments each
     Licenses {
         /// The sizes of the imports; memory is measured for the last one
@@ -161,6 +165,25 @@ struct Authorizer {
     /// The muster-agent program; `./ops/bench` builds it as it ships [default: the one beside muster]
     #[arg(long, value_name = "PROGRAM", env = "MUSTER_BENCH_AGENT")]
     agent: Option<PathBuf>,
+}
+
+#[derive(Args)]
+struct Botnet {
+    /// Paying terminals with an address of their own [default: 1000]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=3_000))]
+    paying: Option<u16>,
+    /// Paying terminals behind the carrier's address [default: 300]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=3_000))]
+    carrier: Option<u16>,
+    /// Number of zombies [default: 200]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1_000))]
+    zombies: Option<u16>,
+    /// Requests to the service, per second and zombie [default: 28]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=200))]
+    request_rate: Option<u32>,
+    /// Connections to nats-server without a login, per second and zombie [default: 3]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=50))]
+    connection_rate: Option<u32>,
 }
 
 #[derive(Args)]
@@ -280,6 +303,12 @@ async fn main() -> Result<()> {
             }
             show(json, &authorizer::run(&plan, &say).await?, |report| report.text())
         }
+        Some(Command::Botnet(flags)) => {
+            let report =
+                botnet::run(&botnet_plan_of(Programs::of(muster, nats_server)?, smoke, flags), &say)?;
+            show(json, &report, |report| report.text())?;
+            if smoke { report.check_smoke() } else { Ok(()) }
+        }
         Some(Command::Licenses { rows, nodes }) => {
             let (rows, nodes) = if smoke { (&[50][..], 1) } else { (&rows[..], *nodes) };
             show(json, &licenses::run(&plan_of(&arguments)?, rows, nodes, &say).await?, |report| {
@@ -320,6 +349,16 @@ fn authorizer_plan_of(cluster: Plan, flags: &Authorizer) -> AuthorizerPlan {
     plan.large_fleet = flags.devices.unwrap_or(plan.large_fleet);
     plan.streams = flags.streams.map_or(plan.streams, usize::from);
     plan.agent = flags.agent.clone().unwrap_or(plan.agent);
+    plan
+}
+
+fn botnet_plan_of(programs: Programs, smoke: bool, flags: &Botnet) -> BotnetPlan {
+    let mut plan = if smoke { BotnetPlan::smoke(programs) } else { BotnetPlan::full(programs) };
+    plan.paying = flags.paying.map_or(plan.paying, usize::from);
+    plan.carrier = flags.carrier.map_or(plan.carrier, usize::from);
+    plan.zombies = flags.zombies.map_or(plan.zombies, usize::from);
+    plan.rates.requests_per_second = flags.request_rate.unwrap_or(plan.rates.requests_per_second);
+    plan.rates.connections_per_second = flags.connection_rate.unwrap_or(plan.rates.connections_per_second);
     plan
 }
 

@@ -81,12 +81,8 @@ impl Agent {
 }
 
 fn config_text(plan: &AgentPlan<'_>) -> Result<String> {
-    let text = |path: PathBuf| Value::String(path.display().to_string());
-    let given = plan.cluster.join("nats").join(plan.region.name);
-    let mut config: Table = read_text(&given.join("terminals.toml"))?.parse()?;
-    let nats =
-        config.get_mut("nats").and_then(Value::as_table_mut).context("terminals.toml has no [nats]")?;
-    nats.insert("ca_file".to_owned(), text(given.join("ca.pem")));
+    let mut config = production_config(plan.cluster, plan.region.name, plan.terminal, plan.firmware)?;
+    let nats = nats_table(&mut config)?;
     if let Some(login) = &plan.login {
         nats.extend(login.clone());
         // The older release has only one server, and a static user belongs to one server.
@@ -95,20 +91,35 @@ fn config_text(plan: &AgentPlan<'_>) -> Result<String> {
         nats.insert("url".to_owned(), own);
         config.insert("source".to_owned(), login["user"].clone());
     }
-    let files = plan.terminal.components().into_iter();
+    Ok(toml::to_string(&config)?)
+}
+
+fn nats_table(config: &mut Table) -> Result<&mut Table> {
+    config.get_mut("nats").and_then(Value::as_table_mut).context("terminals.toml has no [nats]")
+}
+
+/// An agent's settings: the region's `terminals.toml`, and the terminal's files.
+pub(crate) fn production_config(
+    cluster: &Path,
+    region: &str,
+    terminal: &BurnedTerminal,
+    firmware: &Path,
+) -> Result<Table> {
+    let text = |path: PathBuf| Value::String(path.display().to_string());
+    let given = cluster.join("nats").join(region);
+    let mut config: Table = read_text(&given.join("terminals.toml"))?.parse()?;
+    nats_table(&mut config)?.insert("ca_file".to_owned(), text(given.join("ca.pem")));
+    let files = terminal.components().into_iter();
     let components: Table = files.map(|(kind, file)| (kind.to_string(), text(file))).collect();
     config.extend([
         ("firmware".to_owned(), Value::Integer(1)),
         ("state_dir".to_owned(), Value::String("state".to_owned())),
-        ("cluster_file".to_owned(), text(plan.cluster.join("cluster.public.json"))),
-        ("lot_firmware_file".to_owned(), text(plan.firmware.to_owned())),
-        (
-            "otp".to_owned(),
-            Value::Table([("record".to_owned(), text(plan.terminal.otp()))].into_iter().collect()),
-        ),
+        ("cluster_file".to_owned(), text(cluster.join("cluster.public.json"))),
+        ("lot_firmware_file".to_owned(), text(firmware.to_owned())),
+        ("otp".to_owned(), Value::Table([("record".to_owned(), text(terminal.otp()))].into_iter().collect())),
         ("components".to_owned(), Value::Table(components)),
     ]);
-    Ok(toml::to_string(&config)?)
+    Ok(config)
 }
 
 /// Records the agent's events with their times, until the receiver is gone.

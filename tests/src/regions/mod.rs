@@ -14,5 +14,7 @@ mod terminals;
 mod wan;
 mod world;
 
+pub(crate) use agents::production_config;
 pub use scene::{RegionFigures, SceneReport, play};
+pub(crate) use world::succeed;
 pub use world::{Plan, World};

@@ -98,6 +98,7 @@ fn synthetic(number: u32) -> Licensee {
 /// Returns its size in bytes.
 fn write_cache(dir: &Path, issuer: &Issuer, fleet: &[Licensee]) -> Result<u64> {
     let row = |licensee: &Licensee| DeviceAuthorization {
+        confined: false,
         hardware_key: None,
         device: licensee.device,
         refusal: None,

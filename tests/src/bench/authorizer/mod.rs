@@ -15,9 +15,9 @@
 
 mod credentials;
 mod flood;
-mod http;
+pub(super) mod http;
 mod large_fleet;
-mod nginx;
+pub(super) mod nginx;
 pub mod playback;
 mod report;
 mod resources;

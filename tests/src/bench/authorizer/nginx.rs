@@ -38,7 +38,7 @@ impl NginxProgram {
 
     /// Starts an nginx that asks the auth endpoint at `endpoint` about every request.
     pub async fn start(&self, dir: &Path, endpoint: SocketAddr) -> Result<Nginx> {
-        self.start_with(dir, super::cores(), |address| protected_site(address, endpoint)).await
+        self.start_with(dir, super::cores(), |address| protected_site(address, endpoint, "")).await
     }
 
     /// Starts `count` processes. `site` returns the contents of the `http` block for a listen address.
@@ -73,7 +73,7 @@ impl Nginx {
 }
 
 /// There is no TLS, no access log and no origin, since each of them would hide the cost of the check.
-fn protected_site(address: SocketAddr, endpoint: SocketAddr) -> Result<String> {
+pub fn protected_site(address: SocketAddr, endpoint: SocketAddr, more_locations: &str) -> Result<String> {
     ensure!(HTTP_SNIPPET.contains(SNIPPET_UPSTREAM), "muster-http.conf does not name {SNIPPET_UPSTREAM}");
     let http_snippet = HTTP_SNIPPET.replace(SNIPPET_UPSTREAM, &endpoint.to_string());
     Ok(format!(
@@ -83,6 +83,7 @@ listen {address} reuseport;
 set_real_ip_from 127.0.0.1; real_ip_header X-Forwarded-For;
 {SERVER_SNIPPET}
 location / {{ empty_gif; }}
+{more_locations}
 }}"
     ))
 }

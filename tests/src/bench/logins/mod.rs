@@ -135,11 +135,11 @@ pub async fn run_in(dir: &Path, plan: &LoginsPlan, say: &dyn Fn(&str)) -> Result
 }
 
 /// Raises the limit of open files as far as this process may. The server inherits that.
-fn allow_files(logins: u64) -> Result<()> {
+pub(super) fn allow_files(logins: u64) -> Result<()> {
     let maximum = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
     let most = maximum.unwrap_or(u64::MAX).saturating_sub(OTHER_FILES);
-    ensure!(logins <= most, "the limit of open files (`ulimit -Hn`) allows {most} terminals, not {logins}");
+    ensure!(logins <= most, "the limit of open files (`ulimit -Hn`) allows {most} connections, not {logins}");
     Ok(())
 }
 
