@@ -342,7 +342,8 @@ pub(in crate::api) fn limit_reach(
     caller: &Caller,
     events: &[Event],
 ) -> Result<(), Refused> {
-    if caller.may(Right::Many) {
+    // An authorizer only reports what it has observed, and has a log budget instead.
+    if caller.may(Right::Many) || caller.may(Right::Authorize) {
         return Ok(());
     }
     let names = caller.names(state);
