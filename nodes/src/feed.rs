@@ -227,7 +227,9 @@ mod tests {
     use super::*;
 
     fn told(feed: &ChangeFeed, indices: std::ops::RangeInclusive<LogIndex>) {
-        indices.for_each(|index| feed.tell(index, Timestamp::ZERO, vec![Change::AutomationResumed]));
+        indices.for_each(|index| {
+            feed.tell(index, Timestamp::ZERO, vec![Change::AutomationResumed { rule: None }])
+        });
     }
 
     /// The feed of a node that restarted from a snapshot at `snapshot` and applied entries up to 9.
@@ -264,7 +266,11 @@ mod tests {
     fn a_few_large_entries_fill_the_feed() {
         let feed = ChangeFeed::default();
         for index in 1..=5 {
-            feed.tell(index, Timestamp::ZERO, vec![Change::AutomationResumed; CHANGES_KEPT / 2]);
+            feed.tell(
+                index,
+                Timestamp::ZERO,
+                vec![Change::AutomationResumed { rule: None }; CHANGES_KEPT / 2],
+            );
         }
         let subscribed = feed.subscribe(Some(0));
         assert_eq!((subscribed.kept.len(), subscribed.gap), (2, Some(4)));

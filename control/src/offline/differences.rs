@@ -419,7 +419,7 @@ fn fact_of(change: &Change) -> Option<(DeviceId, &'static str)> {
         | Change::Update { .. }
         | Change::UpdateStalled { .. }
         | Change::AutomationStopped { .. }
-        | Change::AutomationResumed
+        | Change::AutomationResumed { .. }
         | Change::SourceBanned { .. }
         | Change::SourceUnbanned { .. }
         | Change::PartStopped { .. }

@@ -1,13 +1,14 @@
 //! Items that need an operator's decision: cases, worst first, and flags without a case.
 
 use crate::listing::pages;
+use crate::output::{counted, joined};
 use anyhow::Result;
 use events::ids::{DeviceId, FlagId, LogIndex};
 use events::vocabulary::shared::OperationKind;
-use nodes_api::{CasePage, DeviceHistory, FlagPage};
+use nodes_api::{CasePage, DecidedFlagGroup, DeviceHistory, FlagPage};
 use nodes_client::exit::catch_refusal;
 use nodes_client::{Api, Query};
-use projector::view::{DeviceHistoryLine, FlagView};
+use projector::view::{DeviceHistoryLine, FlagGroup, FlagGroups, FlagView};
 use projector::{CaseStatus, CaseView};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,6 +22,63 @@ pub const COUNTED_MAX: usize = 100;
 /// The number of cases, worst first, whose evidence is read for the list.
 const WITH_HISTORY_MAX: usize = 12;
 const DECIDED_SHOWN: usize = 100;
+
+/// Filters for flags, cases and held steps. An empty text selects everything.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Selection<'a> {
+    pub kind: &'a str,
+    /// The result of [`grouped_rules`].
+    pub except_groups: &'a str,
+}
+
+impl Selection<'_> {
+    #[must_use]
+    pub fn query(self) -> Vec<(&'static str, String)> {
+        let filters = [("kind", self.kind), ("except_groups", self.except_groups)].into_iter();
+        filters.filter(|(_, value)| !value.is_empty()).map(|(name, value)| (name, value.to_owned())).collect()
+    }
+}
+
+/// The rules that are shown as one item each. Older nodes have none.
+pub async fn flag_groups(api: &Api, only_stopped: bool) -> Result<FlagGroups> {
+    let query = [("only_stopped", only_stopped.to_string())];
+    Ok(catch_refusal(api.get_where("/v1/flag-groups", &query).await)?.unwrap_or_default())
+}
+
+/// The value of the filter that omits the contents of these groups.
+#[must_use]
+pub fn grouped_rules(groups: &FlagGroups) -> String {
+    Vec::from_iter(groups.groups.iter().map(|group| group.rule.as_str())).join(",")
+}
+
+/// For example, `1,000 flags, 10 cases and 490 held steps`.
+#[must_use]
+pub fn group_contents(group: &FlagGroup) -> String {
+    let flags = counted(group.flags.values().sum::<u32>() as usize, "flag");
+    format!(
+        "{flags}, {} and {}",
+        counted(group.cases as usize, "case"),
+        counted(group.held as usize, "held step")
+    )
+}
+
+/// What a decision for a group left undecided, if anything.
+#[must_use]
+pub fn left_undecided(decided: &DecidedFlagGroup) -> Option<String> {
+    if decided.remaining > 0 {
+        return Some(format!(
+            "{} changed meanwhile; repeat the decision",
+            counted(decided.remaining as usize, "flag")
+        ));
+    }
+    let cases = &decided.group.separate_cases;
+    (!cases.is_empty()).then(|| {
+        format!(
+            "decide these cases individually, because their devices have other flags or restrictions: {}",
+            joined(cases, ", ")
+        )
+    })
+}
 
 /// Everything that needs a decision.
 #[derive(Debug, Default)]
@@ -47,9 +105,9 @@ impl<T> WithHistory<T> {
     }
 }
 
-/// Reads the open cases and flags, optionally of one kind, with the device history for the first ones.
-pub async fn waiting(api: &Api, kind: Option<&str>) -> Result<PendingDecisions> {
-    let (cases, findings) = undecided_items(api, kind).await?;
+/// Reads the open cases and flags, with the device history for the first ones.
+pub async fn waiting(api: &Api, selection: Selection<'_>) -> Result<PendingDecisions> {
+    let (cases, findings) = undecided_items(api, selection).await?;
     let (cases, findings) = tokio::join!(
         with_stories(api, cases, |case| case.subject.device()),
         with_stories(api, findings, |flag| flag.subject.device())
@@ -58,9 +116,9 @@ pub async fn waiting(api: &Api, kind: Option<&str>) -> Result<PendingDecisions> 
 }
 
 /// Reads the open cases and flags without their device histories.
-pub async fn undecided_items(api: &Api, kind: Option<&str>) -> Result<(Vec<CaseView>, Vec<FlagView>)> {
+pub async fn undecided_items(api: &Api, selection: Selection<'_>) -> Result<(Vec<CaseView>, Vec<FlagView>)> {
     let mut query = vec![("open", "true".to_owned())];
-    query.extend(kind.map(|kind| ("kind", kind.to_owned())));
+    query.extend(selection.query());
     let flags = pages::first::<FlagPage>(api, "/v1/flags", &query, PAGE, LOOK_FOR);
     let (cases, flags) = tokio::join!(cases_where(api, &query), flags);
     let mut cases = cases?;
@@ -91,7 +149,7 @@ async fn with_stories<T>(
 pub async fn decided(api: &Api, kind: Option<&str>) -> Result<Vec<CaseView>> {
     let query: Vec<_> = kind.map(|kind| ("kind", kind.to_owned())).into_iter().collect();
     let mut cases = cases_where(api, &query).await?;
-    cases.retain(|case| case.decision.is_some() || case.standing == CaseStatus::Ended);
+    cases.retain(|case| case.decision.is_some() || case.confirmed || case.standing == CaseStatus::Ended);
     cases.truncate(DECIDED_SHOWN);
     Ok(cases)
 }
@@ -104,7 +162,7 @@ pub async fn undecided(api: &Api) -> Result<usize> {
 }
 
 fn needs_decision(case: &CaseView) -> bool {
-    case.standing == CaseStatus::Asks || case.decision.is_none()
+    case.standing == CaseStatus::Asks || case.decision.is_none() && !case.confirmed
 }
 
 /// Returns no cases for a node of an earlier version, which does not support them.

@@ -13,7 +13,7 @@ use nodes_api::{AuthorizerView, Role, Status};
 use nodes_client::Api;
 use nodes_client::exit::{UNREACHABLE, refused};
 use projector::PartView;
-use projector::view::{BreakerView, ChartBar, Charts};
+use projector::view::{BreakerView, ChartBar, Charts, RuleBreakerView};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -43,6 +43,8 @@ pub struct Overview {
     pub breaker: BreakerView,
     /// Lots and regions for which the circuit breaker stopped automation.
     pub stopped_parts: Vec<PartView>,
+    /// Rules that are stopped in the whole fleet.
+    pub stopped_rules: Vec<RuleBreakerView>,
     pub nodes: Vec<NodeState>,
     pub authorizers: Vec<AuthorizerView>,
     pub charts: Charts,
@@ -129,6 +131,7 @@ fn now_of(
         undecided,
         breaker: newest.breaker,
         stopped_parts: newest.stopped_parts.clone(),
+        stopped_rules: newest.stopped_rules.clone(),
         nodes: nodes(newest, &survey.answered()),
         authorizers: authorizers::most_complete(&survey.answered()),
         charts,

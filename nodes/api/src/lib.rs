@@ -85,6 +85,7 @@ use events::time::Timestamp;
 use events::vocabulary::shared::{Factor, OperationKind};
 use projector::view::{
     BreakerView, Counts, DeviceHistoryLine, DeviceSummary, Explanation, FlagView, LicenseView, OperationView,
+    RuleBreakerView,
 };
 use projector::{CaseView, DirectiveView, EscalationView, PartView, StateDigest};
 use serde::{Deserialize, Serialize};
@@ -156,6 +157,9 @@ pub struct Status {
     /// Lots and regions for which the circuit breaker stopped automation.
     #[serde(default)]
     pub stopped_parts: Vec<PartView>,
+    /// Rules that their circuit breaker has stopped in the whole fleet.
+    #[serde(default)]
+    pub stopped_rules: Vec<RuleBreakerView>,
     /// Number of steps that the circuit breaker is holding; see `GET /v1/operations/held`.
     #[serde(default)]
     pub held_steps: u32,

@@ -134,6 +134,8 @@ page_query! {
         source: SourceId,
         /// Flags that this scenario raised.
         scenario: String,
+        /// Omits what is in the flag groups of these rules, which are separated by commas.
+        except_groups: String,
         /// Flags that were raised, confirmed or closed at this log index or later.
         since_index: LogIndex,
         /// Flags that were raised, confirmed or closed at this time or later, in milliseconds since 1970 or RFC 3339.

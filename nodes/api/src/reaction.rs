@@ -7,7 +7,7 @@ use events::ids::{DeviceId, FlagId, LogIndex};
 use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::{FlagKind, Legitimacy};
 use projector::policy::Policy;
-use projector::view::BreakerView;
+use projector::view::{BreakerView, FlagGroup, RuleBreakerView};
 use projector::{AdoptionPreview, CaseView, EscalationView, HeldStep, PartView, PoliciesView};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -23,6 +23,9 @@ pub struct Policies {
     pub held: u32,
     /// Lots and regions in which automation restricted devices within the circuit breaker's window.
     pub parts: Vec<PartView>,
+    /// The fleet-wide breaker of each rule that restricted devices within a week.
+    #[serde(default)]
+    pub rules: Vec<RuleBreakerView>,
 }
 
 /// The source text of a set of policies.
@@ -66,6 +69,8 @@ page_query! {
         asks: bool,
         kind: FlagKind,
         device: DeviceId,
+        /// Omits what is in the flag groups of these rules, which are separated by commas.
+        except_groups: String,
     }
 }
 
@@ -125,6 +130,8 @@ page_query! {
         kind: FlagKind,
         /// Only steps for flags that this scenario raised.
         scenario: String,
+        /// Omits what is in the flag groups of these rules, which are separated by commas.
+        except_groups: String,
     }
 }
 
@@ -195,4 +202,38 @@ pub struct StepDecision {
     pub by: String,
     #[schema(min_length = 1, max_length = 200)]
     pub reason: String,
+}
+
+/// Selects flag groups. By default, these are the rules that a circuit breaker has stopped or that have many flags.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct FlagGroupQuery {
+    /// The group of this rule, whatever its size.
+    pub rule: Option<String>,
+    /// Only rules that a circuit breaker has stopped.
+    pub only_stopped: Option<bool>,
+}
+
+/// One decision for the flags, cases and held steps of a rule.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DecideFlagGroup {
+    pub rule: String,
+    /// The log index at which the group was read. Flags that were raised later are not decided.
+    pub through: LogIndex,
+    pub decision: Decision,
+    #[schema(min_length = 1, max_length = 200)]
+    pub by: String,
+    #[schema(min_length = 1, max_length = 200)]
+    pub reason: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DecidedFlagGroup {
+    pub index: LogIndex,
+    /// The group before this request. It is empty if everything was decided already.
+    pub group: FlagGroup,
+    /// The number of its flags that still await a decision, because they changed meanwhile. Repeat the request for them.
+    pub remaining: u32,
 }

@@ -241,7 +241,7 @@ mod tests {
             kinds: vec![FlagKind::Replay],
             counts: BTreeMap::from([(FlagKind::Clone, 1)]),
             subjects: vec![FlagSubject::Reseller("north".to_owned())],
-            changes: vec![Change::AutomationResumed],
+            changes: vec![Change::AutomationResumed { rule: None }],
         };
         assert_eq!(read.known, Some(known));
         assert_eq!(

@@ -7,7 +7,7 @@ use super::authorizer::{feed, keys, presence, usage};
 use super::billing::{creation, details, devices, ledger, plans};
 use super::detection::{flags, report, scenarios};
 use super::devices::{device_history, factory, hardware_keys, import, naming, reads, removal, search, theft};
-use super::enforcement::{bans, breaker, cases, commands, held_steps, policies};
+use super::enforcement::{bans, breaker, cases, commands, flag_groups, held_steps, policies};
 use super::http::limits::{Bounds, bound};
 use super::http::refusal::Refused;
 use super::http::{clock_times, connections, freshness, own_writes, unread_body};
@@ -109,6 +109,7 @@ fn plain_groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
                 scenarios::check,
                 reads::operations,
                 held_steps::list,
+                flag_groups::list,
                 reads::sources,
                 policies::list,
                 policies::check,
@@ -187,7 +188,14 @@ fn plain_groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
         (
             Right::Detect,
             Bounds::Small,
-            group![flags::clear_flag, flags::confirm, flags::withdraw, scenarios::adopt, scenarios::allow],
+            group![
+                flags::clear_flag,
+                flags::confirm,
+                flags::withdraw,
+                flag_groups::decide,
+                scenarios::adopt,
+                scenarios::allow
+            ],
         ),
         (
             Right::Operate,
@@ -292,7 +300,13 @@ fn table(state: &ApiState) -> OpenApiRouter<ApiState> {
             Bounds::Proofs | Bounds::Stories => allowed,
             Bounds::Watching => allowed.layer(from_fn_with_state(state.clone(), access::end_when_revoked)),
         };
-        allowed.layer(from_fn_with_state((state.clone(), bounds), bound))
+        let bounded = allowed.layer(from_fn_with_state((state.clone(), bounds), bound));
+        match bounds {
+            Bounds::UsageReports => {
+                bounded.route_layer(from_fn_with_state(state.clone(), usage::watch_refusals))
+            }
+            _ => bounded,
+        }
     };
     groups()
         .map(guarded)

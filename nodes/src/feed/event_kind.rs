@@ -126,7 +126,7 @@ impl EventKind {
             Change::UpdateStalled { .. } => EventKind::UpdateStalled,
             Change::Notified { .. } => EventKind::DeviceNotified,
             Change::AutomationStopped { .. } | Change::PartStopped { .. } => EventKind::AutomationStopped,
-            Change::AutomationResumed | Change::PartResumed { .. } => EventKind::AutomationResumed,
+            Change::AutomationResumed { .. } | Change::PartResumed { .. } => EventKind::AutomationResumed,
             Change::CaseOpened { .. } => EventKind::CaseOpened,
             Change::CaseDecided { .. } => EventKind::CaseDecided,
             Change::CaseEnded { .. } => EventKind::CaseEnded,

@@ -122,8 +122,12 @@ fn subject(change: &Change) -> Option<String> {
         Change::LicenseMoved(done) => done.license.to_string(),
         Change::Update { rollout, .. } | Change::UpdateStalled { rollout, .. } => rollout.to_string(),
         Change::SourceBanned { source, .. } | Change::SourceUnbanned { source, .. } => source.to_string(),
-        Change::PartStopped { part, .. } | Change::PartResumed { part } => part.to_string(),
-        Change::AutomationStopped { .. } | Change::AutomationResumed | Change::PoliciesAdopted { .. } => {
+        Change::PartStopped { part, .. } | Change::PartResumed { part, .. } => part.to_string(),
+        Change::AutomationStopped { rule: Some(rule), .. }
+        | Change::AutomationResumed { rule: Some(rule) } => format!("rule {rule}"),
+        Change::AutomationStopped { .. }
+        | Change::AutomationResumed { .. }
+        | Change::PoliciesAdopted { .. } => {
             return None;
         }
     })

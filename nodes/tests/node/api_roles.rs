@@ -82,6 +82,7 @@ fn needed(method: &str, path: &str) -> Option<Right> {
             "post",
             "/v1/flags/{id}/clear"
             | "/v1/flags/{id}/confirm"
+            | "/v1/flag-groups/decide"
             | "/v1/flags/{id}/confirm/withdraw"
             | "/v1/scenarios"
             | "/v1/allowances",
@@ -149,6 +150,7 @@ fn needed(method: &str, path: &str) -> Option<Right> {
             "/v1/devices"
             | "/v1/devices/{id}/story/whole"
             | "/v1/flags"
+            | "/v1/flag-groups"
             | "/v1/flags/{id}"
             | "/v1/report"
             | "/v1/operations"
@@ -260,5 +262,5 @@ async fn every_write_documents_an_idempotency_key_or_is_idempotent() {
         assert_eq!(listed, usize::from(!REPEATED_AS_IT_IS.contains(&path.as_str())), "{path}");
         keyed += listed;
     }
-    assert_eq!(keyed, 90, "count a new write here if it commits with its key; else it belongs in both lists");
+    assert_eq!(keyed, 91, "count a new write here if it commits with its key; else it belongs in both lists");
 }

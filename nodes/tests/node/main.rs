@@ -12,6 +12,7 @@ mod api_cases;
 mod api_document;
 mod api_evidence;
 mod api_factory;
+mod api_flag_groups;
 mod api_freshness;
 mod api_health;
 mod api_integrators;

@@ -9,12 +9,13 @@ use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::response::Redirect;
 use control::exit_code::code_of;
-use control::views::cases::undecided_items;
+use control::views::cases::{Selection, group_contents, left_undecided, undecided_items};
 use control::views::scenarios::{adopted_at, in_force};
 use events::ids::{CodeBatchId, DeviceId, FlagId, LicenseId, LogIndex, RolloutId, SourceId};
+use events::vocabulary::policy::Decision;
 use nodes_api::{
-    DeviceLabel, Done, DropHeld, HeldStepsAnswer, LabelUnits, OrderAnswer, RefusedStep, ReleaseHeld,
-    UpdateDone,
+    DecideFlagGroup, DecidedFlagGroup, DeviceLabel, Done, DropHeld, HeldStepsAnswer, LabelUnits, OrderAnswer,
+    RefusedStep, ReleaseHeld, UpdateDone,
 };
 use nodes_client::exit::REFUSED;
 use projector::view::RolloutView;
@@ -44,6 +45,7 @@ pub(super) async fn act(State(console): Shared, Path(what): Path<String>, body: 
         "sale-void" => sale_actions::void_order(&console, &form).await,
         "selection" => sale_actions::change_selection(&console, &form).await,
         "decide" => decide(&console, &form).await.map(Notice::from),
+        "flag-group" => decide_group(&console, &form).await,
         "held" => held(&console, &form).await.map(Notice::from),
         "update" => update(&console, &form).await.map(Notice::from),
         "scenarios" => match scenarios(&console, &form).await {
@@ -84,7 +86,7 @@ fn back(what: &str, form: &Form, is_done: bool) -> String {
     }
     match (what, form.get("form").parse::<FlagId>()) {
         (_, Ok(flag)) if !is_done => format!("/flag/{flag}"),
-        ("decide" | "held", _) => "/cases".to_owned(),
+        ("decide" | "held" | "flag-group", _) => "/cases".to_owned(),
         ("update", _) => match form.get("rollout").parse::<RolloutId>() {
             Ok(rollout) => format!("/rollouts/{rollout}"),
             Err(_) => "/rollouts".to_owned(),
@@ -166,12 +168,30 @@ async fn decide(console: &Console, form: &Form) -> Result<String> {
     Ok(format!("{} decided.", cases.len() + flags.len()))
 }
 
+async fn decide_group(console: &Console, form: &Form) -> Result<Notice> {
+    let (decision, verb) = match form.get("decision") {
+        "reversed" => (Decision::Reversed, "Closed"),
+        "upheld" => (Decision::Upheld, "Confirmed"),
+        _ => bail!("choose one of the buttons"),
+    };
+    let request = DecideFlagGroup {
+        rule: form.get("rule").to_owned(),
+        through: form.get("through").parse().context("the form has no log index")?,
+        decision,
+        by: console.by.clone(),
+        reason: form.get("reason").to_owned(),
+    };
+    let decided: DecidedFlagGroup = console.api.post("/v1/flag-groups/decide", &request).await?;
+    let warnings = left_undecided(&decided).into_iter().collect();
+    Ok(Notice { warnings, ..format!("{verb} {}.", group_contents(&decided.group)).into() })
+}
+
 /// All cases or flags that were in a list when the page was rendered. Fails if there are more than the page counted.
 async fn every(console: &Console, form: &Form) -> Result<(Vec<String>, Vec<FlagId>)> {
     let newest: LogIndex = form.get("newest").parse().context("the form has no log index")?;
     let counted: usize = form.get("count").parse().context("the form has no item count")?;
-    let kind = Some(form.get("kind")).filter(|kind| !kind.is_empty());
-    let (mut cases, mut findings) = undecided_items(&console.api, kind).await?;
+    let selection = Selection { kind: form.get("kind"), except_groups: form.get("except_groups") };
+    let (mut cases, mut findings) = undecided_items(&console.api, selection).await?;
     let list = form.get("every");
     ensure!(["asking", "taken", "findings"].contains(&list), "unknown list");
     let list_of = |case: &CaseView| if case.standing == CaseStatus::Asks { "asking" } else { "taken" };

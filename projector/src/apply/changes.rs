@@ -102,9 +102,16 @@ pub enum Change {
         limit: u32,
         #[serde(default)]
         period: BreakerPeriod,
+        /// The only rule that this applies to; absent if it applies to all rules.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        rule: Option<String>,
     },
     /// Automation resumed.
-    AutomationResumed,
+    AutomationResumed {
+        /// The only rule that this applies to; absent if it applies to all rules.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        rule: Option<String>,
+    },
     /// A NATS user was banned; zero means no end time.
     SourceBanned {
         source: SourceId,
@@ -121,9 +128,15 @@ pub enum Change {
         limit: u32,
         #[serde(default)]
         period: BreakerPeriod,
+        /// The only rule that this applies to; absent if it applies to all rules.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        rule: Option<String>,
     },
     PartResumed {
         part: FleetPart,
+        /// The only rule that this applies to; absent if it applies to all rules.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        rule: Option<String>,
     },
     /// Automation restricted a subject, or requested approval to do so. Zero in `until` means no end time.
     CaseOpened {

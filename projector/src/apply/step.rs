@@ -20,6 +20,7 @@ use events::ids::{BootId, DeviceId, LogIndex, Slot, SourceId};
 use events::time::Timestamp;
 use events::vocabulary::shared::Legitimacy;
 use events::vocabulary::{AbilitiesSeen, BundleVersionSeen, HardwareKeyProven};
+use std::collections::BTreeSet;
 
 /// A lease is renewed after an eighth of its time, so that several attempts may fail before it ends.
 pub(crate) const RENEWALS_PER_LEASE: u64 = 8;
@@ -50,6 +51,8 @@ pub(crate) struct Step<'a> {
     pub beside: bool,
     /// For each NATS user, whether too many terminals share it for an automated ban. Computed on first use.
     pub shared_sources: Option<Vec<bool>>,
+    /// Rules with an open circuit breaker whose flags an operator decided in this entry.
+    pub reviewed_rules: BTreeSet<String>,
 }
 
 impl<'a> Step<'a> {
@@ -75,6 +78,7 @@ impl<'a> Step<'a> {
             bundle_seen: None,
             beside: false,
             shared_sources: None,
+            reviewed_rules: BTreeSet::new(),
         };
         step.pass_time();
         step

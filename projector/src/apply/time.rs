@@ -47,7 +47,7 @@ impl Step<'_> {
         self.pass_ladders();
         self.look_for_silence();
         self.pass_rollouts();
-        reconsider |= self.pass_part_windows();
+        reconsider |= self.pass_breaker_windows();
         let limits = self.state.limits();
         if self.state.breaker.pass_time(self.now, &limits) {
             self.breaker_closed();
@@ -66,7 +66,7 @@ impl Step<'_> {
     pub(crate) fn breaker_reset(&mut self) -> Outcome {
         self.note(|| Note::BreakerReset);
         self.resume_held();
-        let resumed = self.reset_parts();
+        let resumed = self.reset_parts_and_rules();
         let closed = self.state.breaker.reset();
         if closed {
             self.breaker_closed();
@@ -90,12 +90,12 @@ impl Step<'_> {
         let PeriodCount { period, restricted, limit } =
             self.state.breaker.deciding_count(self.now, &self.state.limits());
         self.notice(Notice::BreakerOpened { restricted, limit });
-        self.changed(Change::AutomationStopped { restricted, limit, period });
+        self.changed(Change::AutomationStopped { restricted, limit, period, rule: None });
     }
 
     fn breaker_closed(&mut self) {
         self.notice(Notice::BreakerClosed);
-        self.changed(Change::AutomationResumed);
+        self.changed(Change::AutomationResumed { rule: None });
     }
 
     fn request_wanted(&mut self) {

@@ -109,6 +109,7 @@ impl Projector {
         let mut came = self.pass_until(stamp);
         let mut step = Step::begin(&mut self.state, index, stamp);
         notes.into_iter().for_each(|noted| step.take(noted));
+        step.close_reviewed_breakers();
         step.judge_signals();
         came.extend(step.end_trial());
         came
@@ -166,6 +167,13 @@ impl Step<'_> {
             Note::Cleared { kind, subject } => {
                 if let Some(at) = self.state.index.open_flags.get(&(kind, subject)).copied() {
                     self.close_finding(at, TRIAL_PERSON, TRIAL_REASON);
+                }
+            }
+            Note::ClosedAsCorrect { kind, subject } => {
+                if let Some(at) = self.state.index.open_flags.get(&(kind, subject.clone())).copied() {
+                    self.forget_escalations(&subject, Some(at));
+                    self.end_ask(at);
+                    self.clear_flag(at, TRIAL_PERSON, TRIAL_REASON);
                 }
             }
             Note::Allowed { subject, until } => {

@@ -41,6 +41,10 @@ pub(crate) struct Breaker {
     /// The period whose limit stopped automation; the hour if none did.
     #[serde(with = "Since::<11>")]
     pub period: BreakerPeriod,
+    /// The fleet's breaker opened at the limit that all rules share, which does not hold steps against proven clones.
+    /// False if it opened before rules had their own breakers.
+    #[serde(with = "Since::<14>")]
+    pub is_at_shared_limit: bool,
 }
 
 impl Breaker {
@@ -116,9 +120,14 @@ impl Breaker {
             self.restricted.back().is_none_or(|last| now.millis_since(*last) >= limits.window(self.period));
         let closes = self.open && !self.tripped && is_over;
         if closes {
-            (self.open, self.period) = (false, BreakerPeriod::Hour);
+            self.close();
         }
         closes
+    }
+
+    /// Closes the circuit breaker, and keeps its counts.
+    pub(crate) fn close(&mut self) {
+        (self.open, self.period, self.is_at_shared_limit) = (false, BreakerPeriod::Hour, false);
     }
 }
 
@@ -133,6 +142,25 @@ pub(crate) struct PartBreaker {
 
 pub(crate) type Parts = BTreeMap<FleetPart, PartBreaker>;
 
+/// The circuit breakers of one rule. Only rules with restrictions are stored.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RuleBreakers {
+    pub fleet: Breaker,
+    pub parts: Parts,
+}
+
+impl RuleBreakers {
+    pub(crate) fn any_is_open(&self) -> bool {
+        self.fleet.is_open() || self.parts.values().any(|part| part.breaker.is_open())
+    }
+
+    /// Each breaker with its part, or with `None` for the whole fleet.
+    pub(crate) fn all_mut(&mut self) -> impl Iterator<Item = (Option<&FleetPart>, &mut Breaker)> {
+        let parts = self.parts.iter_mut().map(|(part, stored)| (Some(part), &mut stored.breaker));
+        parts.chain([(None, &mut self.fleet)])
+    }
+}
+
 /// The fields of a [`PartBreaker`] in the order of feature level 10. A part's breaker cannot be tripped manually.
 #[derive(Serialize, Deserialize)]
 struct StoredPart(VecDeque<Timestamp>, u32, bool, #[serde(with = "Since::<11>")] BreakerPeriod);
@@ -145,6 +173,6 @@ impl From<PartBreaker> for StoredPart {
 
 impl From<StoredPart> for PartBreaker {
     fn from(StoredPart(restricted, devices, open, period): StoredPart) -> Self {
-        PartBreaker { breaker: Breaker { restricted, open, tripped: false, period }, devices }
+        PartBreaker { breaker: Breaker { restricted, open, period, ..Breaker::default() }, devices }
     }
 }

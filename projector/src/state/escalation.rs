@@ -1,7 +1,7 @@
 //! The escalation state of each subject under each policy, and an index of the escalations that are due.
 
 use super::State;
-use super::breaker::Parts;
+use super::breaker::{Parts, RuleBreakers};
 use super::detection::Adoption;
 use super::level::Since;
 use crate::rules::policy;
@@ -24,7 +24,12 @@ pub(crate) struct Reactions {
     pub escalations: BTreeMap<EscalationKey, Escalation>,
     /// What simulated policies would have done, by policy and step.
     pub simulated: BTreeMap<String, BTreeMap<OperationKind, u64>>,
+    /// The breakers of lots and regions that all rules shared before feature level 14. They count nothing from then on,
+    /// but one that is open holds all steps in its part until it closes.
     pub parts: Parts,
+    /// By [`Flag::breaker_name`](super::flag::Flag::breaker_name).
+    #[serde(with = "Since::<14>")]
+    pub rules: BTreeMap<String, RuleBreakers>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

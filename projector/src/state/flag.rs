@@ -105,6 +105,15 @@ impl Flag {
         self.found.as_ref().map_or(self.kind.as_str(), |found| &found.scenario)
     }
 
+    /// The name of its rule's circuit breaker. A scenario cannot share that of proven clones by taking their name.
+    #[must_use]
+    pub fn breaker_name(&self) -> &str {
+        match self.rule() {
+            "clone" if self.found.is_some() => "scenario.clone",
+            rule => rule,
+        }
+    }
+
     /// The devices that it names: its subject, or those that took part.
     pub fn devices(&self) -> impl Iterator<Item = DeviceId> + '_ {
         let subject = match self.subject {

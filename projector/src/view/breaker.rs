@@ -1,5 +1,6 @@
 //! Read models for the circuit breaker that limits automated restrictions.
 
+use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
 use crate::state::breaker::{Breaker, Limits, PartBreaker, PeriodCount};
 use crate::vocabulary::{BreakerPeriod, FleetPart};
@@ -24,6 +25,9 @@ pub struct BreakerView {
     /// An operator stopped automation.
     #[serde(default)]
     pub tripped: bool,
+    /// The fleet's breaker is open at the limit that all rules share, so proven clones are still stopped.
+    #[serde(default)]
+    pub exempts_clones: bool,
     /// The number of devices restricted within `period`. The limit and the length refer to the same period.
     pub restricted: u32,
     pub limit: u32,
@@ -67,16 +71,49 @@ impl WorkingState {
     }
 
     pub(crate) fn part_views(&self) -> impl Iterator<Item = PartView> + '_ {
-        let all = self.reactions.parts.keys().filter_map(|part| self.part_view(part));
+        let of_rules = self.reactions.rules.iter().map(|(rule, breakers)| (Some(rule), &breakers.parts));
+        let all =
+            std::iter::once((None, &self.reactions.parts)).chain(of_rules).flat_map(move |(rule, parts)| {
+                parts.iter().map(move |(part, PartBreaker { breaker, devices })| {
+                    let BreakerView { open, restricted, limit, period, until, .. } =
+                        breaker.view(self.stamp, &self.limits_of(*devices));
+                    PartView {
+                        part: part.clone(),
+                        rule: rule.cloned(),
+                        open,
+                        restricted,
+                        limit,
+                        period,
+                        until,
+                    }
+                })
+            });
         all.filter(|view| view.open || view.restricted > 0)
     }
+}
 
-    pub(crate) fn part_view(&self, part: &FleetPart) -> Option<PartView> {
-        let PartBreaker { breaker, devices } = self.reactions.parts.get(part)?;
-        let BreakerView { open, restricted, limit, period, until, .. } =
-            breaker.view(self.stamp, &self.limits_of(*devices));
-        Some(PartView { part: part.clone(), open, restricted, limit, period, until })
+impl Projector {
+    /// The fleet-wide circuit breaker of each rule that restricted devices within a week.
+    #[must_use]
+    pub fn rule_breakers(&self) -> Vec<RuleBreakerView> {
+        let limits = self.state.rule_limits();
+        let rules = self.state.reactions.rules.iter();
+        rules
+            .map(|(rule, breakers)| RuleBreakerView {
+                rule: rule.clone(),
+                breaker: breakers.fleet.view(self.state.stamp, &limits),
+            })
+            .collect()
     }
+}
+
+/// The circuit breaker of one rule in the whole fleet.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct RuleBreakerView {
+    /// A scenario, or the kind of flag that a protocol check raises.
+    pub rule: String,
+    pub breaker: BreakerView,
 }
 
 impl Breaker {
@@ -90,6 +127,7 @@ impl Breaker {
         BreakerView {
             open: self.is_open(),
             tripped: self.tripped,
+            exempts_clones: self.is_at_shared_limit && !self.tripped,
             restricted,
             limit,
             window_millis: limits.window(period),
@@ -107,6 +145,9 @@ impl Breaker {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct PartView {
     pub part: FleetPart,
+    /// The only rule that this applies to; absent if it applies to all rules.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rule: Option<String>,
     pub open: bool,
     /// Devices that automation restricted within `period`, and the limit.
     pub restricted: u32,
@@ -117,4 +158,15 @@ pub struct PartView {
     /// When automation resumes; zero if it is not stopped.
     #[serde(default)]
     pub until: Timestamp,
+}
+
+impl PartView {
+    /// What the breaker applies to, such as `rule flood in region eu`.
+    #[must_use]
+    pub fn scope(&self) -> String {
+        match &self.rule {
+            Some(rule) => format!("rule {rule} in {}", self.part),
+            None => self.part.to_string(),
+        }
+    }
 }

@@ -3,14 +3,14 @@
 
 use super::breaker::{BreakerView, PartView};
 use crate::apply::decide::ban::BanGuard;
+use crate::apply::decide::breaker::OpenBreaker;
 use crate::apply::decide::may_step;
 use crate::apply::outcome::Decline;
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
-use crate::rules::policy::{EscalationStep, Finding, Policy, answering, takes};
+use crate::rules::policy::{CONFINE, EscalationStep, Finding, Policy, answering, takes};
 use crate::rules::scenario::{Scenario, Status};
 use crate::state::escalation::{Escalation, EscalationKey, Phase};
-use crate::vocabulary::FleetPart;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{FlagId, LogIndex};
 use events::time::Timestamp;
@@ -46,6 +46,17 @@ pub struct EscalationStepView {
     /// The number of approvals that the step needs.
     pub approvals: u8,
     pub is_here: bool,
+    /// The step is `confine`, whose `kind` is `notify`.
+    #[serde(default)]
+    pub confine: bool,
+}
+
+impl EscalationStepView {
+    /// The step's name in a policy file.
+    #[must_use]
+    pub fn name(&self) -> &'static str {
+        if self.confine { CONFINE } else { self.kind.as_str() }
+    }
 }
 
 /// The policies in force.
@@ -128,6 +139,7 @@ impl WorkingState {
             kind: rung.kind,
             lasts: lasts(rung, if at == here { escalation.repeats } else { 0 }),
             approvals: rung.approvals,
+            confine: rung.confine,
             is_here: at == here && escalation.phase != Phase::Over,
         });
         Some(EscalationView {
@@ -144,7 +156,7 @@ impl WorkingState {
 
     fn now_in_words(&self, key: &EscalationKey, escalation: &Escalation, policy: &Policy) -> String {
         let Some(rung) = policy.ladder.get(usize::from(escalation.rung)) else { return String::new() };
-        let kind = rung.kind;
+        let kind = rung.name();
         let time = match escalation.repeats {
             0 => String::new(),
             repeats => format!(", occurrence {}", repeats + 1),
@@ -158,6 +170,10 @@ impl WorkingState {
                 format!("would be under `{kind}`{time}: this policy is simulated")
             }
             Phase::Running => format!("under `{kind}`{time}"),
+            Phase::Asking if self.is_referred(key, escalation) => format!(
+                "the customer has no activation code, so `{kind}` is waiting for approval; it would also stop the \
+                 owner, whom `muster device confirm-owner` keeps playing"
+            ),
             Phase::Asking => format!("`{kind}` is waiting for approval"),
             Phase::Over => format!("`{kind}` is over"),
             Phase::Wanted => match self.held_by(key, escalation, rung) {
@@ -175,7 +191,7 @@ impl WorkingState {
                 "the flag's latest evidence is from {seen}, which is too old for a new step"
             ));
         }
-        let FlagSubject::Device(device) = &key.0 else { return self.ban_held_by(&key.0, escalation) };
+        let FlagSubject::Device(device) = &key.0 else { return self.ban_held_by(key, escalation) };
         let slot = self.slot_of(device)?;
         if let Err(decline) = may_step(self, slot, rung.kind, escalation.approved) {
             return Some(match decline {
@@ -194,28 +210,25 @@ impl WorkingState {
                 "its software does not support challenges; update it, or decide manually".to_owned(),
             );
         }
-        self.stopped_in_words(&self.parts_of(slot)).filter(|_| takes(rung.kind) && !escalation.approved)
+        self.stopped_in_words(key)
+            .filter(|_| takes(rung.kind) && !escalation.approved || self.holds_confinement(key))
     }
 
-    /// Describes the limit that stops automation for a subject in these parts of the fleet.
-    pub(crate) fn stopped_in_words(&self, parts: &[FleetPart]) -> Option<String> {
-        let fleet = self.breaker_view();
-        let part = || parts.iter().filter_map(|part| self.part_view(part)).find(|part| part.open);
-        let why = match fleet {
-            BreakerView { tripped: true, .. } => {
-                "an operator tripped the circuit breaker, which stops automation".to_owned()
-            }
-            BreakerView { open: true, limit, period, until, .. } => {
-                format!(
-                    "the breaker stopped automation until {until}, at its limit of {limit} within {period}"
-                )
-            }
-            BreakerView { .. } => {
-                let PartView { part, limit, period, until, .. } = part()?;
-                format!(
-                    "the breaker stopped automation for {part} until {until}, at its limit of {limit} within {period}"
-                )
-            }
+    /// Describes the circuit breaker that holds this escalation's step.
+    fn stopped_in_words(&self, key: &EscalationKey) -> Option<String> {
+        let OpenBreaker { rule, part, breaker, limits } = self.open_breaker(key)?;
+        let BreakerView { tripped, limit, period, until, .. } = breaker.view(self.stamp, &limits);
+        let scope = match (rule, part) {
+            (Some(rule), Some(part)) => format!(" for rule {rule} in {part}"),
+            (Some(rule), None) => format!(" for rule {rule}"),
+            (None, Some(part)) => format!(" for {part}"),
+            (None, None) => String::new(),
+        };
+        let why = match tripped {
+            true => "an operator tripped the circuit breaker, which stops automation".to_owned(),
+            false => format!(
+                "the breaker stopped automation{scope} until {until}, at its limit of {limit} within {period}"
+            ),
         };
         Some(format!("{why}; run `muster operation reset-breaker` to resume automation"))
     }
@@ -235,10 +248,12 @@ impl WorkingState {
         let again = match next {
             _ if rung.grows_after(escalation.repeats) => after((rung, escalation.repeats + 1)),
             Some(next) => after(next),
-            None => format!("`{}` again", rung.kind),
+            None => format!("`{}` again", rung.name()),
         };
         let is_asked_first = policy.challenge_before(here + 1).is_some();
         let again = if is_asked_first { format!("`challenge`, then {again}") } else { again };
+        let is_confined_first = policy.confines() && (here > 0 || escalation.phase == Phase::Over);
+        let again = if is_confined_first { format!("`{CONFINE}`, then {again}") } else { again };
         let asks = escalation.asks.and_then(|at| policy.ladder.get(usize::from(at)));
         match escalation.phase {
             Phase::Asking => format!("no action, unless the step is approved by {}", escalation.until),
@@ -263,7 +278,7 @@ impl WorkingState {
             Phase::Running if escalation.until == Timestamp::ZERO => {
                 "no further step: this step does not expire".to_owned()
             }
-            Phase::Running if rung.takes() || rung.kind == OperationKind::Throttle => {
+            Phase::Running if rung.takes() || rung.confine || rung.kind == OperationKind::Throttle => {
                 format!("it ends at {}; if it happens again: {again}", escalation.until)
             }
             Phase::Running => match next {
@@ -273,10 +288,13 @@ impl WorkingState {
                 }
             },
             Phase::Wanted if self.is_outdated(key, escalation) => {
-                format!("`{}` if there is new evidence; otherwise an operator can clear the flag", rung.kind)
+                format!(
+                    "`{}` if there is new evidence; otherwise an operator can clear the flag",
+                    rung.name()
+                )
             }
             Phase::Wanted => match self.held_by(key, escalation, rung) {
-                Some(_) => format!("`{}` as soon as it is no longer blocked", rung.kind),
+                Some(_) => format!("`{}` as soon as it is no longer blocked", rung.name()),
                 None => "the terminal receives the command with its next heartbeat".to_owned(),
             },
             Phase::Over => format!(
@@ -287,13 +305,12 @@ impl WorkingState {
     }
 
     /// Describes the guard that prevents a due ban from being issued.
-    pub(crate) fn ban_held_by(&self, subject: &FlagSubject, escalation: &Escalation) -> Option<String> {
-        let FlagSubject::Source(source) = subject else { return None };
-        self.ban_guard(source).filter(|_| !escalation.approved).and_then(|guard| match guard {
+    pub(crate) fn ban_held_by(&self, key: &EscalationKey, escalation: &Escalation) -> Option<String> {
+        self.ban_guard(key).filter(|_| !escalation.approved).and_then(|guard| match guard {
             BanGuard::CoolDown(until) => Some(format!(
                 "automation is paused for this source until {until}, after an operator's decision"
             )),
-            BanGuard::Breaker | BanGuard::PartBreaker => self.stopped_in_words(&self.parts_of_source(source)),
+            BanGuard::Breaker => self.stopped_in_words(key),
         })
     }
 }

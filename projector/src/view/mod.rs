@@ -16,6 +16,7 @@ pub(crate) mod escalation;
 mod explanation;
 pub mod find;
 mod findings;
+mod flag_group;
 mod from_stored;
 pub(crate) mod full_history;
 mod harmful_rules;
@@ -54,7 +55,7 @@ pub use crate::vocabulary::{
 };
 pub use api_types::*;
 pub use audit::{AuditCopy, AuditEntry, AuditFilter, LoginView};
-pub use breaker::{BreakerCount, BreakerView};
+pub use breaker::{BreakerCount, BreakerView, RuleBreakerView};
 pub use bulk_change::{BulkChangeStep, BulkChangeView};
 pub use charts::{ChartBar, Charts, RegionBar};
 pub use codes::{CodeUse, ResellerView};
@@ -67,6 +68,7 @@ pub use explanation::{
     Explanation, HardwareKeyView, HolderView, KeyRefusalView, NextAction, NextActionKind, RefusedView,
     UnfinishedUpdate, UnusedCode, UsageView,
 };
+pub use flag_group::{FlagGroup, FlagGroups};
 pub use impact::{Impact, ImpactEffect, is_harmful_undo};
 pub use license_details::{HoldView, LicenseDetails, LicenseTerm, PaymentView, PlanView};
 pub use month_report::{Delays, FindingCounts, MonthReport, ReportRow};

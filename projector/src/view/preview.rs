@@ -2,6 +2,7 @@
 //! copy of the state.
 
 use crate::apply::decide::ban::BanGuard;
+use crate::apply::decide::breaker::StepBudget;
 use crate::apply::decide::may_enter;
 use crate::apply::projector::Projector;
 use crate::apply::step::Step;
@@ -30,7 +31,7 @@ pub struct AdoptionPreview {
     /// Those of them that have a license, or that a device with a license uses.
     #[serde(default)]
     pub licensed: u32,
-    /// How many the circuit breaker currently allows.
+    /// How many the circuit breakers of their rules and of the fleet currently allow.
     pub allowed: u32,
     /// The steps that would begin, by policy.
     #[serde(default)]
@@ -139,24 +140,25 @@ impl TrialCopy {
         let (index, now) = (self.state.applied, self.state.stamp);
         adopt(&mut Step::begin(&mut self.state, index, now));
         let state = &self.state;
-        let mut preview = AdoptionPreview {
-            findings: state.answered_findings(),
-            allowed: state.breaker.left(state.stamp, &state.limits()),
-            ..AdoptionPreview::default()
-        };
+        let mut preview =
+            AdoptionPreview { findings: state.answered_findings(), ..AdoptionPreview::default() };
         let (mut begins, mut loses) = (BTreeMap::<_, BTreeSet<&FlagSubject>>::new(), BTreeSet::new());
+        let mut budget = StepBudget::now(state);
         let is_new = |(key, escalation): &(&EscalationKey, &Escalation)| {
             unchanged.get(*key) != Some(*escalation) && !before.contains(&course(key, escalation, state))
         };
         for (key, escalation) in state.reactions.escalations.iter().filter(is_new) {
             for (kind, how) in state.beginning(key, escalation) {
                 begins.entry((&key.1, kind, how)).or_default().insert(&key.0);
-                if how == StepStart::Taken && takes(kind) {
-                    loses.insert(&key.0);
+                if how == StepStart::Taken && takes(kind) && loses.insert(&key.0) {
+                    preview.allowed += u32::from(budget.take(key));
                 }
             }
         }
         preview.devices = count(loses.len());
+        if preview.allowed == preview.devices {
+            preview.allowed += budget.left();
+        }
         preview.licensed = state.licensed_among(&loses);
         preview.steps = begins
             .into_iter()
@@ -192,7 +194,7 @@ impl WorkingState {
         let slot = self.slot_of_subject(&key.0);
         // An operator decided recently, so automation leaves the subject alone.
         let is_let_alone = |kind| match &key.0 {
-            FlagSubject::Source(source) => matches!(self.ban_guard(source), Some(BanGuard::CoolDown(_))),
+            FlagSubject::Source(_) => matches!(self.ban_guard(key), Some(BanGuard::CoolDown(_))),
             _ => slot.is_some_and(|slot| may_enter(self, slot, kind).is_err()),
         };
         let now = kind_at(escalation.rung).and_then(|kind| {

@@ -23,7 +23,7 @@ use projector::view::FlagSubject;
 use projector::{Outcome, Projector};
 
 /// Replays the log to collect its notes, and back-tests the rules on them.
-fn tried(world: &World, instead: TrialRules) -> BackTestReport {
+pub(crate) fn tried(world: &World, instead: TrialRules) -> BackTestReport {
     let (mut fold, mut test) = (Projector::new().keeping_signals(), BackTest::new(instead));
     let mut fleet = FleetWatch::default();
     for (index, payload) in &world.log {
@@ -50,7 +50,7 @@ fn adopt(world: &mut World, text: &str) {
 }
 
 /// Two terminals use one identity; the leader issues the resulting commands.
-fn be_cloned(world: &mut World, terminal: &mut Terminal) {
+pub(crate) fn be_cloned(world: &mut World, terminal: &mut Terminal) {
     let mut copy = terminal.clone();
     let _ = terminal.beat(world);
     copy.entropy += 1;

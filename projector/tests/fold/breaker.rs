@@ -60,9 +60,9 @@ fn a_rule_that_flags_every_new_customer_is_stopped_for_a_day_and_then_for_a_week
 
 #[test]
 fn the_fleet_circuit_breaker_reports_the_limit_reached_and_closes_after_its_period() {
-    let mut world = World::new();
+    let mut world = World::of_level(13);
     let policy = "[policy.replay]\nwhen = { flag = \"replay\" }\nladder = [{ ban_source = \"1h\" }]\n";
-    world.adopt(&projector::scenario::shipped().text(), policy);
+    world.adopt(&projector::scenario::shipped().for_level(13).text(), policy);
     world.commit(&[device(1).into()]);
     for shop in 0..31 {
         world.refuse(
@@ -81,7 +81,7 @@ fn the_fleet_circuit_breaker_reports_the_limit_reached_and_closes_after_its_peri
     world.wait(breaker.until.millis_since(world.now()) - 1_000);
     assert!(world.fold.breaker().open);
     world.wait(1_000);
-    assert!(!world.fold.breaker().open && world.changes.contains(&Change::AutomationResumed));
+    assert!(!world.fold.breaker().open && world.changes.contains(&Change::AutomationResumed { rule: None }));
 }
 
 #[test]

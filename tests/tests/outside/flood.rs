@@ -2,6 +2,10 @@
 
 use crate::browser::Browser;
 use crate::console::{console_with, picture};
+use nodes_api::Done;
+use projector::view::FlagGroups;
+use serde_json::json;
+use std::time::Duration;
 use tests::generated::AttackedCluster;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -28,4 +32,27 @@ async fn a_flood_of_cases_shows_what_they_have_in_common_and_is_decided_in_bulk(
     browser.click("#findings button");
     let done = browser.text();
     assert!(done.contains(" decided.") && !done.contains("Other open flags"), "{done}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium: ./ops/test outside"]
+async fn a_stopped_rule_is_one_row_that_one_click_settles() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = AttackedCluster::start(dir.path(), 200, 90).await.unwrap();
+    let text = "[policy.clone]\nwhen = { flag = \"clone\" }\nladder = [{ restrict = \"1h\" }]\n";
+    let policies = json!({ "text": text, "beyond_breaker": true, "by": "ada", "reason": "a test" });
+    let _: Done = cluster.api.post("/v1/policies", &policies).await.unwrap();
+    let _: Done =
+        cluster.api.post("/v1/breaker/reset", &json!({ "by": "ada", "reason": "a test" })).await.unwrap();
+    let group = async || Ok(cluster.api.get::<FlagGroups>("/v1/flag-groups").await?.groups.pop());
+    tests::wait::answer("the rule trips", Duration::from_secs(60), group).await.unwrap();
+    let mut browser = Browser::open();
+    browser.go(&console_with(cluster.api.clone()).await);
+    browser.follow("#attacks a[href='/cases#rule-clone']");
+    let rows = "document.querySelectorAll('form.group, article.case').length";
+    assert_eq!(browser.ask(rows), 1, "{}", browser.text());
+    browser.photograph(&picture("rule.png"));
+    browser.type_into("#rule-clone input[name=reason]", "copies of a test");
+    browser.click("#rule-clone button[value=reversed]");
+    assert_eq!(browser.ask(rows), 0, "{}", browser.text());
 }

@@ -142,3 +142,25 @@ async fn the_report_includes_older_flags_that_await_approval_or_were_acted_on() 
     run(&format!("case decide {case} --reverse --reason test"));
     assert_eq!(clones(since)["taken"]["restrict"]["reversed"], 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_command_settles_the_flags_cases_and_held_steps_of_a_rule() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = AttackedCluster::start(dir.path(), 60, 30).await.unwrap();
+    let context = cluster.context_file.display().to_string();
+    let run = |line: &str| {
+        let words: Vec<_> =
+            ["--context", context.as_str(), "--json"].into_iter().chain(line.split(' ')).collect();
+        muster(dir.path(), &words)
+    };
+    let count = |line| serde_json::from_str::<Vec<Value>>(&run(line).stdout).unwrap().len();
+    let counts = || ["flag list --kind clone", "case list", "operation held"].map(count);
+    let policy = "[policy.clone]\nwhen = { flag = \"clone\" }\nladder = [{ restrict = \"1h\" }]\n";
+    std::fs::write(dir.path().join("policy.toml"), policy).unwrap();
+    assert_eq!(run("policy adopt policy.toml --blind --beyond-breaker --reason test").code, 0);
+    assert_eq!(run("case decide --rule clones --reverse --reason test").code, 4);
+    assert_eq!(counts(), [30, 10, 20]);
+    for _ in 0..2 {
+        assert_eq!((run("case decide --rule clone --reverse --reason test").code, counts()), (0, [0; 3]));
+    }
+}

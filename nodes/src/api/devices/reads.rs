@@ -236,7 +236,11 @@ pub(in crate::api) async fn flags(
     };
     let page = state.read(|projector| {
         let (flags, next) = from_end(&ask, projector.flag_count(), |at| {
-            projector.flag_numbered(at).filter(|item| is_wanted(item)).cloned()
+            projector
+                .flag_numbered(at)
+                .filter(|item| is_wanted(item))
+                .filter(|flag| !projector.is_in_flag_groups(&flag.id, query.except_groups.as_deref()))
+                .cloned()
         });
         let right = flags.iter().filter_map(|flag| Some((flag.id, projector.is_right(flag)?))).collect();
         let flags = flags.iter().map(Into::into).collect();

@@ -16,7 +16,7 @@ use nodes_api::{
     CaseDetail, CasePage, CaseQuery, DecideCases, DecidedCase, DecidedCases, Done, StepDecision,
 };
 use projector::view::FlagSubject;
-use projector::{CaseStatus, CaseView, Decline, Outcome};
+use projector::{CaseStatus, CaseView, Decline, Outcome, Projector};
 
 /// The most cases that one request may decide.
 const CASES_MAX: usize = 1000;
@@ -31,17 +31,22 @@ pub(in crate::api) async fn list(
     let CaseQuery { open, asks, kind, device, .. } = query.clone();
     let name = format!("cases {open:?} {asks:?} {kind:?} {device:?}");
     let ask = PageRequest::new(&state, name, query.after.as_ref(), query.limit)?;
-    let is_wanted = |case: &CaseView| {
+    let is_wanted = |projector: &Projector, case: &CaseView| {
         open.is_none_or(|open| open == (case.standing != CaseStatus::Ended))
             && asks.is_none_or(|asks| asks == (case.standing == CaseStatus::Asks))
             && kind.is_none_or(|kind| case.kind == kind)
+            && !projector.is_in_flag_groups(&case.flag, query.except_groups.as_deref())
     };
     let (cases, next) = state.read(|projector| match device {
-        None => from_end(&ask, projector.case_count(), |at| projector.case_numbered(at).filter(&is_wanted)),
+        None => from_end(&ask, projector.case_count(), |at| {
+            projector.case_numbered(at).filter(|case| is_wanted(projector, case))
+        }),
         Some(device) => {
             let theirs = projector.cases_of(&FlagSubject::Device(device));
             let count = u32::try_from(theirs.len()).unwrap_or(u32::MAX);
-            from_end(&ask, count, |at| theirs.get(at as usize).filter(|case| is_wanted(case)).cloned())
+            from_end(&ask, count, |at| {
+                theirs.get(at as usize).filter(|case| is_wanted(projector, case)).cloned()
+            })
         }
     });
     let warning = of_empty_page(&state, (&cases, &query.after), |projector| {

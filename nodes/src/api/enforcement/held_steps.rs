@@ -34,8 +34,13 @@ pub(in crate::api) async fn list(
                 .as_ref()
                 .is_none_or(|wanted| held.scenario.as_ref().is_some_and(|own| same(own, wanted)))
     };
-    let mut held = state.read(|projector| projector.held_steps());
-    held.retain(|(_, held)| is_wanted(held));
+    let held = state.read(|projector| {
+        let mut held = projector.held_steps();
+        held.retain(|(_, held)| {
+            is_wanted(held) && !projector.is_in_flag_groups(&held.flag, query.except_groups.as_deref())
+        });
+        held
+    });
     let count = u32::try_from(held.len()).unwrap_or(u32::MAX);
     let mut rest = held.into_iter().filter(|(flag, _)| u64::from(*flag) >= ask.from);
     let steps: Vec<_> = rest.by_ref().take(ask.limit).map(|(_, held)| held).collect();

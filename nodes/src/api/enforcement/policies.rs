@@ -1,11 +1,13 @@
 //! Endpoints to list, validate and adopt policies.
 
+use super::older_policies;
 use crate::api::ApiState;
 use crate::api::http::extract::{UnchangedSince, Write};
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::writes::write::{author_and_reason, commit_unless_changed};
-use crate::api::writes::write_guard;
+use crate::api::writes::{levels, write_guard};
 use axum::Json;
+use axum::http::HeaderMap;
 use events::vocabulary::{PoliciesAdopted, WriteSubject};
 use nodes_api::{AdoptPolicies, Done, Policies, PolicyReport, PolicyText, RefusalCode};
 use projector::AdoptionPreview;
@@ -13,12 +15,18 @@ use projector::policy::{self, Policy, PolicyTargets};
 
 /// Returns the active policies and how close the circuit breaker is to its limit.
 #[utoipa::path(get, path = "/v1/policies", tag = "policies", responses((status = 200, body = Policies)))]
-pub(in crate::api) async fn list(state: ApiState) -> ApiResult<Policies> {
+pub(in crate::api) async fn list(state: ApiState, headers: HeaderMap) -> ApiResult<Policies> {
     Ok(Json(state.read(|projector| Policies {
-        adopted: projector.policies(),
+        adopted: projector.policies().map(|mut adopted| {
+            if adopted.policies.iter().any(Policy::confines) {
+                adopted.text = older_policies::for_client(&headers, &adopted.text);
+            }
+            adopted
+        }),
         breaker: projector.breaker(),
         held: projector.held_count(),
         parts: projector.breaker_parts(),
+        rules: projector.rule_breakers(),
     })))
 }
 
@@ -30,7 +38,7 @@ pub(in crate::api) async fn check(
     Write { body, .. }: Write<PolicyText>,
 ) -> ApiResult<PolicyReport> {
     let (there, copy) = state.read(|projector| (projector.selectable(), projector.trial_copy()));
-    let policies = read("text", &body.text, &there)?;
+    let policies = read("text", &older_policies::restored(body.text), &there)?;
     let preview = copy.with_policies(&policies);
     Ok(Json(PolicyReport { policies, preview }))
 }
@@ -46,7 +54,11 @@ pub(in crate::api) async fn adopt(
     Write { body, caller, key, .. }: Write<AdoptPolicies>,
 ) -> ApiResult<Done> {
     let (there, copy) = state.read(|projector| (projector.selectable(), projector.trial_copy()));
-    let policies = read("text", &body.text, &there)?;
+    let text = older_policies::restored(body.text);
+    let policies = read("text", &text, &there)?;
+    if policies.iter().any(Policy::confines) {
+        levels::require(&state, projector::features::CONFINEMENT, "the step `confine`")?;
+    }
     if policies.is_empty() {
         let why = "the file contains no policy, so automation would do nothing, even about proven clones";
         let what_to_do = "add [policy.NAME] with `when` and `ladder`; to stop automation, run `muster operation trip-breaker`";
@@ -65,7 +77,7 @@ pub(in crate::api) async fn adopt(
     }
     let (by, reason) = author_and_reason(&caller, Some(body.by), body.reason)?;
     write_guard::note_hit_by_rules(&state, devices);
-    let event = PoliciesAdopted { text: body.text, by, reason }.into();
+    let event = PoliciesAdopted { text, by, reason }.into();
     commit_unless_changed(&state, key, (WriteSubject::Policies, since), event).await
 }
 

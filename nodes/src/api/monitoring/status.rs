@@ -48,6 +48,8 @@ pub(in crate::api) fn without_troubles(state: &ApiState, counted: &FleetCounts) 
     let (mut stopped_parts, held_steps) =
         deps.projector.read(|projector| (projector.breaker_parts(), projector.held_count()));
     stopped_parts.retain(|part| part.open);
+    let mut stopped_rules = deps.projector.read(Projector::rule_breakers);
+    stopped_rules.retain(|rule| rule.breaker.open);
     let digests: Vec<DigestAt> = deps.projector.digests().into_iter().map(DigestAt::from).collect();
     let reports = deps.reports.borrow().clone();
     // The restored log may contain the record of an earlier restore.
@@ -76,6 +78,7 @@ pub(in crate::api) fn without_troubles(state: &ApiState, counted: &FleetCounts) 
         automation: automation(&deps.automation.now()),
         breaker,
         stopped_parts,
+        stopped_rules,
         held_steps,
         clock: clock(deps.clock_guard.verdict()),
         harmful_rules: deps.projector.read(Projector::harmful_rules),

@@ -15,7 +15,7 @@ use events::time::Timestamp;
 use events::vocabulary::{Event, LargeChangeConfirmed, LargeChangeRejected, LargeChangeUndone};
 use nodes_api::roles::Right;
 use nodes_api::{BulkChangeDecision, BulkChangeDone, BulkChangePage, BulkChangeQuery};
-use projector::view::{BulkChangeStatus, BulkChangeView, ImpactEffect};
+use projector::view::{BulkChangeStatus, BulkChangeView, ImpactEffect, is_harmful_undo};
 use projector::{Decline, Outcome};
 
 /// An applied change is listed as current for this long.
@@ -144,7 +144,8 @@ pub(in crate::api) async fn undo(
             event.actor = actor.clone();
         }
     }
-    check_all_parts(&state, &caller, &left.concat())?;
+    let harmful: Vec<_> = left.iter().flatten().filter(|event| is_harmful_undo(event)).cloned().collect();
+    check_all_parts(&state, &caller, &harmful)?;
     let (mut all, mut waiting) = (Vec::new(), None);
     loop {
         let part = left.split_off(left.len().saturating_sub(UNDONE_AT_ONCE));

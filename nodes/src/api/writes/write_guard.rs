@@ -85,8 +85,17 @@ pub(in crate::api) fn list(state: &ApiState) -> Option<&str> {
     state
         .write_request()?
         .list
-        .as_deref()
+        .get()
+        .map(String::as_str)
         .filter(|_| state.read(|projector| projector.has_level(features::BULK_LISTS)))
+}
+
+/// Makes the entries of this request one list, so that they await approval together. The client's list id takes
+/// precedence.
+pub(in crate::api) fn treat_as_list(state: &ApiState, id: String) {
+    if let Some(request) = state.write_request() {
+        request.list.get_or_init(|| id);
+    }
 }
 
 pub(in crate::api) fn stop_if_dry_run(state: &ApiState, impact: &Impact) -> Result<(), Refused> {
@@ -163,7 +172,11 @@ pub(in crate::api) fn check_all_parts(
     caller: &Caller,
     events: &[Event],
 ) -> Result<(), Refused> {
-    let impact = state.read(|projector| projector.harmed_by(events));
+    let write = events.first().map(|first| guarded(state, caller, events.len(), String::new(), first));
+    let impact = state.read(|projector| match &write {
+        Some(write) => projector.impact_of(write, None, events),
+        None => projector.harmed_by(&[]),
+    });
     let needs_second_person = alone_max(state, caller).is_some_and(|max| impact.count > max);
     let impact = Impact { needs_second_person, ..impact };
     stop_if_dry_run(state, &impact)?;

@@ -14,7 +14,7 @@ use nodes_api::{CONFIRMED_HEADER, DRY_RUN, LIST_HEADER, RefusalCode, UNCHANGED_S
 use parking_lot::Mutex;
 use projector::view::Impact;
 use serde_json::{Map, Value};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// POST routes that ignore `Idempotency-Key` and have no dry run, because they write nothing or are harmless to repeat.
 pub(in crate::api) const WITHOUT_KEY: [&str; 11] = [
@@ -38,7 +38,7 @@ const LIST_ID_BYTES_MAX: usize = 64;
 pub(in crate::api) struct WriteRequest {
     pub(in crate::api) is_dry_run: bool,
     pub(in crate::api) confirmed: Option<u32>,
-    pub(in crate::api) list: Option<String>,
+    pub(in crate::api) list: OnceLock<String>,
     pub(in crate::api) has_condition: bool,
     pub(in crate::api) noted: Mutex<Noted>,
 }
@@ -76,7 +76,7 @@ pub(in crate::api) async fn read(
         id.map(ToOwned::to_owned)
             .ok_or_else(|| Refused::malformed("header `Muster-List`: expected 1 to 64 ASCII characters"))
     });
-    let list = list.transpose()?;
+    let list = list.transpose()?.map_or_else(OnceLock::new, OnceLock::from);
     let (mut request, in_body) = take_from_body(request).await?;
     let is_dry_run = in_query || in_body;
     if is_dry_run && WITHOUT_KEY.contains(&request.uri().path()) {

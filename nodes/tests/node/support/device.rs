@@ -181,3 +181,22 @@ fn certified(station: StationId, quota: u32) -> Event {
     }
     .into()
 }
+
+/// The events that sell and activate devices from [`burned`].
+pub fn activations(devices: &[DeviceId]) -> Vec<Event> {
+    let model = Device::new();
+    let (Event::CodesIssued(issued), Event::DeviceActivated(activated)) = (model.issued(), model.activated())
+    else {
+        unreachable!()
+    };
+    let code = |device: &DeviceId| CodeDigest::from_bytes(*device.as_bytes());
+    let issued = CodesIssued {
+        batch: CodeBatchId::from_bytes([2; 8]),
+        codes: devices.iter().map(code).collect(),
+        ..issued
+    };
+    let activate = |device: &DeviceId| {
+        DeviceActivated { device: *device, code: Some(code(device)), ..activated.clone() }.into()
+    };
+    std::iter::once(issued.into()).chain(devices.iter().map(activate)).collect()
+}

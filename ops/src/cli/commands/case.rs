@@ -10,15 +10,18 @@ use clap::{Args, Subcommand};
 use control::listing::{Listing, pages};
 use control::offline::Moment;
 use control::output::{Column, agrees, counted, joined, or_dash};
+use control::views::cases::{group_contents, left_undecided};
 use events::case_number::CaseNumber;
 use events::ids::{DeviceId, LotId};
 use events::time::Timestamp;
 use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
-use nodes_api::{CaseDetail, CasePage, DecideCases, DecidedCases, DevicePage, Policies};
+use nodes_api::{
+    CaseDetail, CasePage, DecideCases, DecideFlagGroup, DecidedCases, DecidedFlagGroup, DevicePage, Policies,
+};
 use nodes_client::Api;
-use nodes_client::exit::usage;
-use projector::view::FlagSubject;
+use nodes_client::exit::{FAILED, REFUSED, answered, coded, usage};
+use projector::view::{FlagGroup, FlagGroups, FlagSubject};
 use projector::{CaseStatus, CaseView};
 use std::collections::BTreeSet;
 
@@ -44,6 +47,9 @@ pub(crate) enum CaseCommand {
     ///
     /// With filters instead of case numbers, the command selects every undecided case in which a step was taken.
     /// `muster case list` accepts the same filters.
+    ///
+    /// `--rule` settles a rule's flags and held steps together with its cases, and the flags that other rules raised for
+    /// the same behavior. `--reverse` then also drops the held steps, and `--uphold` runs them.
     #[command(
         after_help = "EXAMPLE\n  muster case decide --reverse --kind clone --since 2h --reason 'faulty rule, ticket 4711'"
     )]
@@ -87,7 +93,7 @@ pub(crate) struct FilterArguments {
 
 #[derive(Args)]
 pub(crate) struct DecideArguments {
-    /// Case numbers. Alternatively, use --kind, --policy, --lot, --since or --all
+    /// Case numbers. Alternatively, use --rule, --kind, --policy, --lot, --since or --all
     #[arg(value_name = "CASE", conflicts_with_all = ["kind", "policy", "lot", "since", "all"])]
     cases: Vec<CaseNumber>,
     #[command(flatten)]
@@ -95,6 +101,9 @@ pub(crate) struct DecideArguments {
     /// Select every undecided case in which a step was taken
     #[arg(long, conflicts_with_all = ["kind", "policy", "lot", "since"])]
     all: bool,
+    /// Decide all flags, cases and held steps of this rule
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["cases", "kind", "policy", "lot", "since", "all"])]
+    rule: Option<String>,
     /// The response was wrong: reinstate the devices
     #[arg(long, required_unless_present = "uphold", conflicts_with = "uphold")]
     reverse: bool,
@@ -115,7 +124,10 @@ pub(crate) async fn run(global: &Global, command: CaseCommand) -> Result<()> {
             let detail = global.api()?.get(&format!("/v1/cases/{case}")).await?;
             global.show(&detail, |detail| human_detail(detail, control::times::now()))
         }
-        CaseCommand::Decide(arguments) => decide(global, arguments).await,
+        CaseCommand::Decide(mut arguments) => match arguments.rule.take() {
+            Some(rule) => decide_rule(global, rule, arguments).await,
+            None => decide(global, arguments).await,
+        },
     }
 }
 
@@ -189,7 +201,8 @@ async fn decide(global: &Global, arguments: DecideArguments) -> Result<()> {
     let DecideArguments { mut cases, filter, all, reverse, signature: Signature { reason, by }, yes, .. } =
         arguments;
     if cases.is_empty() && !all && filter.are_none() {
-        let why = "no cases selected; specify case numbers, or --kind, --policy, --lot, --since or --all";
+        let why =
+            "no cases selected; specify case numbers, or --kind, --policy, --lot, --since, --rule or --all";
         return Err(usage(why));
     }
     let decision = if reverse { Decision::Reversed } else { Decision::Upheld };
@@ -216,6 +229,32 @@ async fn decide(global: &Global, arguments: DecideArguments) -> Result<()> {
     global.print(&decided, |decided| human_decided(decided, decision, by_condition))?;
     let refused = decided.cases.iter().filter(|case| case.done.is_none()).count();
     fail_if_refused(refused, cases.len(), "case")
+}
+
+async fn decide_rule(global: &Global, rule: String, arguments: DecideArguments) -> Result<()> {
+    let DecideArguments { reverse, signature: Signature { reason, by }, yes, .. } = arguments;
+    let api = global.api()?;
+    let FlagGroups { through, groups, .. } =
+        api.get_where("/v1/flag-groups", &[("rule", rule.clone())]).await?;
+    let contents =
+        |group: &FlagGroup| format!("{} of {}", group_contents(group), joined(group.flags.keys(), ", "));
+    if let Some(group) = groups.first().filter(|group| !yes && !group.flags.is_empty()) {
+        let question = match reverse {
+            true => format!("Reverse {}, and restore service?", contents(group)),
+            false => format!("Uphold {}, and run the held steps?", contents(group)),
+        };
+        if !agrees(&question)? {
+            return Err(coded(FAILED, "nothing was changed"));
+        }
+    }
+    let decision = if reverse { Decision::Reversed } else { Decision::Upheld };
+    let request = DecideFlagGroup { rule, through, decision, by, reason };
+    let decided: DecidedFlagGroup = api.post("/v1/flag-groups/decide", &request).await?;
+    global.print(&decided, |DecidedFlagGroup { index, group, .. }| match group.flags.is_empty() {
+        true => format!("no flags of {} are left to decide together", group.rule),
+        false => format!("{decision} {}, at log index {index}", contents(group)),
+    })?;
+    left_undecided(&decided).map_or(Ok(()), |why| Err(answered(REFUSED, why)))
 }
 
 /// One line per case that was given by number. For cases selected by filters, only rejected ones get a line.
@@ -249,7 +288,10 @@ const COLUMNS: &[Column<CaseView>] = &[
     ("label", |case| or_dash(case.label.as_ref())),
     ("subject", |case| case.subject.to_string()),
     ("opened", |case| case.opened_at.to_string()),
-    ("decision", |case| or_dash(case.decision.as_ref().map(|decided| decided.decision))),
+    ("decision", |case| match &case.decision {
+        None if case.confirmed => "confirmed".to_owned(),
+        decision => or_dash(decision.as_ref().map(|decided| decided.decision)),
+    }),
 ];
 
 /// The step that was taken or that awaits approval.

@@ -23,10 +23,10 @@ pub(crate) enum OperationCommand {
     List(ListArguments),
     /// Reset the circuit breaker and resume automation
     ///
-    /// The circuit breaker stops all policies when they restrict more devices in an hour, a day or a week than its
+    /// The circuit breaker stops a rule that restricts more devices in an hour, a day or a week than its
     /// limits allow. `muster cluster status` shows its state. Before you reset it, review the flags to determine
     /// whether the cause is an attack, a bad lot or a faulty rule. A reset clears all counters, and the policies
-    /// continue under the same limits.
+    /// continue under the same limits. To settle a single rule, use `muster case decide --rule`.
     ResetBreaker {
         #[command(flatten)]
         consent: Consent,

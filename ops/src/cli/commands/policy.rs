@@ -20,6 +20,7 @@ use nodes_client::exit::{CHECK_FAILED, answered, coded, usage};
 use projector::PartView;
 use projector::policy::{self, Policy};
 use projector::scenario::TrialRules;
+use projector::view::RuleBreakerView;
 use std::path::{Path, PathBuf};
 
 #[derive(Subcommand)]
@@ -112,7 +113,7 @@ fn try_out(global: &Global, file: &Path, files: &Files) -> Result<()> {
 }
 
 fn human_list(policies: &Policies) -> String {
-    let Policies { adopted, breaker, held, parts } = policies;
+    let Policies { adopted, breaker, held, parts, rules } = policies;
     let mut text = match adopted {
         None => {
             "no policies have been adopted: a proven clone is restricted until an operator reinstates it.\n\
@@ -138,7 +139,12 @@ fn human_list(policies: &Policies) -> String {
         (false, false) => "closed (not tripped)".to_owned(),
     };
     text.push_str(&format!("circuit breaker {state}: {}\n", breaker.counts()));
-    for PartView { part, open, restricted, limit, period, .. } in parts {
+    for RuleBreakerView { rule, breaker } in rules {
+        let state = if breaker.open { ", STOPPED" } else { "" };
+        text.push_str(&format!("  rule {rule}: {}{state}\n", breaker.counts()));
+    }
+    for view @ PartView { open, restricted, limit, period, .. } in parts {
+        let part = view.scope();
         let state = if *open { ", STOPPED" } else { "" };
         text.push_str(&format!("  {part}: {restricted} of {limit} within {period}{state}\n"));
     }

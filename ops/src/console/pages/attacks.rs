@@ -4,10 +4,12 @@
 use super::bulk::in_words;
 use super::cases::subject;
 use super::finding::{attack, standing_on};
+use super::flag_groups::overview_row;
 use super::labels::Labels;
 use super::parts::{since, words};
 use control::listing::pages::{self, Page as ListPage};
 use control::output::{counted, thousands};
+use control::views::cases::{Selection, grouped_rules};
 use control::views::series::DAY_MILLIS;
 use control::views::shared_properties::{SharedProperty, in_common};
 use events::ids::{DeviceId, FlagId};
@@ -17,7 +19,7 @@ use futures::StreamExt as _;
 use maud::{Markup, html};
 use nodes_api::{CasePage, FlagDetail, FlagPage, HeldPage};
 use nodes_client::{Api, Query};
-use projector::view::{FlagSubject, FlagView};
+use projector::view::{FlagGroup, FlagGroups, FlagSubject, FlagView};
 use projector::{CaseStatus, CaseView, EscalationView};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -50,16 +52,24 @@ pub(super) struct Attack {
     common: Option<(usize, Vec<SharedProperty>)>,
 }
 
-/// Fetches the details of the open flags. `open` has the count for each kind, and `now` is the log time.
-pub(super) async fn read(api: &Api, open: &BTreeMap<FlagKind, u32>, now: Timestamp) -> Vec<Attack> {
+/// Fetches the details of the open flags, except those of stopped rules. `open` has the count for each kind, and `now`
+/// is the log time.
+pub(super) async fn read(
+    api: &Api,
+    open: &BTreeMap<FlagKind, u32>,
+    stopped: &FlagGroups,
+    now: Timestamp,
+) -> Vec<Attack> {
+    let open = if stopped.groups.is_empty() { open } else { &stopped.other_flags };
     if open.values().all(|count| *count == 0) {
         return Vec::new();
     }
-    let query = [("open", "true".to_owned())];
+    let ungrouped = Selection { kind: "", except_groups: &grouped_rules(stopped) }.query();
+    let query = [ungrouped.as_slice(), &[("open", "true".to_owned())]].concat();
     let (flags, cases, held) = tokio::join!(
         latest::<FlagPage>(api, "/v1/flags", &query),
         latest::<CasePage>(api, "/v1/cases", &query),
-        latest::<HeldPage>(api, "/v1/operations/held", &[])
+        latest::<HeldPage>(api, "/v1/operations/held", &ungrouped)
     );
     let attack = |(&kind, &count): (&FlagKind, &u32)| {
         let held = held.iter().filter(|step| step.kind == kind).count();
@@ -202,13 +212,16 @@ pub(super) fn serious(attacks: &[Attack], now: Timestamp) -> usize {
 }
 
 /// Renders the ongoing attacks, followed by the names of the others.
-pub(super) fn list(attacks: &[Attack], now: Timestamp) -> Markup {
+pub(super) fn list(attacks: &[Attack], stopped: &[FlagGroup], now: Timestamp) -> Markup {
     let (others, present): (Vec<_>, Vec<_>) = attacks.iter().partition(|attack| attack.is_over(now));
     html! {
-        @if !present.is_empty() {
+        @if !present.is_empty() || !stopped.is_empty() {
             section.panel.attacks #attacks {
                 h2 { "Attacks" }
-                ul { @for attack in present { li { (one(attack, now)) } } }
+                ul {
+                    @for group in stopped { li { (overview_row(group, now)) } }
+                    @for attack in present { li { (one(attack, now)) } }
+                }
             }
         }
         @if !others.is_empty() {
@@ -294,7 +307,7 @@ mod tests {
     fn an_old_attack_that_needs_no_action_is_shown_without_details() {
         let (mut old, days_later) = (clones(0, 0), Timestamp::from_millis(3 * DAY_MILLIS));
         old.taken.clear();
-        let said = |now| list(std::slice::from_ref(&old), now).into_string();
+        let said = |now| list(std::slice::from_ref(&old), &[], now).into_string();
         assert!(said(old.latest).contains("and 497 more"), "{}", said(old.latest));
         let later = said(days_later);
         assert!(later.contains("Copied devices") && !later.contains("and 497 more"), "{later}");

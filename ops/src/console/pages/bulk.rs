@@ -3,7 +3,7 @@
 
 use super::finding::attack;
 use control::output::thousands;
-use control::views::cases::{PAGE, PendingDecisions};
+use control::views::cases::{PAGE, PendingDecisions, Selection};
 use control::views::shared_properties::{SharedProperty, in_common};
 use events::vocabulary::shared::FlagKind;
 use maud::{Markup, html};
@@ -68,9 +68,15 @@ pub(super) fn count(items: usize) -> String {
 
 /// A checkbox that selects every case in `list` up to log index `newest`, so that cases opened later are not decided
 /// unseen.
-pub(super) fn every((list, is_chosen): (&str, bool), items: usize, kind: &str, newest: u64) -> Markup {
+pub(super) fn every(
+    (list, is_chosen): (&str, bool),
+    items: usize,
+    selection: Selection<'_>,
+    newest: u64,
+) -> Markup {
     html! {
-        input type="hidden" name="kind" value=(kind);
+        input type="hidden" name="kind" value=(selection.kind);
+        input type="hidden" name="except_groups" value=(selection.except_groups);
         input type="hidden" name="newest" value=(newest);
         input type="hidden" name="count" value=(items);
         label.check { input type="checkbox" name="every" value=(list) checked[is_chosen]; "All " (count(items)) ", including those not shown" }

@@ -2,6 +2,7 @@
 
 use super::bulk::{self, overview};
 use super::finding::{attack, title};
+use super::flag_groups::group_forms;
 use super::forms::{Fields, Forms};
 use super::held::{held_form, read_held};
 use super::labels::{Labels, named};
@@ -13,7 +14,9 @@ use super::{Page, page};
 use crate::console::Shared;
 use axum::extract::{Query, State};
 use control::output::joined;
-use control::views::cases::{PendingDecisions, WithHistory, decided, waiting};
+use control::views::cases::{
+    PendingDecisions, Selection, WithHistory, decided, flag_groups, grouped_rules, waiting,
+};
 use events::ids::LogIndex;
 use events::time::Timestamp;
 use events::vocabulary::policy::Decision;
@@ -21,7 +24,7 @@ use events::vocabulary::shared::FlagKind;
 use maud::{Markup, html};
 use nodes_api::HeldPage;
 use nodes_api::roles::Right;
-use projector::view::{FlagSubject, FlagView};
+use projector::view::{FlagGroups, FlagSubject, FlagView};
 use projector::{AskView, CaseStatus, CaseView};
 use serde::Deserialize;
 use std::collections::BTreeSet;
@@ -41,21 +44,31 @@ pub(in crate::console) struct Conditions {
     decided: String,
     /// Selects all cases. This is a link, because the page has no script.
     all: String,
+    /// Lists the contents of flag groups individually, as a list of one kind does.
+    ungrouped: String,
 }
 
 pub(in crate::console) async fn show(State(console): Shared, Query(conditions): Query<Conditions>) -> Page {
     let kind = Some(conditions.kind.as_str()).filter(|kind| !kind.is_empty());
     let now = control::times::now();
     let main = if conditions.decided.is_empty() {
-        let waiting = waiting(&console.api, kind).await?;
-        let held = read_held(&console.api, kind).await?;
+        let groups = match kind.is_none() && conditions.ungrouped.is_empty() {
+            true => flag_groups(&console.api, false).await?,
+            false => FlagGroups::default(),
+        };
+        let except_groups = grouped_rules(&groups);
+        let selection = Selection { kind: &conditions.kind, except_groups: &except_groups };
+        let waiting = waiting(&console.api, selection).await?;
+        let held = read_held(&console.api, selection).await?;
         let without_story = waiting.findings.iter().take(SHOWN).filter(|item| item.story.is_none());
         let findings = without_story.map(|item| &item.what.subject);
         let unnamed = findings.chain(held.steps.iter().map(|step| &step.subject));
         let unnamed = unnamed.filter_map(FlagSubject::device).collect();
         let (overview, labels) =
             tokio::join!(overview(&console.api, &waiting, kind), Labels::of(&console.api, unnamed));
-        html! { div.live data-live="" { (head(kind, false)) (overview) (open(&Forms::of(&console), &waiting, &held, &labels, &conditions, now)) } }
+        let forms = Forms::of(&console);
+        let lists = open(&forms, &waiting, &held, &labels, &conditions, selection, now);
+        html! { div.live data-live="" { (head(kind, false)) (group_forms(&forms, &groups, now)) (overview) (lists) } }
     } else {
         html! { (head(kind, true)) (history(&decided(&console.api, kind).await?, now)) }
     };
@@ -125,6 +138,7 @@ fn open(
     held: &HeldPage,
     labels: &Labels,
     conditions: &Conditions,
+    selection: Selection<'_>,
     now: Timestamp,
 ) -> Markup {
     let (asking, taken): (Vec<_>, Vec<_>) =
@@ -135,6 +149,8 @@ fn open(
         (choice("asking", Right::Operate), choice("taken", Right::Assist), choice("findings", Right::Detect));
     let choose = |list: &'static str, may: bool, count: usize| {
         let query = [("kind", conditions.kind.as_str()), ("all", if is_chosen(list) { "" } else { list })];
+        let query =
+            query.into_iter().chain((!conditions.ungrouped.is_empty()).then_some(("ungrouped", "yes")));
         let words = if is_chosen(list) {
             "Select none".to_owned()
         } else {
@@ -144,13 +160,13 @@ fn open(
     };
     let every = |list: &str, count: usize, newest: Option<LogIndex>| {
         let is_ticked = is_chosen(list) || forms.fields(list).has("every", list);
-        html! { @if count > SHOWN && forms.may(Right::Many) { (bulk::every((list, is_ticked), count, &conditions.kind, newest.unwrap_or_default())) } }
+        html! { @if count > SHOWN && forms.may(Right::Many) { (bulk::every((list, is_ticked), count, selection, newest.unwrap_or_default())) } }
     };
     let newest_of = |cases: &[&WithHistory<CaseView>]| cases.iter().map(|item| item.what.opened).max();
     // Restoring service to a cloned device also restores it to the clone.
     let has_copies = taken.iter().any(|item| item.what.kind == FlagKind::Clone);
     html! {
-        @if waiting.cases.is_empty() && waiting.findings.is_empty() && held.steps.is_empty() {
+        @if waiting.cases.is_empty() && waiting.findings.is_empty() && held.steps.is_empty() && selection.except_groups.is_empty() {
             div.nothing { h2 { "No open cases" } p.quiet { "Devices that automation has restricted, and steps that need your approval, appear here." } }
         }
         @if !asking.is_empty() {
@@ -327,6 +343,7 @@ fn history(cases: &[CaseView], now: Timestamp) -> Markup {
                                 td { (verdict(decision.decision)) " " span.quiet { "by " (decision.by) } }
                                 td.free { (decision.reason) }
                             }
+                            None if case.confirmed => { td { (verdict(Decision::Upheld)) } td {} }
                             None => { td.quiet { "expired" } td {} }
                         }
                     }

@@ -7,6 +7,7 @@ use super::labels::Labels;
 use super::parts::{since, words};
 use anyhow::Result;
 use control::output::thousands;
+use control::views::cases::Selection;
 use events::time::Timestamp;
 use maud::{Markup, html};
 use nodes_api::HeldPage;
@@ -18,10 +19,10 @@ use projector::HeldStep;
 /// The maximum number of steps on the page. The next ones appear after a decision.
 const SHOWN: usize = 50;
 
-/// The first held steps, optionally only for flags of one kind. Older nodes do not have this list.
-pub(super) async fn read_held(api: &Api, kind: Option<&str>) -> Result<HeldPage> {
+/// The first held steps. Older nodes do not have this list.
+pub(super) async fn read_held(api: &Api, selection: Selection<'_>) -> Result<HeldPage> {
     let mut query = vec![("limit", SHOWN.to_string())];
-    query.extend(kind.map(|kind| ("kind", kind.to_owned())));
+    query.extend(selection.query());
     let none = HeldPage { count: 0, steps: Vec::new(), next: None, warning: None };
     Ok(catch_refusal(api.get_where("/v1/operations/held", &query).await)?.unwrap_or(none))
 }

@@ -17,6 +17,7 @@ mod device_acts;
 pub(super) mod devices;
 pub(super) mod find;
 pub(super) mod finding;
+mod flag_groups;
 mod forms;
 mod held;
 mod icons;

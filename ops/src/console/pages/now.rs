@@ -11,6 +11,7 @@ use super::{Page, authorizers, page};
 use crate::console::Shared;
 use axum::extract::State;
 use control::output::thousands;
+use control::views::cases::flag_groups;
 use control::views::overview::{NodeState, Overview, region_name};
 use control::views::series;
 use events::time::Timestamp;
@@ -18,7 +19,7 @@ use maud::{Markup, html};
 use nodes_api::Role;
 use nodes_api::health_issues::Severity;
 use nodes_api::roles::Right;
-use projector::view::{BreakerView, BulkChangeView, PLAYS, ServiceReason};
+use projector::view::{BreakerView, BulkChangeView, FlagGroup, FlagGroups, PLAYS, ServiceReason};
 
 /// How many bulk changes are shown. The Commands page has the rest.
 const CHANGES_SHOWN: usize = 5;
@@ -28,11 +29,15 @@ const ALL_IS_WELL: &str = "No issues";
 
 pub(in crate::console) async fn show(State(console): Shared) -> Page {
     let now = console.reader.lock().await.read().await?;
-    let attacks = attacks::read(&console.api, &now.flags, now.log_time).await;
+    let stopped = match now.stopped_rules.is_empty() && now.stopped_parts.is_empty() {
+        true => FlagGroups::default(),
+        false => flag_groups(&console.api, true).await.unwrap_or_default(),
+    };
+    let attacks = attacks::read(&console.api, &now.flags, &stopped, now.log_time).await;
     let changes = bulk_change::read(&console.api, true, CHANGES_SHOWN).await;
     let title = news(&changes, now.log_time).into_iter().chain(headline(&now, &attacks));
     let title = Some(title.collect::<Vec<_>>().join("; ")).filter(|title| !title.is_empty());
-    let main = screen(&now, title.as_deref(), &attacks, &changes, &Reader::of(&console));
+    let main = screen(&now, title.as_deref(), &attacks, &stopped.groups, &changes, &Reader::of(&console));
     Ok(page(&console, "/", title.as_deref().unwrap_or(ALL_IS_WELL), &main))
 }
 
@@ -40,13 +45,14 @@ fn screen(
     now: &Overview,
     headline: Option<&str>,
     attacks: &[Attack],
+    stopped: &[FlagGroup],
     changes: &[BulkChangeView],
     reader: &Reader,
 ) -> Markup {
     html! {
         div.live data-live="" {
             (state(now, headline, &bulk_change::current(changes, reader, now.log_time)))
-            (attacks::list(attacks, now.log_time))
+            (attacks::list(attacks, stopped, now.log_time))
             div.tiles {
                 (devices(now))
                 (service(now))
@@ -231,30 +237,34 @@ fn flags(now: &Overview) -> Markup {
 
 /// The circuit breaker stops automation if it restricts too many devices. An operator can also stop and resume it.
 fn automation(now: &Overview, forms: &Forms) -> Markup {
-    let BreakerView { open, tripped, period, until, .. } = now.breaker;
+    let BreakerView { open, tripped, exempts_clones, period, until, .. } = now.breaker;
     let is_stopped = open || tripped;
-    let parts: Vec<_> = now.stopped_parts.iter().map(|stopped| stopped.part.to_string()).collect();
+    let rules =
+        now.stopped_rules.iter().map(|stopped| (format!("rule {}", stopped.rule), stopped.breaker.period));
+    let scopes: Vec<_> =
+        rules.chain(now.stopped_parts.iter().map(|stopped| (stopped.scope(), stopped.period))).collect();
     html! {
         section.panel #automation {
             h2 {
                 "Automation "
                 @if is_stopped { span.state.restricted { "stopped" } }
-                @else if parts.is_empty() { span.state.legitimate { "running" } }
-                @else { span.state.restricted { "stopped for " (parts.join(", ")) } }
+                @else if scopes.is_empty() { span.state.legitimate { "running" } }
+                @else { span.state.restricted { "partly stopped" } }
             }
             p {
                 "Devices restricted by automation, and the circuit breaker limits: " strong { (now.breaker.counts()) }
-                ". While automation is stopped, it raises flags but restricts nothing."
+                ". A stopped rule raises flags but restricts nothing."
             }
             @if open && !tripped {
                 p { "Automation reached the limit for " strong { (period) } @if until > Timestamp::ZERO { ", and resumes automatically at " (time(until)) } "." }
             }
-            @for stopped in &now.stopped_parts { p { "Automation reached the limit for " strong { (stopped.period) } " in " (stopped.part) "." } }
+            @if exempts_clones { p { "This limit does not hold steps against proven clones." } }
+            @for (scope, period) in &scopes { p { "Automation is stopped for " strong { (scope) } ", at the limit for " (period) "." } }
             @if forms.may(Right::Operate) {
                 form method="post" action="/act/automation" {
                     (forms.fields("automation").reason())
-                    @if is_stopped || !parts.is_empty() { button name="do" value="reset" { "Resume automation" } }
-                    @if !is_stopped { button.plain.danger name="do" value="trip" { "Stop automation" } }
+                    @if is_stopped || !scopes.is_empty() { button name="do" value="reset" { "Resume automation" } }
+                    @if !tripped { button.plain.danger name="do" value="trip" { "Stop automation" } }
                 }
             }
         }

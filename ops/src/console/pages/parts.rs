@@ -126,9 +126,10 @@ pub(super) fn words(name: &str) -> String {
 }
 
 /// For each CLI command: the equivalent button or page, and its URL if it is on another page.
-const BUTTONS: [(&str, &str, &str); 23] = [
+const BUTTONS: [(&str, &str, &str); 24] = [
     ("muster license lift", "Resume", ""),
     ("muster device confirm-owner", "Confirm the owner", ""),
+    ("muster case decide --rule", "its row in Cases", "/cases"),
     ("muster case decide", "Restore service", ""),
     ("muster source unban", "Lift the ban", ""),
     ("muster device challenge", "Ask for the activation code", ""),
@@ -147,7 +148,7 @@ const BUTTONS: [(&str, &str, &str); 23] = [
     ("muster license resume", "Resume", ""),
     ("muster license show", "History", ""),
     ("muster operation reset-breaker", "Resume automation", "/#automation"),
-    ("muster operation held", "Cases", "/cases#held"),
+    ("muster operation held", "Held steps", "/cases#held"),
     ("muster operation approve", "Approve", ""),
     ("muster operation release", "Release", ""),
     ("drop", "Drop", ""),

@@ -31,10 +31,8 @@ const LICENSED_USE_MILLIS: u64 = 7 * IN_USE_MILLIS;
 pub(crate) enum BanGuard {
     /// An operator decided in its favor, and the cool-down lasts until this time.
     CoolDown(Timestamp),
-    /// The fleet-wide circuit breaker is open.
+    /// A circuit breaker is open.
     Breaker,
-    /// The circuit breaker of its region or lot is open.
-    PartBreaker,
 }
 
 impl WorkingState {
@@ -72,25 +70,22 @@ impl WorkingState {
 
     /// The guard that blocks an automated ban of this NATS user, unless operators approved the ban. Banning a NATS user
     /// that an operator has already banned does no further harm.
-    pub(crate) fn ban_guard(&self, source: &SourceId) -> Option<BanGuard> {
+    pub(crate) fn ban_guard(&self, key: &EscalationKey) -> Option<BanGuard> {
+        let FlagSubject::Source(source) = &key.0 else {
+            return self.breaker.is_open().then_some(BanGuard::Breaker);
+        };
         if self.bans.of_person(source).is_some() {
             return None;
         }
         if let Some(until) = self.left_alone_until(source) {
             return Some(BanGuard::CoolDown(until));
         }
-        if self.breaker.is_open() {
-            return Some(BanGuard::Breaker);
-        }
-        let is_stopped =
-            !self.reactions.parts.is_empty() && self.any_is_stopped(&self.parts_of_source(source));
-        is_stopped.then_some(BanGuard::PartBreaker)
+        self.open_breaker(key).map(|_| BanGuard::Breaker)
     }
 
     /// Whether a circuit breaker is the only guard that blocks an automated ban of this NATS user.
-    pub(crate) fn breaker_holds_ban(&self, subject: &FlagSubject) -> bool {
-        let FlagSubject::Source(source) = subject else { return self.breaker.is_open() };
-        matches!(self.ban_guard(source), Some(BanGuard::Breaker | BanGuard::PartBreaker))
+    pub(crate) fn breaker_holds_ban(&self, key: &EscalationKey) -> bool {
+        self.ban_guard(key) == Some(BanGuard::Breaker)
     }
 
     /// The end of the cool-down of a NATS user or, at the auth callout, of the terminal that has this name.
@@ -109,8 +104,7 @@ impl WorkingState {
         };
         let is_wanted =
             self.is_wanted(key, escalation) && self.escalation_step_of(key)?.kind == OperationKind::BanSource;
-        if !is_wanted || self.is_let_alone(&key.0) || !escalation.approved && self.ban_guard(source).is_some()
-        {
+        if !is_wanted || self.is_let_alone(&key.0) || !escalation.approved && self.ban_guard(key).is_some() {
             return None;
         }
         let cause = Cause::Flag(self.flags.get(escalation.flag)?.id);
@@ -203,11 +197,7 @@ impl Step<'_> {
 }
 
 /// Admits a policy's ban and returns its end time, or returns the guard that blocked it.
-pub(crate) fn admit_ban(
-    step: &mut Step<'_>,
-    key: &EscalationKey,
-    source: &SourceId,
-) -> Result<Timestamp, Decline> {
+pub(crate) fn admit_ban(step: &mut Step<'_>, key: &EscalationKey) -> Result<Timestamp, Decline> {
     let until = step.state.step_ends(key).ok_or(Decline::CauseNotOpen)?;
     if step.state.is_let_alone(&key.0) {
         return Err(Decline::CauseNotOpen);
@@ -219,10 +209,9 @@ pub(crate) fn admit_ban(
     if step.state.reactions.escalations.get(key).is_some_and(|escalation| escalation.approved) {
         return Ok(until);
     }
-    if let Some(BanGuard::CoolDown(_)) = step.state.ban_guard(source) {
+    if let Some(BanGuard::CoolDown(_)) = step.state.ban_guard(key) {
         return Err(Decline::CoolingDown);
     }
-    let parts = step.state.parts_of_source(source);
-    pass_breakers(step, key, &parts)?;
+    pass_breakers(step, key)?;
     Ok(until)
 }

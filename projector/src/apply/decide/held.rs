@@ -22,9 +22,9 @@ impl WorkingState {
         if escalation.phase != Phase::Wanted || escalation.approved || self.is_let_alone(&key.0) {
             return false;
         }
-        let FlagSubject::Device(device) = &key.0 else { return self.breaker_holds_ban(&key.0) };
-        let is_stopped = |slot| self.breaker.is_open() || self.part_is_stopped(slot);
-        self.slot_of(device).is_some_and(|slot| is_stopped(slot) && may_enter(self, slot, kind).is_ok())
+        let FlagSubject::Device(device) = &key.0 else { return self.breaker_holds_ban(key) };
+        self.open_breaker(key).is_some()
+            && self.slot_of(device).is_some_and(|slot| may_enter(self, slot, kind).is_ok())
     }
 
     /// The escalations whose steps a circuit breaker blocks. Skips the search in the common case that no breaker is
@@ -81,6 +81,7 @@ impl Step<'_> {
         let Some((key, escalation)) = held else { return false };
         self.state.set_escalation(key.clone(), Some(Escalation { approved: true, ..escalation }));
         self.want(&key);
+        self.rule_was_reviewed(flag);
         if let Some(kind) = self.state.flags.get(flag).map(|flag| flag.kind) {
             self.note(|| Note::HeldStepAllowed { kind, subject: key.0 });
         }

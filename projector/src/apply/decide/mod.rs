@@ -5,9 +5,10 @@
 //! (`escalation`). Before policies are first adopted there is only one reaction: a proven clone is restricted until an
 //! operator reinstates it.
 
-mod asking;
+pub(super) mod asking;
 pub(crate) mod ban;
-mod breaker;
+pub(crate) mod breaker;
+mod confinement;
 mod escalation;
 mod held;
 mod outdated;
@@ -35,8 +36,8 @@ use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
 /// The name under which automation acts.
 pub(crate) const POLICY: &str = "policy";
 
-/// The operations that policies request and that have not been issued yet, earliest flag first. Empty while the circuit
-/// breaker is open.
+/// The operations that policies request and that have not been issued yet, earliest flag first. Omits those that a
+/// circuit breaker holds.
 pub(crate) fn wanted(state: &WorkingState) -> Vec<WantOperation> {
     if state.has_policies() {
         let flag = |key| state.reactions.escalations.get(key).map(|escalation| escalation.flag);
@@ -146,10 +147,12 @@ fn admit_by_policy(
     let key = step.state.wanting(&device, kind, flag).ok_or(Decline::CauseNotOpen)?;
     let approved = step.state.reactions.escalations.get(&key).is_some_and(|escalation| escalation.approved);
     may_step(step.state, slot, kind, approved)?;
+    if step.state.holds_confinement(&key) {
+        return Err(Decline::BreakerOpen);
+    }
     // Approved steps do not count toward the circuit breaker.
     if policy::takes(kind) && !approved {
-        let parts = step.state.parts_of(slot);
-        pass_breakers(step, &key, &parts)?;
+        pass_breakers(step, &key)?;
     }
     let expires = step.state.step_ends(&key).ok_or(Decline::CauseNotOpen)?;
     Ok(Admission { by_policy: Some((key, expires)) })

@@ -1,6 +1,8 @@
 //! Raises, confirms and closes flags. Detectors raise them, and operators clear them.
 
+use super::notes::Note;
 use crate::apply::changes::Change;
+use crate::apply::decide::POLICY;
 use crate::apply::effects::Notice;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
@@ -8,6 +10,7 @@ use crate::apply::working_state::WorkingState;
 use crate::features;
 use crate::rules::signal::{Detail, Signal, SignalKind};
 use crate::state::device_history::HistoryEvent;
+use crate::state::escalation::Phase;
 use crate::state::flag::{Flag, Review, ScenarioMatch};
 use crate::text::clip;
 use crate::vocabulary::subject::FlagSubject;
@@ -23,6 +26,21 @@ use sha2::{Digest, Sha256};
 const EVIDENCE_KEPT: usize = 16;
 
 impl WorkingState {
+    /// Whether this flag has no case in force, and can lead to nothing but notifications.
+    pub(crate) fn only_notifies(&self, at: u32) -> bool {
+        let Some(flag) = self.flags.get(at) else { return false };
+        let active =
+            self.escalations_of(&flag.subject).filter(|(_, it)| it.flag == at && it.phase != Phase::Over);
+        let policies = active.filter_map(|(key, _)| self.policy(&key.1)).filter(|policy| !policy.simulate);
+        let mut steps = policies.flat_map(|policy| &policy.ladder);
+        // These kinds have effects without a policy, for as long as they are open.
+        !matches!(flag.kind, FlagKind::Clone | FlagKind::CodeBruteforce)
+            && self.case_of_flag(at).is_none_or(|(_, case)| !case.is_open())
+            && steps.all(|step| {
+                step.kind == OperationKind::Notify && !step.confine || !self.fits(&flag.subject, step)
+            })
+    }
+
     /// The device that automation restricts for this flag, if its owner could lift the restriction with the code or
     /// another challenge answer. Closing the flag ends the challenge, so the restriction must end too.
     fn restricted_until_answer(&self, at: u32) -> Option<Slot> {
@@ -75,11 +93,15 @@ impl Step<'_> {
                 takes_over || flag.reports_only() && found.as_ref().is_none_or(|found| !found.reports_only);
             // Evidence that only an experimental scenario sees triggers no step for a stable scenario's flag.
             let is_seen = flag.reports_only() || found.as_ref().is_none_or(|found| !found.reports_only);
+            let is_same_rule = flag.rule() == found.as_ref().map_or(kind.as_str(), |found| &found.scenario);
             if counts_now {
                 flag.found = found;
             }
             if let Some(at) = open.filter(|_| is_seen) {
                 self.see_again(at, self.now);
+            }
+            if let Some(at) = open.filter(|_| is_same_rule) {
+                self.escalate_confinement(at);
             }
             if let Some(at) = open.filter(|_| counts_now) {
                 self.react(at);
@@ -144,13 +166,24 @@ impl Step<'_> {
     }
 
     /// Closes a flag for an operator: it causes no further steps, its approval request ends, and its subject gets a
-    /// cool-down.
+    /// cool-down. Closing a confirmed flag that only notifies is no decision in the subject's favor, so it starts none.
     pub(crate) fn close_finding(&mut self, at: u32, by: &str, reason: &str) {
         let Some(subject) = self.state.subject_of(at) else { return };
+        let is_correct = |flag: &&Flag| {
+            self.state.has_level(features::RULE_BREAKERS)
+                && flag.confirmed.is_some()
+                && self.state.only_notifies(at)
+        };
+        let correct = self.state.flags.get(at).filter(is_correct).map(|flag| flag.kind);
+        if let Some(kind) = correct {
+            self.note(|| Note::ClosedAsCorrect { kind, subject: subject.clone() });
+        }
         self.forget_escalations(&subject, Some(at));
         self.end_ask(at);
         self.clear_flag(at, by, reason);
-        self.leave_alone(&subject);
+        if correct.is_none() {
+            self.leave_alone(&subject);
+        }
     }
 
     /// Records the first confirmation, even if somebody has closed the flag as a false positive. The decision on its
@@ -201,9 +234,13 @@ impl Step<'_> {
                 self.let_suspicion_end(slot);
             }
             self.end_usage_challenge(slot, at);
+            self.end_confinement(slot, at);
         }
         self.state.index.close_flag(kind, &subject);
         self.note_cleared(kind, &subject, by);
+        if by != POLICY {
+            self.rule_was_reviewed(at);
+        }
         self.changed(Change::FlagCleared { flag: id, kind, subject, by: clip(by) });
     }
 

@@ -113,6 +113,11 @@ pub enum Note {
     },
     /// The rules of this level are in force from now on.
     LevelRaised(u16),
+    /// An operator closed a confirmed flag, which starts no cool-down.
+    ClosedAsCorrect {
+        kind: FlagKind,
+        subject: FlagSubject,
+    },
 }
 
 /// A detection that needs no counting.

@@ -56,7 +56,7 @@ impl Step<'_> {
             self.step_taken(key, until);
             return Outcome::Accepted;
         }
-        let until = match admit_ban(self, &key, &event.source) {
+        let until = match admit_ban(self, &key) {
             Ok(until) => until,
             Err(decline) => return Outcome::Declined(decline),
         };

@@ -1,10 +1,10 @@
 //! Computes which devices a write affects, before it is applied.
 
+use crate::apply::decide::breaker::StepBudget;
 use crate::apply::licensing::v1::undo::Reversal;
 use crate::apply::working_state::WorkingState;
 use crate::features;
 use crate::rules::policy::takes;
-use crate::state::breaker::Breaker;
 use crate::state::bulk_change::{Harm, Hits, NAMED_MAX};
 use crate::state::license::{CodeStatus, NO_DEVICE};
 use crate::state::row::Row;
@@ -122,10 +122,10 @@ impl WorkingState {
             }
             // A reset releases held steps only up to the limit. The circuit breaker then blocks the rest again.
             Guarded::BreakerReset(_) => {
-                let allowed = Breaker::default().left(self.stamp, &self.limits()) as usize;
-                for (at, (key, escalation)) in self.held().enumerate() {
+                let mut budget = StepBudget::after_reset(self);
+                for (key, escalation) in self.held() {
                     targets.findings.insert(escalation.flag);
-                    if let Some(rung) = self.escalation_step_of(key).filter(|_| at < allowed) {
+                    if let Some(rung) = self.escalation_step_of(key).filter(|_| budget.take(key)) {
                         self.add_step(escalation.flag, rung.kind, targets);
                     }
                 }

@@ -4,7 +4,7 @@ use events::time::Timestamp;
 use nodes_api::health_issues::{self, Finding};
 use nodes_api::{ClockView, KeyUse, Status};
 use projector::PartView;
-use projector::view::BreakerView;
+use projector::view::{BreakerView, RuleBreakerView};
 use std::time::Duration;
 
 /// A smaller fleet could plausibly be switched off all at once.
@@ -64,26 +64,34 @@ pub(super) fn are_all_silent(heard: u64, silent: u64) -> bool {
 
 fn at_the_breaker(status: &Status) -> Option<String> {
     let BreakerView { open, tripped, restricted, limit, period, until, .. } = status.breaker;
-    let part = |PartView { part, restricted, limit, period, until, .. }: &PartView| {
+    let part = |view @ PartView { restricted, limit, period, until, .. }: &PartView| {
+        let part = view.scope();
         let until = stopped_until(*until);
         format!(
             "for {part}{until} after it restricted {restricted} of at most {limit} devices there within {period}"
         )
     };
+    let rule = |RuleBreakerView { rule, breaker }: &RuleBreakerView| {
+        let BreakerView { restricted, limit, period, .. } = breaker;
+        let until = stopped_until(breaker.until);
+        format!(
+            "for rule {rule}{until} after it restricted {restricted} of at most {limit} devices within {period}"
+        )
+    };
+    let scopes: Vec<_> =
+        status.stopped_rules.iter().map(rule).chain(status.stopped_parts.iter().map(part)).collect();
     let stopped = if tripped {
         "an operator stopped automation".to_owned()
     } else if open {
+        let clones = if status.breaker.exempts_clones { ", except against proven clones," } else { "" };
         let until = stopped_until(until);
         format!(
-            "automation stopped{until} after it restricted {restricted} of at most {limit} devices within {period}"
+            "automation stopped{clones}{until} after it restricted {restricted} of at most {limit} devices within {period}"
         )
-    } else if status.stopped_parts.is_empty() {
+    } else if scopes.is_empty() {
         return None;
     } else {
-        format!(
-            "automation stopped {}",
-            status.stopped_parts.iter().map(part).collect::<Vec<_>>().join(", and ")
-        )
+        format!("automation stopped {}", scopes.join(", and "))
     };
     Some(match status.held_steps {
         0 => stopped,

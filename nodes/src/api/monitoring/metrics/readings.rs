@@ -179,8 +179,14 @@ fn projector(deps: &ApiDeps, counted: &FleetCounts, page: &mut Page) {
     page.gauge("fold_digest_mismatch", help, matches!(automation, Automation::Stopped { .. }));
     let runs = matches!(automation, Automation::Running) && !breaker.open;
     page.gauge("automation_runs", "1 if automation is issuing the commands that policies call for", runs);
-    let help = "1 if the circuit breaker has stopped automation";
-    page.gauge("breaker_open", help, breaker.open);
+    let (rules, parts) =
+        deps.projector.read(|projector| (projector.rule_breakers(), projector.breaker_parts()));
+    let is_open_in_part = |rule| parts.iter().any(|part| part.open && part.rule.as_ref() == Some(rule));
+    let stopped: Vec<_> =
+        rules.iter().map(|it| (&it.rule, it.breaker.open || is_open_in_part(&it.rule))).collect();
+    let help = "1 if a circuit breaker has stopped automation, for the fleet or for a rule";
+    page.gauge("breaker_open", help, breaker.open || stopped.iter().any(|(_, is_open)| *is_open));
+    page.gauges("rule_breaker_open", "1 if a circuit breaker has stopped this rule", "rule", stopped);
     let help = "Devices that automation restricted within the circuit breaker's window";
     page.gauge("breaker_restricted_devices", help, breaker.restricted);
     let help = "Maximum number of devices that automation may restrict within the circuit breaker's window";

@@ -64,9 +64,12 @@ pub(super) async fn status(global: &Global) -> Result<()> {
     }
 }
 
-/// Whether automation is running for all lots and regions.
+/// Whether automation is running for all rules, lots and regions.
 fn runs(status: &Status) -> bool {
-    status.automation.running && !status.breaker.open && status.stopped_parts.is_empty()
+    status.automation.running
+        && !status.breaker.open
+        && status.stopped_parts.is_empty()
+        && status.stopped_rules.is_empty()
 }
 
 /// Whether all nodes at the same feature level have the same digest at the latest fixed index that all of them know.
