@@ -10,8 +10,8 @@ use crate::decision::{Authorizer, KeySet};
 use anyhow::{Context as _, Result, bail, ensure};
 use events::ids::{ClusterId, Generation, LogIndex};
 use nodes_api::{
-    AuthorizationPage, AuthorizerKeys, AuthorizerStatus, Done, RefusalCode, RotateAuthorizerKeys,
-    UsageReceipt, UsageReport,
+    AuthorizationPage, AuthorizerKeys, AuthorizerStatus, Done, LimitViolation, RefusalCode,
+    RotateAuthorizerKeys, UsageReceipt, UsageReport, VIOLATIONS_MAX,
 };
 use nodes_client::Api;
 use nodes_client::exit::{UNREACHABLE, coded, refusal_of};
@@ -124,9 +124,26 @@ pub async fn rotate_keys(api: &Api, request: &RotateAuthorizerKeys) -> Result<Do
     api.post("/v1/authorizer/keys/rotate", request).await.map_err(explain)
 }
 
-/// Sends a usage report. A failed report is not retried, because an ongoing attack appears in the next one.
+/// Sends a usage report, in parts if it is long. A failed report is not retried, because an ongoing attack appears in the
+/// next one.
 pub async fn send_report(api: &Api, report: &UsageReport) -> Result<UsageReceipt> {
-    api.post("/v1/authorizer/usage", report).await.map_err(explain).context("sending a usage report")
+    let send = async |violations: &[LimitViolation], sessions| -> Result<UsageReceipt> {
+        let part = UsageReport {
+            instance: report.instance.clone(),
+            violations: violations.to_vec(),
+            sessions,
+            ..*report
+        };
+        api.post("/v1/authorizer/usage", &part).await.map_err(explain).context("sending a usage report")
+    };
+    let mut parts = report.violations.chunks(VIOLATIONS_MAX);
+    let mut total = send(parts.next().unwrap_or_default(), report.sessions.clone()).await?;
+    for violations in parts {
+        let receipt = send(violations, Vec::new()).await?;
+        total.logged += receipt.logged;
+        total.dropped += receipt.dropped;
+    }
+    Ok(total)
 }
 
 /// Sends the status to every node. Failures are ignored, because the feed already reports connection problems, and nodes

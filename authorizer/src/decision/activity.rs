@@ -1,6 +1,7 @@
 //! Tracks one device's activity at this authorizer: its sessions, its request rate, and the networks that it is used
 //! from.
 
+use super::confinement::Confinement;
 use super::network::Network;
 use super::network_usage::NetworkUsage;
 use super::rate::Bucket;
@@ -21,6 +22,8 @@ pub(super) struct Activity {
     pub was_exposed: bool,
     pub sessions: Vec<Session>,
     pub networks: NetworkUsage,
+    /// Only for a confined device.
+    pub confinement: Option<Box<Confinement>>,
     /// The start of the current period of use without a long pause.
     pub since: u32,
     /// Few devices have any, so this is allocated on demand.
@@ -41,7 +44,7 @@ pub(super) struct Session {
     pub lease: u32,
     pub origin: KeyOrigin,
     pub is_exposed: bool,
-    /// When that token was issued, when it expires, and where it was first seen.
+    /// When that token was issued, when it expires, and where it was requested (or, for an older token, first seen).
     pub renewed: u32,
     pub expires: u32,
     pub renewed_from: Network,

@@ -24,6 +24,15 @@ pub struct Allowed {
     pub plan: Arc<AuthorizedPlan>,
 }
 
+/// An allowed request, with what a stream needs to know about its token.
+pub(super) struct Checked {
+    pub allowed: Allowed,
+    pub licensed: Licensed,
+    pub session: Session,
+    /// The request is also allowed if the device is confined.
+    pub is_proved: bool,
+}
+
 impl Authorizer {
     /// Decides on a request from `client`, for a location that may require an entitlement.
     pub fn check(
@@ -33,17 +42,16 @@ impl Authorizer {
         client: IpAddr,
         now: Timestamp,
     ) -> Result<Allowed, Refusal> {
-        self.check_token(access_token, entitlement, client, now).map(|(allowed, ..)| allowed)
+        self.check_token(access_token, entitlement, client, now).map(|checked| checked.allowed)
     }
 
-    /// Also returns the token's license and session.
     pub(super) fn check_token(
         &self,
         access_token: Option<&str>,
         entitlement: Option<&str>,
         client: IpAddr,
         now: Timestamp,
-    ) -> Result<(Allowed, Licensed, Session), Refusal> {
+    ) -> Result<Checked, Refusal> {
         let (keys, config) = (self.ready(now)?, self.config());
         let text = access_token.ok_or(Refusal::NoToken)?;
         let token = ParsedToken::new(text, &keys, &config.audience, now)?;
@@ -60,14 +68,14 @@ impl Authorizer {
         if !activity.is_some_and(|activity| activity.has_verified(fingerprint)) {
             parking_lot::MutexGuard::unlocked(&mut shard, || token.verify_signature())?;
         }
-        let Claims { lic: license, lctr: lease, as_of, sid, iat, exp, app, plan, entitlements, .. } =
-            token.claims;
+        let claims = token.claims;
+        let Claims { lic: license, lctr: lease, as_of, sid, iat, exp, .. } = claims;
         let licensed = Licensed { license, lease, as_of };
         let standing = self.devices.standing(shard.get(&id), licensed)?;
         if !standing.may_continue {
             return Err(Refusal::TokenSuperseded);
         }
-        let (app, network) = (app_number(&config, &app)?, Network::of(client));
+        let (app, network) = (app_number(&config, &claims.app)?, Network::of(client));
         let session = Session {
             id: sid,
             app,
@@ -78,13 +86,21 @@ impl Authorizer {
             is_exposed: keys.rotation.is_exposed(origin),
             renewed: iat,
             expires: exp,
-            renewed_from: network,
+            renewed_from: claims.nets.first().copied().map_or(network, Network::of),
             used: seconds(now),
             network,
         };
-        let activity = shard.entry(id).or_default().activity.get_or_insert_default();
+        let device = shard.entry(id).or_default();
+        let activity = device.activity.get_or_insert_default();
+        // This comes first, so that a copied token uses up none of the owner's limits.
+        if device.is_confined
+            && !activity.confinement.get_or_insert_default().allows(&claims, fingerprint, network)
+        {
+            return Err(Refusal::WrongNetwork);
+        }
+        let is_proved = device.is_confined || claims.covers(network);
         self.admit(&config, activity, session, standing.min_lease)?;
-        activity.networks.record(network, seconds(now), &config);
+        activity.networks.record(network, device.is_confined, seconds(now), &config);
         let limit = config.limits.requests;
         let requests =
             if session.is_exposed { &mut activity.exposed_requests } else { &mut activity.requests };
@@ -95,9 +111,11 @@ impl Authorizer {
             enforce(limit.mode, Refusal::RateLimited)?;
         }
         drop(shard);
-        let plan = standing.plan.unwrap_or_else(|| Arc::new(AuthorizedPlan { name: plan, entitlements }));
+        let plan = standing.plan.unwrap_or_else(|| {
+            Arc::new(AuthorizedPlan { name: claims.plan, entitlements: claims.entitlements })
+        });
         require(&plan, entitlement)?;
-        Ok((Allowed { device: id, session: sid, plan }, licensed, session))
+        Ok(Checked { allowed: Allowed { device: id, session: sid, plan }, licensed, session, is_proved })
     }
 
     /// Whether the token names one of the cluster's keys. This tells it from the service's own credentials, and verifies nothing.

@@ -42,6 +42,7 @@ pub(super) struct Device {
     min_lease_to_continue: u32,
     /// The listing in progress has not included this device yet.
     is_unlisted: bool,
+    pub is_confined: bool,
     pub hardware_key: Option<Box<HardwareKey>>,
     pub activity: Option<Box<Activity>>,
 }
@@ -58,6 +59,7 @@ impl Default for Device {
             min_lease_to_open: 0,
             min_lease_to_continue: 0,
             is_unlisted: false,
+            is_confined: false,
             hardware_key: None,
             activity: None,
         }
@@ -140,6 +142,12 @@ impl DeviceTable {
                 // Lease counters of different licenses cannot be compared.
                 device.activity = None;
             }
+            if std::mem::replace(&mut device.is_confined, row.confined) != row.confined
+                && let Some(activity) = &mut device.activity
+            {
+                // The next reports must show whether sharing continues.
+                (activity.networks, activity.confinement) = Default::default();
+            }
             device.refusal = row.refusal;
             device.license = row.license.unwrap_or(device.license);
             device.plan = row.plan.and_then(|at| plans.get(at as usize).copied()).unwrap_or(NO_PLAN);
@@ -187,6 +195,7 @@ impl DeviceTable {
                     min_lease_to_open: device.min_lease_to_open,
                     min_lease_to_continue: device.min_lease_to_continue,
                     hardware_key: device.hardware_key.as_deref().copied(),
+                    confined: device.is_confined,
                 }
             };
             let devices = shard.lock().iter().map(row).collect();

@@ -7,6 +7,7 @@
 mod activity;
 mod attempts;
 mod check;
+mod confinement;
 mod devices;
 mod keys;
 mod network;

@@ -8,6 +8,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 pub(super) struct Network(u64);
 
 const IS_V6: u64 = 1 << 63;
+/// The size of an IPv4 address pool, in networks, through which one terminal's connections may leave.
+const POOL_NETWORKS: u64 = 8;
 
 impl Network {
     pub(super) fn of(address: IpAddr) -> Self {
@@ -15,6 +17,15 @@ impl Network {
             IpAddr::V4(address) => Network(u64::from(address.to_bits() >> 8)),
             IpAddr::V6(address) => Network(IS_V6 | (address.to_bits() >> 80) as u64),
         }
+    }
+
+    pub(super) fn is_v6(self) -> bool {
+        self.0 & IS_V6 != 0
+    }
+
+    /// Whether both may belong to one address pool. A shorter prefix would split the pools that are not aligned to it.
+    pub(super) fn is_near(self, other: Network) -> bool {
+        self.0.abs_diff(other.0) < if self.is_v6() { 1 } else { POOL_NETWORKS }
     }
 
     /// The network's first address.

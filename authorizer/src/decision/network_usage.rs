@@ -31,15 +31,17 @@ impl NetworkUse {
 }
 
 impl NetworkUsage {
-    pub(super) fn record(&mut self, network: Network, now: u32, config: &Config) {
+    /// For a confined device, neighboring networks count as one, because its tokens are valid in all of them.
+    pub(super) fn record(&mut self, network: Network, is_confined: bool, now: u32, config: &Config) {
         self.0.retain(|known| {
             let age = known.last.abs_diff(now);
             age <= NETWORK_SECONDS
                 || known.is_open_ended() && age <= OPEN_ENDED_REPORTS * config.report_interval
         });
-        if let Some(known) = self.0.iter_mut().find(|known| known.network == network) {
+        let is_same = |known: Network| known == network || is_confined && known.is_near(network);
+        if let Some(known) = self.0.iter_mut().find(|known| is_same(known.network)) {
             let first = if known.last.abs_diff(now) <= NETWORK_SECONDS { known.first } else { now };
-            *known = NetworkUse { network, first, last: now, is_interrupted: false };
+            *known = NetworkUse { network: known.network, first, last: now, is_interrupted: false };
         } else if self.0.len() < config.limits.networks.per_device as usize + NETWORKS_BEYOND_LIMIT {
             self.0.reserve_exact(1);
             self.0.push(NetworkUse { network, first: now, last: now, is_interrupted: false });
@@ -57,15 +59,24 @@ impl NetworkUsage {
     /// The number of networks, if it is above the limit. Open-ended requests have their own, earlier start time.
     pub(super) fn above(&self, limit: u32, since: u32, open_ended_since: u32) -> Option<u32> {
         let open_ended =
-            count(self.0.iter().filter(|known| known.is_open_ended() && known.last >= open_ended_since));
+            count(self.distinct().filter(|known| known.is_open_ended() && known.last >= open_ended_since));
         let open_ended = Some(open_ended).filter(|count| *count > limit + OPEN_ENDED_BEYOND_LIMIT);
         self.concurrent(since).filter(|count| *count > limit).max(open_ended)
+    }
+
+    /// The networks to count. If one address pool explains all IPv4 networks, they count as one.
+    fn distinct(&self) -> impl Iterator<Item = &NetworkUse> {
+        let v4 = || self.0.iter().map(|known| known.network).filter(|network| !network.is_v6());
+        let pool = v4().min().filter(|lowest| v4().all(|network| lowest.is_near(network)));
+        self.0
+            .iter()
+            .filter(move |known| known.network.is_v6() || pool.is_none_or(|lowest| known.network == lowest))
     }
 
     /// The most networks that were in use at the same moment, among those that were used since `since`. A terminal that moves
     /// from network to network uses one at a time.
     fn concurrent(&self, since: u32) -> Option<u32> {
-        let recent = || self.0.iter().filter(|known| known.last >= since);
+        let recent = || self.distinct().filter(|known| known.last >= since);
         let in_use_at = |moment| count(recent().filter(|known| (known.first..known.last).contains(&moment)));
         recent().map(|known| in_use_at(known.first)).max()
     }

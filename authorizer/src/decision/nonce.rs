@@ -1,7 +1,7 @@
 //! Stateless nonces.
 //!
 //! ```text
-//! issued u32 (seconds) ‖ is renewal u8 ‖ session id u64 ‖ random 7 ‖ MAC 12
+//! issued u32 (seconds) ‖ purpose u8 ‖ session id u64 ‖ random 7 ‖ MAC 12
 //! ```
 //!
 //! The device signs the nonce, and with it the session id. So a request that is replayed at another authorizer cannot get a
@@ -24,6 +24,9 @@ const CLOCK_SKEW_SECONDS: u32 = 60;
 /// An access token can renew its session for this long after its expiry, so that a terminal keeps its session
 /// overnight.
 const RENEWABLE_SECONDS: u32 = 24 * 3_600;
+/// The purposes of a nonce. Zero opens a new session.
+const RENEWAL: u8 = 1;
+const EARLY_RENEWAL: u8 = 2;
 const MAC_BYTES: usize = 12;
 const BODY_BYTES: usize = NONCE_BYTES - MAC_BYTES;
 
@@ -33,6 +36,8 @@ pub(super) struct Nonce {
     pub bytes: [u8; NONCE_BYTES],
     issued: u32,
     pub is_renewal: bool,
+    /// See [`super::token::Claims::early`].
+    pub is_early: bool,
     pub session: SessionId,
 }
 
@@ -52,7 +57,10 @@ impl Authorizer {
         nonce[..4].copy_from_slice(&seconds(now).to_le_bytes());
         nonce[5..BODY_BYTES].copy_from_slice(&random);
         if let Some(previous) = previous {
-            nonce[4] = 1;
+            let claims = &previous.claims;
+            let is_early = seconds(now) < claims.iat.saturating_add(claims.renew_in())
+                && self.devices.shard_of(&claims.sub).get(&claims.sub).is_some_and(|it| it.is_confined);
+            nonce[4] = if is_early { EARLY_RENEWAL } else { RENEWAL };
             nonce[5..13].copy_from_slice(&previous.claims.sid.0.to_le_bytes());
         }
         let mac = keys.current().mac::<MAC_BYTES>(&[b"nonce", &nonce[..BODY_BYTES], audience.as_bytes()]);
@@ -81,7 +89,7 @@ impl Nonce {
             return Err(Refusal::NonceExpired);
         }
         let session = SessionId(u64::from_le_bytes(std::array::from_fn(|at| bytes[5 + at])));
-        Ok(Nonce { bytes, issued, is_renewal: bytes[4] == 1, session })
+        Ok(Nonce { bytes, issued, is_renewal: bytes[4] != 0, is_early: bytes[4] == EARLY_RENEWAL, session })
     }
 
     /// A sort key that orders nonces by age.

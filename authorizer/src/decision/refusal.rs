@@ -10,6 +10,8 @@ pub enum Refusal {
     TokenExpired,
     /// The session ended because another terminal with the same identity proved that it is the owner.
     TokenSuperseded,
+    /// The device is confined, and the token belongs to other networks.
+    WrongNetwork,
     InvalidNonce,
     NonceExpired,
     NonceUsed,
@@ -79,6 +81,9 @@ impl Refusal {
             Refusal::TokenExpired => (401, "token_expired", "the access token has expired"),
             Refusal::TokenSuperseded => {
                 (401, "token_expired", "the license token of this session was superseded")
+            }
+            Refusal::WrongNetwork => {
+                (401, "wrong_network", "the access token is not valid in this network; renew the session")
             }
             Refusal::InvalidNonce => (401, "invalid_nonce", "the nonce was not issued by this service"),
             Refusal::NonceExpired => {

@@ -34,7 +34,7 @@ pub(super) struct Renewal {
     pub expires: u32,
     pub lease: u32,
     pub origin: KeyOrigin,
-    /// Where the token was first seen.
+    /// Where the token was requested.
     pub network: Network,
 }
 

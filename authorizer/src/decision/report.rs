@@ -7,7 +7,7 @@ use super::{Authorizer, seconds};
 use crate::config::{AuthorizerMode, Config};
 use events::ids::DeviceId;
 use events::time::Timestamp;
-use nodes_api::{DeviceLimit, LimitViolation, ReportedSession, SESSIONS_MAX, UsageReport, VIOLATIONS_MAX};
+use nodes_api::{DeviceLimit, LimitViolation, ReportedSession, SESSIONS_MAX, UsageReport};
 use parking_lot::Mutex;
 use projector::view::CROWD_MIN;
 use std::cmp::Reverse;
@@ -101,7 +101,7 @@ impl Authorizer {
         UsageReport {
             instance: instance.to_owned(),
             window_seconds,
-            violations: largest(violations),
+            violations: by_priority(violations),
             sessions,
         }
     }
@@ -181,12 +181,14 @@ impl Authorizer {
     }
 }
 
-/// The largest violations of each limit.
-fn largest(mut violations: Vec<LimitViolation>) -> Vec<LimitViolation> {
-    violations
-        .sort_unstable_by_key(|violation| (violation.limit, Reverse(violation.amount), violation.device));
+/// Puts the largest violations of each limit first, because a long report is sent in parts, and the first part uses up
+/// the log budget. Among similar amounts, the order is the same in every report.
+fn by_priority(mut violations: Vec<LimitViolation>) -> Vec<LimitViolation> {
+    violations.sort_unstable_by_key(|it| (it.limit, Reverse(it.amount.checked_ilog2()), it.device));
     let by_limit = violations.chunk_by(|one, other| one.limit == other.limit);
-    by_limit.flat_map(|of_limit| of_limit.iter().take(VIOLATIONS_MAX / 3).copied()).collect()
+    let mut ranked = Vec::from_iter(by_limit.flat_map(|of_limit| of_limit.iter().enumerate()));
+    ranked.sort_by_key(|(rank, _)| *rank);
+    ranked.into_iter().map(|(_, violation)| *violation).collect()
 }
 
 /// The number of active sessions in each network, in constant memory.

@@ -240,6 +240,9 @@ impl Authorizer {
             Some(plan) => (*plan).clone(),
             None => AuthorizedPlan { name: license.plan, entitlements: license.entitlements },
         };
+        let nets = self.devices.shard_of(&device).get(&device).and_then(|device| {
+            Some(device.activity.as_ref()?.confinement.as_ref()?.after_proof(pending.nonce.session, network))
+        });
         let mut claims = Claims {
             iss: keys.cluster,
             aud: config.audience.clone(),
@@ -255,6 +258,8 @@ impl Authorizer {
             lctr: lease,
             kset: Some(key_set),
             as_of,
+            nets: nets.unwrap_or_else(|| vec![network.address()]),
+            early: pending.nonce.is_early,
         };
         let access_token = claims.sign(keys).ok_or(Refusal::Busy)?;
         let (app, token) = (app_number(&config, &claims.app)?, self.hasher.hash_one(access_token.as_str()));
@@ -287,7 +292,7 @@ impl Authorizer {
             access_token,
             token_type: "Bearer".to_owned(),
             expires_in,
-            renew_in: (expires_in * 2 / 3).max(1),
+            renew_in: claims.renew_in(),
             device,
             plan: claims.plan,
             entitlements: claims.entitlements,

@@ -3,7 +3,7 @@
 //! The table of streams is always locked before a shard of the device table.
 
 use super::activity::Session;
-use super::check::{Allowed, enforce, require};
+use super::check::{Allowed, Checked, enforce, require};
 use super::devices::{Device, Licensed};
 use super::network::Network;
 use super::refusal::Refusal;
@@ -66,6 +66,8 @@ struct Tracked {
     kind: StreamKind,
     session: SessionId,
     network: Network,
+    /// The stream may continue if the device is confined.
+    is_proved: bool,
     entitlement: Option<String>,
     licensed: Licensed,
     /// The expiry of the latest access token that extended the stream.
@@ -97,7 +99,8 @@ impl Authorizer {
     ) -> Result<(Allowed, Arc<Stream>), Refusal> {
         // Read first, so that a revocation during the check ends the stream.
         let key_revocations = self.key_revocations.load(Ordering::Acquire);
-        let (allowed, licensed, session) = self.check_token(access_token, entitlement, client, now)?;
+        let Checked { allowed, licensed, session, is_proved } =
+            self.check_token(access_token, entitlement, client, now)?;
         let (limit, handle) = (self.config().limits.streams, Arc::default());
         let mut table = self.streams.0.lock();
         let streams = table.entry(allowed.device).or_default();
@@ -119,6 +122,7 @@ impl Authorizer {
             kind,
             session: allowed.session,
             network: Network::of(client),
+            is_proved,
             entitlement: entitlement.map(str::to_owned),
             licensed,
             expires: session.expires,
@@ -143,11 +147,11 @@ impl Authorizer {
                     return false;
                 }
                 if handle.has_traffic.swap(false, Ordering::Relaxed)
-                    && let Some(activity) = shard.get_mut(id).and_then(|device| device.activity.as_mut())
+                    && let Some(Device { activity: Some(activity), is_confined, .. }) = shard.get_mut(id)
                 {
                     activity.keep_in_use(stream.session, seconds(now));
                     activity.was_exposed |= self.rotation().is_exposed(stream.origin);
-                    activity.networks.record(stream.network, seconds(now), &config);
+                    activity.networks.record(stream.network, *is_confined, seconds(now), &config);
                 }
                 true
             });
@@ -172,6 +176,9 @@ impl Authorizer {
             return Err(Refusal::InvalidToken);
         }
         let standing = self.devices.standing(device, stream.licensed)?;
+        if !stream.is_proved && device.is_some_and(|device| device.is_confined) {
+            return Err(Refusal::WrongNetwork);
+        }
         standing.plan.iter().try_for_each(|plan| require(plan, stream.entitlement.as_deref()))?;
         stream.superseded_since = (!standing.may_continue).then(|| stream.superseded_since.unwrap_or(now));
         if stream.superseded_since.is_some_and(|since| since.abs_diff(now) >= SUPERSEDED_GRACE_SECONDS) {
@@ -191,6 +198,7 @@ impl Authorizer {
         let Some(device) = device.filter(|_| is_news) else { return };
         let Ok(standing) = self.devices.standing(Some(device), stream.licensed) else { return };
         let is_same_network = renewal.network == stream.network;
+        stream.is_proved |= renewal.network.is_near(stream.network);
         if is_same_network || standing.may_open {
             (stream.expires, stream.origin) = (renewal.expires, renewal.origin);
         }

@@ -11,6 +11,7 @@ use data_encoding::BASE64URL_NOPAD;
 use events::ids::{AppName, ClusterId, DeviceId, LicenseId};
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
+use std::net::IpAddr;
 
 /// The token size limit, which is far more than the largest plan needs.
 const TOKEN_BYTES_MAX: usize = 4_096;
@@ -58,9 +59,20 @@ pub(super) struct Claims {
     pub kset: Option<u32>,
     /// The log time at which the device was known to have this license.
     pub as_of: Timestamp,
+    /// The networks from which the session has proved the device key. Versions before 0.4.0 omit them.
+    #[serde(default)]
+    pub nets: Vec<IpAddr>,
+    /// The player of a confined device requested this token before the previous one was due for renewal.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub early: bool,
 }
 
 impl Claims {
+    /// The seconds after `iat` at which the player should renew.
+    pub(super) fn renew_in(&self) -> u32 {
+        (self.exp.saturating_sub(self.iat).saturating_mul(2) / 3).max(1)
+    }
+
     fn expected_id(&self, key: &Key) -> String {
         let (session, expiry) = (self.sid.0.to_le_bytes(), self.exp.to_le_bytes());
         BASE64URL_NOPAD.encode(&key.mac::<12>(&[

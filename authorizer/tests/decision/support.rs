@@ -20,8 +20,9 @@ use std::sync::Arc;
 pub const CLUSTER: ClusterId = ClusterId::from_bytes([7; 16]);
 pub const HOME: IpAddr = network(0);
 
+/// No two of these networks are neighbors.
 pub const fn network(number: u8) -> IpAddr {
-    IpAddr::V4(Ipv4Addr::new(198, 18, number, 7))
+    IpAddr::V4(Ipv4Addr::new(198, 18 + number / 32, number % 32 * 8, 7))
 }
 
 pub struct World {
@@ -43,6 +44,7 @@ impl Terminal {
     pub fn row(&self) -> DeviceAuthorization {
         DeviceAuthorization {
             hardware_key: None,
+            confined: false,
             device: self.id,
             refusal: None,
             license: Some(self.license),

@@ -128,6 +128,9 @@ pub struct DeviceAuthorization {
     /// Session requests must include a proof signed by this key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hardware_key: Option<events::identity::hardware_key::HardwareKey>,
+    /// Its access tokens are valid only in the networks from which their session has proved the device key.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub confined: bool,
 }
 
 fn is_zero(number: &u32) -> bool {

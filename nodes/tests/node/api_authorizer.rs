@@ -1,13 +1,14 @@
 //! Usage reports over the API, and the service rules as released command lines see them.
 
-use crate::support::device::Device;
+use crate::api_large_changes::fleet;
+use crate::support::device::{Device, activations};
 use crate::support::served::{Served, served, token_of};
 use events::ids::DeviceId;
 use events::vocabulary::LevelRaised;
 use nodes_api::roles::AccessRole;
-use nodes_api::{Done, ScenariosInForce};
-use projector::Projector;
+use nodes_api::{Done, Policies, ScenariosInForce};
 use projector::scenario::shipped;
+use projector::{Projector, policy};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 
@@ -111,4 +112,58 @@ async fn a_released_cli_gets_placeholders_and_its_adoptions_keep_the_service_rul
     assert!(refusal.message.contains("can change the scenario service-flood"), "{}", refusal.message);
     let replaced: Done = served.done("/v1/scenarios", &signed(own)).await;
     assert!(replaced.warning.unwrap().contains("service-flood") && service_rules() == before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_flooding_terminal_is_flagged_even_beyond_the_log_budget() {
+    for size in [30, 1_200] {
+        let served = served().await;
+        let devices = fleet(&served, size).await;
+        served.members.core(1).proposer().propose_events(&activations(&devices)).await.unwrap();
+        let _: Done = served
+            .done("/v1/scenarios", &json!({ "text": shipped().text(), "by": "kim", "reason": "a test" }))
+            .await;
+        let violations =
+            Vec::from_iter(devices.iter().map(|device| flood(*device, 1)["violations"][0].clone()));
+        let body = json!({ "instance": "edge", "window_seconds": 1, "violations": violations });
+        for _ in 0..3 {
+            let (status, receipt) = report(&served, &body).await;
+            assert_eq!(status, StatusCode::OK, "{receipt}");
+            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        }
+        assert_eq!(served.members.core(1).projector().read(Projector::flag_count), size);
+        assert!(
+            report(&served, &body).await.1["logged"].as_u64().unwrap() <= 512,
+            "flagged devices use no reserve"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_report_is_a_health_issue_only_if_an_authorizer_sent_it() {
+    let (served, body) = (at_level_12().await, json!({ "instance": "edge", "window_seconds": "30" }));
+    let has_issue = async || {
+        served.get::<Value>("/v1/status").await["troubles"].to_string().contains("USAGE_REPORTS_REFUSED")
+    };
+    served.refused("/v1/authorizer/usage", &body).await;
+    assert_eq!(report(&served, &flood(Device::new().id(), 1)).await.0, StatusCode::OK);
+    assert!(!has_issue().await);
+    assert!(report(&served, &body).await.0.is_client_error());
+    assert!(has_issue().await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_released_cli_edits_the_policies_without_losing_their_confinement() {
+    let mut served = served().await;
+    fleet(&served, 1).await;
+    let signed = |text: &str| json!({ "text": text, "by": "kim", "reason": "a test" });
+    let _: Done = served.done("/v1/policies", &signed(policy::SHIPPED)).await;
+    let root = reqwest::Certificate::from_pem(served.authority.certificate().as_bytes()).unwrap();
+    let client = reqwest::Client::builder().tls_backend_rustls().tls_certs_only([root]).no_proxy();
+    served.http = client.user_agent("muster/0.3.0").build().unwrap();
+    let shown = served.get::<Policies>("/v1/policies").await.adopted.unwrap().text;
+    assert!(!policy::read(&shown).unwrap().iter().any(policy::Policy::confines));
+    let _: Done = served.done("/v1/policies", &signed(&shown.replace("15m", "20m"))).await;
+    let adopted = served.members.core(1).projector().read(Projector::policies).unwrap();
+    assert_eq!(adopted.text, policy::SHIPPED.replace("15m", "20m"));
 }

@@ -75,6 +75,7 @@ impl Groups {
         &mut self,
         scenario: &Scenario,
         counted: &Counted,
+        places_max: usize,
         now: Timestamp,
     ) -> Option<Overflow> {
         let Counted { group, count, distinct, with, index, .. } = counted;
@@ -85,7 +86,7 @@ impl Groups {
             None => bucket.pour_all(size, *count, with.clone(), *index, now),
             Some(value) => bucket.pour_distinct(size, value.clone(), *index, now),
         };
-        self.put(group, bucket, now);
+        self.put(group, bucket, places_max, now);
         overflow.map(|overflow| Overflow { gave_way: self.gave_way, ..overflow })
     }
 
@@ -114,11 +115,11 @@ impl Groups {
         Some(bucket)
     }
 
-    fn put(&mut self, group: &FlagSubject, bucket: Group, now: Timestamp) {
+    fn put(&mut self, group: &FlagSubject, bucket: Group, places_max: usize, now: Timestamp) {
         if bucket.empty_at <= now {
             return;
         }
-        while self.places + bucket.places() > PLACES_MAX {
+        while self.places + bucket.places() > places_max {
             let Some((empty_at, emptiest)) = self.order.first().cloned() else { break };
             let _ = self.take(&emptiest);
             self.gave_way += u64::from(empty_at > now);
@@ -132,8 +133,8 @@ impl Groups {
         self.groups.insert(group, bucket);
     }
 
-    pub(crate) fn is_sound(&self) -> bool {
-        self.places <= PLACES_MAX
+    pub(crate) fn is_sound(&self, devices: usize) -> bool {
+        self.places <= PLACES_MAX.max(devices)
     }
 }
 

@@ -43,9 +43,9 @@ impl Detection {
         self.awaited.values().filter_map(|awaited| awaited.pending.next_due()).min()
     }
 
-    pub(crate) fn is_sound(&self) -> bool {
+    pub(crate) fn is_sound(&self, devices: usize) -> bool {
         self.allowed.len() <= ALLOWANCES_MAX
-            && self.counts.values().all(Groups::is_sound)
+            && self.counts.values().all(|groups| groups.is_sound(devices))
             && self.awaited.values().all(Awaited::is_sound)
     }
 }

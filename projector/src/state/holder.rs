@@ -9,6 +9,7 @@
 use super::State;
 use super::device::{HeldLease, OpenDirective};
 use super::incidents::EmptyValue;
+use super::level::Since;
 use super::numbers::Numbers;
 use super::rare_list::RareList;
 use super::row::Row;
@@ -31,10 +32,29 @@ pub(crate) struct OwnershipDispute {
     /// The branch that the license's own code opened, once the code has decided ownership; otherwise zero. From then
     /// on, only this code opens another branch.
     pub coded: Epoch,
+    #[serde(with = "Since::<14>")]
+    pub confirmed: Option<ConfirmedOwner>,
 }
 
-static NONE: OwnershipDispute =
-    OwnershipDispute { challenge: None, proof: Proof::NONE, holders: RareList::EMPTY, coded: 0 };
+/// Support's decision that the terminal in the row is the customer's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ConfirmedOwner {
+    /// Index of the license. The decision does not apply to the device's next license.
+    pub license: u32,
+    pub at: Timestamp,
+    /// A copy may hold any epoch below this one.
+    pub next_epoch: Epoch,
+    /// Until this time, a terminal that was reset can take the place of a silent one; zero if it cannot.
+    pub admits_until: Timestamp,
+}
+
+static NONE: OwnershipDispute = OwnershipDispute {
+    challenge: None,
+    proof: Proof::NONE,
+    holders: RareList::EMPTY,
+    coded: 0,
+    confirmed: None,
+};
 
 impl EmptyValue for OwnershipDispute {
     fn unset() -> &'static Self {

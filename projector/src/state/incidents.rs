@@ -51,6 +51,9 @@ pub(crate) struct Incidents {
     pub forks: u16,
     #[serde(with = "Since::<13>")]
     pub service_addresses: ServiceAddresses,
+    /// The open flags for which the device is confined.
+    #[serde(with = "Since::<14>")]
+    pub confined_by: RareList<u32>,
 }
 
 /// A longer heartbeat interval for a while.
@@ -108,6 +111,7 @@ static NONE: Incidents = Incidents {
     hardware_key: None,
     forks: 0,
     service_addresses: ServiceAddresses::EMPTY,
+    confined_by: RareList::EMPTY,
 };
 
 impl EmptyValue for Incidents {

@@ -298,6 +298,14 @@ impl Session {
         self.forget_superseded(oldest.as_slice());
     }
 
+    /// Drops the superseded epochs below `limit`, and the successors that were requested from them.
+    pub(crate) fn forget_below(&mut self, limit: Epoch) {
+        let epochs = self.superseded.iter().map(|old| old.link.epoch);
+        let gone = Vec::from_iter(epochs.filter(|epoch| *epoch < limit));
+        self.pending.retain(|link| !gone.contains(&link.parent));
+        self.forget_superseded(&gone);
+    }
+
     fn forget_superseded(&mut self, gone: &[Epoch]) {
         if !gone.is_empty() {
             self.superseded.retain(|old| !gone.contains(&old.link.epoch));

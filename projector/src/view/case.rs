@@ -56,6 +56,9 @@ pub struct CaseView {
     /// The step that needs approval.
     pub asks: Option<AskView>,
     pub decision: Option<DecisionView>,
+    /// An operator has confirmed the flag, so the case needs no review.
+    #[serde(default)]
+    pub confirmed: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -158,6 +161,7 @@ impl WorkingState {
             way_back,
             asks: case.ask.as_ref().map(Into::into),
             decision: case.decided.as_ref().map(Into::into),
+            confirmed: flag.confirmed.is_some(),
         })
     }
 }

@@ -29,6 +29,12 @@ pub struct Explanation {
     /// What authorizers reported about its use of the service, newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub usage: Vec<UsageView>,
+    /// Its access tokens are valid only in the networks from which their session has proved the device key.
+    #[serde(default)]
+    pub confined: bool,
+    /// Support has confirmed the owner's terminal, so a terminal that was reset needs another confirmation.
+    #[serde(default)]
+    pub owner_confirmed: bool,
     /// What an operator can do next, safest first. Nodes before 0.2.0 omit it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub actions: Vec<NextAction>,

@@ -79,9 +79,14 @@ impl Projector {
         let devices =
             slots.iter().filter_map(|slot| state.records.get(*slot)).map(|record| record.factory.device);
         let devices: Vec<_> = devices.take(NAMED_MAX).collect();
+        let confines = state.escalations_of(&flag.subject).any(|(key, escalation)| {
+            escalation.flag == at && state.policy(&key.1).is_some_and(|policy| policy.confines())
+        });
         let hits = |(step, taken, fits): (OperationKind, bool, bool)| {
             if !fits || step == OperationKind::Notify {
-                let says = if fits {
+                let says = if fits && confines {
+                    "confines the device: its access tokens are valid only in their own networks"
+                } else if fits {
                     "affects no terminals: it only sends a notification"
                 } else {
                     "affects no terminals: it does not apply here"

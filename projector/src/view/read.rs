@@ -65,6 +65,9 @@ impl Projector {
 
     /// Whether the device may activate with this code, or re-key without one.
     pub fn judge_code(&self, slot: Slot, code: Option<&CodeDigest>) -> Result<(), RejectionReason> {
+        if code.is_none() && self.state.is_reserved_for_owner(slot, None) {
+            return Err(RejectionReason::NotLicensed);
+        }
         self.state.judge_code(slot, code)
     }
 

@@ -6,6 +6,8 @@ use super::usage_site::{Location, Uplinks};
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
 use crate::features;
+use crate::rules::signal::SignalKind;
+use crate::vocabulary::subject::FlagSubject;
 use events::ids::{AddressDigest, DeviceId, Slot};
 use events::time::Timestamp;
 use events::vocabulary::authorizer::{AddressSeen, UsageEntry, UsageKind};
@@ -69,6 +71,29 @@ impl Projector {
                 survey.add(&self.state, session, window_seconds);
             }
         }
+    }
+
+    /// Whether this entry is a limit violation for which its device has no open flag yet.
+    #[must_use]
+    pub fn is_unflagged_violation(&self, entry: &UsageEntry) -> bool {
+        let signal = match entry.kind {
+            UsageKind::RateLimited => SignalKind::ServiceRateLimited,
+            UsageKind::TooManySessions | UsageKind::ManyNetworks => SignalKind::ServiceShared,
+            UsageKind::WithoutHeartbeats | UsageKind::OutdatedToken | UsageKind::CrowdedAddress => {
+                return false;
+            }
+        };
+        let subject = FlagSubject::Device(entry.device);
+        let open = self.flags_of(&subject).filter(|flag| flag.cleared.is_none());
+        !open
+            .filter_map(|flag| flag.found.as_ref())
+            .any(|found| found.signal == signal.as_str() && !found.reports_only)
+    }
+
+    /// The number of devices in the fleet.
+    #[must_use]
+    pub fn fleet_size(&self) -> u32 {
+        self.state.fleet_size()
     }
 
     /// The regions from which no heartbeat arrives.

@@ -90,7 +90,7 @@ fn of_scenario(scenario: &Scenario) -> Value {
 fn of_policy(policy: &Policy) -> Value {
     let step = |rung: &EscalationStep| {
         json!({
-            "kind": rung.kind.as_str(),
+            "kind": rung.name(),
             "lasts_ms": rung.lasts_ms,
             "doubles": rung.doubles,
             "most_ms": rung.most_ms,

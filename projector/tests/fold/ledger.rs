@@ -17,7 +17,11 @@ pub(crate) const LICENSE: LicenseId = LicenseId::from_bytes([8; 16]);
 
 /// A device with [`LICENSE`], which has no paid time.
 pub(crate) fn subscriber() -> (World, Terminal) {
-    let mut world = World::with_codes(projector::SNAPSHOT_VERSION, 4);
+    subscriber_at(projector::SNAPSHOT_VERSION)
+}
+
+pub(crate) fn subscriber_at(level: u16) -> (World, Terminal) {
+    let mut world = World::with_codes(level, 4);
     let terminal = Terminal { abilities: ANSWERS_CHALLENGES, ..Terminal::burned(&mut world, 1) };
     world.accept(signed!(PlanDefined {
         name: "basic".into(),

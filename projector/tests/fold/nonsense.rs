@@ -12,13 +12,20 @@ use events::vocabulary::operation::{Cause, OperationOrdered, Settlement};
 use events::vocabulary::provisioning::{RewrappedDevice, RewrappedLot};
 use events::vocabulary::rejection::{RejectionCount, RejectionReason, TamperReason};
 use events::vocabulary::shared::{DirectiveId, Legitimacy, OperationKind, Suite};
+use events::vocabulary::signal::LeakCount;
 use events::vocabulary::{
-    CheckpointSigned, ClusterCreated, CodeVoided, CodesIssued, DeviceActivated, Event, FlagCleared,
-    HeartbeatObserved, OperationSettled, RejectionSummary, SecretsRewrapped, SessionResumed, SpoolDrained,
-    StationRevoked, TamperReported, Tick,
+    CheckpointSigned, ClusterCreated, CodeVoided, CodesIssued, ConnectionsLeaked, DeviceActivated, Event,
+    FlagCleared, HeartbeatObserved, OperationSettled, OwnerConfirmed, RejectionSummary, SecretsRewrapped,
+    SessionResumed, SpoolDrained, StationRevoked, TamperReported, Tick,
 };
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
+
+/// A rule and a policy that the random events trigger often.
+const CONFINED_FOR_RESUMING: (&str, &str) = (
+    "[scenario.a]\nstatus = 'stable'\non = 'resumed'\ngroup_by = 'device'\ncapacity = 1\nleak_every = '1h'\nraises = 'zombie'\n",
+    "[policy.a]\nwhen = { flag = ['zombie', 'clone'] }\nladder = [{ confine = '1d' }, { restrict = '1h' }]\n",
+);
 
 /// The raw numbers from which an event is built. Their ranges are small, so that events interact.
 type Raw = [u8; 10];
@@ -168,6 +175,9 @@ fn event(world: &World, kind: u8, raw: Raw) -> Event {
             signature: vec![e as u8; f as usize],
         }
         .into(),
+        40 => {
+            ConnectionsLeaked { entries: vec![LeakCount { device, closed: b << 24 }; 2 * c as usize] }.into()
+        }
         _ => Tick {}.into(),
     }
 }
@@ -198,7 +208,7 @@ proptest! {
     #[test]
     fn nonsense_never_panics_and_keeps_every_invariant(
         entries in prop::collection::vec(
-            (prop::collection::vec((0u8..40, any::<Raw>()), 0..4), prop::collection::vec(any::<Raw>(), 0..4), any::<u8>()),
+            (prop::collection::vec((0u8..41, any::<Raw>()), 0..4), prop::collection::vec(any::<Raw>(), 0..4), any::<u8>()),
             0..120,
         ),
     ) {
@@ -224,6 +234,12 @@ proptest! {
                 24..36 => crate::retention::expire_all(&mut world),
                 36..39 => drop(world.tell(crate::retention::retirement(device_id(u32::from(spice) % 6), true))),
                 39..45 => world.accept(crate::retention::erasure(&world, &device_id(u32::from(spice) % 6).to_string())),
+                45..60 => {
+                    let (device, by, reason) = (device_id(u32::from(spice) % 6), "kim".into(), "a call".into());
+                    let epoch = (spice > 52).then_some(u32::from(spice) % 4);
+                    world.tell(OwnerConfirmed { device, epoch, by, reason });
+                }
+                60..62 => world.adopt(CONFINED_FOR_RESUMING.0, CONFINED_FOR_RESUMING.1),
                 _ => {}
             }
             for device in world.fold.devices() {

@@ -3,14 +3,15 @@
 use crate::challenges::{MINUTE, about, asking_before, both_speak, lose_a_challenge};
 use crate::key_rotation::{move_to_second_set, promote_second_set};
 use crate::terminal::{COMMITTED, Terminal};
-use crate::world::{CLUSTER, HOUR, INTERVAL, World, code};
+use crate::world::{CLUSTER, HOUR, INTERVAL, World, code, codes, device, device_id};
 use events::ids::AddressDigest;
 use events::vocabulary::authorizer::{UsageEntry, UsageKind};
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{Factor, FlagKind, Legitimacy};
 use events::vocabulary::{
-    AuthorizerKeysRotated, ClusterCreated, FlagCleared, LevelRaised, ScenariosAdopted, UsageReported,
+    AuthorizerKeysRotated, ClusterCreated, DeviceActivated, Event, FlagCleared, LevelRaised,
+    ScenariosAdopted, UsageReported,
 };
 use projector::scenario::{ScenarioSet, shipped};
 use projector::view::{CustomerAction, ServiceReason};
@@ -58,7 +59,7 @@ fn report(world: &mut World, terminal: &Terminal, kind: UsageKind, amount: u32, 
 }
 
 /// Sends one report in each of `windows` windows.
-fn abuse(world: &mut World, terminal: &Terminal, kind: UsageKind, amount: u32, windows: u32) {
+pub(crate) fn abuse(world: &mut World, terminal: &Terminal, kind: UsageKind, amount: u32, windows: u32) {
     for _ in 0..windows {
         world.wait(30_000);
         report(world, terminal, kind, amount, leases(world, terminal));
@@ -77,11 +78,11 @@ pub(crate) fn floor(world: &World, terminal: &Terminal) -> (u32, u32) {
     (authorization.min_lease_to_open, authorization.min_lease_to_continue)
 }
 
-fn refusal(world: &World, terminal: &Terminal) -> Option<ServiceReason> {
+pub(crate) fn refusal(world: &World, terminal: &Terminal) -> Option<ServiceReason> {
     world.fold.device(terminal.slot).unwrap().authorization().refusal
 }
 
-fn is_asked_for_code(world: &World, terminal: &Terminal) -> bool {
+pub(crate) fn is_asked_for_code(world: &World, terminal: &Terminal) -> bool {
     world.fold.device(terminal.slot).unwrap().asks(terminal.epoch).has(Factor::Code)
 }
 
@@ -96,6 +97,7 @@ fn shared() -> (World, Terminal) {
     let mut world = with_shipped_rules();
     let owner = customer(&mut world, 1);
     abuse(&mut world, &owner, UsageKind::TooManySessions, 9, 4);
+    world.obey_wants();
     assert_eq!(world.flags(), [(FlagKind::ImpossibleTravel, about(&owner))]);
     assert!(is_asked_for_code(&world, &owner) && refusal(&world, &owner).is_none());
     (world, owner)
@@ -124,6 +126,41 @@ fn a_flood_is_flagged_after_three_windows_and_restricted_if_it_goes_on() {
     assert_eq!(refusal(&world, &zombie), Some(ServiceReason::Restricted));
     world.wait(HOUR);
     assert_eq!(refusal(&world, &zombie), None);
+}
+
+#[test]
+fn every_member_of_a_large_botnet_is_flagged() {
+    const SIZE: u32 = 9_000;
+    let mut world = World::with_codes(projector::SNAPSHOT_VERSION, 1);
+    let template = Terminal::burned(&mut world, 0).activation(&world, None);
+    for units in Vec::from_iter(1..=SIZE).chunks(1_000) {
+        world.accept(codes(units[0]..units[0] + 1_000));
+        let life = |&unit: &u32| {
+            let activated =
+                DeviceActivated { device: device_id(unit), code: Some(code(unit)), ..template.clone() };
+            [Event::from(device(unit)), activated.into()]
+        };
+        world.commit(&Vec::from_iter(units.iter().flat_map(life)));
+    }
+    world.adopt(&shipped().text(), policy::SHIPPED);
+    let kind = UsageKind::RateLimited;
+    let entry = |unit| UsageEntry {
+        device: device_id(unit),
+        kind,
+        amount: 900,
+        lease: 1,
+        address: FARM,
+        elsewhere: false,
+    };
+    let entries = Vec::from_iter((1..=SIZE).map(entry));
+    let report = |part: &[UsageEntry]| {
+        UsageReported { window_seconds: 30, entries: part.to_vec(), overflow: 0 }.into()
+    };
+    for _ in 0..3 {
+        world.wait(30_000);
+        world.commit(&Vec::from_iter(entries.chunks(500).map(report)));
+    }
+    assert_eq!(world.flags().iter().filter(|(kind, _)| *kind == FlagKind::Flood).count(), SIZE as usize);
 }
 
 #[test]
@@ -235,14 +272,14 @@ fn a_cluster_outage_does_not_count_as_a_missing_response_from_the_owner() {
 #[test]
 fn a_terminal_that_shares_again_is_asked_again_and_then_restricted() {
     let (mut world, mut owner) = shared();
-    for _ in 0..4 {
+    for _ in 0..2 {
         owner.activate(&mut world, code(1));
         assert_eq!(owner.beat(&mut world), COMMITTED);
         assert!(!is_asked_for_code(&world, &owner) && refusal(&world, &owner).is_none());
-        abuse(&mut world, &owner, UsageKind::ManyNetworks, 12, 5);
+        abuse(&mut world, &owner, UsageKind::ManyNetworks, 12, 9);
         assert!(is_asked_for_code(&world, &owner), "the earlier code proves nothing now");
     }
-    abuse(&mut world, &owner, UsageKind::ManyNetworks, 12, 1);
+    abuse(&mut world, &owner, UsageKind::ManyNetworks, 12, 3);
     assert_eq!(refusal(&world, &owner), Some(ServiceReason::Restricted));
     owner.activate(&mut world, code(1));
     assert_eq!(refusal(&world, &owner), Some(ServiceReason::Restricted), "the code no longer helps");
@@ -350,7 +387,7 @@ fn usage_detection_is_inactive_before_level_12() {
     let events = [
         UsageReported { window_seconds: 30, entries: Vec::new(), overflow: 0 }.into(),
         AuthorizerKeysRotated { revoke_previous: false, by: by.clone(), reason: reason.clone() }.into(),
-        ScenariosAdopted { text: shipped().text(), by, reason }.into(),
+        ScenariosAdopted { text: shipped().for_level(12).text(), by, reason }.into(),
     ];
     assert_eq!(world.commit(&events), vec![Outcome::Declined(Decline::Malformed); 3]);
     world.accept(LevelRaised { level: 12 });
@@ -360,7 +397,7 @@ fn usage_detection_is_inactive_before_level_12() {
 #[test]
 fn an_older_command_line_keeps_the_rules_that_it_cannot_parse() {
     let in_force = shipped();
-    let shown = ScenarioSet::read(&in_force.for_level_11().text()).unwrap();
+    let shown = ScenarioSet::read(&in_force.for_level(11).text()).unwrap();
     assert!(in_force.needs_level_12() && !shown.needs_level_12() && !shown.text().contains("service_"));
     policy::PolicyTargets { scenarios: policy::PolicyTargets::scenarios_of(&shown), lots: None }
         .check(policy::SHIPPED)
@@ -368,12 +405,12 @@ fn an_older_command_line_keeps_the_rules_that_it_cannot_parse() {
 
     let removed = ["service-flood".to_owned()];
     let mut edited = shown.without(&removed);
-    assert_eq!((edited.restore_level_12(&in_force), edited), (vec![], in_force.without(&removed)));
+    assert_eq!((edited.restore_newer(&in_force, 11), edited), (vec![], in_force.without(&removed)));
 
     let newer: Vec<_> =
-        in_force.iter().filter(|one| one.needs_level_12()).map(|one| one.name.clone()).collect();
+        in_force.iter().filter(|one| shown.get(&one.name) != Some(one)).map(|one| one.name.clone()).collect();
     let mut own_files = in_force.without(&newer);
-    assert_eq!((own_files.restore_level_12(&in_force), own_files), (newer, in_force));
+    assert_eq!((own_files.restore_newer(&in_force, 11), own_files), (newer, in_force));
 }
 
 #[test]

@@ -4,6 +4,7 @@
 
 mod bound;
 mod unbound;
+mod without_code;
 
 use events::vocabulary::shared::Legitimacy;
 use projector::view::{Explanation, FlagSubject};
@@ -13,13 +14,18 @@ use simulation::{DrivenFleet, Rules};
 const MINUTE: u64 = 60;
 const OWNER: usize = 0;
 
-/// Activated terminals. A restriction lasts 30 minutes instead of a day, and then doubles.
-fn fleet_of(terminals: usize) -> DrivenFleet {
-    let mut fleet = DrivenFleet::new(&vec!["eu"; terminals]);
+/// A restriction lasts 30 minutes instead of a day, and then doubles.
+fn rules() -> Rules {
     let shipped = Rules::shipped();
     let policies =
         shipped.policies.as_ref().map(|text| text.replace("restrict = \"24h\"", "restrict = \"30m\""));
-    fleet.activate(&Rules { policies, ..shipped });
+    Rules { policies, ..shipped }
+}
+
+/// Activated terminals.
+fn fleet_of(terminals: usize) -> DrivenFleet {
+    let mut fleet = DrivenFleet::new(&vec!["eu"; terminals]);
+    fleet.activate(&rules());
     fleet
 }
 

@@ -69,7 +69,16 @@ async fn every_node_lists_each_authorizer_once_across_a_mode_change_and_restarts
     cluster.stop(1).await.unwrap();
     cluster.launch().await.unwrap();
     expect(cluster, "the peers restore the row", |list| row_of_first(list)["requests"] == counts).await;
+    let silent_for = async |cluster: &DevCluster, nodes: usize| {
+        let reports =
+            |status: &&nodes_api::Status| json!(status.troubles).to_string().contains("AUTHORIZER_SILENT");
+        let agrees =
+            async || Ok((cluster.statuses().await.iter().filter(reports).count() == nodes).then_some(()));
+        wait::answer("the health issue follows the authorizer", PATIENCE, agrees).await.unwrap();
+    };
+    silent_for(cluster, 3).await;
     first.restart().await.unwrap();
+    silent_for(cluster, 0).await;
     expect(cluster, "a restart replaces the row", |list| row_of_first(list)["requests"]["allowed"] == 0)
         .await;
     second.stop().await.unwrap();

@@ -12,13 +12,17 @@
 //! says how.
 
 mod access;
+mod authorizers;
 mod define;
 mod history;
 mod list;
+mod serving;
 
 pub use access::TOKEN_EXPIRES;
+pub use authorizers::{AUTHORIZER_SILENT, USAGE_REPORTS_REFUSED};
 pub use history::{EXPIRY_BLOCKED, EXPIRY_SCHEDULED, HISTORY_INCOMPLETE, HORIZON_DAMAGED};
 pub use list::*;
+pub use serving::*;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -67,8 +71,9 @@ impl PartialEq for HealthIssue {
 }
 
 /// Every entry.
-pub static ALL: std::sync::LazyLock<Vec<&HealthIssue>> =
-    std::sync::LazyLock::new(|| [list::ENTRIES, history::ENTRIES, access::ENTRIES].concat());
+pub static ALL: std::sync::LazyLock<Vec<&HealthIssue>> = std::sync::LazyLock::new(|| {
+    [list::ENTRIES, serving::ENTRIES, history::ENTRIES, access::ENTRIES, authorizers::ENTRIES].concat()
+});
 
 /// The position of a code in the catalog, which lists causes before their effects. Codes from a newer version come
 /// last.

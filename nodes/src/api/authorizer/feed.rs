@@ -217,6 +217,7 @@ impl<'a> PageBuilder<'a> {
             min_lease_to_open: authorization.min_lease_to_open,
             min_lease_to_continue: authorization.min_lease_to_continue,
             hardware_key: device.bound_key(),
+            confined: authorization.confined,
         });
     }
 }

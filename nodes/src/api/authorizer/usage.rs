@@ -3,23 +3,33 @@
 
 use super::require_level;
 use crate::api::ApiState;
+use crate::api::auth::access::Caller;
 use crate::api::http::extract::Write;
 use crate::api::http::refusal::{ApiResult, Refused};
-use crate::api::writes::write::commit_with;
+use crate::api::writes::write::{done, propose};
 use crate::auth_callout::NetworkKey;
 use crate::shared_projector::SharedProjector;
 use axum::Json;
+use axum::extract::Request;
+use axum::http::StatusCode;
+use axum::middleware::Next;
+use axum::response::Response;
 use events::ids::AddressDigest;
 use events::keyring::Keyring;
-use events::limits::USAGE_WINDOW_SECONDS_MAX;
+use events::limits::{USAGE_ENTRIES_MAX, USAGE_WINDOW_SECONDS_MAX};
 use events::vocabulary::authorizer::{AddressSeen, UsageEntry, UsageKind};
 use events::vocabulary::{Event, ServiceAddressesSeen, UsageReported};
+use nodes_api::health_issues::USAGE_REPORTS_REFUSED;
+use nodes_api::roles::Right;
 use nodes_api::{DeviceLimit, SESSIONS_MAX, UsageReceipt, UsageReport, VIOLATIONS_MAX};
 use projector::Projector;
 use projector::view::{SessionSeen, SessionSurvey};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+/// Longer than any report interval, so that the health issue lasts while reports are refused.
+const REFUSAL_SHOWN_FOR: Duration = Duration::from_secs(USAGE_WINDOW_SECONDS_MAX as u64 + 60);
 const INSTANCE_BYTES_MAX: usize = 64;
 /// Sessions compared with the state per read, which blocks the projector.
 const SESSIONS_AT_ONCE: usize = 1_000;
@@ -52,22 +62,44 @@ pub(in crate::api) async fn report(
     };
     let (now, has_rules) = state
         .read(|projector| (projector.stamp(), projector.scenarios().is_some_and(|set| set.needs_level_12())));
-    let logged = state.usage_budgets.take(&caller.name, &instance, entries.len(), now);
+    let reported = entries.len();
+    let mut excess = entries.split_off(state.usage_budgets.take(&caller.name, &instance, reported, now));
+    let devices = state.read(|projector| {
+        excess.retain(|entry| projector.is_unflagged_violation(entry));
+        projector.fleet_size()
+    });
+    entries.extend(&excess[..state.usage_budgets.take_reserve(devices, excess.len(), now)]);
     let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
-    let receipt = UsageReceipt { logged: count(logged), dropped: count(entries.len() - logged), has_rules };
-    entries.truncate(logged);
+    let receipt =
+        UsageReceipt { logged: count(entries.len()), dropped: count(reported - entries.len()), has_rules };
     // An address that does not fit is selected again from a later report.
     addresses.truncate(state.usage_budgets.take_spare(&caller.name, &instance, addresses.len(), now));
-    let events: [Option<Event>; 2] = [
-        (logged > 0).then(|| UsageReported { window_seconds, entries, overflow: receipt.dropped }.into()),
-        (!addresses.is_empty()).then(|| ServiceAddressesSeen { entries: addresses }.into()),
-    ];
-    let mut events = events.into_iter().flatten();
-    if let Some(first) = events.next() {
+    let mut dropped = receipt.dropped;
+    let mut events = Vec::from_iter(entries.chunks(USAGE_ENTRIES_MAX).map(|entries| {
+        let overflow = std::mem::take(&mut dropped);
+        Event::from(UsageReported { window_seconds, entries: entries.to_vec(), overflow })
+    }));
+    events.extend((!addresses.is_empty()).then(|| ServiceAddressesSeen { entries: addresses }.into()));
+    if !events.is_empty() {
         // Addresses are safe to repeat, so they need no stored idempotency key.
-        commit_with(&state, key.filter(|_| logged > 0), first, events.next()).await?;
+        let (index, outcomes) = propose(&state, key.filter(|_| !entries.is_empty()), events).await?;
+        outcomes.iter().try_for_each(|outcome| done(index, outcome).map(drop))?;
     }
     Ok(Json(receipt))
+}
+
+/// Raises a health issue if this node refuses an authorizer's report with an error that a retry does not resolve.
+pub(in crate::api) async fn watch_refusals(state: ApiState, request: Request, next: Next) -> Response {
+    let caller = request.extensions().get::<Caller>().filter(|caller| caller.may(Right::Authorize));
+    let name = caller.map(|caller| caller.name.clone());
+    let response = next.run(request).await;
+    let status = response.status();
+    let is_retried = [StatusCode::TOO_MANY_REQUESTS, StatusCode::SERVICE_UNAVAILABLE].contains(&status);
+    if let Some(name) = name.filter(|_| !status.is_success() && !is_retried) {
+        let what = format!("a usage report of {name} was refused ({status}), so attacks may go undetected");
+        state.deps.measures.troubles.raise_for(USAGE_REPORTS_REFUSED.because(what), REFUSAL_SHOWN_FOR);
+    }
+    response
 }
 
 /// Converts a report to anomalies and service addresses, each with the most important first. Kinds of anomalies are
@@ -110,7 +142,8 @@ pub fn usage_entries(
     projector.read(|projector| entries.retain(|entry| projector.slot_of(&entry.device).is_some()));
     let addresses = survey.addresses();
     entries.extend(survey.entries(&projector.read(Projector::silent_regions)));
-    entries.sort_by_key(|entry| Reverse(entry.amount));
+    // Rules count a device's reports, so among similar amounts the same devices must come first each time.
+    entries.sort_by_key(|entry| (Reverse(entry.amount.checked_ilog2()), entry.device));
     let mut taken = BTreeMap::<UsageKind, usize>::new();
     let mut ranked: Vec<_> = (entries.into_iter())
         .map(|entry| (*taken.entry(entry.kind).and_modify(|rank| *rank += 1).or_default(), entry))

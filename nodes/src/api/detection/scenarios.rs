@@ -3,7 +3,7 @@
 use super::rule_statistics::standings;
 use crate::api::ApiState;
 use crate::api::devices::device_history::refuse_large_fold;
-use crate::api::enforcement::policies;
+use crate::api::enforcement::{older_policies, policies};
 use crate::api::http::extract::{UnchangedSince, Write};
 use crate::api::http::limits::LargeBodyPermit;
 use crate::api::http::refusal::{ApiResult, Refused};
@@ -37,7 +37,7 @@ pub(in crate::api) async fn in_force(state: ApiState, heads: HeaderMap) -> Json<
         if let (Some(adopted), Some(set)) = (&mut standings.adopted, projector.scenarios()) {
             match client_level(&heads) {
                 10 => adopted.text = set.for_level_10().text(),
-                11 => adopted.text = set.for_level_11().text(),
+                level if set.is_newer_than(level) => adopted.text = set.for_level(level).text(),
                 _ => {}
             }
         }
@@ -84,6 +84,9 @@ pub(in crate::api) async fn adopt(
     Write { body: adopt, caller, key, .. }: Write<AdoptScenarios>,
 ) -> ApiResult<Done> {
     let (set, kept) = read(&state, &heads, &adopt.text)?;
+    if set.is_newer_than(13) {
+        levels::require(&state, 14, "a scenario on the signal `connection_leaked`")?;
+    }
     if set.needs_level_12() {
         levels::require(&state, 12, "a scenario on a `service_…` signal")?;
     }
@@ -130,7 +133,7 @@ pub(in crate::api) async fn back_test(
     let instead = TrialRules {
         scenarios,
         beside: false,
-        policies: tried.policies,
+        policies: tried.policies.map(older_policies::restored),
         since: tried.since.map(TrialStart::Time),
     };
     if instead.scenarios.is_none() && instead.policies.is_none() {
@@ -264,19 +267,17 @@ fn remaining_measures(projector: &Projector, subject: &FlagSubject) -> Option<St
 fn read(state: &ApiState, heads: &HeaderMap, text: &str) -> Result<(ScenarioSet, Vec<String>), Refused> {
     let in_force = state.read(|projector| projector.scenarios().cloned()).unwrap_or_default();
     let malformed = |error| Refused::malformed(format!("`text`: {error}"));
-    let (level, of_11) = (client_level(heads), in_force.for_level_11());
+    let level = client_level(heads);
+    let shown = in_force.for_level(level);
     let mut set = match level {
-        10 => ScenarioSet::read_beside(text, &of_11.for_level_10()).map(|set| set.completed_from(&of_11)),
-        11 => ScenarioSet::read_beside(text, &of_11),
-        _ => ScenarioSet::read_beside(text, &in_force),
+        10 => ScenarioSet::read_beside(text, &shown.for_level_10()).map(|set| set.completed_from(&shown)),
+        _ => ScenarioSet::read_beside(text, &shown),
     }
     .map_err(malformed)?;
-    if level < 12
-        && let Some(name) = set.edited_placeholder(&in_force)
-    {
-        return Err(Refused::malformed(format!("only muster 0.2.0 or later can change the scenario {name}")));
+    if let Some(name) = set.edited_placeholder(&in_force, level) {
+        return Err(Refused::malformed(format!("only a newer muster can change the scenario {name}")));
     }
-    let kept = if level < 12 { set.restore_level_12(&in_force) } else { Vec::new() };
+    let kept = set.restore_newer(&in_force, level);
     if !kept.is_empty() {
         // Together they may exceed the limits of a set.
         ScenarioSet::read_adopted(&set.text()).map_err(malformed)?;
@@ -290,6 +291,8 @@ fn client_level(heads: &HeaderMap) -> u16 {
     match heads.get(USER_AGENT) {
         None => 10,
         Some(agent) if agent == "muster/0.1.0" => 11,
+        Some(agent) if agent == "muster/0.2.0" => 12,
+        Some(agent) if agent == "muster/0.3.0" => 13,
         Some(_) => projector::SNAPSHOT_VERSION,
     }
 }

@@ -43,7 +43,7 @@ pub(crate) fn human_ladder(ladder: &EscalationView) -> String {
     let EscalationView { policy, kind, flag, now, next, steps, .. } = ladder;
     let steps: Vec<_> = steps
         .iter()
-        .map(|step| if step.is_here { format!("[{}]", step.kind) } else { step.kind.to_string() })
+        .map(|step| if step.is_here { format!("[{}]", step.name()) } else { step.name().to_owned() })
         .collect();
     format!(
         "policy        {policy}, triggered by {kind} flag {flag}; steps: {}\n  now         {now}\n  next        \

@@ -72,8 +72,10 @@ fn screen(
     let mut of_device = device_acts(forms, summary, ends, is_copied);
     of_device.extend(key.map(|key| change_binding(forms, device, key)));
     of_device.retain(|act| act.id != ASK_FOR_CODE.0 || license.is_none_or(|license| license.has_code));
-    let disputed =
-        detail.explanation.as_ref().filter(|_| license.is_some() && (is_copied || !open.is_empty()));
+    let disputed = detail
+        .explanation
+        .as_ref()
+        .filter(|why| license.is_some() && (is_copied || why.owner_confirmed || !open.is_empty()));
     of_device.extend(disputed.map(|why| confirm_owner(forms, device, &why.holders)));
     let others = |mut acts: Vec<Act>, likely| {
         acts.retain(|act| !next.as_ref().is_some_and(|next| next.has(act)));

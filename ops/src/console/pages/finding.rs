@@ -68,7 +68,8 @@ pub(super) fn title(flag: &FlagView, label: Option<&str>) -> String {
 
 /// What automation did about a subject, and what it does next.
 pub(super) fn standing_on(ladder: &EscalationView) -> Markup {
-    let is_told = ladder.steps.iter().any(|step| step.is_here && step.kind == OperationKind::Notify);
+    let is_told =
+        ladder.steps.iter().any(|step| step.is_here && step.kind == OperationKind::Notify && !step.confine);
     html! {
         p {
             @if is_told { "Muster sent a notification. " } @else { (sentence(&ladder.now)) " " }
@@ -119,7 +120,7 @@ fn steps(ladder: &EscalationView) -> Markup {
             "Policy " bdi { (ladder.policy) } @if ladder.simulate { " (simulated)" } ": "
             @for (at, step) in ladder.steps.iter().enumerate() {
                 @if at > 0 { " → " }
-                @if step.is_here { strong.state.suspect aria-current="step" { (words(step.kind.as_str())) } } @else { (words(step.kind.as_str())) }
+                @if step.is_here { strong.state.suspect aria-current="step" { (words(step.name())) } } @else { (words(step.name())) }
             }
         }
     }

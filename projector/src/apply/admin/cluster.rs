@@ -90,6 +90,9 @@ impl Step<'_> {
         }
         self.note(|| Note::LevelRaised(event.level));
         self.review_rollouts();
+        if self.state.has_level(features::LASTING_OWNERS) {
+            self.upgrade_referrals();
+        }
         Outcome::Accepted
     }
 

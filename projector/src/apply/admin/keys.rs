@@ -45,7 +45,7 @@ impl WorkingState {
         key_set > latest.pins.key_set
             && session.pending.iter().filter(|link| link.pins.key_set > latest.pins.key_set).count()
                 < MOVES_MAX
-            && (record.incidents.contest.coded == 0 || is_owner())
+            && (record.incidents.contest.coded == 0 && self.confirmed_owner(slot).is_none() || is_owner())
     }
 
     pub(crate) fn is_move(&self, slot: Slot, event: &DeviceActivated) -> bool {

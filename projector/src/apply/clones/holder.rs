@@ -202,6 +202,7 @@ impl Step<'_> {
         }
         self.challenge_changed(slot);
         let (now, generation) = (self.index, self.state.generation);
+        let is_confirmed = self.state.confirmed_owner(slot).is_some();
         let recovers_owner = self.state.has_level(features::OWNER_RECOVERY);
         let Some(record) = self.state.records.get_mut(slot) else { return };
         let contest = &mut *record.incidents.contest;
@@ -211,7 +212,8 @@ impl Step<'_> {
         let coded = contest.coded;
         let is_decided_by_code = recovers_owner && record.session.has_branch(coded);
         let has_lost = |holder: &Holder| {
-            (settled && is_bound(holder)) || (is_decided_by_code && !holder.session.has_branch(coded))
+            (settled && (is_confirmed || is_bound(holder)))
+                || (is_decided_by_code && !holder.session.has_branch(coded))
         };
         for holder in others.iter().filter(|holder| !has_lost(holder)) {
             if let Some(link) = holder.session.current.clone()

@@ -200,6 +200,7 @@ impl Step<'_> {
         self.challenge_settled(&FlagSubject::Device(device), !has_rival);
         if has_rival {
             self.relieve_owner(slot);
+            self.resume_referral(slot);
         } else {
             self.close_clone(slot, "the terminal proved what it was asked for, and no other spoke");
             self.end_contest(slot);
@@ -325,6 +326,7 @@ impl Step<'_> {
     /// Handles an operator's reinstatement of all terminals with this identity.
     pub(crate) fn forgive_others(&mut self, slot: Slot) {
         self.judge(slot, ChallengeResult::Undecided);
+        self.forget_confirmation(slot);
         let is_there = self.state.records.get(slot).is_some_and(|record| record.incidents.contest.coded != 0);
         if let Some(record) = self.state.records.get_mut(slot).filter(|_| is_there) {
             record.incidents.contest.coded = 0;

@@ -1,12 +1,15 @@
 //! Clones of a device whose customer was never given a code, and so cannot prove ownership with one.
 
 use super::holder::HolderPosition;
+use crate::apply::decide::POLICY;
+use crate::apply::decide::asking::ASK_MILLIS;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::rules::policy::EscalationStep;
+use crate::features;
+use crate::rules::policy::{EscalationStep, Policy};
 use crate::state::device_history::HistoryEvent;
-use crate::state::escalation::Phase;
+use crate::state::escalation::{Escalation, EscalationKey, Phase};
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::Slot;
 use events::time::Timestamp;
@@ -29,14 +32,92 @@ impl WorkingState {
                 _ => false,
             }
     }
+
+    /// Whether an escalation waits for an operator only because the customer has no code.
+    pub(crate) fn is_referred(&self, key: &EscalationKey, escalation: &Escalation) -> bool {
+        escalation.phase == Phase::Asking
+            && self.escalation_step_of(key).is_some_and(|step| step.approvals == 0)
+    }
+
+    /// Whether the flag's case neither restricts anything nor requests approval.
+    fn has_idle_case(&self, flag: u32) -> bool {
+        self.case_of_flag(flag)
+            .is_some_and(|(_, case)| case.is_open() && case.step.is_none() && case.ask.is_none())
+    }
 }
 
 impl Step<'_> {
-    /// Takes the place of such a step. Authorizers keep enforcing the device's limits meanwhile.
-    pub(crate) fn refer_to_support(&mut self, slot: Slot, flag: u32, policy: &str) {
-        self.supersede_when_renewed(slot);
-        if self.state.case_of_flag(flag).is_none() {
-            self.add_case(flag, Some(policy.to_owned()), None, Timestamp::ZERO, None);
+    /// Takes the place of such a step: a case requests approval for the next step that reduces service. Authorizers keep
+    /// enforcing the device's limits meanwhile.
+    pub(crate) fn refer_to_support(
+        &mut self,
+        slot: Slot,
+        policy: &Policy,
+        key: EscalationKey,
+        skipped: Escalation,
+    ) {
+        if !self.state.has_equal_rival(slot) {
+            self.supersede_when_renewed(slot);
+        }
+        // A skipped step does not count toward the next one.
+        let escalation = Escalation { rung: 0, repeats: 0, ..skipped };
+        let mut later = (0..).zip(&policy.ladder).skip(skipped.rung.into());
+        let asked = later.find(|(_, step)| step.takes() && self.state.fits(&key.0, step));
+        if let Some((rung, step)) = asked.filter(|_| self.state.has_level(features::LASTING_OWNERS)) {
+            let until = self.now.plus_millis(ASK_MILLIS);
+            let step = EscalationStep { approvals: step.approvals.max(1), ..step.clone() };
+            self.open_ask(skipped.flag, &policy.name, &step, until);
+            let reached = Some(skipped.reached.unwrap_or_default());
+            let asking =
+                Escalation { rung, phase: Phase::Asking, until, asks: Some(rung), reached, ..escalation };
+            return self.state.set_escalation(key, Some(asking));
+        }
+        if self.state.case_of_flag(skipped.flag).is_none() {
+            self.add_case(skipped.flag, Some(policy.name.clone()), None, Timestamp::ZERO, None);
+        }
+        self.state.set_escalation(key.clone(), Some(escalation));
+        self.rest(policy, key);
+    }
+
+    /// Before [`features::LASTING_OWNERS`], a referral requested no approval, and could supersede the owner's token.
+    pub(crate) fn upgrade_referrals(&mut self) {
+        let idle = self.state.reactions.escalations.iter().filter(|(_, it)| {
+            it.phase == Phase::Over && self.state.is_open(it.flag) && self.state.has_idle_case(it.flag)
+        });
+        for (key, escalation) in Vec::from_iter(idle.map(|(key, it)| (key.clone(), it.clone()))) {
+            if let Some(slot) = self.state.slot_of_subject(&key.0).filter(|slot| self.state.lacks_code(*slot))
+                && let Some(policy) = self.state.policy(&key.1).filter(|policy| !policy.simulate).cloned()
+            {
+                if self.state.has_equal_rival(slot) {
+                    self.change_floor(slot, |floor| (floor.to_open, floor.awaited) = (floor.to_continue, 0));
+                }
+                self.refer_to_support(slot, &policy, key, escalation);
+            }
+        }
+    }
+
+    /// Nobody has decided in time. If the copies are still in use, they raise a new flag.
+    pub(crate) fn close_referral(&mut self, key: &EscalationKey, flag: u32) {
+        self.state.set_escalation(key.clone(), None);
+        self.end_case(flag);
+        if self.state.is_open(flag) {
+            self.clear_flag(flag, POLICY, "its approval request expired");
+        }
+    }
+
+    /// The owner of a cloned identity is known now, so the requested step affects only the copies, and needs no approval.
+    pub(super) fn resume_referral(&mut self, slot: Slot) {
+        let Some(flag) = self.state.open_clone(slot) else { return };
+        let Some(subject) = self.state.subject_of(flag) else { return };
+        let referred = self
+            .state
+            .escalations_of(&subject)
+            .find(|(key, it)| it.flag == flag && self.state.is_referred(key, it));
+        if let Some((key, step)) = referred.map(|(key, it)| (key.clone(), it.rung))
+            && let Some(policy) = self.state.policy(&key.1).cloned()
+        {
+            self.end_ask(flag);
+            self.enter(&policy, key, flag, (step.into(), 0));
         }
     }
 
@@ -48,17 +129,15 @@ impl Step<'_> {
             return Outcome::Declined(Decline::NotApplicable);
         }
         let claimants = self.state.claimants(slot);
+        let is_repeated = self.state.confirmed_owner(slot).is_some();
+        let is_undisputed = claimants.len() == 1 || is_repeated;
         let position = match event.epoch {
             Some(epoch) => claimants.iter().find(|it| it.session.find(epoch).is_some()).map(|it| it.place),
-            None => (claimants.len() == 1).then_some(HolderPosition::Device),
+            None => is_undisputed.then_some(HolderPosition::Device),
         };
         let Some(position) = position else { return Outcome::Declined(Decline::UnknownTerminal) };
         let answerable = self.state.answerable_usage_flags(slot);
-        let was_referred = |flag: u32| {
-            self.state
-                .case_of_flag(flag)
-                .is_some_and(|(_, case)| case.is_open() && case.step.is_none() && case.ask.is_none())
-        };
+        let was_referred = |flag: u32| self.state.has_idle_case(flag);
         let mut usage_flags = self.state.open_flags_of(&FlagSubject::Device(event.device));
         usage_flags.retain(|at| {
             answerable.contains(at)
@@ -79,7 +158,12 @@ impl Step<'_> {
         for flag in usage_flags {
             self.accept_late_answer(slot, flag, Factors::CODE);
         }
-        self.supersede_now(slot);
+        self.keep_owner(slot, is_undisputed && position == HolderPosition::Device);
+        // A running terminal must play until its next heartbeat fetches the new token.
+        match self.state.confirmed_owner(slot).is_some() && !self.state.has_missed_heartbeat(slot) {
+            true => self.supersede_when_renewed(slot),
+            false => self.supersede_now(slot),
+        }
         Outcome::Accepted
     }
 

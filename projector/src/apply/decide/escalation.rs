@@ -46,7 +46,21 @@ impl Step<'_> {
             return;
         }
         let reached = (escalation.rung, escalation.repeats);
-        let next = policy.step_after(escalation.rung, escalation.repeats);
+        match policy.ladder.first().is_some_and(|step| step.confine && self.state.fits(&key.0, step)) {
+            true => self.enter_again(policy, key, flag, (0, 0), Some(reached)),
+            false => self.continue_from(policy, key, flag, reached),
+        }
+    }
+
+    /// Enters the step after `reached`, or first the challenge that precedes it.
+    pub(super) fn continue_from(
+        &mut self,
+        policy: &Policy,
+        key: EscalationKey,
+        flag: u32,
+        reached: (u8, u8),
+    ) {
+        let next = policy.step_after(reached.0, reached.1);
         let is_device = matches!(key.0, FlagSubject::Device(_));
         match policy.challenge_before(next.0).filter(|_| is_device) {
             Some(challenge) => self.enter_again(policy, key, flag, (challenge, 0), Some(reached)),
@@ -101,10 +115,7 @@ impl Step<'_> {
         if let Some(slot) = self.state.slot_of_subject(&key.0)
             && self.state.needs_missing_code(slot, flag, rung)
         {
-            self.refer_to_support(slot, flag, &policy.name);
-            // A skipped step does not count toward the next one.
-            self.state.set_escalation(key.clone(), Some(Escalation { rung: 0, repeats: 0, ..escalation }));
-            return self.rest(policy, key);
+            return self.refer_to_support(slot, policy, key, escalation);
         }
         if rung.approvals > 0 {
             return self.ask(policy, key, escalation);
@@ -180,10 +191,14 @@ impl Step<'_> {
             OperationKind::Challenge if self.state.trial.is_none() => Timestamp::ZERO,
             _ => expires,
         };
+        let confines = rung.confine;
         self.state.set_escalation(
             key,
             Some(Escalation { phase: Phase::Running, until, approved: false, ..escalation }),
         );
+        if confines {
+            self.confine(escalation.flag);
+        }
     }
 
     /// Handles the end of a challenge, answered or not. If the terminal passed, the flag causes no further steps.
@@ -290,12 +305,15 @@ impl Step<'_> {
             Phase::Wanted => {
                 self.state.set_escalation(key, Some(Escalation { until: Timestamp::ZERO, ..escalation }))
             }
+            Phase::Asking if self.state.is_referred(&key, &escalation) => {
+                self.close_referral(&key, escalation.flag)
+            }
             Phase::Asking => {
                 self.end_case(escalation.flag);
                 self.rest(&policy, key);
             }
             Phase::Running => {
-                let only_told = rung.is_some_and(|rung| is_only_told(rung.kind));
+                let only_told = rung.is_some_and(|rung| is_only_told(rung.kind) && !rung.confine);
                 let next = escalation.next(&policy);
                 if only_told && is_open && next.0 < policy.ladder.len() {
                     return self.enter(&policy, key, escalation.flag, next);
@@ -303,7 +321,7 @@ impl Step<'_> {
                 if !only_told && !policy.simulate {
                     self.end_case(escalation.flag);
                     if is_open {
-                        let took = rung.map_or("step", |rung| rung.kind.as_str());
+                        let took = rung.map_or("step", EscalationStep::name);
                         self.clear_flag(escalation.flag, POLICY, &format!("its {took} ended"));
                     }
                 }

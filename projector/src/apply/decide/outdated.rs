@@ -29,11 +29,15 @@ impl WorkingState {
             return false;
         };
         let late = match step.kind {
-            OperationKind::Notify => return false,
+            OperationKind::Notify if !step.confine => return false,
             OperationKind::BanSource => BAN_LATE_MILLIS_MAX,
             _ => LATE_MILLIS_MAX,
         };
-        let waits: u64 = before.iter().filter(|rung| is_only_told(rung.kind)).map(|rung| rung.lasts_ms).sum();
+        let waits: u64 = before
+            .iter()
+            .filter(|rung| is_only_told(rung.kind) && !rung.confine)
+            .map(|rung| rung.lasts_ms)
+            .sum();
         self.stamp.millis_since(flag.last_seen().max(escalation.resumed_at)) >= late + waits
     }
 

@@ -20,7 +20,7 @@ impl WorkingState {
 }
 
 fn is_alike(old: &EscalationStep, new: &EscalationStep) -> bool {
-    old.kind == new.kind || old.takes() && new.takes()
+    old.name() == new.name() || old.takes() && new.takes()
 }
 
 /// Before feature level 11: whether an escalation is kept, at the same step of the new policy.
@@ -47,7 +47,7 @@ fn moved(escalation: &Escalation, old: &Policy, new: &Policy) -> Option<Escalati
         places.find(|at| new.ladder.get(usize::from(*at)).is_some_and(|new| matches(step, new)))
     };
     let in_place = |at: u8| find(at, is_alike).filter(|found| *found == at);
-    let anywhere = |at: u8| find(at, |old, new| old.kind == new.kind).or_else(|| in_place(at));
+    let anywhere = |at: u8| find(at, |old, new| old.name() == new.name()).or_else(|| in_place(at));
     let here = usize::from(escalation.rung);
     let took = escalation.phase == Phase::Running && old.ladder.get(here)?.takes();
     let rung = match escalation.phase {
@@ -126,6 +126,7 @@ impl Step<'_> {
             if !self.state.is_on_ladder(at) && !self.state.is_answered(at) {
                 self.react(at);
             }
+            self.review_confinement(at);
         }
     }
 }

@@ -3,6 +3,7 @@
 use super::may_step;
 use crate::apply::effects::WantOperation;
 use crate::apply::working_state::WorkingState;
+use crate::features;
 use crate::rules::policy::{EscalationStep, Finding, Policy, takes};
 use crate::state::escalation::{Escalation, EscalationKey};
 use crate::state::flag::Flag;
@@ -21,11 +22,10 @@ impl WorkingState {
         };
         let rung = self.policy(&key.1)?.ladder.get(usize::from(escalation.rung))?;
         let slot = self.slot_of(device)?;
-        let held = takes(rung.kind)
-            && !escalation.approved
-            && (self.breaker.is_open() || self.part_is_stopped(slot));
+        let held = takes(rung.kind) && !escalation.approved && self.open_breaker(key).is_some();
         if !self.is_wanted(key, escalation)
             || held
+            || self.holds_confinement(key)
             || self.waits_for_software(slot, rung.kind)
             || self.is_let_alone(&key.0)
             || may_step(self, slot, rung.kind, escalation.approved).is_err()
@@ -133,6 +133,7 @@ impl WorkingState {
     pub(crate) fn fits(&self, subject: &FlagSubject, rung: &EscalationStep) -> bool {
         let slot = self.slot_of_subject(subject);
         match rung.kind {
+            _ if rung.confine => slot.is_some() && self.has_level(features::CONFINEMENT),
             OperationKind::Notify => true,
             OperationKind::Challenge
             | OperationKind::Restrict

@@ -16,6 +16,7 @@ impl Step<'_> {
         let Some(device) = self.state.device_at(slot) else { return };
         self.suspect(slot);
         if self.raise(FlagKind::Clone, FlagSubject::Device(device), evidence, 1) {
+            self.forget_confirmation(slot);
             let wanted = decide::wanted_for(self.state, &FlagSubject::Device(device));
             self.effects.extend(wanted.map(Effect::Want));
         }

@@ -3,7 +3,7 @@
 use crate::apply::detect::trial::DeviceFacts;
 use crate::apply::step::Step;
 use crate::features;
-use crate::rules::scenario::limits::DISTINCT_MAX;
+use crate::rules::scenario::limits::{DISTINCT_MAX, PLACES_MAX};
 use crate::rules::scenario::{Scenario, Status};
 use crate::rules::signal::{Field, Signal};
 use crate::state::counts::Counted;
@@ -75,8 +75,11 @@ impl Step<'_> {
 
     /// `signal` is `None` if the signal occurred in an earlier entry.
     pub(super) fn count(&mut self, scenario: &Scenario, counted: Counted, signal: Option<&Signal>) {
+        // Otherwise, the members of a large botnet would evict each other's buckets, and none would be flagged.
+        let counts_all_devices = scenario.on.is_usage() && self.state.has_level(features::LARGE_BOTNETS);
+        let places_max = PLACES_MAX.max(if counts_all_devices { self.state.rows.len() } else { 0 });
         let groups = self.state.stored.detection.counts.entry(scenario.name.clone()).or_default();
-        let overflow = groups.pour(scenario, &counted, self.now);
+        let overflow = groups.pour(scenario, &counted, places_max, self.now);
         let Counted { group, active, count, earlier, .. } = counted;
         if let Some(trial) = &mut self.state.trial {
             let held =

@@ -78,7 +78,9 @@ impl Step<'_> {
             UsageKind::ManyNetworks => (SignalKind::ServiceShared, Some(SharingReason::Networks)),
             UsageKind::WithoutHeartbeats => (SignalKind::ServiceWithoutHeartbeats, None),
             UsageKind::OutdatedToken => {
-                if let Some((held, _)) = self.state.held_lease(slot).filter(|(held, _)| entry.lease < *held) {
+                if let Some((held, _)) = self.state.held_lease(slot).filter(|(held, _)| entry.lease < *held)
+                    && !self.state.has_equal_rival(slot)
+                {
                     self.change_floor(slot, |floor| floor.to_open = floor.to_open.max(held));
                 }
                 (SignalKind::ServiceOutdatedToken, None)

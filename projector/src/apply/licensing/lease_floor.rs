@@ -2,13 +2,25 @@
 //! apart at an authorizer is to give the original a higher lease counter, and to refuse lower ones.
 
 use crate::apply::step::Step;
+use crate::apply::working_state::WorkingState;
 use crate::features;
+use crate::state::row::marks;
 use crate::state::usage::LeaseFloor;
 use events::ids::Slot;
 use events::time::Timestamp;
 
 /// The most leases of one license that a restore is assumed to have lost. It bounds what a false report can skip.
 const LOST_LEASES_MAX: u32 = 1_000;
+
+impl WorkingState {
+    /// Whether another terminal may have proved as much as the one in the device's row. Either could be the owner's, so
+    /// neither loses its token.
+    pub(crate) fn has_equal_rival(&self, slot: Slot) -> bool {
+        self.has_level(features::LASTING_OWNERS)
+            && !self.is_decided_for_one(slot)
+            && (self.is_contested(slot) || self.rows.get(slot).is_some_and(|row| row.has(marks::FORKED)))
+    }
+}
 
 impl Step<'_> {
     /// A restore sets lease counters back, so a copy may hold a higher one than the owner would get next.
@@ -40,8 +52,11 @@ impl Step<'_> {
     /// The terminal in the device's row used a session that was granted with this lease, so it holds the token.
     pub(crate) fn lease_arrived(&mut self, slot: Slot, lease: u32) {
         let awaited = self.state.license_at(slot).map_or(0, |license| license.floor.awaited);
-        if awaited != 0 && lease >= awaited && !self.beside {
+        if awaited != 0 && lease >= awaited && !self.beside && !self.state.has_equal_rival(slot) {
             self.change_floor(slot, |floor| (floor.to_open, floor.awaited) = (lease, 0));
+            if self.state.confirmed_owner(slot).is_some() {
+                self.change_floor(slot, |floor| floor.to_continue = lease);
+            }
         }
     }
 

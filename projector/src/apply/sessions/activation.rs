@@ -51,6 +51,15 @@ impl Step<'_> {
             {
                 HolderPosition::Device
             }
+            HolderPosition::Unknown if event.code.is_none() && self.state.admits_reset_terminal(slot) => {
+                HolderPosition::Device
+            }
+            // Once it is swapped into the row, a copy would pass for the confirmed owner.
+            HolderPosition::Beside(_)
+                if !brings_code && self.state.is_reserved_for_owner(slot, Some(&event.boot)) =>
+            {
+                return Outcome::Refused(RejectionReason::NotLicensed);
+            }
             place => place,
         };
         let (place, outcome) = match place {
@@ -171,6 +180,7 @@ impl Step<'_> {
         let (is_move, pins) = (self.is_own_move(slot, &event), self.pins_after_activation(&event));
         let demanded = is_move || self.state.root_is_demanded(slot, event.code.as_ref(), &event.boot);
         let is_top_up = event.code.take_if(|code| self.top_up_at_terminal(slot, *code)).is_some();
+        self.review_confirmation(slot, &event.boot);
         self.prove(slot, &event, seen.is_some_and(|seen| seen.signed_ticket));
         let source = self.source(&event.source);
         let redeemed = event.code.and_then(|code| self.redeem(slot, &code, source));

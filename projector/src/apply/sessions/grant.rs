@@ -48,7 +48,10 @@ impl WorkingState {
                 .get(slot)
                 .and_then(|record| record.directive())
                 .is_some_and(|it| it.kind == OperationKind::Rekey);
-        if must_prove || lacks_token || is_returning || must_rekey {
+        // The copies of a confirmed owner play until a heartbeat shows that the new token has arrived.
+        let stops_copies = self.confirmed_owner(slot).is_some()
+            && self.license_at(slot).is_some_and(|license| license.floor.awaited != 0);
+        if stops_copies || must_prove || lacks_token || is_returning || must_rekey {
             usual.min(URGENT_INTERVAL_MILLIS)
         } else {
             usual

@@ -122,6 +122,9 @@ impl WorkingState {
         boot: &BootId,
     ) -> Result<(), RejectionReason> {
         self.judge_code(slot, code)?;
+        if code.is_none() && self.is_reserved_for_owner(slot, Some(boot)) {
+            return Err(RejectionReason::NotLicensed);
+        }
         if code.is_some_and(|code| self.extended_by(slot, code).is_some()) && !self.may_top_up(slot, boot) {
             return Err(RejectionReason::CodeRefused);
         }
@@ -130,6 +133,7 @@ impl WorkingState {
             || self.rekey_is_demanded(slot)
             || self.is_asked(slot, boot)
             || answers_usage_flag
+            || self.admits_reset_terminal(slot)
         {
             return Ok(());
         }

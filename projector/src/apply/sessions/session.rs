@@ -229,7 +229,8 @@ impl Step<'_> {
         if let Some((_, boot_count)) = before {
             record.numbers.end_epoch(boot_count, row.window.highest());
         }
-        if before.map(|(boot, _)| boot) != Some(link.boot) {
+        let is_same_boot = before.map(|(boot, _)| boot) == Some(link.boot);
+        if !is_same_boot {
             record.numbers.begin_boot(link.boot_count);
         }
         if link.lease > 0 {
@@ -251,6 +252,9 @@ impl Step<'_> {
         self.add_history(slot, HistoryEvent::Confirmed { epoch });
         self.lease_arrived(slot, lease);
         self.keep_other_starts(slot, others);
+        if is_same_boot {
+            self.forget_copied_epochs(slot);
+        }
         // A thief may have made up the previous values.
         if !was_exposed {
             self.note_source(slot, source_before, source, heard);

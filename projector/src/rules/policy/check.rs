@@ -10,11 +10,14 @@ pub(crate) type CheckResult = Result<(), (usize, String)>;
 pub(crate) fn alone(policy: &Policy) -> CheckResult {
     let everything =
         policy.flags.len() == FlagKind::ALL.len() && policy.lots.is_none() && policy.scenarios.is_none();
-    if everything && let Some((at, rung)) = policy.ladder.iter().enumerate().find(|(_, rung)| rung.takes()) {
+    if everything
+        && let Some((at, rung)) =
+            policy.ladder.iter().enumerate().find(|(_, rung)| rung.takes() || rung.confine)
+    {
         let what = format!(
             "this policy matches everything, even a terminal that is merely silent, and would respond with {}: list the flags that \
              it should respond to",
-            rung.kind
+            rung.name()
         );
         return Err((at, what));
     }
@@ -23,9 +26,15 @@ pub(crate) fn alone(policy: &Policy) -> CheckResult {
         if rung.kind == OperationKind::Revoke && !later.is_empty() {
             return Err((at, "nothing comes after `revoke`: make it the last step".to_owned()));
         }
-        let again = later.iter().position(|other| other.kind == rung.kind);
+        if rung.confine && at > 0 {
+            return Err((
+                at,
+                "`confine` stays in force during the other steps: make it the first step".to_owned(),
+            ));
+        }
+        let again = later.iter().position(|other| other.name() == rung.name());
         if let Some(again) = again.filter(|_| !takes(rung.kind)) {
-            let what = format!("`{}` appears twice in `ladder`; remove one", rung.kind);
+            let what = format!("`{}` appears twice in `ladder`; remove one", rung.name());
             return Err((at + 1 + again, what));
         }
         if let Some(next) = later.first().filter(|next| eases(rung, next)) {

@@ -70,9 +70,21 @@ pub struct EscalationStep {
     pub factors: Vec<String>,
     /// For a throttle: the heartbeat interval in milliseconds; zero is ten times the usual one.
     pub interval_ms: u32,
+    /// The step is `confine`: besides notifying, it binds the device's access tokens to their networks for `lasts_ms`.
+    #[serde(default)]
+    pub confine: bool,
 }
 
+/// The name of the step that sets [`EscalationStep::confine`].
+pub const CONFINE: &str = "confine";
+
 impl EscalationStep {
+    /// The step's name in a policy file.
+    #[must_use]
+    pub fn name(&self) -> &'static str {
+        if self.confine { CONFINE } else { self.kind.as_str() }
+    }
+
     /// Whether it restricts a terminal, a license or a source.
     #[must_use]
     pub fn takes(&self) -> bool {
@@ -109,6 +121,12 @@ pub(crate) struct Finding {
 }
 
 impl Policy {
+    /// Whether it has a `confine` step, which is always the first.
+    #[must_use]
+    pub fn confines(&self) -> bool {
+        self.ladder.first().is_some_and(|step| step.confine)
+    }
+
     /// The step and repetition count for the next flag, after this step was taken.
     pub(crate) fn step_after(&self, rung: u8, repeats: u8) -> (usize, u8) {
         let last = self.ladder.len().saturating_sub(1);
@@ -154,6 +172,9 @@ impl Policy {
         self.ladder.iter().enumerate().map(|(at, rung)| {
             let has_next = at + 1 < self.ladder.len();
             match rung.kind == OperationKind::Notify && has_next {
+                true if rung.confine => {
+                    format!("{}; the next step follows if the rule matches again", rung.describe())
+                }
                 true => format!(
                     "{}; the next step follows after {} if the flag is still open",
                     rung.describe(),
@@ -169,7 +190,7 @@ impl EscalationStep {
     /// For example, `restrict for 1 day; each repetition lasts twice as long, up to 30 days`.
     fn describe(&self) -> String {
         let duration = match self.kind {
-            OperationKind::Notify | OperationKind::Revoke => String::new(),
+            OperationKind::Notify | OperationKind::Revoke if !self.confine => String::new(),
             OperationKind::Challenge => {
                 format!(" ({}), within {}", self.factors.join(", "), millis_in_words(self.lasts_ms))
             }
@@ -184,7 +205,7 @@ impl EscalationStep {
             1 => ", if an operator approves it".to_owned(),
             operators => format!(", if {operators} operators approve it"),
         };
-        format!("{}{duration}{repetitions}{approvals}", self.kind)
+        format!("{}{duration}{repetitions}{approvals}", self.name())
     }
 }
 
@@ -193,7 +214,7 @@ impl std::fmt::Display for EscalationStep {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.describe())?;
         match self.kind {
-            OperationKind::Notify => write!(f, " (wait {})", millis_in_words(self.lasts_ms)),
+            OperationKind::Notify if !self.confine => write!(f, " (wait {})", millis_in_words(self.lasts_ms)),
             _ => Ok(()),
         }
     }

@@ -1,6 +1,6 @@
 //! Parses policies from TOML, strictly. Each error names the line and what is allowed.
 
-use super::{EscalationStep, POLICIES_MAX, Policy, STEPS_MAX, TEXT_BYTES_MAX, check};
+use super::{CONFINE, EscalationStep, POLICIES_MAX, Policy, STEPS_MAX, TEXT_BYTES_MAX, check};
 use crate::rules::file::{Item, Mistakes, Name, Read, Reader, RuleError};
 use crate::rules::scenario::limits::NAME_CHARS_MAX as SCENARIO_CHARS_MAX;
 use crate::text::{excerpt, near};
@@ -15,7 +15,7 @@ const WHEN_FIELDS: [&str; 3] = ["flag", "scenario", "lot"];
 const WHEN_EXAMPLE: &str = "{ flag = \"clone\" }";
 const LADDER_EXAMPLE: &str = "[{ notify = true, wait = \"1d\" }, { restrict = \"24h\" }]";
 /// The steps by name, with their operation and further fields.
-const STEPS: [(&str, OperationKind, &[&str]); 7] = [
+const STEPS: [(&str, OperationKind, &[&str]); 8] = [
     ("notify", OperationKind::Notify, &["wait"]),
     ("challenge", OperationKind::Challenge, &["within"]),
     ("throttle", OperationKind::Throttle, &["interval", "again", "most", "approvals"]),
@@ -23,6 +23,8 @@ const STEPS: [(&str, OperationKind, &[&str]); 7] = [
     ("suspend_license", OperationKind::SuspendLicense, &["again", "most", "approvals"]),
     ("ban_source", OperationKind::BanSource, &["again", "most", "approvals"]),
     ("revoke", OperationKind::Revoke, &["approvals", "within"]),
+    // Released clients accept no new `OperationKind`.
+    (CONFINE, OperationKind::Notify, &[]),
 ];
 /// The factors that a challenge can ask a terminal to prove.
 const FACTORS: [&str; 4] = ["otp", "hardware", "signature", "code"];
@@ -221,9 +223,10 @@ impl Reader<'_> {
             approvals: table.get("approvals").map_or(Ok(0), |item| self.approvals(item))?,
             factors: Vec::new(),
             interval_ms: 0,
+            confine: *name == CONFINE,
         };
         match kind {
-            OperationKind::Notify => {
+            OperationKind::Notify if !rung.confine => {
                 if !self.yes_or_no(value, name)? {
                     let what = "`notify` must be true; got false. To skip the step, remove it";
                     return self.refuse(&value.span(), what);

@@ -19,6 +19,8 @@ pub struct Authorization<'a> {
     pub min_lease_to_open: u32,
     /// Sessions that were opened with a lower lease counter are refused.
     pub min_lease_to_continue: u32,
+    /// Its access tokens are valid only in the networks from which their session has proved the device key.
+    pub confined: bool,
 }
 
 impl<'a> DeviceView<'a> {
@@ -32,6 +34,7 @@ impl<'a> DeviceView<'a> {
             license: self.license().zip(plan),
             min_lease_to_open: floor.to_open,
             min_lease_to_continue: floor.to_continue,
+            confined: self.state.is_confined(self.slot),
         }
     }
 

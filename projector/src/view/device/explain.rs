@@ -73,6 +73,7 @@ impl DeviceView<'_> {
             None => (sentence, next_step),
         };
         let (sentence, next_step) = self.with_key_refusal((sentence, next_step));
+        let (sentence, next_step) = self.with_sharing((sentence, next_step));
         let unused_code = self.unused_code();
         let (sentence, next_step) = match &unused_code {
             Some(unused) => self.with_unused_code((sentence, next_step), unused),
@@ -105,10 +106,38 @@ impl DeviceView<'_> {
             holders,
             update,
             usage: self.usage(),
+            confined: self.state.is_confined(self.slot),
+            owner_confirmed: self.state.confirmed_owner(self.slot).is_some(),
             actions,
             unused_code,
             hardware_key: self.hardware_key(),
         }
+    }
+
+    /// Adds the measures against copies that the owner normally does not notice.
+    fn with_sharing(&self, (mut sentence, mut next_step): Sentences) -> Sentences {
+        let (device, subject) = (self.id(), FlagSubject::Device(self.id()));
+        if self.state.is_confined(self.slot) {
+            sentence += "; it is confined, so its access tokens are valid only in their own networks";
+        }
+        if self.state.escalations_of(&subject).any(|(key, it)| self.state.is_referred(key, it)) {
+            next_step.get_or_insert_with(|| self.by_support());
+        }
+        if self.state.confirmed_owner(self.slot).is_some() {
+            sentence +=
+                "; support has confirmed the owner's terminal, so a terminal that was reset gets no service";
+            let was_refused = self.record.incidents.refused.iter().any(|refused| {
+                refused.reason == RejectionReason::NotLicensed && refused.last > self.last_heard()
+            });
+            if (was_refused || self.is_silent()) && self.is_licensed() {
+                let text = format!(
+                    "if the customer has reset the terminal, verify the caller's identity, and run `muster device \
+                     confirm-owner {device}` while it is switched on"
+                );
+                next_step = Some(NextStep::new(text, &[]));
+            }
+        }
+        (sentence, next_step)
     }
 
     fn with_unused_code(&self, (sentence, next_step): Sentences, unused: &UnusedCode) -> Sentences {
@@ -345,9 +374,10 @@ impl DeviceView<'_> {
 
     /// Like [`Self::by_code`], for a customer who has no code.
     fn by_support(&self) -> NextStep {
+        let epoch = if self.open_clone() { " --epoch N" } else { "" };
         let text = format!(
             "the customer has no activation code. Verify the caller's identity, and run `muster license reissue {}` to \
-             send one, or run `muster device confirm-owner {} --epoch N` for the customer's terminal",
+             send one, or run `muster device confirm-owner {}{epoch}` for the customer's terminal",
             self.license().map(|license| license.to_string()).unwrap_or_default(),
             self.id()
         );

@@ -120,3 +120,25 @@ async fn copies_are_flagged_and_stop_when_the_owner_types_the_code_and_the_token
     let replayed = site.run(&format!("device explain {device} --data {}", data.display()));
     assert!(replayed.contains("impossible_travel"), "{replayed}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn thirty_homes_with_one_token_stop_and_its_owner_plays_on() {
+    let site = Protected::start(1).await;
+    let mut owner = site.player(0).await;
+    let mut guest = owner.clone();
+    let all_stopped = wait::answer("all other homes are refused", PATIENCE, async || {
+        let mut refused = 0;
+        for home in 0..30 {
+            guest.address = [198, 19, 8 * home, 1].into();
+            refused += usize::from(guest.get_without_renewal("/check").await?.is_refused_as("wrong_network"));
+        }
+        tokio::time::sleep(std::time::Duration::from_millis(500)).await;
+        Ok((refused == 30).then_some(()))
+    });
+    all_stopped.await.unwrap();
+    site.expect(&guest, "401 wrong_network").await;
+    site.expect(&owner, "200").await;
+    owner.address = [203, 0, 113, 1].into();
+    assert!(owner.get("/check").await.unwrap().is_ok(), "the owner has moved");
+    assert_eq!(site.run("case list --json").trim(), "[]");
+}

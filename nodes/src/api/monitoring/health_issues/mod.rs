@@ -10,8 +10,10 @@
 //! | `restore` | whether a restore explains silent terminals |
 //! | `times` | a rolled-back disk, and clocks that jumped ahead |
 //! | `tokens` | API tokens that expire soon |
+//! | `authorizers` | authorizers that have stopped reporting |
 //! | `trends` | how the status changes over time |
 
+mod authorizers;
 mod banned;
 mod keyring;
 mod measured;
@@ -68,6 +70,7 @@ pub(in crate::api) fn all(state: &ApiState, status: &Status, counted: &FleetCoun
     found.extend(times::others(state));
     found.extend(keyring::others(state));
     found.extend(state.read(|projector| tokens::expiring(projector.api_tokens(), projector.stamp())));
+    found.extend(authorizers::silent(&state.deps.measures.authorizers.list()));
     banned::explain_silence(&mut found, counted);
     restore::explain_silence(&mut found, status);
     let has = |trouble: &HealthIssue| found.iter().any(|finding| finding.trouble == trouble);

@@ -10,6 +10,9 @@ use nodes_api::billing::ConfirmOwner;
 /// Confirm which terminal is the customer's, as entering the activation code would
 ///
 /// That terminal keeps or regains service, and its copies lose their license tokens. Verify the caller's identity first.
+///
+/// From then on, a terminal that was reset gets no service. If the customer resets theirs, run this command again while it is
+/// switched on.
 #[derive(Args)]
 pub(crate) struct OwnerArguments {
     /// Device ID (dev_…)

@@ -55,7 +55,10 @@ impl WorkingState {
     /// Anybody can buy a top-up code, so it must not give a copy a session that only the license's own code may open.
     pub(crate) fn may_top_up(&self, slot: Slot, boot: &BootId) -> bool {
         self.records.get(slot).is_some_and(|record| {
-            record.session.is_of(boot) || record.incidents.contest.coded == 0 && !self.is_contested(slot)
+            record.session.is_of(boot)
+                || record.incidents.contest.coded == 0
+                    && !self.is_contested(slot)
+                    && self.confirmed_owner(slot).is_none()
         })
     }
 

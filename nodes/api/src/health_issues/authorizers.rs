@@ -1,0 +1,20 @@
+//! The health issues that leave attacks on the service undetected.
+
+use super::HealthIssue;
+use super::Seen::ByAllNodes;
+use super::define::{USUAL, troubles, warning};
+
+troubles! {
+    /// The node has answered an authorizer's usage report with an error.
+    USAGE_REPORTS_REFUSED {
+        is_confidential: true, alert: warning("MusterUsageReportsRefused", "10m"),
+        cause: "the node refuses usage reports, so attacks on the service may go undetected",
+        next_step: "the authorizer's log has the reason",
+    }
+    /// The reports of a listed authorizer are overdue.
+    AUTHORIZER_SILENT {
+        seen: ByAllNodes, is_confidential: true, alert: warning("MusterAuthorizerSilent", "5m"),
+        cause: "an authorizer has stopped reporting, so it may miss revocations and reports no attacks",
+        next_step: "check that it runs, and that its `/health/ready` shows no `problem`",
+    }
+}

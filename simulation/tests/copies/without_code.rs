@@ -1,0 +1,161 @@
+//! Subscribers who were never given an activation code.
+
+use super::*;
+use events::ids::LicenseId;
+use events::vocabulary::billing::End;
+use events::vocabulary::{BreakerTripped, FlagCleared, LicenseCreated, OwnerConfirmed, PlanDefined};
+use projector::CaseStatus;
+
+fn text() -> String {
+    "a test".to_owned()
+}
+
+fn subscriber() -> DrivenFleet {
+    let mut fleet = DrivenFleet::new(&["eu"]);
+    fleet.adopt(&rules());
+    let plan = PlanDefined {
+        name: "tv".into(),
+        entitlements: vec!["tv".into()],
+        lease_seconds: 259_200,
+        by: text(),
+        reason: text(),
+    };
+    let license = LicenseCreated {
+        license: LicenseId::from_bytes([8; 16]),
+        reference: "sub-1".into(),
+        customer: "K-1".into(),
+        plan: "tv".into(),
+        reseller: "direct".into(),
+        device: Some(fleet.device(OWNER)),
+        paid_until: Some(End::At(fleet.now().plus_millis(300 * 86_400_000))),
+        by: text(),
+        reason: text(),
+    };
+    fleet.commit(&[plan.into(), license.into()]);
+    fleet.switch_on(OWNER);
+    pass(&mut fleet, 3 * MINUTE);
+    fleet
+}
+
+/// Checks every 20 seconds that the owner plays, and that none of these copies does.
+#[track_caller]
+fn watch(fleet: &mut DrivenFleet, minutes: u64, stopped: &[usize]) {
+    for step in 0..minutes * 3 {
+        assert!(plays(fleet, OWNER), "after {} s: {:#?}", 20 * step, explained(fleet, OWNER));
+        assert!(
+            !stopped.iter().any(|copy| fleet.is_served(*copy)),
+            "after {} s: {:#?}",
+            20 * step,
+            explained(fleet, OWNER)
+        );
+        pass(fleet, 20);
+    }
+}
+
+/// The owner's box is imaged and rebooted, and then the copy starts.
+fn imaged(reboots: usize) -> (DrivenFleet, usize) {
+    let mut fleet = subscriber();
+    let copy = fleet.copy(OWNER);
+    for _ in 0..reboots {
+        restart(&mut fleet, OWNER);
+        pass(&mut fleet, 2 * MINUTE);
+    }
+    fleet.switch_on(copy);
+    watch(&mut fleet, 30, &[]);
+    (fleet, copy)
+}
+
+fn confirm(fleet: &mut DrivenFleet, epoch: Option<u32>) {
+    let patience = if plays(fleet, OWNER) { 0 } else { 3 * MINUTE };
+    fleet.commit(&[OwnerConfirmed { device: fleet.device(OWNER), epoch, by: text(), reason: text() }.into()]);
+    within(fleet, patience, "the owner's service", |fleet| plays(fleet, OWNER));
+    watch(fleet, 1, &[]);
+    pass(fleet, 10);
+}
+
+/// Support asks the caller to restart the box, and confirms the terminal with the newest epoch.
+fn confirm_caller(fleet: &mut DrivenFleet) {
+    restart(fleet, OWNER);
+    pass(fleet, MINUTE + 5);
+    let epoch = explained(fleet, OWNER).holders.iter().map(|holder| holder.epoch).max();
+    confirm(fleet, epoch);
+}
+
+fn reset(fleet: &mut DrivenFleet, terminal: usize) {
+    fleet.reset(terminal);
+    fleet.switch_on(terminal);
+}
+
+#[test]
+fn the_owner_of_an_imaged_box_keeps_playing_and_the_case_asks_for_a_decision() {
+    for reboots in 0..3 {
+        let (mut fleet, _) = imaged(reboots);
+        assert_eq!(Vec::from_iter(cases(&fleet).iter().map(|case| case.standing)), [CaseStatus::Asks]);
+        watch(&mut fleet, 60, &[]);
+    }
+}
+
+#[test]
+fn a_confirmation_outlasts_the_restriction_and_any_reset_of_the_copy() {
+    for is_reset in [false, true] {
+        let (mut fleet, copy) = imaged(1);
+        confirm_caller(&mut fleet);
+        for _ in 0..6 {
+            if is_reset {
+                reset(&mut fleet, copy)
+            } else {
+                restart(&mut fleet, copy)
+            }
+            watch(&mut fleet, 20, &[copy]);
+            restart(&mut fleet, OWNER);
+        }
+        assert!(!device(&fleet, OWNER, |device| device.is_contested()));
+    }
+}
+
+#[test]
+fn a_confirmation_lasts_if_the_copy_was_never_restricted() {
+    let (mut fleet, copy) = imaged(1);
+    fleet.commit(&[BreakerTripped { by: text(), reason: text() }.into()]);
+    confirm_caller(&mut fleet);
+    let flag = cases(&fleet)[0].flag;
+    fleet.commit(&[FlagCleared { flag, by: text(), reason: text() }.into()]);
+    watch(&mut fleet, 60, &[copy]);
+}
+
+#[test]
+fn a_confirmation_stops_a_copy_that_has_never_connected_and_is_safe_to_repeat() {
+    let mut fleet = subscriber();
+    let copy = fleet.copy(OWNER);
+    for _ in 0..2 {
+        confirm(&mut fleet, None);
+        watch(&mut fleet, 2, &[copy]);
+        restart(&mut fleet, copy);
+        watch(&mut fleet, 60, &[copy]);
+    }
+}
+
+#[test]
+fn support_admits_a_confirmed_owner_who_resets_the_box() {
+    // During the copy's restriction, and after it.
+    for (minutes, is_copy_on) in [(2, true), (60, false), (60, true)] {
+        let (mut fleet, copy) = imaged(1);
+        confirm_caller(&mut fleet);
+        watch(&mut fleet, minutes, &[copy]);
+        if !is_copy_on {
+            fleet.cut_power(copy);
+        }
+        reset(&mut fleet, OWNER);
+        pass(&mut fleet, 5 * MINUTE);
+        assert!(!plays(&fleet, OWNER) && explained(&fleet, OWNER).next_step.is_some());
+        confirm(&mut fleet, None);
+        watch(&mut fleet, 20, &[]);
+        // A copy that was waiting looks like the reset box, so support decides again.
+        if fleet.is_served(copy) {
+            assert_eq!(cases(&fleet).last().unwrap().standing, CaseStatus::Asks);
+            confirm_caller(&mut fleet);
+        }
+        reset(&mut fleet, copy);
+        watch(&mut fleet, 60, &[copy]);
+    }
+}
