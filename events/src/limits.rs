@@ -96,6 +96,8 @@ pub const SPOOL_BODIES_MAX: usize = 512;
 
 /// Entries of one `RejectionSummary`; what does not fit is counted in its overflow.
 pub const REJECTION_ENTRIES_MAX: usize = 64;
+/// Entries of one `ConnectionsLeaked`; further devices wait for the next one.
+pub const LEAK_ENTRIES_MAX: usize = 256;
 /// Entries of one `CodesRefused`; what does not fit is counted in its overflow.
 pub const REFUSED_CODES_MAX: usize = 32;
 /// Entries of one `UsageReported` or `ServiceAddressesSeen`.

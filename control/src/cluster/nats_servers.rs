@@ -4,6 +4,7 @@
 //! ```text
 //!   DIR/nats/<region>/nats.conf, sources.json    the NATS users (`muster source` updates both)
 //!                     server.conf                this server: includes nats.conf, adds routes and gateways
+//!                     logins.nft                 the nftables rules against login floods
 //!                     tls.pem, tls.key, ca.pem   one certificate for the region's servers, and its CA
 //!                     terminals.toml             the NATS configuration for terminals of the region
 //! ```
@@ -61,7 +62,9 @@ pub(super) fn lay_out_region(
     if let Some(port) = regions.websocket_port {
         registry.set_websocket(Some(format!("{}:{port}", bind_address(regions))))?;
     }
-    write_servers(dir, regions, region)
+    let configs = write_servers(dir, regions, region)?;
+    registry.save_login_rules()?;
+    Ok(configs)
 }
 
 /// Issues one certificate that covers all host names of the region's servers.

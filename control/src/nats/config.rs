@@ -36,8 +36,8 @@ pub(super) const PING_SECONDS: u32 = 70;
 const SHORT_PING_SECONDS: u32 = 20;
 
 /// Per-connection limits. A muster message needs 2 KiB plus its headers, an agent needs one subscription, and a node
-/// needs seven. The server disconnects clients that exceed the limits. It cannot limit the number of connections per
-/// user.
+/// needs seven. The server disconnects clients that exceed the limits. The nodes limit the connections per user,
+/// because it cannot.
 const PAYLOAD_BYTES_MAX: u32 = 8_192;
 const SUBSCRIPTIONS_MAX: u32 = 64;
 const CONTROL_LINE_BYTES_MAX: u32 = 1_024;
@@ -45,7 +45,7 @@ const CONTROL_LINE_BYTES_MAX: u32 = 1_024;
 const PENDING_BYTES_MAX: u32 = 64 * 1024 * 1024;
 /// The login rate limit for a registry that a released version wrote. It must not change, because nats-server rejects a
 /// reload that changes it.
-const RELEASED_LOGINS_PER_SECOND: u32 = 1_000;
+pub(super) const RELEASED_LOGINS_PER_SECOND: u32 = 1_000;
 
 /// A static user of the server.
 #[derive(Clone)]

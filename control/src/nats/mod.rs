@@ -8,9 +8,11 @@
 mod accounts;
 mod config;
 mod config_string;
+mod login_rules;
 mod program;
 mod registry;
 
 pub use config::{Permissions, ServerTls, User, config_text};
+pub use login_rules::{LOGIN_RULES_FILE, LoginRules};
 pub use program::server_command;
 pub use registry::{Inbox, NODES, Registry, SourceEntry};

@@ -1,7 +1,8 @@
 //! The operator's registry of NATS users (sources). Its directory contains `sources.json` (with passwords, mode 0600),
-//! the `nats.conf` generated from it, and a password file for each user.
+//! the `nats.conf` and `logins.nft` generated from it, and a password file for each user.
 
 mod rotation;
+mod rules_file;
 
 use super::config::{PING_SECONDS, Permissions, ServerTls, User, config_text, websocket_text};
 use crate::dirs::create_dir;
@@ -335,7 +336,8 @@ impl Registry {
         if let (Some(listen), Some(tls)) = (&self.websocket, &self.tls) {
             config.push_str(&websocket_text(listen, tls, self.websocket_allows_slow_links));
         }
-        write_secret(&self.config_file(), config.as_bytes())
+        write_secret(&self.config_file(), config.as_bytes())?;
+        self.save_login_rules()
     }
 
     fn users(&self) -> Vec<User> {

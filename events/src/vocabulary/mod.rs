@@ -78,7 +78,7 @@ pub use retention::{CustomerErased, DeviceRetired, HorizonAdvanced, RetentionCha
 pub use rollout::{DeviceGroupChanged, UpdatePlanned, UpdatePushed, UpdateReported, UpdateRetried};
 pub use scenario::{AllowanceEnded, ScenariosAdopted, SubjectAllowed};
 pub use session::SessionResumed;
-pub use signal::{CodesRefused, ConnectionSeen};
+pub use signal::{CodesRefused, ConnectionSeen, ConnectionsLeaked};
 pub use subscription::{
     CodeRestored, DeviceMarkedStolen, LicenseChangeUndone, LicenseConvertedToCode, LicensePaused,
     LicenseToppedUp, PlanChanged, StolenMarkLifted, TopUpCodesIssued,
@@ -292,6 +292,7 @@ vocabulary! {
     168 => CustomerErased since 13,
     169 => ApiTokenCreated since 13,
     170 => ApiTokenRevoked since 13,
+    171 => ConnectionsLeaked since 14,
     old:
 }
 

@@ -34,3 +34,17 @@ pub struct ConnectionSeen {
     /// holder can find out the network.
     pub network: [u8; 8],
 }
+
+/// The NATS connections that one node has closed since its last report, because their devices held too many at one
+/// address. Each connection had logged in with its device's key.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct ConnectionsLeaked {
+    /// At most `limits::LEAK_ENTRIES_MAX`.
+    pub entries: Vec<LeakCount>,
+}
+
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct LeakCount {
+    pub device: DeviceId,
+    pub closed: u32,
+}

@@ -4,6 +4,7 @@
 
 mod activation;
 mod billing_samples;
+mod connection_samples;
 mod descriptions;
 mod envelope_vectors;
 mod factory_vectors;
@@ -20,5 +21,11 @@ mod update_vectors;
 mod wycheproof;
 
 fn samples_of_other_modules(device: events::ids::DeviceId) -> Vec<events::vocabulary::Event> {
-    [key_samples::samples(device), retention_samples::samples(device), token_samples::samples()].concat()
+    [
+        key_samples::samples(device),
+        retention_samples::samples(device),
+        token_samples::samples(),
+        connection_samples::samples(device),
+    ]
+    .concat()
 }

@@ -4,6 +4,7 @@ use super::accepted_keys::AcceptedKeys;
 use super::callout::{CalloutError, Grant, NONCE_BYTES};
 use super::counters::CalloutCounters;
 use super::judge::judge;
+use super::leaks::LoginCounts;
 use super::networks::{NetworkKey, RecentLogins};
 use super::rotation::PasswordLogins;
 use crate::shared_projector::SharedProjector;
@@ -46,6 +47,7 @@ pub struct Admission {
     pub counters: Arc<CalloutCounters>,
     pub network_key: Arc<NetworkKey>,
     pub recent_logins: Arc<RecentLogins>,
+    pub login_counts: Arc<Mutex<LoginCounts>>,
     pub password_logins: Arc<Mutex<PasswordLogins>>,
 }
 
@@ -80,6 +82,7 @@ impl Admission {
         match judge(&keys, &request, &self.regions(), &self.projector) {
             Ok(visitor) => {
                 self.counters.admitted.inc();
+                self.login_counts.lock().note(&visitor.name);
                 if let (Some(device), Some(address)) = (visitor.device, request.address()) {
                     self.recent_logins.note(device, self.network_key.digest(address));
                 }

@@ -10,6 +10,7 @@
 //! that a server was in the middle of admitting. A source with a static user on the servers can reconnect; nodes then
 //! reject its messages (`ingress/ban_list`).
 
+use super::connz::{self, ConnzResponse};
 use super::counters::CalloutCounters;
 use super::lost_nodes::{LostNodes, connection_prefix};
 use crate::bus::nodes_key;
@@ -19,23 +20,16 @@ use async_nats::{Client, Message};
 use events::ids::{LogIndex, SourceId};
 use futures::StreamExt;
 use nodes_common::shared_keyring::SharedKeyring;
-use serde::Deserialize;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
-/// Every server responds with the connections of the requesting account.
-pub const WHO_IS_CONNECTED: &str = "$SYS.REQ.ACCOUNT.PING.CONNZ";
-/// The subject under which the servers' configuration imports `$SYS.REQ.SERVER.<id>.KICK`.
-const KICK: &str = "kick";
 const LOOKS_AGAIN: Duration = Duration::from_secs(1);
 /// Part of the reply subject for queries about static users on a region's servers.
 const USERS_OF: &str = "users-of-";
 /// Part of the reply subject for queries about a member.
 const NODE: &str = "node-";
-/// The maximum number of connections per response.
-const CONNECTIONS_MAX: usize = 1_024;
 
 pub struct Cutter {
     /// The login that all members share.
@@ -46,40 +40,6 @@ pub struct Cutter {
     /// The prefix of the subjects on which the servers respond.
     pub inbox: String,
     pub counters: Arc<CalloutCounters>,
-}
-
-#[derive(Deserialize)]
-struct ConnzResponse {
-    server: Server,
-    data: Connections,
-}
-
-#[derive(Deserialize)]
-struct Server {
-    id: String,
-    #[serde(default)]
-    name: String,
-}
-
-impl Server {
-    /// Muster names servers `REGION-N`, or `muster-REGION` in a cluster of one region.
-    fn is_of(&self, region: &str) -> bool {
-        let number = self.name.strip_prefix(region).and_then(|rest| rest.strip_prefix('-'));
-        number.is_some_and(|number| number.parse::<u16>().is_ok())
-            || self.name.strip_prefix("muster-") == Some(region)
-    }
-}
-
-#[derive(Deserialize)]
-struct Connections {
-    connections: Vec<Connection>,
-}
-
-#[derive(Deserialize)]
-struct Connection {
-    cid: u64,
-    #[serde(default)]
-    name: String,
 }
 
 impl Cutter {
@@ -149,17 +109,12 @@ impl Cutter {
     }
 
     async fn ask_for(&self, user: &str, reply: String) {
-        let question =
-            serde_json::json!({ "auth": true, "user": user, "limit": CONNECTIONS_MAX }).to_string();
-        let _ = self.client.publish_with_reply(WHO_IS_CONNECTED, reply, question.into()).await;
+        connz::ask(&self.client, user, 0, reply).await;
     }
 
     /// Closes one connection, and returns whether the request was sent.
     pub async fn kick(&self, server: &str, connection: u64) -> bool {
-        let kick = serde_json::json!({ "cid": connection }).to_string();
-        // Without a reply subject the server ignores a kick.
-        let reply = format!("{}.cut", self.inbox);
-        self.client.publish_with_reply(format!("{KICK}.{server}"), reply, kick.into()).await.is_ok()
+        connz::kick(&self.client, server, connection, format!("{}.cut", self.inbox)).await
     }
 
     async fn cut(&self, answer: &Message) {

@@ -19,6 +19,8 @@
 //! | `admission` | handles one login |
 //! | `service` | serves requests while this node can commit |
 //! | `cutter`, `lost_nodes` | close the connections of banned sources and unreachable members |
+//! | `leaks` | closes the excess connections of devices and lots |
+//! | `connz` | the requests that list and close connections |
 //! | `networks` | tracks the networks from which terminals connect |
 //!
 //! Invariants: every grant lists what the client may publish and subscribe to, since an empty list would allow
@@ -27,10 +29,12 @@
 mod accepted_keys;
 mod admission;
 mod callout;
+mod connz;
 mod counters;
 mod cutter;
 mod judge;
 mod keys;
+mod leaks;
 mod login_queue;
 mod lost_nodes;
 mod networks;
@@ -43,8 +47,8 @@ pub use callout::ACCOUNT;
 
 /// The subject on which nodes share from which networks terminals connect. No source may publish on it.
 pub const NETWORKS: &str = "muster.v1.networks";
+pub use connz::WHO_IS_CONNECTED;
 pub use counters::CalloutCounters;
-pub use cutter::WHO_IS_CONNECTED;
 pub use keys::{CalloutKeys, CalloutPublicKeys};
 pub(crate) use lost_nodes::connection_prefix;
 pub use networks::{Network, Networks};
@@ -55,6 +59,7 @@ use crate::bus::{Bus, BusHealth, NatsBus, NatsOptions};
 use crate::config::{NatsConfig, NatsLogin, NodeConfig};
 use crate::health_board::HealthBoard;
 use crate::peers::watch::PeerReports;
+use crate::proposer::Proposer;
 use crate::shared_projector::SharedProjector;
 use crate::supervisor::Supervisor;
 use accepted_keys::AcceptedKeys;
@@ -62,6 +67,7 @@ use admission::Admission;
 use cutter::Cutter;
 use events::ids::GATE;
 use events::limits::REGION_NAME_BYTES_MAX;
+use leaks::LeakGuard;
 use lost_nodes::LostNodes;
 pub(crate) use networks::NetworkKey;
 use networks::RecentLogins;
@@ -84,6 +90,7 @@ pub struct AuthCalloutDeps {
     pub config: Arc<NodeConfig>,
     pub keyring: SharedKeyring,
     pub projector: SharedProjector,
+    pub proposer: Proposer,
     pub clock: Arc<dyn Clock>,
     pub entropy: Arc<dyn Entropy>,
     /// Whether this node can commit.
@@ -127,7 +134,8 @@ impl Drop for AuthCallout {
 }
 
 async fn run(supervisor: Supervisor, deps: AuthCalloutDeps, counters: Arc<CalloutCounters>) {
-    let AuthCalloutDeps { config, keyring, projector, clock, entropy, serving, networks, peers } = deps;
+    let AuthCalloutDeps { config, keyring, projector, proposer, clock, entropy, serving, networks, peers } =
+        deps;
     let measures = projector.measures().clone();
     let network_key = Arc::new(NetworkKey::of(&keyring.current()));
     let recent_logins = Arc::<RecentLogins>::default();
@@ -151,6 +159,17 @@ async fn run(supervisor: Supervisor, deps: AuthCalloutDeps, counters: Arc<Callou
         inbox: format!("_INBOX_{GATE}.{:016x}", entropy.number()),
         counters: counters.clone(),
     };
+    let login_counts = Arc::<Mutex<_>>::default();
+    let leak_guard = LeakGuard {
+        client: link.client(),
+        inbox: &cutter.inbox,
+        logins: &login_counts,
+        projector: &cutter.projector,
+        proposer,
+        serving: serving.clone(),
+        counters: &cutter.counters,
+        server_size: 0.into(),
+    };
     let password_logins = Arc::default();
     let admission = Admission {
         keyring: keyring.clone(),
@@ -162,6 +181,7 @@ async fn run(supervisor: Supervisor, deps: AuthCalloutDeps, counters: Arc<Callou
         counters,
         network_key: network_key.clone(),
         recent_logins: recent_logins.clone(),
+        login_counts: login_counts.clone(),
         password_logins: Arc::clone(&password_logins),
     };
     let service = CalloutService { client: link.client(), admission: Arc::new(admission), serving };
@@ -169,6 +189,7 @@ async fn run(supervisor: Supervisor, deps: AuthCalloutDeps, counters: Arc<Callou
     tokio::join!(
         service.run(),
         cutter.run(lost_nodes),
+        leak_guard.run(),
         exchange,
         report_link(&link, &measures.troubles),
         rotation::watch_servers(&config.nats, &keyring, &measures),

@@ -82,6 +82,16 @@ pub struct ServerProbe {
     pub address: String,
     /// The certificates that the server presented; empty without TLS.
     pub outcome: std::io::Result<Vec<CertificateDer<'static>>>,
+    /// The server's ID, and the number of connections since its start. `None` without TLS, where it has no rate limit.
+    pub accepted: Option<(String, u64)>,
+}
+
+impl ServerProbe {
+    /// Whether the server refused the connection because of its login rate limit.
+    #[must_use]
+    pub fn is_throttled(&self) -> bool {
+        self.outcome.as_ref().is_err_and(|error| error.kind() == std::io::ErrorKind::ResourceBusy)
+    }
 }
 
 /// Why a bus operation failed.

@@ -15,7 +15,7 @@ use super::trust::Trust;
 use super::unsubscribe::{ClientStream, PendingUnsubscribes};
 use crate::dial::any_address;
 use crate::supervisor::Supervisor;
-use async_nats::ServerAddr;
+use async_nats::{ServerAddr, ServerInfo};
 use bytes::BytesMut;
 use futures::FutureExt;
 use futures::future::{join_all, select_ok};
@@ -36,6 +36,8 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 const DIAL_WITHIN: Duration = Duration::from_secs(2);
 /// A full server sends this error right after its greeting.
 const SERVER_FULL: &str = "maximum connections exceeded";
+/// So does a server at its login rate limit.
+const SERVER_THROTTLES: &str = "Connection throttling is active";
 const REFUSAL_WITHIN: Duration = Duration::from_millis(100);
 /// After the client closed, the rest of the server's data is read for this time.
 const LAST_WRITE_WITHIN: Duration = Duration::from_secs(1);
@@ -114,9 +116,13 @@ impl Relay {
     /// Opens a new connection to each server in this region.
     pub async fn probe(&self) -> Vec<ServerProbe> {
         let probe = async |server: ServerAddr| {
+            let mut accepted = None;
             let outcome = async {
-                let probed =
-                    timeout(DIAL_WITHIN + REFUSAL_WITHIN, dial_for_probe(&server, &self.servers.trust)).await;
+                let probed = timeout(
+                    DIAL_WITHIN + REFUSAL_WITHIN,
+                    dial_for_probe(&server, &self.servers.trust, &mut accepted),
+                )
+                .await;
                 let (mut stream, _, certificates) = probed.map_err(|_| io::ErrorKind::TimedOut)??;
                 // The server logs an error for a connection that is reset.
                 let _ = stream.shutdown().await;
@@ -124,7 +130,8 @@ impl Relay {
                     timeout(LAST_WRITE_WITHIN, tokio::io::copy(&mut stream, &mut tokio::io::sink())).await;
                 Ok(certificates)
             };
-            ServerProbe { address: format!("{}:{}", server.host(), server.port()), outcome: outcome.await }
+            let outcome = outcome.await;
+            ServerProbe { address: format!("{}:{}", server.host(), server.port()), outcome, accepted }
         };
         let configured = self.servers.configured.lock().clone();
         let mut probes = join_all(configured.into_iter().map(probe)).await;
@@ -217,9 +224,16 @@ async fn dial_without_limit(server: &ServerAddr, trust: &Trust) -> io::Result<Di
     secure(server, trust, stream, greeting).await
 }
 
-/// A server at `max_connections` greets as usual, and then refuses in plain text, even if it requires TLS.
-async fn dial_for_probe(server: &ServerAddr, trust: &Trust) -> io::Result<Dialled> {
+/// A server at one of its limits greets as usual, and then refuses in plain text, even if it requires TLS. Sets
+/// [`ServerProbe::accepted`] in either case.
+async fn dial_for_probe(
+    server: &ServerAddr,
+    trust: &Trust,
+    accepted: &mut Option<(String, u64)>,
+) -> io::Result<Dialled> {
     let (mut stream, mut greeting) = any_address((server.host(), server.port()), greeted).await?;
+    *accepted =
+        server_info(&greeting).filter(|info| info.tls_required).map(|info| (info.server_id, info.client_id));
     let _ = timeout(REFUSAL_WITHIN, stream.read_buf(&mut greeting)).await;
     if String::from_utf8_lossy(&greeting).contains(SERVER_FULL) {
         return Err(io::Error::new(io::ErrorKind::QuotaExceeded, SERVER_FULL));
@@ -233,13 +247,21 @@ async fn secure(
     stream: TcpStream,
     greeting: BytesMut,
 ) -> io::Result<Dialled> {
-    let offers_tls = server.tls_required() || wants_tls(&greeting);
+    if String::from_utf8_lossy(&greeting).contains(SERVER_THROTTLES) {
+        return Err(io::Error::new(io::ErrorKind::ResourceBusy, "the server is at its login rate limit"));
+    }
+    let requires_tls = server_info(&greeting).is_some_and(|info| info.tls_required);
+    let offers_tls = server.tls_required() || requires_tls;
     if !trust.demands_tls() && !offers_tls {
         return Ok((Box::new(stream), greeting, Vec::new()));
     }
     let name = ServerName::try_from(server.host().to_owned()).map_err(io::Error::other)?;
     let stream = TlsConnector::from(trust.client()?).connect(name, stream).await.map_err(|error| {
-        if offers_tls {
+        let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
+        if requires_tls && cause == Some(&rustls::InvalidMessage::InvalidContentType.into()) {
+            // The refusal arrived in place of the handshake.
+            io::Error::other("the server is at its login rate limit or its connection limit")
+        } else if offers_tls {
             error
         } else {
             io::Error::other(format!("`nats.ca_file` is set, but the server does not require TLS: {error}"))
@@ -249,10 +271,9 @@ async fn secure(
     Ok((Box::new(stream), greeting, certificates))
 }
 
-fn wants_tls(greeting: &[u8]) -> bool {
-    let info: Option<serde_json::Value> =
-        greeting.strip_prefix(b"INFO ").and_then(|info| serde_json::from_slice(info).ok());
-    info.is_some_and(|info| info.get("tls_required").and_then(|wanted| wanted.as_bool()).unwrap_or(false))
+/// Parses the first line, which a refusal may follow.
+fn server_info(greeting: &[u8]) -> Option<ServerInfo> {
+    serde_json::from_slice(greeting.strip_prefix(b"INFO ")?.split(|byte| *byte == b'\n').next()?).ok()
 }
 
 /// Relays one connection until either side ends.

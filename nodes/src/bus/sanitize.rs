@@ -28,8 +28,9 @@ const PAYLOAD_BYTES_MAX: usize = MESSAGE_BYTES_MAX + 1;
 /// `00-<32 hex>-<16 hex>-<2 hex>`.
 const TRACEPARENT_BYTES: usize = 55;
 const TRACEPARENT: &[u8] = b"traceparent";
-/// Messages of servers to the auth callout: login requests and lists of connections.
-const SERVER_PAYLOAD_BYTES_MAX: usize = 1024 * 1024;
+/// Messages of servers to the auth callout: login requests and lists of connections. Each of a list's 1,024 clients
+/// can choose a name of 1 KiB, which JSON escapes make six times as long.
+const SERVER_PAYLOAD_BYTES_MAX: usize = 8 * 1024 * 1024;
 const SERVER_KEY: &[u8] = b"Nats-Server-Xkey";
 /// `X…`, an nkey.
 const SERVER_KEY_BYTES: usize = 56;

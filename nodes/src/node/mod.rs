@@ -28,6 +28,7 @@ mod form;
 mod history_start;
 mod history_verifier;
 mod keyring;
+mod login_pressure;
 mod nats_probe;
 mod opening;
 pub mod peer_handler;

@@ -1,6 +1,7 @@
 //! Probes the NATS servers with fresh connections, as a terminal would connect. The node's own connection is
 //! long-lived, so it reveals neither an expired certificate nor a server at its connection limit.
 
+use super::login_pressure::LoginPressure;
 use crate::bus::{Bus, BusHealth, BusProbe, ServerProbe};
 use crate::certificate_ends::Validity;
 use crate::telemetry::measures::Measures;
@@ -18,9 +19,11 @@ const PROBE_EVERY: Duration = Duration::from_secs(5);
 /// The server reports each dropped reply, but sends nothing when the permission is restored.
 const DROPS_FOR: Duration = Duration::from_secs(10);
 const FULL_FOR: Duration = Duration::from_secs(60);
+const FLOODED_FOR: Duration = Duration::from_secs(30);
 
-/// Probes at an interval, and whenever the node's own connection changes.
-pub(super) async fn run(bus: Arc<dyn Bus>, measures: Arc<Measures>) {
+/// Probes at an interval, and whenever the node's own connection changes. `logins_per_second` is one server's limit.
+pub(super) async fn run(bus: Arc<dyn Bus>, measures: Arc<Measures>, logins_per_second: u32) {
+    let mut pressure = LoginPressure::new(logins_per_second);
     let (mut health, mut failed_before, board) = (bus.health(), false, &measures.troubles);
     loop {
         let is_away = *health.borrow_and_update() == BusHealth::Disconnected;
@@ -33,6 +36,9 @@ pub(super) async fn run(bus: Arc<dyn Bus>, measures: Arc<Measures>) {
                 board.raise_for(NATS_DROPS_ANSWERS.found(), DROPS_FOR);
             }
             for server in &servers {
+                if let Some(flood) = pressure.observe(server, tokio::time::Instant::now()) {
+                    board.raise_for(flood, FLOODED_FOR);
+                }
                 let Ok(chain) = &server.outcome else { continue };
                 let chain = chain.iter().filter_map(|certificate| Validity::of(certificate)).collect();
                 measures.certificates.nats.lock().insert(server.address.clone(), chain);
@@ -64,8 +70,10 @@ pub(super) async fn run(bus: Arc<dyn Bus>, measures: Arc<Measures>) {
 
 /// `is_away` is true if the node itself is disconnected.
 fn judge(servers: &[ServerProbe], is_away: bool) -> Option<Finding> {
+    // Throttling has its own health issue, unless it keeps this node out.
+    let relevant = servers.iter().filter(|server| is_away || !server.is_throttled());
     let failed: Vec<_> =
-        servers.iter().filter_map(|server| Some((&server.address, server.outcome.as_ref().err()?))).collect();
+        relevant.filter_map(|server| Some((&server.address, server.outcome.as_ref().err()?))).collect();
     let certificates = || failed.iter().filter_map(|(_, error)| certificate_error(error));
     let trouble = if failed.is_empty() {
         return None;
@@ -107,7 +115,11 @@ mod tests {
     use rustls::pki_types::UnixTime;
 
     fn server(error: Option<io::Error>) -> ServerProbe {
-        ServerProbe { address: "nats:4222".to_owned(), outcome: error.map_or(Ok(Vec::new()), Err) }
+        ServerProbe {
+            address: "nats:4222".to_owned(),
+            outcome: error.map_or(Ok(Vec::new()), Err),
+            accepted: None,
+        }
     }
 
     fn with(error: CertificateError) -> ServerProbe {

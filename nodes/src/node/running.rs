@@ -301,6 +301,7 @@ fn serve_terminals(
         &deps.supervisor,
         AuthCalloutDeps {
             peers: core.reports(),
+            proposer: core.proposer().clone(),
             networks: networks.clone(),
             config: config.clone(),
             keyring: keyring.clone(),
@@ -356,8 +357,12 @@ fn spawn_health_checks(config: &Arc<NodeConfig>, deps: NodeDeps, measures: Arc<M
     let disks = disk_forecast::run(config.clone(), deps.disk.clone(), measures.clone());
     let backups = backup_watch::run(config.clone(), deps.disk.clone(), deps.clock, measures.clone());
     let archive = archive_watch::run(ArchiveIdentity::of(&config.storage(), deps.disk), measures.clone());
+    let servers = config.nats.urls.len().max(1) as u32;
+    let logins_per_second =
+        config.limits.logins_per_second.map_or(LOGINS_PER_SECOND, |total| total / servers);
+    let nats = nats_probe::run(deps.bus, measures, logins_per_second);
     deps.supervisor.spawn_finite("health check", async move {
-        tokio::join!(nats_probe::run(deps.bus, measures), certificates, disks, backups, archive);
+        tokio::join!(nats, certificates, disks, backups, archive);
     })
 }
 

@@ -348,6 +348,14 @@ groups:
           summary: "NATS_FULL at {{ $labels.instance }}: a NATS server has reached `max_connections`, so no more terminals can connect"
           next_step: "raise that server's `max_connections` and open file limit, and reload it; or add a server"
           runbook: docs/troubles.md#nats_full
+      - alert: MusterNatsLoginFlood
+        expr: muster_trouble{code="NATS_LOGIN_FLOOD"} == 1
+        for: 20m
+        labels: { severity: warning }
+        annotations:
+          summary: "NATS_LOGIN_FLOOD at {{ $labels.instance }}: a NATS server is at or near its login rate limit, because of a flood of connections or a fleet that reconnects"
+          next_step: "unless terminals are returning after an outage, load the login rules on that host (docs/nats.md), which also list the busy addresses"
+          runbook: docs/troubles.md#nats_login_flood
       - alert: MusterNatsServerFails
         expr: muster_trouble{code="NATS_SERVER_FAILS"} == 1
         for: 5m
@@ -498,7 +506,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "BREAKER_OPEN: the circuit breaker stopped automation"
-          next_step: "review `muster case list` and `muster operation held`, then resume automation with `muster operation reset-breaker --reason …`"
+          next_step: "review `muster case list` and `muster operation held`, then decide the stopped rule with `muster case decide --rule NAME`, or resume all automation with `muster operation reset-breaker --reason …`"
           runbook: docs/troubles.md#breaker_open
       - alert: MusterHarmfulRule
         expr: max(muster_trouble{code="HARMFUL_RULE"}) == 1
@@ -604,3 +612,19 @@ groups:
           summary: "TOKEN_EXPIRES: the API token of a service expires soon, or has just expired"
           next_step: "renew it with `muster token create` and the same --out directory, or run `muster token revoke` if it is no longer needed"
           runbook: docs/troubles.md#token_expires
+      - alert: MusterUsageReportsRefused
+        expr: muster_trouble{code="USAGE_REPORTS_REFUSED"} == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "USAGE_REPORTS_REFUSED at {{ $labels.instance }}: the node refuses usage reports, so attacks on the service may go undetected"
+          next_step: "the authorizer's log has the reason"
+          runbook: docs/troubles.md#usage_reports_refused
+      - alert: MusterAuthorizerSilent
+        expr: max(muster_trouble{code="AUTHORIZER_SILENT"}) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "AUTHORIZER_SILENT: an authorizer has stopped reporting, so it may miss revocations and reports no attacks"
+          next_step: "check that it runs, and that its `/health/ready` shows no `problem`"
+          runbook: docs/troubles.md#authorizer_silent

@@ -4,6 +4,7 @@ use super::plan::Plan;
 use anyhow::Result;
 use control::cluster::bundle::{Bundle, NatsPart, NodePart};
 use control::cluster::node_configs;
+use control::nats::LOGIN_RULES_FILE;
 use events::ids::ClusterId;
 use nodes_client::context::Context;
 use nodes_client::exit::usage;
@@ -16,6 +17,7 @@ pub(crate) const NODE_DIR: &str = "/var/lib/muster";
 const BACKUP_DIR: &str = "/srv/muster-backup";
 const DEFAULT_ARCHIVE: &str = "/srv/muster-archive";
 const NATS_SERVER: &str = "/usr/local/bin/nats-server";
+const LOGIN_RULES: &str = "/etc/muster-nats-logins.nft";
 const NGINX_DIR: &str = "/etc/nginx";
 const NGINX_SNIPPETS: [(&str, &str); 4] = [
     ("muster-headers.conf", include_str!("../../deploy/proxies/nginx/muster-headers.conf")),
@@ -53,7 +55,14 @@ pub(crate) fn plan_for(bundle: &Bundle, root: Option<&Path>) -> Result<Plan> {
 
 fn nats_server(plan: &mut Plan, nats: &NatsPart) -> Result<()> {
     plan.nats_server(NATS_SERVER);
-    plan.service_files("/etc/muster-nats".as_ref(), "muster-nats", &nats.files)?;
+    let mut files = nats.files.clone();
+    // Root loads the rules, so the server's user must not be able to change them.
+    if let Some(rules) = files.remove(Path::new(LOGIN_RULES_FILE)) {
+        let rules = String::from_utf8_lossy(&rules.0);
+        plan.system_file(LOGIN_RULES.as_ref(), &rules)?;
+        plan.nftables_unit("muster-nats-logins.service", &rules);
+    }
+    plan.service_files("/etc/muster-nats".as_ref(), "muster-nats", &files)?;
     plan.variable("/etc/default/muster-nats", "NATS_CONFIG", &nats.config.to_string_lossy())?;
     if nats.has_privileged_port {
         let lines = "AmbientCapabilities=CAP_NET_BIND_SERVICE\nCapabilityBoundingSet=CAP_NET_BIND_SERVICE";

@@ -1,6 +1,6 @@
 //! Compares what a host needs with what it has, and lists the steps in between.
 
-use super::step::{Owner, Step, systemctl};
+use super::step::{NFT, Owner, Step, check_nftables, systemctl};
 use anyhow::{Context as _, Result};
 use control::cluster::bundle::Files;
 use nodes_client::exit::usage;
@@ -18,6 +18,7 @@ pub(crate) struct Plan {
     units: Vec<Step>,
     /// Existing files that differ from the bundle's.
     pub(crate) kept: Vec<PathBuf>,
+    pub(crate) warnings: Vec<String>,
 }
 
 impl Plan {
@@ -30,7 +31,13 @@ impl Plan {
                 "systemd is not running; to install into a system that has not booted, pass --root DIR",
             ));
         }
-        Ok(Plan { root: root.map(Path::to_owned), steps: Vec::new(), units: Vec::new(), kept: Vec::new() })
+        Ok(Plan {
+            root: root.map(Path::to_owned),
+            steps: Vec::new(),
+            units: Vec::new(),
+            kept: Vec::new(),
+            warnings: Vec::new(),
+        })
     }
 
     pub(crate) fn steps(&self) -> Vec<&Step> {
@@ -125,6 +132,22 @@ impl Plan {
         if self.root.is_none() && systemctl(None, &["is-active", unit]).is_err() {
             self.units.push(Step::Start { unit: unit.to_owned() });
         }
+    }
+
+    /// The services work without the rules, so a host that cannot load them gets a warning. A masked unit stays off.
+    pub(super) fn nftables_unit(&mut self, unit: &str, rules: &str) {
+        let mask = self.on_disk("/etc/systemd/system").join(unit);
+        if mask.read_link().is_ok_and(|target| target == Path::new("/dev/null")) {
+            return;
+        }
+        let obstacle = if !self.on_disk(NFT).exists() {
+            format!("{NFT} is missing; install the package nftables, and run this command again")
+        } else if let Some(Err(error)) = self.root.is_none().then(|| check_nftables(rules)) {
+            format!("nft cannot load them: {}", error.to_string().lines().next().unwrap_or_default())
+        } else {
+            return self.unit(unit);
+        };
+        self.warnings.push(format!("the rules against login floods are not loaded, because {obstacle}"));
     }
 
     fn directory(&mut self, path: PathBuf, owner: &Owner) -> Result<()> {

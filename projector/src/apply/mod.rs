@@ -95,6 +95,7 @@ pub(crate) fn entry(
     if let Some(write) = write {
         step.record_write(write, &events);
     }
+    step.close_reviewed_breakers();
     step.recall_tokens();
     step.judge_signals();
     step.state.sweep();
@@ -219,6 +220,7 @@ impl Step<'_> {
             Event::TamperReported(event) => self.tamper_reported(&event),
             Event::CodesRefused(event) => self.codes_refused(&event),
             Event::ConnectionSeen(event) => self.connection_seen(&event),
+            Event::ConnectionsLeaked(event) => self.connections_leaked(&event),
             Event::UsageReported(event) => self.usage_reported(&event),
             Event::ServiceAddressesSeen(event) => self.service_addresses_seen(&event),
             Event::HeartbeatIntervalSet(event) => self.heartbeat_interval_set(&event),

@@ -91,7 +91,7 @@ fn the_released_rules_are_reported_as_harmful_and_the_current_ones_are_not() {
 
 #[test]
 fn a_rule_that_asks_whether_a_code_is_known_is_declined_before_level_11_as_older_members_decline_it() {
-    let text = shipped().for_level_11().text();
+    let text = shipped().for_level(11).text();
     let adopted = || ScenariosAdopted { text: text.clone(), by: "ada".into(), reason: "a test".into() };
     let mut world = World::of_level(10);
     assert_eq!(world.tell(adopted()), Outcome::Declined(Decline::Malformed));
@@ -140,7 +140,7 @@ fn a_copy_that_guesses_codes_does_not_block_the_owner_from_entering_the_code() {
 fn banning_world(ladder: &str) -> World {
     world_with(
         11,
-        &shipped().for_level_11().text(),
+        &shipped().for_level(11).text(),
         &format!("[policy.replay]\nwhen = {{ flag = \"replay\" }}\nladder = [{ladder}]\n"),
     )
 }

@@ -48,7 +48,7 @@ impl Fleet {
 
     fn of_level(level: u16, heartbeats: Heartbeats) -> Self {
         let mut world = World::with_codes(level, 15);
-        world.adopt(&shipped().text(), policy::SHIPPED);
+        world.adopt(&shipped().for_level(level).text(), policy::SHIPPED);
         let mut group: Vec<_> = (1..=14).map(|unit| customer(&mut world, unit)).collect();
         for (at, terminal) in group.iter().enumerate() {
             let address = match (heartbeats, at) {

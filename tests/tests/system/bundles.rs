@@ -197,3 +197,39 @@ fn tokens_work_without_a_restart(site: &Site) {
     site.json(&as_admin(&format!("revoke {}", old.as_str().unwrap())));
     assert_eq!([check("old"), check("new")], [4, 0]);
 }
+
+#[test]
+fn login_rules_follow_the_server_and_a_missing_nft_is_a_warning() {
+    let site = Site::new();
+    let read = |file: &str| fs::read_to_string(site.path(file)).unwrap();
+    let server = read("cluster/nats/home/server.conf");
+    let port =
+        server.lines().find_map(|line| line.strip_prefix("listen: \"127.0.0.1:")?.strip_suffix('"')).unwrap();
+    assert!(read("cluster/nats/home/logins.nft").contains(&format!("dport {{ {port} }}")));
+    site.json("source limit --dir cluster/nats/home --logins-per-second 1000");
+    site.json("source websocket --dir cluster/nats/home");
+    site.json(&format!("cluster extend --dir cluster --host {SECOND}"));
+    // An earlier release did not write this file.
+    fs::remove_file(site.path("cluster/nats/home/logins.nft")).unwrap();
+    site.json("cluster bundle --dir cluster");
+    site.host("a");
+    let install = |flags| {
+        let output = site.install(bundle(FIRST), "a", flags);
+        assert_eq!(output.code, 0);
+        let result: Value = serde_json::from_str(&output.stdout).unwrap();
+        (result["warnings"].as_array().unwrap().len(), result["steps"].to_string().contains("logins.service"))
+    };
+    assert_eq!(install(&[]), (1, false));
+    let rules = read("a/etc/muster-nats-logins.nft");
+    for part in [&format!("dport {{ 443, {port} }}"), "850/second", "# exempt localhost\n"] {
+        assert!(rules.contains(part), "{part}");
+    }
+
+    // From here on, no unit counts as enabled.
+    fs::remove_file(site.path("systemctl")).unwrap();
+    ["a/usr/sbin", "a/etc/systemd/system"].iter().for_each(|dir| fs::create_dir_all(site.path(dir)).unwrap());
+    fs::write(site.path("a/usr/sbin/nft"), "").unwrap();
+    assert_eq!(install(&["--dry-run"]), (0, true));
+    symlink("/dev/null", site.path("a/etc/systemd/system/muster-nats-logins.service")).unwrap();
+    assert_eq!(install(&["--dry-run"]), (0, false));
+}

@@ -7,6 +7,7 @@ use crate::cluster::nats_servers::{file_name, region_dir};
 use crate::cluster::node_files::{NodeFile, member_hosts};
 use crate::cluster::regions::Regions;
 use crate::dirs::{close_dir, create_dir};
+use crate::nats::{LOGIN_RULES_FILE, Registry};
 use anyhow::{Context as _, Result};
 use events::ids::{ClusterId, NodeId};
 use nodes_api::Base64;
@@ -113,6 +114,7 @@ fn node_part(dir: &Path, file: &NodeFile) -> Result<NodePart> {
 
 fn add_nats_servers(dir: &Path, bundles: &mut Bundles) -> Result<()> {
     let regions = Regions::load(dir)?;
+    let nodes = Vec::from_iter(member_hosts(&NodeFile::all(dir)?)?.into_values());
     for region in regions.nats_regions() {
         let servers = Vec::from_iter(regions.nats_servers.iter().filter(|server| server.region == *region));
         for (number, server) in (1..).zip(&servers) {
@@ -125,6 +127,9 @@ fn add_nats_servers(dir: &Path, bundles: &mut Bundles) -> Result<()> {
             let own = region_dir(dir, region);
             let mut files = files_in(&own)?;
             files.insert(config.clone(), read(&own.join(&config))?);
+            if let Some(rules) = Registry::load(&own)?.login_rules([server.port].into(), nodes.clone()) {
+                files.insert(LOGIN_RULES_FILE.into(), Base64(rules.text().into_bytes()));
+            }
             if bundles
                 .of(&server.host)
                 .nats

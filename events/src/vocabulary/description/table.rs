@@ -284,6 +284,10 @@ impl Event {
                 Unguarded,
             )
             .audit(Audit::Kind),
+            Event::ConnectionsLeaked(event) => {
+                let devices = event.entries.iter().map(|entry| Device(entry.device));
+                describe("count leaked connections", devices, Unguarded).audit(Audit::Omitted)
+            }
             Event::UsageReported(event) => describe(
                 "record a usage report",
                 event.entries.iter().map(|entry| Device(entry.device)),

@@ -349,6 +349,7 @@ pub fn name_of_change(event: &Event) -> Option<String> {
         | Event::RejectionSummary(_)
         | Event::OperationSettled(_)
         | Event::SecretsRewrapped(_)
+        | Event::ConnectionsLeaked(_)
         | Event::UsageReported(_)
         | Event::ServiceAddressesSeen(_)
         | Event::RequestKeyed(_)

@@ -26,7 +26,8 @@ impl Step<'_> {
         // Older members cannot parse such a set, and all members must agree. A back-test may run it on any part of the
         // history.
         let lacks_level = set.needs_level_11() && !self.state.has_level(11)
-            || set.needs_level_12() && !self.state.has_level(12);
+            || set.needs_level_12() && !self.state.has_level(12)
+            || set.is_newer_than(13) && !self.state.has_level(features::CONNECTION_LEAKS);
         if lacks_level && self.state.trial.is_none() {
             return Outcome::Declined(Decline::Malformed);
         }

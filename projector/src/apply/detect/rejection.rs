@@ -1,4 +1,4 @@
-//! Applies summaries of rejected messages, and tamper reports.
+//! Applies summaries of rejected messages and closed connections, and tamper reports.
 
 use super::{code_bruteforce, replay, tamper};
 use crate::apply::outcome::{Decline, Outcome};
@@ -11,9 +11,9 @@ use crate::state::license::CodeStatus;
 use crate::state::networks::Network;
 use crate::state::row::{Row, marks};
 use events::ids::{DeviceId, SourceId};
-use events::limits::{REFUSED_CODES_MAX, REJECTION_ENTRIES_MAX};
+use events::limits::{LEAK_ENTRIES_MAX, REFUSED_CODES_MAX, REJECTION_ENTRIES_MAX};
 use events::vocabulary::rejection::{RejectionCount, RejectionReason};
-use events::vocabulary::{CodesRefused, ConnectionSeen, RejectionSummary, TamperReported};
+use events::vocabulary::{CodesRefused, ConnectionSeen, ConnectionsLeaked, RejectionSummary, TamperReported};
 
 impl Step<'_> {
     pub(crate) fn rejection_summary(&mut self, event: &RejectionSummary) -> Outcome {
@@ -145,6 +145,19 @@ impl Step<'_> {
             .map(|network| (network != Network::default()).then_some(network));
         row.places.arrive(event.network, self.now);
         Index::recount(&mut self.state.index.addresses, left, reached);
+        Outcome::Accepted
+    }
+
+    pub(crate) fn connections_leaked(&mut self, event: &ConnectionsLeaked) -> Outcome {
+        if event.entries.len() > LEAK_ENTRIES_MAX || !self.state.has_level(features::CONNECTION_LEAKS) {
+            return Outcome::Declined(Decline::Malformed);
+        }
+        for entry in &event.entries {
+            if self.state.slot_of(&entry.device).is_some() {
+                let signal = Signal::of_device(SignalKind::ConnectionLeaked, entry.device);
+                self.signal(Signal { count: entry.closed, ..signal });
+            }
+        }
         Outcome::Accepted
     }
 

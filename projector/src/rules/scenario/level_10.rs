@@ -8,8 +8,8 @@ use crate::rules::signal::{Field, SignalKind};
 impl Scenario {
     /// This scenario without the features of later levels.
     fn for_level_10(&self) -> Scenario {
-        if self.needs_level_12() {
-            return self.for_level_11();
+        if self.is_newer_than(11) {
+            return self.for_level(11);
         }
         let mut older = Scenario { tell_customer: String::new(), share: None, ..self.clone() };
         for conditions in [&mut older.conditions, &mut older.except] {

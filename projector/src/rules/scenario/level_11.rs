@@ -1,5 +1,5 @@
-//! Scenarios for readers of feature level 11: members and command lines of release `07bd963f`. They reject a whole text
-//! that names a usage signal, so they get a placeholder for each such scenario.
+//! Scenarios for readers of feature level 11 or later: members and command lines of earlier releases. They reject a whole
+//! text that names an unknown signal, so they get a placeholder for each such scenario.
 
 use super::limits::{CAPACITY_MAX, LEAK_MILLIS_MIN};
 use super::{Scenario, ScenarioSet, Status};
@@ -12,10 +12,14 @@ impl Scenario {
         self.signals().any(SignalKind::is_usage)
     }
 
+    pub(super) fn is_newer_than(&self, level: u16) -> bool {
+        self.signals().any(|signal| !signal.is_known_at(level))
+    }
+
     /// A placeholder raises no flags. It keeps the name, flag kind and subject, so that policies that name it pass the
     /// reader's checks.
-    pub(super) fn for_level_11(&self) -> Scenario {
-        if !self.needs_level_12() {
+    pub(super) fn for_level(&self, level: u16) -> Scenario {
+        if !self.is_newer_than(level) {
             return self.clone();
         }
         let on = SignalKind::RateExceeded;
@@ -40,13 +44,19 @@ impl Scenario {
 }
 
 impl ScenarioSet {
-    /// This set with a placeholder for each scenario that needs level 12.
+    /// This set with a placeholder for each scenario whose signals a reader of this level does not know.
     #[must_use]
-    pub fn for_level_11(&self) -> ScenarioSet {
-        ScenarioSet { scenarios: self.iter().map(|one| (one.name.clone(), one.for_level_11())).collect() }
+    pub fn for_level(&self, level: u16) -> ScenarioSet {
+        ScenarioSet { scenarios: self.iter().map(|one| (one.name.clone(), one.for_level(level))).collect() }
     }
 
-    /// Whether a reader of level 11 would reject its text.
+    /// Whether it names a signal that a reader of this level does not know.
+    #[must_use]
+    pub fn is_newer_than(&self, level: u16) -> bool {
+        self.iter().any(|one| one.is_newer_than(level))
+    }
+
+    /// Whether it uses a signal of authorizers.
     #[must_use]
     pub fn needs_level_12(&self) -> bool {
         self.iter().any(Scenario::needs_level_12)
@@ -54,23 +64,24 @@ impl ScenarioSet {
 
     /// The name of a placeholder that an older reader changed. Adopting it would switch the real scenario off.
     #[must_use]
-    pub fn edited_placeholder<'a>(&self, in_force: &'a ScenarioSet) -> Option<&'a str> {
+    pub fn edited_placeholder<'a>(&self, in_force: &'a ScenarioSet, level: u16) -> Option<&'a str> {
         let is_edited = |whole: &Scenario| {
-            self.get(&whole.name).is_some_and(|sent| !sent.needs_level_12() && *sent != whole.for_level_11())
+            self.get(&whole.name)
+                .is_some_and(|sent| !sent.is_newer_than(level) && *sent != whole.for_level(level))
         };
-        in_force.iter().find(|one| one.needs_level_12() && is_edited(one)).map(|one| one.name.as_str())
+        in_force.iter().find(|one| one.is_newer_than(level) && is_edited(one)).map(|one| one.name.as_str())
     }
 
     /// Completes a set that an older reader sent, by replacing unchanged placeholders with their scenarios. If the set
-    /// has no placeholder at all, the reader is adopting files that cannot contain level 12 scenarios, so all of those
+    /// has no placeholder at all, the reader is adopting files that cannot contain newer scenarios, so all of those
     /// scenarios are kept. Returns the names of the scenarios that were kept for this reason.
-    pub fn restore_level_12(&mut self, in_force: &ScenarioSet) -> Vec<String> {
-        let newer = || in_force.iter().filter(|one| one.needs_level_12());
+    pub fn restore_newer(&mut self, in_force: &ScenarioSet, level: u16) -> Vec<String> {
+        let newer = || in_force.iter().filter(|one| one.is_newer_than(level));
         let has_placeholders = newer().any(|one| self.get(&one.name).is_some());
         let mut kept = Vec::new();
         for whole in newer() {
             let restores = match self.get(&whole.name) {
-                Some(sent) => *sent == whole.for_level_11(),
+                Some(sent) => *sent == whole.for_level(level),
                 None => !has_placeholders,
             };
             if restores && self.scenarios.insert(whole.name.clone(), whole.clone()).is_none() {

@@ -1,5 +1,6 @@
 //! The kinds of signals and their fields. Scenarios can use only these.
 
+use crate::features;
 use serde::{Deserialize, Serialize};
 
 macro_rules! words {
@@ -83,6 +84,8 @@ words! {
         ServiceOutdatedToken => "service_outdated_token",
         /// A device is one of many that use the service from an address from which they send no heartbeats.
         ServiceCrowdedAddress => "service_crowded_address",
+        /// A node closed a NATS connection, because the device held too many at one address.
+        ConnectionLeaked => "connection_leaked",
     }
 }
 
@@ -187,6 +190,8 @@ impl SignalKind {
                 &[Device, Source, Region, Address, Lot, Station, Reseller, Batch, Hour, Plan, Weekday]
             }
             SignalKind::RateExceeded => &[Device, Source, Region, Address, Lot, Station, Reseller, Batch],
+            // A copy may hold the connections, so the device's own NATS user and address are not blamed.
+            SignalKind::ConnectionLeaked => &[Device, Lot, Station, Reseller, Batch],
             SignalKind::HeardAgain => {
                 &[Device, Source, Region, Address, Lot, Station, Reseller, Batch, Minutes, Plan]
             }
@@ -248,6 +253,14 @@ impl SignalKind {
                 | SignalKind::ServiceOutdatedToken
                 | SignalKind::ServiceCrowdedAddress
         )
+    }
+
+    /// Whether members and command lines of this feature level can parse its name. Level 10 counts as 11.
+    pub(crate) const fn is_known_at(self, level: u16) -> bool {
+        match self {
+            SignalKind::ConnectionLeaked => level >= features::CONNECTION_LEAKS,
+            _ => level >= 12 || !self.is_usage(),
+        }
     }
 
     /// Whether a legitimate terminal causes it each time somebody switches it off and on.

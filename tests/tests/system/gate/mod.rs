@@ -1,6 +1,8 @@
 //! Tests the NATS auth callout with a real nats-server and a real node.
 
 mod bans;
+mod leaks;
+mod login_rules;
 mod logins;
 mod outage;
 mod sources;

@@ -5,8 +5,8 @@ use control::cluster::certificates::{Authority, CertificateWithKey};
 use edge_agent::machine::Settings;
 use nodes::auth_callout::{CalloutPublicKeys, SpeaksFor};
 use nodes_api::health_issues::{
-    GATE_FAILS, NATS_CERTIFICATE_EXPIRED, NATS_DROPS_ANSWERS, NATS_FULL, NATS_REFUSES, NATS_UNREACHABLE,
-    NATS_UNTRUSTED, TERMINALS_REFUSED, TERMINALS_SILENT,
+    GATE_FAILS, NATS_CERTIFICATE_EXPIRED, NATS_DROPS_ANSWERS, NATS_FULL, NATS_LOGIN_FLOOD, NATS_REFUSES,
+    NATS_UNREACHABLE, NATS_UNTRUSTED, TERMINALS_REFUSED, TERMINALS_SILENT,
 };
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -241,4 +241,23 @@ async fn a_server_at_its_connection_limit_is_reported_everywhere() {
     };
     let _clients: Vec<_> = (0..40).map(connect_again_and_again).collect();
     observer.sees(&NATS_FULL, ALL, 5).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_login_flood_is_named_and_tls_is_not_blamed() {
+    let mut site = Site::start().await;
+    let mut observer = Observer::of(&site.cluster).await;
+    site.restart_server(&[("timeout: 5 }", "timeout: 5, connection_rate_limit: 20 }")]);
+    site.mend_fleet().await;
+    observer.sees_all_clear().await;
+    let address = site.url.replace("nats://", "");
+    let _flood = tokio::spawn(async move {
+        let mut pace = tokio::time::interval(Duration::from_millis(4));
+        loop {
+            pace.tick().await;
+            let _closed = tokio::net::TcpStream::connect(&address).await;
+        }
+    });
+    let status = observer.sees(&NATS_LOGIN_FLOOD, ALL, 0).await;
+    assert!(!status.contains("NATS_SERVER_FAILS") && !status.contains("ca_file"), "{status}");
 }

@@ -55,6 +55,8 @@ pub(crate) fn run(
     if !dry_run {
         Step::apply_all(&steps)?;
     }
+    let warnings = &plan.warnings;
+    warnings.iter().for_each(|warning| control::listing::pages::warn(Some(warning)));
     let result = match (steps.is_empty(), dry_run) {
         (true, _) => "is already installed; nothing was changed",
         (false, true) => "needs these steps; nothing was changed",
@@ -66,5 +68,5 @@ pub(crate) fn run(
         .map(ToString::to_string)
         .chain(differing)
         .chain([format!("The bundle of {host} {result}")]);
-    global.answer(fields! { cluster, host, dry_run, steps, kept }, &joined(lines, "\n"))
+    global.answer(fields! { cluster, host, dry_run, steps, kept, warnings }, &joined(lines, "\n"))
 }
