@@ -169,19 +169,19 @@ struct Authorizer {
 
 #[derive(Args)]
 struct Botnet {
-    /// Paying terminals with an address of their own [default: 1000]
+    /// Paying terminals with an address of their own [default: 1000; 400 in a debug build]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=3_000))]
     paying: Option<u16>,
     /// Paying terminals behind the carrier's address [default: 300]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=3_000))]
     carrier: Option<u16>,
-    /// Number of zombies [default: 200]
+    /// Number of zombies [default: 200; 30 in a debug build]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1_000))]
     zombies: Option<u16>,
     /// Requests to the service, per second and zombie [default: 28]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=200))]
     request_rate: Option<u32>,
-    /// Connections to nats-server without a login, per second and zombie [default: 3]
+    /// Connections to nats-server without a login, per second and zombie [default: 3; 20 in a debug build]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=50))]
     connection_rate: Option<u32>,
 }
@@ -353,7 +353,13 @@ fn authorizer_plan_of(cluster: Plan, flags: &Authorizer) -> AuthorizerPlan {
 }
 
 fn botnet_plan_of(programs: Programs, smoke: bool, flags: &Botnet) -> BotnetPlan {
-    let mut plan = if smoke { BotnetPlan::smoke(programs) } else { BotnetPlan::full(programs) };
+    let mut plan = if smoke {
+        BotnetPlan::smoke(programs)
+    } else if cfg!(debug_assertions) {
+        BotnetPlan::reduced(programs)
+    } else {
+        BotnetPlan::full(programs)
+    };
     plan.paying = flags.paying.map_or(plan.paying, usize::from);
     plan.carrier = flags.carrier.map_or(plan.carrier, usize::from);
     plan.zombies = flags.zombies.map_or(plan.zombies, usize::from);

@@ -138,12 +138,15 @@ impl<'a> Crowd<'a> {
     }
 
     /// Activates all terminals, except those that [`Self::churn`] activates later.
-    pub async fn activate(&mut self) -> Result<()> {
+    pub async fn activate(&mut self, say: &dyn Fn(&str)) -> Result<()> {
         let count = self.plan.terminals() - self.plan.paying / NEW_ONE_IN;
         let mut active = 0;
         while active < count {
             while self.running.len() < count.min(active + ACTIVATING_MAX) {
                 self.switch_on_next()?;
+                if self.running.len().is_multiple_of(250) {
+                    say(&format!("{active} of {count} terminals are activated"));
+                }
             }
             active = wait::answer("another terminal is activated", ACTIVE_WITHIN, async || {
                 self.still_running()?;

@@ -96,6 +96,18 @@ impl BotnetPlan {
         }
     }
 
+    /// A debug build cannot serve the full load on two cores. This plan has the same timers, and as many connections per second.
+    #[must_use]
+    pub fn reduced(programs: Programs) -> Self {
+        let full = BotnetPlan::full(programs);
+        BotnetPlan {
+            paying: 400,
+            zombies: 30,
+            rates: ZombieRates { connections_per_second: 20, ..full.rates },
+            ..full
+        }
+    }
+
     /// It has more zombies than a member of staff may change in one request.
     #[must_use]
     pub fn smoke(programs: Programs) -> Self {
@@ -154,7 +166,7 @@ async fn run_in(
     say("activating terminals");
     let viewer = Viewer::prepare(plan, &servers, &lot.terminals[last], &lot.firmware, &codes[last]).await?;
     let crowd = &mut Crowd::new(plan, threads, &servers, cluster, &lot, &codes)?;
-    crowd.activate().await?;
+    crowd.activate(say).await?;
     // Every player opens its session before the measurement starts.
     tokio::time::sleep(plan.segment).await;
     *crowd.shared.tally.lock() = Tally::default();
