@@ -45,7 +45,7 @@ async fn a_stopped_rule_is_one_row_that_one_click_settles() {
     let _: Done =
         cluster.api.post("/v1/breaker/reset", &json!({ "by": "ada", "reason": "a test" })).await.unwrap();
     let group = async || Ok(cluster.api.get::<FlagGroups>("/v1/flag-groups").await?.groups.pop());
-    tests::wait::answer("the rule trips", Duration::from_secs(60), group).await.unwrap();
+    testbed::wait::answer("the rule trips", Duration::from_secs(60), group).await.unwrap();
     let mut browser = Browser::open();
     browser.go(&console_with(cluster.api.clone()).await);
     browser.follow("#attacks a[href='/cases#rule-clone']");
