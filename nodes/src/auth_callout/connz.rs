@@ -74,9 +74,10 @@ impl Connection {
     }
 }
 
-/// Asks every server for one page of its connections, oldest first. An empty `user` means all users.
+/// Asks every server for one page of its connections, newest first. An empty `user` means all users.
 pub async fn ask(client: &Client, user: &str, offset: usize, reply: String) {
-    let question = json!({ "auth": true, "user": user, "offset": offset, "limit": PAGE }).to_string();
+    let question =
+        json!({ "auth": true, "user": user, "sort": "uptime", "offset": offset, "limit": PAGE }).to_string();
     let _lost = client.publish_with_reply(WHO_IS_CONNECTED, reply, question.into()).await;
 }
 

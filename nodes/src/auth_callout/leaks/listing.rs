@@ -42,19 +42,24 @@ impl<'a> Lister<'a> {
         })
     }
 
-    /// The connections of one user, or of all devices and lots.
-    pub async fn list(&mut self, user: Option<User>) -> Vec<OpenConnection> {
+    /// The connections of one user, or of all devices and lots, among the newest `limit` of each server.
+    pub async fn list(&mut self, user: Option<User>, limit: usize) -> Vec<OpenConnection> {
         let name = user.map(User::name).unwrap_or_default();
         let mut open = Vec::new();
         self.is_incomplete = false;
-        for offset in (0..).step_by(PAGE) {
+        let mut first_size = None;
+        for offset in (0..limit).step_by(PAGE) {
             sleep(PAUSE_PER_CONNECTION * self.server_size.load(Ordering::Relaxed)).await;
             let pages = self.pages(&name, offset).await;
             if let (None, Some(size)) = (user, pages.iter().map(|page| page.data.total).max()) {
                 self.server_size.store(size, Ordering::Relaxed);
             }
             open.extend(pages.iter().flat_map(open_connections));
-            if pages.iter().all(|page| page.data.connections.len() < PAGE) {
+            // New connections shift the pages, so a flood could otherwise prolong the listing forever.
+            let size = pages.iter().map(|page| page.data.total as usize).max().unwrap_or(0);
+            let is_overrun = offset > 2 * *first_size.get_or_insert(size);
+            self.is_incomplete |= is_overrun;
+            if is_overrun || pages.iter().all(|page| page.data.connections.len() < PAGE) {
                 break;
             }
         }

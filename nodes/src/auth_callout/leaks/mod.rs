@@ -37,6 +37,10 @@ const REPORT_EVERY: Duration = Duration::from_secs(5);
 const SUSPECT_AT_LOGINS: u8 = 3;
 /// With more suspects than this, plus one for each page, it is cheaper to list all connections.
 const SUSPECTS_MAX: usize = 8;
+/// A fast leak is among a server's newest connections. While listing only those closes at least `NEWEST_CLOSED_MIN`, a
+/// full sweep, whose cost grows with the square of the server's size, waits for its routine time.
+const NEWEST_LISTED: usize = 8 * connz::PAGE;
+const NEWEST_CLOSED_MIN: usize = 100;
 /// The interval of routine sweeps, which find slow leaks: 20 s for 1,000 connections, and 33 minutes for 100,000.
 const SWEEP_PAUSE_PER_CONNECTION: Duration = Duration::from_millis(20);
 /// Kicks share a connection with the responses to logins, and must not delay them.
@@ -119,7 +123,15 @@ impl LeakGuard<'_> {
                 continue;
             }
             let logins = std::mem::take(&mut *self.logins.lock());
-            let open = lister.list(None).await;
+            if Instant::now() < due {
+                let newest = lister.list(None, NEWEST_LISTED).await;
+                let closed = newest.len() - self.close_excess(newest).await;
+                let saw_all = self.server_size.load(Ordering::Relaxed) as usize <= NEWEST_LISTED;
+                if saw_all || closed >= NEWEST_CLOSED_MIN {
+                    continue;
+                }
+            }
+            let open = lister.list(None, usize::MAX).await;
             // A server may still have been completing the last logins.
             is_outdated = lister.is_incomplete || !logins.counts.is_empty();
             let kept = self.close_excess(open).await;
@@ -135,12 +147,12 @@ impl LeakGuard<'_> {
             let suspects = self.logins.lock().suspects.len();
             for _ in (0..suspects).take_while(|_| !self.has_many_suspects()) {
                 let Some(user) = self.logins.lock().next_suspect() else { break };
-                self.close_excess(lister.list(Some(user)).await).await;
+                self.close_excess(lister.list(Some(user), usize::MAX).await).await;
             }
         }
     }
 
-    /// Returns the number of connections that stay open.
+    /// Returns the number of listed connections that stay open.
     async fn close_excess(&self, open: Vec<OpenConnection>) -> usize {
         let listed = open.len();
         let projector = self.projector.clone();

@@ -143,7 +143,7 @@ async fn logins_by_lot_are_bounded_and_harm_neither_a_carrier_nor_the_device_tha
     let login = |_: &str| json!({ "user": world.lot(), "name": victim, "auth_token": victim, "lang": "<".repeat(400) });
     let mut bystanders = open(&servers, 1, 100, login).await;
     bystanders.extend(open(&servers, 2, 1, by_key(world.terminal(0))).await);
-    // A static user has no limit. Its connections push the later ones onto a second page.
+    // A static user has no limit. Its connections push the earlier ones onto a second page.
     bystanders.extend(
         open(&servers, 2, 600, |_| json!({ "user": world.shop.name, "pass": world.shop.password })).await,
     );
