@@ -1,28 +1,23 @@
 //! `muster top`: a terminal UI for the overview, redrawn every second.
 
+mod screen;
+mod story;
+
+pub use screen::{Page, show};
+pub use story::{PlayerGroup, Story};
+
 use crate::output::thousands;
 use crate::views::overview::{Overview, OverviewReader, region_name};
 use crate::views::series::{self, Series};
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use events::vocabulary::shared::Legitimacy;
 use nodes_api::health_issues::Severity;
-use ratatui::backend::TermionBackend;
-use ratatui::layout::{Constraint, Layout, Margin, Rect};
+use ratatui::Frame;
+use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Color, Stylize as _};
-use ratatui::termion::event::Key;
-use ratatui::termion::input::TermRead as _;
-use ratatui::termion::raw::{IntoRawMode as _, RawTerminal};
-use ratatui::termion::screen::IntoAlternateScreen as _;
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Paragraph, Row, Sparkline, Table, Wrap};
-use ratatui::{Frame, Terminal, TerminalOptions, Viewport};
-use std::io::{Stdout, Write};
-use std::time::Duration;
 
-const REDRAW: Duration = Duration::from_secs(1);
-
-/// The height of the inline view, which is drawn below earlier output.
-const LINES_BELOW: u16 = 24;
 /// Size limits: rows per tile, listed health issues, and chart height.
 const ROWS_MAX: usize = 6;
 const TROUBLES_MAX: usize = 8;
@@ -31,81 +26,21 @@ const WORD_MAX: usize = 30;
 
 /// Shows the cluster until somebody presses `q`, Escape or Ctrl-C.
 pub async fn run(reader: OverviewReader) -> Result<()> {
-    let raw = std::io::stdout()
-        .into_raw_mode()
-        .context("standard output is not a terminal; use `--json` to print one sample")?;
-    // Both restore the terminal when they are dropped, in every case.
-    let screen = raw.into_alternate_screen().context("preparing the terminal")?;
-    let terminal = Terminal::new(TermionBackend::new(screen)).context("preparing the terminal")?;
-    let ends = |key: &Key| matches!(key, Key::Char('q') | Key::Esc | Key::Ctrl('c'));
-    watch(terminal, reader, ends, || Ok(())).await
-}
-
-/// The same view, drawn inline below earlier output.
-pub struct InlineScreen(Terminal<TermionBackend<RawTerminal<Stdout>>>);
-
-impl InlineScreen {
-    /// Fails on a terminal that does not report its cursor position.
-    pub fn open() -> Result<Self> {
-        let raw = std::io::stdout().into_raw_mode().context("preparing the terminal")?;
-        let options = TerminalOptions { viewport: Viewport::Inline(LINES_BELOW) };
-        let terminal = Terminal::with_options(TermionBackend::new(raw), options);
-        Ok(InlineScreen(terminal.context("preparing the terminal")?))
-    }
-
-    /// Shows the cluster until Ctrl-C or until `check` returns an error.
-    pub async fn run(self, reader: OverviewReader, check: impl FnMut() -> Result<()>) -> Result<()> {
-        watch(self.0, reader, |key| matches!(key, Key::Ctrl('c')), check).await
-    }
-}
-
-async fn watch<W: Write>(
-    mut terminal: Terminal<TermionBackend<W>>,
-    mut reader: OverviewReader,
-    ends: fn(&Key) -> bool,
-    mut check: impl FnMut() -> Result<()>,
-) -> Result<()> {
-    let mut now = reader.read().await?;
-    let end = wait_for(ends);
-    tokio::pin!(end);
-    let mut trouble = None;
-    loop {
-        check()?;
-        terminal.draw(|frame| draw(frame, &now, trouble.as_deref())).context("drawing")?;
-        tokio::select! {
-            () = &mut end => return Ok(()),
-            () = tokio::time::sleep(REDRAW) => {}
-        }
-        match reader.read().await {
-            Ok(read) => (now, trouble) = (read, None),
-            // The last reading stays on the screen.
-            Err(error) => trouble = Some(format!("{error:#}")),
-        }
-    }
-}
-
-/// A separate thread waits for key presses, so that the program can exit without one.
-async fn wait_for(ends: fn(&Key) -> bool) {
-    let (tell, told) = tokio::sync::oneshot::channel();
-    std::thread::spawn(move || {
-        let _ = std::io::stdin().keys().map_while(Result::ok).find(ends);
-        let _ = tell.send(());
-    });
-    let _ = told.await;
+    show(reader, &[Page::Overview], || Ok(())).await
 }
 
 /// Draws as much as fits, and leaves out lines at the bottom.
-pub fn draw(frame: &mut Frame<'_>, now: &Overview, trouble: Option<&str>) {
+fn draw(frame: &mut Frame<'_>, area: Rect, now: &Overview, trouble: Option<&str>) {
     let said = state(now, trouble);
     // A line that is wider than the screen wraps onto several rows, and word wrapping may need one more.
-    let width = usize::from(frame.area().width.saturating_sub(2)).max(1);
+    let width = usize::from(area.width).max(1);
     let height =
         |line: &Line<'_>| if line.width() <= width { 1 } else { (line.width() + WORD_MAX).div_ceil(width) };
     let said_lines: usize = said.iter().map(height).sum();
     let tiles = [devices(now), heartbeats(now), silent(now), flags(now)];
     let longest = tiles.iter().map(|tile| tile.rows.len()).max().unwrap_or_default().min(ROWS_MAX);
     let lines = |count: usize| Constraint::Length(u16::try_from(count).unwrap_or(u16::MAX));
-    let [head, _, troubles, _, counts, _, charts, _, nodes, foot] = Layout::vertical([
+    let [head, _, troubles, _, counts, _, charts, _, nodes] = Layout::vertical([
         lines(1),
         lines(1),
         lines(said_lines.min(TROUBLES_MAX)),
@@ -115,9 +50,8 @@ pub fn draw(frame: &mut Frame<'_>, now: &Overview, trouble: Option<&str>) {
         Constraint::Max(1 + CHART_LINES),
         lines(1),
         lines(1 + now.nodes.len()),
-        lines(1),
     ])
-    .areas(frame.area().inner(Margin::new(1, 0)));
+    .areas(area);
     frame.render_widget(Line::from(vec!["muster  ".bold(), now.cluster.to_string().dim()]), head);
     frame.render_widget(Line::from(now.log_time.to_string()).dim().right_aligned(), head);
     frame.render_widget(Paragraph::new(said).wrap(Wrap { trim: true }), troubles);
@@ -128,7 +62,6 @@ pub fn draw(frame: &mut Frame<'_>, now: &Overview, trouble: Option<&str>) {
         draw_chart(frame, drawn, *place);
     }
     frame.render_widget(members(now), nodes);
-    frame.render_widget(Line::from("q quits").dim(), foot);
 }
 
 /// Four columns of the same width.
@@ -281,6 +214,7 @@ mod tests {
     use events::time::Timestamp;
     use events::vocabulary::shared::FlagKind;
     use projector::view::{BreakerView, Charts};
+    use ratatui::Terminal;
     use ratatui::backend::TestBackend;
 
     fn now() -> Overview {
@@ -298,6 +232,7 @@ mod tests {
             undecided: 0,
             breaker: BreakerView::default(),
             stopped_parts: Vec::new(),
+            stopped_rules: Vec::new(),
             nodes: vec![NodeState {
                 name: "node-1".to_owned(),
                 region: "eu".to_owned(),
@@ -312,7 +247,7 @@ mod tests {
 
     fn drawn(now: &Overview, width: u16, height: u16) -> String {
         let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
-        terminal.draw(|frame| draw(frame, now, None)).unwrap();
+        terminal.draw(|frame| draw(frame, frame.area(), now, None)).unwrap();
         terminal.backend().to_string()
     }
 

@@ -1,4 +1,5 @@
-//! The commands that `muster dev` suggests. Each indented line can be pasted into a shell.
+//! The commands that `muster dev` suggests. Each indented line can be pasted into a shell, and all fit on a screen of
+//! 80×24.
 
 use super::stage::Stage;
 use crate::programs::{Programs, on_path};
@@ -6,7 +7,7 @@ use anyhow::{Context as _, Result};
 use events::ids::DeviceId;
 use std::path::Path;
 
-/// `site` is the URL of the demo service, and `cloned` the device that `--demo` has cloned.
+/// `site` is the URL of the demo service, and `cloned` the device that `--demo` clones.
 pub(super) fn text(
     programs: &Programs,
     stage: &Stage,
@@ -14,16 +15,13 @@ pub(super) fn text(
     cloned: Option<DeviceId>,
 ) -> Result<String> {
     let (muster, agent) = (called("muster", &programs.muster), called("muster-agent", &programs.agent));
-    let context = match stage.context_file == Path::new(nodes_client::context::DEFAULT_PATH) {
-        true => String::new(),
-        false => format!(" --context {}", argument(&stage.context_file)),
-    };
+    let context = context_flag(stage);
     let (home, _) =
         stage.agents.iter().find(|(home, _)| Some(home.device) != cloned).context("there is no agent")?;
     let explained = cloned.unwrap_or(home.device);
-    let cases = match cloned {
+    let other_modes = match cloned {
         Some(_) => format!("  {muster} case list{context}\n"),
-        None => "For a fleet with orders, attacks and an open case, start with --demo.\n".to_owned(),
+        None => "To watch muster stop attacks, start with --demo. For a report, use --once.\n".to_owned(),
     };
     let (device, config) = (home.device, argument(&home.config()));
     let (data, run_dir) = (argument(&stage.cluster.data_directory(1)?), shown(&stage.dir));
@@ -35,27 +33,32 @@ pub(super) fn text(
         "\nThe cluster is up. Try these commands in another shell:\n  \
          {muster} console{context}\n  \
          {muster} cluster status{context}\n  \
-         {muster} device list{context}\n  \
          {muster} device explain {explained}{context}\n  \
-         {muster} flag list{context}\n  \
-         {muster} log cat --data {data}{context}\n  \
-         {muster} replay --data {data}{context}\n  \
-         {agent} --config {config} status\n\
-         {cases}\
-         An authorizer protects a demo service, with very high rate limits. It rejects a request without a token (401):\n  \
+         {muster} replay --data {data}{context}\n\
+         {other_modes}\
+         An authorizer protects a demo service. A request without a token gets 401:\n  \
          {curl} {site}/live\n\
-         Get an access token, as a terminal's player does. The request then succeeds (200):\n  \
+         Get an access token, as a terminal's player does. The request then gets 200:\n  \
          token=$({agent} --config {config} access-token --url {site})\n  \
          {play}\n\
-         Revoke the device. The same token is now rejected (403):\n  \
+         Revoke the device. The same token gets 403 until you reinstate the device:\n  \
          {muster} device revoke {device} --reason demo{context} && sleep 1\n  \
-         {play}\n\
-         Reinstate the device. The token works again, and the agent issues new ones after its next heartbeat:\n  \
+         {play}\n  \
          {muster} device reinstate {device} --reason demo{context}\n\
-         Run attacks against a second cluster and its service, and print what was stopped (about a minute):\n  \
-         {muster} dev --once\n\
-         The files of this run are in {run_dir}. Press Ctrl-C to stop.\n",
+         The files of this run are in {run_dir}. Ctrl-C stops it.\n",
     ))
+}
+
+/// The suggestion that stays on the demo's page.
+pub(super) fn console(programs: &Programs, stage: &Stage) -> String {
+    format!("In another shell: {} console{}", called("muster", &programs.muster), context_flag(stage))
+}
+
+fn context_flag(stage: &Stage) -> String {
+    match stage.context_file == Path::new(nodes_client::context::DEFAULT_PATH) {
+        true => String::new(),
+        false => format!(" --context {}", argument(&stage.context_file)),
+    }
 }
 
 /// How to invoke a program: by name if `PATH` resolves to it, otherwise by path.

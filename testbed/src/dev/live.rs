@@ -1,15 +1,18 @@
 //! The development cluster that runs until Ctrl-C, with a live view and commands to try.
 
 use super::hints::{self, shown};
+use super::protection::{Protection, authorizer_settings, changed_settings};
 use super::ready::PATIENCE;
 use super::site::ProtectedSite;
 use super::stage::{Stage, set_up_with_sockets};
-use super::{DevPlan, sample_data};
+use super::{DevPlan, attacks, sample_data, story};
+use crate::programs::Programs;
+use crate::service::AuthorizerProcess;
 use anyhow::{Context as _, Result};
-use control::top::InlineScreen;
+use control::top::{self, Page, Story};
 use control::views::overview::OverviewReader;
-use futures::future::OptionFuture;
 use nodes_api::{Role, Status};
+use parking_lot::Mutex;
 use std::io::IsTerminal as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -17,7 +20,7 @@ use std::time::{Duration, Instant};
 /// The refresh interval. When output goes to a pipe, only every tenth reading is printed.
 const REDRAW: Duration = Duration::from_secs(1);
 const LINES_SKIPPED_IN_A_PIPE: u64 = 10;
-/// Rate limits that a shell loop or load test will not reach, and a token lifetime long enough for exploring the demo.
+/// Rate limits that a shell loop or load test will not reach, and a token lifetime long enough for exploring.
 const AUTHORIZER_SETTINGS: &str = "token_lifetime = \"1h\"
 limits.requests = { per_second = 1_000_000, burst = 1_000_000 }
 limits.sessions = { per_app = 64, idle_after = \"1s\" }
@@ -38,46 +41,76 @@ pub async fn run(plan: &DevPlan, demo: bool, say: &dyn Fn(&str)) -> Result<()> {
         legitimate = stage.wait_and_tell(PATIENCE, say) => legitimate?,
         () = &mut interrupted => return Ok(()),
     }
+    let settings = if demo { authorizer_settings() } else { AUTHORIZER_SETTINGS.to_owned() };
     let mut site = tokio::select! {
-        site = ProtectedSite::start(&programs, &stage, AUTHORIZER_SETTINGS, say) => site?,
+        site = ProtectedSite::start(&programs, &stage, &settings, say) => site?,
         () = &mut interrupted => return Ok(()),
     };
-    let attacks = tokio::select! {
-        attacks = OptionFuture::from(demo.then(|| sample_data::add(&stage, say))) => attacks.transpose()?,
-        () = &mut interrupted => return Ok(()),
+    let shown = async {
+        if demo {
+            return show_demo(&programs, &mut stage, &mut site, say).await;
+        }
+        control::output::line(&hints::text(&programs, &stage, &site.demo.url(), None)?)?;
+        show(&mut stage, &mut site.authorizer, &[Page::Commands, Page::Overview]).await
     };
-    let cloned = attacks.as_ref().map(|attacks| attacks.copied);
-    control::output::line(&hints::text(&programs, &stage, &site.demo.url(), cloned)?)?;
     tokio::select! {
-        shown = show(&mut stage, &mut site) => shown?,
+        shown = shown => shown?,
         () = &mut interrupted => {}
     }
-    say("stopping");
-    drop(attacks);
+    say("stopping the cluster");
     site.authorizer.stop().await?;
     stop(stage, &dir, say).await
 }
 
-/// On a TTY, this runs until Ctrl-C, which then arrives as a key press instead of a signal. Without a TTY, or on one
-/// that does not support drawing, it runs until a node or the authorizer exits.
-async fn show(stage: &mut Stage, site: &mut ProtectedSite) -> Result<()> {
-    if std::io::stdout().is_terminal() && std::io::stdin().is_terminal() {
-        match InlineScreen::open() {
-            Ok(below) => {
-                let reader = OverviewReader::new(stage.cluster.api.clone());
-                return below
-                    .run(reader, || stage.cluster.still_running().and(site.authorizer.still_running()))
-                    .await;
-            }
-            Err(error) => {
-                control::output::line(&format!("{error:#}: printing the status as plain text instead"))?
-            }
-        }
+/// Plays the story, and keeps showing the cluster afterwards. A pipe gets the story as lines, without pauses.
+async fn show_demo(
+    programs: &Programs,
+    stage: &mut Stage,
+    site: &mut ProtectedSite,
+    say: &dyn Fn(&str),
+) -> Result<()> {
+    sample_data::add(stage, say).await?;
+    let pause = if is_interactive() { story::PAUSE } else { Duration::ZERO };
+    let protection = Protection::start(stage, &site.demo, pause).await?;
+    let on_cluster = attacks::prepare(stage, story::ATTACK_TIME, &|_| {}).await?;
+    changed_settings().iter().for_each(|line| say(line));
+    let cloned = stage.devices().nth(stage.roles.copied);
+    control::output::line(&hints::text(programs, stage, &site.demo.url(), cloned)?)?;
+
+    let started = Instant::now();
+    let events = Mutex::new(Vec::new());
+    let record = |text: &str| events.lock().push((started.elapsed(), text.to_owned()));
+    let notes: Vec<_> = changed_settings().into_iter().chain([hints::console(programs, stage)]).collect();
+    let page = || Story { groups: protection.groups(), events: events.lock().clone(), notes: notes.clone() };
+    let pages = [Page::Story(&page), Page::Commands, Page::Overview];
+    let told = async {
+        let narrate: &dyn Fn(&str) = if is_interactive() { &record } else { say };
+        let _attackers = story::tell(&protection, on_cluster, pause, narrate).await?;
+        std::future::pending().await
+    };
+    tokio::select! {
+        shown = show(stage, &mut site.authorizer, &pages) => shown,
+        failed = told => failed,
+    }
+}
+
+fn is_interactive() -> bool {
+    let can_draw = std::env::var_os("TERM").is_none_or(|name| name != "dumb");
+    can_draw && std::io::stdout().is_terminal() && std::io::stdin().is_terminal()
+}
+
+/// Runs until a node or the authorizer exits. On a TTY, it also ends at `q` or Ctrl-C, which then arrives as a key press
+/// instead of a signal.
+async fn show(stage: &mut Stage, authorizer: &mut AuthorizerProcess, pages: &[Page<'_>]) -> Result<()> {
+    if is_interactive() {
+        let reader = OverviewReader::new(stage.cluster.api.clone());
+        return top::show(reader, pages, || stage.cluster.still_running().and(authorizer.still_running()))
+            .await;
     }
     let mut beats_before = None;
     for round in 0_u64.. {
         stage.cluster.still_running()?;
-        site.authorizer.still_running()?;
+        authorizer.still_running()?;
         let statuses = stage.cluster.statuses().await;
         let beats = statuses.iter().map(|status| status.counts.heartbeats).max().unwrap_or(0);
         let rate = beats_before

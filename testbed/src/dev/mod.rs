@@ -4,10 +4,11 @@
 //!   stage.rs   starts a cluster, three agents and a fleet; ready.rs waits until all are legitimate
 //!   site.rs    an authorizer and the demo service
 //!   live.rs    runs until Ctrl-C, and prints the commands of hints.rs
-//!   sample_data.rs  labels, orders and attacks for `--demo`
+//!   sample_data.rs  labels, orders, plans, customers and a rollout for `--demo`
+//!   story.rs   the script of `--demo`
 //!   scene.rs   the scripted run (`--once`): runs attacks.rs with the terminals that roles.rs chose,
 //!              kills the leader, and builds the report in report.rs
-//!   protection/  the part of the scripted run that attacks the demo service
+//!   protection/  the attacks on the demo service, for both scripts
 //! ```
 
 pub mod attacks;
@@ -21,11 +22,16 @@ mod sample_data;
 pub mod scene;
 mod site;
 pub mod stage;
+mod story;
 
 use crate::programs::{Programs, nats_server};
 use anyhow::{Context as _, Result};
 use std::path::PathBuf;
 use std::time::Duration;
+
+/// The author and reason of the changes that the scripts make.
+const OPERATOR: &str = "muster dev";
+const REASON: &str = "demo";
 
 /// The options of `muster dev`.
 pub struct DevPlan {

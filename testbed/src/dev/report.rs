@@ -185,7 +185,7 @@ mod tests {
     #[test]
     fn each_wrong_figure_is_reported() {
         type Spoil = fn(&mut Report);
-        let wrong: [(&str, Spoil); 15] = [
+        let wrong: [(&str, Spoil); 21] = [
             ("lost", |r| r.heartbeats.lost = 1),
             ("found in every log", |r| r.heartbeats.found_in_log = 10),
             ("wrongly flagged", |r| r.wrongly_flagged = 1),
@@ -197,6 +197,12 @@ mod tests {
             ("uninvolved players lost 1", |r| r.service.uninvolved.lost = 1),
             ("more than their limit", |r| r.service.flood.as_mut().unwrap().over_limit = 1),
             ("2 of 3 flooding", |r| r.service.flood.as_mut().unwrap().refused = 2),
+            ("without an operator", |r| r.service.flood.as_mut().unwrap().restricted_by_policy = 0),
+            ("owners lost 1", |r| r.service.uninvolved.lost_by_owners = 1),
+            ("clone is refused", |r| r.service.clone.refused = false),
+            ("owner of the cloned", |r| r.service.clone.owner_served = false),
+            ("9 of 10 homes", |r| r.service.shared_token.as_mut().unwrap().homes_refused = 9),
+            ("token lost 1", |r| r.service.shared_token.as_mut().unwrap().owner_requests_lost = 1),
             ("3 of 4 copies", |r| r.service.shared_identity.copies_refused = 3),
             ("11 of 12 copies", |r| r.service.simulator.as_mut().unwrap().copies_refused = 11),
             ("identities lost 1", |r| r.service.simulator.as_mut().unwrap().owner_requests_lost = 1),

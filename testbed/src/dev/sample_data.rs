@@ -1,25 +1,35 @@
-//! `muster dev --demo`: labels, orders and attacks, so that the console has something to show.
+//! `muster dev --demo`: labels, orders, plans, customers and a rollout, so that no page of the console is empty.
 
-use super::attacks::{self, Attacks};
 use super::stage::Stage;
+use super::{OPERATOR, REASON};
 use anyhow::Result;
-use nodes_api::{DeviceLabel, Done, LabelUnits, PlainCode, ROWS_MAX, ReferenceRow, RowsDone, SetReferences};
-use std::time::Duration;
+use control::times::{DAY_MILLIS, now};
+use events::ids::RolloutId;
+use events::update::{Offer, UpdateKey, UpdateScope};
+use events::vocabulary::update::{RolloutPhase, RolloutRules};
+use nodes_api::billing::{
+    DefinePlan, LicenseChanged, LicenseDetailsPage, RecordPayment, SelectPlan, SetCustomer,
+};
+use nodes_api::{
+    Base64, CreateUpdate, DeviceLabel, Done, LabelUnits, PlainCode, PlanUpdate, ROWS_MAX, ReferenceRow,
+    RowsDone, SetReferences, UpdateDone,
+};
+use nodes_client::Api;
+use nodes_common::entropy::{EntropyRng, OsEntropy};
 
-/// All attacks start within a fifth of this time.
-const ATTACK_TIME: Duration = Duration::from_secs(20);
 const CODES_PER_ORDER: usize = 4;
+const PLANS: [(&str, &[&str]); 3] =
+    [("basic", &["tv"]), ("family", &["tv", "kids"]), ("premium", &["tv", "kids", "sports"])];
+/// The owners of the first licenses, which include those of the real agents.
+const CUSTOMERS: [&str; 6] = ["ada", "ben", "chen", "dana", "emil", "fatima"];
 
-/// The attackers' agents keep running until the result is dropped.
-pub(super) async fn add(stage: &Stage, say: &dyn Fn(&str)) -> Result<Attacks> {
-    say("labeling the devices and grouping their codes into orders");
+pub(super) async fn add(stage: &Stage, say: &dyn Fn(&str)) -> Result<()> {
+    say("adding labels, orders, plans, customers and a rollout");
     label_devices(stage).await?;
     create_orders(stage).await?;
-    let attacks = attacks::prepare(stage, ATTACK_TIME, say).await?.await?;
-    for check in attacks.checks.iter().filter(|check| !check.passed) {
-        say(&format!("warning: this check failed: {}", check.what));
-    }
-    Ok(attacks)
+    define_plans(&stage.cluster.api).await?;
+    add_customers(&stage.cluster.api).await?;
+    schedule_rollout(stage).await
 }
 
 async fn label_devices(stage: &Stage) -> Result<()> {
@@ -44,4 +54,85 @@ async fn create_orders(stage: &Stage) -> Result<()> {
         let _: RowsDone = stage.cluster.api.post("/v1/references", &request).await?;
     }
     Ok(())
+}
+
+async fn define_plans(api: &Api) -> Result<()> {
+    for (name, entitlements) in PLANS {
+        let entitlements = entitlements.iter().map(ToString::to_string).collect();
+        let plan = DefinePlan {
+            name: name.to_owned(),
+            entitlements,
+            lease_seconds: None,
+            by: author(),
+            reason: REASON.to_owned(),
+        };
+        let _: Done = api.post("/v2/plans", &plan).await?;
+    }
+    Ok(())
+}
+
+/// Each customer has paid one invoice in addition to the activation code, and changes the plan when it ends.
+async fn add_customers(api: &Api) -> Result<()> {
+    let page: LicenseDetailsPage = api.get("/v2/licenses").await?;
+    let month_end = Some(now().plus_millis(30 * DAY_MILLIS));
+    for (number, (license, name)) in page.licenses.iter().zip(CUSTOMERS).enumerate() {
+        let path = |change: &str| format!("/v2/licenses/{}/{change}", license.license);
+        let customer = SetCustomer { customer: Some(format!("{name}@example.com")), by: author() };
+        let _: LicenseChanged = api.post(&path("customer"), &customer).await?;
+        let payment = RecordPayment {
+            reference: format!("invoice {}", 5001 + number),
+            starts: None,
+            until: month_end,
+            endless: false,
+            credit_seconds: None,
+            by: author(),
+            reason: REASON.to_owned(),
+        };
+        let _: LicenseChanged = api.post(&path("payments"), &payment).await?;
+        let plan = PLANS[number % PLANS.len()].0.to_owned();
+        let plan = SelectPlan { plan, starts: month_end, by: author(), reason: REASON.to_owned() };
+        let _: LicenseChanged = api.post(&path("plan"), &plan).await?;
+    }
+    Ok(())
+}
+
+/// The rollout starts in a week. No terminal pins its key, so none would download the artifact, which does not exist.
+async fn schedule_rollout(stage: &Stage) -> Result<()> {
+    let key = UpdateKey::generate(&mut EntropyRng(&OsEntropy));
+    let offer = Offer {
+        rollout: RolloutId::from_bytes(*b"muster demo 0002"),
+        scope: UpdateScope::of_lots(vec![stage.burned.lot]),
+        firmware: 2,
+        floor: 1,
+        not_after: now().plus_millis(90 * DAY_MILLIS),
+        size: 48 << 20,
+        digest: [0; 48],
+        kind: "rauc".to_owned(),
+        urls: vec!["https://updates.invalid/firmware-2.raucb".to_owned()],
+    };
+    let phases = [50, 250, 1_000].map(|permille| RolloutPhase { permille, seconds: 86_400 }).to_vec();
+    let request = CreateUpdate {
+        offer: Base64(offer.sign(&key)?.encode()),
+        update_key: Base64(key.public().as_bytes().to_vec()),
+        rules: RolloutRules {
+            phases,
+            success_permille: 800,
+            failure_permille: 50,
+            sample_min: 20,
+            per_minute_max: 1_000,
+        },
+        plan: Some(PlanUpdate {
+            not_before: Some(now().plus_millis(7 * DAY_MILLIS)),
+            ..PlanUpdate::default()
+        }),
+        same_artifact: false,
+        by: author(),
+        reason: REASON.to_owned(),
+    };
+    let _: UpdateDone = stage.cluster.api.post("/v1/updates", &request).await?;
+    Ok(())
+}
+
+fn author() -> Option<String> {
+    Some(OPERATOR.to_owned())
 }

@@ -3,9 +3,10 @@
 
 use super::DevPlan;
 use super::attacks::{Attacks, open_flags, prepare};
-use super::protection::{Protection, ServiceReport};
+use super::protection::{Protection, ServiceReport, authorizer_settings, changed_settings};
 use super::ready::PATIENCE;
 use super::report::{Check, DeviceCounts, FlagCounts, HeartbeatCounts, LicenseCounts, Report};
+use super::site::ProtectedSite;
 use super::stage::{Stage, set_up_with_sockets};
 use crate::cluster::evidence::{self, Evidence};
 use crate::cluster::members::{DevCluster, leader};
@@ -29,6 +30,8 @@ struct LeaderKill {
     at: Instant,
     /// The term that ended with it.
     term: u64,
+    /// Requests of uninvolved players that were served until it was restarted.
+    served: u64,
 }
 
 /// Performs the scripted run and returns its report. An error means that the run could not be completed.
@@ -37,26 +40,48 @@ pub async fn play(plan: &DevPlan, say: &dyn Fn(&str)) -> Result<Report> {
     let (programs, dir) = plan.prepare()?;
     let mut stage = set_up_with_sockets(&programs, plan, &dir, true, say).await?;
     stage.wait_and_tell(PATIENCE, say).await?;
-    let protection = Protection::start(&programs, &stage, say).await?;
+    // The simulator's copies are refused at their next renewal.
+    let settings = authorizer_settings() + "token_lifetime = \"10s\"";
+    let mut site = ProtectedSite::start(&programs, &stage, &settings, say).await?;
+    changed_settings().iter().for_each(|line| say(line));
+    say("Shortened: access tokens 5 min → 10 s.");
+    let mut protection = Protection::start(&stage, &site.demo, Duration::ZERO).await?;
 
     say(&format!("all {} terminals are legitimate; starting the attacks", plan.devices));
     let (attacks, beating) = (prepare(&stage, plan.beat_for, say).await?, Instant::now());
     let dies_at = beating + plan.beat_for.mul_f64(stage.roles.leader_dies_at);
-    let (attacks, on_service, death) =
-        tokio::try_join!(attacks, protection.attack(say), kill_leader(&mut stage.cluster, dies_at, say))?;
+    let ((attacks, clone), shared_token, flood, shared_identity, simulator, revocation, death) = tokio::try_join!(
+        protection.clone_terminal(attacks, say),
+        protection.share_token(say),
+        protection.flood(say),
+        protection.share_identity(say),
+        protection.simulate(say),
+        protection.revoke(say),
+        kill_leader(&mut stage.cluster, &protection, dies_at, say),
+    )?;
     tokio::time::sleep_until((beating + plan.beat_for).into()).await;
-    let flooders = protection.flooding_devices();
-    let service = protection.finish(on_service, death.at..death.at + LEADER_AWAY).await?;
+    protection.stop().await;
+    site.authorizer.still_running()?;
+    site.authorizer.stop().await?;
+    let uninvolved = protection.paying_players(death.served);
+    let service =
+        ServiceReport { uninvolved, clone, shared_token, flood, shared_identity, simulator, revocation };
+    let abusers = protection.abusing_devices();
 
     say("the terminals have stopped; reading the nodes' states and logs");
-    let mut report = conclude(&mut stage, attacks, service, &flooders, &death, plan).await?;
+    let mut report = conclude(&mut stage, attacks, service, &abusers, &death, plan).await?;
     report.seconds = started.elapsed().as_secs_f64();
     report.judge(plan.devices);
     Ok(report)
 }
 
 /// Kills the leader at `dies_at`, and starts it again later.
-async fn kill_leader(cluster: &mut DevCluster, dies_at: Instant, say: &dyn Fn(&str)) -> Result<LeaderKill> {
+async fn kill_leader(
+    cluster: &mut DevCluster,
+    protection: &Protection<'_>,
+    dies_at: Instant,
+    say: &dyn Fn(&str),
+) -> Result<LeaderKill> {
     tokio::time::sleep_until(dies_at.into()).await;
     let leader = async || {
         let statuses = cluster.statuses().await;
@@ -65,11 +90,13 @@ async fn kill_leader(cluster: &mut DevCluster, dies_at: Instant, say: &dyn Fn(&s
     let (leader, term) = wait::answer("there is a leader to kill", Duration::from_secs(10), leader).await?;
     cluster.kill(leader)?;
     let at = Instant::now();
+    let served_before = protection.served();
     say(&format!("node {leader}, the leader, was killed"));
     tokio::time::sleep(LEADER_AWAY).await;
+    let served = protection.served() - served_before;
     cluster.start(leader)?;
     say(&format!("node {leader} was restarted"));
-    Ok(LeaderKill { at, term })
+    Ok(LeaderKill { at, term, served })
 }
 
 /// Stops all terminals, then checks the nodes.
@@ -77,7 +104,7 @@ async fn conclude(
     stage: &mut Stage,
     mut attacks: Attacks,
     service: ServiceReport,
-    flooders: &[DeviceId],
+    abusers: &[DeviceId],
     death: &LeaderKill,
     plan: &DevPlan,
 ) -> Result<Report> {
@@ -104,7 +131,7 @@ async fn conclude(
         .map(|acknowledgement| acknowledgement.at)
         .min();
     let failover = next_verdict.map(|at| at.saturating_duration_since(death.at));
-    let dishonest = dishonest(stage, &attacks, flooders);
+    let dishonest = dishonest(stage, &attacks, abusers);
     let mut checks = attacks.checks;
     checks.push(Check::new(failover.is_some(), "a new leader sent a verdict after the old one was killed"));
     checks.push(flags_of_honest_sources(stage, &flags));
@@ -129,9 +156,9 @@ async fn conclude(
 }
 
 /// Devices that an attacker owns or has cloned.
-fn dishonest(stage: &Stage, attacks: &Attacks, flooders: &[DeviceId]) -> BTreeSet<DeviceId> {
+fn dishonest(stage: &Stage, attacks: &Attacks, abusers: &[DeviceId]) -> BTreeSet<DeviceId> {
     let owned = stage.roles.guessers.iter().filter_map(|&index| stage.burned.terminals.get(index));
-    owned.map(|terminal| terminal.device).chain([attacks.copied]).chain(flooders.iter().copied()).collect()
+    owned.map(|terminal| terminal.device).chain([attacks.copied]).chain(abusers.iter().copied()).collect()
 }
 
 fn count_devices(devices: &[DeviceSummary]) -> DeviceCounts {

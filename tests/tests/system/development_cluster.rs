@@ -138,7 +138,7 @@ fn the_suggested_commands_call_the_demo_service_and_show_a_revocation() {
 }
 
 #[test]
-fn the_demo_needs_only_one_binary_and_shows_commands_an_attack_and_a_case() {
+fn the_demo_needs_only_one_binary_and_ends_with_the_owner_playing() {
     let dir = tempfile::tempdir().unwrap();
     let (programs, alone) = (tests::programs(), dir.path().join("muster"));
     std::fs::copy(&programs.muster, &alone).unwrap();
@@ -147,18 +147,57 @@ fn the_demo_needs_only_one_binary_and_shows_commands_an_attack_and_a_case() {
         .args(["dev", "--demo", "--devices", "10", "--nodes", "1", "--dir", "run"])
         .current_dir(dir.path());
     command.env("PATH", "").env("MUSTER_NATS_SERVER", programs.nats_server);
+    command.stderr(Stdio::piped());
     let (mut child, hints) = wait_until_up(command);
+    let mut story = BufReader::new(child.stderr.take().unwrap()).lines().map_while(Result::ok);
+    let ending = story.find(|line| line.contains("done:") || line.contains("FAILED"));
     let show = |line: &str| {
         let arguments: Vec<_> = line.split(' ').chain(["--context", "run/context.json"]).collect();
         crate::support::muster(dir.path(), &arguments).stdout
     };
     let (order, label, flags, cases) =
         (show("find order-1001"), show("find SN-0007"), show("flag list"), show("case list --json"));
+    let (plans, customer, rollouts) =
+        (show("plan list"), show("find ada@example.com"), show("rollout status"));
+    let overview: serde_json::Value = serde_json::from_str(&show("top --json")).unwrap();
     child.kill().unwrap();
     child.wait().unwrap();
     wait_until_gone(dir.path());
 
+    assert!(ending.as_ref().is_some_and(|line| line.contains("done:")), "{ending:?}");
+    assert_eq!(overview["legitimacy"]["restricted"].as_u64().unwrap_or(0), 0, "{overview}");
+    assert!(plans.contains("premium") && customer.contains("lic_"), "{plans}\n{customer}");
+    assert!(rollouts.contains("rol_"), "{rollouts}");
     assert!(hints.iter().any(|line| line.contains("run/muster-agent --config")), "{hints:#?}");
     assert!(order.contains("order 1001") && label.contains("SN 0007"), "{order}\n{label}");
     assert!(flags.contains("clone") && cases.contains("clone"), "{flags}\n{cases}");
+}
+
+/// Presses keys on a TTY of 80×24, each time after waiting for a text. Exits with the command's status.
+const ON_A_TTY: &str = r#"
+import fcntl, os, pty, signal, struct, sys, termios
+pid, tty = pty.fork()
+if pid == 0:
+    os.execv(sys.argv[1], sys.argv[1:])
+signal.alarm(120)
+fcntl.ioctl(tty, termios.TIOCSWINSZ, struct.pack("4H", 24, 80, 0, 0))
+for text, keys in [(b"paying", b"\t"), (b"overview", b"\t"), (b"heartbeats/s", b"q"), (b"stopped", b"")]:
+    seen = b""
+    while text not in seen:
+        seen += os.read(tty, 4096)
+    os.write(tty, keys)
+assert b"\x1b[?1049l" in seen.split(b"stopped")[0], "the last messages are on the normal screen"
+sys.exit(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
+"#;
+
+#[test]
+fn tab_shows_each_page_of_the_demo_and_q_quits() {
+    let dir = tempfile::tempdir().unwrap();
+    let programs = tests::programs();
+    let mut command = Command::new("python3");
+    command.args(["-c", ON_A_TTY]).arg(programs.muster).current_dir(dir.path());
+    command.args(["dev", "--demo", "--devices", "10", "--nodes", "1"]);
+    command.env("TERM", "xterm").env("MUSTER_NATS_SERVER", programs.nats_server);
+    assert!(command.status().unwrap().success());
+    wait_until_gone(dir.path());
 }

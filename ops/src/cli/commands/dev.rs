@@ -14,19 +14,19 @@ use testbed::programs::Fetch;
 /// Run a development cluster with simulated terminals on this machine
 ///
 /// It starts nats-server, the nodes, three real agents, a simulated fleet, and a demo service behind an authorizer. It runs
-/// until Ctrl-C, and prints commands to try in another shell.
+/// until q or Ctrl-C, and prints commands to try in another shell.
 ///
 /// With --once, it attacks the fleet and the demo service and then exits. An OTP record is copied to other hardware, a
-/// terminal is cloned, heartbeats are replayed, codes are guessed and the leader is killed. Terminals flood the service,
-/// copies share one identity, one machine simulates many identities, and a device is revoked. With fewer than 26
-/// terminals, the flood and simulator attacks may be skipped. It then checks the nodes' states and logs, prints a
-/// report, and exits with status 0 only if every check passed.
+/// terminal is cloned, heartbeats are replayed, codes are guessed and the leader is killed. Up to 30 zombies flood the
+/// service, homes share one token, copies share one identity, one machine simulates many identities, and a device is
+/// revoked. With fewer than 27 terminals, some attacks may be skipped. It then checks the nodes' states and logs, prints
+/// a report, and exits with status 0 only if every check passed.
 #[derive(Args)]
 pub(crate) struct DevArguments {
     /// Run the attacks once, print a report and exit
     #[arg(long)]
     once: bool,
-    /// Add labels, orders and attacks, so that the console shows flags and an open case
+    /// Show in two minutes how muster stops a clone, a shared token and zombies, and add sample data for the console
     #[arg(long, conflicts_with = "once")]
     demo: bool,
     /// Number of terminals to provision, from 10 to 5000; three of them run as real agents
@@ -64,7 +64,8 @@ pub(crate) async fn run(global: &Global, arguments: DevArguments) -> Result<()> 
     if report.ok {
         Ok(())
     } else {
-        Err(answered(CHECK_FAILED, format!("these checks failed: {}", report.not_held.join("; "))))
+        let failed = report.not_held.join("; ");
+        Err(answered(CHECK_FAILED, format!("these checks failed: {failed}{}", testbed::wait::load_note())))
     }
 }
 

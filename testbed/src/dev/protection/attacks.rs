@@ -1,41 +1,33 @@
 //! The attacks on the demo service. An attack that is not stopped returns a result that fails its checks, not an error.
 
-use super::report::{Flood, Revocation, SharedIdentity, Simulator};
-use super::traffic::{CONTENT, Traffic};
-use super::{REQUEST_BURST, REQUESTS_PER_SECOND};
+use super::report::{ClonedTerminal, Flood, Revocation, SharedIdentity, SharedToken, Simulator};
+use super::traffic::{Behavior, CONTENT};
+use super::{Protection, REQUEST_BURST, REQUESTS_PER_SECOND, Terminal, eventually};
 use crate::agents::{AgentHome, ReportedEvent};
 use crate::cluster::sales::until_decided;
-use crate::dev::attacks::open_flags;
-use crate::service::{DemoService, Identity, Player};
-use crate::wait::poll;
-use anyhow::Result;
+use crate::dev::attacks::{Attacks, open_flags};
+use crate::dev::{OPERATOR, REASON};
+use crate::service::Player;
+use anyhow::{Context as _, Result};
+use control::listing::pages;
 use control::output::counted;
-use events::ids::DeviceId;
+use events::ids::{DeviceId, FlagId};
 use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
-use nodes_api::{DeviceDetail, OrderAnswer, OrderOperation};
-use nodes_client::Api;
+use nodes_api::{
+    DevicePage, Done, HeldPage, HeldStepsAnswer, OrderAnswer, OrderOperation, ReleaseHeld, SetBreaker,
+};
 use projector::view::{DeviceSummary, FlagSubject, FlagView};
 use std::net::Ipv4Addr;
-use std::time::{Duration, Instant};
+use std::time::Instant;
+use tokio::time::sleep;
 
-/// The timeout for one step. The longest step, from flood to restriction, takes twenty usage reports.
-const PATIENCE: Duration = Duration::from_secs(90);
-const PAUSE: Duration = Duration::from_millis(500);
-/// The number of requests sent at once. It exceeds the burst limit, so that one batch is over the limit even if a busy
-/// machine delays the next one.
-const FLOOD_BATCH: usize = 3 * REQUEST_BURST as usize;
 const SHARED_COPIES: u8 = 4;
+const BORROWING_HOMES: u8 = 10;
+const CLONE_ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 66);
 const SIMULATOR_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 66);
 const SUPERSEDED: &str = "license_token_superseded";
-
-/// A terminal that is involved in an attack.
-pub(super) struct Terminal {
-    pub device: DeviceId,
-    /// The terminal's own player, which has no session yet.
-    pub owner: Player,
-    /// Its license token and key, as they were before the attacks.
-    pub copy: Identity,
-}
+const RESTRICTED: &str = "restricted";
+const CONFINED: &str = "wrong_network";
 
 impl Terminal {
     fn copy_at(&self, address: Ipv4Addr) -> Player {
@@ -47,111 +39,215 @@ impl Terminal {
     fn rogue_player(&self) -> Player {
         self.owner.site.player(self.copy.clone(), self.owner.address)
     }
+
+    fn agent(&self) -> Result<&AgentHome> {
+        self.agent.as_ref().context("there is no agent for this role")
+    }
+
+    async fn until_code_asked(&self) -> Result<bool> {
+        eventually(async || Ok(self.agent()?.events()?.contains(&ReportedEvent::CodeAsked))).await
+    }
+
+    /// An attempt can fail while the cluster has no leader.
+    async fn enter_code(&self) -> Result<bool> {
+        eventually(async || Ok(self.agent()?.activate(&self.code).await.is_ok())).await
+    }
 }
 
-pub(super) struct Attacker<'a> {
-    pub api: &'a Api,
-    pub demo: &'a DemoService,
-    pub say: &'a dyn Fn(&str),
-}
+impl Protection<'_> {
+    /// A full clone plays beside its original, whose owner enters the activation code when prompted. `on_cluster`
+    /// starts the clone's agent, and ends when the device is restricted.
+    pub async fn clone_terminal(
+        &self,
+        on_cluster: impl Future<Output = Result<Attacks>>,
+        say: &dyn Fn(&str),
+    ) -> Result<(Attacks, ClonedTerminal)> {
+        let terminal = &self.cloned;
+        let owner = self.start_group("cloned owner", [terminal.owner.clone()], &Behavior::Play);
+        let mut clone = self.start_group("clone", [terminal.copy_at(CLONE_ADDRESS)], &Behavior::Play);
+        let served_before = clone.until_served().await?;
+        say("a pirate clones a terminal, including its keys");
+        let attacks = on_cluster.await?;
+        let is_asked = terminal.until_code_asked().await?;
+        if is_asked {
+            say("muster detects the clone, restricts both, and asks for the code");
+            sleep(self.pause / 2).await;
+        }
+        let code_typed = is_asked && terminal.enter_code().await?;
+        let owner_served = code_typed && owner.until_served().await?;
+        let is_locked_out = code_typed && clone.until_locked_out(SUPERSEDED).await? == 1;
+        // The clone's agent must not be able to fetch a newer license token.
+        let legitimacy = attacks.copy.events()?.into_iter().rev().find_map(|event| match event {
+            ReportedEvent::LegitimacyChanged { legitimacy } => Some(legitimacy),
+            _ => None,
+        });
+        let refused = is_locked_out && legitimacy.as_deref() == Some(RESTRICTED);
+        if refused && owner_served {
+            say("the owner enters the activation code and plays on; the clone is refused");
+        }
+        let owner_requests_lost = self.keep_playing(owner).failed;
+        Ok((
+            attacks,
+            ClonedTerminal { served_before, code_typed, refused, owner_served, owner_requests_lost },
+        ))
+    }
 
-impl Attacker<'_> {
-    /// Genuine terminals, which send heartbeats, flood the service until they are restricted.
-    pub async fn flood(&self, terminals: &[Terminal]) -> Result<Option<Flood>> {
+    /// A subscriber passes each new access token to homes in other networks. Nobody enters a code.
+    pub async fn share_token(&self, say: &dyn Fn(&str)) -> Result<Option<SharedToken>> {
+        let Some(terminal) = &self.lender else {
+            say("skipping the shared token: too few terminals");
+            return Ok(None);
+        };
+        let owner = self.start_group("sharing owner", [terminal.owner.clone()], &Behavior::Play);
+        owner.until_served().await?;
+        say(&format!("a subscriber shares an access token with {BORROWING_HOMES} other homes"));
+        let homes =
+            (0..BORROWING_HOMES).map(|number| terminal.copy_at(Ipv4Addr::new(198, 19, 64 + 16 * number, 10)));
+        let mut homes = self.start_group("other homes", homes, &Behavior::Borrow(owner.tally.clone()));
+        let is_stopped =
+            eventually(async || Ok(homes.tally().refused_as(CONFINED) == usize::from(BORROWING_HOMES)))
+                .await?;
+        homes.stop().await;
+        let owner_served = owner.until_served().await?;
+        if is_stopped && owner_served {
+            say("muster confines the token to the subscriber's network; the others stop");
+        }
+        let homes = homes.tally();
+        let owner = self.keep_playing(owner);
+        Ok(Some(SharedToken {
+            homes: homes.players,
+            served_before: homes.served > 0,
+            homes_refused: homes.refused_as(CONFINED),
+            owner_requests: owner.requests(),
+            owner_requests_lost: owner.failed,
+            cause: owner.cause(),
+        }))
+    }
+
+    /// Zombies, which are genuine terminals that send heartbeats, flood the service until they are restricted. The
+    /// script acts as the operator who releases the restrictions that the circuit breaker holds.
+    pub async fn flood(&self, say: &dyn Fn(&str)) -> Result<Option<Flood>> {
+        let terminals = &self.flooders;
         if terminals.is_empty() {
-            (self.say)("skipping the flood: too few terminals");
+            say("skipping the flood: too few terminals");
             return Ok(None);
         }
-        (self.say)(&format!("the service is flooded by {}", counted(terminals.len(), "genuine terminal")));
+        say(&format!(
+            "malware floods the service from {}; the rate limit applies",
+            counted(terminals.len(), "zombie")
+        ));
         let started = Instant::now();
-        let traffic = Traffic::start(terminals.iter().map(Terminal::rogue_player).collect(), FLOOD_BATCH);
-        let is_restricted = |device: &DeviceSummary| device.legitimacy == Legitimacy::Restricted;
-        eventually(async || Ok(self.count_devices(terminals, is_restricted).await? == terminals.len()))
-            .await?;
-        let (mut players, tally) = traffic.stop().await;
+        let mut zombies =
+            self.start_group("zombies", terminals.iter().map(Terminal::rogue_player), &Behavior::Flood);
+        let mut restricted_by_policy = 0;
+        let mut held = Vec::new();
+        let is_detected = eventually(async || {
+            restricted_by_policy =
+                self.count_devices(terminals, |device| device.legitimacy == Legitimacy::Restricted).await?;
+            held = self.held_flags(terminals).await?;
+            Ok(restricted_by_policy + held.len() >= terminals.len())
+        })
+        .await?;
+        let restricted = format!("muster restricts {}", counted(restricted_by_policy, "zombie"));
+        let mut released_by_operator = 0;
+        if held.is_empty() {
+            say(&restricted);
+        } else {
+            say(&format!("{restricted}; its circuit breaker holds {} for review", held.len()));
+            sleep(self.pause).await;
+            released_by_operator = self.release(held).await?;
+            say(&format!(
+                "a scripted operator approves {released_by_operator} restrictions and resets the breaker"
+            ));
+        }
+        let refused = if is_detected {
+            zombies.until_locked_out(RESTRICTED).await?
+        } else {
+            zombies.stop().await;
+            zombies.tally().refused_as(RESTRICTED)
+        };
         let limit = REQUEST_BURST + REQUESTS_PER_SECOND * (started.elapsed().as_secs() + 1);
-        let served: Vec<u64> = terminals.iter().map(|terminal| self.demo.served(terminal.device)).collect();
-        let refused = count_refused(&mut players, "restricted").await?;
-        let flags = open_flags(self.api).await?;
+        let served: Vec<u64> =
+            terminals.iter().map(|terminal| self.service.served(terminal.device)).collect();
+        let flags = open_flags(&self.api).await?;
         let is_flagged =
             |terminal: &&Terminal| flags.iter().any(|flag| is_on(flag, FlagKind::Flood, terminal.device));
-        (self.say)(&format!("flooding terminals that are restricted and refused: {refused}"));
         Ok(Some(Flood {
             terminals: terminals.len(),
-            requests: tally.requests(),
+            requests: zombies.tally().requests(),
             reached_service: served.iter().sum(),
             limit_per_terminal: limit,
             over_limit: served.iter().filter(|served| **served > limit).count(),
             flagged: terminals.iter().filter(is_flagged).count(),
+            restricted_by_policy,
+            released_by_operator,
             refused,
         }))
     }
 
     /// Offline copies of one terminal use the service alongside its owner, who enters the activation code when
     /// prompted.
-    pub async fn share(&self, terminal: &Terminal, agent: &AgentHome, code: &str) -> Result<SharedIdentity> {
-        let (device, mut owner) = (terminal.device, terminal.owner.clone());
-        (self.say)(&format!("{SHARED_COPIES} offline copies of {device} use the service"));
-        owner.get(CONTENT).await?;
-        let copies = (0..SHARED_COPIES).map(|number| terminal.copy_at(Ipv4Addr::new(198, 19, number, 10)));
-        let (copies, owner) = (Traffic::start(copies.collect(), 1), Traffic::start(vec![owner], 1));
+    pub async fn share_identity(&self, say: &dyn Fn(&str)) -> Result<SharedIdentity> {
+        let terminal = &self.shared;
+        let device = terminal.device;
+        say(&format!("{SHARED_COPIES} offline copies of {device} use the service"));
+        let owner = self.start_group("copied owner", [terminal.owner.clone()], &Behavior::Play);
+        owner.until_served().await?;
+        let copies =
+            (0..SHARED_COPIES).map(|number| terminal.copy_at(Ipv4Addr::new(198, 19, 16 * number, 10)));
+        let mut copies = self.start_group("offline copies", copies, &Behavior::Play);
         let flagged = self.until_flagged(|flag| is_on(flag, FlagKind::ImpossibleTravel, device)).await?;
-        let is_asked =
-            flagged && eventually(async || Ok(agent.events()?.contains(&ReportedEvent::CodeAsked))).await?;
+        let is_asked = flagged && terminal.until_code_asked().await?;
         if is_asked {
-            (self.say)(&format!("{device} is flagged as shared; its owner types the activation code"));
+            say(&format!("{device} is flagged as shared; its owner types the activation code"));
         }
-        // An attempt can fail while the cluster has no leader.
-        let code_typed = is_asked && eventually(async || Ok(agent.activate(code).await.is_ok())).await?;
-        let ((mut copies, _), (mut owner, _)) = tokio::join!(copies.stop(), owner.stop());
-        let mut result = SharedIdentity {
-            copies: copies.len(),
-            flagged,
-            code_typed,
-            copies_refused: 0,
-            owner_served: false,
-        };
-        if let (true, [owner]) = (code_typed, &mut owner[..]) {
-            result.copies_refused = count_refused(&mut copies, SUPERSEDED).await?;
-            result.owner_served = until_served(owner).await?;
-        }
-        Ok(result)
+        let code_typed = is_asked && terminal.enter_code().await?;
+        let copies_refused = if code_typed { copies.until_locked_out(SUPERSEDED).await? } else { 0 };
+        let owner_served = code_typed && owner.until_served().await?;
+        self.keep_playing(owner);
+        Ok(SharedIdentity { copies: SHARED_COPIES.into(), flagged, code_typed, copies_refused, owner_served })
     }
 
-    /// One machine simulates copies of terminals that are online elsewhere. The caller counts their owners' requests.
-    pub async fn simulate(&self, terminals: &[Terminal]) -> Result<Option<Simulator>> {
+    /// One machine simulates copies of terminals that are online elsewhere.
+    pub async fn simulate(&self, say: &dyn Fn(&str)) -> Result<Option<Simulator>> {
+        let terminals = &self.simulated;
         if terminals.is_empty() {
-            (self.say)("skipping the simulator: too few terminals");
+            say("skipping the simulator: too few terminals");
             return Ok(None);
         }
-        (self.say)(&format!("one machine simulates copies of {} terminals", terminals.len()));
-        let traffic =
-            Traffic::start(terminals.iter().map(|terminal| terminal.copy_at(SIMULATOR_ADDRESS)).collect(), 1);
+        let owners = terminals.iter().map(|terminal| terminal.owner.clone());
+        let owners = self.start_group("simulated owners", owners, &Behavior::Play);
+        owners.until_served().await?;
+        say(&format!("one machine simulates copies of {} terminals", terminals.len()));
+        let copies = terminals.iter().map(|terminal| terminal.copy_at(SIMULATOR_ADDRESS));
+        let mut copies = self.start_group("simulator", copies, &Behavior::Play);
         let is_on_address = |flag: &FlagView| {
             flag.kind == FlagKind::Simulator && matches!(flag.subject, FlagSubject::Address(_))
         };
         let address_flagged = self.until_flagged(is_on_address).await?;
-        let copies_refused = count_refused(&mut traffic.stop().await.0, SUPERSEDED).await?;
-        (self.say)(&format!("copies in the simulator that are refused: {copies_refused}"));
+        let copies_refused = copies.until_locked_out(SUPERSEDED).await?;
+        say(&format!("copies in the simulator that are refused: {copies_refused}"));
         let is_unharmed =
             |device: &DeviceSummary| device.legitimacy == Legitimacy::Legitimate && device.flags.is_empty();
+        let owners = self.keep_playing(owners);
         Ok(Some(Simulator {
             copies: terminals.len(),
             address_flagged,
             copies_refused,
-            owner_requests: 0,
-            owner_requests_lost: 0,
+            owner_requests: owners.requests(),
+            owner_requests_lost: owners.failed,
             owners_legitimate: self.count_devices(terminals, is_unharmed).await?,
-            cause: String::new(),
+            cause: owners.cause(),
         }))
     }
 
     /// An operator revokes a device that is playing, and reinstates it once the service refuses it.
-    pub async fn revoke(&self, terminal: &Terminal) -> Result<Revocation> {
+    pub async fn revoke(&self, say: &dyn Fn(&str)) -> Result<Revocation> {
+        let terminal = &self.revoked;
         let mut player = terminal.rogue_player();
         let served_before = until_served(&mut player).await?;
         self.order(OperationKind::Revoke, terminal.device).await?;
-        (self.say)(&format!("{} is revoked while it plays", terminal.device));
+        say(&format!("{} is revoked while it plays", terminal.device));
         let is_noticed = eventually(async || Ok(player.get(CONTENT).await?.is_refused_as("revoked"))).await?;
         // `get` also returns the refusal of a renewal. A token that is still valid must be refused, too.
         let refused = is_noticed
@@ -163,14 +259,38 @@ impl Attacker<'_> {
     }
 
     async fn order(&self, kind: OperationKind, device: DeviceId) -> Result<OrderAnswer> {
-        let (by, reason) = ("muster dev".to_owned(), "demo".to_owned());
-        let order = OrderOperation { kind, by, reason, for_seconds: None, factors: Vec::new() };
+        let order = OrderOperation {
+            kind,
+            by: OPERATOR.to_owned(),
+            reason: REASON.to_owned(),
+            for_seconds: None,
+            factors: Vec::new(),
+        };
         let path = format!("/v1/devices/{device}/operations");
         until_decided(|| self.api.post(&path, &order)).await
     }
 
+    /// The flags of these terminals whose steps the circuit breaker holds.
+    async fn held_flags(&self, terminals: &[Terminal]) -> Result<Vec<FlagId>> {
+        let mut steps = pages::all::<HeldPage>(&self.api, "/v1/operations/held", &[]).await?;
+        steps.retain(|step| {
+            terminals.iter().any(|terminal| step.subject == FlagSubject::Device(terminal.device))
+        });
+        Ok(steps.into_iter().map(|step| step.flag).collect())
+    }
+
+    /// Runs the held steps of these flags, and resumes automation. Returns the number of released steps.
+    async fn release(&self, flags: Vec<FlagId>) -> Result<usize> {
+        let release = ReleaseHeld { flags, policy: None, by: OPERATOR.to_owned(), reason: REASON.to_owned() };
+        let released: HeldStepsAnswer =
+            until_decided(|| self.api.post("/v1/operations/held/release", &release)).await?;
+        let reset = SetBreaker { by: OPERATOR.to_owned(), reason: REASON.to_owned() };
+        let _: Done = until_decided(|| self.api.post("/v1/breaker/reset", &reset)).await?;
+        Ok(released.done.len())
+    }
+
     async fn until_flagged(&self, is_wanted: impl Fn(&FlagView) -> bool) -> Result<bool> {
-        eventually(async || Ok(open_flags(self.api).await?.iter().any(&is_wanted))).await
+        eventually(async || Ok(open_flags(&self.api).await?.iter().any(&is_wanted))).await
     }
 
     async fn count_devices(
@@ -178,12 +298,9 @@ impl Attacker<'_> {
         terminals: &[Terminal],
         is_counted: impl Fn(&DeviceSummary) -> bool,
     ) -> Result<usize> {
-        let mut count = 0;
-        for terminal in terminals {
-            let detail: DeviceDetail = self.api.get(&format!("/v1/devices/{}", terminal.device)).await?;
-            count += usize::from(is_counted(&detail.summary));
-        }
-        Ok(count)
+        let mut devices = pages::all::<DevicePage>(&self.api, "/v1/devices", &[]).await?;
+        devices.retain(|device| terminals.iter().any(|terminal| terminal.device == device.device));
+        Ok(devices.into_iter().filter(is_counted).count())
     }
 }
 
@@ -191,30 +308,7 @@ fn is_on(flag: &FlagView, kind: FlagKind, device: DeviceId) -> bool {
     flag.kind == kind && flag.subject == FlagSubject::Device(device)
 }
 
-/// Returns whether the condition became true before the timeout.
-async fn eventually(mut condition: impl AsyncFnMut() -> Result<bool>) -> Result<bool> {
-    Ok(poll(PATIENCE, PAUSE, async || Ok(condition().await?.then_some(()))).await?.is_some())
-}
-
 /// The agent may briefly refuse to provide its token, so errors are retried.
 async fn until_served(player: &mut Player) -> Result<bool> {
     eventually(async || Ok(player.get(CONTENT).await.is_ok_and(|reply| reply.is_ok()))).await
-}
-
-/// Waits until every player is locked out: both its access token and a renewal are refused with `reason`. Returns the
-/// number of locked-out players.
-async fn count_refused(players: &mut [Player], reason: &str) -> Result<usize> {
-    let mut refused = vec![false; players.len()];
-    eventually(async || {
-        for (player, is_refused) in
-            players.iter_mut().zip(&mut refused).filter(|(_, is_refused)| !**is_refused)
-        {
-            let request = player.get_without_renewal(CONTENT).await?;
-            let is_token_useless = request.status == 401 || request.is_refused_as(reason);
-            *is_refused = is_token_useless && player.renew().await?.is_refused_as(reason);
-        }
-        Ok(!refused.contains(&false))
-    })
-    .await?;
-    Ok(refused.into_iter().filter(|is_refused| *is_refused).count())
 }

@@ -1,9 +1,10 @@
-//! The part of the scripted run that attacks the demo service while uninvolved players use it.
+//! Attacks on the demo service while paying players use it. `--once` runs all of them at the same time, and `--demo`
+//! runs three, one after another.
 //!
 //! ```text
 //!   roles.rs     assigns terminals to attacks
 //!   traffic.rs   players that keep requesting content
-//!   attacks.rs   a flood, a shared identity, a simulator, and a revocation
+//!   attacks.rs   a clone, a shared token, zombies, a shared identity, a simulator, and a revocation
 //!   report.rs    the results and their checks
 //! ```
 
@@ -12,140 +13,199 @@ mod report;
 mod roles;
 mod traffic;
 
-pub use report::{Flood, Revocation, ServiceReport, SharedIdentity, Simulator, UninvolvedPlayers};
+pub use report::{
+    ClonedTerminal, Flood, Revocation, ServiceReport, SharedIdentity, SharedToken, Simulator,
+    UninvolvedPlayers,
+};
 
-use super::site::ProtectedSite;
+use super::OPERATOR;
 use super::stage::{AGENTS, Stage, license_socket};
-use crate::programs::Programs;
-use crate::service::{Identity, Player, Site};
+use crate::agents::AgentHome;
+use crate::cluster::sales::until_decided;
+use crate::service::{DemoService, Identity, Player, Site};
+use crate::wait::poll;
 use anyhow::{Context as _, Result};
-use attacks::{Attacker, Terminal};
+use control::top::PlayerGroup;
 use events::ids::DeviceId;
+use nodes_api::{AdoptScenarios, Done};
+use parking_lot::Mutex;
 use roles::ServiceRoles;
 use std::net::Ipv4Addr;
-use std::ops::Range;
-use std::time::Instant;
-use traffic::{Tally, Traffic};
+use std::time::Duration;
+use traffic::{Behavior, SharedTally, Traffic};
 
 /// Lower than the defaults, so that a small machine can exceed them.
-const REQUESTS_PER_SECOND: u64 = 4;
-const REQUEST_BURST: u64 = 10;
+const REQUESTS_PER_SECOND: u64 = 2;
+const REQUEST_BURST: u64 = 40;
+/// The usage reports after which a flood is restricted. A node's log budget lasts for only about a minute of one-second
+/// reports, in which a busy machine cannot produce the shipped rule's twenty for each zombie.
+const FLOOD_REPORTS: i64 = 4;
+/// The timeout for one step.
+const PATIENCE: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The results of the attacks.
-pub(super) struct ServiceAttacks {
-    flood: Option<Flood>,
-    shared_identity: SharedIdentity,
-    simulator: Option<Simulator>,
-    revocation: Revocation,
+/// The authorizer's settings. The shipped rules count usage reports, so a short report interval speeds up detection.
+pub(super) fn authorizer_settings() -> String {
+    format!(
+        "report_interval = \"1s\"\n\
+         limits.requests = {{ per_second = {REQUESTS_PER_SECOND}, burst = {REQUEST_BURST} }}\n"
+    )
+}
+
+/// Tells the user how the run differs from a default installation.
+pub(super) fn changed_settings() -> [String; 2] {
+    [
+        "Shortened: heartbeats 60 s → 1 s, usage reports 30 s → 1 s, agents' retries,".to_owned(),
+        format!(
+            "zombie rule 20 → {FLOOD_REPORTS} reports. Request limit 20/s → {REQUESTS_PER_SECOND}/s, burst 200 → {REQUEST_BURST}."
+        ),
+    ]
+}
+
+/// A terminal that is involved in an attack.
+struct Terminal {
+    device: DeviceId,
+    /// The terminal's own player, which has no session yet.
+    owner: Player,
+    /// Its license token and key, as they were before the attacks.
+    copy: Identity,
+    /// `None` for a simulated terminal.
+    agent: Option<AgentHome>,
+    code: String,
 }
 
 /// The demo service with its players.
-pub(super) struct Protection {
-    site: ProtectedSite,
+pub(super) struct Protection<'a> {
+    service: &'a DemoService,
+    api: nodes_client::Api,
+    /// The time that a viewer gets to read, before the script acts as a person.
+    pause: Duration,
     uninvolved: Traffic,
-    /// The players of the terminals that the simulator copies.
-    owners: Traffic,
+    /// The players of attacked terminals, which play on afterwards. Each has the failures that its attack reported.
+    owners: Mutex<Vec<(Traffic, u64)>>,
+    groups: Mutex<Vec<(&'static str, SharedTally)>>,
+    cloned: Terminal,
+    lender: Option<Terminal>,
     flooders: Vec<Terminal>,
     simulated: Vec<Terminal>,
     shared: Terminal,
     revoked: Terminal,
-    shared_agent: (crate::agents::AgentHome, String),
-    api: nodes_client::Api,
 }
 
-impl Protection {
-    /// Starts the service, and the players that must not lose a request.
-    pub async fn start(programs: &Programs, stage: &Stage, say: &dyn Fn(&str)) -> Result<Self> {
-        // The shipped rules count usage reports, so a short report interval speeds up detection.
-        let settings = format!(
-            "report_interval = \"1s\"\ntoken_lifetime = \"10s\"\n\
-             limits.requests = {{ per_second = {REQUESTS_PER_SECOND}, burst = {REQUEST_BURST} }}"
-        );
-        let site = ProtectedSite::start(programs, stage, &settings, say).await?;
-        let (client, roles) =
-            (Site::new(&site.demo.url())?, ServiceRoles::choose(&stage.roles, stage.burned.terminals.len()));
+impl<'a> Protection<'a> {
+    /// Starts the players that must not lose a request.
+    pub async fn start(stage: &Stage, service: &'a DemoService, pause: Duration) -> Result<Self> {
+        shorten_zombie_rule(&stage.cluster.api).await?;
+        let site = Site::new(&service.url())?;
+        let roles = ServiceRoles::choose(&stage.roles, stage.burned.terminals.len());
         let player = |number: usize| {
             let identity = match number.checked_sub(AGENTS) {
                 Some(in_fleet) => Identity::Simulated(stage.crowd.socket(in_fleet)),
                 None => Identity::Agent(license_socket(&stage.burned.terminals[number])),
             };
-            client.player(identity, home_address(number).into())
+            site.player(identity, home_address(number).into())
         };
         let terminal = async |number: usize| -> Result<Terminal> {
             let burned = stage.burned.terminals.get(number).context("there is no terminal for this role")?;
             let owner = player(number);
             let copy = owner.identity.copy(burned, &stage.burned.lot_firmware).await?;
-            Ok(Terminal { device: burned.device, owner, copy })
+            let agent = stage.agents.get(number).map(|(home, _)| home.clone());
+            Ok(Terminal { device: burned.device, owner, copy, agent, code: stage.codes[number].clone() })
         };
         let terminals = |numbers: &[usize]| {
             futures::future::try_join_all(numbers.iter().map(|number| terminal(*number)).collect::<Vec<_>>())
         };
-        let watch = |numbers: &[usize]| {
-            Traffic::start(numbers.iter().map(|number| player(*number)).collect::<Vec<Player>>(), 1)
-        };
-        let (home, code) = stage
-            .agents
-            .get(roles.shared)
-            .zip(stage.codes.get(roles.shared))
-            .context("there is no agent for this role")?;
+        let uninvolved =
+            Traffic::start(roles.uninvolved.iter().copied().map(player).collect(), &Behavior::Play);
         Ok(Protection {
+            service,
+            api: stage.cluster.api.clone(),
+            pause,
+            groups: Mutex::new(vec![("paying", uninvolved.tally.clone())]),
+            uninvolved,
+            owners: Mutex::default(),
+            cloned: terminal(stage.roles.copied).await?,
+            lender: terminals(roles.lender.as_slice()).await?.pop(),
             flooders: terminals(&roles.flooders).await?,
             simulated: terminals(&roles.simulated).await?,
             shared: terminal(roles.shared).await?,
             revoked: terminal(roles.revoked).await?,
-            shared_agent: (home.0.clone(), code.clone()),
-            uninvolved: watch(&roles.uninvolved),
-            owners: watch(&roles.simulated),
-            api: stage.cluster.api.clone(),
-            site,
         })
     }
 
-    /// Runs all attacks concurrently. Each ends when it is stopped or times out.
-    pub async fn attack(&self, say: &dyn Fn(&str)) -> Result<ServiceAttacks> {
-        let (attacker, (agent, code)) =
-            (Attacker { api: &self.api, demo: &self.site.demo, say }, &self.shared_agent);
-        let (flood, shared_identity, simulator, revocation) = tokio::try_join!(
-            attacker.flood(&self.flooders),
-            attacker.share(&self.shared, agent, code),
-            attacker.simulate(&self.simulated),
-            attacker.revoke(&self.revoked),
-        )?;
-        Ok(ServiceAttacks { flood, shared_identity, simulator, revocation })
-    }
-
     /// The devices that are expected to end with a flag.
-    pub fn flooding_devices(&self) -> Vec<DeviceId> {
-        self.flooders.iter().map(|terminal| terminal.device).collect()
+    pub fn abusing_devices(&self) -> Vec<DeviceId> {
+        self.flooders.iter().chain(&self.lender).map(|terminal| terminal.device).collect()
     }
 
-    /// Stops the players and the service.
-    pub async fn finish(
-        mut self,
-        attacks: ServiceAttacks,
-        leader_down: Range<Instant>,
-    ) -> Result<ServiceReport> {
-        let ServiceAttacks { flood, shared_identity, mut simulator, revocation } = attacks;
-        let ((players, uninvolved), (_, owners)) = tokio::join!(self.uninvolved.stop(), self.owners.stop());
-        self.site.authorizer.still_running()?;
-        self.site.authorizer.stop().await?;
-        if let Some(simulator) = &mut simulator {
-            (simulator.owner_requests, simulator.owner_requests_lost) = (owners.requests(), owners.failed);
-            simulator.cause = owners.cause();
+    /// All players so far, in order of appearance.
+    pub fn groups(&self) -> Vec<PlayerGroup> {
+        self.groups.lock().iter().map(|(name, tally)| tally.lock().group(name)).collect()
+    }
+
+    /// The requests of uninvolved players that were served so far.
+    pub fn served(&self) -> u64 {
+        self.uninvolved.tally().served
+    }
+
+    /// What paying players have experienced so far.
+    pub fn paying_players(&self, served_while_leader_down: u64) -> UninvolvedPlayers {
+        let tally = self.uninvolved.tally();
+        let owners = self.owners.lock();
+        UninvolvedPlayers {
+            players: tally.players,
+            requests: tally.requests(),
+            lost: tally.failed,
+            served_while_leader_down,
+            lost_by_owners: owners.iter().map(|(owner, reported)| owner.tally().failed - reported).sum(),
+            cause: tally.cause(),
         }
-        let uninvolved = summarize(players.len(), &uninvolved, &leader_down);
-        Ok(ServiceReport { uninvolved, flood, shared_identity, simulator, revocation })
+    }
+
+    /// Stops the players, and waits for their last responses.
+    pub async fn stop(&mut self) {
+        self.uninvolved.stop().await;
+        for (owner, _) in self.owners.get_mut() {
+            owner.stop().await;
+        }
+    }
+
+    fn start_group(
+        &self,
+        name: &'static str,
+        players: impl IntoIterator<Item = Player>,
+        behavior: &Behavior,
+    ) -> Traffic {
+        let traffic = Traffic::start(players.into_iter().collect(), behavior);
+        self.groups.lock().push((name, traffic.tally.clone()));
+        traffic
+    }
+
+    /// Lets owners play on after their attack, from when they must not lose a request. Returns their tally so far.
+    fn keep_playing(&self, owners: Traffic) -> traffic::Tally {
+        let tally = owners.tally();
+        self.owners.lock().push((owners, tally.failed));
+        tally
     }
 }
 
-fn summarize(players: usize, tally: &Tally, leader_down: &Range<Instant>) -> UninvolvedPlayers {
-    UninvolvedPlayers {
-        players,
-        requests: tally.requests(),
-        lost: tally.failed,
-        served_while_leader_down: tally.served_at.iter().filter(|at| leader_down.contains(*at)).count(),
-        cause: tally.cause(),
-    }
+/// Adopts the shipped rules, with [`FLOOD_REPORTS`] as the only change.
+async fn shorten_zombie_rule(api: &nodes_client::Api) -> Result<()> {
+    let shipped = control::output::joined(projector::scenario::SHIPPED.iter().map(|file| file.text), "\n");
+    let mut rules: toml::Table = toml::from_str(&shipped)?;
+    let capacity = rules
+        .get_mut("scenario")
+        .and_then(|rules| rules.get_mut("service-flood-continues")?.get_mut("capacity"));
+    *capacity.context("the shipped rules have no zombie rule")? = (FLOOD_REPORTS - 1).into();
+    let reason = format!("demo: the shipped rules, but floods are restricted after {FLOOD_REPORTS} reports");
+    let request = AdoptScenarios { text: toml::to_string(&rules)?, by: OPERATOR.to_owned(), reason };
+    let _: Done = until_decided(|| api.post("/v1/scenarios", &request)).await?;
+    Ok(())
+}
+
+/// Returns whether the condition became true before the timeout.
+async fn eventually(mut condition: impl AsyncFnMut() -> Result<bool>) -> Result<bool> {
+    Ok(poll(PATIENCE, POLL_INTERVAL, async || Ok(condition().await?.then_some(()))).await?.is_some())
 }
 
 /// The address that a terminal's player sends in `X-Forwarded-For`. Adjacent terminals in the lot get different

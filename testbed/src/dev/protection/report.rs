@@ -10,6 +10,8 @@ use std::fmt;
 #[derive(Serialize, Debug, Clone)]
 pub struct ServiceReport {
     pub uninvolved: UninvolvedPlayers,
+    pub clone: ClonedTerminal,
+    pub shared_token: Option<SharedToken>,
     pub flood: Option<Flood>,
     pub shared_identity: SharedIdentity,
     pub simulator: Option<Simulator>,
@@ -22,7 +24,33 @@ pub struct UninvolvedPlayers {
     pub requests: u64,
     pub lost: u64,
     /// Requests served while the killed leader was down.
-    pub served_while_leader_down: usize,
+    pub served_while_leader_down: u64,
+    /// Requests that the owners of attacked terminals lost after their attack was stopped.
+    pub lost_by_owners: u64,
+    #[serde(skip)]
+    pub cause: String,
+}
+
+#[derive(Serialize, Debug, Clone)]
+pub struct ClonedTerminal {
+    /// The clone played until it was detected.
+    pub served_before: bool,
+    pub code_typed: bool,
+    /// The service refuses the clone's tokens, and its agent is restricted.
+    pub refused: bool,
+    pub owner_served: bool,
+    /// Both terminals are restricted until the owner enters the activation code.
+    pub owner_requests_lost: u64,
+}
+
+#[derive(Serialize, Debug, Clone)]
+pub struct SharedToken {
+    pub homes: usize,
+    /// The homes played until the device was confined.
+    pub served_before: bool,
+    pub homes_refused: usize,
+    pub owner_requests: u64,
+    pub owner_requests_lost: u64,
     #[serde(skip)]
     pub cause: String,
 }
@@ -38,6 +66,10 @@ pub struct Flood {
     /// This field and the following ones count terminals.
     pub over_limit: usize,
     pub flagged: usize,
+    /// Restricted without an operator.
+    pub restricted_by_policy: usize,
+    /// The circuit breaker held their restrictions until the script released them.
+    pub released_by_operator: usize,
     /// Restricted by the cluster, and refused by the service for that reason.
     pub refused: usize,
 }
@@ -77,9 +109,7 @@ impl ServiceReport {
     #[must_use]
     pub fn checks(&self) -> Vec<Check> {
         let ServiceReport { uninvolved, shared_identity: shared, revocation, .. } = self;
-        let UninvolvedPlayers { lost, requests, cause, .. } = uninvolved;
         let mut checks = vec![
-            Check::new(*lost == 0, format!("uninvolved players lost {lost} of {requests} requests{cause}")),
             Check::new(
                 uninvolved.served_while_leader_down > 0,
                 "players are served while the leader is down",
@@ -96,16 +126,10 @@ impl ServiceReport {
             Check::new(revocation.refused, "the revoked device is refused as `revoked`"),
             Check::new(revocation.served_after_reinstatement, "the reinstated device is served again"),
         ];
-        if let Some(flood) = &self.flood {
-            checks.extend([
-                Check::new(
-                    flood.over_limit == 0,
-                    format!("{} flooding terminals got more than their limit", flood.over_limit),
-                ),
-                all(flood.flagged, flood.terminals, "flooding terminals are flagged"),
-                all(flood.refused, flood.terminals, "flooding terminals are restricted and refused"),
-            ]);
-        }
+        checks.extend(uninvolved.checks());
+        checks.extend(self.clone.checks());
+        checks.extend(self.shared_token.iter().flat_map(SharedToken::checks));
+        checks.extend(self.flood.iter().flat_map(Flood::checks));
         if let Some(simulator) = &self.simulator {
             let Simulator { copies, owner_requests_lost: lost, cause, .. } = simulator;
             checks.extend([
@@ -126,6 +150,58 @@ impl ServiceReport {
     }
 }
 
+impl UninvolvedPlayers {
+    pub(crate) fn checks(&self) -> Vec<Check> {
+        let UninvolvedPlayers { lost, requests, lost_by_owners, cause, .. } = self;
+        vec![
+            Check::new(*lost == 0, format!("uninvolved players lost {lost} of {requests} requests{cause}")),
+            Check::new(
+                *lost_by_owners == 0,
+                format!("owners lost {lost_by_owners} requests after the attacks"),
+            ),
+        ]
+    }
+}
+
+impl ClonedTerminal {
+    pub(crate) fn checks(&self) -> Vec<Check> {
+        vec![
+            Check::new(self.served_before, "the clone is served before it is detected"),
+            Check::new(self.code_typed, "the cloned terminal asks for its code and accepts it"),
+            Check::new(self.refused, "the clone is refused after the code"),
+            Check::new(self.owner_served, "the owner of the cloned terminal is served after the code"),
+        ]
+    }
+}
+
+impl SharedToken {
+    pub(crate) fn checks(&self) -> Vec<Check> {
+        let SharedToken { owner_requests_lost: lost, cause, .. } = self;
+        vec![
+            Check::new(self.served_before, "a shared token is served before it is detected"),
+            all(self.homes_refused, self.homes, "homes with a shared token are refused"),
+            Check::new(*lost == 0, format!("the owner of the shared token lost {lost} requests{cause}")),
+        ]
+    }
+}
+
+impl Flood {
+    pub(crate) fn checks(&self) -> Vec<Check> {
+        vec![
+            Check::new(
+                self.over_limit == 0,
+                format!("{} flooding terminals got more than their limit", self.over_limit),
+            ),
+            all(self.flagged, self.terminals, "flooding terminals are flagged"),
+            Check::new(
+                self.restricted_by_policy > 0,
+                "flooding terminals are restricted without an operator",
+            ),
+            all(self.refused, self.terminals, "flooding terminals are restricted and refused"),
+        ]
+    }
+}
+
 fn all(count: usize, of: usize, what: &str) -> Check {
     Check::new(count == of, format!("{count} of {of} {what}"))
 }
@@ -142,17 +218,33 @@ impl fmt::Display for ServiceReport {
             uninvolved.players, uninvolved.requests, uninvolved.lost, uninvolved.served_while_leader_down
         )?;
         match &self.flood {
-            None => writeln!(f, "flood        {skipped}")?,
-            Some(flood) => writeln!(
+            None => writeln!(f, "zombies      {skipped}")?,
+            Some(flood) => {
+                writeln!(
+                    f,
+                    "zombies      {} of {} stopped at the service: {} by policy, {} after an operator's release",
+                    flood.refused, flood.terminals, flood.restricted_by_policy, flood.released_by_operator
+                )?;
+                writeln!(
+                    f,
+                    "flood        {} of {} requests reached the service (limit {} per zombie); {} zombies flagged",
+                    flood.reached_service, flood.requests, flood.limit_per_terminal, flood.flagged
+                )?;
+            }
+        }
+        writeln!(
+            f,
+            "clone        {}refused, owner {}served; the owner lost {} until the code took effect",
+            not(self.clone.refused),
+            not(self.clone.owner_served),
+            control::output::counted(self.clone.owner_requests_lost, "request")
+        )?;
+        match &self.shared_token {
+            None => writeln!(f, "token        {skipped}")?,
+            Some(token) => writeln!(
                 f,
-                "flood        {} of {} requests reached the service ({} terminals, limit {} each); {} flagged, {} \
-                 restricted and refused",
-                flood.reached_service,
-                flood.requests,
-                flood.terminals,
-                flood.limit_per_terminal,
-                flood.flagged,
-                flood.refused
+                "token        shared with {} homes, {} refused; the owner lost {} of {} requests",
+                token.homes, token.homes_refused, token.owner_requests_lost, token.owner_requests
             )?,
         }
         writeln!(
@@ -195,8 +287,24 @@ impl ServiceReport {
                 requests: 90,
                 lost: 0,
                 served_while_leader_down: 20,
+                lost_by_owners: 0,
                 cause: String::new(),
             },
+            clone: ClonedTerminal {
+                served_before: true,
+                code_typed: true,
+                refused: true,
+                owner_served: true,
+                owner_requests_lost: 2,
+            },
+            shared_token: Some(SharedToken {
+                homes: 10,
+                served_before: true,
+                homes_refused: 10,
+                owner_requests: 20,
+                owner_requests_lost: 0,
+                cause: String::new(),
+            }),
             flood: Some(Flood {
                 terminals: 3,
                 requests: 900,
@@ -204,6 +312,8 @@ impl ServiceReport {
                 limit_per_terminal: 100,
                 over_limit: 0,
                 flagged: 3,
+                restricted_by_policy: 2,
+                released_by_operator: 1,
                 refused: 3,
             }),
             shared_identity: SharedIdentity {
