@@ -5,6 +5,7 @@
 //! | connects rarely | every connection |
 //! | has just become busy, like a carrier's after a power cut | priority over the next class |
 //! | stays busy | the rate that the others leave unused |
+//! | stays very busy | only part of that rate, so that a flood leaves room for a carrier's everyday logins |
 //!
 //! Invariant: a full set never causes a refusal that an address would not get anyway. A rule stops at a failed `update`,
 //! so every set lists reasons for stricter treatment, or is updated before the set that does.
@@ -21,6 +22,8 @@ const BUSY_SECONDS: u32 = 15;
 const GRACE_SECONDS: u32 = 20;
 /// Linux gives up on an incomplete handshake after 63 seconds.
 const HANDSHAKE_SECONDS: u32 = 70;
+/// The share of the server's limit for all addresses that each keep asking for more than a tenth of it.
+const HEAVY_PERCENT: u64 = 60;
 const SET_ENTRIES_MAX: u32 = 1_000_000;
 
 /// The addresses that count as one client.
@@ -105,6 +108,8 @@ table inet muster {{
                 HANDSHAKE_SECONDS,
             ),
             set(&format!("grace_cap_v{family}"), &address, BUSY_SECONDS),
+            set(&format!("pace_v{family}"), &address, BUSY_SECONDS),
+            set(&format!("heavy_v{family}"), &address, BUSY_SECONDS),
             set(&format!("cap_v{family}"), &address, BUSY_SECONDS),
         ]
         .concat();
@@ -121,12 +126,15 @@ table inet muster {{
     goto refuse
   }}
   chain still_busy_v{family} {{
+    update @pace_v{family} {{ {key} limit rate over {} }} update @heavy_v{family} {{ {key} }}
     update @cap_v{family} {{ {key} limit rate over {} }} goto refuse
+    {key} @heavy_v{family} limit name above_heavy_share goto refuse
     goto remainder
   }}
 ",
             self.rate(25, 300),
-            self.rate(85, 10),
+            self.rate(10, 20),
+            self.rate(HEAVY_PERCENT, 10),
         )
     }
 
@@ -154,6 +162,7 @@ table inet muster {{
         }
         format!(
             "{sets}  limit newly_busy {{ rate {}; }}
+  limit above_heavy_share {{ rate over {}; }}
   chain preferred {{
 {measures}    goto admit
   }}
@@ -163,6 +172,7 @@ table inet muster {{
   }}
 ",
             self.rate(80, 10),
+            self.rate(HEAVY_PERCENT, 3),
             self.rate(85, 6),
         )
     }

@@ -354,7 +354,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "NATS_LOGIN_FLOOD at {{ $labels.instance }}: a NATS server is at or near its login rate limit, because of a flood of connections or a fleet that reconnects"
-          next_step: "unless terminals are returning after an outage, load the login rules on that host (docs/nats.md), which also list the busy addresses"
+          next_step: "unless terminals are returning after an outage, list the busy addresses on that host with `nft list set inet muster busy_v4`; if that fails, load the login rules (docs/nats.md)"
           runbook: docs/troubles.md#nats_login_flood
       - alert: MusterNatsServerFails
         expr: muster_trouble{code="NATS_SERVER_FAILS"} == 1

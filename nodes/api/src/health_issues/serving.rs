@@ -46,7 +46,7 @@ troubles! {
     NATS_LOGIN_FLOOD {
         alert: warning("MusterNatsLoginFlood", "20m"),
         cause: "a NATS server is at or near its login rate limit, because of a flood of connections or a fleet that reconnects",
-        next_step: "unless terminals are returning after an outage, load the login rules on that host (docs/nats.md), which also list the busy addresses",
+        next_step: "unless terminals are returning after an outage, list the busy addresses on that host with `nft list set inet muster busy_v4`; if that fails, load the login rules (docs/nats.md)",
     }
     /// The node has a connection, but two new ones in a row to a server of `nats.urls` failed.
     NATS_SERVER_FAILS {

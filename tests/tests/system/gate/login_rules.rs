@@ -146,6 +146,23 @@ async fn a_carrier_that_reconnects_gets_priority_over_a_lasting_flood() {
 }
 
 #[tokio::test]
+async fn a_carrier_that_stays_busy_is_admitted_beside_heavy_floods() {
+    in_namespace(async {
+        load(&rules(250));
+        shell("nft add element inet muster busy_v4 '{ 127.1.0.1, 127.1.0.2, 127.2.0.1 }'");
+        for round in 0..30 {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            for flood in ["127.1.0.1", "127.1.0.2"] {
+                admitted(flood, NATS, 60).await;
+            }
+            // The first rounds reveal the floods.
+            assert!(admitted("127.2.0.1", NATS, 1).await == 1 || round < 10, "round {round}");
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn full_sets_admit_connections() {
     in_namespace(async {
         load(&rules(2).replace("size 1000000", "size 8"));
