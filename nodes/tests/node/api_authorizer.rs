@@ -116,12 +116,13 @@ async fn a_released_cli_gets_placeholders_and_its_adoptions_keep_the_service_rul
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_flooding_terminal_is_flagged_even_beyond_the_log_budget() {
+    let rules = shipped().without(&["service-flood-continues".to_owned()]);
     for size in [30, 1_200] {
         let served = served().await;
         let devices = fleet(&served, size).await;
         served.members.core(1).proposer().propose_events(&activations(&devices)).await.unwrap();
         let _: Done = served
-            .done("/v1/scenarios", &json!({ "text": shipped().text(), "by": "kim", "reason": "a test" }))
+            .done("/v1/scenarios", &json!({ "text": rules.text(), "by": "kim", "reason": "a test" }))
             .await;
         let violations =
             Vec::from_iter(devices.iter().map(|device| flood(*device, 1)["violations"][0].clone()));

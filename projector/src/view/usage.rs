@@ -6,7 +6,7 @@ use super::usage_site::{Location, Uplinks};
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
 use crate::features;
-use crate::rules::signal::SignalKind;
+use crate::rules::signal::{Field, SignalKind};
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{AddressDigest, DeviceId, Slot};
 use events::time::Timestamp;
@@ -73,7 +73,7 @@ impl Projector {
         }
     }
 
-    /// Whether this entry is a limit violation for which its device has no open flag yet.
+    /// Whether this entry is a limit violation for which some rule has not flagged its device yet.
     #[must_use]
     pub fn is_unflagged_violation(&self, entry: &UsageEntry) -> bool {
         let signal = match entry.kind {
@@ -84,10 +84,10 @@ impl Projector {
             }
         };
         let subject = FlagSubject::Device(entry.device);
-        let open = self.flags_of(&subject).filter(|flag| flag.cleared.is_none());
-        !open
-            .filter_map(|flag| flag.found.as_ref())
-            .any(|found| found.signal == signal.as_str() && !found.reports_only)
+        let rules = self.scenarios().into_iter().flat_map(|set| set.iter());
+        rules
+            .filter(|rule| rule.on == signal && rule.group_by == Field::Device && rule.after.is_none())
+            .any(|rule| self.open_flag(rule.raises, &subject).is_none_or(|flag| !flag.is_about_usage()))
     }
 
     /// The number of devices in the fleet.

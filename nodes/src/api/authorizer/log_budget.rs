@@ -14,8 +14,8 @@ const BYTES_AN_HOUR: u64 = 900_000;
 /// The maximum number of instances with their own budget. Further instances of one login share a single budget.
 const INSTANCES_MAX: usize = 32;
 
-/// The size of the reserve for each device. It refills within an hour. The shipped rules need three or four entries.
-const RESERVE_ENTRIES: u64 = 8;
+/// The size of the reserve for each device. It refills within an hour. The shipped rules need up to 20 entries.
+const RESERVE_ENTRIES: u64 = 24;
 
 /// A budget is stored as the time at which it is full again.
 #[derive(Default)]
@@ -86,7 +86,7 @@ mod tests {
             let budgets = LogBudgets::default();
             let take = |millis| budgets.take_reserve(devices, 3_000, Timestamp::from_millis(millis));
             let logged: usize = (HOUR_MILLIS..2 * HOUR_MILLIS).step_by(1_000).map(take).sum();
-            assert!((7 * devices..=16 * devices).contains(&(logged as u32)), "{logged} for {devices}");
+            assert!((21 * devices..=48 * devices).contains(&(logged as u32)), "{logged} for {devices}");
         }
     }
 

@@ -37,8 +37,8 @@ use traffic::{Behavior, SharedTally, Traffic};
 /// Lower than the defaults, so that a small machine can exceed them.
 const REQUESTS_PER_SECOND: u64 = 2;
 const REQUEST_BURST: u64 = 40;
-/// The usage reports after which a flood is restricted. A node's log budget lasts for only about a minute of one-second
-/// reports, in which a busy machine cannot produce the shipped rule's twenty for each zombie.
+/// The usage reports after which a flood is restricted. A busy machine takes minutes to produce the shipped rule's
+/// twenty for each zombie.
 const FLOOD_REPORTS: i64 = 4;
 /// The timeout for one step.
 const PATIENCE: Duration = Duration::from_secs(120);
