@@ -18,15 +18,6 @@ pub fn most_complete(statuses: &[&Status]) -> Vec<AuthorizerView> {
     best.map(|status| status.authorizers.clone()).unwrap_or_default()
 }
 
-/// The host and listen address, or else the instance ID.
-#[must_use]
-pub fn name(authorizer: &AuthorizerView) -> String {
-    match (&authorizer.host, &authorizer.listen) {
-        (Some(host), Some(listen)) => format!("{host} ({listen})"),
-        _ => authorizer.instance.clone(),
-    }
-}
-
 #[must_use]
 pub fn last_contact(authorizer: &AuthorizerView) -> String {
     let age = match authorizer.last_contact_seconds {
@@ -79,7 +70,7 @@ pub fn human_authorizers(authorizers: &[AuthorizerView]) -> String {
     let (mut table, mut notes) = (Table::with_head(&head), String::new());
     for authorizer in authorizers {
         table.row([
-            name(authorizer),
+            authorizer.name(),
             authorizer.credential.clone(),
             or_dash(authorizer.mode.as_ref()),
             last_contact(authorizer),
@@ -87,7 +78,7 @@ pub fn human_authorizers(authorizers: &[AuthorizerView]) -> String {
             refused(authorizer),
             or_dash(authorizer.version.as_ref()),
         ]);
-        notes.extend(shadow_summary(authorizer).map(|summary| format!("{} {summary}\n", name(authorizer))));
+        notes.extend(shadow_summary(authorizer).map(|summary| format!("{} {summary}\n", authorizer.name())));
     }
     if authorizers.iter().any(|authorizer| authorizer.requests.is_none()) {
         notes.extend([USAGE_ONLY_NOTE, "\n"]);

@@ -89,6 +89,17 @@ pub struct AuthorizerView {
     pub stream_keys: Option<StreamKeys>,
 }
 
+impl AuthorizerView {
+    /// The host and listen address, or else the instance ID.
+    #[must_use]
+    pub fn name(&self) -> String {
+        match (&self.host, &self.listen) {
+            (Some(host), Some(listen)) => format!("{host} ({listen})"),
+            _ => self.instance.clone(),
+        }
+    }
+}
+
 impl AuthorizerStatus {
     /// Checks the limits that bound a node's memory, and that make the text safe to print.
     pub fn validate(&self) -> Result<(), String> {

@@ -146,3 +146,15 @@ fn a_confirmation_refuses_a_reset_copy_but_not_an_owner_whose_session_a_restore_
         unknown.rekey(&mut world);
     }
 }
+
+#[test]
+fn adopting_confinement_ends_a_request_for_the_code() {
+    let mut world = World::new();
+    world.adopt(&shipped().text(), &without_confine());
+    let owner = customer(&mut world, 1);
+    share(&mut world, &owner, 4);
+    assert!(is_asked_for_code(&world, &owner));
+    world.adopt(&shipped().text(), policy::SHIPPED);
+    world.obey_wants();
+    assert!(is_confined(&world, &owner) && !is_asked_for_code(&world, &owner));
+}

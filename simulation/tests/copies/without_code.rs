@@ -76,7 +76,7 @@ fn confirm(fleet: &mut DrivenFleet, epoch: Option<u32>) {
 /// Support asks the caller to restart the box, and confirms the terminal with the newest epoch.
 fn confirm_caller(fleet: &mut DrivenFleet) {
     restart(fleet, OWNER);
-    pass(fleet, MINUTE + 5);
+    pass(fleet, 10);
     let epoch = explained(fleet, OWNER).holders.iter().map(|holder| holder.epoch).max();
     confirm(fleet, epoch);
 }

@@ -3,7 +3,7 @@
 use super::parts::table;
 use control::output::or_dash;
 use control::views::authorizers::{
-    USAGE_ONLY_NOTE, allowed, is_shadow, last_contact, name, refused, shadow_summary,
+    USAGE_ONLY_NOTE, allowed, is_shadow, last_contact, refused, shadow_summary,
 };
 use maud::{Markup, html};
 use nodes_api::AuthorizerView;
@@ -26,7 +26,7 @@ pub(super) fn panel(authorizers: &[AuthorizerView]) -> Markup {
                 h2 { "Authorizers" }
                 (table(&COLUMNS, authorizers.iter().map(row)))
                 @for authorizer in authorizers {
-                    @if let Some(summary) = shadow_summary(authorizer) { p { strong { (name(authorizer)) } " " (summary) "." } }
+                    @if let Some(summary) = shadow_summary(authorizer) { p { strong { (authorizer.name()) } " " (summary) "." } }
                 }
                 p.quiet {
                     "Requests are counted since each authorizer started."
@@ -41,7 +41,7 @@ fn row(authorizer: &AuthorizerView) -> Markup {
     let (mode, contact) = (or_dash(authorizer.mode.as_ref()), last_contact(authorizer));
     html! {
         tr {
-            td { strong { (name(authorizer)) } }
+            td { strong { (authorizer.name()) } }
             td.minor { (authorizer.credential) }
             td { @if is_shadow(authorizer) { span.state.suspect { (mode) } } @else { (mode) } }
             td { @if authorizer.silent { span.state.restricted { (contact) } } @else { (contact) } }

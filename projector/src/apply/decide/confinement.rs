@@ -38,6 +38,8 @@ impl Step<'_> {
         let lacks_sessions =
             incidents.usage.iter().any(|it| it.kind == UsageKind::TooManySessions && it.last >= last_seen);
         self.device_changed(slot);
+        // The previous policies may have asked for the code.
+        self.end_usage_challenge(slot, at);
         if lacks_sessions {
             self.escalate_confinement(at);
         }

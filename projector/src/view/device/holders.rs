@@ -46,14 +46,16 @@ impl DeviceView<'_> {
             let proof = self.state.with_code(self.slot, proof);
             let link = session.current.as_ref().or(session.pending.first())?;
             let sessions = session.superseded.iter().map(|old| old.link.granted_at).chain([link.granted_at]);
+            // Support recognizes a terminal by its restart, which must show before its first heartbeat.
+            let latest = session.pending.last().unwrap_or(link);
             Some(HolderView {
-                last_heard: row.last_heard,
+                last_heard: row.last_heard.max(latest.granted_at),
                 is_current: link.epoch == self.epoch(),
                 legitimacy: Some(row.legitimacy),
                 asked: proof.asked.iter().collect(),
                 proven: proof.proven.iter().collect(),
                 answers: session.answers_challenges(),
-                ..self.holder(link, sessions.collect())
+                ..self.holder(latest, sessions.collect())
             })
         };
         self.state.claimants(self.slot).into_iter().filter_map(view).collect()

@@ -8,7 +8,7 @@ const NAMED_MAX: usize = 5;
 
 pub(super) fn silent(authorizers: &[AuthorizerView]) -> Option<Finding> {
     let silent = authorizers.iter().filter(|authorizer| authorizer.silent);
-    let names = Vec::from_iter(silent.map(|it| it.host.as_ref().unwrap_or(&it.instance).as_str()));
+    let names = Vec::from_iter(silent.map(AuthorizerView::name));
     (!names.is_empty()).then(|| {
         AUTHORIZER_SILENT.because(format!(
             "{} of {} authorizers stopped reporting, and may miss revocations and attacks: {}",
