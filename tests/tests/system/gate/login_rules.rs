@@ -62,7 +62,13 @@ fn rules(logins_per_second: u32) -> String {
 fn load(rules: &str) {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, rules).unwrap();
-    run(Command::new(tests::root().join("ops/deploy/load-login-rules")).arg(file.path()).arg("127.8.0.1"));
+    run(Command::new(tests::root().join("ops/deploy/load-login-rules")).arg(file.path()).args([
+        "127.8.0.1",
+        "127.8.0.3",
+        "127.8.0.2",
+        "127.9.0.1",
+        "127.0.0.0/24",
+    ]));
 }
 
 async fn echoes(stream: &mut TcpStream) -> bool {
