@@ -62,9 +62,14 @@ pub fn excess(mut open: Vec<OpenConnection>, lot_size: impl Fn(&LotId) -> usize)
             User::Lot(lot) => fair_share(&addresses, lot_size(lot).max(LOT_CONNECTIONS_MIN)).max(KEPT),
         };
         for connections in addresses.into_iter().filter(|connections| connections.len() > kept) {
-            // The oldest one in use is kept too. It is the original's, if a copy leaks behind the same carrier address.
+            // The oldest two in use are kept too. One is the original's, if a copy leaks behind the same carrier address.
             let mut older = connections[..=connections.len() - kept].to_vec();
             older.remove(older.iter().position(|connection| connection.has_published).unwrap_or(0));
+            if let Some(second) = older.iter().position(|connection| connection.has_published)
+                && matches!(of_user[0].user, User::Device(_))
+            {
+                older.remove(second);
+            }
             excess.append(&mut older);
         }
     }
@@ -117,6 +122,13 @@ mod tests {
             closed(&[open(device(), "192.0.2.2", 1..9), open(device(), "192.0.2.1", 0..1)]),
             [1, 3, 4, 5]
         );
+    }
+
+    #[test]
+    fn an_original_stays_connected_behind_the_address_of_a_leaking_copy_that_came_first() {
+        let mut connections = open(device(), "192.0.2.1", 2..12);
+        connections[3].has_published = true;
+        assert_eq!(closed(&[connections]), [3, 4, 6, 7, 8]);
     }
 
     #[test]
