@@ -159,3 +159,16 @@ fn support_admits_a_confirmed_owner_who_resets_the_box() {
         watch(&mut fleet, 60, &[copy]);
     }
 }
+
+#[test]
+fn a_reset_copy_does_not_displace_an_owner_who_was_just_admitted() {
+    let (mut fleet, copy) = imaged(1);
+    confirm_caller(&mut fleet);
+    reset(&mut fleet, OWNER);
+    pass(&mut fleet, 2 * MINUTE);
+    confirm(&mut fleet, None);
+    for _ in 0..2 {
+        reset(&mut fleet, copy);
+        watch(&mut fleet, 5, &[copy]);
+    }
+}

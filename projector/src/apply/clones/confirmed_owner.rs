@@ -13,6 +13,8 @@ use events::time::{MINUTE_MILLIS, Timestamp};
 
 /// The time after a confirmation in which a terminal that was reset is admitted.
 const ADMISSION_MILLIS: u64 = 15 * MINUTE_MILLIS;
+/// The time after the first admission in which every other waiting terminal has asked too.
+const FOLLOWERS_MILLIS: u64 = 2 * MINUTE_MILLIS;
 
 impl WorkingState {
     /// A hardware key identifies the owner by itself, and a device without a session has no terminal to recognize.
@@ -25,15 +27,24 @@ impl WorkingState {
         })
     }
 
-    /// Whether support has just confirmed an owner whose session is no longer in use. The first terminal to arrive may be
-    /// a copy, so later ones are admitted too.
+    /// Whether support has just confirmed an owner whose session is no longer in use, and no terminal has arrived yet.
+    pub(crate) fn awaits_reset_terminal(&self, slot: Slot) -> bool {
+        self.admission(slot).is_some_and(|(owner, has_admitted)| {
+            !has_admitted
+                && self.has_missed_heartbeat(slot)
+                && self.rows.get(slot).is_some_and(|row| row.last_heard <= owner.at)
+        })
+    }
+
+    /// The first terminal to arrive may be a copy, so those that follow it closely get a session too.
     pub(crate) fn admits_reset_terminal(&self, slot: Slot) -> bool {
-        let Some(owner) = self.confirmed_owner(slot).filter(|owner| self.stamp < owner.admits_until) else {
-            return false;
-        };
-        let is_silent = self.has_missed_heartbeat(slot)
-            && self.rows.get(slot).is_some_and(|row| row.last_heard <= owner.at);
-        is_silent || self.records.get(slot).is_some_and(|record| record.incidents.rekeyed_at > owner.at)
+        self.awaits_reset_terminal(slot) || self.admission(slot).is_some_and(|(_, has_admitted)| has_admitted)
+    }
+
+    /// A recent confirmation, and whether a terminal has re-keyed since.
+    fn admission(&self, slot: Slot) -> Option<(ConfirmedOwner, bool)> {
+        let owner = self.confirmed_owner(slot).filter(|owner| self.stamp < owner.admits_until)?;
+        Some((owner, self.records.get(slot)?.incidents.rekeyed_at > owner.at))
     }
 
     /// Whether a confirmation denies a re-key to the agent with this boot ID. `None` is any terminal without a session.
@@ -82,6 +93,12 @@ impl Step<'_> {
 
     /// Handles a re-key that is about to be granted.
     pub(crate) fn review_confirmation(&mut self, slot: Slot, boot: &BootId) {
+        if self.state.awaits_reset_terminal(slot)
+            && let Some(record) = self.state.records.get_mut(slot)
+            && let Some(owner) = &mut record.incidents.contest.confirmed
+        {
+            owner.admits_until = self.now.plus_millis(FOLLOWERS_MILLIS);
+        }
         if !self.state.holds_session(slot, boot) && self.state.spoke_before_restore(slot) {
             self.forget_confirmation(slot);
         }

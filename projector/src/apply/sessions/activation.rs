@@ -51,7 +51,7 @@ impl Step<'_> {
             {
                 HolderPosition::Device
             }
-            HolderPosition::Unknown if event.code.is_none() && self.state.admits_reset_terminal(slot) => {
+            HolderPosition::Unknown if event.code.is_none() && self.state.awaits_reset_terminal(slot) => {
                 HolderPosition::Device
             }
             // Once it is swapped into the row, a copy would pass for the confirmed owner.
