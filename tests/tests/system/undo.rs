@@ -160,6 +160,11 @@ async fn one_command_settles_the_flags_cases_and_held_steps_of_a_rule() {
     assert_eq!(run("policy adopt policy.toml --blind --beyond-breaker --reason test").code, 0);
     assert_eq!(run("case decide --rule clones --reverse --reason test").code, 4);
     assert_eq!(counts(), [30, 10, 20]);
+    let upheld = serde_json::from_str::<Value>(&run("case list").stdout).unwrap()[0].clone();
+    let field = |name: &str| upheld[name].as_str().unwrap();
+    assert_eq!(run(&format!("case decide {} --uphold --reason test", field("case"))).code, 0);
+    assert_eq!((run("case decide --rule clone --reverse --reason test").code, counts()), (4, [1, 1, 0]));
+    assert_eq!(run(&format!("device reinstate {} --reason test", field("device"))).code, 0);
     for _ in 0..2 {
         assert_eq!((run("case decide --rule clone --reverse --reason test").code, counts()), (0, [0; 3]));
     }

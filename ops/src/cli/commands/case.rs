@@ -17,7 +17,8 @@ use events::time::Timestamp;
 use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
 use nodes_api::{
-    CaseDetail, CasePage, DecideCases, DecideFlagGroup, DecidedCases, DecidedFlagGroup, DevicePage, Policies,
+    CaseDetail, CasePage, DecideCases, DecideFlagGroup, DecidedCases, DecidedFlagGroup, DevicePage, FlagPage,
+    Policies,
 };
 use nodes_client::Api;
 use nodes_client::exit::{FAILED, REFUSED, answered, coded, usage};
@@ -254,7 +255,29 @@ async fn decide_rule(global: &Global, rule: String, arguments: DecideArguments) 
         true => format!("no flags of {} are left to decide together", group.rule),
         false => format!("{decision} {}, at log index {index}", contents(group)),
     })?;
-    left_undecided(&decided).map_or(Ok(()), |why| Err(answered(REFUSED, why)))
+    let left = match left_undecided(&decided) {
+        None if reverse => still_upheld(&api, &request.rule).await?,
+        left => left,
+    };
+    left.map_or(Ok(()), |why| Err(answered(REFUSED, why)))
+}
+
+/// A reversal keeps earlier decisions. Returns how to end those of this rule that are still in force.
+async fn still_upheld(api: &Api, rule: &str) -> Result<Option<String>> {
+    let filter = if rule.parse::<FlagKind>().is_ok() { "kind" } else { "scenario" };
+    let query = [("open", "true".to_owned()), (filter, rule.to_owned())];
+    let flags = pages::all::<FlagPage>(api, "/v1/flags", &query).await?;
+    let flags = BTreeSet::from_iter(flags.iter().map(|flag| flag.id));
+    let mut cases = pages::all::<CasePage>(api, "/v1/cases", &query[..1]).await?;
+    cases.retain(|case| case.confirmed && case.step.is_some() && flags.contains(&case.flag));
+    Ok((!cases.is_empty()).then(|| {
+        format!(
+            "an earlier decision keeps {} in force. To restore service, pass these devices to `muster device \
+             reinstate --list FILE`:\n{}",
+            counted(cases.len(), "case"),
+            joined(cases.iter().filter_map(|case| case.device), "\n")
+        )
+    }))
 }
 
 /// One line per case that was given by number. For cases selected by filters, only rejected ones get a line.
