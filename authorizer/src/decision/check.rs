@@ -31,6 +31,8 @@ pub(super) struct Checked {
     pub session: Session,
     /// The request is also allowed if the device is confined.
     pub is_proved: bool,
+    /// Its network counts toward the device's limit.
+    pub counts_network: bool,
 }
 
 impl Authorizer {
@@ -93,14 +95,13 @@ impl Authorizer {
         let device = shard.entry(id).or_default();
         let activity = device.activity.get_or_insert_default();
         // This comes first, so that a copied token uses up none of the owner's limits.
-        if device.is_confined
-            && !activity.confinement.get_or_insert_default().allows(&claims, fingerprint, network)
-        {
-            return Err(Refusal::WrongNetwork);
-        }
+        let counts_network = !device.is_confined
+            || activity.confinement.get_or_insert_default().check(&claims, fingerprint, network, now)?;
         let is_proved = device.is_confined || claims.covers(network);
         self.admit(&config, activity, session, standing.min_lease)?;
-        activity.networks.record(network, device.is_confined, seconds(now), &config);
+        if counts_network {
+            activity.networks.record(network, seconds(now), &config);
+        }
         let limit = config.limits.requests;
         let requests =
             if session.is_exposed { &mut activity.exposed_requests } else { &mut activity.requests };
@@ -115,7 +116,13 @@ impl Authorizer {
             Arc::new(AuthorizedPlan { name: claims.plan, entitlements: claims.entitlements })
         });
         require(&plan, entitlement)?;
-        Ok(Checked { allowed: Allowed { device: id, session: sid, plan }, licensed, session, is_proved })
+        Ok(Checked {
+            allowed: Allowed { device: id, session: sid, plan },
+            licensed,
+            session,
+            is_proved,
+            counts_network,
+        })
     }
 
     /// Whether the token names one of the cluster's keys. This tells it from the service's own credentials, and verifies nothing.

@@ -31,17 +31,15 @@ impl NetworkUse {
 }
 
 impl NetworkUsage {
-    /// For a confined device, neighboring networks count as one, because its tokens are valid in all of them.
-    pub(super) fn record(&mut self, network: Network, is_confined: bool, now: u32, config: &Config) {
+    pub(super) fn record(&mut self, network: Network, now: u32, config: &Config) {
         self.0.retain(|known| {
             let age = known.last.abs_diff(now);
             age <= NETWORK_SECONDS
                 || known.is_open_ended() && age <= OPEN_ENDED_REPORTS * config.report_interval
         });
-        let is_same = |known: Network| known == network || is_confined && known.is_near(network);
-        if let Some(known) = self.0.iter_mut().find(|known| is_same(known.network)) {
+        if let Some(known) = self.0.iter_mut().find(|known| known.network == network) {
             let first = if known.last.abs_diff(now) <= NETWORK_SECONDS { known.first } else { now };
-            *known = NetworkUse { network: known.network, first, last: now, is_interrupted: false };
+            *known = NetworkUse { network, first, last: now, is_interrupted: false };
         } else if self.0.len() < config.limits.networks.per_device as usize + NETWORKS_BEYOND_LIMIT {
             self.0.reserve_exact(1);
             self.0.push(NetworkUse { network, first: now, last: now, is_interrupted: false });

@@ -68,6 +68,7 @@ struct Tracked {
     network: Network,
     /// The stream may continue if the device is confined.
     is_proved: bool,
+    counts_network: bool,
     entitlement: Option<String>,
     licensed: Licensed,
     /// The expiry of the latest access token that extended the stream.
@@ -99,7 +100,7 @@ impl Authorizer {
     ) -> Result<(Allowed, Arc<Stream>), Refusal> {
         // Read first, so that a revocation during the check ends the stream.
         let key_revocations = self.key_revocations.load(Ordering::Acquire);
-        let Checked { allowed, licensed, session, is_proved } =
+        let Checked { allowed, licensed, session, is_proved, counts_network } =
             self.check_token(access_token, entitlement, client, now)?;
         let (limit, handle) = (self.config().limits.streams, Arc::default());
         let mut table = self.streams.0.lock();
@@ -123,6 +124,7 @@ impl Authorizer {
             session: allowed.session,
             network: Network::of(client),
             is_proved,
+            counts_network,
             entitlement: entitlement.map(str::to_owned),
             licensed,
             expires: session.expires,
@@ -147,11 +149,13 @@ impl Authorizer {
                     return false;
                 }
                 if handle.has_traffic.swap(false, Ordering::Relaxed)
-                    && let Some(Device { activity: Some(activity), is_confined, .. }) = shard.get_mut(id)
+                    && let Some(Device { activity: Some(activity), .. }) = shard.get_mut(id)
                 {
                     activity.keep_in_use(stream.session, seconds(now));
                     activity.was_exposed |= self.rotation().is_exposed(stream.origin);
-                    activity.networks.record(stream.network, *is_confined, seconds(now), &config);
+                    if stream.counts_network {
+                        activity.networks.record(stream.network, seconds(now), &config);
+                    }
                 }
                 true
             });

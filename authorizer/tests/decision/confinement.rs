@@ -121,6 +121,19 @@ fn an_address_pool_keeps_playing_and_is_not_reported() {
 }
 
 #[test]
+fn one_player_on_unrelated_networks_is_not_reported_but_copies_that_imitate_it_are() {
+    for (pause_millis, violations) in [(2_000, 0), (100, 2)] {
+        let mut owner = Owner::confined();
+        for at in 0..200 {
+            owner.world.wait(pause_millis);
+            owner.token = owner.renewed_from(network(at % 11));
+            assert_eq!(owner.check(network(at % 13)), Ok(()));
+        }
+        assert_eq!(owner.violations(), vec![DeviceLimit::Networks; violations]);
+    }
+}
+
+#[test]
 fn renewing_early_admits_one_other_home_at_each_authorizer() {
     let mut owner = Owner::confined();
     owner.token = owner.renewed_from(HOME);
@@ -132,7 +145,7 @@ fn renewing_early_admits_one_other_home_at_each_authorizer() {
 fn copies_with_the_key_do_not_evict_the_owner_and_are_still_reported() {
     let mut owner = Owner::confined();
     let copies = Vec::from_iter((1..=10).map(network).map(|home| (home, owner.renewed_from(home))));
-    for _ in 0..6 {
+    for _ in 0..20 {
         for (home, token) in &copies {
             owner.authorizers[0].check(Some(token), None, *home, owner.world.now()).unwrap();
         }
