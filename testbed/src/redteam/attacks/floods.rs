@@ -1,14 +1,22 @@
-//! Attacks with more messages than allowed.
+//! Attacks with more messages or connections than allowed.
 
 use crate::attacker::{Connection, ScriptedTerminal};
 use crate::redteam::gains;
 use crate::redteam::trial::{Trial, refused};
+use crate::wait;
 use anyhow::{Context as _, Result};
+use async_nats::Client;
+use async_nats::connection::State;
 use events::vocabulary::rejection::RejectionReason::{Malformed, RateExceeded};
 use nodes::bus::subject::UpKind;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 /// Terminals behind one connection.
 const MANY: u32 = 50;
+/// The connections that a device may keep at one address.
+const CONNECTIONS_MAX: usize = 5;
+const LEAKS_LOGGED_WITHIN: Duration = Duration::from_secs(7);
 
 pub async fn from_one(trial: &mut Trial<'_>) -> Result<()> {
     let scenario = trial.scenario("flood-device")?;
@@ -58,6 +66,41 @@ pub async fn garbage(trial: &mut Trial<'_>) -> Result<()> {
     trial.stays_below(&scenario, gains::in_words(&scenario), &lines, Malformed).await?;
     lines[0].send(victim, UpKind::Heartbeat, garbage(rest)).await?;
     trial.end_at(&scenario, "nothing: malformed messages are rejected without being processed").await
+}
+
+/// One terminal opens connections and abandons them.
+pub async fn leak(trial: &mut Trial<'_>) -> Result<()> {
+    let scenario = trial.scenario("connection-leak")?;
+    let terminal = trial.environment.lot(1).await?.scripted(0)?;
+    let url = trial.environment.local.nats.url();
+    trial.begin()?;
+    let (below, rest) = trial.split(&scenario);
+    let mut clients = Vec::new();
+    leak_until_closed(&url, &terminal, below, &mut clients).await?;
+    tokio::time::sleep(LEAKS_LOGGED_WITHIN).await;
+    trial.is_below(&scenario, gains::in_words(&scenario))?;
+    leak_until_closed(&url, &terminal, rest, &mut clients).await?;
+    trial.set_refused(true);
+    trial.end_at(&scenario, "nothing: the nodes close all but a few connections").await
+}
+
+/// Opens `count` more connections, which never reconnect. Fails unless the nodes close the excess.
+async fn leak_until_closed(
+    url: &str,
+    terminal: &ScriptedTerminal,
+    count: u32,
+    clients: &mut Vec<Client>,
+) -> Result<()> {
+    for _ in 0..count {
+        let has_tried = AtomicBool::new(false);
+        let delay = move |_| Duration::from_hours(has_tried.swap(true, Ordering::Relaxed).into());
+        clients.push(terminal.login().options().reconnect_delay_callback(delay).connect(url).await?);
+    }
+    let open = || clients.iter().filter(|client| client.connection_state() == State::Connected).count();
+    wait::until("the nodes close the leaked connections", Duration::from_secs(60), || {
+        Ok(open() <= CONNECTIONS_MAX)
+    })
+    .await
 }
 
 async fn shout(line: &Connection, terminal: &mut ScriptedTerminal, times: u32) -> Result<()> {

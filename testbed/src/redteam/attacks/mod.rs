@@ -69,6 +69,14 @@ pub(super) const ALL: &[Attack] = &[
         run: |trial| Box::pin(messages::replay_after_rekey(trial)),
     },
     Attack {
+        name: "leaked-connections",
+        does: "a terminal opens NATS connections and never closes them",
+        raises: &[FlagKind::Flood],
+        size: 60,
+        below: &["connection-leak"],
+        run: |trial| Box::pin(floods::leak(trial)),
+    },
+    Attack {
         name: "forged-tags",
         does: "messages with invalid authentication tags impersonate a legitimate terminal",
         raises: &[FlagKind::Forgery],
