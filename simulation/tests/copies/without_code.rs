@@ -75,7 +75,9 @@ fn confirm(fleet: &mut DrivenFleet, epoch: Option<u32>) {
 
 /// Support asks the caller to restart the box, and confirms the terminal with the newest epoch.
 fn confirm_caller(fleet: &mut DrivenFleet) {
-    restart(fleet, OWNER);
+    fleet.cut_power(OWNER);
+    pass(fleet, 2 * MINUTE);
+    fleet.switch_on(OWNER);
     pass(fleet, 10);
     let epoch = explained(fleet, OWNER).holders.iter().map(|holder| holder.epoch).max();
     confirm(fleet, epoch);
@@ -162,13 +164,15 @@ fn support_admits_a_confirmed_owner_who_resets_the_box() {
 
 #[test]
 fn a_reset_copy_does_not_displace_an_owner_who_was_just_admitted() {
-    let (mut fleet, copy) = imaged(1);
-    confirm_caller(&mut fleet);
-    reset(&mut fleet, OWNER);
-    pass(&mut fleet, 2 * MINUTE);
-    confirm(&mut fleet, None);
-    for _ in 0..2 {
+    // A copy that follows closely could be the customer's box, so both play.
+    for (minutes, is_stopped) in [(0, false), (2, true)] {
+        let (mut fleet, copy) = imaged(1);
+        confirm_caller(&mut fleet);
+        reset(&mut fleet, OWNER);
+        pass(&mut fleet, 2 * MINUTE);
+        confirm(&mut fleet, None);
+        watch(&mut fleet, minutes, &[copy]);
         reset(&mut fleet, copy);
-        watch(&mut fleet, 5, &[copy]);
+        watch(&mut fleet, 10, is_stopped.then_some(copy).as_slice());
     }
 }

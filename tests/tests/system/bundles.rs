@@ -202,15 +202,16 @@ fn tokens_work_without_a_restart(site: &Site) {
 fn login_rules_follow_the_server_and_a_missing_nft_is_a_warning() {
     let site = Site::new();
     let read = |file: &str| fs::read_to_string(site.path(file)).unwrap();
-    let server = read("cluster/nats/home/server.conf");
+    let nats = "cluster/nats/home";
+    let server = read(&format!("{nats}/server.conf"));
     let port =
         server.lines().find_map(|line| line.strip_prefix("listen: \"127.0.0.1:")?.strip_suffix('"')).unwrap();
-    assert!(read("cluster/nats/home/logins.nft").contains(&format!("dport {{ {port} }}")));
+    assert!(read(&format!("{nats}/logins.nft")).contains(&format!("dport {{ {port} }}")));
     site.json("source limit --dir cluster/nats/home --logins-per-second 1000");
     site.json("source websocket --dir cluster/nats/home");
     site.json(&format!("cluster extend --dir cluster --host {SECOND}"));
     // An earlier release did not write this file.
-    fs::remove_file(site.path("cluster/nats/home/logins.nft")).unwrap();
+    fs::remove_file(site.path(format!("{nats}/logins.nft"))).unwrap();
     site.json("cluster bundle --dir cluster");
     site.host("a");
     let install = |flags| {

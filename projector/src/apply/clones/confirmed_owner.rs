@@ -55,9 +55,12 @@ impl WorkingState {
         !boot.is_some_and(|boot| self.holds_session(slot, boot) || self.spoke_before_restore(slot))
     }
 
+    /// A terminal that has just started has a whole interval for its first heartbeat.
     pub(super) fn has_missed_heartbeat(&self, slot: Slot) -> bool {
-        self.rows.get(slot).is_some_and(|row| {
-            self.stamp.millis_since(row.last_heard) > u64::from(self.interval_in(slot, row)) * 3 / 2
+        self.rows.get(slot).zip(self.records.get(slot)).is_some_and(|(row, record)| {
+            let heard =
+                record.session.pending.iter().map(|link| link.granted_at).fold(row.last_heard, Ord::max);
+            self.stamp.millis_since(heard) > u64::from(self.interval_in(slot, row)) * 3 / 2
         })
     }
 

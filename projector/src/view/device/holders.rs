@@ -47,7 +47,7 @@ impl DeviceView<'_> {
             let link = session.current.as_ref().or(session.pending.first())?;
             let sessions = session.superseded.iter().map(|old| old.link.granted_at).chain([link.granted_at]);
             // Support recognizes a terminal by its restart, which must show before its first heartbeat.
-            let latest = session.pending.last().unwrap_or(link);
+            let latest = session.pending.last().filter(|it| it.boot != link.boot).unwrap_or(link);
             Some(HolderView {
                 last_heard: row.last_heard.max(latest.granted_at),
                 is_current: link.epoch == self.epoch(),
