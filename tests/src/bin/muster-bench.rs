@@ -126,7 +126,7 @@ enum Command {
     /// seven minutes
     Authorizer(Authorizer),
     /// Measure what paying terminals notice of zombies that flood the service, reconnect in a loop and leak connections;
-    /// runs in its own network namespace, needs root, nginx, nftables and iproute2, and takes about eight minutes
+    /// runs in its own network namespace, needs root, nginx, nftables and iproute2, and takes six minutes or more
     Botnet(Botnet),
     /// Measure `license import`, and the memory of licenses with twelve payments each
     Licenses {

@@ -299,7 +299,12 @@ async fn a_cluster_made_by_the_released_program_is_reported_and_is_fenced_once_u
 
     old.program = released.muster;
     old.boot();
-    new.until_all_report(&TWO_CLUSTERS).await;
+    // Releases before 0.3.0 cannot be fenced.
+    if old.run("cluster fence --help").code == 0 {
+        old.until_all_report(&FENCED).await;
+    } else {
+        new.until_all_report(&TWO_CLUSTERS).await;
+    }
     old.cut_power();
     old.program = tests::muster();
     old.boot();

@@ -373,7 +373,10 @@ async fn the_released_command_line_keeps_the_service_rules_when_it_changes_other
     let service_rules = || {
         let text = cluster.run(&tests::muster(), "scenario show");
         let set = projector::scenario::ScenarioSet::read(&text).unwrap();
-        set.iter().filter(|one| one.needs_level_12()).cloned().collect::<Vec<_>>()
+        let mut rules = Vec::from_iter(set.iter().filter(|one| one.needs_level_12()).cloned());
+        // A release that ships one of these rules adopts its own wording.
+        rules.iter_mut().for_each(|rule| rule.tell_customer.clear());
+        rules
     };
     let before = service_rules();
     assert!(!before.is_empty());
