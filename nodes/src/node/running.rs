@@ -19,7 +19,6 @@ use crate::peers::tls::PeerTls;
 use crate::peers::{PeerCounters, PeerServer, PeerService, Roster, TonicTransport};
 use crate::supervisor::Supervisor;
 use crate::telemetry::measures::{MeasuredDisk, Measures};
-use crate::tls::ReloadingTls;
 use events::spread::LOGINS_PER_SECOND;
 use futures::future::BoxFuture;
 use nodes_common::clock::{Clock, SystemClock};
@@ -77,6 +76,7 @@ impl NodeDeps {
 pub struct Node {
     core: Core,
     peers: PeerServer,
+    transport: Arc<TonicTransport>,
     ingress: Ingress,
     gate: Option<AuthCallout>,
     networks: Networks,
@@ -119,8 +119,11 @@ impl Node {
 
         let (bus_health, bus_server) = (deps.bus.health(), deps.bus.server());
         let peer_counters = Arc::new(PeerCounters::default());
-        let core_deps = core_deps(&config, &keyring, &deps, roster.clone(), tls.client);
-        let (measures, transport) = (core_deps.measures.clone(), core_deps.transport.clone());
+        let connect_within = Duration::from_millis(config.raft.election_ms_max);
+        let transport =
+            Arc::new(TonicTransport::new(config.cluster, config.node, tls.client, connect_within));
+        let core_deps = core_deps(&config, &keyring, &deps, roster.clone(), transport.clone());
+        let measures = core_deps.measures.clone();
         let serve_peers = |service| {
             let ids = (config.cluster, config.node);
             PeerServer::start(
@@ -145,8 +148,12 @@ impl Node {
             }
         })
         .await?;
-        let fencing =
-            FencingTask::new((core.generations(), core.raft().clone()), transport, keyring.clone(), &deps);
+        let fencing = FencingTask::new(
+            (core.generations(), core.raft().clone()),
+            transport.clone(),
+            keyring.clone(),
+            &deps,
+        );
         core.add_task("fencing", Box::pin(fencing.run()));
         core.run();
         let keeping = deps.supervisor.spawn("recent changes", changes.clone().run(core.raft().clone()));
@@ -203,6 +210,7 @@ impl Node {
         }
         Ok(Node {
             core,
+            transport,
             peers,
             ingress,
             gate,
@@ -256,6 +264,7 @@ impl Node {
         self.keeping.abort();
         self.changes.keep_now().await;
         let closed = self.core.close().await;
+        self.transport.close().await;
         self.peers.stop().await;
         closed
     }
@@ -266,10 +275,8 @@ fn core_deps(
     keyring: &SharedKeyring,
     deps: &NodeDeps,
     roster: Arc<Roster>,
-    tls: ReloadingTls<rustls::ClientConfig>,
+    transport: Arc<TonicTransport>,
 ) -> CoreDeps {
-    let connect_within = Duration::from_millis(config.raft.election_ms_max);
-    let transport = Arc::new(TonicTransport::new(config.cluster, config.node, tls, connect_within));
     let measures = Arc::new(Measures::default());
     let mut disk: Arc<dyn Disk> =
         Arc::new(MeasuredDisk { disk: deps.disk.clone(), measures: measures.clone() });

@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
+use tokio_util::sync::CancellationToken;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Endpoint;
@@ -67,6 +68,7 @@ pub struct TonicTransport {
     tls: ReloadingTls<rustls::ClientConfig>,
     connect_within: Duration,
     lines: Mutex<BTreeMap<(PeerAddress, Lane), PendingStream>>,
+    closed: CancellationToken,
 }
 
 /// A stream that is open or being opened, shared by all callers. Opening continues after the caller times out, since a
@@ -81,7 +83,21 @@ impl TonicTransport {
         tls: ReloadingTls<rustls::ClientConfig>,
         connect_within: Duration,
     ) -> Self {
-        TonicTransport { cluster, own, tls, connect_within, lines: Mutex::default() }
+        TonicTransport {
+            cluster,
+            own,
+            tls,
+            connect_within,
+            lines: Mutex::default(),
+            closed: CancellationToken::new(),
+        }
+    }
+
+    /// Ends all connection attempts and refuses new ones, because some of Raft's tasks outlive its shutdown.
+    pub async fn close(&self) {
+        self.closed.cancel();
+        let lines = std::mem::take(&mut *self.lines.lock());
+        futures::future::join_all(lines.into_values()).await;
     }
 
     async fn exchange(
@@ -117,9 +133,11 @@ impl TonicTransport {
         let node = to.node;
         let head = LineHead { cluster: self.cluster, from: self.own, to: node };
         let opening = open_line(to, head, self.tls.clone(), self.connect_within);
-        let opening = tokio::spawn(opening);
+        let opening = tokio::spawn(self.closed.clone().run_until_cancelled_owned(opening));
         let opened = async move {
-            opening.await.unwrap_or_else(|e| Err(PeerError::Unreachable { node, why: e.to_string() }))
+            let unreachable = |why| PeerError::Unreachable { node, why };
+            let opened = opening.await.map_err(|e| unreachable(e.to_string()))?;
+            opened.ok_or_else(|| unreachable("this node has stopped".to_owned()))?
         };
         opened.boxed().shared()
     }

@@ -8,6 +8,7 @@ use events::keyring::Keyring;
 use nodes::bus::MemBus;
 use nodes::config::NodeConfig;
 use nodes::node::{Node, NodeDeps, NodeError};
+use nodes::peers::PeerRequest;
 use nodes::raft::leadership::Leadership;
 use nodes::supervisor::Supervisor;
 use nodes_api::LeaderTransfer;
@@ -283,4 +284,18 @@ async fn a_node_with_a_wiped_data_directory_does_not_restart_under_its_old_id() 
     for expected in ["birth.json", "node 1 has run before", "permanently lost"] {
         assert!(error.contains(expected), "{expected} in: {error}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_task_that_outlives_its_node_opens_no_connection() {
+    let mut house = House::new(2);
+    let node = house.start(house.config(1)).await.unwrap();
+    let transport = node.core().transport();
+    let peer = node.core().roster().peers().remove(0);
+    node.stop().await.unwrap();
+    let listener = house.move_node(2).await;
+    listener.set_nonblocking(true).unwrap();
+    let within = std::time::Duration::from_secs(5);
+    assert!(transport.call(&peer, PeerRequest::Status, within).await.is_err());
+    assert_eq!(listener.accept().err().map(|error| error.kind()), Some(std::io::ErrorKind::WouldBlock));
 }
