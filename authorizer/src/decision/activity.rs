@@ -11,6 +11,8 @@ use crate::config::SessionLimit;
 
 /// After a pause of this many seconds, a terminal may have been switched off and on.
 const PAUSE_SECONDS: u32 = 120;
+/// A terminal cannot restart within a shorter pause.
+const RESTART_SECONDS: u32 = 2;
 
 /// Times are seconds since 1970.
 #[derive(Default)]
@@ -21,6 +23,7 @@ pub(super) struct Activity {
     /// An exposed session was seen since the last report.
     pub was_exposed: bool,
     pub sessions: Vec<Session>,
+    pub handover: Option<Box<Handover>>,
     pub networks: NetworkUsage,
     /// Only for a confined device.
     pub confinement: Option<Box<Confinement>>,
@@ -50,6 +53,15 @@ pub(super) struct Session {
     pub renewed_from: Network,
     pub used: u32,
     pub network: Network,
+}
+
+/// A terminal loses its session when it restarts. If terminals elsewhere hold the other slots, its new session shares
+/// the slot of the old one. The new session loses the slot if the old one is used again, so nobody is evicted.
+#[derive(Clone, Copy)]
+pub(super) struct Handover {
+    old: SessionId,
+    new: SessionId,
+    began: u32,
 }
 
 /// Requests above the limits since the last report.
@@ -90,19 +102,20 @@ impl Activity {
     }
 
     /// Records the use of a session. A new session needs a free slot, or evicts a session that is idle or whose license
-    /// token is superseded. Returns false if no slot is available.
+    /// token is superseded, or begins a [`Handover`]. Returns false if no slot is available.
     pub(super) fn admit(&mut self, session: Session, limit: SessionLimit, min_lease: u32) -> bool {
         let now = session.used;
         self.was_exposed |= session.is_exposed;
         if self.sessions.iter().all(|known| known.used.abs_diff(now) > PAUSE_SECONDS) {
             self.since = now;
         }
-        let of_app = || self.sessions.iter().enumerate().filter(|(_, known)| known.app == session.app);
         let gives_way = |known: &Session| {
             known.used.abs_diff(now) > limit.idle_after
                 || (known.lease < min_lease || known.is_exposed && !session.is_exposed)
                     && session.lease >= min_lease
         };
+        self.settle_handover(&session, limit, gives_way);
+        let of_app = || self.sessions.iter().enumerate().filter(|(_, known)| known.app == session.app);
         if let Some((at, known)) = of_app().find(|(_, known)| known.id == session.id) {
             // Requests with the previous token may still arrive after a renewal.
             let (latest, other) = if session.recency() >= known.recency() && session.token != known.token {
@@ -120,9 +133,39 @@ impl Activity {
         {
             self.sessions[at] = session;
         } else {
-            return false;
+            return self.begin_handover(session);
         }
         true
+    }
+
+    fn begin_handover(&mut self, new: Session) -> bool {
+        let mut nearby =
+            self.sessions.iter().filter(|it| it.app == new.app && it.network.is_near(new.network));
+        let (Some(old), None, None) = (nearby.next(), nearby.next(), &self.handover) else { return false };
+        if new.is_exposed || new.lease < old.lease || new.used.saturating_sub(old.used) < RESTART_SECONDS {
+            return false;
+        }
+        self.handover = Some(Box::new(Handover { old: old.id, new: new.id, began: new.used }));
+        self.sessions.push(new);
+        true
+    }
+
+    /// Leaves a shared slot to one of its sessions. The next handover is possible after `idle_after`.
+    fn settle_handover(&mut self, used: &Session, limit: SessionLimit, gives_way: impl Fn(&Session) -> bool) {
+        let Some(&Handover { old, new, began }) = self.handover.as_deref() else { return };
+        let find = |id| self.sessions.iter().find(|known| known.id == id);
+        if let (Some(old), Some(new)) = (find(old), find(new)) {
+            let is_back = old.id == used.id || old.used >= began;
+            let loser = match (is_back || gives_way(new), gives_way(old)) {
+                (true, _) => new.id,
+                (false, true) => old.id,
+                (false, false) => return,
+            };
+            self.sessions.retain(|known| known.id != loser);
+        }
+        if began.abs_diff(used.used) > limit.idle_after {
+            self.handover = None;
+        }
     }
 
     pub(super) fn violations(&mut self, session: &Session) -> &mut Violations {

@@ -107,7 +107,8 @@ impl Authorizer {
             self.superseded.clear();
             self.for_each_activity(|activity| {
                 let sessions = std::mem::take(&mut activity.sessions);
-                *activity = Activity { sessions, since: seconds(now), ..Activity::default() };
+                let handover = activity.handover.take();
+                *activity = Activity { sessions, handover, since: seconds(now), ..Activity::default() };
             });
         }
         if running.apps != config.apps {

@@ -38,6 +38,28 @@ fn a_new_session_replaces_an_idle_one_and_is_otherwise_refused() {
 }
 
 #[test]
+fn a_restarted_owner_plays_at_once_beside_a_copy_but_a_neighbor_cannot_take_the_slot() {
+    for has_restarted in [true, false] {
+        let world = World::new();
+        let terminal = world.terminal(1);
+        let authorizer = world.authorizer(Config::default(), &[&terminal]);
+        let open_at =
+            |address| world.post(&authorizer, &world.request(&authorizer, &terminal, None), address);
+        let old = open_at(HOME).unwrap();
+        let of_copy = open_at(network(50)).unwrap();
+        world.wait(5_000);
+        let new = open_at(HOME).unwrap();
+        for _ in 0..20 {
+            assert!(world.check(&authorizer, if has_restarted { &new } else { &old }).is_ok());
+            assert!(authorizer.check(Some(&of_copy), None, network(50), world.now()).is_ok());
+            assert_eq!(world.check(&authorizer, &new).is_ok(), has_restarted);
+            assert_eq!([HOME, network(100)].map(|at| open_at(at).err()), [Some(Refusal::TooManySessions); 2]);
+            world.wait(4_000);
+        }
+    }
+}
+
+#[test]
 fn sessions_opened_at_other_authorizers_count_toward_the_limit() {
     let world = World::new();
     let terminal = world.terminal(1);
