@@ -28,6 +28,9 @@ pub struct BreakerView {
     /// The fleet's breaker is open at the limit that all rules share, so proven clones are still stopped.
     #[serde(default)]
     pub exempts_clones: bool,
+    /// This is the breaker of a single rule, which is nearest to its limit. It holds no steps of other rules.
+    #[serde(default)]
+    pub single_rule: bool,
     /// The number of devices restricted within `period`. The limit and the length refer to the same period.
     pub restricted: u32,
     pub limit: u32,
@@ -93,6 +96,19 @@ impl WorkingState {
 }
 
 impl Projector {
+    /// The fleet-wide breaker that is open, or else has the fewest steps left. Clients that know only one breaker watch this one.
+    #[must_use]
+    pub fn tightest_breaker(&self) -> BreakerView {
+        let shared = self.state.breaker_view();
+        if shared.open || !self.state.has_rule_breakers() {
+            return shared;
+        }
+        let unused = Breaker::default().view(self.state.stamp, &self.state.rule_limits());
+        let of_rules = self.rule_breakers().into_iter().map(|rule| rule.breaker).chain([unused]);
+        let all = of_rules.map(|view| BreakerView { single_rule: true, ..view }).chain([shared]);
+        all.min_by_key(|view| (!view.open, view.limit.saturating_sub(view.restricted))).unwrap_or(shared)
+    }
+
     /// The fleet-wide circuit breaker of each rule that restricted devices within a week.
     #[must_use]
     pub fn rule_breakers(&self) -> Vec<RuleBreakerView> {
@@ -128,6 +144,7 @@ impl Breaker {
             open: self.is_open(),
             tripped: self.tripped,
             exempts_clones: self.is_at_shared_limit && !self.tripped,
+            single_rule: false,
             restricted,
             limit,
             window_millis: limits.window(period),

@@ -274,3 +274,13 @@ fn a_preview_applies_the_limit_of_each_rule() {
     world.obey_wants();
     assert_eq!((preview.devices, preview.allowed, restricted(&world, &fleet)), (15, 10, 10));
 }
+
+#[test]
+fn a_client_that_knows_one_breaker_sees_a_stopped_rule_as_before_level_14() {
+    let seen = |world: World| {
+        let breaker = world.fold.tightest_breaker();
+        (breaker.open, breaker.restricted, breaker.limit)
+    };
+    assert_eq!([13, 14].map(with_rules).map(seen), [(false, 0, 10); 2]);
+    assert_eq!([13, 14].map(ban_sources).map(seen), [(true, 10, 10); 2]);
+}

@@ -23,7 +23,7 @@ pub(in crate::api) async fn list(state: ApiState, headers: HeaderMap) -> ApiResu
             }
             adopted
         }),
-        breaker: projector.breaker(),
+        breaker: projector.tightest_breaker(),
         held: projector.held_count(),
         parts: projector.breaker_parts(),
         rules: projector.rule_breakers(),

@@ -42,9 +42,9 @@ pub(in crate::api) fn without_troubles(state: &ApiState, counted: &FleetCounts) 
     let deps = &state.deps;
     let metrics = deps.raft.metrics();
     let metrics = metrics.borrow_watched().clone();
-    let (applied, stamp, counts, breaker) = deps
-        .projector
-        .read(|projector| (projector.applied(), projector.stamp(), projector.counts(), projector.breaker()));
+    let (applied, stamp, counts, breaker) = deps.projector.read(|projector| {
+        (projector.applied(), projector.stamp(), projector.counts(), projector.tightest_breaker())
+    });
     let (mut stopped_parts, held_steps) =
         deps.projector.read(|projector| (projector.breaker_parts(), projector.held_count()));
     stopped_parts.retain(|part| part.open);

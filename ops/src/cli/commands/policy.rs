@@ -135,6 +135,10 @@ fn human_list(policies: &Policies) -> String {
     };
     let state = match (breaker.open, breaker.tripped) {
         (_, true) => "OPEN, an operator stopped automation".to_owned(),
+        (true, false) if breaker.single_rule => "OPEN for the stopped rules below".to_owned(),
+        (false, false) if parts.iter().any(|part| part.open) => {
+            "OPEN for the stopped lots or regions below".to_owned()
+        }
         (true, false) => format!("OPEN, automation is stopped at the limit for {}", breaker.period),
         (false, false) => "closed (not tripped)".to_owned(),
     };

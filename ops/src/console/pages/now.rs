@@ -238,6 +238,7 @@ fn flags(now: &Overview) -> Markup {
 /// The circuit breaker stops automation if it restricts too many devices. An operator can also stop and resume it.
 fn automation(now: &Overview, forms: &Forms) -> Markup {
     let BreakerView { open, tripped, exempts_clones, period, until, .. } = now.breaker;
+    let open = open && !now.breaker.single_rule;
     let is_stopped = open || tripped;
     let rules =
         now.stopped_rules.iter().map(|stopped| (format!("rule {}", stopped.rule), stopped.breaker.period));

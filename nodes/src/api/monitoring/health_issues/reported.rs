@@ -82,7 +82,7 @@ fn at_the_breaker(status: &Status) -> Option<String> {
         status.stopped_rules.iter().map(rule).chain(status.stopped_parts.iter().map(part)).collect();
     let stopped = if tripped {
         "an operator stopped automation".to_owned()
-    } else if open {
+    } else if open && !status.breaker.single_rule {
         let clones = if status.breaker.exempts_clones { ", except against proven clones," } else { "" };
         let until = stopped_until(until);
         format!(

@@ -162,7 +162,7 @@ fn raft(deps: &ApiDeps, page: &mut Page) {
 fn projector(deps: &ApiDeps, counted: &FleetCounts, page: &mut Page) {
     let (counts, breaker, updates_stalled) = deps
         .projector
-        .read(|projector| (projector.counts(), projector.breaker(), projector.stalled_rollouts()));
+        .read(|projector| (projector.counts(), projector.tightest_breaker(), projector.stalled_rollouts()));
     let automation = deps.automation.now();
     let legitimacy = counts.legitimacy.iter().map(|(key, count)| (key.to_string(), *count));
     page.gauges("devices", "Devices", "legitimacy", legitimacy);
