@@ -148,6 +148,11 @@ impl Session {
         self.current.as_ref().is_some_and(|link| link.abilities & ANSWERS_CHALLENGES != 0)
     }
 
+    /// Also true for a terminal whose first epoch is still pending, and that can answer once it uses that epoch.
+    pub(crate) fn supports_challenges(&self) -> bool {
+        self.all().next().is_some_and(|epoch| epoch.link().abilities & ANSWERS_CHALLENGES != 0)
+    }
+
     /// Whether it has an epoch of this branch. No branch has the number 0.
     pub(crate) fn has_branch(&self, branch: Epoch) -> bool {
         branch != 0 && self.all().any(|standing| standing.link().branch == branch)

@@ -11,12 +11,16 @@ fn text() -> String {
 }
 
 fn subscriber() -> DrivenFleet {
+    with_lease(259_200)
+}
+
+fn with_lease(lease_seconds: u32) -> DrivenFleet {
     let mut fleet = DrivenFleet::new(&["eu"]);
     fleet.adopt(&rules());
     let plan = PlanDefined {
         name: "tv".into(),
         entitlements: vec!["tv".into()],
-        lease_seconds: 259_200,
+        lease_seconds,
         by: text(),
         reason: text(),
     };
@@ -174,5 +178,17 @@ fn a_reset_copy_does_not_displace_an_owner_who_was_just_admitted() {
         watch(&mut fleet, minutes, &[copy]);
         reset(&mut fleet, copy);
         watch(&mut fleet, 10, is_stopped.then_some(copy).as_slice());
+    }
+}
+
+#[test]
+fn a_copy_in_a_crash_loop_does_not_keep_the_owner_from_renewing_its_lease() {
+    let mut fleet = with_lease(3 * 3_600);
+    let copy = fleet.copy(OWNER);
+    fleet.switch_on(copy);
+    for round in 0..4 * 240 {
+        pass(&mut fleet, 15);
+        restart(&mut fleet, copy);
+        assert!(plays(&fleet, OWNER), "round {round}: {:#?}", explained(&fleet, OWNER));
     }
 }

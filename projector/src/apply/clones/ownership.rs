@@ -52,7 +52,8 @@ impl WorkingState {
         if row.last_heard < asked.asked_at {
             return Claim::Silent;
         }
-        if !session.answers_challenges() {
+        let can_answer_later = self.has_level(features::LASTING_OWNERS) && session.supports_challenges();
+        if !session.answers_challenges() && !can_answer_later {
             return Claim::Unable;
         }
         match proof.told_at {

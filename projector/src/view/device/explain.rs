@@ -129,7 +129,11 @@ impl DeviceView<'_> {
             let was_refused = self.record.incidents.refused.iter().any(|refused| {
                 refused.reason == RejectionReason::NotLicensed && refused.last > self.last_heard()
             });
-            if (was_refused || self.is_silent()) && self.is_licensed() {
+            if self.state.awaits_reset_terminal(self.slot) {
+                let text = "ask the customer to restart the terminal: a terminal that was reset is admitted within 15 minutes \
+                            of the confirmation";
+                next_step = Some(NextStep::new(text, &[]));
+            } else if (was_refused || self.is_silent()) && self.is_licensed() {
                 let text = format!(
                     "if the customer has reset the terminal, verify the caller's identity, and run `muster device \
                      confirm-owner {device}` while it is switched on"

@@ -54,7 +54,7 @@ impl DeviceView<'_> {
                 legitimacy: Some(row.legitimacy),
                 asked: proof.asked.iter().collect(),
                 proven: proof.proven.iter().collect(),
-                answers: session.answers_challenges(),
+                answers: session.supports_challenges(),
                 ..self.holder(latest, sessions.collect())
             })
         };
