@@ -370,21 +370,21 @@ async fn todays_clients_work_with_a_released_cluster() {
 async fn the_released_command_line_keeps_the_service_rules_when_it_changes_others() {
     let released = released().expect("MUSTER_RELEASED is set");
     let cluster = Cluster::start(&tests::programs()).await;
-    let service_rules = || {
+    let service_rules = |cluster: &Cluster| {
         let text = cluster.run(&tests::muster(), "scenario show");
         let set = projector::scenario::ScenarioSet::read(&text).unwrap();
-        let mut rules = Vec::from_iter(set.iter().filter(|one| one.needs_level_12()).cloned());
-        // A release that ships one of these rules adopts its own wording.
-        rules.iter_mut().for_each(|rule| rule.tell_customer.clear());
-        rules
+        set.iter().filter(|one| one.needs_level_12()).cloned().collect::<Vec<_>>()
     };
-    let before = service_rules();
+    let before = service_rules(&cluster);
     assert!(!before.is_empty());
-    for line in ["scenario remove replay --yes --reason test", "scenario adopt --shipped --yes --reason test"]
-    {
-        cluster.run(&released.muster, line);
-        assert!(service_rules() == before, "{line}");
-    }
+    cluster.run(&released.muster, "scenario remove replay --yes --reason test");
+    assert!(service_rules(&cluster) == before);
+
+    // A release adopts its own version of each rule that it ships.
+    let shipped = service_rules(&Cluster::start(&released).await);
+    let expected = before.iter().map(|rule| shipped.iter().find(|own| own.name == rule.name).unwrap_or(rule));
+    cluster.run(&released.muster, "scenario adopt --shipped --yes --reason test");
+    assert!(service_rules(&cluster).iter().eq(expected));
 }
 
 /// The recording of these programs. Several releases print the same version, so their API routes identify them.
