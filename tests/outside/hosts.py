@@ -10,8 +10,8 @@ from pathlib import Path
 
 from rig import ROOT, run, until
 
-PACKAGES = "adduser,ca-certificates,curl,dbus,nginx-light,openssh-client,openssh-server,sudo,systemd-sysv"
-BASE_IMAGE = "muster-test-debian:1"
+PACKAGES = "adduser,ca-certificates,curl,dbus,nftables,nginx-light,openssh-client,openssh-server,sudo,systemd-sysv"
+BASE_IMAGE = "muster-test-debian:2"
 DOCKERFILE = f"""
 FROM {BASE_IMAGE}
 COPY . /packages
@@ -54,7 +54,7 @@ class Hosts:
         self.containers[host] = run(
             "docker", "run", "--detach", "--hostname", host, "--network", self.name,
             *(f"--network-alias={name}" for name in (host, *aliases)),
-            "--cap-add", "SYS_ADMIN", "--security-opt", "apparmor=unconfined", "--cgroupns", "private",
+            "--cap-add", "SYS_ADMIN", "--cap-add", "NET_ADMIN", "--security-opt", "apparmor=unconfined", "--cgroupns", "private",
             "--tmpfs", "/run", "--env", "container=docker", self.name, "sh", "-c", BOOT,
         )
         self.wait(host, "systemctl is-active multi-user.target")
