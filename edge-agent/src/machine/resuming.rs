@@ -29,6 +29,7 @@ use events::envelope::resume::{ResumeBody, ResumeHead};
 use events::envelope::{Answer, ResumptionSecret, Ticket, after_resume, open_resume_answer, seal_resume};
 use events::ids::LogIndex;
 use events::vocabulary::rejection::RejectionReason;
+use events::vocabulary::shared::Legitimacy;
 
 pub(super) struct Resuming {
     exchange: Exchange,
@@ -136,12 +137,14 @@ impl Resuming {
         core.saved.keep(self.from);
         // Only a verdict says why the lease was not renewed, and a customer is waiting for that.
         let needs_verdict = grant.license_token.is_none() && world.now.monotonic_millis < core.renews_until;
+        // Until an epoch is confirmed, a copy that restarts often can evict it.
+        let is_urgent = needs_verdict || grant.legitimacy == Legitimacy::Suspect;
         session::take_grant(grant, &secret, SessionOrigin::Resume, core, world);
         let keys = session::keys(&secret, &binding);
         let interval_millis = grant.interval_millis;
         let granted = SessionGrant { epoch: grant.epoch, keys, index, interval_millis };
         let beating = Beating::start(granted, world);
-        Phase::Beating(Box::new(if needs_verdict { beating.without_delay(world.now) } else { beating }))
+        Phase::Beating(Box::new(if is_urgent { beating.without_delay(world.now) } else { beating }))
     }
 
     /// An unsealed refusal sets the back-off of the next hello.
