@@ -13,6 +13,8 @@ use crate::config::SessionLimit;
 const PAUSE_SECONDS: u32 = 120;
 /// A terminal cannot restart within a shorter pause.
 const RESTART_SECONDS: u32 = 2;
+/// The maximum number of sessions that share one slot.
+const HANDOVER_SESSIONS_MAX: usize = 4;
 
 /// Times are seconds since 1970.
 #[derive(Default)]
@@ -57,11 +59,11 @@ pub(super) struct Session {
 
 /// A terminal loses its session when it restarts. If terminals elsewhere hold the other slots, its new session shares
 /// the slot of the old one. The new session loses the slot if the old one is used again, so nobody is evicted.
-#[derive(Clone, Copy)]
 pub(super) struct Handover {
-    old: SessionId,
-    new: SessionId,
-    began: u32,
+    /// The sessions that share the slot, oldest first, each with the time at which it joined.
+    sessions: Vec<(SessionId, u32)>,
+    /// An older session came back, so no session may join until this time.
+    blocked_until: u32,
 }
 
 /// Requests above the limits since the last report.
@@ -139,31 +141,43 @@ impl Activity {
     }
 
     fn begin_handover(&mut self, new: Session) -> bool {
-        let mut nearby =
-            self.sessions.iter().filter(|it| it.app == new.app && it.network.is_near(new.network));
-        let (Some(old), None, None) = (nearby.next(), nearby.next(), &self.handover) else { return false };
-        if new.is_exposed || new.lease < old.lease || new.used.saturating_sub(old.used) < RESTART_SECONDS {
+        let nearby =
+            || self.sessions.iter().filter(|it| it.app == new.app && it.network.is_near(new.network));
+        let has_stopped =
+            |old: &Session| old.lease <= new.lease && new.used.saturating_sub(old.used) >= RESTART_SECONDS;
+        let Some(first) = nearby().next().filter(|_| !new.is_exposed && nearby().all(has_stopped)) else {
             return false;
+        };
+        let handover = self
+            .handover
+            .get_or_insert_with(|| Box::new(Handover { sessions: vec![(first.id, 0)], blocked_until: 0 }));
+        let may_join = nearby().all(|old| handover.sessions.iter().any(|(id, _)| *id == old.id))
+            && handover.sessions.len() < HANDOVER_SESSIONS_MAX
+            && handover.blocked_until <= new.used;
+        if may_join {
+            handover.sessions.push((new.id, new.used));
+            self.sessions.push(new);
         }
-        self.handover = Some(Box::new(Handover { old: old.id, new: new.id, began: new.used }));
-        self.sessions.push(new);
-        true
+        may_join
     }
 
-    /// Leaves a shared slot to one of its sessions. The next handover is possible after `idle_after`.
+    /// Removes the sessions that have lost their share of a slot.
     fn settle_handover(&mut self, used: &Session, limit: SessionLimit, gives_way: impl Fn(&Session) -> bool) {
-        let Some(&Handover { old, new, began }) = self.handover.as_deref() else { return };
+        let Some(handover) = &mut self.handover else { return };
         let find = |id| self.sessions.iter().find(|known| known.id == id);
-        if let (Some(old), Some(new)) = (find(old), find(new)) {
-            let is_back = old.id == used.id || old.used >= began;
-            let loser = match (is_back || gives_way(new), gives_way(old)) {
-                (true, _) => new.id,
-                (false, true) => old.id,
-                (false, false) => return,
-            };
-            self.sessions.retain(|known| known.id != loser);
+        let is_back = |pair: &[(SessionId, u32)]| {
+            find(pair[0].0).is_some_and(|old| old.id == used.id || old.used >= pair[1].1)
+        };
+        let mut losers = Vec::new();
+        if let Some(back) = handover.sessions.windows(2).position(is_back) {
+            losers = handover.sessions.split_off(back + 1);
+            handover.blocked_until = used.used.saturating_add(limit.idle_after);
         }
-        if began.abs_diff(used.used) > limit.idle_after {
+        losers.extend(
+            handover.sessions.extract_if(.., |(id, _)| *id != used.id && find(*id).is_none_or(&gives_way)),
+        );
+        self.sessions.retain(|known| losers.iter().all(|(id, _)| *id != known.id));
+        if handover.sessions.len() < 2 && handover.blocked_until <= used.used {
             self.handover = None;
         }
     }

@@ -48,6 +48,8 @@ fn a_restarted_owner_plays_at_once_beside_a_copy_but_a_neighbor_cannot_take_the_
         let old = open_at(HOME).unwrap();
         let of_copy = open_at(network(50)).unwrap();
         world.wait(5_000);
+        open_at(HOME).unwrap();
+        world.wait(5_000);
         let new = open_at(HOME).unwrap();
         for _ in 0..20 {
             assert!(world.check(&authorizer, if has_restarted { &new } else { &old }).is_ok());
