@@ -67,9 +67,11 @@ async fn assert_stopped(served: &Served, is_stopped: bool) {
     assert_eq!(status.stopped_parts.iter().any(|part| part.rule.as_deref() == Some(RULE)), is_stopped);
     assert_eq!(json!(status.troubles).to_string().contains("BREAKER_OPEN"), is_stopped);
     let metrics = served.asked(TOKEN, "/metrics").await.1;
-    for name in ["muster_breaker_open".to_owned(), format!("muster_rule_breaker_open{{rule=\"{RULE}\"}}")] {
-        assert!(metrics.contains(&format!("\n{name} {}\n", u8::from(is_stopped))), "{name}");
-    }
+    assert!(
+        metrics
+            .contains(&format!("\nmuster_rule_breaker_open{{rule=\"{RULE}\"}} {}\n", u8::from(is_stopped)))
+    );
+    assert!(metrics.contains("\nmuster_breaker_open 0\n"), "as in 0.3.0, a stop in one lot does not count");
     assert_eq!(served.get::<FlagGroups>("/v1/flag-groups").await.groups.len(), usize::from(is_stopped));
 }
 

@@ -28,7 +28,7 @@ pub struct BreakerView {
     /// The fleet's breaker is open at the limit that all rules share, so proven clones are still stopped.
     #[serde(default)]
     pub exempts_clones: bool,
-    /// This is the breaker of a single rule, which is nearest to its limit. It holds no steps of other rules.
+    /// This is the breaker of a single rule. It holds no steps of other rules.
     #[serde(default)]
     pub single_rule: bool,
     /// The number of devices restricted within `period`. The limit and the length refer to the same period.
@@ -104,8 +104,8 @@ impl Projector {
             return shared;
         }
         let unused = Breaker::default().view(self.state.stamp, &self.state.rule_limits());
-        let of_rules = self.rule_breakers().into_iter().map(|rule| rule.breaker).chain([unused]);
-        let all = of_rules.map(|view| BreakerView { single_rule: true, ..view }).chain([shared]);
+        let of_rules = self.rule_breakers().into_iter().map(|rule| rule.breaker);
+        let all = of_rules.chain([BreakerView { single_rule: true, ..unused }, shared]);
         all.min_by_key(|view| (!view.open, view.limit.saturating_sub(view.restricted))).unwrap_or(shared)
     }
 
@@ -117,7 +117,7 @@ impl Projector {
         rules
             .map(|(rule, breakers)| RuleBreakerView {
                 rule: rule.clone(),
-                breaker: breakers.fleet.view(self.state.stamp, &limits),
+                breaker: BreakerView { single_rule: true, ..breakers.fleet.view(self.state.stamp, &limits) },
             })
             .collect()
     }

@@ -184,8 +184,8 @@ fn projector(deps: &ApiDeps, counted: &FleetCounts, page: &mut Page) {
     let is_open_in_part = |rule| parts.iter().any(|part| part.open && part.rule.as_ref() == Some(rule));
     let stopped: Vec<_> =
         rules.iter().map(|it| (&it.rule, it.breaker.open || is_open_in_part(&it.rule))).collect();
-    let help = "1 if a circuit breaker has stopped automation, for the fleet or for a rule";
-    page.gauge("breaker_open", help, breaker.open || stopped.iter().any(|(_, is_open)| *is_open));
+    let help = "1 if a circuit breaker has stopped one rule or all rules in the whole fleet";
+    page.gauge("breaker_open", help, breaker.open);
     page.gauges("rule_breaker_open", "1 if a circuit breaker has stopped this rule", "rule", stopped);
     let help = "Devices that automation restricted within the circuit breaker's window";
     page.gauge("breaker_restricted_devices", help, breaker.restricted);

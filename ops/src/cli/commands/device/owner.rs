@@ -29,5 +29,6 @@ pub(super) async fn confirm(global: &Global, arguments: OwnerArguments) -> Resul
     let request = ConfirmOwner { epoch, by: Some(by), reason };
     let done: Done = global.api()?.post(&format!("/v1/devices/{device}/confirm-owner"), &request).await?;
     global
-        .print(&done, |done| format!("the owner of {device} is confirmed; done at log index {}", done.index))
+        .print(&done, |done| format!("the owner of {device} is confirmed; done at log index {}\n\
+             if the terminal was reset, run `muster device explain {device}` in five minutes: a copy may be admitted with it", done.index))
 }
