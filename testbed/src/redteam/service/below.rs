@@ -25,7 +25,8 @@ enum Abuse {
     Flood,
     /// An access token is used from six networks.
     Share,
-    /// Like `Share`, but counted from the moment when the owner enters the activation code.
+    /// The terminal relays proofs to five players, which confinement does not stop. It counts from the moment when the
+    /// owner enters the activation code.
     ShareAfterCode,
     /// Ten copies of terminals that are online. One leaves before its token is superseded.
     OutdatedCopies,
@@ -80,7 +81,8 @@ impl BelowThresholds {
             };
             let terminals = layout.households(terminals);
             let mut players = vec![Player::on(terminals.start, layout.home(terminals.start))];
-            players.extend((0..guests).map(|number| Player::new(Proofs::None, layout.ipv4(), number)));
+            let proofs = || if abuse == Abuse::Share { Proofs::None } else { Proofs::Agent(terminals.start) };
+            players.extend((0..guests).map(|number| Player::new(proofs(), layout.ipv4(), number)));
             let capacity = rules.get(scenario).map_or(0, |scenario| scenario.capacity as usize);
             let (machine, owner) = (layout.ipv4(), Owner::default());
             Probe { scenario, capacity, abuse, terminals, machine, players, owner, is_at_threshold: false }
@@ -100,7 +102,9 @@ impl Probe {
             Abuse::Flood => self.players[0].send(world, 40),
             Abuse::Share | Abuse::ShareAfterCode => {
                 for at in 0..self.players.len() {
-                    self.players[at].token = self.players[0].token.clone();
+                    if self.abuse == Abuse::Share {
+                        self.players[at].token = self.players[0].token.clone();
+                    }
                     self.players[at].stream(world);
                 }
                 self.owner.step(world, self.terminals.start);
@@ -129,7 +133,7 @@ impl Probe {
         let (kind, since) = match self.abuse {
             Abuse::Flood => (UsageKind::RateLimited, 0),
             Abuse::Share => (UsageKind::ManyNetworks, 0),
-            Abuse::ShareAfterCode => (UsageKind::ManyNetworks, self.owner.typed.unwrap_or(u32::MAX)),
+            Abuse::ShareAfterCode => (UsageKind::TooManySessions, self.owner.typed.unwrap_or(u32::MAX)),
             Abuse::OutdatedCopies => (UsageKind::OutdatedToken, 0),
             Abuse::FewSilentCopies | Abuse::SilentCopies => (UsageKind::WithoutHeartbeats, 0),
         };

@@ -114,8 +114,16 @@ impl Script for Simulator {
 
     fn judge(&self, world: &World, outcome: &mut AttackOutcome) {
         let (copies, owners) = (Tally::of(&self.copies), Tally::of(&self.owners));
-        let rule = if self.off_at.is_some() { "service-simulator-silent" } else { "service-simulator" };
-        outcome.detection(world.flagged_at(rule, &[self.address(world)]), 10 * MINUTE);
+        // If the owners leave, both rules apply, and the first one raises the address's only flag.
+        let rules = [
+            ("service-simulator", self.off_at != Some(START)),
+            ("service-simulator-silent", self.off_at.is_some()),
+        ];
+        let rules = rules.into_iter().filter(|(_, applies)| *applies);
+        outcome.detection(
+            rules.filter_map(|(rule, _)| world.flagged_at(rule, &[self.address(world)])).min(),
+            10 * MINUTE,
+        );
         outcome.requests(
             copies,
             copies.last_served.is_some_and(|last| self.last_second >= last + QUIET_SECONDS),
