@@ -46,9 +46,29 @@ impl RelayConfig {
     /// The longest matching prefix wins.
     #[must_use]
     pub fn upstream_for(&self, path: &str) -> Option<&HttpServer> {
-        let route = self.routes.iter().rfind(|(prefix, _)| path.starts_with(*prefix));
+        let path = normalized(path);
+        let routes = self.routes.iter().map(|(prefix, upstream)| (normalized(prefix), upstream));
+        let route =
+            routes.filter(|(prefix, _)| path.starts_with(prefix)).max_by_key(|(prefix, _)| prefix.len());
         route.map(|(_, upstream)| upstream).or(self.upstream.as_ref())
     }
+}
+
+/// The path by which a reverse proxy chooses its location: decoded, and without empty segments and dot segments.
+fn normalized(path: &str) -> Vec<u8> {
+    let decoded = Vec::from_iter(percent_encoding::percent_decode_str(path));
+    let mut segments = Vec::new();
+    let mut is_directory = false;
+    for segment in decoded.split(|byte| *byte == b'/') {
+        is_directory = matches!(segment, b"" | b"." | b"..");
+        if segment == b".." {
+            segments.pop();
+        } else if !is_directory {
+            segments.push(segment);
+        }
+    }
+    segments.extend(is_directory.then_some(&b""[..]));
+    segments.join(&b'/')
 }
 
 /// A plain HTTP server, written as `http://HOST[:PORT]` or `HOST:PORT`.

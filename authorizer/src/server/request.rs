@@ -42,7 +42,10 @@ pub(super) fn required_entitlement(headers: &HeaderMap) -> Result<Option<Cow<'_,
     if headers.get_all(REQUIRE).iter().count() > 1 {
         return Err(Refusal::Malformed("the request has several Muster-Require headers"));
     }
-    Ok(headers.get(REQUIRE).map(|name| percent_decode(name.as_bytes()).decode_utf8_lossy()))
+    // nginx has made this check already. The relay needs its entitlement to close the stream when the plan changes.
+    let inherited = || headers.get("muster-check")?.as_bytes().strip_prefix(b"/_muster/check/");
+    let name = headers.get(REQUIRE).map(|name| name.as_bytes()).or_else(inherited);
+    Ok(name.map(|name| percent_decode(name).decode_utf8_lossy()))
 }
 
 pub(super) fn bearer_token(headers: &HeaderMap) -> Option<Cow<'_, str>> {

@@ -74,6 +74,7 @@ fn nginx_fails_no_request_while_authorizers_restart_in_turn_or_hang() {
         until curl -fs http://{second}/health/ready; do sleep 0.1; done
         sed -i '/server {authorizer}/{{p; s/{authorizer}/{second}/}}' site/muster-http.conf
         sed -i '/include muster-server.conf/a location ~ \\\\.(m3u8|ts)$ {{ root media; }}' site/nginx.conf
+        sed -i '/check.sports;/a location /sports/live/ {{ include muster-relay.conf; }}' site/nginx.conf
         {reload_nginx}
         renew() {{ token=$(muster-agent --config terminal/agent.toml access-token --url $site --file terminal/token --renew); }}
         status() {{ curl -s -o /dev/null -w '%{{http_code}}\\n' -H \"Muster-Token: $token\" \"$site$1\"; }}
@@ -85,6 +86,7 @@ fn nginx_fails_no_request_while_authorizers_restart_in_turn_or_hang() {
     ));
     assert_eq!(shell.run("echo $renewed; sort -u statuses"), "yes\n200\n");
     assert_eq!(shell.run("status /film/master.m3u8; status /sports/final.m3u8"), "200\n403\n");
+    assert_eq!(shell.run("status /sports/live/1.ts"), "403\n", "a relayed location inherits the entitlement");
 
     shell.run("kill $authorizer $second; wait $authorizer $second");
     assert_eq!(shell.run("status /api; status /live/channel.ts"), "503\n503\n");
