@@ -4,7 +4,7 @@ use crate::exit::{REFUSED, UNREACHABLE, refused};
 use crate::unknown_kinds::AnyRefusal;
 use anyhow::{Result, anyhow};
 use bytes::Bytes;
-use nodes_api::RefusalCode;
+use nodes_api::{Refusal, RefusalCode, UNKNOWN_ROUTE};
 use reqwest::StatusCode;
 use std::time::Duration;
 
@@ -41,7 +41,7 @@ impl NodeResponse {
                 NodeResponse::Unavailable(why, code.or(Some(RefusalCode::Unknown)))
             }
             // Another node may support the route. Keep the error code, for callers that have a fallback.
-            StatusCode::NOT_FOUND if why.contains("there is no such path") => {
+            StatusCode::NOT_FOUND if is_unknown_route(bytes) => {
                 NodeResponse::Unavailable(OLDER_NODE.to_owned(), code)
             }
             StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT => {
@@ -74,4 +74,10 @@ impl NodeResponse {
             NodeResponse::UnknownRefusal(refusal) => Err(refusal.into_error()),
         }
     }
+}
+
+/// Nodes before 0.4.0 send no specific reason, but their message can no longer change.
+fn is_unknown_route(body: &[u8]) -> bool {
+    serde_json::from_slice::<Refusal>(body)
+        .is_ok_and(|refusal| refusal.reason == UNKNOWN_ROUTE || refusal.message == "there is no such path")
 }

@@ -36,7 +36,9 @@ pub(super) fn router(state: ApiState) -> Router {
     let (routed, _) = table(&state).split_for_parts();
     routed
         .fallback(|| async {
+            // Released clients match this message.
             Refused::new(RefusalCode::NotFound, "there is no such path", "see /v1/openapi.json")
+                .because(nodes_api::UNKNOWN_ROUTE)
         })
         .method_not_allowed_fallback(|| async {
             let why = "this path does not support this HTTP method";
