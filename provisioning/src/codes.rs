@@ -326,9 +326,10 @@ fn for_each_row(
     mut take: impl FnMut(&Row) -> Result<(), RowError>,
 ) -> Result<(), CodesError> {
     let text = files::read_secret_text(path)?;
-    let rows = table::read(&text, columns).map_err(|why| CodesError::Table { path: path.to_owned(), why })?;
-    for row in &rows {
-        take(row).map_err(|why| CodesError::Row { path: path.to_owned(), line: row.line, why })?;
+    let invalid = |why| CodesError::Table { path: path.to_owned(), why };
+    for row in table::rows(&text, columns).map_err(invalid)? {
+        let row = row.map_err(invalid)?;
+        take(&row).map_err(|why| CodesError::Row { path: path.to_owned(), line: row.line, why })?;
     }
     Ok(())
 }

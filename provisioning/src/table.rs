@@ -15,6 +15,7 @@ pub use devices::{Devices, read_devices};
 use events::ids::IdError;
 use events::text::{bare, is_blank, trim};
 use std::borrow::Cow;
+use std::io::{Read as _, Take};
 use zeroize::Zeroizing;
 
 /// Without a BOM, spreadsheets read UTF-8 in the system code page. Other programs may treat it as part of the first
@@ -24,6 +25,11 @@ pub const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 const SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
 /// The header must be one of the first lines.
 const HEAD_LINES_MAX: usize = 20;
+const HEAD_BYTES_MAX: usize = 128 * 1024;
+/// A record's cells take many times the memory of its text.
+const RECORD_BYTES_MAX: usize = 64 * 1024;
+/// The maximum number of rows that are held in memory before they are validated.
+const UNCHECKED_ROWS_MAX: usize = 2_200_000;
 
 /// One line of a table.
 pub struct Row {
@@ -48,6 +54,10 @@ pub enum TableError {
     Long { line: usize },
     #[error("line {line}: a quoted cell has no closing quotation mark")]
     OpenQuote { line: usize },
+    #[error("line {line} is longer than {} KiB", RECORD_BYTES_MAX >> 10)]
+    Oversized { line: usize },
+    #[error("it has more than {UNCHECKED_ROWS_MAX} rows")]
+    TooManyRows,
     #[error("line {line} cannot be read")]
     Unreadable { line: usize },
     #[error("line {line}: {why}")]
@@ -91,24 +101,41 @@ struct Header {
 }
 
 /// The rows of a CSV text (as [`events::text::decode`] gives it), each with the cells of `columns`, in their order.
-pub fn read(text: &str, columns: &[&str]) -> Result<Vec<Row>, TableError> {
+/// Validate each row as it arrives, so that a large file of something else is refused at once.
+pub fn rows<'a>(
+    text: &'a str,
+    columns: &[&str],
+) -> Result<impl Iterator<Item = Result<Row, TableError>> + use<'a>, TableError> {
     let head = find_head(text, columns)?;
-    let mut rows = Vec::new();
-    for record in Records::new(text, head.separator) {
-        let Record { line, text, cells } = record?;
-        let has_columns = head.places.iter().all(|place| *place < cells.len());
-        if line <= head.line || (is_comment(text) && !has_columns) {
-            continue;
+    let records = Records::new(text, head.separator);
+    Ok(records.filter_map(move |record| record.and_then(|record| head.row(record)).transpose()))
+}
+
+/// All [`rows`], for a caller that must compare them to validate them.
+pub fn read(text: &str, columns: &[&str]) -> Result<Vec<Row>, TableError> {
+    let rows: Vec<_> = rows(text, columns)?.take(UNCHECKED_ROWS_MAX + 1).collect::<Result<_, _>>()?;
+    if rows.len() > UNCHECKED_ROWS_MAX { Err(TableError::TooManyRows) } else { Ok(rows) }
+}
+
+impl Header {
+    fn row(&self, Record { line, text, cells }: Record<'_>) -> Result<Option<Row>, TableError> {
+        let has_columns = self.places.iter().all(|place| *place < cells.len());
+        if line <= self.line || (is_comment(text) && !has_columns) {
+            return Ok(None);
         }
         if !has_columns {
             return Err(TableError::Short { line });
         }
-        if cells.iter().skip(head.width).any(|cell| !cell.is_empty()) {
+        if cells.iter().skip(self.width).any(|cell| !cell.is_empty()) {
             return Err(TableError::Long { line });
         }
-        rows.push(Row { line, cells: head.places.iter().map(|place| cells[*place].clone()).collect() });
+        Ok(Some(Row { line, cells: self.places.iter().map(|place| cells[*place].clone()).collect() }))
     }
-    Ok(rows)
+}
+
+/// The part of a text in which its header is sought.
+fn beginning(text: &str) -> &str {
+    &text[..text.floor_char_boundary(HEAD_BYTES_MAX)]
 }
 
 /// Whether the header has this optional column.
@@ -119,7 +146,9 @@ pub fn has_column(text: &str, column: &str) -> bool {
 
 fn find_head(text: &str, columns: &[&str]) -> Result<Header, TableError> {
     for separator in SEPARATORS {
-        for Record { line, cells, .. } in Records::new(text, separator).take(HEAD_LINES_MAX).flatten() {
+        for Record { line, cells, .. } in
+            Records::new(beginning(text), separator).take(HEAD_LINES_MAX).flatten()
+        {
             let names: Vec<_> = cells.iter().map(|cell| name_of(cell)).collect();
             let named = |wanted: &str| names.iter().position(|name| name == wanted);
             let place = |column: &&str| named(column).or_else(|| named(&format!("{column}_id")));
@@ -147,7 +176,7 @@ struct Records<'a> {
     separator: u8,
     /// Where in the text the reader began.
     start: usize,
-    reader: csv::Reader<&'a [u8]>,
+    reader: csv::Reader<Take<&'a [u8]>>,
     lines: LineCounter<'a>,
 }
 
@@ -157,7 +186,7 @@ impl<'a> Records<'a> {
     }
 
     fn offset(&self) -> usize {
-        self.start + self.reader.position().byte() as usize
+        self.text.floor_char_boundary(self.start + self.reader.position().byte() as usize)
     }
 }
 
@@ -165,11 +194,14 @@ impl<'a> Iterator for Records<'a> {
     type Item = Result<Record<'a>, TableError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let mut record = csv::StringRecord::new();
+        let mut record = csv::ByteRecord::new();
         loop {
             let line = self.lines.line_at(self.offset());
             let begin = self.lines.at;
-            match self.reader.read_record(&mut record) {
+            // The reader skips the empty lines before the record, and is cut off soon after the limit.
+            let allowed = begin.saturating_sub(self.offset()) + 2 * RECORD_BYTES_MAX;
+            self.reader.get_mut().set_limit(allowed as u64);
+            match self.reader.read_byte_record(&mut record) {
                 Ok(true) => {}
                 Ok(false) => return None,
                 Err(_) => return Some(Err(TableError::Unreadable { line })),
@@ -186,8 +218,13 @@ impl<'a> Iterator for Records<'a> {
             if is_open(text) {
                 return Some(Err(TableError::OpenQuote { line }));
             }
-            let cells: Vec<_> =
-                record.iter().map(|cell| Zeroizing::new(plain(trim(cell)).to_owned())).collect();
+            if text.len() > RECORD_BYTES_MAX {
+                return Some(Err(TableError::Oversized { line }));
+            }
+            let cells: Vec<_> = record
+                .iter()
+                .map(|cell| Zeroizing::new(plain(trim(&String::from_utf8_lossy(cell))).to_owned()))
+                .collect();
             if cells.iter().any(|cell| !cell.is_empty()) {
                 return Some(Ok(Record { line, text, cells }));
             }
@@ -195,12 +232,12 @@ impl<'a> Iterator for Records<'a> {
     }
 }
 
-fn reader(separator: u8, text: &str) -> csv::Reader<&[u8]> {
+fn reader(separator: u8, text: &str) -> csv::Reader<Take<&[u8]>> {
     csv::ReaderBuilder::new()
         .delimiter(separator)
         .has_headers(false)
         .flexible(true)
-        .from_reader(text.as_bytes())
+        .from_reader(text.as_bytes().take(0))
 }
 
 /// Whether a line starts with `#` and a space. `#4711` may be a cell.

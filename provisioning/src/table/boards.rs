@@ -220,7 +220,9 @@ fn one_a_line(text: &str, skipped: &mut Vec<usize>) -> Option<Vec<Row>> {
         record.cells.retain(|cell| !cell.is_empty());
         match &record.cells[..] {
             _ if is_comment(record.text) => {}
-            [_] => all.push(Row { line: record.line, cells: record.cells }),
+            [_] if all.len() < super::UNCHECKED_ROWS_MAX => {
+                all.push(Row { line: record.line, cells: record.cells })
+            }
             _ => return None,
         }
     }

@@ -5,12 +5,16 @@
 //! | a header with the column `device`, and other columns | the id in that column |
 //! | nothing, or another line that mentions devices | its only id |
 
-use super::{Header, Record, Records, SEPARATORS, TableError, is_comment, name_of};
+use super::{
+    Header, Record, Records, SEPARATORS, TableError, UNCHECKED_ROWS_MAX, beginning, is_comment, name_of,
+};
 use events::ids::DeviceId;
 use events::text::{bare, is_blank, trim};
 
 /// Common names of the device column.
 const NAMES: [&str; 4] = ["device", "device_id", "deviceid", "devices"];
+/// The maximum number of lines without an id above the first id.
+const TITLE_LINES_MAX: usize = 1_000;
 
 /// The contents of a list.
 #[derive(Debug, Default)]
@@ -26,9 +30,9 @@ pub struct Devices {
 /// Reads a CSV table, a list that `muster` printed, or one id per line. Comments, a title above a header, and the total
 /// below a printed list are ignored.
 pub fn read_devices(text: &str) -> Result<Devices, TableError> {
-    let heads = SEPARATORS.into_iter().filter_map(|separator| find_head(text, separator));
+    let heads = SEPARATORS.into_iter().filter_map(|separator| find_head(beginning(text), separator));
     let head = heads.max_by_key(|head| (head.line, head.width)).filter(|head| head.width > 1);
-    let separator = head.as_ref().map_or_else(|| separator_of(text), |head| head.separator);
+    let separator = head.as_ref().map_or_else(|| separator_of(beginning(text)), |head| head.separator);
     let (mut found, mut above, mut rows) = (Devices::default(), Vec::new(), Vec::new());
     for record in Records::new(text, separator) {
         let record = record?;
@@ -45,6 +49,13 @@ pub fn read_devices(text: &str) -> Result<Devices, TableError> {
             }
         } else if rows.is_empty() && !has_id {
             above.push((line, record.text));
+            if above.len() > TITLE_LINES_MAX {
+                return Err(TableError::NoId { line: above[0].0 });
+            }
+        } else if !has_id {
+            return Err(TableError::NoId { line });
+        } else if rows.len() == UNCHECKED_ROWS_MAX {
+            return Err(TableError::TooManyRows);
         } else {
             rows.push((line, without_comment(record.text)));
         }

@@ -10,6 +10,7 @@ const EVENTS: &str = "events/src/limits.rs";
 const CONSTANTS: &[(&str, &str)] = &[
     (EVENTS, "FILE_BYTES_MAX"),
     (EVENTS, "LARGE_FILE_BYTES_MAX"),
+    ("provisioning/src/table.rs", "RECORD_BYTES_MAX"),
     ("ops/src/console/mod.rs", "FORM_BYTES_MAX"),
     (EVENTS, "MANIFEST_ENTRIES_MAX"),
     (EVENTS, "CODES_PER_ISSUE_MAX"),
@@ -25,6 +26,9 @@ const CONSTANTS: &[(&str, &str)] = &[
     (EVENTS, "SOURCE_NAME_BYTES_MAX"),
     ("nodes/src/api/routes.rs", "BODY_BYTES_MAX"),
     ("nodes/src/api/routes.rs", "LARGE_BODY_BYTES_MAX"),
+    ("nodes/src/api/http/json_body.rs", "VALUES_MAX"),
+    ("nodes/src/api/http/json_body.rs", "OBJECTS_MAX"),
+    ("nodes/src/api/http/json_body.rs", "STRING_BYTES_MAX"),
     ("nodes/src/api/enforcement/commands.rs", "DEVICES_MAX"),
     (EVENTS, "LABELS_PER_EVENT_MAX"),
     ("nodes/api/src/sales.rs", "ROWS_MAX"),

@@ -28,6 +28,7 @@ mod kubernetes;
 mod limits;
 mod listing;
 mod lists;
+mod malformed_input;
 mod members;
 mod misfits;
 mod nats_confinement;

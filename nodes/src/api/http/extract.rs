@@ -1,5 +1,6 @@
 //! Extractors for a request's path, query and body. Each rejects invalid input with an error code and a reason.
 
+use super::json_body::read;
 use super::limits::{LargeBodyPermit, body_limit};
 use super::refusal::Refused;
 use crate::api::auth::access::Caller;
@@ -14,7 +15,6 @@ use nodes_api::{RefusalCode, UNCHANGED_SINCE_HEADER};
 use projector::names;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 use sha2::{Digest, Sha256};
 use std::any::Any;
 use std::fmt::Display;
@@ -119,50 +119,6 @@ impl RawWrite {
         let seed = hash(&[b"muster request seed v1", name.as_bytes(), key.as_bytes()]);
         Ok(Some((keyed, Zeroizing::new(seed))))
     }
-}
-
-/// Some editors and languages put this at the start of a text.
-const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
-
-fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Refused> {
-    let bytes = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes);
-    serde_json::from_slice(bytes).or_else(|error| {
-        // serde's message names the field, what was expected, and line and column.
-        read_without_nulls(bytes).ok_or_else(|| unreadable(bytes, &error))
-    })
-}
-
-/// Builds the error for an invalid body. If the error is inside a top-level list field, it identifies the item.
-fn unreadable(bytes: &[u8], error: &serde_json::Error) -> Refused {
-    let lines_before = bytes.split_inclusive(|byte| *byte == b'\n').take(error.line().saturating_sub(1));
-    let end = lines_before.map(<[u8]>::len).sum::<usize>() + error.column().saturating_sub(1);
-    Refused::malformed(format!("body: {error}")).in_rows(last_row(bytes.get(..end).unwrap_or(bytes)))
-}
-
-/// Returns the index of the item in which `json` ends, if that is inside a top-level list field.
-fn last_row(json: &[u8]) -> Option<usize> {
-    let (mut depth, mut row, mut is_text, mut bytes) = (0, None, false, json.iter());
-    while let Some(byte) = bytes.next() {
-        match (byte, is_text) {
-            (b'"', _) => is_text = !is_text,
-            (b'\\', true) => _ = bytes.next(),
-            (b'[' | b'{', false) => {
-                depth += 1;
-                row = if depth == 2 { (*byte == b'[').then_some(0) } else { row };
-            }
-            (b']' | b'}', false) => depth -= 1,
-            (b',', false) if depth == 2 => row = row.map(|row| row + 1),
-            _ => {}
-        }
-    }
-    row.filter(|_| depth >= 2)
-}
-
-/// Some generated clients send `null` for every field that was left out.
-fn read_without_nulls<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
-    let mut fields: serde_json::Map<String, Value> = serde_json::from_slice(bytes).ok()?;
-    fields.retain(|_, value| !value.is_null());
-    serde_json::from_value(Value::Object(fields)).ok()
 }
 
 fn key_of(request: &Request) -> Result<Option<String>, Refused> {
@@ -275,12 +231,5 @@ mod tests {
         assert!(refused.contains("`ends_before`") && refused.contains("got `soon`"), "{refused}");
         let QueryParams(query) = asked("ends_before=2027-01-15T08:00:00Z").await.unwrap();
         assert_eq!(query.ends_before, Some(Timestamp::from_millis(1_800_000_000_000)));
-    }
-
-    #[test]
-    fn a_byte_order_mark_in_a_body_is_ignored() {
-        let body = br#"{"state":"active"}"#;
-        let marked = [BYTE_ORDER_MARK, body].concat();
-        assert_eq!(read::<Value>(&marked).unwrap(), read::<Value>(body).unwrap());
     }
 }

@@ -5,6 +5,7 @@ pub(super) mod connections;
 pub(super) mod cursor;
 pub(super) mod extract;
 pub(super) mod freshness;
+pub(super) mod json_body;
 pub(super) mod limits;
 pub(super) mod own_writes;
 pub(super) mod refusal;

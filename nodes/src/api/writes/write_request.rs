@@ -1,6 +1,7 @@
 //! Parses the options that every write accepts: whether it is a dry run, and the impact count that the client
 //! confirmed.
 
+use crate::api::http::json_body::first_excess;
 use crate::api::http::refusal::Refused;
 use axum::Json;
 use axum::body::Body;
@@ -122,7 +123,8 @@ async fn take_from_body(request: Request) -> Result<(Request, bool), Refused> {
     let (parts, body) = request.into_parts();
     let bytes = axum::body::to_bytes(body, SEARCHED_BYTES_MAX).await;
     let bytes = bytes.map_err(|_| Refused::malformed("cannot read the request body"))?;
-    let text = str::from_utf8(&bytes).ok().filter(|text| text.contains(DRY_RUN));
+    let text =
+        str::from_utf8(&bytes).ok().filter(|text| text.contains(DRY_RUN) && first_excess(&bytes).is_none());
     let fields = text.and_then(|text| serde_json::from_str(text.trim_start_matches('\u{feff}')).ok());
     let mut fields: Map<String, Value> = fields.unwrap_or_default();
     let is_dry_run = match fields.remove(DRY_RUN) {

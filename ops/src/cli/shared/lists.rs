@@ -82,9 +82,20 @@ impl Changed {
     }
 }
 
-pub(crate) fn read_rows(list: &Path, columns: &[&str]) -> Result<Vec<Row>> {
-    let rows = table::read(&nodes_client::files::read_list(list)?, columns);
-    rows.map_err(|error| usage(format!("{}: {error}", list.display())))
+/// Reads the table in the text of the file `list`, and stops at the first row that `parse` refuses.
+pub(crate) fn read_rows<T>(
+    list: &Path,
+    text: &str,
+    columns: &[&str],
+    mut parse: impl FnMut(Row) -> Result<T>,
+) -> Result<Vec<T>> {
+    let invalid = |error| usage(format!("{}: {error}", list.display()));
+    let read = |row: Result<Row, _>| {
+        let row = row.map_err(invalid)?;
+        let line = row.line;
+        parse(row).map_err(|why| usage(format!("{}, line {line}: {why}", list.display())))
+    };
+    table::rows(text, columns).map_err(invalid)?.map(read).collect()
 }
 
 /// Sends a list of `rows` items of the kind `noun` in sequential parts, and shows the progress. Stops at the first

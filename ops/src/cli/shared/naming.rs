@@ -15,6 +15,7 @@ use nodes_api::{
 };
 use nodes_client::Api;
 use nodes_client::exit::{REFUSED, answered, in_words, refusal_of, usage};
+use nodes_client::files::read_list;
 use projector::Decline;
 use provisioning::codes::UniqueCodeReader;
 use provisioning::table::Row;
@@ -178,21 +179,13 @@ fn is_scientific(text: &str) -> bool {
 
 /// Reads the labels in a list, with their line numbers.
 fn read_labels(list: &Path) -> Result<Vec<(usize, DeviceLabel)>> {
-    let wrong = |line: usize, why: String| usage(format!("{}, line {line}: {why}", list.display()));
-    let rows = read_rows(list, &["device", "label"])?;
     let mut seen = BTreeSet::new();
-    let labels = rows.iter().map(|row| {
-        let device = bare(row.cell(0))
-            .to_ascii_lowercase()
-            .parse()
-            .map_err(|error| wrong(row.line, format!("{error}")))?;
-        if !seen.insert(device) {
-            return Err(wrong(row.line, format!("{device} appears twice")));
-        }
+    let labels = read_rows(list, &read_list(list)?, &["device", "label"], |row| {
+        let device: DeviceId = bare(row.cell(0)).to_ascii_lowercase().parse()?;
+        anyhow::ensure!(seen.insert(device), "{device} appears twice");
         let label = Some(row.one_line(1)).filter(|label| !label.is_empty());
         Ok((row.line, DeviceLabel { device, label }))
-    });
-    let labels: Vec<_> = labels.collect::<Result<_>>()?;
+    })?;
     match labels.is_empty() {
         true => Err(usage(format!("{} lists no units", list.display()))),
         false => Ok(labels),
@@ -212,13 +205,12 @@ pub(crate) async fn refer_to_license(global: &Global, arguments: LicenseReferenc
 
 /// Sets code references from a CSV file with the columns code,reference. An empty reference erases the existing one.
 pub(crate) async fn refer_to_codes(global: &Global, list: &Path, consent: Consent) -> Result<()> {
-    let mut rows = read_rows(list, &["code", "reference"])?;
     // Report every error that can be detected locally before sending anything.
     let mut seen = UniqueCodeReader::default();
-    for row in &rows {
-        let read = seen.read(row.cell(0));
-        read.map_err(|why| usage(format!("{}, line {}: {why}", list.display(), row.line)))?;
-    }
+    let mut rows = read_rows(list, &read_list(list)?, &["code", "reference"], |row| {
+        seen.read(row.cell(0))?;
+        Ok(row)
+    })?;
     rows.sort_by(|one, other| one.cell(1).cmp(other.cell(1)));
     let api = global.api()?;
     let erased = rows.iter().filter(|row| row.cell(1).is_empty()).count();

@@ -1,7 +1,7 @@
 //! `muster license change`: changes many licenses at once, from a list or for a whole order or batch.
 
 use super::date_column::{DateOrder, year_first};
-use crate::cli::shared::lists::{Consent, by_reason, fail_if_refused};
+use crate::cli::shared::lists::{Consent, by_reason, fail_if_refused, read_rows};
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
 use clap::{ArgGroup, Args};
@@ -164,23 +164,23 @@ async fn send(
 fn read_list(list: &Path, date_order: Option<DateOrder>) -> Result<Vec<NumberedRow>> {
     let text = nodes_client::files::read_list(list)?;
     let has_plan = table::has_column(&text, "plan");
-    let rows = table::read(&text, &["license", "action", "ends", "plan"][..3 + usize::from(has_plan)]);
-    let rows = rows.map_err(|error| usage(format!("{}: {error}", list.display())))?;
-    let ends: Vec<_> = rows.iter().map(|row| (row.line, row.cell(2))).collect();
+    let columns = &["license", "action", "ends", "plan"][..3 + usize::from(has_plan)];
+    let mut seen = BTreeSet::new();
+    let rows = read_rows(list, &text, columns, |row| {
+        let license: LicenseId = bare(row.cell(0)).to_ascii_lowercase().parse()?;
+        anyhow::ensure!(seen.insert(license), "{license} appears twice");
+        Ok((license, row))
+    })?;
+    let ends: Vec<_> = rows.iter().map(|(_, row)| (row.line, row.cell(2))).collect();
     let (ends, order) =
         year_first(&ends, date_order).map_err(|error| usage(format!("{}, {error}", list.display())))?;
     if let Some(order) = order {
         say(&format!("muster: reading the dates in {} as {}", list.display(), order.in_words()));
     }
-    let (mut lines, mut seen) = (Vec::new(), BTreeSet::new());
-    for (row, ends) in rows.iter().zip(&ends) {
+    let mut lines = Vec::new();
+    for ((license, row), ends) in rows.into_iter().zip(&ends) {
         let wrong = |why: String| usage(format!("{}, line {}: {why}", list.display(), row.line));
-        let license =
-            bare(row.cell(0)).to_ascii_lowercase().parse().map_err(|why| wrong(format!("{why}")))?;
         let change = read_change(license, row.cell(1), ends, if has_plan { row.cell(3) } else { "" });
-        if !seen.insert(license) {
-            return Err(wrong(format!("{license} appears twice")));
-        }
         lines.push((Some(row.line), change.map_err(wrong)?));
     }
     if lines.is_empty() { Err(usage(format!("{} lists no license", list.display()))) } else { Ok(lines) }

@@ -23,6 +23,8 @@ const COLUMNS: [&[&str]; 5] = [
     &["device", "label", "device_label"],
     &["reference", "subscription"],
 ];
+/// A file with this many invalid lines is read no further.
+const INVALID_LINES_MAX: usize = 1_000;
 const YEAR_2000: Timestamp = Timestamp::from_millis(946_684_800_000);
 
 pub(super) struct ImportLine {
@@ -39,15 +41,6 @@ pub(super) fn read(file: &Path, date_order: Option<DateOrder>, zone: &Zone) -> R
     let columns: [&str; 5] =
         std::array::from_fn(|at| found[at].unwrap_or(COLUMNS[if at < 3 { at } else { 0 }][0]));
     let read = if found[..3].contains(&None) { &columns[..3] } else { &columns };
-    let rows = table::read(&text, read).map_err(|error| usage(format!("{name}: {error}")))?;
-    let ends: Vec<_> = rows.iter().map(|row| (row.line, row.cell(2))).collect();
-    let (ends, order) = year_first(&ends, date_order).map_err(|error| usage(format!("{name}, {error}")))?;
-    let order = order.map(|order| format!("as {} ", order.in_words())).unwrap_or_default();
-    say(&format!(
-        "muster: reading the columns {}, and dates {order}in {zone}",
-        Vec::from_iter(found.into_iter().flatten()).join(", ")
-    ));
-
     let mut reader = LineReader {
         zone,
         found,
@@ -56,6 +49,26 @@ pub(super) fn read(file: &Path, date_order: Option<DateOrder>, zone: &Zone) -> R
         references: HashSet::new(),
         positions: HashMap::new(),
     };
+    let unreadable = |error| usage(format!("{name}: {error}"));
+    let mut rows = Vec::new();
+    let mut incomplete = 0;
+    for row in table::rows(&text, read).map_err(unreadable)? {
+        let row = row.map_err(unreadable)?;
+        incomplete += usize::from(!reader.is_complete(&row));
+        rows.push(row);
+        if incomplete == INVALID_LINES_MAX {
+            break;
+        }
+    }
+    let is_cut_short = incomplete == INVALID_LINES_MAX;
+    let ends: Vec<_> = rows.iter().map(|row| (row.line, row.cell(2))).collect();
+    let (ends, order) = year_first(&ends, date_order).map_err(|error| usage(format!("{name}, {error}")))?;
+    let order = order.map(|order| format!("as {} ", order.in_words())).unwrap_or_default();
+    say(&format!(
+        "muster: reading the columns {}, and dates {order}in {zone}",
+        Vec::from_iter(found.into_iter().flatten()).join(", ")
+    ));
+
     let mut lines = Vec::new();
     let mut invalid = Vec::new();
     for (row, ends) in rows.iter().zip(&ends) {
@@ -64,10 +77,11 @@ pub(super) fn read(file: &Path, date_order: Option<DateOrder>, zone: &Zone) -> R
             Err(why) => invalid.push((row.line, why)),
         }
     }
-    if !invalid.is_empty() {
+    if is_cut_short || !invalid.is_empty() {
+        let at_least = if is_cut_short { "at least " } else { "" };
         let count = counted(invalid.len(), "invalid line");
         return Err(usage(format!(
-            "{name} has {count}; nothing was imported\n{}",
+            "{name} has {at_least}{count}; nothing was imported\n{}",
             by_reason(invalid.into_iter()).join("\n")
         )));
     }
@@ -85,6 +99,17 @@ struct LineReader<'a> {
 }
 
 impl<'a> LineReader<'a> {
+    /// Whether the row has a customer, a plan, and an end that is valid in some date order.
+    fn is_complete(&self, row: &Row) -> bool {
+        let has_end = |order| {
+            year_first(&[(row.line, row.cell(2))], Some(order))
+                .is_ok_and(|(ends, _)| self.end(&ends[0]).is_ok())
+        };
+        !row.cell(0).is_empty()
+            && !row.cell(1).is_empty()
+            && (has_end(DateOrder::Dmy) || has_end(DateOrder::Mdy))
+    }
+
     fn read(&mut self, row: &'a Row, ends: &str) -> Result<ImportedLicense, &'static str> {
         let [customer, plan, _, device, reference] =
             std::array::from_fn(|at| self.found[at].map(|_| row.cell(at)).filter(|cell| !cell.is_empty()));
