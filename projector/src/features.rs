@@ -103,3 +103,7 @@ pub const RULE_BREAKERS: u16 = 14;
 pub const CONNECTION_LEAKS: u16 = 14;
 /// Rules on usage reports keep a bucket for every device.
 pub const LARGE_BOTNETS: u16 = 14;
+/// Bulk limits count licenses without a device, and the tokens that a user's admin token has issued.
+pub const COMPLETE_BULK_LIMITS: u16 = 14;
+/// A bulk change is not marked as undone if its undo was rejected.
+pub const REJECTED_UNDO: u16 = 14;

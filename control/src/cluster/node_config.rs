@@ -35,6 +35,8 @@ pub(super) fn node_config_text(
          listen = \"{bind}:{api_port}\"\n\
          certificate = \"node.pem\"\n\
          key = \"node.key\"\n\
+         # A shop needs a second approver to take entitlements from many licenses.\n\
+         second_person_for_plans = true\n\
 \n\
          # Accepted API tokens. This is the digest of operator.token; only the operator keeps the token itself.\n\
          [[api.tokens]]\n\

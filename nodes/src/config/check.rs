@@ -206,6 +206,7 @@ impl Checker<'_> {
             ready_lag_entries: file.ready_lag_entries.unwrap_or(usual.ready_lag_entries),
             second_person_above: file.second_person_above.unwrap_or(usual.second_person_above),
             second_person_for_tokens: file.second_person_for_tokens.unwrap_or(usual.second_person_for_tokens),
+            second_person_for_plans: file.second_person_for_plans.unwrap_or(usual.second_person_for_plans),
         };
         self.within("api.connections_max", limits.connections as u64, 1, 65_536)?;
         self.within("api.requests_max", limits.requests as u64, 1, 4_096)?;

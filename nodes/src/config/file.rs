@@ -72,6 +72,7 @@ pub(super) struct ApiFile {
     pub(super) ready_lag_entries: Option<u64>,
     pub(super) second_person_above: Option<u32>,
     pub(super) second_person_for_tokens: Option<bool>,
+    pub(super) second_person_for_plans: Option<bool>,
 }
 
 #[derive(Deserialize)]

@@ -181,6 +181,8 @@ pub struct ApiLimits {
     pub second_person_above: u32,
     /// Whether that limit also applies to tokens and certificates. It always applies to users.
     pub second_person_for_tokens: bool,
+    /// Whether it applies to tokens and certificates other than admins when they take entitlements from many licenses.
+    pub second_person_for_plans: bool,
 }
 
 impl Default for ApiLimits {
@@ -194,6 +196,7 @@ impl Default for ApiLimits {
             ready_lag_entries: 1_000,
             second_person_above: 50,
             second_person_for_tokens: false,
+            second_person_for_plans: false,
         }
     }
 }

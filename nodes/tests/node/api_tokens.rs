@@ -157,3 +157,35 @@ async fn a_partitioned_node_sends_a_token_that_it_does_not_know_to_another_node(
     assert_eq!(status(&served, "known", "/v1/me").await, 200);
     assert_eq!(served.asked("not a managed token", "/v1/me").await.0, 401);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_service_token_has_the_limit_of_the_user_whose_token_issued_it() {
+    let served = served().await;
+    let devices = fleet(&served, 60).await;
+    let retirement = json!({ "devices": devices, "reason": "scrapped" });
+    for (admin, role, status) in
+        [("kim", json!({ "jobs": ["admin"] }), 409), ("deploy", json!({ "role": "admin" }), 200)]
+    {
+        let script = format!("{admin}-script");
+        create(&served, TOKEN, admin, role).await;
+        create(&served, &secret(admin), &script, json!({ "role": "operator" })).await;
+        assert_eq!(post(&served, &secret(&script), "/v1/retirements", None, &retirement).await.0, status);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tokens_of_one_name_from_two_admins_are_one_approver() {
+    let served = served().await;
+    let devices = fleet(&served, 60).await;
+    let other_admin = token_of_job(Job::Admin);
+    for (admin, token, name) in
+        [(TOKEN, "first", "lee"), (&other_admin, "second", "Lee"), (&other_admin, "third", "kim")]
+    {
+        assert_eq!(create(&served, admin, token, json!({ "name": name, "jobs": ["operator"] })).await.0, 200);
+    }
+    let (_, held) = post(&served, &secret("first"), ORDERS, Some(60), &revoke(&devices, "stolen")).await;
+    let confirm = format!("/v1/large-changes/{}/confirm", held["large_change"]["id"]);
+    let seen = json!({ "reason": "seen" });
+    assert_eq!(post(&served, &secret("second"), &confirm, Some(60), &seen).await.1["reason"], "same_person");
+    assert_eq!(post(&served, &secret("third"), &confirm, Some(60), &seen).await.0, 200);
+}

@@ -241,6 +241,7 @@ fn the_defaults_of_the_reference_are_those_of_the_code() {
         ("retention.check_seconds", retention.check_seconds.to_string()),
         ("api.second_person_above", api.second_person_above.to_string()),
         ("api.second_person_for_tokens", api.second_person_for_tokens.to_string()),
+        ("api.second_person_for_plans", api.second_person_for_plans.to_string()),
         ("api.connections_max", api.connections.to_string()),
         ("api.requests_max", api.requests.to_string()),
         ("api.watchers_max", api.watchers.to_string()),

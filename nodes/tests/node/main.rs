@@ -8,6 +8,7 @@ mod api_access;
 mod api_authorizer;
 mod api_authorizer_status;
 mod api_billing;
+mod api_bulk_limits;
 mod api_cases;
 mod api_document;
 mod api_evidence;

@@ -2,6 +2,7 @@
 //!
 //! Each name has its own list, so a program that writes all day cannot push out a user's records.
 
+use super::level::Since;
 use super::pages::Pages;
 use events::ids::{DeviceId, LogIndex};
 use events::time::Timestamp;
@@ -42,6 +43,9 @@ pub(crate) struct AuditRecord {
     pub reason: Box<str>,
     /// Ascending.
     pub devices: Box<[DeviceId]>,
+    /// The number of changed licenses, with or without a device.
+    #[serde(with = "Since::<14>")]
+    pub licenses: u32,
 }
 
 /// Names that differ only in the case of ASCII letters are one name. Unicode's tables change with the compiler, and all
@@ -147,7 +151,17 @@ mod tests {
         for index in 1..=2 * kept + 1 {
             let (role, about, reason, devices) = Default::default();
             let stamp = Timestamp::ZERO;
-            login.add(AuditRecord { index, stamp, role, is_person: false, kind: 2, about, reason, devices });
+            login.add(AuditRecord {
+                index,
+                stamp,
+                role,
+                is_person: false,
+                kind: 2,
+                about,
+                reason,
+                devices,
+                licenses: 0,
+            });
         }
         let before = |end| login.latest_first(move |record| record.index >= end).map(|record| record.index);
         assert!(before(u64::MAX).eq((kept + 1..=2 * kept + 1).rev()));

@@ -58,6 +58,8 @@ pub(crate) enum Harm {
     UnattachedChanged,
     /// Unlike the variants just above, it removes service. Since feature level 13.
     Retired,
+    /// A license without a device loses paid time or entitlements, or is put on hold. Since feature level 14.
+    UnattachedReduced,
 }
 
 impl Harm {
@@ -155,6 +157,11 @@ pub(crate) struct Signature {
 }
 
 impl BulkChange {
+    /// A retirement cannot be undone.
+    pub(crate) fn retires(&self) -> bool {
+        self.hits.harms.contains_key(&Harm::Retired)
+    }
+
     pub(crate) fn add_ledgers(&mut self, licenses: &[u32]) {
         for &license in licenses {
             let (lowest, highest) = self.ledgers.unwrap_or((license, license));

@@ -181,7 +181,7 @@ impl Projector {
         self.state.additions.accounts.names_of(name)
     }
 
-    /// The number of devices that this name has changed since `since`. A change without a device counts as one.
+    /// The number of devices or licenses that this name has changed since `since`. Any other change counts as one.
     #[must_use]
     pub fn devices_changed_by(&self, name: &str, since: Timestamp) -> usize {
         let records = self
@@ -191,7 +191,20 @@ impl Projector {
             .login(name)
             .into_iter()
             .flat_map(|login| login.latest_first(|_| false));
-        records.take_while(|record| record.stamp >= since).map(|record| record.devices.len().max(1)).sum()
+        records
+            .take_while(|record| record.stamp >= since)
+            .map(|record| record.devices.len().max(record.licenses as usize).max(1))
+            .sum()
+    }
+
+    /// The number of licenses that these events would affect, with or without a device.
+    #[must_use]
+    pub fn licenses_changed_in(&self, events: &[Event]) -> usize {
+        let subjects = events.iter().flat_map(|event| event.description().subjects);
+        std::collections::BTreeSet::from_iter(
+            subjects.filter_map(|subject| self.state.resolve_license(subject)),
+        )
+        .len()
     }
 
     /// The devices that an event would affect if it were applied next.

@@ -74,7 +74,7 @@ impl Projector {
     /// The ids and states of the retained bulk changes, newest first, with the time of their last part.
     pub fn large_changes(&self) -> impl Iterator<Item = (LogIndex, BulkChangeStatus, Timestamp)> + '_ {
         let all = self.state.additions.large_changes.all.iter().rev().filter(|change| change.is_large());
-        all.map(|change| (change.id, change.standing, change.changed_at))
+        all.map(|change| (change.id, shown_status(change), change.changed_at))
     }
 
     #[must_use]
@@ -90,12 +90,16 @@ impl Projector {
         };
         Some(BulkChangeView {
             id,
-            standing: change.standing,
+            standing: shown_status(change),
             what: change.what.clone(),
             author: change.author.clone(),
             asked: (&change.asked).into(),
             confirmed: change.confirmed.as_ref().map(Into::into),
-            ended: change.ended.as_ref().map(Into::into),
+            ended: change
+                .ended
+                .as_ref()
+                .filter(|_| shown_status(change) != BulkChangeStatus::Done)
+                .map(Into::into),
             waits_until: change.waits().then(|| change.waits_until()),
             can_be_undone: change.standing == BulkChangeStatus::Done
                 && (is_unchecked || self.undo_of(id, "", "").next().is_some()),
@@ -187,5 +191,13 @@ impl Projector {
     pub(crate) fn large_change_at(&self, index: LogIndex) -> Option<&BulkChange> {
         let earlier = self.state.additions.large_changes.all.iter().take_while(|change| change.id <= index);
         earlier.filter(|change| change.entries.binary_search(&index).is_ok()).find(|change| change.is_large())
+    }
+}
+
+/// Release 0.3.0 marked retirements as undone, although it had rejected every part of the undo.
+fn shown_status(change: &BulkChange) -> BulkChangeStatus {
+    match change.standing {
+        BulkChangeStatus::Undone if change.retires() => BulkChangeStatus::Done,
+        status => status,
     }
 }

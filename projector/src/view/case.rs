@@ -188,6 +188,13 @@ impl Projector {
         self.state.case_view(number.at())
     }
 
+    /// Who has approved the step that this case requests, and when.
+    #[must_use]
+    pub fn approvers_of(&self, at: u32) -> Vec<(String, Timestamp)> {
+        let ask = self.state.cases.get(at).and_then(|case| case.ask.as_ref());
+        ask.iter().flat_map(|ask| &ask.given).map(|given| (given.approver.clone(), given.at)).collect()
+    }
+
     /// How many cases were opened.
     #[must_use]
     pub fn case_count(&self) -> u32 {

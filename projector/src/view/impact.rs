@@ -39,7 +39,8 @@ pub struct Impact {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct ImpactEffect {
     /// `loses_service`, `loses_service_later`, `throttled`, `challenged`, `rekeyed`, `readmitted`, `updated`,
-    /// `hit_by_rules`, `code_voided`, `unit_refused`, `loses_entitlements`, `key_bound` or `key_unbound`.
+    /// `hit_by_rules`, `code_voided`, `unit_refused`, `loses_entitlements`, `key_bound`, `key_unbound`, `retired` or
+    /// `unattached_reduced`.
     /// `extended`, `resumed`, `upgraded`, `license_created` and `unattached_changed` remove no service, and are not in
     /// the `count` of the impact.
     /// Later versions may add more.
@@ -63,7 +64,7 @@ const fn words(harm: Harm, effect: &'static str, will: &'static str, did: &'stat
     Words { harm, effect, will, did, irreversible: None }
 }
 
-const WORDS: [Words; 19] = [
+const WORDS: [Words; 20] = [
     Words {
         irreversible: Some("retiring cannot be undone: the devices' keys are deleted"),
         ..words(Harm::Retired, "retired", "{} get retired", "{} were retired")
@@ -102,6 +103,12 @@ const WORDS: [Words; 19] = [
         "unattached_changed",
         "licenses without a device are changed",
         "licenses without a device were changed",
+    ),
+    words(
+        Harm::UnattachedReduced,
+        "unattached_reduced",
+        "licenses without a device lose service or entitlements",
+        "licenses without a device lost service or entitlements",
     ),
     words(Harm::Throttled, "throttled", "{} are throttled", "{} were throttled"),
     Words {
@@ -192,7 +199,7 @@ impl Impact {
 
     #[must_use]
     pub fn takes_service(&self) -> bool {
-        self.effects.iter().any(|effect| effect.effect == WORDS[0].effect)
+        self.effects.iter().any(|effect| effect.effect == "loses_service")
     }
 
     fn sentence(&self, is_past: bool) -> String {
@@ -240,6 +247,14 @@ impl Projector {
         let hits = self.state.hits_of(events, write.hit_by_rules);
         let needs_second_person = self.state.needs_second_person(write, list, hits.count());
         Impact { needs_second_person, ..self.state.impact(&hits, false) }
+    }
+
+    /// The number of licenses that would lose entitlements through the plan changes among these events.
+    #[must_use]
+    pub fn downgraded_by(&self, events: &[Event]) -> u32 {
+        let changes =
+            events.iter().filter(|event| matches!(event, Event::PlanChanged(_) | Event::PlanSelected(_)));
+        self.state.hits_of(&Vec::from_iter(changes.cloned()), 0).count()
     }
 
     /// The adverse impact of the license changes and key bindings among the events of an undo.

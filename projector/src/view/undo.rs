@@ -41,28 +41,34 @@ impl Projector {
         reason: &'a str,
     ) -> impl Iterator<Item = Vec<Event>> + 'a {
         let undo = Undo { fold: self, by, reason };
-        self.state.additions.large_changes.get(id).into_iter().flat_map(move |change| {
-            let orders = self.orders_of_change(change).filter_map(move |(at, order)| undo.order(at, order));
-            let moves = self.moves_of_change(change).filter_map(move |done| undo.license_move(done));
-            let codes = change.entries.iter().flat_map(move |index| undo.codes(*index));
-            let findings = change.hits.findings.iter().filter_map(move |flag| undo.step(*flag));
-            undo.bans_and_rollouts(change)
-                .chain(findings)
-                .chain(codes)
-                .chain(undo.bindings(change))
-                .chain(undo.ledgers(change))
-                .chain(undo.plans(change))
-                .map(|event| vec![event])
-                .chain(orders)
-                .chain(moves)
-        })
+        self.state.additions.large_changes.get(id).filter(|change| !change.retires()).into_iter().flat_map(
+            move |change| {
+                let orders =
+                    self.orders_of_change(change).filter_map(move |(at, order)| undo.order(at, order));
+                let moves = self.moves_of_change(change).filter_map(move |done| undo.license_move(done));
+                let codes = change.entries.iter().flat_map(move |index| undo.codes(*index));
+                let findings = change.hits.findings.iter().filter_map(move |flag| undo.step(*flag));
+                undo.bans_and_rollouts(change)
+                    .chain(findings)
+                    .chain(codes)
+                    .chain(undo.bindings(change))
+                    .chain(undo.ledgers(change))
+                    .chain(undo.plans(change))
+                    .map(|event| vec![event])
+                    .chain(orders)
+                    .chain(moves)
+            },
+        )
     }
 
     /// One sentence for each device or license that an undo would skip, because it was changed again or has ended.
     #[must_use]
     pub fn left_alone_by_undo(&self, id: LogIndex) -> Vec<String> {
         let undo = Undo { fold: self, by: "", reason: "" };
-        let Some(change) = self.state.additions.large_changes.get(id) else { return Vec::new() };
+        let Some(change) = self.state.additions.large_changes.get(id).filter(|change| !change.retires())
+        else {
+            return Vec::new();
+        };
         let orders = self.orders_of_change(change).filter(|(at, order)| {
             let is_bound = |slot| {
                 matches!(self.state.legitimacy_at(slot), Some(Legitimacy::Restricted | Legitimacy::Revoked))

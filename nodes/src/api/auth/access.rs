@@ -55,17 +55,26 @@ pub(in crate::api) struct Caller {
     console: Option<String>,
     /// For a managed token, the name of its creator, and whether that is a user.
     creator: Option<(String, bool)>,
+    /// A managed token that a user has issued, with their own login or with a personal token.
+    is_issued_by_user: bool,
 }
 
 impl Caller {
     fn new(name: &str, role: impl Into<CallerRole>) -> Self {
-        Caller { name: name.to_owned(), role: role.into(), console: None, creator: None }
+        Caller {
+            name: name.to_owned(),
+            role: role.into(),
+            console: None,
+            creator: None,
+            is_issued_by_user: false,
+        }
     }
 
-    pub(super) fn of_managed(token: &ManagedToken) -> Option<Self> {
+    pub(super) fn of_managed(state: &ApiState, token: &ManagedToken) -> Option<Self> {
         let role = managed_tokens::parse_roles(&token.roles, token.is_person)?;
         Some(Caller {
             creator: Some((token.creator.clone(), token.creator_is_person)),
+            is_issued_by_user: managed_tokens::is_issued_by_user(state, token),
             ..Caller::new(&token.name, role)
         })
     }
@@ -123,9 +132,23 @@ impl Caller {
             && (!self.is_managed() || change.asked.by.split(", for ").next() == Some(&self.to_string()))
     }
 
+    /// Whether the caller could have acted as `principal` since that time: under its own name, or with a token of that name.
+    pub(in crate::api) fn could_act_as(&self, state: &ApiState, principal: &str, since: Timestamp) -> bool {
+        state.read(|projector| {
+            let names = projector.names_of_person(&self.name);
+            let principals = projector.names_of_person(principal);
+            let is_own = |token: &ManagedToken| {
+                names.contains(&token.name.to_ascii_lowercase())
+                    && principals.contains(&token.creator.to_ascii_lowercase())
+                    && token.revoked.unwrap_or(token.expires).min(token.expires) >= since
+            };
+            names == principals || projector.api_tokens().values().any(is_own)
+        })
+    }
+
     /// Whether the caller's bulk changes have the limits of a user's changes.
     pub(in crate::api) fn has_user_limits(&self) -> bool {
-        self.is_person() || matches!(self.creator, Some((_, true)))
+        self.is_person() || self.is_issued_by_user
     }
 
     /// The caller as the owner of holds. A token's name includes its role, so that it differs from every user's name.
@@ -236,7 +259,7 @@ fn acting_for(state: &ApiState, caller: Caller, headers: &HeaderMap) -> Result<C
     let person = named.to_str().map_err(|error| error.to_string()).and_then(str::parse);
     let Person { name, jobs } =
         person.map_err(|why| Refused::malformed(format!("header `Muster-Person`: {why}")))?;
-    Ok(Caller { name, role: CallerRole::Person(jobs), console: Some(caller.name), creator: None })
+    Ok(Caller { console: Some(caller.name), ..Caller::new(&name, CallerRole::Person(jobs)) })
 }
 
 /// What a route requires of its caller.
@@ -336,7 +359,7 @@ pub(in crate::api) fn limit_shop(state: &ApiState, caller: &Caller, events: &[Ev
     }
 }
 
-/// Enforces the per-request and hourly limits on affected devices, unless the caller has the permission `many`.
+/// Enforces the per-request and hourly limits on affected devices and licenses, unless the caller has the permission `many`.
 pub(in crate::api) fn limit_reach(
     state: &ApiState,
     caller: &Caller,
@@ -355,11 +378,11 @@ pub(in crate::api) fn limit_reach(
             _ => 0,
         });
         let before: usize = names.iter().map(|name| projector.devices_changed_by(name, hour_ago)).sum();
-        (devices.len().max(let_in.sum()).max(1), before)
+        (devices.len().max(projector.licenses_changed_in(events)).max(let_in.sum()).max(1), before)
     });
     let why = if now > FEW_DEVICES_AT_ONCE {
         format!(
-            "this request changes {now} devices, but {caller} may change only {FEW_DEVICES_AT_ONCE} at once"
+            "this request changes {now} devices or licenses, but {caller} may change only {FEW_DEVICES_AT_ONCE} at once"
         )
     } else if before + now > FEW_DEVICES_AN_HOUR {
         format!("{caller} made {before} changes in the last hour, and the limit is {FEW_DEVICES_AN_HOUR}")
@@ -410,7 +433,7 @@ async fn of_token(state: &ApiState, token: &str) -> Result<Option<Caller>, Refus
     }
     let why = match managed {
         None => return Ok(None),
-        Some(token) if is_active(&token) => return Ok(Caller::of_managed(&token)),
+        Some(token) if is_active(&token) => return Ok(Caller::of_managed(state, &token)),
         Some(ManagedToken { revoked: Some(at), .. }) => format!("the token was revoked at {at}"),
         Some(token) => format!("the token expired at {}", token.expires),
     };

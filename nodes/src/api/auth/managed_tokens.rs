@@ -28,6 +28,18 @@ pub(super) fn find(state: &ApiState, shown: &TokenDigest) -> Option<ManagedToken
     token.filter(|token| TokenDigest(token.sha256).equals(shown))
 }
 
+/// The creator of a token that another token has issued is that token's creator, who need not be a user.
+pub(super) fn is_issued_by_user(state: &ApiState, token: &ManagedToken) -> bool {
+    let is_personal_issuer = |issuer: &ManagedToken| {
+        issuer.name == token.issued_by
+            && issuer.creator == token.creator
+            && issuer.created <= token.created
+            && issuer.is_person
+            && parse_roles(&issuer.roles, true).is_some_and(|role| role.may(Right::Administer))
+    };
+    token.creator_is_person || state.read(|projector| projector.api_tokens().values().any(is_personal_issuer))
+}
+
 /// `None` for roles that this version does not know, and for `console`, which could act under any name.
 pub(super) fn parse_roles(roles: &[String], is_person: bool) -> Option<CallerRole> {
     match roles {
@@ -51,7 +63,7 @@ fn view(state: &ApiState, id: String, token: ManagedToken) -> TokenView {
         "revoked"
     } else if !token.is_active(freshness::now(state)) {
         "expired"
-    } else if Caller::of_managed(&token).is_none_or(|caller| caller.revoked_login(state).is_some()) {
+    } else if Caller::of_managed(state, &token).is_none_or(|caller| caller.revoked_login(state).is_some()) {
         "suspended"
     } else {
         "active"

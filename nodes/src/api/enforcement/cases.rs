@@ -114,7 +114,11 @@ pub(in crate::api) async fn approve(
     Id(number): Id<CaseNumber>,
     Write { body, caller, key, .. }: Write<StepDecision>,
 ) -> ApiResult<Done> {
-    let approver = caller.principal(&state).0;
+    // With another token of the same name, the caller only repeats its approval.
+    crate::api::http::freshness::require_current(&state).await?;
+    let earlier = state.read(|projector| projector.approvers_of(number.at()));
+    let own = earlier.into_iter().find(|(name, at)| caller.could_act_as(&state, name, *at));
+    let approver = own.map_or_else(|| caller.principal(&state).0, |(name, _)| name);
     let (by, reason) = author_and_reason(&caller, Some(body.by), body.reason)?;
     commit(&state, key, StepApproved { case: number.at(), approver, by, reason }.into()).await
 }

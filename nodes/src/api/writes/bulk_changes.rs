@@ -73,7 +73,7 @@ pub(in crate::api) async fn confirm(
     let change = read_for(&state, &caller, id).await?;
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let (confirmer, is_person) = caller.principal(&state);
-    if !state.read(|projector| projector.is_second_person(id, &confirmer, is_person)) {
+    if !is_second_approver(&state, &caller, &change) {
         return Err(Refused::declined(Decline::SamePerson));
     }
     let mut events = Vec::new();
@@ -225,6 +225,12 @@ async fn read_for(state: &ApiState, caller: &Caller, id: LogIndex) -> Result<Bul
     Ok(change)
 }
 
+fn is_second_approver(state: &ApiState, caller: &Caller, change: &BulkChangeView) -> bool {
+    let (name, is_person) = caller.principal(state);
+    state.read(|projector| projector.is_second_person(change.id, &name, is_person))
+        && !caller.could_act_as(state, &change.author, change.asked.at)
+}
+
 fn right_for(change: &BulkChangeView) -> Right {
     Right::named(&change.right).unwrap_or(Right::Administer)
 }
@@ -237,10 +243,8 @@ fn with_actions(state: &ApiState, change: BulkChangeView) -> BulkChangeView {
     let devices =
         change.impact.total() - change.impact.effects.iter().find(is_void).map_or(0, |codes| codes.count);
     let reaches = caller.may(Right::Many) || devices as usize <= FEW_DEVICES_AT_ONCE;
-    let (person, is_person) = caller.principal(state);
-    let is_second = state.read(|projector| projector.is_second_person(change.id, &person, is_person));
     let actions = [
-        ("confirm", waits && reaches && is_second),
+        ("confirm", waits && reaches && is_second_approver(state, caller, &change)),
         ("reject", waits),
         ("undo", change.can_be_undone && reaches),
     ];

@@ -17,6 +17,7 @@ use events::update::SignedOffer;
 use events::vocabulary::billing::LedgerChange;
 use events::vocabulary::description::{GuardClass, Guarded};
 use events::vocabulary::{Event, WriteGuarded};
+use nodes_api::roles::Right;
 use nodes_api::{Refusal, RefusalCode};
 use projector::bulk_change::FEW;
 use projector::view::{Impact, is_harmful_undo};
@@ -58,7 +59,7 @@ pub(in crate::api) fn check(state: &ApiState, events: &[Event]) -> Result<Option
     let Some(first) = first.or(events.first()).filter(|_| !what.is_empty() || list.is_some()) else {
         return stop_if_dry_run(state, &Impact::none()).map(|()| None);
     };
-    let write = guarded(state, caller, events.len(), Vec::from_iter(what).join(", "), first);
+    let write = guarded(state, caller, events, Vec::from_iter(what).join(", "), first);
     let (impact, has_level) = state.read(|projector| {
         (projector.impact_of(&write, list, events), projector.has_level(features::BULK_CHANGES))
     });
@@ -172,12 +173,12 @@ pub(in crate::api) fn check_all_parts(
     caller: &Caller,
     events: &[Event],
 ) -> Result<(), Refused> {
-    let write = events.first().map(|first| guarded(state, caller, events.len(), String::new(), first));
+    let write = events.first().map(|first| guarded(state, caller, events, String::new(), first));
     let impact = state.read(|projector| match &write {
         Some(write) => projector.impact_of(write, None, events),
         None => projector.harmed_by(&[]),
     });
-    let needs_second_person = alone_max(state, caller).is_some_and(|max| impact.count > max);
+    let needs_second_person = alone_max(state, caller, events).is_some_and(|max| impact.count > max);
     let impact = Impact { needs_second_person, ..impact };
     stop_if_dry_run(state, &impact)?;
     if impact.count > FEW && (caller.is_person() || confirmed(state).is_some()) {
@@ -187,28 +188,36 @@ pub(in crate::api) fn check_all_parts(
     Ok(())
 }
 
-fn alone_max(state: &ApiState, caller: &Caller) -> Option<u32> {
+fn alone_max(state: &ApiState, caller: &Caller, events: &[Event]) -> Option<u32> {
     let limits = &state.deps.config.api.limits;
-    (caller.has_user_limits() || limits.second_person_for_tokens).then_some(limits.second_person_above)
+    // Single plan changes are routine billing, however many there are.
+    let changes_many_plans = || {
+        events.iter().any(|event| matches!(event, Event::PlanDefined(_)))
+            || state.read(|projector| projector.downgraded_by(events)) > limits.second_person_above.max(1)
+    };
+    let is_limited = caller.has_user_limits()
+        || limits.second_person_for_tokens
+        || limits.second_person_for_plans && !caller.may(Right::Administer) && changes_many_plans();
+    is_limited.then_some(limits.second_person_above)
 }
 
 fn confirmed(state: &ApiState) -> Option<u32> {
     state.write_request()?.confirmed
 }
 
-fn guarded(state: &ApiState, caller: &Caller, count: usize, what: String, event: &Event) -> WriteGuarded {
+fn guarded(state: &ApiState, caller: &Caller, events: &[Event], what: String, event: &Event) -> WriteGuarded {
     let noted = state.write_request().map(|request| request.noted.lock());
     let (right, hit_by_rules, hit_in_all) = noted
         .map_or(("administer", 0, 0), |noted| (noted.right.as_str(), noted.hit_by_rules, noted.hit_in_all));
     let description = event.description();
     WriteGuarded {
-        guarded: u16::try_from(count).unwrap_or(u16::MAX),
+        guarded: u16::try_from(events.len()).unwrap_or(u16::MAX),
         author: caller.principal(state).0,
         is_person: caller.has_user_limits(),
         right: right.to_owned(),
         what,
         hit_by_rules,
-        alone_max: alone_max(state, caller).map(|max| if hit_in_all > max { 0 } else { max }),
+        alone_max: alone_max(state, caller, events).map(|max| if hit_in_all > max { 0 } else { max }),
         by: description.author.map_or_else(|| caller.to_string(), str::to_owned),
         reason: description.reason.unwrap_or_default().to_owned(),
     }

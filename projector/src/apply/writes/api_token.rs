@@ -28,6 +28,7 @@ impl Step<'_> {
             issued_by,
             ..
         } = event;
+        let keeps_issuers = self.state.has_level(features::COMPLETE_BULK_LIMITS);
         let (tokens, now) = (&mut self.state.additions.api_tokens, self.now);
         if let Some(known) = tokens.get_mut(&token_id) {
             let is_same = (known.sha256, &known.name, &known.roles, known.is_person)
@@ -38,8 +39,13 @@ impl Step<'_> {
             (known.renewed, known.expires) = (now, expires);
             return Outcome::Accepted;
         }
+        // The limits of a token depend on the token that issued it.
+        let issuers =
+            std::collections::BTreeSet::from_iter(tokens.values().map(|token| token.issued_by.clone()));
         tokens.retain(|_, token| {
-            token.revoked.is_some() || now.millis_since(token.expires) < EXPIRED_KEPT_MILLIS
+            keeps_issuers && token.is_person && issuers.contains(&token.name)
+                || token.revoked.is_some()
+                || now.millis_since(token.expires) < EXPIRED_KEPT_MILLIS
         });
         let token = ManagedToken {
             sha256,

@@ -23,6 +23,7 @@ struct Summary {
     about: String,
     reason: String,
     devices: Vec<DeviceId>,
+    licenses: Vec<u32>,
 }
 
 impl AttributedWrite {
@@ -43,6 +44,7 @@ impl AttributedWrite {
                 about,
                 reason: reason.unwrap_or_default().to_owned(),
                 devices: state.resolve_devices(&subjects),
+                licenses: subjects.iter().filter_map(|subject| state.resolve_license(*subject)).collect(),
             })
         };
         state
@@ -62,10 +64,15 @@ impl Step<'_> {
             }
         };
         let events = write.events.into_iter().zip(outcomes);
-        let mut done =
-            events.filter_map(|(summary, outcome)| summary.filter(|summary| changed(summary, outcome)));
-        let Some(Summary { kind, about, reason, devices, .. }) = done.next() else { return };
-        let devices: BTreeSet<_> = devices.into_iter().chain(done.flat_map(|more| more.devices)).collect();
+        let done = Vec::from_iter(
+            events.filter_map(|(summary, outcome)| summary.filter(|summary| changed(summary, outcome))),
+        );
+        let devices: BTreeSet<_> = done.iter().flat_map(|summary| &summary.devices).copied().collect();
+        let licenses = match self.state.has_level(features::COMPLETE_BULK_LIMITS) {
+            true => BTreeSet::from_iter(done.iter().flat_map(|summary| &summary.licenses)).len(),
+            false => 0,
+        };
+        let Some(Summary { kind, about, reason, .. }) = done.into_iter().next() else { return };
         let WriteAttributed { name, role, is_person } = write.caller;
         self.state.additions.audit.login_mut(&name).add(AuditRecord {
             index: self.index,
@@ -76,6 +83,7 @@ impl Step<'_> {
             about: about.into(),
             reason: reason.into(),
             devices: devices.into_iter().collect(),
+            licenses: u32::try_from(licenses).unwrap_or(u32::MAX),
         });
     }
 

@@ -36,6 +36,8 @@ pub(crate) struct GuardedWrite {
     list: Option<String>,
     /// What is recorded if any of its events is applied.
     admitted: Option<Admitted>,
+    /// The change that the entry undoes, and the positions of the events that revert it.
+    undo: Option<(LogIndex, Vec<usize>)>,
 }
 
 enum Admitted {
@@ -50,13 +52,23 @@ impl GuardedWrite {
             Event::LargeChangeConfirmed(head) => Some((at + 1, head.guarded)),
             _ => None,
         });
-        let Some((first, count)) = head else { return GuardedWrite::default() };
+        let undo = batch.iter().enumerate().find_map(|(at, event)| {
+            let Event::LargeChangeUndone(head) = event else { return None };
+            let reverts = |at: &usize| {
+                !matches!(
+                    batch[*at],
+                    Event::WriteListed(_) | Event::WriteAttributed(_) | Event::LargeChangeUndone(_)
+                )
+            };
+            Some((head.large_change, (at..batch.len()).filter(reverts).collect()))
+        });
+        let Some((first, count)) = head else { return GuardedWrite { undo, ..GuardedWrite::default() } };
         let events = batch.iter().skip(first).take(count.into()).cloned().collect();
         let list = batch.iter().find_map(|event| match event {
             Event::WriteListed(listed) => Some(clip(&listed.list)),
             _ => None,
         });
-        GuardedWrite { first, events, list, admitted: None }
+        GuardedWrite { first, events, list, admitted: None, undo }
     }
 }
 
@@ -326,7 +338,16 @@ impl Step<'_> {
 
     /// Records the guarded write, now that the outcomes of its events are known.
     pub(crate) fn close_guarded_write(&mut self, outcomes: &[Outcome]) {
-        let GuardedWrite { first, events, admitted, .. } = std::mem::take(&mut self.guarded);
+        let GuardedWrite { first, events, admitted, undo, .. } = std::mem::take(&mut self.guarded);
+        if let Some((id, parts)) = undo.filter(|_| self.state.has_level(features::REJECTED_UNDO))
+            && !parts.is_empty()
+            && parts.iter().all(|at| matches!(outcomes.get(*at), Some(Outcome::Declined(_))))
+            && let Some(change) = self.state.additions.large_changes.get_mut(id)
+            && change.undo_entries.last() == Some(&self.index)
+        {
+            change.standing = Done;
+            change.ended = None;
+        }
         let Some(admitted) = admitted else { return };
         let is_applied = events.iter().zip(outcomes.iter().skip(first)).any(|(event, outcome)| {
             !matches!(event, Event::WriteConditioned(_))

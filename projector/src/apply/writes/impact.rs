@@ -55,7 +55,14 @@ impl WorkingState {
             hits.licensed += u32::from(!harm.is_gift() && self.rows.get(slot).is_some_and(Row::is_licensed));
         }
         for (_, harm) in unattached {
-            hits.add(if harm == Harm::LicenseCreated { harm } else { Harm::UnattachedChanged }, 1);
+            let harm = match harm {
+                Harm::LicenseCreated => harm,
+                _ if !harm.is_gift() && self.has_level(features::COMPLETE_BULK_LIMITS) => {
+                    Harm::UnattachedReduced
+                }
+                _ => Harm::UnattachedChanged,
+            };
+            hits.add(harm, 1);
         }
         for code in codes.into_iter().filter_map(|digest| self.code(digest)) {
             hits.add(Harm::CodeVoided, u32::from(code.status == CodeStatus::Unused));
@@ -247,7 +254,11 @@ impl WorkingState {
 
     fn hit_by_license(&self, license: &LicenseId) -> Option<(Slot, Harm)> {
         let at = self.license_by_id(license)?;
-        let slot = self.licenses.get(at)?.slot;
+        let license = self.licenses.get(at)?;
+        if self.attached_slot(at).is_none() && self.has_level(features::COMPLETE_BULK_LIMITS) {
+            return (license.state == LicenseState::Active).then_some((NO_DEVICE, Harm::LosesService));
+        }
+        let slot = license.slot;
         (self.records.get(slot)?.license == Some(at) && self.serves_or_will(slot))
             .then_some((slot, Harm::LosesService))
     }
