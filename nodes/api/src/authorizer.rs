@@ -204,3 +204,11 @@ pub struct UsageReceipt {
     /// Whether any adopted scenario counts usage reports.
     pub has_rules: bool,
 }
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, utoipa::IntoParams)]
+#[serde(deny_unknown_fields, default)]
+#[into_params(parameter_in = Query)]
+pub struct FeedQuery {
+    /// The `cursor` from the previous page. Omit it to start a full listing of all devices.
+    pub cursor: Option<String>,
+}

@@ -59,9 +59,11 @@ pub enum CheckpointVerdict {
 
 /// Selects what to prove: the inclusion of an entry (`index`), the inclusion of one item of an entry's batch (`index`
 /// and `item`), or that the log was only appended to since it had a given number of entries (`since`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, utoipa::IntoParams)]
 #[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
 pub struct AskProof {
+    #[param(value_type = Option<u64>)]
     pub index: Option<LogIndex>,
     pub item: Option<u32>,
     pub since: Option<u64>,

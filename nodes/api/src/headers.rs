@@ -10,3 +10,5 @@ pub const CONFIRMED_HEADER: &str = "muster-confirmed";
 pub const UNCHANGED_SINCE_HEADER: &str = "muster-unchanged-since";
 /// Write header: an id that the client sends with all parts of one list, so that they form one bulk change.
 pub const LIST_HEADER: &str = "muster-list";
+/// The query parameter with which any read waits for a log index.
+pub const MIN_INDEX: &str = "min_index";

@@ -1,6 +1,6 @@
 //! The API's request and response types, shared by server and client. Request types reject unknown fields.
 //!
-//! The OpenAPI document (`GET /v1/openapi.json`, `muster node openapi`), which is generated from the handlers,
+//! The OpenAPI document (`GET /v1/openapi.json`, `muster node openapi`), which is generated from [`endpoints`],
 //! describes all requests and responses.
 //!
 //! Every non-2xx response carries a [`Refusal`]. 503 and 504 mean that this node cannot answer right now. Any POST can
@@ -18,7 +18,10 @@ pub mod billing;
 mod bulk_changes;
 pub mod calendar;
 mod codes;
+mod commands;
 mod credentials;
+pub mod endpoint;
+pub mod endpoints;
 mod evidence;
 mod hardware_keys;
 mod headers;
@@ -54,6 +57,7 @@ pub use authorizer::*;
 pub use bans::*;
 pub use bulk_changes::*;
 pub use codes::*;
+pub use commands::*;
 pub use credentials::*;
 pub use evidence::*;
 pub use hardware_keys::{BindDevice, ChangeBindings};
@@ -77,7 +81,9 @@ pub use scenarios::*;
 pub use search::*;
 pub use subscriptions::*;
 pub use tokens::*;
-pub use trust::{OutdatedTerminal, OutdatedTerminals, PublishBundle, PublishedBundle, TrustStatus};
+pub use trust::{
+    OutdatedQuery, OutdatedTerminal, OutdatedTerminals, PublishBundle, PublishedBundle, TrustStatus,
+};
 pub use update::*;
 
 use events::ids::{ClusterId, DeviceId, LogIndex, LotId, NodeId, StationId};

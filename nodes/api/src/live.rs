@@ -51,3 +51,11 @@ pub struct PastEventPage {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored_at: Option<Timestamp>,
 }
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, utoipa::IntoParams)]
+#[serde(deny_unknown_fields, default)]
+#[into_params(parameter_in = Query)]
+pub struct LiveQuery {
+    /// The last event id received, for clients that cannot send the `Last-Event-ID` header.
+    pub after: Option<LogIndex>,
+}

@@ -85,3 +85,10 @@ pub struct PartialNaming {
     #[serde(default)]
     pub unknown: Vec<usize>,
 }
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct NamingQuery {
+    /// Update the known items even if others are unknown. By default, an unknown item fails the whole request.
+    pub skip_unknown: Option<bool>,
+}

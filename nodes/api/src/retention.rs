@@ -113,3 +113,11 @@ pub struct CustomerErasure {
     /// The text is gone from the log once the horizon reaches this entry. Null without `confirm`.
     pub index: Option<LogIndex>,
 }
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub struct RetentionQuery {
+    /// Also return what this maximum age would delete.
+    pub max_age_seconds: Option<u64>,
+}

@@ -1,6 +1,7 @@
 //! Permissions ([`Right`]), and the fixed sets of them: roles of tokens and certificates ([`AccessRole`]), and roles of
 //! users ([`Job`]).
 
+use events::vocabulary::shared::OperationKind;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt;
@@ -108,6 +109,17 @@ named! {
         Analyst => "analyst",
         Operator => "operator",
         Admin => "admin",
+    }
+}
+
+impl Right {
+    /// The permission for a command to one device.
+    #[must_use]
+    pub const fn for_command(kind: OperationKind) -> Self {
+        match kind {
+            OperationKind::Challenge | OperationKind::Rekey | OperationKind::Reinstate => Right::Assist,
+            _ => Right::Operate,
+        }
     }
 }
 

@@ -150,3 +150,11 @@ pub struct AllowSubject {
     #[schema(min_length = 1, max_length = 200)]
     pub reason: String,
 }
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, utoipa::IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct ReportQuery {
+    /// `2026-11`, `this` or `last`, in UTC. Defaults to `this`.
+    pub month: Option<String>,
+}

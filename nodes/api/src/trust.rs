@@ -61,3 +61,14 @@ pub struct PublishBundle {
     #[schema(min_length = 1, max_length = 200)]
     pub reason: String,
 }
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub struct OutdatedQuery {
+    /// The `next` of the previous page.
+    pub from: Option<u32>,
+    /// List only the terminals that would be cut off.
+    #[serde(default)]
+    pub cut_off: bool,
+}

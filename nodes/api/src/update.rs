@@ -93,10 +93,12 @@ pub struct UpdateList {
 }
 
 /// Selects devices of a rollout.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, utoipa::IntoParams)]
 #[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
 pub struct AskUpdateDevices {
     pub state: Option<RolloutDeviceState>,
+    #[param(value_type = Option<String>)]
     pub after: Option<Cursor>,
     pub limit: Option<usize>,
 }

@@ -1,11 +1,11 @@
-//! Generates this API's OpenAPI 3.1 document from its handlers, for `GET /v1/openapi.json` and `muster node openapi`.
+//! Generates this API's OpenAPI 3.1 document from its endpoints, for `GET /v1/openapi.json` and `muster node openapi`.
 
 mod generators;
 
-use super::routes;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use nodes_api::endpoints::Operations;
 use nodes_api::{DeviceOrder, HardwareKeyFilter, LicenseOrder, Refusal};
 use serde_json::Value;
 use std::sync::LazyLock;
@@ -27,7 +27,7 @@ use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityRequirement
             same filters."
     )
 )]
-pub(super) struct ApiMetadata;
+struct ApiMetadata;
 
 /// The serialized document. It is cached because it takes longer to generate than any other response.
 static TEXT: LazyLock<Bytes> = LazyLock::new(|| openapi().to_string().into());
@@ -35,21 +35,20 @@ static TEXT: LazyLock<Bytes> = LazyLock::new(|| openapi().to_string().into());
 /// The whole document.
 #[must_use]
 pub fn openapi() -> Value {
+    let mut document = ApiMetadata::openapi().merge_from(Operations::openapi());
+    finish(&mut document);
     // Serializing strings, numbers and lists cannot fail.
-    let mut document = serde_json::to_value(routes::document()).unwrap_or_default();
+    let mut document = serde_json::to_value(document).unwrap_or_default();
     generators::complete(&mut document);
     document
 }
 
-/// Returns this OpenAPI document.
-#[utoipa::path(get, path = "/v1/openapi.json", tag = "cluster",
-    responses((status = 200, description = "OpenAPI 3.1", body = serde_json::Value)))]
 pub(super) async fn document() -> Response {
     ([(CONTENT_TYPE, "application/json")], TEXT.clone()).into_response()
 }
 
 /// Adds the definitions that all routes share.
-pub(super) fn finish(document: &mut utoipa::openapi::OpenApi) {
+fn finish(document: &mut utoipa::openapi::OpenApi) {
     document.info.version = env!("CARGO_PKG_VERSION").to_owned();
     let token = HttpBuilder::new()
         .scheme(HttpAuthScheme::Bearer)

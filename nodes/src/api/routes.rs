@@ -1,14 +1,14 @@
-//! The route table: each route's required permission, its limits, and its entry in the OpenAPI document.
+//! Gives each declared endpoint its handler, behind the checks that its declaration asks for.
 
 use super::admin::{cluster, heartbeat_interval, members, retention, takeover, trust};
-use super::auth::access::Requirement;
 use super::auth::{access, audit, logins, managed_tokens};
 use super::authorizer::{feed, keys, presence, usage};
 use super::billing::{creation, details, devices, ledger, plans};
 use super::detection::{flags, report, scenarios};
 use super::devices::{device_history, factory, hardware_keys, import, naming, reads, removal, search, theft};
 use super::enforcement::{bans, breaker, cases, commands, flag_groups, held_steps, policies};
-use super::http::limits::{Bounds, bound};
+use super::http::binding::{Binding, bind, with_body};
+use super::http::limits::bound;
 use super::http::refusal::Refused;
 use super::http::{clock_times, connections, freshness, own_writes, unread_body};
 use super::licensing::{batches, codes, licenses, sales, subscriptions};
@@ -21,20 +21,24 @@ use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::middleware::{from_fn, from_fn_with_state};
 use nodes_api::RefusalCode;
-use nodes_api::roles::Right;
-use utoipa::OpenApi;
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
+use nodes_api::endpoint::{Limits, Permission};
+use nodes_api::endpoints;
 
-/// The default body size limit, in bytes.
-pub(super) const BODY_BYTES_MAX: usize = 64 * 1024;
-/// The body size limit for importing a manifest or issuing codes, in bytes.
-pub(super) const LARGE_BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
-
-/// Builds the router for all routes.
 pub(super) fn router(state: ApiState) -> Router {
-    let (routed, _) = table(&state).split_for_parts();
-    routed
+    let mut open = Router::new();
+    let mut authenticated = Router::new();
+    for binding in bindings() {
+        match binding.route.permission {
+            Permission::Open => open = open.route(binding.route.path, binding.handler),
+            _ => authenticated = authenticated.merge(guarded(&state, binding)),
+        }
+    }
+    authenticated
+        .layer(from_fn(clock_times::add_to_answers))
+        .layer(from_fn_with_state(state.clone(), freshness::mark_old_answers))
+        .layer(from_fn_with_state(state.clone(), own_writes::wait_for_index))
+        .layer(from_fn_with_state(state.clone(), access::identify))
+        .merge(open)
         .fallback(|| async {
             // Released clients match this message.
             Refused::new(RefusalCode::NotFound, "there is no such path", "see /v1/openapi.json")
@@ -49,273 +53,181 @@ pub(super) fn router(state: ApiState) -> Router {
         .layer(from_fn(connections::visit))
 }
 
-/// Builds the OpenAPI document for the same routes.
-pub(super) fn document() -> utoipa::openapi::OpenApi {
-    let open = OpenApiRouter::with_openapi(openapi::ApiMetadata::openapi()).merge(open_to_all());
-    let all = groups().fold(open, |open, (_, _, routes)| open.merge(routes));
-    let mut document = all.into_openapi();
-    openapi::finish(&mut document);
-    document
+fn guarded(state: &ApiState, Binding { route, handler }: Binding) -> Router<ApiState> {
+    let mut router = Router::new()
+        .route(route.path, handler)
+        .route_layer(from_fn_with_state(route, write_request::read))
+        .route_layer(from_fn_with_state((state.clone(), route), access::allow))
+        .layer(DefaultBodyLimit::max(route.limits.body_bytes()));
+    if route.limits == Limits::Streams {
+        router = router.layer(from_fn_with_state(state.clone(), access::end_when_revoked));
+    }
+    router = router.layer(from_fn_with_state((state.clone(), route.limits), bound));
+    if route.limits == Limits::UsageReports {
+        router = router.route_layer(from_fn_with_state(state.clone(), usage::watch_refusals));
+    }
+    router
 }
 
-/// The routes of these handlers.
-macro_rules! group {
-    ($($module:ident::$handler:ident),+ $(,)?) => {
-        OpenApiRouter::new()$(.routes(routes!($module::$handler)))+
-    };
-}
-
-fn open_to_all() -> OpenApiRouter<ApiState> {
-    group![health::live, health::api, health::ready]
-}
-
-/// All routes that require a permission.
-fn groups() -> impl Iterator<Item = (Requirement, Bounds, OpenApiRouter<ApiState>)> {
-    let plain =
-        plain_groups().into_iter().map(|(right, bounds, routes)| (Requirement::Only(right), bounds, routes));
-    plain.chain(
-        sales_groups()
-            .into_iter()
-            .map(|(right, bounds, routes)| (Requirement::OrSales(right), bounds, routes)),
-    )
-}
-
-/// The routes that `Right::Sales` also permits.
-fn sales_groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
-    vec![
-        (Right::Read, Bounds::Small, group![reads::licenses, licenses::show, codes::find, batches::show]),
-        (
-            Right::Read,
-            Bounds::Small,
-            group![details::show_license_details, details::list_license_details, plans::list_plans],
-        ),
-        (Right::Name, Bounds::Small, group![creation::set_customer]),
-        (Right::Support, Bounds::Small, group![sales::list]),
-        (Right::Look, Bounds::Small, group![batches::list, batches::resellers, openapi::document]),
-        (Right::Name, Bounds::Small, group![naming::refer_to_codes, naming::refer_to_license]),
-        (Right::Name, Bounds::BySize, group![naming::set_references]),
+fn bindings() -> [Binding; endpoints::ALL.len()] {
+    [
+        bind(endpoints::LIST_ACCESS, logins::access),
+        with_body(endpoints::NAME_ACCOUNT, logins::name_account),
+        bind(endpoints::LIST_AUDIT, audit::list),
+        bind(endpoints::LIST_LOGINS, logins::list),
+        with_body(endpoints::RESTORE_LOGIN, logins::restore),
+        with_body(endpoints::REVOKE_LOGIN, logins::revoke),
+        bind(endpoints::ME, logins::me),
+        bind(endpoints::LIST_TOKENS, managed_tokens::list),
+        with_body(endpoints::CREATE_TOKEN, managed_tokens::create),
+        with_body(endpoints::REVOKE_TOKEN, managed_tokens::revoke),
+        bind(endpoints::FOLLOW_AUTHORIZATIONS, feed::follow),
+        bind(endpoints::AUTHORIZER_KEYS, keys::show),
+        with_body(endpoints::ROTATE_AUTHORIZER_KEYS, keys::rotate),
+        with_body(endpoints::REPORT_AUTHORIZER_STATUS, presence::report),
+        with_body(endpoints::REPORT_USAGE, usage::report),
+        with_body(endpoints::IMPORT_LICENSES, creation::import_licenses),
+        bind(endpoints::LIST_LICENSE_DETAILS, details::list_license_details),
+        with_body(endpoints::CREATE_LICENSE, creation::create_license),
+        bind(endpoints::SHOW_LICENSE_DETAILS, details::show_license_details),
+        with_body(endpoints::SET_ADD_ONS, plans::set_add_ons),
+        with_body(endpoints::SET_CANCELLATION, ledger::set_cancellation),
+        with_body(endpoints::WITHDRAW_CANCELLATION, ledger::withdraw_cancellation),
+        with_body(endpoints::ISSUE_LICENSE_CODE, devices::issue_license_code),
+        with_body(endpoints::SET_CUSTOMER, creation::set_customer),
+        with_body(endpoints::DETACH_DEVICE, devices::detach_device),
+        with_body(endpoints::ASSIGN_DEVICE, devices::assign_device),
+        with_body(endpoints::PLACE_HOLD, ledger::place_hold),
+        with_body(endpoints::LIFT_HOLD, ledger::lift_hold),
+        with_body(endpoints::RECORD_PAYMENT, ledger::record_payment),
+        with_body(endpoints::SELECT_PLAN, plans::select_plan),
+        with_body(endpoints::REFUND_PAYMENT, ledger::refund_payment),
+        with_body(endpoints::REDEEM_CODE, ledger::redeem_code),
+        with_body(endpoints::UNDO_LEDGER_CHANGE, ledger::undo_ledger_change),
+        with_body(endpoints::RECORD_PAYMENTS, ledger::record_payments),
+        bind(endpoints::LIST_PLANS, plans::list_plans),
+        with_body(endpoints::DEFINE_PLAN, plans::define_plan),
+        bind(endpoints::CASES, cases::list),
+        with_body(endpoints::DECIDE_CASES, cases::decide),
+        bind(endpoints::SHOW_CASE, cases::show),
+        with_body(endpoints::APPROVE_STEP, cases::approve),
+        with_body(endpoints::REJECT_STEP, cases::reject),
+        bind(endpoints::METRICS, metrics::metrics),
+        bind(endpoints::CHARTS, reads::charts),
+        with_body(endpoints::SET_HEARTBEAT_INTERVAL, heartbeat_interval::set),
+        bind(endpoints::KEYS, cluster::keys),
+        with_body(endpoints::TRANSFER_LEADER, cluster::transfer_leader),
+        with_body(endpoints::ADD_MEMBER, members::add),
+        with_body(endpoints::REMOVE_MEMBER, members::remove),
+        bind(endpoints::OPENAPI, openapi::document),
+        with_body(endpoints::DECLARE_RESTORE, takeover::restored),
+        bind(endpoints::RETENTION_STATUS, retention::status),
+        with_body(endpoints::CHANGE_RETENTION, retention::change),
+        bind(endpoints::SEGMENT_KEY_USE, retention::segment_key),
+        bind(endpoints::SNAPSHOT, cluster::snapshot),
+        bind(endpoints::STATUS, status::status),
+        with_body(endpoints::TAKE_OVER, takeover::take_over),
+        bind(endpoints::TRUST_STATUS, trust::status),
+        with_body(endpoints::PUBLISH_TRUST_BUNDLE, trust::publish),
+        bind(endpoints::OUTDATED_TERMINALS, trust::outdated),
+        with_body(endpoints::CHANGE_BINDINGS, hardware_keys::change_bindings),
+        bind(endpoints::DEVICES, reads::devices),
+        bind(endpoints::DEVICE, reads::device),
+        with_body(endpoints::BIND_DEVICE, hardware_keys::bind),
+        with_body(endpoints::CONFIRM_OWNER, devices::confirm_owner),
+        with_body(endpoints::MARK_FOUND, theft::mark_found),
+        with_body(endpoints::MARK_STOLEN, theft::mark_stolen),
+        bind(endpoints::DEVICE_HISTORY, reads::story),
+        bind(endpoints::WHOLE_DEVICE_HISTORY, device_history::whole_story),
+        with_body(endpoints::UNBIND_DEVICE, hardware_keys::unbind),
+        with_body(endpoints::ERASE_CUSTOMER, removal::erase),
+        bind(endpoints::DEVICE_GROUPS, progress::groups),
+        with_body(endpoints::CHANGE_DEVICE_GROUP, progress::change_group),
+        with_body(endpoints::LABEL_DEVICES, naming::label),
+        with_body(endpoints::RETIRE_DEVICES, removal::retire),
+        bind(endpoints::SEARCH, search::search),
+        bind(endpoints::EVENTS, live::events),
+        bind(endpoints::PAST_EVENTS, past_events::past_events),
+        bind(endpoints::CHECKPOINTS, evidence::checkpoints),
+        with_body(endpoints::SIGN_CHECKPOINT, evidence::sign),
+        bind(endpoints::PROVE, evidence::prove),
+        bind(endpoints::CODES, batches::list),
+        with_body(endpoints::ISSUE_CODES, codes::issue),
+        with_body(endpoints::FIND_CODE, codes::find),
+        with_body(endpoints::RESTORE_CODE, codes::restore),
+        with_body(endpoints::VOID_CODE, codes::void),
+        with_body(endpoints::VOID_CODES, codes::void_codes),
+        bind(endpoints::LOTS, reads::lots),
+        with_body(endpoints::CREATE_LOT, factory::create_lot),
+        with_body(endpoints::IMPORT_MANIFEST, import::manifest),
+        with_body(endpoints::CERTIFY_STATION, factory::certify_station),
+        with_body(endpoints::REVOKE_STATION, factory::revoke_station),
+        bind(endpoints::LIST_FLAG_GROUPS, flag_groups::list),
+        with_body(endpoints::DECIDE_FLAG_GROUP, flag_groups::decide),
+        bind(endpoints::FLAGS, reads::flags),
+        bind(endpoints::SHOW_FLAG, flags::show),
+        with_body(endpoints::CLEAR_FLAG, flags::clear_flag),
+        with_body(endpoints::CONFIRM_FLAG, flags::confirm),
+        with_body(endpoints::WITHDRAW_CONFIRMATION, flags::withdraw),
+        bind(endpoints::MONTH_REPORT, report::month),
+        bind(endpoints::HEALTH_API, health::api),
+        bind(endpoints::HEALTH_LIVE, health::live),
+        bind(endpoints::HEALTH_READY, health::ready),
+        bind(endpoints::LIST_LARGE_CHANGES, bulk_changes::list),
+        bind(endpoints::SHOW_LARGE_CHANGE, bulk_changes::show),
+        with_body(endpoints::CONFIRM_LARGE_CHANGE, bulk_changes::confirm),
+        with_body(endpoints::REJECT_LARGE_CHANGE, bulk_changes::reject),
+        with_body(endpoints::UNDO_LARGE_CHANGE, bulk_changes::undo),
+        bind(endpoints::SHOW_CODE_BATCH, batches::show),
+        with_body(endpoints::REFER_TO_CODES, naming::refer_to_codes),
+        with_body(endpoints::REPLACE_CODE, sales::replace),
+        with_body(endpoints::CHANGE_LICENSES, licenses::change_licenses),
+        bind(endpoints::LICENSES, reads::licenses),
+        bind(endpoints::SHOW_LICENSE, licenses::show),
+        with_body(endpoints::CANCEL_LICENSE, licenses::cancel),
+        with_body(endpoints::CONVERT_LICENSE_TO_CODE, subscriptions::convert_to_code),
+        with_body(endpoints::PAUSE_LICENSE, subscriptions::pause),
+        with_body(endpoints::CHANGE_PLAN, subscriptions::change_plan),
+        with_body(endpoints::REFER_TO_LICENSE, naming::refer_to_license),
+        with_body(endpoints::REISSUE_LICENSE, licenses::reissue),
+        with_body(endpoints::RENEW_LICENSE, licenses::renew),
+        with_body(endpoints::RESUME_LICENSE, licenses::resume),
+        with_body(endpoints::SUSPEND_LICENSE, licenses::suspend),
+        with_body(endpoints::TOP_UP_LICENSE, subscriptions::top_up),
+        with_body(endpoints::TRANSFER_LICENSE, licenses::transfer),
+        with_body(endpoints::UNDO_LICENSE_CHANGE, subscriptions::undo),
+        with_body(endpoints::SET_REFERENCES, naming::set_references),
+        bind(endpoints::LIST_RESELLERS, batches::resellers),
+        bind(endpoints::SALES, sales::list),
+        with_body(endpoints::VOID_SALE, sales::void),
+        with_body(endpoints::RESET_BREAKER, breaker::reset_breaker),
+        with_body(endpoints::TRIP_BREAKER, breaker::trip_breaker),
+        with_body(endpoints::ORDER_DEVICE, commands::order),
+        bind(endpoints::OPERATIONS, reads::operations),
+        with_body(endpoints::ORDER_MANY, commands::order_many),
+        bind(endpoints::HELD_STEPS, held_steps::list),
+        with_body(endpoints::DROP_HELD, held_steps::drop_steps),
+        with_body(endpoints::RELEASE_HELD, held_steps::release),
+        bind(endpoints::POLICIES, policies::list),
+        with_body(endpoints::ADOPT_POLICIES, policies::adopt),
+        with_body(endpoints::CHECK_POLICIES, policies::check),
+        with_body(endpoints::ALLOW_SUBJECT, scenarios::allow),
+        bind(endpoints::SCENARIOS, scenarios::in_force),
+        with_body(endpoints::ADOPT_SCENARIOS, scenarios::adopt),
+        with_body(endpoints::BACK_TEST, scenarios::back_test),
+        with_body(endpoints::CHECK_SCENARIOS, scenarios::check),
+        bind(endpoints::BANS, bans::list),
+        bind(endpoints::SOURCES, reads::sources),
+        with_body(endpoints::BAN, bans::ban),
+        with_body(endpoints::UNBAN, bans::unban),
+        bind(endpoints::UPDATES, updates::list),
+        with_body(endpoints::CREATE_UPDATE, updates::create),
+        bind(endpoints::SHOW_UPDATE, updates::show),
+        with_body(endpoints::ABORT_UPDATE, updates::abort),
+        bind(endpoints::UPDATE_DEVICES, progress::devices),
+        with_body(endpoints::PAUSE_UPDATE, updates::pause),
+        with_body(endpoints::PUSH_UPDATE, progress::push),
+        with_body(endpoints::RESUME_UPDATE, updates::resume),
+        with_body(endpoints::RETRY_UPDATE, progress::retry),
     ]
-}
-
-fn plain_groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
-    vec![
-        (
-            Right::Read,
-            Bounds::Small,
-            group![
-                reads::devices,
-                reads::flags,
-                flags::show,
-                report::month,
-                scenarios::in_force,
-                scenarios::check,
-                reads::operations,
-                held_steps::list,
-                flag_groups::list,
-                reads::sources,
-                policies::list,
-                policies::check,
-                updates::list,
-                updates::show,
-                progress::devices,
-                progress::groups,
-                evidence::checkpoints
-            ],
-        ),
-        // What support needs during a customer call.
-        (
-            Right::Support,
-            Bounds::Small,
-            group![search::search, reads::device, reads::story, cases::list, cases::show, bans::list],
-        ),
-        (Right::Look, Bounds::Small, group![status::status, metrics::metrics, reads::lots, reads::charts]),
-        (Right::Read, Bounds::Small, group![bulk_changes::list, bulk_changes::show]),
-        // Each also requires the permission of the original change.
-        (
-            Right::Identify,
-            Bounds::Small,
-            group![bulk_changes::confirm, bulk_changes::reject, bulk_changes::undo],
-        ),
-        (Right::Read, Bounds::Watching, group![live::events]),
-        (Right::Authorize, Bounds::Watching, group![feed::follow]),
-        (Right::Authorize, Bounds::Small, group![keys::show, presence::report]),
-        (Right::Authorize, Bounds::UsageReports, group![usage::report]),
-        (Right::Identify, Bounds::Small, group![logins::me, logins::name_account]),
-        (
-            Right::Read,
-            Bounds::Small,
-            group![
-                audit::list,
-                logins::list,
-                logins::access,
-                managed_tokens::list,
-                trust::status,
-                trust::outdated,
-                retention::status
-            ],
-        ),
-        // A command that reduces a device's service also requires `Right::Operate`.
-        (
-            Right::Assist,
-            Bounds::Small,
-            group![
-                commands::order,
-                cases::decide,
-                bans::unban,
-                theft::mark_stolen,
-                devices::confirm_owner,
-                hardware_keys::bind,
-                hardware_keys::unbind
-            ],
-        ),
-        (
-            Right::License,
-            Bounds::Small,
-            group![
-                licenses::transfer,
-                licenses::renew,
-                licenses::suspend,
-                licenses::resume,
-                licenses::reissue,
-                licenses::cancel,
-                subscriptions::change_plan,
-                subscriptions::pause,
-                subscriptions::top_up,
-                subscriptions::convert_to_code,
-                subscriptions::undo,
-                sales::replace,
-                sales::void
-            ],
-        ),
-        (
-            Right::Detect,
-            Bounds::Small,
-            group![
-                flags::clear_flag,
-                flags::confirm,
-                flags::withdraw,
-                flag_groups::decide,
-                scenarios::adopt,
-                scenarios::allow
-            ],
-        ),
-        (
-            Right::Operate,
-            Bounds::Small,
-            group![
-                commands::order_many,
-                hardware_keys::change_bindings,
-                removal::retire,
-                theft::mark_found,
-                breaker::reset_breaker,
-                breaker::trip_breaker,
-                held_steps::release,
-                held_steps::drop_steps,
-                policies::adopt,
-                cases::approve,
-                cases::reject,
-                bans::ban,
-                updates::pause,
-                updates::resume,
-                updates::abort,
-                progress::retry,
-                progress::push,
-                evidence::sign
-            ],
-        ),
-        (
-            Right::Provision,
-            Bounds::Small,
-            group![factory::create_lot, factory::certify_station, factory::revoke_station],
-        ),
-        (Right::Void, Bounds::Small, group![codes::void, codes::restore]),
-        (Right::Name, Bounds::Small, group![naming::label]),
-        (Right::Void, Bounds::BySize, group![codes::void_codes]),
-        (Right::License, Bounds::BySize, group![licenses::change_licenses]),
-        (Right::License, Bounds::BySize, group![creation::import_licenses, ledger::record_payments]),
-        (
-            Right::License,
-            Bounds::Small,
-            group![
-                creation::create_license,
-                ledger::record_payment,
-                ledger::redeem_code,
-                ledger::refund_payment,
-                ledger::place_hold,
-                ledger::lift_hold,
-                ledger::set_cancellation,
-                ledger::withdraw_cancellation,
-                ledger::undo_ledger_change,
-                devices::assign_device,
-                devices::detach_device,
-                devices::issue_license_code,
-                plans::define_plan,
-                plans::select_plan,
-                plans::set_add_ons
-            ],
-        ),
-        (Right::Provision, Bounds::Large, group![import::manifest]),
-        (Right::Sell, Bounds::BySize, group![codes::issue]),
-        // These requests can list thousands of devices.
-        (Right::Operate, Bounds::BySize, group![updates::create, progress::change_group]),
-        (Right::Read, Bounds::Proofs, group![evidence::prove]),
-        (
-            Right::Read,
-            Bounds::Stories,
-            group![device_history::whole_story, past_events::past_events, scenarios::back_test],
-        ),
-        (
-            Right::Administer,
-            Bounds::Small,
-            group![
-                cluster::transfer_leader,
-                cluster::snapshot,
-                cluster::keys,
-                heartbeat_interval::set,
-                trust::publish,
-                retention::change,
-                retention::segment_key,
-                removal::erase,
-                keys::rotate,
-                logins::revoke,
-                logins::restore,
-                managed_tokens::create,
-                managed_tokens::revoke,
-                members::add,
-                members::remove,
-                takeover::restored,
-                takeover::take_over
-            ],
-        ),
-    ]
-}
-
-fn table(state: &ApiState) -> OpenApiRouter<ApiState> {
-    let guarded = |(requirement, bounds, routes): (Requirement, Bounds, OpenApiRouter<ApiState>)| {
-        let routes = routes.route_layer(from_fn_with_state(requirement.right(), write_request::read));
-        let allowed = routes.route_layer(from_fn_with_state((state.clone(), requirement), access::allow));
-        let allowed = match bounds {
-            Bounds::Small => allowed.layer(DefaultBodyLimit::max(BODY_BYTES_MAX)),
-            Bounds::Large | Bounds::BySize | Bounds::UsageReports => {
-                allowed.layer(DefaultBodyLimit::max(LARGE_BODY_BYTES_MAX))
-            }
-            Bounds::Proofs | Bounds::Stories => allowed,
-            Bounds::Watching => allowed.layer(from_fn_with_state(state.clone(), access::end_when_revoked)),
-        };
-        let bounded = allowed.layer(from_fn_with_state((state.clone(), bounds), bound));
-        match bounds {
-            Bounds::UsageReports => {
-                bounded.route_layer(from_fn_with_state(state.clone(), usage::watch_refusals))
-            }
-            _ => bounded,
-        }
-    };
-    groups()
-        .map(guarded)
-        .fold(OpenApiRouter::new(), OpenApiRouter::merge)
-        .layer(from_fn(clock_times::add_to_answers))
-        .layer(from_fn_with_state(state.clone(), freshness::mark_old_answers))
-        .layer(from_fn_with_state(state.clone(), own_writes::wait_for_index))
-        .layer(from_fn_with_state(state.clone(), access::identify))
-        .merge(open_to_all())
 }

@@ -5,8 +5,8 @@ use crate::support::members::lot_created;
 use crate::support::served::{TOKEN, served};
 use events::ids::DeviceId;
 use events::vocabulary::shared::Legitimacy;
-use nodes::api::enforcement::commands::{DEVICES_MAX, OrderedDevice, OrderedMany};
-use nodes_api::{DeviceDetail, RefusalCode};
+use nodes::api::enforcement::commands::DEVICES_MAX;
+use nodes_api::{DeviceDetail, OrderedDevice, OrderedMany, RefusalCode};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 

@@ -16,10 +16,6 @@ const HAND_OVER_WITHIN: Duration = Duration::from_secs(3);
 /// One week. To keep the leader in place for longer, set `raft.leader_regions`.
 const HOLD_SECONDS_MAX: u32 = 604_800;
 
-/// Transfers leadership to another voter. Any node accepts this request. It ignores `Idempotency-Key`, because nothing is
-/// written to the log. With `to`, a retry has no further effect; without it, the new leader transfers leadership again.
-#[utoipa::path(post, path = "/v1/leader/transfer", tag = "cluster", request_body = TransferLeader,
-    responses((status = 200, body = LeaderTransfer)))]
 pub(in crate::api) async fn transfer_leader(
     state: ApiState,
     Write { body: request, .. }: Write<TransferLeader>,
@@ -92,18 +88,12 @@ async fn hold(state: &ApiState, leader: NodeId, within: Duration) -> Result<(), 
     }
 }
 
-/// Creates a snapshot on this node. It ignores `Idempotency-Key`, because nothing is written to the log and
-/// an extra snapshot is harmless.
-#[utoipa::path(post, path = "/v1/snapshot", tag = "cluster",
-    responses((status = 200, body = SnapshotAnswer)))]
 pub(in crate::api) async fn snapshot(state: ApiState) -> ApiResult<SnapshotAnswer> {
     let triggered = state.deps.raft.trigger().snapshot().await;
     triggered.map_err(|stopped| unavailable(stopped.to_string()))?;
     Ok(Json(SnapshotAnswer { node: state.deps.config.node }))
 }
 
-/// Lists the keys that encrypt secrets in the current state. You can retire a key once it is no longer listed.
-#[utoipa::path(get, path = "/v1/keys", tag = "cluster", responses((status = 200, body = Vec<KeyUse>)))]
 pub(in crate::api) async fn keys(state: ApiState) -> ApiResult<Vec<KeyUse>> {
     // Count on a copy of the state, to avoid blocking the projector.
     let frozen = state.read(projector::Projector::freeze);

@@ -11,9 +11,6 @@ use events::vocabulary::HeartbeatIntervalSet;
 use nodes_api::{Done, SetHeartbeatInterval};
 use projector::{Decline, Projector, features};
 
-/// Sets the heartbeat interval. Each terminal receives it with its next verdict.
-#[utoipa::path(post, path = "/v1/heartbeat-interval", tag = "cluster", operation_id = "set_heartbeat_interval",
-    request_body = SetHeartbeatInterval, responses((status = 200, body = Done)))]
 pub(in crate::api) async fn set(
     state: ApiState,
     Write { body, caller, key, .. }: Write<SetHeartbeatInterval>,

@@ -10,10 +10,6 @@ use events::ids::NodeId;
 use events::vocabulary::{MemberAdded, MemberPlace, MemberRemoved};
 use nodes_api::{AddMember, Done, RemoveMember};
 
-/// Adds a cluster member. It receives the log as soon as it is reachable, and becomes a voter once it has
-/// caught up. The id of a removed member cannot be reused.
-#[utoipa::path(post, path = "/v1/members", tag = "cluster", request_body = AddMember,
-    responses((status = 200, body = Done)))]
 pub(in crate::api) async fn add(
     state: ApiState,
     Write { body: add, caller, key, .. }: Write<AddMember>,
@@ -43,9 +39,6 @@ pub(in crate::api) async fn add(
     commit(&state, key, MemberAdded { node: id, place, by, reason }.into()).await
 }
 
-/// Removes a cluster member as soon as the others have a quorum without it. The other members then reject its connections.
-#[utoipa::path(post, path = "/v1/members/{id}/remove", tag = "cluster", request_body = RemoveMember,
-    params(("id" = NodeId, Path)), responses((status = 200, body = Done)))]
 pub(in crate::api) async fn remove(
     state: ApiState,
     Id(node): Id<NodeId>,

@@ -11,8 +11,8 @@ use events::span::in_words;
 use events::vocabulary::RetentionChanged;
 use events::vocabulary::retention::RetentionChange;
 use nodes_api::{
-    ChangeRetention, Done, HorizonView, RefusalCode, RetentionAction, RetentionHoldView, RetentionStatus,
-    SegmentKeyUse,
+    ChangeRetention, Done, HorizonView, RefusalCode, RetentionAction, RetentionHoldView, RetentionQuery,
+    RetentionStatus, SegmentKeyUse,
 };
 use nodes_storage::key_usage::node_file_needing;
 use projector::{Projector, RETENTION_HOLDS_MAX};
@@ -20,17 +20,6 @@ use projector::{Projector, RETENTION_HOLDS_MAX};
 /// 100 years.
 const AGE_SECONDS_MAX: u64 = 3_155_760_000;
 
-#[derive(serde::Deserialize, utoipa::IntoParams)]
-#[into_params(parameter_in = Query)]
-#[serde(deny_unknown_fields)]
-pub(in crate::api) struct RetentionQuery {
-    /// Also return what this maximum age would delete.
-    max_age_seconds: Option<u64>,
-}
-
-/// Returns the maximum age of history, its holds, and the horizon up to which history has expired.
-#[utoipa::path(get, path = "/v1/retention", tag = "cluster", operation_id = "retention_status",
-    params(RetentionQuery), responses((status = 200, body = RetentionStatus)))]
 pub(in crate::api) async fn status(
     state: ApiState,
     QueryParams(query): QueryParams<RetentionQuery>,
@@ -71,10 +60,6 @@ pub(in crate::api) async fn status(
     }))
 }
 
-/// Sets the maximum age of history, cancels a scheduled one, or places or releases a hold. A change that deletes more
-/// history takes effect after a delay.
-#[utoipa::path(post, path = "/v1/retention", tag = "cluster", operation_id = "change_retention",
-    request_body = ChangeRetention, responses((status = 200, body = Done)))]
 pub(in crate::api) async fn change(
     state: ApiState,
     Write { body, caller, key, .. }: Write<ChangeRetention>,
@@ -117,9 +102,6 @@ pub(in crate::api) async fn change(
     commit(&state, key, RetentionChanged { change, by, reason }.into()).await
 }
 
-/// Searches this node's data directory and archive for a file that needs a segment key.
-#[utoipa::path(get, path = "/v1/segment-keys/{id}", tag = "cluster", operation_id = "segment_key_use",
-    params(("id" = u32, Path)), responses((status = 200, body = SegmentKeyUse)))]
 pub(in crate::api) async fn segment_key(state: ApiState, Id(key): Id<u32>) -> ApiResult<SegmentKeyUse> {
     let storage = state.deps.config.storage();
     let found =

@@ -48,10 +48,6 @@ pub(in crate::api) fn refuse_rehearsal(state: &ApiState) -> Result<(), Refused> 
     }
 }
 
-/// Records that the nodes' data was restored from a backup. The cluster starts a new generation, so that
-/// terminals with newer sessions can resume or re-key without being flagged as clones (protocol.md rule 7).
-#[utoipa::path(post, path = "/v1/restored", tag = "cluster", request_body = DeclareRestore,
-    responses((status = 200, body = Done)))]
 pub(in crate::api) async fn restored(
     state: ApiState,
     Write { key, body: DeclareRestore {}, .. }: Write<DeclareRestore>,
@@ -66,10 +62,6 @@ pub(in crate::api) async fn restored(
     Ok(done)
 }
 
-/// Makes this cluster the current one. It starts a generation above all that it knows of, and fences them. If the
-/// cluster is already serving and no other is running, nothing changes. It ignores `Idempotency-Key`.
-#[utoipa::path(post, path = "/v1/takeover", tag = "cluster", request_body = TakeOver,
-    responses((status = 200, body = Done)))]
 pub(in crate::api) async fn take_over(
     state: ApiState,
     Write { body, .. }: Write<TakeOver>,

@@ -11,8 +11,8 @@ use events::keyring::Keyring;
 use events::trust_bundle::{BundleError, SignedBundle, TrustBundle};
 use events::vocabulary::TrustBundlePublished;
 use nodes_api::{
-    Base64, Done, OutdatedTerminal, OutdatedTerminals, PublishBundle, PublishedBundle, RefusalCode,
-    TrustStatus,
+    Base64, Done, OutdatedQuery, OutdatedTerminal, OutdatedTerminals, PublishBundle, PublishedBundle,
+    RefusalCode, TrustStatus,
 };
 use projector::view::TerminalTrust;
 use projector::{DeviceView, FrozenState, KeyRotation, Projector, RegionTerminals, features};
@@ -41,9 +41,6 @@ fn published(state: &ApiState) -> (KeyRotation, Option<SignedBundle>) {
     (logged, bundle)
 }
 
-/// Returns the published trust bundle, and counts the terminals on each key set and bundle version.
-#[utoipa::path(get, path = "/v1/trust", tag = "cluster", operation_id = "trust_status",
-    responses((status = 200, body = TrustStatus)))]
 pub(in crate::api) async fn status(state: ApiState) -> ApiResult<TrustStatus> {
     let (KeyRotation { key_sets, ticket_keys, bundle: bytes, .. }, bundle) = published(&state);
     let rate = state.deps.config.limits.logins_per_second.unwrap_or(events::spread::LOGINS_PER_SECOND);
@@ -59,20 +56,6 @@ pub(in crate::api) async fn status(state: ApiState) -> ApiResult<TrustStatus> {
     Ok(Json(TrustStatus { key_sets, ticket_keys, bundle, terminals, never_seen }))
 }
 
-#[derive(serde::Deserialize, utoipa::IntoParams)]
-#[into_params(parameter_in = Query)]
-#[serde(deny_unknown_fields)]
-pub(in crate::api) struct OutdatedQuery {
-    /// The `next` of the previous page.
-    from: Option<u32>,
-    /// List only the terminals that would be cut off.
-    #[serde(default)]
-    cut_off: bool,
-}
-
-/// Lists the terminals that lack the active key set or the published bundle, up to 1,000 at a time.
-#[utoipa::path(get, path = "/v1/trust/devices", tag = "cluster", operation_id = "outdated_terminals",
-    params(OutdatedQuery), responses((status = 200, body = OutdatedTerminals)))]
 pub(in crate::api) async fn outdated(
     state: ApiState,
     QueryParams(query): QueryParams<OutdatedQuery>,
@@ -117,9 +100,6 @@ fn if_outdated(
     })
 }
 
-/// Publishes a signed trust bundle. Terminals learn of it with their next verdict.
-#[utoipa::path(post, path = "/v1/trust/bundle", tag = "cluster", operation_id = "publish_trust_bundle",
-    request_body = PublishBundle, responses((status = 200, body = Done)))]
 pub(in crate::api) async fn publish(
     state: ApiState,
     Write { body, caller, key, .. }: Write<PublishBundle>,

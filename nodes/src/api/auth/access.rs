@@ -26,6 +26,7 @@ use events::time::{HOUR_MILLIS, Timestamp};
 use events::vocabulary::billing::{Actor, HoldAuthority};
 use events::vocabulary::{Event, LicenseAssigned, LicenseResumed, LicenseSuspended, WriteAttributed};
 use futures::StreamExt as _;
+use nodes_api::endpoint::{Permission, Route};
 use nodes_api::roles::{AccessRole, CallerRole, Job, Right};
 use nodes_api::{PERSON_HEADER, Person, RefusalCode, TOKEN_PREFIX};
 use projector::view::{BulkChangeView, LoginView, ManagedToken};
@@ -262,24 +263,9 @@ fn acting_for(state: &ApiState, caller: Caller, headers: &HeaderMap) -> Result<C
     Ok(Caller { console: Some(caller.name), ..Caller::new(&name, CallerRole::Person(jobs)) })
 }
 
-/// What a route requires of its caller.
-#[derive(Clone, Copy)]
-pub(in crate::api) enum Requirement {
-    Only(Right),
-    /// Either this permission or `Right::Sales`.
-    OrSales(Right),
-}
-
-impl Requirement {
-    pub(in crate::api) const fn right(self) -> Right {
-        let (Requirement::Only(right) | Requirement::OrSales(right)) = self;
-        right
-    }
-}
-
 /// Middleware that admits a request only if its caller has the permission and is not revoked.
 pub(in crate::api) async fn allow(
-    State((state, requirement)): State<(ApiState, Requirement)>,
+    State((state, route)): State<(ApiState, &'static Route)>,
     request: Request,
     next: Next,
 ) -> Result<Response, Refused> {
@@ -296,8 +282,8 @@ pub(in crate::api) async fn allow(
             "ask an admin to run `muster access restore`",
         ));
     }
-    if !(matches!(requirement, Requirement::OrSales(_)) && caller.may(Right::Sales)) {
-        caller.require(&state, requirement.right())?;
+    if !(matches!(route.permission, Permission::OrSales(_)) && caller.may(Right::Sales)) {
+        caller.require(&state, route.right())?;
     }
     Ok(next.run(request).await)
 }

@@ -11,10 +11,6 @@ use nodes_api::{AuditPage, AuditQuery};
 use projector::Projector;
 use projector::view::AuditFilter;
 
-/// Lists the audit log, newest first. From feature level 11, it contains at least the last 50000 changes made
-/// by each user or API client, unless they have expired.
-#[utoipa::path(get, path = "/v1/audit", tag = "access", operation_id = "list_audit", params(AuditQuery),
-    responses((status = 200, body = AuditPage)))]
 pub(in crate::api) async fn list(
     state: ApiState,
     QueryParams(query): QueryParams<AuditQuery>,

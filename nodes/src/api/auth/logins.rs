@@ -17,8 +17,6 @@ use nodes_api::{
 use projector::view::AuditFilter;
 use projector::{Projector, features, names};
 
-/// Returns the caller's name and permissions.
-#[utoipa::path(get, path = "/v1/me", tag = "access", responses((status = 200, body = Identity)))]
 pub(in crate::api) async fn me(state: ApiState, Extension(caller): Extension<Caller>) -> Json<Identity> {
     Json(Identity {
         role: caller.role.to_string(),
@@ -29,10 +27,6 @@ pub(in crate::api) async fn me(state: ApiState, Extension(caller): Extension<Cal
     })
 }
 
-/// Records a login at the identity provider, and returns the name that the account first logged in with.
-/// Requires the role `console`.
-#[utoipa::path(post, path = "/v1/accounts", tag = "access", operation_id = "name_account",
-    request_body = AccountLogin, responses((status = 200, body = AccountName)))]
 pub(in crate::api) async fn name_account(
     state: ApiState,
     Write { body: AccountLogin { account, name }, caller, .. }: Write<AccountLogin>,
@@ -64,17 +58,10 @@ pub(in crate::api) async fn name_account(
     Ok(Json(AccountName { name: first.unwrap_or(name) }))
 }
 
-/// Lists every name that has made a change or was revoked.
-#[utoipa::path(get, path = "/v1/logins", tag = "access", operation_id = "list_logins",
-    responses((status = 200, body = LoginList)))]
 pub(in crate::api) async fn list(state: ApiState) -> Json<LoginList> {
     Json(LoginList { logins: state.read(|projector| projector.logins().collect()) })
 }
 
-/// Lists who has access, and with which roles. It includes the tokens and certificates in this node's
-/// configuration, managed tokens, and every other name that has made a change.
-#[utoipa::path(get, path = "/v1/access", tag = "access", operation_id = "list_access",
-    responses((status = 200, body = AccessList)))]
 pub(in crate::api) async fn access(state: ApiState) -> Json<AccessList> {
     let (api, audit) = (&state.deps.config.api, state.read(Projector::audit));
     let caller = |name: &str, kind: &str, role: String, is_configured| {
@@ -113,9 +100,6 @@ pub(in crate::api) async fn access(state: ApiState) -> Json<AccessList> {
     Json(AccessList { callers })
 }
 
-/// Revokes every user, token and certificate with this name, and ends its sessions and streams.
-#[utoipa::path(post, path = "/v1/logins/revoke", tag = "access", operation_id = "revoke_login",
-    request_body = SwitchLogin, responses((status = 200, body = Done)))]
 pub(in crate::api) async fn revoke(
     state: ApiState,
     Write { body, caller, key, .. }: Write<SwitchLogin>,
@@ -139,9 +123,6 @@ pub(in crate::api) async fn revoke(
     Ok(Json(Done { warning, ..done }))
 }
 
-/// Restores a revoked login. Its token or certificate works again, but its earlier sessions remain invalid.
-#[utoipa::path(post, path = "/v1/logins/restore", tag = "access", operation_id = "restore_login",
-    request_body = SwitchLogin, responses((status = 200, body = Done)))]
 pub(in crate::api) async fn restore(
     state: ApiState,
     Write { body, caller, key, .. }: Write<SwitchLogin>,

@@ -82,16 +82,10 @@ fn view(state: &ApiState, id: String, token: ManagedToken) -> TokenView {
     }
 }
 
-/// Lists the tokens that were created through the API.
-#[utoipa::path(get, path = "/v1/tokens", tag = "access", operation_id = "list_tokens",
-    responses((status = 200, body = TokenList)))]
 pub(in crate::api) async fn list(state: ApiState) -> Json<TokenList> {
     Json(TokenList { tokens: all(&state) })
 }
 
-/// Registers a token by its digest. If the token exists with the same name and role, only its expiry changes.
-#[utoipa::path(post, path = "/v1/tokens", tag = "access", operation_id = "create_token",
-    request_body = CreateToken, responses((status = 200, body = TokenView)))]
 pub(in crate::api) async fn create(
     state: ApiState,
     Write { body, caller, key, .. }: Write<CreateToken>,
@@ -204,9 +198,6 @@ fn check_grant(
     Ok(())
 }
 
-/// Revokes a token for good, and ends its console sessions and streams.
-#[utoipa::path(post, path = "/v1/tokens/{id}/revoke", tag = "access", operation_id = "revoke_token",
-    params(("id" = String, Path)), request_body = RevokeToken, responses((status = 200, body = Done)))]
 pub(in crate::api) async fn revoke(
     state: ApiState,
     Id(token_id): Id<String>,

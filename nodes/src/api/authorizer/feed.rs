@@ -18,10 +18,9 @@ use axum::{Extension, Json};
 use events::ids::{Generation, LogIndex, Slot};
 use events::time::Timestamp;
 use nodes_api::health_issues::AUTHORIZER_AHEAD;
-use nodes_api::{AuthorizationPage, AuthorizedPlan, DeviceAuthorization};
+use nodes_api::{AuthorizationPage, AuthorizedPlan, DeviceAuthorization, FeedQuery};
 use projector::view::ServiceReason;
 use projector::{DeviceView, Projector};
-use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -33,14 +32,6 @@ const SCAN_EVERY_MILLIS: u64 = 60_000;
 /// Building a page blocks the projector, so a page lists and examines a bounded number of devices.
 const LISTED_MAX: usize = 5_000;
 const EXAMINED_MAX: u32 = 100_000;
-
-#[derive(Clone, Debug, Default, Serialize, Deserialize, utoipa::IntoParams)]
-#[serde(deny_unknown_fields, default)]
-#[into_params(parameter_in = Query)]
-pub(in crate::api) struct FeedQuery {
-    /// The `cursor` from the previous page. Omit it to start a full listing of all devices.
-    cursor: Option<String>,
-}
 
 /// The position of a reader in the feed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -77,9 +68,6 @@ impl FeedCursor {
     }
 }
 
-/// Lists the devices whose authorization changed since `cursor`. Waits up to one second for a change.
-#[utoipa::path(get, path = "/v1/authorizer/devices", tag = "authorizer", operation_id = "follow_authorizations",
-    params(FeedQuery), responses((status = 200, body = AuthorizationPage)))]
 pub(in crate::api) async fn follow(
     state: ApiState,
     Extension(caller): Extension<Caller>,

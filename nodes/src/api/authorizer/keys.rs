@@ -10,9 +10,6 @@ use axum::Json;
 use events::vocabulary::AuthorizerKeysRotated;
 use nodes_api::{AuthorizerKeys, Done, RefusalCode, RotateAuthorizerKeys, authorizer_keys};
 
-/// Returns the keys that authorizers use to sign and verify access tokens.
-#[utoipa::path(get, path = "/v1/authorizer/keys", tag = "authorizer", operation_id = "authorizer_keys",
-    responses((status = 200, body = AuthorizerKeys)))]
 pub(in crate::api) async fn show(state: ApiState) -> ApiResult<AuthorizerKeys> {
     require_level(&state)?;
     // A lagging node could return a revoked key, or return keys to a revoked login.
@@ -33,9 +30,6 @@ pub(in crate::api) async fn show(state: ApiState) -> ApiResult<AuthorizerKeys> {
     })
 }
 
-/// Rotates the authorizers' signing key. The next key is already in the JWKS, so no request fails.
-#[utoipa::path(post, path = "/v1/authorizer/keys/rotate", tag = "authorizer", operation_id = "rotate_authorizer_keys",
-    request_body = RotateAuthorizerKeys, responses((status = 200, body = Done)))]
 pub(in crate::api) async fn rotate(
     state: ApiState,
     Write { body, caller, key, .. }: Write<RotateAuthorizerKeys>,

@@ -16,10 +16,6 @@ const SHARE_WITHIN: Duration = Duration::from_secs(2);
 /// The first feature level that supports [`PeerRequest::Authorizers`].
 const FIRST_LEVEL: u16 = 13;
 
-/// Reports an authorizer's mode and request counts. Send it every two seconds. `GET /v1/status` lists the reports, which
-/// are not written to the log.
-#[utoipa::path(post, path = "/v1/authorizer/status", tag = "authorizer", operation_id = "report_authorizer_status",
-    request_body = AuthorizerStatus, responses((status = 204, description = "The status was recorded.")))]
 pub(in crate::api) async fn report(
     state: ApiState,
     Write { body: status, caller, .. }: Write<AuthorizerStatus>,

@@ -34,9 +34,6 @@ const INSTANCE_BYTES_MAX: usize = 64;
 /// Sessions compared with the state per read, which blocks the projector.
 const SESSIONS_AT_ONCE: usize = 1_000;
 
-/// Reports how devices used the service. Detection rules (scenarios) receive the logged observations as `service_…` signals.
-#[utoipa::path(post, path = "/v1/authorizer/usage", tag = "authorizer", operation_id = "report_usage",
-    request_body = UsageReport, responses((status = 200, body = UsageReceipt)))]
 pub(in crate::api) async fn report(
     state: ApiState,
     Write { body: report, caller, key, large, .. }: Write<UsageReport>,

@@ -20,10 +20,6 @@ use sha2::{Digest, Sha256};
 
 const DEFAULT_RESELLER: &str = "direct";
 
-/// Creates the license of a subscription, or returns the one that has its reference. It has no paid time yet. Also
-/// requires the permission `sell`.
-#[utoipa::path(post, path = "/v2/licenses", tag = "billing", request_body = CreateLicense,
-    responses((status = 200, body = LicenseChanged)))]
 pub(in crate::api) async fn create_license(
     state: ApiState,
     Write { body, caller, key, .. }: Write<CreateLicense>,
@@ -38,10 +34,6 @@ pub(in crate::api) async fn create_license(
     Target { state, license: event.license, since: UnchangedSince(None) }.commit(key, event.into()).await
 }
 
-/// Imports licenses with their paid time. Each row succeeds or fails independently, and a repeated row changes nothing.
-/// Also requires the permission `sell`.
-#[utoipa::path(post, path = "/v2/license-imports", tag = "billing", request_body = ImportLicenses,
-    responses((status = 200, body = LicenseResults)))]
 pub(in crate::api) async fn import_licenses(
     state: ApiState,
     Write { body, caller, key, .. }: Write<ImportLicenses>,
@@ -60,9 +52,6 @@ pub(in crate::api) async fn import_licenses(
     commit_list(&state, key, body.licenses.into_iter().map(row).collect(), body.validate_only).await
 }
 
-/// Sets or erases the customer reference of a license.
-#[utoipa::path(post, path = "/v2/licenses/{id}/customer", tag = "billing", request_body = SetCustomer,
-    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseChanged)))]
 pub(in crate::api) async fn set_customer(
     target: Target,
     Write { body, caller, key, .. }: Write<SetCustomer>,

@@ -12,9 +12,6 @@ use projector::Projector;
 use projector::names::same;
 use projector::view::LicenseDetails;
 
-/// Returns a license with its payments and holds.
-#[utoipa::path(get, path = "/v2/licenses/{id}", tag = "billing", params(("id" = LicenseId, Path)),
-    responses((status = 200, body = LicenseDetails)))]
 pub(in crate::api) async fn show_license_details(
     state: ApiState,
     Id(id): Id<LicenseId>,
@@ -22,9 +19,6 @@ pub(in crate::api) async fn show_license_details(
     state.read(|projector| projector.license_details(&id)).map(Json).ok_or_else(|| Refused::not_found(id))
 }
 
-/// Lists licenses, including those without a device.
-#[utoipa::path(get, path = "/v2/licenses", tag = "billing", params(LicenseDetailsQuery),
-    responses((status = 200, body = LicenseDetailsPage)))]
 pub(in crate::api) async fn list_license_details(
     state: ApiState,
     QueryParams(query): QueryParams<LicenseDetailsQuery>,

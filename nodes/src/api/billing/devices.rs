@@ -7,14 +7,11 @@ use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::licensing::codes::given_or_made;
 use crate::api::writes::write::{author_and_reason, commit};
 use axum::Json;
-use events::ids::{DeviceId, LicenseId};
+use events::ids::DeviceId;
 use events::vocabulary::{LicenseAssigned, LicenseCodeIssued, OwnerConfirmed};
 use nodes_api::billing::{AssignDevice, ConfirmOwner, DetachDevice, LicenseChanged};
 use nodes_api::{Done, ReissueLicense};
 
-/// Assigns a license to a device, which then plays without a code. A former device loses the license.
-#[utoipa::path(post, path = "/v2/licenses/{id}/device", tag = "billing", request_body = AssignDevice,
-    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseChanged)))]
 pub(in crate::api) async fn assign_device(
     target: Target,
     Write { body, caller, key, .. }: Write<AssignDevice>,
@@ -25,9 +22,6 @@ pub(in crate::api) async fn assign_device(
     target.commit(key, event.into()).await
 }
 
-/// Detaches a license from its device. It keeps its ID and its payments, and its former code cannot attach it again.
-#[utoipa::path(post, path = "/v2/licenses/{id}/detach", tag = "billing", request_body = DetachDevice,
-    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseChanged)))]
 pub(in crate::api) async fn detach_device(
     target: Target,
     Write { body, caller, key, seed, .. }: Write<DetachDevice>,
@@ -41,9 +35,6 @@ pub(in crate::api) async fn detach_device(
     Ok(Json(LicenseChanged { code: made.unwrap_or_default().pop(), ..changed }))
 }
 
-/// Issues a code for a license, and voids its former one. If the license has no device, entering the code attaches it.
-#[utoipa::path(post, path = "/v2/licenses/{id}/code", tag = "billing", request_body = ReissueLicense,
-    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseChanged)))]
 pub(in crate::api) async fn issue_license_code(
     target: Target,
     Write { body, caller, key, seed, .. }: Write<ReissueLicense>,
@@ -55,9 +46,6 @@ pub(in crate::api) async fn issue_license_code(
     Ok(Json(LicenseChanged { code: made.registered(changed.index, changed.duplicate)?.pop(), ..changed }))
 }
 
-/// Confirms which terminal is the customer's, as entering the activation code would. Copies lose their sessions.
-#[utoipa::path(post, path = "/v1/devices/{id}/confirm-owner", tag = "devices", request_body = ConfirmOwner,
-    params(("id" = DeviceId, Path)), responses((status = 200, body = Done)))]
 pub(in crate::api) async fn confirm_owner(
     state: ApiState,
     Id(device): Id<DeviceId>,

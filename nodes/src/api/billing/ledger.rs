@@ -8,7 +8,6 @@ use crate::api::http::freshness::expected_future;
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::licensing::codes;
 use crate::api::writes::write::author_and_reason;
-use events::ids::LicenseId;
 use events::time::Timestamp;
 use events::vocabulary::LedgerChanged;
 use events::vocabulary::billing::{End, HoldName, LedgerChange};
@@ -22,9 +21,6 @@ use projector::Decline;
 /// A month in milliseconds, sent by mistake, exceeds this.
 const CREDIT_SECONDS_MAX: u64 = 25 * 366 * 86_400;
 
-/// Records a paid period, or credit. A payment never shortens a license, and lifts no hold.
-#[utoipa::path(post, path = "/v2/licenses/{id}/payments", tag = "billing", request_body = RecordPayment,
-    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseChanged)))]
 pub(in crate::api) async fn record_payment(
     target: Target,
     Write { body, caller, key, .. }: Write<RecordPayment>,
@@ -35,9 +31,6 @@ pub(in crate::api) async fn record_payment(
     target.change_ledger(key, &caller, (body.by, body.reason), change).await
 }
 
-/// Records the payments of a billing run. Each row succeeds or fails independently.
-#[utoipa::path(post, path = "/v2/payments", tag = "billing", request_body = RecordPayments,
-    responses((status = 200, body = LicenseResults)))]
 pub(in crate::api) async fn record_payments(
     state: ApiState,
     Write { body, caller, key, .. }: Write<RecordPayments>,
@@ -60,9 +53,6 @@ pub(in crate::api) async fn record_payments(
     commit_list(&state, key, body.payments.into_iter().map(row).collect(), false).await
 }
 
-/// Redeems an unused code as credit. The payment's reference is the ID of the code.
-#[utoipa::path(post, path = "/v2/licenses/{id}/top-up", tag = "billing", request_body = UseCode,
-    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseChanged)))]
 pub(in crate::api) async fn redeem_code(
     target: Target,
     Write { body, caller, key, .. }: Write<UseCode>,
@@ -71,9 +61,6 @@ pub(in crate::api) async fn redeem_code(
     target.change_ledger(key, &caller, (body.by, body.reason), change).await
 }
 
-/// Removes the time of one payment. The refund may arrive before the payment.
-#[utoipa::path(post, path = "/v2/licenses/{id}/refunds", tag = "billing", request_body = RefundPayment,
-    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseChanged)))]
 pub(in crate::api) async fn refund_payment(
     target: Target,
     Write { body, caller, key, .. }: Write<RefundPayment>,
@@ -82,9 +69,6 @@ pub(in crate::api) async fn refund_payment(
     target.change_ledger(key, &caller, (body.by, body.reason), change).await
 }
 
-/// Places a hold, which the caller owns. It replaces the dates of a hold with the same name, owner and reference.
-#[utoipa::path(post, path = "/v2/licenses/{id}/holds", tag = "billing", request_body = PlaceHold,
-    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseChanged)))]
 pub(in crate::api) async fn place_hold(
     target: Target,
     Write { body, caller, key, .. }: Write<PlaceHold>,
@@ -109,9 +93,6 @@ pub(in crate::api) async fn place_hold(
     })
 }
 
-/// Lifts the active and scheduled holds of one name, as far as the caller may. A shop lifts only its own.
-#[utoipa::path(post, path = "/v2/licenses/{id}/holds/lift", tag = "billing", request_body = LiftHold,
-    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseChanged)))]
 pub(in crate::api) async fn lift_hold(
     target: Target,
     Write { body, caller, key, .. }: Write<LiftHold>,
@@ -123,9 +104,6 @@ pub(in crate::api) async fn lift_hold(
     target.change_ledger(key, &caller, (body.by, body.reason), change).await
 }
 
-/// Cancels a license, or moves its cancellation in either direction. The payments stay as they are.
-#[utoipa::path(post, path = "/v2/licenses/{id}/cancellation", tag = "billing", request_body = SetCancellation,
-    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseChanged)))]
 pub(in crate::api) async fn set_cancellation(
     target: Target,
     Write { body, caller, key, .. }: Write<SetCancellation>,
@@ -134,9 +112,6 @@ pub(in crate::api) async fn set_cancellation(
     target.change_ledger(key, &caller, (body.by, body.reason), change).await
 }
 
-/// Withdraws the cancellation, even after it has taken effect.
-#[utoipa::path(post, path = "/v2/licenses/{id}/cancellation/withdraw", tag = "billing", request_body = SwitchLicense,
-    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseChanged)))]
 pub(in crate::api) async fn withdraw_cancellation(
     target: Target,
     Write { body, caller, key, .. }: Write<SwitchLicense>,
@@ -145,9 +120,6 @@ pub(in crate::api) async fn withdraw_cancellation(
     target.change_ledger(key, &caller, (body.by, body.reason), change).await
 }
 
-/// Undoes one payment, refund, hold, cancellation or plan change.
-#[utoipa::path(post, path = "/v2/licenses/{id}/undo", tag = "billing", request_body = UndoLicenseChange,
-    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseChanged)))]
 pub(in crate::api) async fn undo_ledger_change(
     target: Target,
     Write { body, caller, key, .. }: Write<UndoLicenseChange>,

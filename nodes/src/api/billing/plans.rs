@@ -7,7 +7,6 @@ use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::licensing::codes::{checked, plan_for_change, short};
 use crate::api::writes::write::{author_and_reason, commit, done};
 use axum::Json;
-use events::ids::LicenseId;
 use events::vocabulary::billing::PlanSelection;
 use events::vocabulary::license::Plan;
 use events::vocabulary::{PlanDefined, PlanSelected};
@@ -18,16 +17,10 @@ use std::collections::BTreeSet;
 
 const DEFAULT_LEASE_SECONDS: u32 = 72 * 3_600;
 
-/// Returns the plan catalog.
-#[utoipa::path(get, path = "/v2/plans", tag = "billing", responses((status = 200, body = PlanCatalog)))]
 pub(in crate::api) async fn list_plans(state: ApiState) -> ApiResult<PlanCatalog> {
     Ok(Json(PlanCatalog { plans: state.read(|projector| projector.catalog().collect()) }))
 }
 
-/// Adds a plan to the catalog, or edits it for all licenses and codes that have it. A dry run shows whom an edit
-/// affects. Also requires the permission `sell`.
-#[utoipa::path(post, path = "/v2/plans", tag = "billing", request_body = DefinePlan,
-    responses((status = 200, body = Done)))]
 pub(in crate::api) async fn define_plan(
     state: ApiState,
     Write { body, caller, key, .. }: Write<DefinePlan>,
@@ -47,9 +40,6 @@ pub(in crate::api) async fn define_plan(
     commit(&state, key, event).await
 }
 
-/// Changes a license's plan, now or on a date, and keeps its add-ons. Its present plan withdraws a scheduled change.
-#[utoipa::path(post, path = "/v2/licenses/{id}/plan", tag = "billing", request_body = SelectPlan,
-    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseChanged)))]
 pub(in crate::api) async fn select_plan(
     target: Target,
     Write { body, caller, key, .. }: Write<SelectPlan>,
@@ -61,9 +51,6 @@ pub(in crate::api) async fn select_plan(
     target.commit(key, event.into()).await
 }
 
-/// Sets the entitlements that a license has in addition to its plan. A scheduled plan change stays.
-#[utoipa::path(post, path = "/v2/licenses/{id}/add-ons", tag = "billing", request_body = SetAddOns,
-    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseChanged)))]
 pub(in crate::api) async fn set_add_ons(
     target: Target,
     Write { body, caller, key, .. }: Write<SetAddOns>,

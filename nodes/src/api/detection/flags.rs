@@ -9,9 +9,6 @@ use events::ids::FlagId;
 use events::vocabulary::{ConfirmationWithdrawn, FlagCleared, FlagConfirmed};
 use nodes_api::{ClearFlag, Done, FlagDetail};
 
-/// Returns a flag with its devices, its case and the next steps.
-#[utoipa::path(get, path = "/v1/flags/{id}", tag = "flags", params(("id" = FlagId, Path)),
-    responses((status = 200, body = FlagDetail)))]
 pub(in crate::api) async fn show(state: ApiState, Id(id): Id<FlagId>) -> ApiResult<FlagDetail> {
     let detail = state.read(|projector| {
         let flag = projector.flag(&id)?;
@@ -30,11 +27,6 @@ pub(in crate::api) async fn show(state: ApiState, Id(id): Id<FlagId>) -> ApiResu
     detail.map(Json).ok_or_else(|| Refused::not_found(id))
 }
 
-/// Confirms a flag as a true positive. It counts in favor of the scenario that raised it, even if it was
-/// closed as a false positive before. Confirming does not open or close the flag. The request is rejected if
-/// an operator reversed the flag's case.
-#[utoipa::path(post, path = "/v1/flags/{id}/confirm", tag = "flags", request_body = ClearFlag,
-    params(("id" = FlagId, Path)), responses((status = 200, body = Done)))]
 pub(in crate::api) async fn confirm(
     state: ApiState,
     Id(flag): Id<FlagId>,
@@ -44,10 +36,6 @@ pub(in crate::api) async fn confirm(
     commit(&state, key, FlagConfirmed { flag, by, reason }.into()).await
 }
 
-/// Withdraws the confirmation of a flag. The flag then counts as if nobody had confirmed it.
-#[utoipa::path(post, path = "/v1/flags/{id}/confirm/withdraw", tag = "flags", request_body = ClearFlag,
-    operation_id = "withdraw_confirmation", params(("id" = FlagId, Path)),
-    responses((status = 200, body = Done)))]
 pub(in crate::api) async fn withdraw(
     state: ApiState,
     Id(flag): Id<FlagId>,
@@ -57,9 +45,6 @@ pub(in crate::api) async fn withdraw(
     commit(&state, key, ConfirmationWithdrawn { flag, by, reason }.into()).await
 }
 
-/// Closes a flag after review.
-#[utoipa::path(post, path = "/v1/flags/{id}/clear", tag = "flags", request_body = ClearFlag,
-    params(("id" = FlagId, Path)), responses((status = 200, body = Done)))]
 pub(in crate::api) async fn clear_flag(
     state: ApiState,
     Id(flag): Id<FlagId>,

@@ -4,24 +4,10 @@ use crate::api::ApiState;
 use crate::api::http::extract::QueryParams;
 use crate::api::http::refusal::{ApiResult, Refused};
 use axum::Json;
-use nodes_api::{Month, RefusalCode};
+use nodes_api::{Month, RefusalCode, ReportQuery};
 use projector::Projector;
 use projector::view::MonthReport;
-use serde::Deserialize;
-use utoipa::IntoParams;
 
-#[derive(Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(in crate::api) struct ReportQuery {
-    /// `2026-11`, `this` or `last`, in UTC. Defaults to `this`.
-    month: Option<String>,
-}
-
-/// Returns a month's detection report, compared with the previous month. It covers confirmed flags, false
-/// positives, affected legitimate devices and time to decision, by rule, reseller, lot and region.
-#[utoipa::path(get, path = "/v1/report", tag = "flags", params(ReportQuery), operation_id = "month_report",
-    responses((status = 200, body = MonthReport)))]
 pub(in crate::api) async fn month(
     state: ApiState,
     QueryParams(query): QueryParams<ReportQuery>,

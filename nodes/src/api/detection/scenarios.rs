@@ -28,9 +28,6 @@ use projector::policy::{Policy, PolicyTargets};
 use projector::scenario::{BackTest, BackTestReport, FleetWatch, ScenarioSet, TrialRules, TrialStart};
 use projector::view::FlagSubject;
 
-/// Lists the active detection rules (scenarios), with their numbers of flags and false positives.
-#[utoipa::path(get, path = "/v1/scenarios", tag = "scenarios",
-    responses((status = 200, body = ScenariosInForce)))]
 pub(in crate::api) async fn in_force(state: ApiState, heads: HeaderMap) -> Json<ScenariosInForce> {
     Json(state.read(|projector| {
         let mut standings = standings(projector);
@@ -45,10 +42,6 @@ pub(in crate::api) async fn in_force(state: ApiState, heads: HeaderMap) -> Json<
     }))
 }
 
-/// Previews the effect of adopting these scenarios now. It shows which policies respond to them, and what
-/// would follow immediately from the flags that they raised on trial. Nothing is changed.
-#[utoipa::path(post, path = "/v1/scenarios/check", tag = "scenarios", request_body = ScenarioText,
-    operation_id = "check_scenarios", responses((status = 200, body = ScenarioReport)))]
 pub(in crate::api) async fn check(
     state: ApiState,
     heads: HeaderMap,
@@ -73,10 +66,6 @@ pub(in crate::api) async fn check(
     Ok(Json(ScenarioReport { answered_by, idle_policies, unknown_names, preview }))
 }
 
-/// Adopts a set of scenarios, replacing the current set.
-#[utoipa::path(post, path = "/v1/scenarios", tag = "scenarios", request_body = AdoptScenarios,
-    operation_id = "adopt_scenarios", params(("Muster-Unchanged-Since" = Option<u64>, Header, description = "Reject the request if scenarios were adopted after this log index")),
-    responses((status = 200, body = Done)))]
 pub(in crate::api) async fn adopt(
     heads: HeaderMap,
     state: ApiState,
@@ -111,10 +100,6 @@ pub(in crate::api) async fn adopt(
     Ok(Json(Done { warning, ..done }))
 }
 
-/// Back-tests scenarios and policies against this node's log. It compares what they would have detected and done with what
-/// actually happened. This takes as long as a replay of the whole log, or of the time range that starts at `since`.
-#[utoipa::path(post, path = "/v1/scenarios/back-test", tag = "scenarios", request_body = TryScenarios,
-    responses((status = 200, body = BackTestReport)))]
 pub(in crate::api) async fn back_test(
     state: ApiState,
     Extension(place): Extension<LargeBodyPermit>,
@@ -193,9 +178,6 @@ fn not_tested(error: HistoryError) -> Refused {
     )
 }
 
-/// Creates or ends an allowance. Scenarios do not flag its subject until it expires.
-#[utoipa::path(post, path = "/v1/allowances", tag = "scenarios", request_body = AllowSubject,
-    responses((status = 200, body = Done)))]
 pub(in crate::api) async fn allow(
     state: ApiState,
     Write { body: allow, caller, key, .. }: Write<AllowSubject>,

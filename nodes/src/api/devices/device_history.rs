@@ -14,9 +14,6 @@ use nodes_api::DeviceHistory;
 use projector::FullHistory;
 use projector::view::FlagSubject;
 
-/// Returns a device's complete history, read from this node's log. This takes twice as long as a replay of the log.
-#[utoipa::path(get, path = "/v1/devices/{id}/story/whole", tag = "devices", params(("id" = DeviceId, Path)),
-    responses((status = 200, body = DeviceHistory)))]
 pub(in crate::api) async fn whole_story(
     state: ApiState,
     Id(id): Id<DeviceId>,

@@ -15,9 +15,6 @@ use events::vocabulary::{LotCreated, StationCertified, StationRevoked};
 use nodes_api::{Base64, CertifyStation, CreateLot, Done, Reason, StationAnswer};
 use nodes_common::entropy::EntropyRng;
 
-/// Registers a lot that the factory signed.
-#[utoipa::path(post, path = "/v1/lots", tag = "factory", request_body = CreateLot,
-    responses((status = 200, body = Done)))]
 pub(in crate::api) async fn create_lot(
     state: ApiState,
     Write { body: create, key, .. }: Write<CreateLot>,
@@ -35,9 +32,6 @@ pub(in crate::api) async fn create_lot(
     commit(&state, key, lot_created(&state, &declaration, &tamper_key).into()).await
 }
 
-/// Registers a station that the factory certified.
-#[utoipa::path(post, path = "/v1/stations", tag = "factory", request_body = CertifyStation,
-    responses((status = 200, body = StationAnswer)))]
 pub(in crate::api) async fn certify_station(
     state: ApiState,
     Write { body: certify, key, .. }: Write<CertifyStation>,
@@ -50,9 +44,6 @@ pub(in crate::api) async fn certify_station(
     Ok(Json(StationAnswer { station: station.station(), lot: station.lot(), index, duplicate }))
 }
 
-/// Revokes a station. Anything that it signs from now on is rejected.
-#[utoipa::path(post, path = "/v1/stations/{id}/revoke", tag = "factory", request_body = Reason,
-    params(("id" = StationId, Path)), responses((status = 200, body = Done)))]
 pub(in crate::api) async fn revoke_station(
     state: ApiState,
     Id(station): Id<StationId>,

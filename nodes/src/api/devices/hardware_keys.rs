@@ -1,7 +1,7 @@
 //! Binds devices to their hardware keys, and unbinds them.
 
 use crate::api::ApiState;
-use crate::api::enforcement::commands::{DEVICES_MAX, OrderedMany, for_each_device};
+use crate::api::enforcement::commands::{DEVICES_MAX, for_each_device};
 use crate::api::http::extract::{Id, Write};
 use crate::api::http::freshness;
 use crate::api::http::refusal::{ApiResult, Refused};
@@ -10,13 +10,9 @@ use crate::api::writes::write::{author_and_reason, commit};
 use events::identity::hardware_key::HardwareKey;
 use events::ids::DeviceId;
 use events::vocabulary::{HardwareKeyBound, HardwareKeyReplaced, HardwareKeyUnbound};
-use nodes_api::{BindDevice, ChangeBindings, Done, SwitchLicense};
+use nodes_api::{BindDevice, ChangeBindings, Done, OrderedMany, SwitchLicense};
 use projector::features;
 
-/// Binds a device to the hardware key that signed its latest session request. The device then cannot open a
-/// session without that key.
-#[utoipa::path(post, path = "/v1/devices/{id}/bind", tag = "devices", operation_id = "bind_device",
-    request_body = BindDevice, params(("id" = DeviceId, Path)), responses((status = 200, body = Done)))]
 pub(in crate::api) async fn bind(
     state: ApiState,
     Id(device): Id<DeviceId>,
@@ -32,10 +28,6 @@ pub(in crate::api) async fn bind(
     commit(&state, request, HardwareKeyBound { device, key, by, reason }.into()).await
 }
 
-/// Unbinds a device from its hardware key, for example after a repair. The device, and any clone of it, can
-/// then open sessions without the key.
-#[utoipa::path(post, path = "/v1/devices/{id}/unbind", tag = "devices", operation_id = "unbind_device",
-    request_body = SwitchLicense, params(("id" = DeviceId, Path)), responses((status = 200, body = Done)))]
 pub(in crate::api) async fn unbind(
     state: ApiState,
     Id(device): Id<DeviceId>,
@@ -46,9 +38,6 @@ pub(in crate::api) async fn unbind(
     commit(&state, key, HardwareKeyUnbound { device, by, reason }.into()).await
 }
 
-/// Binds or unbinds up to 1000 devices. Each device succeeds or fails independently.
-#[utoipa::path(post, path = "/v1/bindings", tag = "devices", request_body = ChangeBindings,
-    responses((status = 200, body = OrderedMany)))]
 pub(in crate::api) async fn change_bindings(
     state: ApiState,
     Write { body, caller, key, .. }: Write<ChangeBindings>,

@@ -22,10 +22,6 @@ use projector::Outcome;
 /// Devices per batch, far below the maximum batch size.
 const DEVICES_PER_BATCH: usize = 1_000;
 
-/// Imports a manifest of the units that a station provisioned. It ignores `Idempotency-Key`: known units are
-/// left unchanged, so an import is safe to retry.
-#[utoipa::path(post, path = "/v1/manifests", tag = "factory", request_body = ImportManifest,
-    responses((status = 200, body = ImportReport)))]
 pub(in crate::api) async fn manifest(
     state: ApiState,
     Write { body: import, large, .. }: Write<ImportManifest>,

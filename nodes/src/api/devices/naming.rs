@@ -17,23 +17,11 @@ use events::limits::{LABELS_PER_EVENT_MAX, NAMING_CHARS_MAX};
 use events::vocabulary::naming::UnitLabel;
 use events::vocabulary::{Event, ReferenceSet, UnitsLabelled, WriteKeyed};
 use nodes_api::{
-    DeviceLabel, Done, LabelUnits, PartialNaming, ROWS_MAX, ReferToCodes, ReferToLicense, ReferenceRow,
-    RowsDone, SetReferences,
+    DeviceLabel, Done, LabelUnits, NamingQuery, PartialNaming, ROWS_MAX, ReferToCodes, ReferToLicense,
+    ReferenceRow, RowsDone, SetReferences,
 };
 use projector::Decline;
-use serde::Deserialize;
-use utoipa::IntoParams;
 
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-pub(in crate::api) struct NamingQuery {
-    /// Update the known items even if others are unknown. By default, an unknown item fails the whole request.
-    skip_unknown: Option<bool>,
-}
-
-/// Sets or erases the labels printed on the units' enclosures.
-#[utoipa::path(post, path = "/v1/labels", tag = "devices", request_body = LabelUnits, params(NamingQuery),
-    responses((status = 200, body = Done), (status = 207, body = PartialNaming)))]
 pub(in crate::api) async fn label(
     state: ApiState,
     QueryParams(query): QueryParams<NamingQuery>,
@@ -52,9 +40,6 @@ pub(in crate::api) async fn label(
     commit_known(&state, key, event, unknown).await
 }
 
-/// Sets or erases the reference of codes, such as an order number. The codes are sent in plain text over TLS.
-#[utoipa::path(post, path = "/v1/codes/reference", tag = "licenses", request_body = ReferToCodes,
-    params(NamingQuery), responses((status = 200, body = Done), (status = 207, body = PartialNaming)))]
 pub(in crate::api) async fn refer_to_codes(
     state: ApiState,
     QueryParams(query): QueryParams<NamingQuery>,
@@ -72,9 +57,6 @@ pub(in crate::api) async fn refer_to_codes(
     commit_known(&state, key, event, unknown).await
 }
 
-/// Sets or erases an individual reference for each of several codes or licenses.
-#[utoipa::path(post, path = "/v1/references", tag = "licenses", request_body = SetReferences,
-    responses((status = 200, body = RowsDone)))]
 pub(in crate::api) async fn set_references(
     state: ApiState,
     Write { body, caller, key, .. }: Write<SetReferences>,
@@ -93,9 +75,6 @@ pub(in crate::api) async fn set_references(
     commit_rows(&state, key, rows, Decline::UnknownCode).await.map(Json)
 }
 
-/// Sets or erases the reference of a license, such as an order number.
-#[utoipa::path(post, path = "/v1/licenses/{id}/reference", tag = "licenses", request_body = ReferToLicense,
-    params(("id" = LicenseId, Path)), responses((status = 200, body = Done)))]
 pub(in crate::api) async fn refer_to_license(
     state: ApiState,
     Id(license): Id<LicenseId>,

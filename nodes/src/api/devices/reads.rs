@@ -31,9 +31,6 @@ const OPERATIONS_SHOWN: usize = 100;
 const NOBODY_IS_RETIRED: &str =
     "this version does not retire devices; `muster license list --cancelled` shows the customers who left";
 
-/// Lists devices, with optional filters and pagination.
-#[utoipa::path(get, path = "/v1/devices", tag = "devices", params(DeviceQuery),
-    responses((status = 200, body = DevicePage)))]
 pub(in crate::api) async fn devices(
     state: ApiState,
     QueryParams(query): QueryParams<DeviceQuery>,
@@ -165,9 +162,6 @@ fn wanted(projector: &Projector, query: &DeviceQuery, device: &DeviceView<'_>) -
         })
 }
 
-/// Returns a device with its session, license, flags and latest commands.
-#[utoipa::path(get, path = "/v1/devices/{id}", tag = "devices", params(("id" = DeviceId, Path)),
-    responses((status = 200, body = DeviceDetail)))]
 pub(in crate::api) async fn device(state: ApiState, Id(id): Id<DeviceId>) -> ApiResult<DeviceDetail> {
     let detail = state.read(|projector| {
         let view = projector.device(projector.slot_of(&id)?)?;
@@ -187,9 +181,6 @@ pub(in crate::api) async fn device(state: ApiState, Id(id): Id<DeviceId>) -> Api
     detail.map(Json).ok_or_else(|| Refused::not_found(id))
 }
 
-/// Returns the first and the most recent entries of a device's history.
-#[utoipa::path(get, path = "/v1/devices/{id}/story", tag = "devices", params(("id" = DeviceId, Path)),
-    responses((status = 200, body = DeviceHistory)))]
 pub(in crate::api) async fn story(state: ApiState, Id(id): Id<DeviceId>) -> ApiResult<DeviceHistory> {
     let story = state.read(|projector| {
         let view = projector.device(projector.slot_of(&id)?)?;
@@ -202,9 +193,6 @@ pub(in crate::api) async fn story(state: ApiState, Id(id): Id<DeviceId>) -> ApiR
     story.map(Json).ok_or_else(|| Refused::not_found(id))
 }
 
-/// Lists flags with their evidence, newest first.
-#[utoipa::path(get, path = "/v1/flags", tag = "flags", params(FlagQuery),
-    responses((status = 200, body = FlagPage)))]
 pub(in crate::api) async fn flags(
     state: ApiState,
     heads: HeaderMap,
@@ -263,9 +251,6 @@ fn open_as_meant(open: Option<bool>, heads: &HeaderMap) -> Option<bool> {
     open.filter(|open| *open || heads.contains_key(USER_AGENT))
 }
 
-/// Lists commands and their outcomes, newest first.
-#[utoipa::path(get, path = "/v1/operations", tag = "operations", params(OperationQuery),
-    responses((status = 200, body = OperationPage)))]
 pub(in crate::api) async fn operations(
     state: ApiState,
     heads: HeaderMap,
@@ -300,9 +285,6 @@ pub(in crate::api) async fn operations(
     Ok(Json(OperationPage { operations: operations.iter().map(Into::into).collect(), next, warning }))
 }
 
-/// Lists licenses, with optional filters and pagination.
-#[utoipa::path(get, path = "/v1/licenses", tag = "licenses", params(LicenseQuery),
-    responses((status = 200, body = LicensePage)))]
 pub(in crate::api) async fn licenses(
     state: ApiState,
     QueryParams(query): QueryParams<LicenseQuery>,
@@ -359,9 +341,6 @@ pub(in crate::api) async fn licenses(
     Ok(Json(LicensePage { licenses, next, as_of, warning }))
 }
 
-/// Lists lots and their stations.
-#[utoipa::path(get, path = "/v1/lots", tag = "factory", params(PageQuery),
-    responses((status = 200, body = LotPage)))]
 pub(in crate::api) async fn lots(
     state: ApiState,
     QueryParams(query): QueryParams<PageQuery>,
@@ -379,9 +358,6 @@ pub(in crate::api) async fn lots(
     })))
 }
 
-/// Lists sources, the identities that NATS assigns to connections.
-#[utoipa::path(get, path = "/v1/sources", tag = "sources", params(PageQuery),
-    responses((status = 200, body = SourcePage)))]
 pub(in crate::api) async fn sources(
     state: ApiState,
     QueryParams(query): QueryParams<PageQuery>,
@@ -392,8 +368,6 @@ pub(in crate::api) async fn sources(
     Ok(Json(SourcePage { sources, next }))
 }
 
-/// Returns hourly and daily counts of heartbeats, silent devices, flags and sessions. Every node returns the same data.
-#[utoipa::path(get, path = "/v1/charts", tag = "cluster", responses((status = 200, body = Charts)))]
 pub(in crate::api) async fn charts(state: ApiState) -> Json<Charts> {
     let mut charts = state.read(Projector::charts);
     let (banned, mut service, mut from) = (state.read(Projector::banned_devices), BTreeMap::new(), 0);

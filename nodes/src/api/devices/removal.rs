@@ -1,7 +1,7 @@
 //! Retires devices and erases customers. Neither can be undone.
 
 use crate::api::ApiState;
-use crate::api::enforcement::commands::{DEVICES_MAX, OrderedMany, for_each_device};
+use crate::api::enforcement::commands::{DEVICES_MAX, for_each_device};
 use crate::api::http::extract::Write;
 use crate::api::http::freshness;
 use crate::api::http::refusal::{ApiResult, Refused};
@@ -10,12 +10,8 @@ use crate::api::writes::write_guard::amend_impact;
 use axum::Json;
 use events::vocabulary::retention::ReferenceKey;
 use events::vocabulary::{CustomerErased, DeviceRetired};
-use nodes_api::{CustomerErasure, EraseCustomer, RetireDevices};
+use nodes_api::{CustomerErasure, EraseCustomer, OrderedMany, RetireDevices};
 
-/// Retires up to 1000 devices permanently: closes their flags and commands, and deletes their keys. Each device succeeds or
-/// fails independently.
-#[utoipa::path(post, path = "/v1/retirements", tag = "devices", operation_id = "retire_devices",
-    request_body = RetireDevices, responses((status = 200, body = OrderedMany)))]
 pub(in crate::api) async fn retire(
     state: ApiState,
     Write { body, caller, key, .. }: Write<RetireDevices>,
@@ -43,10 +39,6 @@ pub(in crate::api) async fn retire(
     Ok(done)
 }
 
-/// Erases a customer's labels, references, reasons and network digests from the state. Service continues. The log keeps
-/// them until they expire.
-#[utoipa::path(post, path = "/v1/erasures", tag = "devices", operation_id = "erase_customer",
-    request_body = EraseCustomer, responses((status = 200, body = CustomerErasure)))]
 pub(in crate::api) async fn erase(
     state: ApiState,
     Write { body, caller, key, .. }: Write<EraseCustomer>,

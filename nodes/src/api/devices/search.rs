@@ -33,9 +33,6 @@ const CODE_PART: std::ops::Range<usize> = 10..21;
 /// What a customer may read out between “case” and its number.
 const BEFORE_A_NUMBER: [&str; 4] = ["number", "no", "nr", "id"];
 
-/// Searches devices, licenses and sources for an identifier that a customer provides. Exact matches come first.
-#[utoipa::path(get, path = "/v1/search", tag = "devices", params(SearchQuery),
-    responses((status = 200, body = SearchAnswer)))]
 pub(in crate::api) async fn search(
     state: ApiState,
     QueryParams(query): QueryParams<SearchQuery>,

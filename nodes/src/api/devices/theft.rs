@@ -14,9 +14,6 @@ use nodes_api::{Done, MarkStolen, StolenDone, SwitchLicense};
 use projector::Projector;
 use projector::view::LicenseMove;
 
-/// Marks a device as stolen. It is revoked, and cannot redeem codes. With `to`, its license is transferred to that device.
-#[utoipa::path(post, path = "/v1/devices/{id}/stolen", tag = "devices", request_body = MarkStolen,
-    params(("id" = DeviceId, Path)), responses((status = 200, body = StolenDone)))]
 pub(in crate::api) async fn mark_stolen(
     state: ApiState,
     Id(device): Id<DeviceId>,
@@ -72,10 +69,6 @@ fn license_to_move(projector: &Projector, from: DeviceId, to: DeviceId) -> Resul
     })
 }
 
-/// Removes the stolen mark from a device. The device is reinstated, unless it was already revoked before it
-/// was marked. A transferred license is not moved back.
-#[utoipa::path(post, path = "/v1/devices/{id}/found", tag = "devices", request_body = SwitchLicense,
-    params(("id" = DeviceId, Path)), responses((status = 200, body = Done)))]
 pub(in crate::api) async fn mark_found(
     state: ApiState,
     Id(device): Id<DeviceId>,

@@ -16,10 +16,6 @@ use nodes_api::{BanPage, BanQuery, BanSource, Done, UnbanSource};
 use projector::view::{BanView, FlagSubject};
 use projector::{Ban, Projector, names};
 
-/// Bans a source (a NATS connection identity). Its messages and NATS logins are rejected, and its connections are closed within
-/// a second. A terminal that connects through NATS auth callout has the source `gate.<device>`.
-#[utoipa::path(post, path = "/v1/sources/{id}/ban", tag = "sources", request_body = BanSource,
-    params(("id" = SourceId, Path)), responses((status = 200, body = Done)))]
 pub(in crate::api) async fn ban(
     state: ApiState,
     Id(source): Id<SourceId>,
@@ -56,9 +52,6 @@ fn ban_warning(state: &ApiState, projector: &Projector, source: &SourceId) -> Op
     })
 }
 
-/// Lifts the ban on a source.
-#[utoipa::path(post, path = "/v1/sources/{id}/unban", tag = "sources", request_body = UnbanSource,
-    params(("id" = SourceId, Path)), responses((status = 200, body = Done)))]
 pub(in crate::api) async fn unban(
     state: ApiState,
     Id(source): Id<SourceId>,
@@ -77,9 +70,6 @@ pub(in crate::api) async fn unban(
     Ok(Json(Done { warning: if done.duplicate { warning } else { many }, ..done }))
 }
 
-/// Lists banned sources.
-#[utoipa::path(get, path = "/v1/bans", tag = "sources", params(BanQuery),
-    responses((status = 200, body = BanPage)))]
 pub(in crate::api) async fn list(
     state: ApiState,
     QueryParams(query): QueryParams<BanQuery>,

@@ -7,10 +7,6 @@ use crate::api::writes::write::{author_and_reason, commit};
 use events::vocabulary::{BreakerReset, BreakerTripped};
 use nodes_api::{Done, SetBreaker};
 
-/// Resets the circuit breaker, so that automation resumes. Review the devices that automation restricted
-/// first.
-#[utoipa::path(post, path = "/v1/breaker/reset", tag = "operations", request_body = SetBreaker,
-    responses((status = 200, body = Done)))]
 pub(in crate::api) async fn reset_breaker(
     state: ApiState,
     Write { body: reset, caller, key, .. }: Write<SetBreaker>,
@@ -19,10 +15,6 @@ pub(in crate::api) async fn reset_breaker(
     commit(&state, key, BreakerReset { by, reason }.into()).await
 }
 
-/// Stops automation until an operator resets the circuit breaker. Flags are still raised, and operators can
-/// still issue commands.
-#[utoipa::path(post, path = "/v1/breaker/trip", tag = "operations", request_body = SetBreaker,
-    responses((status = 200, body = Done)))]
 pub(in crate::api) async fn trip_breaker(
     state: ApiState,
     Write { body: trip, caller, key, .. }: Write<SetBreaker>,

@@ -21,9 +21,6 @@ use projector::{CaseStatus, CaseView, Decline, Outcome, Projector};
 /// The most cases that one request may decide.
 const CASES_MAX: usize = 1000;
 
-/// Lists cases, newest first.
-#[utoipa::path(get, path = "/v1/cases", tag = "cases", params(CaseQuery),
-    responses((status = 200, body = CasePage)))]
 pub(in crate::api) async fn list(
     state: ApiState,
     QueryParams(query): QueryParams<CaseQuery>,
@@ -58,9 +55,6 @@ pub(in crate::api) async fn list(
     Ok(Json(CasePage { cases, next, warning }))
 }
 
-/// Returns a case by the number that the terminal displays.
-#[utoipa::path(get, path = "/v1/cases/{number}", tag = "cases", params(("number" = CaseNumber, Path)),
-    responses((status = 200, body = CaseDetail)))]
 pub(in crate::api) async fn show(state: ApiState, Id(number): Id<CaseNumber>) -> ApiResult<CaseDetail> {
     let found = state.read(|projector| {
         let case = projector.case(number)?;
@@ -72,9 +66,6 @@ pub(in crate::api) async fn show(state: ApiState, Id(number): Id<CaseNumber>) ->
     found.map(Json).ok_or_else(|| Refused::not_found(format!("case {number}")))
 }
 
-/// Decides cases. `reversed` restores the devices' service, and `upheld` confirms that the reaction was correct.
-#[utoipa::path(post, path = "/v1/cases/decide", tag = "cases", request_body = DecideCases,
-    responses((status = 200, body = DecidedCases)))]
 pub(in crate::api) async fn decide(
     state: ApiState,
     Write { body, caller, key, .. }: Write<DecideCases>,
@@ -106,9 +97,6 @@ const fn instead_of(decision: Decision) -> &'static str {
     }
 }
 
-/// Approves the step that automation proposes in this case. A step that needs two approvals needs two different callers.
-#[utoipa::path(post, path = "/v1/cases/{number}/approve", tag = "cases", request_body = StepDecision,
-    params(("number" = CaseNumber, Path)), responses((status = 200, body = Done)))]
 pub(in crate::api) async fn approve(
     state: ApiState,
     Id(number): Id<CaseNumber>,
@@ -123,9 +111,6 @@ pub(in crate::api) async fn approve(
     commit(&state, key, StepApproved { case: number.at(), approver, by, reason }.into()).await
 }
 
-/// Rejects the step that automation proposes in this case.
-#[utoipa::path(post, path = "/v1/cases/{number}/reject", tag = "cases", request_body = StepDecision,
-    params(("number" = CaseNumber, Path)), responses((status = 200, body = Done)))]
 pub(in crate::api) async fn reject(
     state: ApiState,
     Id(number): Id<CaseNumber>,

@@ -15,46 +15,15 @@ use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::{Factor, Legitimacy, OperationKind};
 use events::vocabulary::{ChallengeOrdered, Event, OperationOrdered, WriteKeyed};
 use nodes_api::roles::Right;
-use nodes_api::{OrderAnswer, OrderOperation};
+use nodes_api::{OrderAnswer, OrderMany, OrderOperation, OrderedDevice, OrderedMany};
 use projector::{Decline, Outcome, Projector};
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use utoipa::ToSchema;
 
 /// The most devices that one request may name.
 pub const DEVICES_MAX: usize = 1000;
 /// The default time that a terminal has to answer a challenge.
 const CHALLENGE_SECONDS: u64 = 15 * 60;
 
-/// One command for several devices.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct OrderMany {
-    #[schema(min_items = 1, max_items = 1000)]
-    pub devices: Vec<DeviceId>,
-    pub order: OrderOperation,
-}
-
-/// The result of the command for each distinct device, in request order.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct OrderedMany {
-    pub devices: Vec<OrderedDevice>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct OrderedDevice {
-    pub device: DeviceId,
-    /// Null if the command was rejected. It is marked as a duplicate if the device was already in the requested state.
-    pub done: Option<OrderAnswer>,
-    pub refused: Option<String>,
-    /// Same as `reason` in `Refusal`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub reason: Option<String>,
-}
-
-/// Issues a command to a device. The terminal receives it with its next verdict.
-#[utoipa::path(post, path = "/v1/devices/{id}/operations", tag = "operations", request_body = OrderOperation,
-    params(("id" = DeviceId, Path)), responses((status = 200, body = OrderAnswer)))]
 pub(in crate::api) async fn order(
     state: ApiState,
     Id(device): Id<DeviceId>,
@@ -65,10 +34,6 @@ pub(in crate::api) async fn order(
     answer(index, &outcome).map(Json)
 }
 
-/// Issues one command to up to 1000 devices. A device whose state does not allow the command is rejected
-/// without affecting the others.
-#[utoipa::path(post, path = "/v1/operations", tag = "operations", request_body = OrderMany,
-    operation_id = "order_many", responses((status = 200, body = OrderedMany)))]
 pub(in crate::api) async fn order_many(
     state: ApiState,
     Write { body, caller, key, .. }: Write<OrderMany>,
@@ -144,7 +109,7 @@ struct OrderAuthor {
 }
 
 fn given(state: &ApiState, caller: &Caller, order: &OrderOperation) -> Result<OrderAuthor, Refused> {
-    if !matches!(order.kind, OperationKind::Challenge | OperationKind::Rekey | OperationKind::Reinstate) {
+    if Right::for_command(order.kind) == Right::Operate {
         caller.require(state, Right::Operate)?;
     }
     if order.for_seconds == Some(0) {

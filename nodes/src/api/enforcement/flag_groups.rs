@@ -19,9 +19,6 @@ use projector::view::FlagGroups;
 /// An entry gets no further subject once it has this many events.
 const EVENTS_PER_ENTRY: usize = 500;
 
-/// Lists flag groups. A group has everything of one rule that awaits a decision.
-#[utoipa::path(get, path = "/v1/flag-groups", tag = "flags", params(FlagGroupQuery),
-    operation_id = "list_flag_groups", responses((status = 200, body = FlagGroups)))]
 pub(in crate::api) async fn list(
     state: ApiState,
     QueryParams(query): QueryParams<FlagGroupQuery>,
@@ -30,10 +27,6 @@ pub(in crate::api) async fn list(
     Ok(Json(state.read(|projector| projector.flag_groups(rule.as_deref(), query.only_stopped == Some(true)))))
 }
 
-/// Decides a flag group. `reversed` restores service, drops the held steps and closes the flags as false positives.
-/// `upheld` confirms the flags and cases, and releases the held steps, which requires the permission `operate`.
-#[utoipa::path(post, path = "/v1/flag-groups/decide", tag = "flags", request_body = DecideFlagGroup,
-    operation_id = "decide_flag_group", responses((status = 200, body = DecidedFlagGroup)))]
 pub(in crate::api) async fn decide(
     state: ApiState,
     Write { body, caller, key, .. }: Write<DecideFlagGroup>,

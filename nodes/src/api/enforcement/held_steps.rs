@@ -17,9 +17,6 @@ use std::collections::BTreeSet;
 /// The maximum number of flags per request.
 const FLAGS_MAX: usize = 1000;
 
-/// Lists the steps that the circuit breaker is holding, oldest flag first.
-#[utoipa::path(get, path = "/v1/operations/held", tag = "operations", params(HeldQuery),
-    responses((status = 200, body = HeldPage)))]
 pub(in crate::api) async fn list(
     state: ApiState,
     QueryParams(query): QueryParams<HeldQuery>,
@@ -54,9 +51,6 @@ pub(in crate::api) async fn list(
     Ok(Json(HeldPage { count, steps, next, warning }))
 }
 
-/// Releases the held steps for these flags. They do not count toward the circuit breaker's limit, and other steps remain held.
-#[utoipa::path(post, path = "/v1/operations/held/release", tag = "operations", request_body = ReleaseHeld,
-    operation_id = "release_held", responses((status = 200, body = HeldStepsAnswer)))]
 pub(in crate::api) async fn release(
     state: ApiState,
     Write { body, caller, key, .. }: Write<ReleaseHeld>,
@@ -71,10 +65,6 @@ pub(in crate::api) async fn release(
     answer(&state, key, flags, allowed).await
 }
 
-/// Closes these flags, so that automation does not take their held steps. They count as false positives
-/// unless they were confirmed. A flag without a held step is rejected and left unchanged.
-#[utoipa::path(post, path = "/v1/operations/held/drop", tag = "operations", request_body = DropHeld,
-    operation_id = "drop_held", responses((status = 200, body = HeldStepsAnswer)))]
 pub(in crate::api) async fn drop_steps(
     state: ApiState,
     Write { body, caller, key, .. }: Write<DropHeld>,

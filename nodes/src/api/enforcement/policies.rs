@@ -13,8 +13,6 @@ use nodes_api::{AdoptPolicies, Done, Policies, PolicyReport, PolicyText, Refusal
 use projector::AdoptionPreview;
 use projector::policy::{self, Policy, PolicyTargets};
 
-/// Returns the active policies and how close the circuit breaker is to its limit.
-#[utoipa::path(get, path = "/v1/policies", tag = "policies", responses((status = 200, body = Policies)))]
 pub(in crate::api) async fn list(state: ApiState, headers: HeaderMap) -> ApiResult<Policies> {
     Ok(Json(state.read(|projector| Policies {
         adopted: projector.policies().map(|mut adopted| {
@@ -30,9 +28,6 @@ pub(in crate::api) async fn list(state: ApiState, headers: HeaderMap) -> ApiResu
     })))
 }
 
-/// Validates policies and previews their immediate effect. Nothing is changed.
-#[utoipa::path(post, path = "/v1/policies/check", tag = "policies", request_body = PolicyText,
-    responses((status = 200, body = PolicyReport)))]
 pub(in crate::api) async fn check(
     state: ApiState,
     Write { body, .. }: Write<PolicyText>,
@@ -43,11 +38,6 @@ pub(in crate::api) async fn check(
     Ok(Json(PolicyReport { policies, preview }))
 }
 
-/// Adopts a set of policies, replacing the current set.
-#[utoipa::path(post, path = "/v1/policies", tag = "policies", request_body = AdoptPolicies,
-    params(("Muster-Unchanged-Since" = Option<u64>, Header,
-        description = "Reject the request if policies were adopted after this log index")),
-    responses((status = 200, body = Done)))]
 pub(in crate::api) async fn adopt(
     state: ApiState,
     since: UnchangedSince,

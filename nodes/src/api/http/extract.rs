@@ -1,7 +1,7 @@
 //! Extractors for a request's path, query and body. Each rejects invalid input with an error code and a reason.
 
 use super::json_body::read;
-use super::limits::{LargeBodyPermit, body_limit};
+use super::limits::LargeBodyPermit;
 use super::refusal::Refused;
 use crate::api::auth::access::Caller;
 use axum::RequestExt;
@@ -11,6 +11,7 @@ use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request};
 use axum::http::request::Parts;
 use events::ids::LogIndex;
 use events::vocabulary::WriteKeyed;
+use nodes_api::endpoint::Limits;
 use nodes_api::{RefusalCode, UNCHANGED_SINCE_HEADER};
 use projector::names;
 use serde::Serialize;
@@ -83,11 +84,16 @@ impl RawWrite {
         let key = key_of(&request)?;
         let large = request.extensions().get::<LargeBodyPermit>().cloned();
         let target = format!("{} {}", request.method(), request.uri().path());
+        let (limit, unit) =
+            match request.extensions().get().copied().unwrap_or(Limits::Small).body_bytes() >> 10 {
+                kib @ ..1_024 => (kib, "KiB"),
+                kib => (kib >> 10, "MiB"),
+            };
         let bytes: Result<Bytes, BytesRejection> = request.extract().await;
         let bytes = bytes.map_err(|rejection| match rejection.status() {
             axum::http::StatusCode::PAYLOAD_TOO_LARGE => Refused::new(
                 RefusalCode::Oversized,
-                format!("the body is larger than {}, the limit for this request", body_limit(large.as_ref())),
+                format!("the body is larger than {limit} {unit}, the limit for this request"),
                 "split it into smaller requests",
             ),
             _ => Refused::malformed("cannot read the request body"),

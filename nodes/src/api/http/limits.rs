@@ -4,12 +4,12 @@ use super::refusal::Refused;
 use super::shares::{NoPermit, SharePermit, Shares};
 use crate::api::ApiState;
 use crate::api::auth::access::Caller;
-use crate::api::routes::{BODY_BYTES_MAX, LARGE_BODY_BYTES_MAX};
 use axum::extract::{Request, State};
 use axum::http::header::CONTENT_LENGTH;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use nodes_api::RefusalCode;
+use nodes_api::endpoint::{BODY_BYTES_MAX, Limits};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -72,14 +72,6 @@ impl LargeBodyPermit {
     }
 }
 
-/// The request's body size limit, as text for error messages.
-pub(in crate::api) fn body_limit(large: Option<&LargeBodyPermit>) -> String {
-    match large {
-        Some(_) => format!("{} MiB", LARGE_BODY_BYTES_MAX >> 20),
-        None => format!("{} KiB", BODY_BYTES_MAX >> 10),
-    }
-}
-
 /// Pools of concurrency slots, by kind of request. One caller can use only a share of each pool.
 pub(in crate::api) struct PermitPools {
     pub(in crate::api) requests: Arc<Shares>,
@@ -110,46 +102,30 @@ impl PermitPools {
     }
 }
 
-/// The concurrency, time and size limits of a group of routes.
-#[derive(Clone, Copy)]
-pub(in crate::api) enum Bounds {
-    Small,
-    Large,
-    /// Small or large depending on `Content-Length`, so that a request for one code does not wait behind one for
-    /// thousands.
-    BySize,
-    UsageReports,
-    /// Requests that read the whole log.
-    Proofs,
-    /// Requests that replay the whole log.
-    Stories,
-    /// Event streams, which have their own pool and no timeout.
-    Watching,
-}
-
 /// Applies the concurrency limit and timeout to every request except health checks. The timeout runs from the request
 /// headers to the response headers, and includes reading the body.
 pub(in crate::api) async fn bound(
-    State((state, bounds)): State<(ApiState, Bounds)>,
+    State((state, limits)): State<(ApiState, Limits)>,
     mut request: Request,
     next: Next,
 ) -> Response {
     let length = request.headers().get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
     let is_short = length.is_some_and(|length: usize| length <= BODY_BYTES_MAX);
-    let (places, kind, times) = match bounds {
-        Bounds::Small => (&state.places.requests, "requests", 1),
-        Bounds::BySize if is_short => (&state.places.requests, "requests", 1),
-        Bounds::Large | Bounds::BySize => (&state.places.large, "large requests", LARGE_TIMES),
-        Bounds::UsageReports => (&state.places.usage_reports, "usage reports", LARGE_TIMES),
-        Bounds::Proofs => (&state.places.proofs, "proofs", LARGE_TIMES),
-        Bounds::Stories => (&state.places.stories, "full history queries", LARGE_TIMES),
-        Bounds::Watching => return super::freshness::end_streams(state, request, next).await,
+    let (places, kind, times) = match limits {
+        Limits::Small => (&state.places.requests, "requests", 1),
+        Limits::BySize if is_short => (&state.places.requests, "requests", 1),
+        Limits::Large | Limits::BySize => (&state.places.large, "large requests", LARGE_TIMES),
+        Limits::UsageReports => (&state.places.usage_reports, "usage reports", LARGE_TIMES),
+        Limits::Proofs => (&state.places.proofs, "proofs", LARGE_TIMES),
+        Limits::Replays => (&state.places.stories, "full history queries", LARGE_TIMES),
+        Limits::Streams => return super::freshness::end_streams(state, request, next).await,
     };
     let usual = Duration::from_millis(state.deps.config.api.limits.request_ms_max);
     let place = match places.enter_within(caller_of(&request), usual / WAITS_FOR_A_PLACE).await {
         Ok(place) => Arc::new(place),
         Err(full) => return refuse(&state, full, kind),
     };
+    request.extensions_mut().insert(limits);
     if times == LARGE_TIMES {
         request.extensions_mut().insert(LargeBodyPermit(place.clone()));
     }

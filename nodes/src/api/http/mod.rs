@@ -1,5 +1,6 @@
 //! The HTTP layer: connections, limits, request parsing, pagination and error responses.
 
+pub(super) mod binding;
 pub(super) mod clock_times;
 pub(super) mod connections;
 pub(super) mod cursor;

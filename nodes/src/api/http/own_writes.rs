@@ -8,10 +8,7 @@ use axum::http::{Method, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use events::ids::LogIndex;
-use nodes_api::RefusalCode;
-
-/// The query parameter, which every read accepts.
-pub(in crate::api) const MIN_INDEX: &str = "min_index";
+use nodes_api::{MIN_INDEX, RefusalCode};
 
 /// Waits for the index. Removes the parameter from the query, because handlers reject unknown parameters.
 pub(in crate::api) async fn wait_for_index(state: ApiState, mut request: Request, next: Next) -> Response {

@@ -2,7 +2,6 @@
 //! response must say so, or the client's next request fails with "server disconnected". On HTTP/2 the stream would be
 //! reset, which RFC 9113, 8.1 allows, but curl then drops the response. The stream is therefore kept open for a while.
 
-use crate::api::routes::LARGE_BODY_BYTES_MAX;
 use axum::body::{Body, HttpBody};
 use axum::extract::Request;
 use axum::http::header::{CONNECTION, EXPECT};
@@ -11,6 +10,7 @@ use axum::middleware::Next;
 use axum::response::Response;
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
+use nodes_api::endpoint::LARGE_BODY_BYTES_MAX;
 use parking_lot::Mutex;
 use std::future::poll_fn;
 use std::pin::Pin;

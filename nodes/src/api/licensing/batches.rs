@@ -20,9 +20,6 @@ use std::collections::BTreeMap;
 /// The number of codes examined per read of the state, when only their batch number is compared.
 const CODES_AT_ONCE: u32 = 65_536;
 
-/// Lists code batches, with the number of issued, used and voided codes.
-#[utoipa::path(get, path = "/v1/codes", tag = "factory", operation_id = "codes", params(BatchQuery),
-    responses((status = 200, body = CodePage)))]
 pub(in crate::api) async fn list(
     state: ApiState,
     QueryParams(query): QueryParams<BatchQuery>,
@@ -52,9 +49,6 @@ pub(in crate::api) async fn list(
     Ok(Json(CodePage { batches, next, warning }))
 }
 
-/// Returns a code batch and the status of each of its codes.
-#[utoipa::path(get, path = "/v1/code-batches/{id}", tag = "licenses", operation_id = "show_code_batch",
-    params(("id" = CodeBatchId, Path), PageQuery), responses((status = 200, body = BatchPage)))]
 pub(in crate::api) async fn show(
     state: ApiState,
     Id(id): Id<CodeBatchId>,
@@ -76,9 +70,6 @@ pub(in crate::api) async fn show(
     Ok(Json(BatchPage { batch, codes, next }))
 }
 
-/// Lists resellers, with the number of issued, used and voided codes. A reissued code counts once.
-#[utoipa::path(get, path = "/v1/resellers", tag = "licenses", operation_id = "list_resellers", params(PageQuery),
-    responses((status = 200, body = ResellerPage)))]
 pub(in crate::api) async fn resellers(
     state: ApiState,
     QueryParams(query): QueryParams<PageQuery>,

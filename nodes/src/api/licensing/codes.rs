@@ -31,10 +31,6 @@ const MADE_MAX: u32 = 1_000;
 const NAME_BYTES_MAX: usize = 64;
 const ENTITLEMENTS_MAX: usize = 32;
 
-/// Issues activation codes. The caller either supplies the codes or asks the node to generate them. Each code
-/// is issued only once.
-#[utoipa::path(post, path = "/v1/codes", tag = "factory", request_body = IssueCodes,
-    responses((status = 200, body = CodesDone)))]
 pub(in crate::api) async fn issue(
     state: ApiState,
     Write { body: issue, caller, key, seed, large, .. }: Write<IssueCodes>,
@@ -120,9 +116,6 @@ fn key_of(key: Option<&WriteKeyed>, part: usize) -> Option<WriteKeyed> {
     Some(own)
 }
 
-/// Voids a code, so that it can no longer be redeemed.
-#[utoipa::path(post, path = "/v1/codes/void", tag = "factory", request_body = VoidCode,
-    responses((status = 200, body = Done)))]
 pub(in crate::api) async fn void(
     state: ApiState,
     Write { body: void, key, .. }: Write<VoidCode>,
@@ -135,9 +128,6 @@ pub(in crate::api) async fn void(
     commit(&state, key, CodeVoided { code, reason }.into()).await
 }
 
-/// Makes a void code valid again. If another code replaced it, that code must be unused, and is voided.
-#[utoipa::path(post, path = "/v1/codes/restore", tag = "factory", operation_id = "restore_code", request_body = UseCode,
-    responses((status = 200, body = Done)))]
 pub(in crate::api) async fn restore(
     state: ApiState,
     Write { body, caller, key, .. }: Write<UseCode>,
@@ -179,9 +169,6 @@ pub(in crate::api) fn of_id(id: &LicenseId) -> CodeDigest {
     CodeDigest::from_bytes(*id.as_bytes())
 }
 
-/// Voids multiple codes. Each row succeeds or fails independently.
-#[utoipa::path(post, path = "/v1/codes/void-many", tag = "factory", request_body = VoidCodes,
-    responses((status = 200, body = RowsDone)))]
 pub(in crate::api) async fn void_codes(
     state: ApiState,
     Write { body, key, .. }: Write<VoidCodes>,
@@ -194,10 +181,6 @@ pub(in crate::api) async fn void_codes(
     commit_rows(&state, key, rows, Decline::UnknownCode).await.map(Json)
 }
 
-/// Looks up whether a code was redeemed, and which license it created. This read-only request is a POST so
-/// that the code does not appear in URL logs.
-#[utoipa::path(post, path = "/v1/codes/find", tag = "factory", request_body = FindCode,
-    responses((status = 200, body = CodeFound)))]
 pub(in crate::api) async fn find(
     state: ApiState,
     Write { body: FindCode { code }, .. }: Write<FindCode>,

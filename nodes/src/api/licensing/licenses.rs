@@ -32,18 +32,10 @@ use projector::{Command, Decline};
 const KEEP_PAID_TIME: &str = "convert its remaining paid time to a code (`muster license cancel … --now --keep-code FILE`), and top up \
     the new license with that code";
 
-/// Returns a license with its state and change history.
-#[utoipa::path(get, path = "/v1/licenses/{id}", tag = "licenses", params(("id" = LicenseId, Path)),
-    responses((status = 200, body = LicenseView)))]
 pub(in crate::api) async fn show(state: ApiState, Id(id): Id<LicenseId>) -> ApiResult<LicenseView> {
     read(&state, &id).map(Json)
 }
 
-/// Transfers a license to another device, for example after a hardware replacement. The previous device is
-/// left without a license, and is not flagged if it presents its code again. It deletes its token with its
-/// next verdict; `token` shows how long it can keep working if it receives none.
-#[utoipa::path(post, path = "/v1/licenses/{id}/transfer", tag = "licenses", request_body = TransferLicense,
-    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
 pub(in crate::api) async fn transfer(
     state: ApiState,
     Id(license): Id<LicenseId>,
@@ -56,11 +48,6 @@ pub(in crate::api) async fn transfer(
     take_away(&state, key, event.into(), recall).await
 }
 
-/// Renews a license by setting a later end date. An expired license becomes active again, and a cancellation
-/// is undone. `warning` is set if the new end date is earlier than the one that was paid for.
-#[utoipa::path(post, path = "/v1/licenses/{id}/renew", tag = "licenses", request_body = RenewLicense,
-    params(("id" = LicenseId, Path), ("Muster-Unchanged-Since" = Option<u64>, Header, description = "Reject the request if the license changed after this log index")),
-    responses((status = 200, body = LicenseDone)))]
 pub(in crate::api) async fn renew(
     state: ApiState,
     Id(license): Id<LicenseId>,
@@ -100,10 +87,6 @@ fn lost_time(state: &ApiState, license: &LicenseId, expires: Timestamp) -> Optio
     Some(format!("{license} now ends {expires}, but {lost}; renew it {restoring} to restore that time"))
 }
 
-/// Cancels a license now or on a given date. With its next verdict, the device deletes its token or receives
-/// one that expires on that date. It can redeem another code afterwards.
-#[utoipa::path(post, path = "/v1/licenses/{id}/cancel", tag = "licenses", request_body = CancelLicense,
-    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
 pub(in crate::api) async fn cancel(
     state: ApiState,
     Id(license): Id<LicenseId>,
@@ -141,9 +124,6 @@ fn end_of_cancellation(
     }
 }
 
-/// Changes multiple licenses, or voids unused codes by id. Each row succeeds or fails independently.
-#[utoipa::path(post, path = "/v1/license-changes", tag = "licenses", request_body = ChangeLicenses,
-    responses((status = 200, body = RowsDone)))]
 pub(in crate::api) async fn change_licenses(
     state: ApiState,
     Write { body, caller, key, .. }: Write<ChangeLicenses>,
@@ -211,10 +191,6 @@ fn events_of(state: &ApiState, row: LicenseRow, by: String, reason: String) -> R
     })
 }
 
-/// Suspends a license. No lease is granted until it is resumed, and the device deletes its token with its
-/// next verdict. `token` shows how long the device can keep working if it receives none.
-#[utoipa::path(post, path = "/v1/licenses/{id}/suspend", tag = "licenses", request_body = SwitchLicense,
-    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
 pub(in crate::api) async fn suspend(
     state: ApiState,
     Id(license): Id<LicenseId>,
@@ -229,10 +205,6 @@ pub(in crate::api) async fn suspend(
     take_away(&state, key, event, LicenseTokenRecalled { license, device, by, reason }).await
 }
 
-/// Resumes a suspended license, whatever caused the suspension. A pause ends early, and the license's end
-/// date moves earlier by the unused part of the pause.
-#[utoipa::path(post, path = "/v1/licenses/{id}/resume", tag = "licenses", request_body = SwitchLicense,
-    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
 pub(in crate::api) async fn resume(
     state: ApiState,
     Id(license): Id<LicenseId>,
@@ -242,10 +214,6 @@ pub(in crate::api) async fn resume(
     commit(&state, key, license, LicenseResumed { license, by, reason }.into()).await
 }
 
-/// Issues a new code for the same license and device, for example after a card was lost. The previous code is
-/// voided. Codes are sent in plain text over TLS; the log stores only their keyed digests.
-#[utoipa::path(post, path = "/v1/licenses/{id}/reissue", tag = "licenses", request_body = ReissueLicense,
-    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
 pub(in crate::api) async fn reissue(
     state: ApiState,
     Id(license): Id<LicenseId>,

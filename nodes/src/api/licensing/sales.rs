@@ -20,9 +20,6 @@ use projector::view::{CodeBatchView, CodeState, CodeUse, LicenseOperation, Licen
 use projector::{Decline, Projector};
 use std::collections::BTreeSet;
 
-/// Lists the codes that have a given reference, with the status of each.
-#[utoipa::path(get, path = "/v1/sales", tag = "licenses", params(SaleQuery),
-    responses((status = 200, body = SalePage)))]
 pub(in crate::api) async fn list(
     state: ApiState,
     QueryParams(query): QueryParams<SaleQuery>,
@@ -65,10 +62,6 @@ fn license_of(code: &CodeDigest) -> LicenseId {
     LicenseId::from_bytes(*code.as_bytes())
 }
 
-/// Voids everything sold under a reference, for example after a refund. Unused codes are voided, licenses are
-/// cancelled immediately, and top-ups are removed from the licenses that they extended.
-#[utoipa::path(post, path = "/v1/sales/void", tag = "licenses", request_body = VoidSale,
-    responses((status = 200, body = SaleDone)))]
 pub(in crate::api) async fn void(
     state: ApiState,
     Write { body, caller, key, .. }: Write<VoidSale>,
@@ -192,10 +185,6 @@ async fn codes_of(state: &ApiState, reference: &str) -> Result<Vec<CodeDigest>, 
     ))
 }
 
-/// Replaces a code whose card was lost before it was redeemed. The new code has the same plan and reference,
-/// and the lost code is voided.
-#[utoipa::path(post, path = "/v1/codes/replace", tag = "licenses", request_body = ReplaceCode,
-    responses((status = 200, body = CodeReplacement)))]
 pub(in crate::api) async fn replace(
     state: ApiState,
     Write { body, caller, key, seed, .. }: Write<ReplaceCode>,

@@ -16,10 +16,6 @@ use events::vocabulary::{
 use nodes_api::{ChangePlan, LicenseDone, PauseLicense, ReissueLicense, UndoLicenseChange, UseCode};
 use projector::Decline;
 
-/// Changes a license's plan and entitlements, now or on a given date. The end date is unchanged. This
-/// replaces any scheduled plan change.
-#[utoipa::path(post, path = "/v1/licenses/{id}/plan", tag = "licenses", operation_id = "change_plan",
-    request_body = ChangePlan, params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
 pub(in crate::api) async fn change_plan(
     state: ApiState,
     Id(license): Id<LicenseId>,
@@ -36,10 +32,6 @@ pub(in crate::api) async fn change_plan(
     Ok(Json(LicenseDone { warning: joined([warning, done.warning.clone()]), ..done }))
 }
 
-/// Pauses a license until a given date. It resumes automatically, and its end date is extended by the length
-/// of the pause. A second pause replaces the date.
-#[utoipa::path(post, path = "/v1/licenses/{id}/pause", tag = "licenses", operation_id = "pause_license",
-    request_body = PauseLicense, params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
 pub(in crate::api) async fn pause(
     state: ApiState,
     Id(license): Id<LicenseId>,
@@ -54,10 +46,6 @@ pub(in crate::api) async fn pause(
     })
 }
 
-/// Redeems any unused code to add its term to a license. The license keeps its plan. A cancellation is
-/// undone, and the term is added to the end date that was paid for.
-#[utoipa::path(post, path = "/v1/licenses/{id}/top-up", tag = "licenses", operation_id = "top_up_license",
-    request_body = UseCode, params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
 pub(in crate::api) async fn top_up(
     state: ApiState,
     Id(license): Id<LicenseId>,
@@ -79,9 +67,6 @@ pub(in crate::api) async fn top_up(
     Ok(Json(LicenseDone { warning: joined([warning, done.warning.clone()]), ..done }))
 }
 
-/// Ends a license now, and converts its remaining paid time to a new code with the same plan and reference.
-#[utoipa::path(post, path = "/v1/licenses/{id}/convert-to-code", tag = "licenses", operation_id = "convert_license_to_code",
-    request_body = ReissueLicense, params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
 pub(in crate::api) async fn convert_to_code(
     state: ApiState,
     Id(license): Id<LicenseId>,
@@ -94,10 +79,6 @@ pub(in crate::api) async fn convert_to_code(
     Ok(Json(LicenseDone { code: made.registered(done.index, done.duplicate)?.pop(), ..done }))
 }
 
-/// Undoes one change to a license's end date, plan or suspension. A top-up code becomes unused again, and a
-/// code created by a conversion is voided.
-#[utoipa::path(post, path = "/v1/licenses/{id}/undo", tag = "licenses", operation_id = "undo_license_change",
-    request_body = UndoLicenseChange, params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
 pub(in crate::api) async fn undo(
     state: ApiState,
     Id(license): Id<LicenseId>,

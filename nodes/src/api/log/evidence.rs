@@ -20,9 +20,6 @@ use nodes_api::{
 use nodes_storage::tree_index::{LogTree, TreeError};
 use projector::view::CheckpointView;
 
-/// Lists the latest signed checkpoints, and whether this node's log has the same Merkle root.
-#[utoipa::path(get, path = "/v1/checkpoints", tag = "evidence",
-    responses((status = 200, body = CheckpointList)))]
 pub(in crate::api) async fn checkpoints(state: ApiState) -> Json<CheckpointList> {
     let (cluster, projector) = (state.deps.config.cluster, &state.deps.projector);
     let keys = CheckpointKeys::of(&state.deps.keyring.current());
@@ -40,9 +37,6 @@ pub(in crate::api) async fn checkpoints(state: ApiState) -> Json<CheckpointList>
     })
 }
 
-/// Signs and commits a checkpoint of the log as this node has applied it.
-#[utoipa::path(post, path = "/v1/checkpoints", tag = "evidence", request_body = SignCheckpoint,
-    responses((status = 200, body = CheckpointAnswer)))]
 pub(in crate::api) async fn sign(
     state: ApiState,
     Write { body: SignCheckpoint {}, .. }: Write<SignCheckpoint>,
@@ -54,11 +48,6 @@ pub(in crate::api) async fn sign(
     Ok(Json(show(&signed, state.deps.config.cluster, &keys)))
 }
 
-/// Returns a Merkle proof against the latest checkpoint. It proves the inclusion of an entry, the inclusion
-/// of one item of an entry's batch (without revealing the rest), or that the log was only appended to.
-#[utoipa::path(get, path = "/v1/proofs", tag = "evidence",
-    params(("index" = Option<u64>, Query), ("item" = Option<u32>, Query), ("since" = Option<u64>, Query)),
-    responses((status = 200, body = ProofAnswer)))]
 pub(in crate::api) async fn prove(
     state: ApiState,
     QueryParams(ask): QueryParams<AskProof>,

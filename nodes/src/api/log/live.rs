@@ -15,7 +15,7 @@ use axum::response::{IntoResponse, Response};
 use events::ids::LogIndex;
 use futures::{Stream, StreamExt};
 use nodes_api::LiveEvent;
-use serde::{Deserialize, Serialize};
+use nodes_api::LiveQuery;
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -34,19 +34,6 @@ pub const UNBUFFERED: [(&str, &str); 1] = [("x-accel-buffering", "no")];
 /// The header in which `EventSource` names the last event that it read.
 const LAST_EVENT_ID: &str = "last-event-id";
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize, utoipa::IntoParams)]
-#[serde(deny_unknown_fields, default)]
-#[into_params(parameter_in = Query)]
-pub(in crate::api) struct LiveQuery {
-    /// The last event id received, for clients that cannot send the `Last-Event-ID` header.
-    after: Option<LogIndex>,
-}
-
-/// Streams changes to legitimacy, flags, operations, licenses and leadership. The stream starts now, or after
-/// the log index in `Last-Event-ID`.
-#[utoipa::path(get, path = "/v1/events", tag = "events",
-    params(LiveQuery, ("Last-Event-ID" = Option<u64>, Header)),
-    responses((status = 200, body = LiveEvent, content_type = "text/event-stream")))]
 pub(in crate::api) async fn events(
     state: ApiState,
     Extension(caller): Extension<Caller>,

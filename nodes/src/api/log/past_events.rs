@@ -26,10 +26,6 @@ struct ChangeRange {
     changed: Vec<Arc<FeedEntry>>,
 }
 
-/// Lists the changes after a log index, oldest first. Use it to catch up when `/v1/events` no longer has the changes that you
-/// need. Changes older than the last few thousand are read from the log, which takes as long as a replay.
-#[utoipa::path(get, path = "/v1/events/past", tag = "events", params(PastEventQuery),
-    responses((status = 200, body = PastEventPage)))]
 pub(in crate::api) async fn past_events(
     state: ApiState,
     QueryParams(query): QueryParams<PastEventQuery>,

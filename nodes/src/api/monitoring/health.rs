@@ -14,9 +14,6 @@ use nodes_api::health_issues::{Finding, position};
 use nodes_api::{Liveness, NotReadyCode, NotReadyReason, Readiness};
 use openraft::async_runtime::watch::WatchReceiver;
 
-/// Checks that the process responds and Raft is running. A node without a quorum passes too, because a restart would not help.
-#[utoipa::path(get, path = "/health/live", tag = "health", security(()),
-    responses((status = 200, body = Liveness), (status = 503, body = Liveness)))]
 pub(in crate::api) async fn live(state: ApiState) -> (StatusCode, Json<Liveness>) {
     let stopped = state.deps.raft.metrics().borrow_watched().running_state.clone();
     match stopped {
@@ -27,18 +24,10 @@ pub(in crate::api) async fn live(state: ApiState) -> (StatusCode, Json<Liveness>
     }
 }
 
-/// Checks that the node can serve the API. It must be the leader with a quorum, or be close behind a
-/// responsive leader. This check passes even while NATS is down.
-#[utoipa::path(get, path = "/health/api", tag = "health", security(()),
-    responses((status = 200, body = Readiness), (status = 503, body = Readiness)))]
 pub(in crate::api) async fn api(state: ApiState) -> (StatusCode, Json<Readiness>) {
     answer(judge(&state, |code| !matches!(code, NotReadyCode::NoBus | NotReadyCode::NotJoined)))
 }
 
-/// Checks that the node can serve terminals. In addition to passing `/health/api`, it must be connected to
-/// NATS and receive its share of messages.
-#[utoipa::path(get, path = "/health/ready", tag = "health", security(()),
-    responses((status = 200, body = Readiness), (status = 503, body = Readiness)))]
 pub(in crate::api) async fn ready(state: ApiState) -> (StatusCode, Json<Readiness>) {
     answer(judge(&state, |_| true))
 }

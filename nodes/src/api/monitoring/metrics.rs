@@ -10,9 +10,6 @@ use nodes_api::RefusalCode;
 
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// Returns metrics in the OpenMetrics text format. No label identifies a device, a license or a source.
-#[utoipa::path(get, path = "/metrics", tag = "cluster",
-    responses((status = 200, body = String, content_type = "application/openmetrics-text")))]
 pub(in crate::api) async fn metrics(state: ApiState) -> Result<Response, Refused> {
     let counted = state.census.now(&state).await;
     // Reading file sizes and free space is blocking disk I/O.

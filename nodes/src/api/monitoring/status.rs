@@ -28,8 +28,6 @@ use projector::view::RestoreProgress;
 use projector::{Projector, RegionTerminals};
 use std::collections::BTreeMap;
 
-/// Returns this node's view of itself and its cluster.
-#[utoipa::path(get, path = "/v1/status", tag = "cluster", responses((status = 200, body = Status)))]
 pub(in crate::api) async fn status(state: ApiState) -> Json<Status> {
     let counted = state.census.now(&state).await;
     let status = without_troubles(&state, &counted);

@@ -2,45 +2,42 @@
 //! each operation and variant and a description of each response.
 
 use crate::api::http::clock_times;
-use crate::api::http::own_writes::MIN_INDEX;
-use crate::api::writes::write_request::WITHOUT_KEY;
-use nodes_api::DRY_RUN;
+use nodes_api::endpoint::{Permission, Route};
+use nodes_api::{DRY_RUN, MIN_INDEX, endpoints};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 
-/// Handler names that are ambiguous without the name of their resource.
-const BARE: [&str; 17] = [
-    "show", "list", "create", "pause", "resume", "abort", "transfer", "renew", "suspend", "reissue", "add",
-    "remove", "issue", "void", "sign", "cancel", "replace",
-];
 const SCHEMAS: &str = "#/components/schemas/";
 
-/// Completes the document that utoipa generated from the handlers.
+/// Completes the document that utoipa generated from the endpoints.
 pub(super) fn complete(document: &mut Value) {
     let mut sent = BTreeSet::new();
-    for (path, operations) in members_of(&mut document["paths"]) {
-        let noun = noun_of(path);
-        for (method, operation) in members_of(operations) {
-            name_operation(operation, &noun);
-            shorten_summary(operation);
-            if !path.starts_with("/health/") {
-                let refusal = json!({ "schema": { "$ref": format!("{SCHEMAS}Refusal") } });
-                operation["responses"]["default"] = json!({ "content": { "application/json": refusal } });
-            }
-            describe_answers(operation);
-            if method == "post" && !WITHOUT_KEY.contains(&path.as_str()) {
-                add_idempotency_key(operation);
-                add_dry_run(operation);
-            }
-            if method == "post" && path.starts_with("/v2/licenses/{id}/") {
-                add_condition(operation);
-            }
-            if method == "get" && (path.starts_with("/v1/") || path.starts_with("/v2/")) {
-                add_read_parameters(operation);
-            }
-            let body = &operation["requestBody"]["content"]["application/json"]["schema"]["$ref"];
-            sent.extend(body.as_str().and_then(|body| body.strip_prefix(SCHEMAS)).map(ToOwned::to_owned));
+    for &&Route { method, path, permission, ignores_key, is_deprecated, .. } in endpoints::ALL {
+        let operation = &mut document["paths"][path][method];
+        operation["operationId"] = operation["operationId"].as_str().map(str::to_lowercase).into();
+        if is_deprecated {
+            operation["deprecated"] = true.into();
         }
+        shorten_summary(operation);
+        if permission == Permission::Open {
+            operation["security"] = json!([{}]);
+        } else {
+            let refusal = json!({ "schema": { "$ref": format!("{SCHEMAS}Refusal") } });
+            operation["responses"]["default"] = json!({ "content": { "application/json": refusal } });
+        }
+        describe_answers(operation);
+        if method == "post" && !ignores_key {
+            add_idempotency_key(operation);
+            add_dry_run(operation);
+        }
+        if method == "post" && path.starts_with("/v2/licenses/{id}/") {
+            add_condition(operation);
+        }
+        if method == "get" && (path.starts_with("/v1/") || path.starts_with("/v2/")) {
+            add_read_parameters(operation);
+        }
+        let body = &operation["requestBody"]["content"]["application/json"]["schema"]["$ref"];
+        sent.extend(body.as_str().and_then(|body| body.strip_prefix(SCHEMAS)).map(ToOwned::to_owned));
     }
     // No route sends this change, and released clients cannot read it.
     if let Some(changes) = document["components"]["schemas"]["Change"]["oneOf"].as_array_mut() {
@@ -62,22 +59,6 @@ pub(super) fn complete(document: &mut Value) {
 
 fn members_of(value: &mut Value) -> impl Iterator<Item = (&String, &mut Value)> {
     value.as_object_mut().into_iter().flatten()
-}
-
-/// The resource of a path, in the singular: `license` for `/v1/licenses/{id}/renew`.
-fn noun_of(path: &str) -> String {
-    let segment = path.split('/').nth(2).unwrap_or_default();
-    match segment.strip_suffix("ies") {
-        Some(stem) => format!("{stem}y"),
-        None => segment.strip_suffix('s').unwrap_or(segment).to_owned(),
-    }
-}
-
-fn name_operation(operation: &mut Value, noun: &str) {
-    let name = operation["operationId"].as_str().unwrap_or_default().to_owned();
-    if BARE.contains(&name.as_str()) {
-        operation["operationId"] = format!("{name}_{noun}").into();
-    }
 }
 
 /// The first sentence is the summary, which viewers show in one line; the others follow in the description.

@@ -16,7 +16,7 @@ use nodes_api::{
     AskUpdateDevices, ChangeGroup, DeviceGroup, DeviceGroups, Done, GroupQuery, RefusalCode, SwitchUpdate,
     UpdateDevices, UpdateDone,
 };
-use projector::view::{RolloutDeviceState, RolloutDeviceView, RolloutView};
+use projector::view::{RolloutDeviceView, RolloutView};
 use projector::{Decline, names};
 use std::collections::BTreeSet;
 
@@ -27,11 +27,6 @@ const GROUPED_DEVICES_TARGET: usize = 10_000;
 /// The maximum number of unknown devices that an error lists.
 const UNKNOWN_NAMED_MAX: usize = 5;
 
-/// Lists the status of a rollout on each device. For a failure, it includes the reason and the last output of the install hook.
-#[utoipa::path(get, path = "/v1/updates/{id}/devices", tag = "updates", operation_id = "update_devices",
-    params(("id" = RolloutId, Path), ("state" = Option<RolloutDeviceState>, Query),
-        ("after" = Option<String>, Query), ("limit" = Option<usize>, Query)),
-    responses((status = 200, description = "A page of devices", body = UpdateDevices)))]
 pub(in crate::api) async fn devices(
     state: ApiState,
     Id(rollout): Id<RolloutId>,
@@ -59,11 +54,6 @@ pub(in crate::api) async fn devices(
     }
 }
 
-/// Offers the update again to devices that failed, without a new signature. An aborted rollout continues.
-/// Older agents attempt a rollout only once, and need a new one.
-#[utoipa::path(post, path = "/v1/updates/{id}/retry", tag = "updates", operation_id = "retry_update",
-    request_body = SwitchUpdate, params(("id" = RolloutId, Path)),
-    responses((status = 200, description = "The current state of the rollout", body = UpdateDone)))]
 pub(in crate::api) async fn retry(
     state: ApiState,
     Id(rollout): Id<RolloutId>,
@@ -74,10 +64,6 @@ pub(in crate::api) async fn retry(
     commit(&state, key, rollout, UpdateRetried { rollout, attempt, by, reason }.into()).await
 }
 
-/// Starts the next phase now, regardless of the current phase's result.
-#[utoipa::path(post, path = "/v1/updates/{id}/push", tag = "updates", operation_id = "push_update",
-    request_body = SwitchUpdate, params(("id" = RolloutId, Path)),
-    responses((status = 200, description = "The current state of the rollout", body = UpdateDone)))]
 pub(in crate::api) async fn push(
     state: ApiState,
     Id(rollout): Id<RolloutId>,
@@ -104,9 +90,6 @@ fn find(state: &ApiState, rollout: RolloutId) -> Result<RolloutView, Refused> {
     found.ok_or_else(|| Refused::not_found(rollout))
 }
 
-/// Lists device groups.
-#[utoipa::path(get, path = "/v1/groups", tag = "devices", operation_id = "device_groups", params(GroupQuery),
-    responses((status = 200, description = "A page of groups", body = DeviceGroups)))]
 pub(in crate::api) async fn groups(
     state: ApiState,
     QueryParams(query): QueryParams<GroupQuery>,
@@ -134,10 +117,6 @@ pub(in crate::api) async fn groups(
     })))
 }
 
-/// Adds devices to a group, or removes them. A group exists only while it has devices.
-#[utoipa::path(post, path = "/v1/groups/{name}", tag = "devices", operation_id = "change_device_group",
-    request_body = ChangeGroup, params(("name" = String, Path)),
-    responses((status = 200, description = "Done", body = Done)))]
 pub(in crate::api) async fn change_group(
     state: ApiState,
     Id(group): Id<String>,

@@ -28,8 +28,6 @@ const LIST_MAX: usize = 100;
 const UNCHECKED: &str = "`update_keys` is not set on this node, so it cannot check that the terminals pin the signing key; if they \
     do not, the rollout stays pending forever";
 
-/// Lists rollouts, newest first.
-#[utoipa::path(get, path = "/v1/updates", tag = "updates", responses((status = 200, body = UpdateList)))]
 pub(in crate::api) async fn list(state: ApiState) -> ApiResult<UpdateList> {
     let list = state.read(|projector| {
         let mut newest = projector.rollouts().rev();
@@ -38,17 +36,11 @@ pub(in crate::api) async fn list(state: ApiState) -> ApiResult<UpdateList> {
     Ok(Json(list))
 }
 
-/// Returns a rollout with its phase and the results from terminals.
-#[utoipa::path(get, path = "/v1/updates/{id}", tag = "updates", params(("id" = RolloutId, Path)),
-    responses((status = 200, body = RolloutView)))]
 pub(in crate::api) async fn show(state: ApiState, Id(id): Id<RolloutId>) -> ApiResult<RolloutView> {
     let found = state.read(|projector| projector.rollout(&id));
     found.map(Json).ok_or_else(|| Refused::not_found(id))
 }
 
-/// Starts a rollout. A newer version replaces a running rollout for the same lots.
-#[utoipa::path(post, path = "/v1/updates", tag = "updates", request_body = CreateUpdate,
-    responses((status = 200, body = UpdateDone)))]
 pub(in crate::api) async fn create(
     state: ApiState,
     Write { body, caller, key, .. }: Write<CreateUpdate>,
@@ -156,9 +148,6 @@ fn update_key(state: &ApiState, given: &Base64) -> Result<PublicKey, Refused> {
     trusted_key("update_key", given, &state.deps.config.update_keys, why, what_to_do)
 }
 
-/// Pauses a rollout. No further device receives the offer until it is resumed.
-#[utoipa::path(post, path = "/v1/updates/{id}/pause", tag = "updates", request_body = SwitchUpdate,
-    params(("id" = RolloutId, Path)), responses((status = 200, body = UpdateDone)))]
 pub(in crate::api) async fn pause(
     state: ApiState,
     Id(rollout): Id<RolloutId>,
@@ -168,9 +157,6 @@ pub(in crate::api) async fn pause(
     commit(&state, key, rollout, UpdatePaused { rollout, by, reason }.into()).await
 }
 
-/// Resumes a paused rollout. The current phase starts again.
-#[utoipa::path(post, path = "/v1/updates/{id}/resume", tag = "updates", request_body = SwitchUpdate,
-    params(("id" = RolloutId, Path)), responses((status = 200, body = UpdateDone)))]
 pub(in crate::api) async fn resume(
     state: ApiState,
     Id(rollout): Id<RolloutId>,
@@ -180,9 +166,6 @@ pub(in crate::api) async fn resume(
     commit(&state, key, rollout, UpdateResumed { rollout, by, reason }.into()).await
 }
 
-/// Aborts a rollout.
-#[utoipa::path(post, path = "/v1/updates/{id}/abort", tag = "updates", request_body = SwitchUpdate,
-    params(("id" = RolloutId, Path)), responses((status = 200, body = UpdateDone)))]
 pub(in crate::api) async fn abort(
     state: ApiState,
     Id(rollout): Id<RolloutId>,

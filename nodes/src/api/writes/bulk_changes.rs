@@ -23,10 +23,6 @@ const CURRENT_MILLIS: u64 = 86_400_000;
 /// Terminals per log entry of an undo. Heartbeats wait while the projector applies the entry.
 const UNDONE_AT_ONCE: usize = 250;
 
-/// Lists recent bulk changes, newest first. A bulk change is a write that affects more than a few terminals.
-/// Older ones remain in the log.
-#[utoipa::path(get, path = "/v1/large-changes", tag = "large-changes", params(BulkChangeQuery),
-    operation_id = "list_large_changes", responses((status = 200, body = BulkChangePage)))]
 pub(in crate::api) async fn list(
     state: ApiState,
     QueryParams(query): QueryParams<BulkChangeQuery>,
@@ -50,9 +46,6 @@ pub(in crate::api) async fn list(
     Ok(Json(BulkChangePage { large_changes, next: views.next().map(|view| ask.next(view.id)) }))
 }
 
-/// Returns a bulk change, with what it affects and who requested, confirmed or undid it.
-#[utoipa::path(get, path = "/v1/large-changes/{id}", tag = "large-changes", params(("id" = u64, Path)),
-    operation_id = "show_large_change", responses((status = 200, body = BulkChangeView)))]
 pub(in crate::api) async fn show(state: ApiState, Id(id): Id<LogIndex>) -> ApiResult<BulkChangeView> {
     let brief = read(&state, id).await?;
     Ok(Json(with_actions(
@@ -61,10 +54,6 @@ pub(in crate::api) async fn show(state: ApiState, Id(id): Id<LogIndex>) -> ApiRe
     )))
 }
 
-/// Confirms and applies a bulk change that is waiting for a second approver. The `Muster-Confirmed` header is always required.
-#[utoipa::path(post, path = "/v1/large-changes/{id}/confirm", tag = "large-changes", params(("id" = u64, Path)),
-    operation_id = "confirm_large_change", request_body = BulkChangeDecision,
-    responses((status = 200, body = BulkChangeDone)))]
 pub(in crate::api) async fn confirm(
     state: ApiState,
     Id(id): Id<LogIndex>,
@@ -93,10 +82,6 @@ pub(in crate::api) async fn confirm(
     answer(&state, id, index, &outcomes).await
 }
 
-/// Rejects a pending bulk change without applying it. Its author can also reject it.
-#[utoipa::path(post, path = "/v1/large-changes/{id}/reject", tag = "large-changes", params(("id" = u64, Path)),
-    operation_id = "reject_large_change", request_body = BulkChangeDecision,
-    responses((status = 200, body = BulkChangeDone)))]
 pub(in crate::api) async fn reject(
     state: ApiState,
     Id(id): Id<LogIndex>,
@@ -109,11 +94,6 @@ pub(in crate::api) async fn reject(
     answer(&state, id, index, &outcomes).await
 }
 
-/// Undoes a bulk change, except for items that have changed again since. If the undo is interrupted, retry it to finish. An
-/// undo that removes service, such as undoing renewals, is itself a bulk change; any other undo needs no second approver.
-#[utoipa::path(post, path = "/v1/large-changes/{id}/undo", tag = "large-changes", params(("id" = u64, Path)),
-    operation_id = "undo_large_change", request_body = BulkChangeDecision,
-    responses((status = 200, body = BulkChangeDone)))]
 pub(in crate::api) async fn undo(
     state: ApiState,
     Id(id): Id<LogIndex>,

@@ -10,6 +10,7 @@ use axum::http::header::CONTENT_LENGTH;
 use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use nodes_api::endpoint::Route;
 use nodes_api::roles::Right;
 use nodes_api::{CONFIRMED_HEADER, DRY_RUN, LIST_HEADER, RefusalCode, UNCHANGED_SINCE_HEADER};
 use parking_lot::Mutex;
@@ -17,20 +18,6 @@ use projector::view::Impact;
 use serde_json::{Map, Value};
 use std::sync::{Arc, OnceLock};
 
-/// POST routes that ignore `Idempotency-Key` and have no dry run, because they write nothing or are harmless to repeat.
-pub(in crate::api) const WITHOUT_KEY: [&str; 11] = [
-    "/v1/accounts",
-    "/v1/authorizer/status",
-    "/v1/checkpoints",
-    "/v1/codes/find",
-    "/v1/leader/transfer",
-    "/v1/manifests",
-    "/v1/policies/check",
-    "/v1/scenarios/back-test",
-    "/v1/scenarios/check",
-    "/v1/snapshot",
-    "/v1/takeover",
-];
 /// A longer body is not searched for `dry_run`. Its handler refuses that field as unknown.
 const SEARCHED_BYTES_MAX: usize = 1024 * 1024;
 const LIST_ID_BYTES_MAX: usize = 64;
@@ -59,7 +46,7 @@ pub(in crate::api) struct Noted {
 /// Middleware that attaches the extension. For a dry run, it returns the impact that the write guard found, whatever
 /// the interrupted handler returned.
 pub(in crate::api) async fn read(
-    State(right): State<Right>,
+    State(route): State<&'static Route>,
     request: Request,
     next: Next,
 ) -> Result<Response, Refused> {
@@ -80,14 +67,14 @@ pub(in crate::api) async fn read(
     let list = list.transpose()?.map_or_else(OnceLock::new, OnceLock::from);
     let (mut request, in_body) = take_from_body(request).await?;
     let is_dry_run = in_query || in_body;
-    if is_dry_run && WITHOUT_KEY.contains(&request.uri().path()) {
+    if is_dry_run && route.ignores_key {
         return Err(Refused::new(
             RefusalCode::Malformed,
             "this request does not support dry runs",
             "omit `dry_run`",
         ));
     }
-    let noted = Mutex::new(Noted { right, hit_by_rules: 0, hit_in_all: 0, impact: None });
+    let noted = Mutex::new(Noted { right: route.right(), hit_by_rules: 0, hit_in_all: 0, impact: None });
     let has_condition = request.headers().contains_key(UNCHANGED_SINCE_HEADER);
     let write = Arc::new(WriteRequest { is_dry_run, confirmed, list, has_condition, noted });
     request.extensions_mut().insert(write.clone());

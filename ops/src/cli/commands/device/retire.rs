@@ -5,8 +5,7 @@ use super::theft::result;
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::{Context as _, Result};
 use clap::Args;
-use nodes::api::enforcement::commands::OrderedMany;
-use nodes_api::{RefusalCode, RetireDevices};
+use nodes_api::{OrderedMany, RefusalCode, RetireDevices};
 use nodes_client::Api;
 use nodes_client::exit::{REFUSED, refused, usage};
 

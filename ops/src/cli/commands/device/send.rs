@@ -13,8 +13,9 @@ use control::times::Unit;
 use events::ids::DeviceId;
 use events::vocabulary::shared::{Factor, OperationKind};
 use futures::stream::{StreamExt as _, iter};
-use nodes::api::enforcement::commands::{OrderMany, OrderedDevice, OrderedMany};
-use nodes_api::{DeviceHistory, OrderAnswer, OrderOperation, RefusalCode};
+use nodes_api::{
+    DeviceHistory, OrderAnswer, OrderMany, OrderOperation, OrderedDevice, OrderedMany, RefusalCode,
+};
 use nodes_client::Api;
 use nodes_client::exit::{UNREACHABLE, catch_refusal, refusal_of, usage};
 use serde::Serialize;
