@@ -5,8 +5,9 @@ pub mod with_unknown;
 
 use crate::output::{Column, Format, Table, counted, line, part};
 use anyhow::{Context, Result};
+use nodes_api::endpoint::{Address, NoBody};
+use nodes_client::Api;
 use nodes_client::unknown_kinds::MaybeKnown;
-use nodes_client::{Api, Query};
 use pages::Page;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -36,12 +37,11 @@ impl<T: Serialize + DeserializeOwned> Listing<T> {
     pub async fn print<P: Page<Item = T>>(
         mut self,
         api: &Api,
-        path: &str,
-        query: Query<'_>,
+        list: impl Address<NoBody, P>,
         limit: usize,
         noun: &str,
     ) -> Result<()> {
-        let more = pages::read::<PageWithUnknown<P>>(api, path, query, limit, |items| {
+        let more = pages::read::<PageWithUnknown<P>>(api, list.read_as(), limit, |items| {
             self.page(&items).map(|()| true)
         })
         .await?;
@@ -52,14 +52,13 @@ impl<T: Serialize + DeserializeOwned> Listing<T> {
     pub async fn print_those<P: Page<Item = T>>(
         mut self,
         api: &Api,
-        path: &str,
-        query: Query<'_>,
+        list: impl Address<NoBody, P>,
         limit: usize,
         noun: &str,
         is_wanted: impl Fn(&T) -> bool,
     ) -> Result<()> {
         let mut more = false;
-        pages::read::<PageWithUnknown<P>>(api, path, query, usize::MAX, |items| {
+        pages::read::<PageWithUnknown<P>>(api, list.read_as(), usize::MAX, |items| {
             let may_be_wanted = |item: &MaybeKnown<T>| item.known.as_ref().is_none_or(&is_wanted);
             let mut wanted: Vec<_> = items.into_iter().filter(may_be_wanted).collect();
             let left = limit.saturating_sub(self.printed);

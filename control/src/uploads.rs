@@ -3,7 +3,8 @@
 use anyhow::Result;
 use events::identity::key::PublicKey;
 use events::identity::manifest::Manifest;
-use nodes_api::{Base64, Done, ImportManifest, ImportReport, IssueCodes, PlainCode, TopUp};
+use nodes_api::endpoint::Address;
+use nodes_api::{Base64, Done, ImportManifest, ImportReport, IssueCodes, PlainCode, TopUp, endpoints};
 use nodes_client::Api;
 use provisioning::codes::{IssuedCodes, SaleTerms, TopUpKind};
 use zeroize::Zeroizing;
@@ -14,7 +15,7 @@ pub async fn import_manifest(api: &Api, manifest: &Manifest, factory: &PublicKey
         manifest: Base64(manifest.encode()),
         factory_key: Base64(factory.as_bytes().to_vec()),
     };
-    api.patient().post("/v1/manifests", &request).await
+    api.patient().post(endpoints::IMPORT_MANIFEST, &request).await
 }
 
 /// Sends codes to the cluster, which stores keyed digests of them.
@@ -33,5 +34,5 @@ pub async fn register_codes(api: &Api, codes: &IssuedCodes, reference: Option<St
             TopUpKind::SamePlan => TopUp::SamePlan,
         }),
     };
-    api.patient().post("/v1/codes", &issue).await
+    api.patient().post(endpoints::ISSUE_CODES.read_as(), &issue).await
 }

@@ -10,8 +10,8 @@ use crate::decision::{Authorizer, KeySet};
 use anyhow::{Context as _, Result, bail, ensure};
 use events::ids::{ClusterId, Generation, LogIndex};
 use nodes_api::{
-    AuthorizationPage, AuthorizerKeys, AuthorizerStatus, Done, LimitViolation, RefusalCode,
-    RotateAuthorizerKeys, UsageReceipt, UsageReport, VIOLATIONS_MAX,
+    AuthorizationPage, AuthorizerKeys, AuthorizerStatus, Done, FeedQuery, LimitViolation, RefusalCode,
+    RotateAuthorizerKeys, UsageReceipt, UsageReport, VIOLATIONS_MAX, endpoints,
 };
 use nodes_client::Api;
 use nodes_client::exit::{UNREACHABLE, coded, refusal_of};
@@ -60,9 +60,9 @@ impl Follower {
 
     /// Fetches and applies one page. Waits up to a second if nothing changed. Returns true if the state is current now.
     pub async fn step(&mut self) -> Result<bool> {
-        let query = Vec::from_iter(self.cursor.clone().map(|cursor| ("cursor", cursor)));
+        let query = FeedQuery { cursor: self.cursor.clone() };
         let mut page: AuthorizationPage =
-            self.api.get_where("/v1/authorizer/devices", &query).await.map_err(|error| {
+            self.api.get(endpoints::FOLLOW_AUTHORIZATIONS.with(&query)).await.map_err(|error| {
                 if refusal_of(&error) == Some(RefusalCode::Malformed) {
                     // The cursor was issued by a different version.
                     self.cursor = None;
@@ -110,7 +110,7 @@ impl Follower {
 
 /// Fetches the keys, which also checks the login.
 pub async fn fetch_keys(api: &Api, cluster: ClusterId) -> Result<AuthorizerKeys> {
-    let keys: AuthorizerKeys = api.get("/v1/authorizer/keys").await.map_err(explain)?;
+    let keys: AuthorizerKeys = api.get(endpoints::AUTHORIZER_KEYS).await.map_err(explain)?;
     ensure!(
         keys.cluster == cluster,
         "the nodes belong to cluster {}, but the context names {cluster}",
@@ -121,7 +121,7 @@ pub async fn fetch_keys(api: &Api, cluster: ClusterId) -> Result<AuthorizerKeys>
 
 /// Needs the role `admin`.
 pub async fn rotate_keys(api: &Api, request: &RotateAuthorizerKeys) -> Result<Done> {
-    api.post("/v1/authorizer/keys/rotate", request).await.map_err(explain)
+    api.post(endpoints::ROTATE_AUTHORIZER_KEYS, request).await.map_err(explain)
 }
 
 /// Sends a usage report, in parts if it is long. A failed report is not retried, because an ongoing attack appears in the
@@ -134,7 +134,7 @@ pub async fn send_report(api: &Api, report: &UsageReport) -> Result<UsageReceipt
             sessions,
             ..*report
         };
-        api.post("/v1/authorizer/usage", &part).await.map_err(explain).context("sending a usage report")
+        api.post(endpoints::REPORT_USAGE, &part).await.map_err(explain).context("sending a usage report")
     };
     let mut parts = report.violations.chunks(VIOLATIONS_MAX);
     let mut total = send(parts.next().unwrap_or_default(), report.sessions.clone()).await?;
@@ -149,7 +149,7 @@ pub async fn send_report(api: &Api, report: &UsageReport) -> Result<UsageReceipt
 /// Sends the status to every node. Failures are ignored, because the feed already reports connection problems, and nodes
 /// before 0.3.0 do not have the route.
 pub async fn send_status(api: &Api, status: &AuthorizerStatus, within: Duration) {
-    api.notify_each("/v1/authorizer/status", status, within).await;
+    api.notify_each(endpoints::REPORT_AUTHORIZER_STATUS, status, within).await;
 }
 
 fn explain(error: anyhow::Error) -> anyhow::Error {

@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result};
 use events::ids::NodeId;
 use fileio::atomic_file::sync_folder_of;
 use nodes::api::bootstrap::PATH;
-use nodes_api::{MembershipStatus, Readiness, Status};
+use nodes_api::{MembershipStatus, Status, endpoints};
 use nodes_client::Api;
 use nodes_client::context::Context;
 use nodes_client::exit::{REFUSED, UNREACHABLE, coded, usage};
@@ -75,7 +75,7 @@ pub async fn bootstrap(dir: &Path, timeout: Duration) -> Result<Bootstrapped> {
         for (node, (url, status)) in &now.running {
             if cluster.members.iter().all(|member| member.id != *node) {
                 to_add.extend(status.last_log.is_none().then_some(*node));
-            } else if api_of(url)?.get::<Readiness>("/health/ready").await.is_err()
+            } else if api_of(url)?.get(endpoints::HEALTH_READY).await.is_err()
                 || found.cluster().is_none() && status.level_in_force != status.level
             {
                 return Err(coded(
@@ -108,8 +108,7 @@ async fn retry<T>(timeout: Duration, attempt: impl AsyncFn() -> Result<T>) -> Re
 
 impl Nodes {
     async fn find(api: &Api) -> Nodes {
-        let (waiting, running) =
-            tokio::join!(api.get_from_each(PATH), api.get_from_each::<Status>("/v1/status"));
+        let (waiting, running) = tokio::join!(api.get_from_each(PATH), api.get_from_each(endpoints::STATUS));
         let mut nodes = Nodes::default();
         for ((url, waiting), (_, running)) in waiting.into_iter().zip(running) {
             match (waiting, running) {

@@ -2,12 +2,13 @@
 
 use anyhow::Result;
 use nodes_api::billing::LicenseDetailsPage;
+use nodes_api::endpoint::{Address, NoBody};
 use nodes_api::{
     AuditPage, BanPage, BatchPage, BulkChangePage, CasePage, CodePage, Cursor, DeviceGroup, DeviceGroups,
-    DevicePage, FlagPage, HeldPage, LicensePage, OperationPage, ResellerPage, SalePage, SoldCode,
+    DevicePage, FlagPage, HeldPage, LicensePage, OperationPage, PageQuery, ResellerPage, SalePage, SoldCode,
 };
+use nodes_client::Api;
 use nodes_client::stderr::say;
-use nodes_client::{Api, Query};
 use projector::view::{
     AuditEntry, BanView, BulkChangeView, CodeBatchView, DeviceSummary, FlagView, LicenseDetails, LicenseView,
     OperationView, ResellerView,
@@ -68,17 +69,13 @@ pages! {
 /// whether there may be more items.
 pub async fn read<P: Page>(
     api: &Api,
-    path: &str,
-    query: Query<'_>,
+    list: impl Address<NoBody, P>,
     limit: usize,
     mut take: impl FnMut(Vec<P::Item>) -> Result<bool>,
 ) -> Result<bool> {
     let (mut left, mut after) = (limit, None);
     while left > 0 {
-        let mut query = query.to_vec();
-        query.push(("limit", left.min(ITEMS).to_string()));
-        query.extend(after.map(|Cursor(after)| ("after", after)));
-        let page: P = api.get_where(path, &query).await?;
+        let page = api.get(list.with_common(&PageQuery { after, limit: Some(left.min(ITEMS)) })).await?;
         warn(page.warning());
         let (items, next) = page.into_parts();
         left = left.saturating_sub(items.len());
@@ -98,16 +95,15 @@ pub fn warn(warning: Option<&str>) {
 }
 
 /// Reads a whole list.
-pub async fn all<P: Page>(api: &Api, path: &str, query: Query<'_>) -> Result<Vec<P::Item>> {
-    first::<P>(api, path, query, usize::MAX, Duration::MAX).await
+pub async fn all<P: Page>(api: &Api, list: impl Address<NoBody, P>) -> Result<Vec<P::Item>> {
+    first::<P>(api, list, usize::MAX, Duration::MAX).await
 }
 
 /// Reads the first items of a list, up to `limit`. Each page scans only part of a long list and may be nearly empty, so
 /// no more pages are requested once `within` has elapsed.
 pub async fn first<P: Page>(
     api: &Api,
-    path: &str,
-    query: Query<'_>,
+    list: impl Address<NoBody, P>,
     limit: usize,
     within: Duration,
 ) -> Result<Vec<P::Item>> {
@@ -116,6 +112,6 @@ pub async fn first<P: Page>(
         found.extend(items);
         Ok(began.elapsed() < within)
     };
-    read::<P>(api, path, query, limit, take).await?;
+    read::<P>(api, list, limit, take).await?;
     Ok(found)
 }

@@ -5,9 +5,11 @@ use crate::output::{counted, joined};
 use anyhow::Result;
 use events::ids::{DeviceId, FlagId, LogIndex};
 use events::vocabulary::shared::OperationKind;
-use nodes_api::{CasePage, DecidedFlagGroup, DeviceHistory, FlagPage};
+use nodes_api::{
+    CaseQuery, DecidedFlagGroup, DeviceHistory, FlagGroupQuery, FlagQuery, HeldQuery, endpoints,
+};
+use nodes_client::Api;
 use nodes_client::exit::catch_refusal;
-use nodes_client::{Api, Query};
 use projector::view::{DeviceHistoryLine, FlagGroup, FlagGroups, FlagView};
 use projector::{CaseStatus, CaseView};
 use std::collections::BTreeSet;
@@ -32,17 +34,30 @@ pub struct Selection<'a> {
 }
 
 impl Selection<'_> {
-    #[must_use]
-    pub fn query(self) -> Vec<(&'static str, String)> {
-        let filters = [("kind", self.kind), ("except_groups", self.except_groups)].into_iter();
-        filters.filter(|(_, value)| !value.is_empty()).map(|(name, value)| (name, value.to_owned())).collect()
+    pub fn held_steps(self) -> Result<HeldQuery> {
+        let given = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+        let kind = given(self.kind)
+            .map(|kind| kind.to_ascii_lowercase().parse())
+            .transpose()
+            .map_err(anyhow::Error::msg)?;
+        Ok(HeldQuery { kind, except_groups: given(self.except_groups), ..Default::default() })
+    }
+
+    pub fn open_cases(self) -> Result<CaseQuery> {
+        let HeldQuery { kind, except_groups, .. } = self.held_steps()?;
+        Ok(CaseQuery { open: Some(true), kind, except_groups, ..Default::default() })
+    }
+
+    pub fn open_flags(self) -> Result<FlagQuery> {
+        let HeldQuery { kind, except_groups, .. } = self.held_steps()?;
+        Ok(FlagQuery { open: Some(true), kind, except_groups, ..Default::default() })
     }
 }
 
 /// The rules that are shown as one item each. Older nodes have none.
 pub async fn flag_groups(api: &Api, only_stopped: bool) -> Result<FlagGroups> {
-    let query = [("only_stopped", only_stopped.to_string())];
-    Ok(catch_refusal(api.get_where("/v1/flag-groups", &query).await)?.unwrap_or_default())
+    let query = FlagGroupQuery { rule: None, only_stopped: Some(only_stopped) };
+    Ok(catch_refusal(api.get(endpoints::LIST_FLAG_GROUPS.with(&query)).await)?.unwrap_or_default())
 }
 
 /// The value of the filter that omits the contents of these groups.
@@ -117,9 +132,10 @@ pub async fn waiting(api: &Api, selection: Selection<'_>) -> Result<PendingDecis
 
 /// Reads the open cases and flags without their device histories.
 pub async fn undecided_items(api: &Api, selection: Selection<'_>) -> Result<(Vec<CaseView>, Vec<FlagView>)> {
-    let mut query = vec![("open", "true".to_owned())];
-    query.extend(selection.query());
-    let flags = pages::first::<FlagPage>(api, "/v1/flags", &query, PAGE, LOOK_FOR);
+    let (Ok(query), Ok(of_flags)) = (selection.open_cases(), selection.open_flags()) else {
+        return Ok(Default::default());
+    };
+    let flags = pages::first(api, endpoints::FLAGS.with(&of_flags), PAGE, LOOK_FOR);
     let (cases, flags) = tokio::join!(cases_where(api, &query), flags);
     let mut cases = cases?;
     let flags = catch_refusal(flags)?.unwrap_or_default();
@@ -147,7 +163,10 @@ async fn with_stories<T>(
 
 /// Cases that are decided or over, the latest first.
 pub async fn decided(api: &Api, kind: Option<&str>) -> Result<Vec<CaseView>> {
-    let query: Vec<_> = kind.map(|kind| ("kind", kind.to_owned())).into_iter().collect();
+    let selection = Selection { kind: kind.unwrap_or_default(), except_groups: "" };
+    let Ok(query) = selection.open_cases().map(|open| CaseQuery { open: None, ..open }) else {
+        return Ok(Vec::new());
+    };
     let mut cases = cases_where(api, &query).await?;
     cases.retain(|case| case.decision.is_some() || case.confirmed || case.standing == CaseStatus::Ended);
     cases.truncate(DECIDED_SHOWN);
@@ -156,8 +175,8 @@ pub async fn decided(api: &Api, kind: Option<&str>) -> Result<Vec<CaseView>> {
 
 /// The number of open cases without a decision, at most [`COUNTED_MAX`].
 pub async fn undecided(api: &Api) -> Result<usize> {
-    let query = [("open", "true".to_owned()), ("limit", COUNTED_MAX.to_string())];
-    let page = catch_refusal(api.get_where::<CasePage>("/v1/cases", &query).await)?;
+    let query = CaseQuery { open: Some(true), limit: Some(COUNTED_MAX), ..Default::default() };
+    let page = catch_refusal(api.get(endpoints::CASES.with(&query)).await)?;
     Ok(page.map_or(0, |page| page.cases.iter().filter(|case| needs_decision(case)).count()))
 }
 
@@ -166,15 +185,15 @@ fn needs_decision(case: &CaseView) -> bool {
 }
 
 /// Returns no cases for a node of an earlier version, which does not support them.
-async fn cases_where(api: &Api, query: Query<'_>) -> Result<Vec<CaseView>> {
-    let cases = pages::first::<CasePage>(api, "/v1/cases", query, PAGE, LOOK_FOR).await;
+async fn cases_where(api: &Api, query: &CaseQuery) -> Result<Vec<CaseView>> {
+    let cases = pages::first(api, endpoints::CASES.with(query), PAGE, LOOK_FOR).await;
     Ok(catch_refusal(cases)?.unwrap_or_default())
 }
 
 /// Errors are ignored, because the case can be decided without the device history.
 async fn story(api: &Api, device: Option<DeviceId>) -> Option<DeviceHistory> {
     let device = device?;
-    api.get(&format!("/v1/devices/{device}/story")).await.ok()
+    api.get(endpoints::DEVICE_HISTORY.at(device)).await.ok()
 }
 
 /// How severe the restriction is.

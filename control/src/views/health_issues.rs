@@ -7,7 +7,7 @@ use crate::exit_code::code_of;
 use anyhow::Result;
 use nodes::api::troubles_in;
 use nodes_api::health_issues::{self, Finding, Severity, position};
-use nodes_api::{DigestAt, HealthIssueView, NatsView, Role, Status};
+use nodes_api::{DigestAt, HealthIssueView, NatsView, Role, Status, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::{CHECK_FAILED, REFUSED, UNREACHABLE, in_words, refusal_of};
 use serde::Serialize;
@@ -66,7 +66,7 @@ pub struct Survey {
 
 impl Survey {
     pub async fn of(api: &Api) -> Self {
-        Survey { answers: api.get_from_each("/v1/status").await }
+        Survey { answers: api.get_from_each(endpoints::STATUS).await }
     }
 
     #[must_use]

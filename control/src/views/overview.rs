@@ -9,7 +9,7 @@ use events::ids::{ClusterId, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::shared::{FlagKind, Legitimacy};
 use nodes_api::health_issues::OLD_STATE;
-use nodes_api::{AuthorizerView, Role, Status};
+use nodes_api::{AuthorizerView, Role, Status, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::{UNREACHABLE, refused};
 use projector::PartView;
@@ -75,11 +75,8 @@ impl OverviewReader {
     }
 
     pub async fn read(&mut self) -> Result<Overview> {
-        let (survey, charts, undecided) = tokio::join!(
-            Survey::of(&self.api),
-            self.api.get::<Charts>("/v1/charts"),
-            cases::undecided(&self.api)
-        );
+        let (survey, charts, undecided) =
+            tokio::join!(Survey::of(&self.api), self.api.get(endpoints::CHARTS), cases::undecided(&self.api));
         let Some(newest) = survey.newest() else {
             return Err(refused(UNREACHABLE, None, joined(survey.troubles(), "\n")));
         };

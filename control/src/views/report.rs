@@ -9,7 +9,8 @@ use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::{FlagKind, OperationKind};
-use nodes_api::{BanPage, CasePage, FlagPage, HeldPage, OperationPage};
+use nodes_api::endpoint::{Address, NoBody};
+use nodes_api::{FlagQuery, endpoints};
 use nodes_client::Api;
 use projector::view::{FlagSubject, FlagView};
 use projector::{CaseStatus, CaseView, HeldStep};
@@ -91,11 +92,11 @@ pub struct OrderSummary {
 pub async fn read(api: &Api, since: Moment) -> Result<Report> {
     let (mut flags, held, orders, bans) = tokio::try_join!(
         flags(api, since),
-        pages::all::<HeldPage>(api, "/v1/operations/held", &[]),
-        latest::<OperationPage>(api, "/v1/operations", |order| {
+        pages::all(api, endpoints::HELD_STEPS),
+        latest(api, endpoints::OPERATIONS, |order| {
             since.is_after(order.directive.id.index, order.ordered_at)
         }),
-        pages::all::<BanPage>(api, "/v1/bans", &[])
+        pages::all(api, endpoints::BANS)
     )?;
     let bans: Vec<_> = bans.into_iter().filter(|ban| !since.is_after(ban.index, ban.at)).collect();
     // A flag from before the period counts if it is waiting for an operator, or was acted on during the period.
@@ -107,7 +108,7 @@ pub async fn read(api: &Api, since: Moment) -> Result<Report> {
     let mut older: BTreeSet<_> =
         acted_on.chain(held.iter().map(|step| step.flag)).chain(flags.iter().map(|flag| flag.id)).collect();
     let mut cases = Vec::new();
-    pages::read::<CasePage>(api, "/v1/cases", &[], usize::MAX, |page| {
+    pages::read(api, endpoints::CASES, usize::MAX, |page| {
         cases.extend(page.into_iter().filter(|case| older.contains(&case.flag) || is_current(case, since)));
         Ok(true)
     })
@@ -115,7 +116,9 @@ pub async fn read(api: &Api, since: Moment) -> Result<Report> {
     older.extend(cases.iter().map(|case| case.flag));
     flags.iter().for_each(|flag| _ = older.remove(&flag.id));
     if !older.is_empty() {
-        let all = pages::all::<FlagPage>(api, "/v1/flags", &[("since_index", "0".to_owned())]).await?;
+        let all =
+            pages::all(api, endpoints::FLAGS.with(&FlagQuery { since_index: Some(0), ..Default::default() }))
+                .await?;
         flags.extend(all.into_iter().filter(|flag| older.contains(&flag.id)));
     }
     flags.sort_by_key(|flag| std::cmp::Reverse(flag.raised));
@@ -139,11 +142,11 @@ pub async fn read(api: &Api, since: Moment) -> Result<Report> {
 
 async fn flags(api: &Api, since: Moment) -> Result<Vec<FlagView>> {
     let condition = match since {
-        Moment::Index(index) => ("since_index", index.to_string()),
-        Moment::Time(time) => ("since", time.as_millis().to_string()),
+        Moment::Index(index) => FlagQuery { since_index: Some(index), ..Default::default() },
+        Moment::Time(time) => FlagQuery { since: Some(time), ..Default::default() },
     };
     // The filter also matches flags that were raised earlier and have been decided since.
-    pages::all::<FlagPage>(api, "/v1/flags", &[condition]).await
+    pages::all(api, endpoints::FLAGS.with(&condition)).await
 }
 
 /// Whether the case awaits approval, or was opened, decided or ended during the period.
@@ -156,11 +159,11 @@ fn is_current(case: &CaseView, since: Moment) -> bool {
 /// Reads a list that is sorted newest first, until the items become too old.
 async fn latest<P: pages::Page>(
     api: &Api,
-    path: &str,
+    list: impl Address<NoBody, P>,
     is_old: impl Fn(&P::Item) -> bool,
 ) -> Result<Vec<P::Item>> {
     let mut latest = Vec::new();
-    pages::read::<P>(api, path, &[], usize::MAX, |items| {
+    pages::read::<P>(api, list, usize::MAX, |items| {
         latest.extend(items);
         Ok(!latest.last().is_some_and(&is_old))
     })

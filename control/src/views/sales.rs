@@ -5,7 +5,7 @@ use crate::times;
 use anyhow::Result;
 use events::ids::CodeBatchId;
 use events::vocabulary::license::Plan;
-use nodes_api::{BatchPage, CodeFate, LicenseAction, SalePage, SoldCode};
+use nodes_api::{CodeFate, LicenseAction, SaleQuery, SoldCode, endpoints};
 use nodes_client::Api;
 use projector::view::{CodeKind, LicenseState, LicenseView};
 
@@ -21,11 +21,14 @@ impl Sale {
     pub async fn codes(&self, api: &Api) -> Result<Vec<SoldCode>> {
         match self {
             Sale::Order(reference) => {
-                pages::all::<SalePage>(api, "/v1/sales", &[("reference", reference.clone())]).await
+                pages::all(
+                    api,
+                    endpoints::SALES
+                        .with(&SaleQuery { reference: Some(reference.clone()), ..Default::default() }),
+                )
+                .await
             }
-            Sale::Batch(batch) => {
-                pages::all::<BatchPage>(api, &format!("/v1/code-batches/{batch}"), &[]).await
-            }
+            Sale::Batch(batch) => pages::all(api, endpoints::SHOW_CODE_BATCH.at(batch)).await,
         }
     }
 }

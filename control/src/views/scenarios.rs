@@ -3,7 +3,7 @@
 use crate::output::{counted, joined};
 use anyhow::Result;
 use events::ids::LogIndex;
-use nodes_api::ScenariosInForce;
+use nodes_api::{ScenariosInForce, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::catch_refusal;
 use projector::scenario::{BackTestReport, Reactions};
@@ -12,7 +12,7 @@ use projector::scenario::{BackTestReport, Reactions};
 pub async fn in_force(api: &Api) -> Result<ScenariosInForce> {
     let none =
         ScenariosInForce { adopted: None, scenarios: Vec::new(), proven: Vec::new(), allowed: Vec::new() };
-    Ok(catch_refusal(api.get("/v1/scenarios").await)?.unwrap_or(none))
+    Ok(catch_refusal(api.get(endpoints::SCENARIOS).await)?.unwrap_or(none))
 }
 
 /// The log index of the last adoption.

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use events::ids::DeviceId;
-use nodes_api::{FoundBy, FoundLicense, SearchAnswer, SearchResult};
+use nodes_api::{FoundBy, FoundLicense, SearchAnswer, SearchQuery, SearchResult, endpoints};
 use nodes_client::Api;
 use projector::view::Service;
 
@@ -11,7 +11,7 @@ pub async fn search(api: &Api, words: &str) -> Result<SearchAnswer> {
     if words.is_empty() {
         return Ok(SearchAnswer::default());
     }
-    api.get_where("/v1/search", &[("words", words.to_owned())]).await
+    api.get(endpoints::SEARCH.with(&SearchQuery { words: words.to_owned() })).await
 }
 
 /// The device, if the results are about only one.

@@ -4,7 +4,7 @@ use super::cases::LOOK_FOR;
 use crate::listing::pages;
 use anyhow::Result;
 use events::ids::DeviceId;
-use nodes_api::DevicePage;
+use nodes_api::{DeviceQuery, endpoints};
 use nodes_client::Api;
 use projector::view::DeviceSummary;
 use serde::Serialize;
@@ -45,7 +45,8 @@ pub async fn flagged(
     within: Duration,
 ) -> Result<Vec<DeviceSummary>> {
     let (began, mut found) = (Instant::now(), Vec::new());
-    pages::read::<DevicePage>(api, "/v1/devices", &[("flag", kind.to_owned())], usize::MAX, |some| {
+    let query = DeviceQuery { flag: Some(kind.parse().map_err(anyhow::Error::msg)?), ..Default::default() };
+    pages::read(api, endpoints::DEVICES.with(&query), usize::MAX, |some| {
         found.extend(some.into_iter().filter(|device| devices.contains(&device.device)));
         Ok(found.len() < devices.len() && began.elapsed() < within)
     })

@@ -5,7 +5,7 @@ use super::freshness::Freshness;
 use super::transport::Transport;
 use crate::context::Context;
 use anyhow::Result;
-use nodes_api::{Identity, PERSON_HEADER, Person};
+use nodes_api::{Identity, PERSON_HEADER, Person, endpoints};
 use reqwest::{Method, RequestBuilder};
 use zeroize::Zeroizing;
 
@@ -32,7 +32,7 @@ impl Api {
     /// The caller's name and permissions, from a node that has applied every acknowledged change.
     pub async fn identity(&self) -> Result<Identity> {
         self.freshness.forget_proof();
-        self.get("/v1/me").await
+        self.get(endpoints::ME).await
     }
 
     /// Starts a request with the caller's current credentials.

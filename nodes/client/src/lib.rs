@@ -34,7 +34,7 @@ use crate::context::Context;
 use crate::exit::{UNREACHABLE, refusal_of, refused, usage};
 use crate::random::random_text;
 use crate::stderr::say;
-use crate::unknown_kinds::read_known;
+use crate::unknown_kinds::{MaybeKnown, read_known};
 use answer::NodeResponse;
 use anyhow::{Context as _, Result, anyhow};
 use avoided_nodes::AvoidedNodes;
@@ -43,6 +43,7 @@ use events::ids::LogIndex;
 use freshness::Freshness;
 use futures::FutureExt as _;
 use futures::stream::{FuturesUnordered, StreamExt as _};
+use nodes_api::endpoint::{Address, NoBody};
 use nodes_api::{Person, READ_HEADER, RefusalCode, STATE_AGE_HEADER, UNCHANGED_SINCE_HEADER};
 use nodes_common::entropy::OsEntropy;
 use nodes_common::reloadable::Reloadable;
@@ -157,31 +158,34 @@ impl Api {
     }
 
     /// Sends a GET request to each node in turn until one responds.
-    pub async fn get<T: DeserializeOwned + Send>(&self, path: &str) -> Result<T> {
-        self.get_where(path, &[]).await
+    pub async fn get<T: DeserializeOwned + Send>(&self, to: impl Address<NoBody, T>) -> Result<T> {
+        self.send(ApiRequest { path: &to.path(), body: None, kind: RequestKind::Read }).await
     }
 
-    /// As [`Api::get`], with a query, whose values are encoded here.
-    pub async fn get_where<T: DeserializeOwned + Send>(&self, path: &str, query: Query<'_>) -> Result<T> {
-        self.send(ApiRequest { path, query, body: None, kind: RequestKind::Read }).await
+    /// As [`Api::get`], but keeps the parts of the response that only a newer version knows.
+    pub async fn get_whole<T: DeserializeOwned + Send>(
+        &self,
+        to: impl Address<NoBody, T>,
+    ) -> Result<MaybeKnown<T>> {
+        self.get(to.read_as()).await
     }
 
     /// As [`Api::get`], for a POST request that changes nothing.
     pub async fn look_up<B: Serialize + ?Sized, T: DeserializeOwned + Send>(
         &self,
-        path: &str,
+        to: impl Address<B, T>,
         body: &B,
     ) -> Result<T> {
-        self.send(ApiRequest::post(path, body, RequestKind::Read)?).await
+        self.send(ApiRequest::post(&to.path(), body, RequestKind::Read)?).await
     }
 
     /// Sends a POST request to any node, which forwards it to the leader.
     pub async fn post<B: Serialize + ?Sized, T: DeserializeOwned + Send>(
         &self,
-        path: &str,
+        to: impl Address<B, T>,
         body: &B,
     ) -> Result<T> {
-        self.send(ApiRequest::post(path, body, RequestKind::write(None))?).await
+        self.send(ApiRequest::post(&to.path(), body, RequestKind::write(None))?).await
     }
 
     /// Like [`Api::post`], for a read-modify-write. `since` is the log index of the last change that the read showed,
@@ -192,7 +196,7 @@ impl Api {
         F: Future<Output = Result<bool>>,
     >(
         &self,
-        path: &str,
+        to: impl Address<B, T>,
         body: &B,
         since: LogIndex,
         is_changed: impl Fn() -> F,
@@ -203,10 +207,11 @@ impl Api {
         if is_changed().await? {
             return Ok(None);
         }
-        let refused = match self.send(ApiRequest::post(path, body, RequestKind::write(Some(since)))?).await {
-            Err(error) if refusal_of(&error) == Some(RefusalCode::Declined) => error,
-            other => return other.map(Some),
-        };
+        let refused =
+            match self.send(ApiRequest::post(&to.path(), body, RequestKind::write(Some(since)))?).await {
+                Err(error) if refusal_of(&error) == Some(RefusalCode::Declined) => error,
+                other => return other.map(Some),
+            };
         self.freshness.forget_proof();
         if matches!(is_changed().await, Ok(true)) { Ok(None) } else { Err(refused) }
     }
@@ -215,16 +220,16 @@ impl Api {
     /// not retried on another node.
     pub async fn post_once<B: Serialize + ?Sized, T: DeserializeOwned + Send>(
         &self,
-        path: &str,
+        to: impl Address<B, T>,
         body: &B,
     ) -> Result<T> {
-        self.send(ApiRequest::post(path, body, RequestKind::WriteOnce)?).await
+        self.send(ApiRequest::post(&to.path(), body, RequestKind::WriteOnce)?).await
     }
 
     /// Opens an event stream on the first node that accepts the request. The stream continues indefinitely.
-    pub async fn follow(&self, path: &str) -> Result<reqwest::Response> {
+    pub async fn follow<T>(&self, to: impl Address<NoBody, T>) -> Result<reqwest::Response> {
         for url in self.best_first() {
-            let request = self.request(Method::GET, url, path);
+            let request = self.request(Method::GET, url, &to.path());
             if let Ok(Ok(response)) = timeout(self.timeouts.next_node, request.send()).await
                 && response.status().is_success()
             {
@@ -236,7 +241,11 @@ impl Api {
 
     /// Sends the same request to all nodes concurrently, and returns the responses in the order of the context's URLs.
     /// Once one node has responded, the others get a short timeout.
-    pub async fn get_from_each<T: DeserializeOwned + Send>(&self, path: &str) -> Vec<(String, Result<T>)> {
+    pub async fn get_from_each<T: DeserializeOwned + Send>(
+        &self,
+        to: impl Address<NoBody, T>,
+    ) -> Vec<(String, Result<T>)> {
+        let path = &to.path();
         let read = |body: Bytes| {
             read_known(&body).with_context(|| format!("{path} returned an unexpected response"))
         };
@@ -245,7 +254,8 @@ impl Api {
 
     /// Sends a POST request to all nodes concurrently, and ignores their responses. It is for periodic reports, where
     /// the next one makes up for a failure.
-    pub async fn notify_each(&self, path: &str, body: &impl Serialize, within: Duration) {
+    pub async fn notify_each<B: Serialize>(&self, to: impl Address<B, NoBody>, body: &B, within: Duration) {
+        let path = &to.path();
         let send = |url: &String| self.request(Method::POST, url, path).json(body).timeout(within).send();
         let read = async |response: reqwest::Result<reqwest::Response>| response?.bytes().await;
         // Reading the body keeps the connection reusable.
@@ -253,7 +263,7 @@ impl Api {
     }
 
     async fn ask_each(&self, path: &str) -> Vec<(String, Result<Bytes>)> {
-        let wanted = &ApiRequest { path, query: &[], body: None, kind: RequestKind::OfEachNode };
+        let wanted = &ApiRequest { path, body: None, kind: RequestKind::OfEachNode };
         let were_silent = self.silent_nodes();
         let asks = self.urls.iter().enumerate().map(|(at, url)| async move {
             (at, self.ask(url, wanted).await.and_then(NodeResponse::into_result))
@@ -334,7 +344,10 @@ impl Api {
                 continue;
             }
             if let Some(Err(error)) = answer.as_ref().ok().and_then(NodeResponse::body).map(&mut *read) {
-                answer = Err(anyhow!("{} returned an unexpected response: {error}", wanted.path));
+                answer = Err(anyhow!(
+                    "{} returned an unexpected response: {error}",
+                    wanted.path.split('?').next().unwrap_or_default()
+                ));
             }
             match answer {
                 Ok(NodeResponse::Unavailable(
@@ -381,16 +394,12 @@ impl Api {
         Err(refused(UNREACHABLE, last_code, why))
     }
 
-    async fn ask(
-        &self,
-        url: &str,
-        ApiRequest { path, query, body, kind }: &ApiRequest<'_>,
-    ) -> Result<NodeResponse> {
+    async fn ask(&self, url: &str, ApiRequest { path, body, kind }: &ApiRequest<'_>) -> Result<NodeResponse> {
         let (method, within) = match body {
             None => (Method::GET, self.timeouts.read),
             Some(_) => (Method::POST, self.timeouts.write),
         };
-        let mut request = self.request(method, url, path).query(query).timeout(within);
+        let mut request = self.request(method, url, path).timeout(within);
         if let RequestKind::Write { key, unchanged_since } = kind {
             request = request.header("Idempotency-Key", key);
             if let Some(index) = unchanged_since {
@@ -430,15 +439,11 @@ impl Api {
     }
 }
 
-/// Names and values of a query.
-pub type Query<'a> = &'a [(&'a str, String)];
-
 type ReadBody<'a> = dyn FnMut(&[u8]) -> serde_json::Result<()> + Send + 'a;
 
 /// A POST request if it has a body, and otherwise a GET request.
 struct ApiRequest<'a> {
     path: &'a str,
-    query: Query<'a>,
     body: Option<Bytes>,
     kind: RequestKind,
 }
@@ -465,7 +470,7 @@ impl RequestKind {
 impl<'a> ApiRequest<'a> {
     fn post(path: &'a str, body: &(impl Serialize + ?Sized), kind: RequestKind) -> Result<Self> {
         let body = serde_json::to_vec(body).context("encoding the request")?;
-        Ok(ApiRequest { path, query: &[], body: Some(body.into()), kind })
+        Ok(ApiRequest { path, body: Some(body.into()), kind })
     }
 
     /// Whether the request is idempotent, so that it is safe to send to two nodes.

@@ -2,7 +2,7 @@
 
 use super::Api;
 use super::answer::{NodeResponse, OLDER_NODE};
-use nodes_api::RefusalCode;
+use nodes_api::{RefusalCode, endpoints};
 use projector::scenario::ScenarioSet;
 use reqwest::Method;
 use serde::Deserialize;
@@ -34,8 +34,11 @@ impl Api {
     /// Returns `None`, which counts as older, also if the request fails. A shop's role cannot read the status, and this
     /// client sends only syntax that a current node knows.
     async fn level_of(&self, url: &str) -> Option<u16> {
-        let response =
-            self.request(Method::GET, url, "/v1/status").timeout(self.timeouts.next_node).send().await;
+        let response = self
+            .request(Method::GET, url, endpoints::STATUS.route.path)
+            .timeout(self.timeouts.next_node)
+            .send()
+            .await;
         response.ok()?.json::<NodeLevel>().await.ok()?.level
     }
 }

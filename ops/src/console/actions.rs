@@ -11,16 +11,18 @@ use axum::response::Redirect;
 use control::exit_code::code_of;
 use control::views::cases::{Selection, group_contents, left_undecided, undecided_items};
 use control::views::scenarios::{adopted_at, in_force};
+use events::case_number::CaseNumber;
 use events::ids::{CodeBatchId, DeviceId, FlagId, LicenseId, LogIndex, RolloutId, SourceId};
 use events::vocabulary::policy::Decision;
+use events::vocabulary::shared::Factor;
+use nodes_api::endpoint::Endpoint;
 use nodes_api::{
-    DecideFlagGroup, DecidedFlagGroup, DeviceLabel, Done, DropHeld, HeldStepsAnswer, LabelUnits, OrderAnswer,
-    RefusedStep, ReleaseHeld, UpdateDone,
+    AdoptScenarios, BanSource, ClearFlag, DecideCases, DecideFlagGroup, DeviceLabel, Done, DropHeld,
+    HeldStepsAnswer, LabelUnits, OrderOperation, RefusedStep, ReleaseHeld, SetBreaker, StepDecision,
+    SwitchUpdate, UnbanSource, endpoints,
 };
 use nodes_client::exit::REFUSED;
-use projector::view::RolloutView;
 use projector::{CaseStatus, CaseView};
-use serde_json::{Value, json};
 
 /// The number of concurrent requests for decisions. A node allows each caller only a few.
 const POSTS_AT_ONCE: usize = 8;
@@ -100,14 +102,18 @@ fn back(what: &str, form: &Form, is_done: bool) -> String {
 async fn order(console: &Console, form: &Form) -> Result<String> {
     let device = device(form)?;
     let (kind, factors) = match form.get("kind") {
-        "challenge-code" => ("challenge", Some(["code"])),
-        kind => (kind, None),
+        "challenge-code" => ("challenge", vec![Factor::Code]),
+        kind => (kind, Vec::new()),
     };
-    let mut body = json!({ "kind": kind, "by": console.by, "reason": form.get("reason") });
-    if let Some(factors) = factors {
-        body["factors"] = json!(factors);
-    }
-    let done: OrderAnswer = console.api.post(&format!("/v1/devices/{device}/operations"), &body).await?;
+    let (by, reason) = signature(console, form);
+    let body = OrderOperation {
+        kind: kind.parse().map_err(anyhow::Error::msg)?,
+        by,
+        reason,
+        for_seconds: None,
+        factors,
+    };
+    let done = console.api.post(endpoints::ORDER_DEVICE.at(device), &body).await?;
     Ok(match done.directive {
         Some(_) => format!("The {kind} command was recorded. The device applies it at its next heartbeat."),
         None if kind == "challenge" => "The device will be challenged at its next heartbeat.".to_owned(),
@@ -118,15 +124,14 @@ async fn order(console: &Console, form: &Form) -> Result<String> {
 async fn label(console: &Console, form: &Form) -> Result<String> {
     let label = Some(form.get("label")).filter(|label| !label.is_empty()).map(ToOwned::to_owned);
     let labels = vec![DeviceLabel { device: device(form)?, label }];
-    let _: Done =
-        console.api.post("/v1/labels", &LabelUnits { labels, by: Some(console.by.clone()) }).await?;
+    console.api.post(endpoints::LABEL_DEVICES, &LabelUnits { labels, by: Some(console.by.clone()) }).await?;
     Ok("The label was saved.".to_owned())
 }
 
 async fn decide(console: &Console, form: &Form) -> Result<String> {
-    let (decision, reason, body) = (form.get("decision"), form.get("reason"), signature(console, form));
-    let is_number = |case: &&str| case.bytes().all(|byte| byte.is_ascii_digit() || byte == b'-');
-    let mut cases: Vec<String> = form.all("case").filter(is_number).map(ToOwned::to_owned).collect();
+    let decision = form.get("decision");
+    let (by, reason) = signature(console, form);
+    let mut cases = form.all("case").map(str::parse).collect::<Result<Vec<CaseNumber>, _>>()?;
     let mut flags = form.all("flag").map(str::parse).collect::<Result<Vec<FlagId>, _>>()?;
     if !form.get("every").is_empty() {
         // A user who selects "All" and then unchecks a case does not want that case decided.
@@ -140,28 +145,29 @@ async fn decide(console: &Console, form: &Form) -> Result<String> {
     ensure!(!cases.is_empty() || !flags.is_empty(), "select at least one case");
     match decision {
         "upheld" | "reversed" => {
-            let mut answers: Vec<Value> = Vec::new();
+            let decision = if decision == "upheld" { Decision::Upheld } else { Decision::Reversed };
+            let mut request = DecideCases { cases: Vec::new(), decision, by, reason };
+            let mut refused = Vec::new();
             for some in cases.chunks(CASES_AT_ONCE) {
-                let body = json!({ "cases": some, "decision": decision, "by": console.by, "reason": reason });
-                answers.push(console.api.post("/v1/cases/decide", &body).await?);
+                request.cases = some.to_vec();
+                let decided = console.api.post(endpoints::DECIDE_CASES, &request).await?.cases;
+                refused.extend(
+                    decided.into_iter().filter_map(|it| Some(format!("{}: {}", it.case, it.refused?))),
+                );
             }
-            answers.iter().try_for_each(refused_cases)?;
+            ensure!(refused.is_empty(), "some cases were not decided: {}", refused.join("; "));
         }
-        "approve" | "reject" => {
-            let paths: Vec<_> = cases.iter().map(|case| format!("/v1/cases/{case}/{decision}")).collect();
-            post_each(console, &paths, &body).await?;
+        "approve" => {
+            post_each(console, endpoints::APPROVE_STEP, &cases, &StepDecision { by, reason }).await?
         }
-        "confirm" | "clear" | "settle" => {
-            let acts: &[&str] = match decision {
-                // A flag that is confirmed before it is closed counts as a true positive.
-                "settle" => &["confirm", "clear"],
-                "confirm" => &["confirm"],
-                _ => &["clear"],
-            };
-            for act in acts {
-                let paths: Vec<_> = flags.iter().map(|flag| format!("/v1/flags/{flag}/{act}")).collect();
-                post_each(console, &paths, &body).await?;
-            }
+        "reject" => post_each(console, endpoints::REJECT_STEP, &cases, &StepDecision { by, reason }).await?,
+        "confirm" => post_each(console, endpoints::CONFIRM_FLAG, &flags, &ClearFlag { by, reason }).await?,
+        "clear" => post_each(console, endpoints::CLEAR_FLAG, &flags, &ClearFlag { by, reason }).await?,
+        // A flag that is confirmed before it is closed counts as a true positive.
+        "settle" => {
+            let request = ClearFlag { by, reason };
+            post_each(console, endpoints::CONFIRM_FLAG, &flags, &request).await?;
+            post_each(console, endpoints::CLEAR_FLAG, &flags, &request).await?;
         }
         _ => bail!("choose one of the buttons"),
     }
@@ -181,13 +187,13 @@ async fn decide_group(console: &Console, form: &Form) -> Result<Notice> {
         by: console.by.clone(),
         reason: form.get("reason").to_owned(),
     };
-    let decided: DecidedFlagGroup = console.api.post("/v1/flag-groups/decide", &request).await?;
+    let decided = console.api.post(endpoints::DECIDE_FLAG_GROUP, &request).await?;
     let warnings = left_undecided(&decided).into_iter().collect();
     Ok(Notice { warnings, ..format!("{verb} {}.", group_contents(&decided.group)).into() })
 }
 
 /// All cases or flags that were in a list when the page was rendered. Fails if there are more than the page counted.
-async fn every(console: &Console, form: &Form) -> Result<(Vec<String>, Vec<FlagId>)> {
+async fn every(console: &Console, form: &Form) -> Result<(Vec<CaseNumber>, Vec<FlagId>)> {
     let newest: LogIndex = form.get("newest").parse().context("the form has no log index")?;
     let counted: usize = form.get("count").parse().context("the form has no item count")?;
     let selection = Selection { kind: form.get("kind"), except_groups: form.get("except_groups") };
@@ -201,15 +207,20 @@ async fn every(console: &Console, form: &Form) -> Result<(Vec<String>, Vec<FlagI
         cases.len() + findings.len() <= counted,
         "nothing was decided: new cases were opened after this page was loaded; review them first"
     );
-    let cases = cases.iter().map(|case| case.case.to_string()).collect();
+    let cases = cases.iter().map(|case| case.case).collect();
     Ok((cases, findings.iter().map(|flag| flag.id).collect()))
 }
 
-/// Posts the decision to each path. A rejection does not stop the remaining requests.
-async fn post_each(console: &Console, paths: &[String], body: &Value) -> Result<()> {
+/// Posts the decision for each ID. A rejection does not stop the remaining requests.
+async fn post_each<I: std::fmt::Display, B: serde::Serialize>(
+    console: &Console,
+    endpoint: Endpoint<I, B, Done>,
+    ids: &[I],
+    body: &B,
+) -> Result<()> {
     let (mut done, mut failed) = (0, None);
-    for some in paths.chunks(POSTS_AT_ONCE) {
-        let posts = some.iter().map(|path| console.api.post::<_, Done>(path, body));
+    for some in ids.chunks(POSTS_AT_ONCE) {
+        let posts = some.iter().map(|id| console.api.post(endpoint.at(id), body));
         for answer in futures::future::join_all(posts).await {
             match answer {
                 Ok(_) => done += 1,
@@ -223,19 +234,9 @@ async fn post_each(console: &Console, paths: &[String], body: &Value) -> Result<
     }
     match failed {
         None => Ok(()),
-        Some(error) if paths.len() == 1 => Err(error),
-        Some(error) => Err(error.context(format!("only {done} of {} were decided", paths.len()))),
+        Some(error) if ids.len() == 1 => Err(error),
+        Some(error) => Err(error.context(format!("only {done} of {} were decided", ids.len()))),
     }
-}
-
-/// Fails if any case was rejected. The response has one result per case.
-fn refused_cases(done: &Value) -> Result<()> {
-    let cases = done["cases"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let refused =
-        cases.iter().filter_map(|case| Some(format!("{}: {}", case["case"], case["refused"].as_str()?)));
-    let refused: Vec<_> = refused.collect();
-    ensure!(refused.is_empty(), "some cases were not decided: {}", refused.join("; "));
-    Ok(())
 }
 
 /// Releases or drops only the held steps that the form lists, so that the operator has seen each of them.
@@ -246,11 +247,11 @@ async fn held(console: &Console, form: &Form) -> Result<String> {
     let (answered, said): (HeldStepsAnswer, _) = match form.get("do") {
         "release" => {
             let request = ReleaseHeld { flags, policy: None, by, reason };
-            (console.api.post("/v1/operations/held/release", &request).await?, "released")
+            (console.api.post(endpoints::RELEASE_HELD, &request).await?, "released")
         }
         "drop" => {
             let request = DropHeld { flags, by, reason };
-            (console.api.post("/v1/operations/held/drop", &request).await?, "dropped")
+            (console.api.post(endpoints::DROP_HELD, &request).await?, "dropped")
         }
         _ => bail!("choose one of the buttons"),
     };
@@ -262,62 +263,71 @@ async fn held(console: &Console, form: &Form) -> Result<String> {
 
 async fn update(console: &Console, form: &Form) -> Result<String> {
     let (rollout, what) = (form.get("rollout").parse::<RolloutId>()?, form.get("do"));
-    let done = match what {
-        "pause" => "The rollout is paused. No more devices receive the offer.",
-        "resume" => "The rollout was resumed, and its current phase starts over.",
-        "abort" => "The rollout was aborted. Devices no longer receive the offer.",
-        "retry" => "Devices that failed will receive the offer again.",
-        "push" => "The next phase has started.",
+    let (endpoint, done) = match what {
+        "pause" => (endpoints::PAUSE_UPDATE, "The rollout is paused. No more devices receive the offer."),
+        "resume" => (endpoints::RESUME_UPDATE, "The rollout was resumed, and its current phase starts over."),
+        "abort" => (endpoints::ABORT_UPDATE, "The rollout was aborted. Devices no longer receive the offer."),
+        "retry" => (endpoints::RETRY_UPDATE, "Devices that failed will receive the offer again."),
+        "push" => (endpoints::PUSH_UPDATE, "The next phase has started."),
         _ => bail!("choose one of the buttons"),
     };
     if what == "push" {
-        let now: RolloutView = console.api.get(&format!("/v1/updates/{rollout}")).await?;
+        let now = console.api.get(endpoints::SHOW_UPDATE.at(rollout)).await?;
         ensure!(
             form.get("phase") == now.phase.to_string(),
             "nothing was changed: phase {} started after this page was loaded",
             now.phase
         );
     }
-    let body = signature(console, form);
-    let _: UpdateDone = console.api.post(&format!("/v1/updates/{rollout}/{what}"), &body).await?;
+    let (by, reason) = signature(console, form);
+    console.api.post(endpoint.at(rollout), &SwitchUpdate { by, reason }).await?;
     Ok(done.to_owned())
 }
 
 /// Stops or resumes automation.
 async fn automation(console: &Console, form: &Form) -> Result<String> {
-    let (what, said) = match form.get("do") {
-        "trip" => ("trip", "Automation is stopped. It still raises flags, but does not restrict devices."),
-        "reset" => ("reset", "Automation was resumed."),
+    let (endpoint, said) = match form.get("do") {
+        "trip" => (
+            endpoints::TRIP_BREAKER,
+            "Automation is stopped. It still raises flags, but does not restrict devices.",
+        ),
+        "reset" => (endpoints::RESET_BREAKER, "Automation was resumed."),
         _ => bail!("choose one of the buttons"),
     };
-    let body = signature(console, form);
-    let _: Done = console.api.post(&format!("/v1/breaker/{what}"), &body).await?;
+    let (by, reason) = signature(console, form);
+    console.api.post(endpoint, &SetBreaker { by, reason }).await?;
     Ok(said.to_owned())
 }
 
 async fn source(console: &Console, form: &Form) -> Result<String> {
     let source: SourceId = form.get("source").parse().context("the form has no valid source")?;
-    let mut body = signature(console, form);
-    let (what, said) = match form.get("do") {
-        "ban" => ("ban", format!("The source {source} is banned. Its devices can no longer connect.")),
-        "unban" => ("unban", format!("The ban was lifted. The source {source} can connect again.")),
+    let (by, reason) = signature(console, form);
+    let (done, said) = match form.get("do") {
+        "ban" => {
+            // An empty value means a permanent ban.
+            let lasts = Some(form.get("lasts")).filter(|text| !text.is_empty());
+            let for_seconds = lasts.map(str::parse).transpose().context("invalid ban duration")?;
+            let done =
+                console.api.post(endpoints::BAN.at(&source), &BanSource { by, reason, for_seconds }).await?;
+            (done, format!("The source {source} is banned. Its devices can no longer connect."))
+        }
+        "unban" => {
+            let done = console.api.post(endpoints::UNBAN.at(&source), &UnbanSource { by, reason }).await?;
+            (done, format!("The ban was lifted. The source {source} can connect again."))
+        }
         _ => bail!("choose one of the buttons"),
     };
-    // An empty value means a permanent ban.
-    if !form.get("lasts").is_empty() {
-        body["for_seconds"] = json!(form.get("lasts").parse::<u64>().context("invalid ban duration")?);
-    }
-    let done: Done = console.api.post(&format!("/v1/sources/{source}/{what}"), &body).await?;
     Ok(said + &done.warning.map_or_else(String::new, |warning| format!(" Warning: {warning}.")))
 }
 
 /// Returns `None` if someone adopted other scenarios after the page was rendered.
 async fn scenarios(console: &Console, form: &Form) -> Result<Option<String>> {
-    let body = json!({ "text": form.get("text"), "by": console.by, "reason": form.get("reason") });
+    let (by, reason) = signature(console, form);
+    let body = AdoptScenarios { text: form.get("text").to_owned(), by, reason };
     let since: LogIndex = form.get("since").parse().context("the form has no log index")?;
     let is_changed = || async { Ok(adopted_at(&in_force(&console.api).await?) > since) };
     let done: Option<Done> =
-        console.api.post_unless_changed("/v1/scenarios", &body, since, is_changed).await?;
+        console.api.post_unless_changed(endpoints::ADOPT_SCENARIOS, &body, since, is_changed).await?;
     Ok(done.map(|done| format!("The rules are active from log index {}.", done.index)))
 }
 
@@ -325,7 +335,7 @@ pub(super) fn device(form: &Form) -> Result<DeviceId> {
     form.get("device").parse().context("the form has no valid device ID")
 }
 
-/// The author and the reason of a change, as a request body to which callers may add fields.
-pub(super) fn signature(console: &Console, form: &Form) -> Value {
-    json!({ "by": console.by, "reason": form.get("reason") })
+/// The author and the reason of a change.
+pub(super) fn signature<Author: From<String>>(console: &Console, form: &Form) -> (Author, String) {
+    (console.by.clone().into(), form.get("reason").to_owned())
 }

@@ -18,7 +18,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Redirect, Response};
 use data_encoding::BASE64URL_NOPAD;
 use events::ids::LogIndex;
-use nodes_api::{BulkChangeDecision, BulkChangeDone};
+use nodes_api::{BulkChangeDecision, endpoints};
 use nodes_client::confirmation::{Confirmation, Stop, is_number};
 
 /// The first field of the confirmation form. It contains the original form.
@@ -78,16 +78,15 @@ fn unpack(body: &[u8]) -> Option<(Form, HeaderValue, Bytes)> {
 pub(super) async fn decide(State(console): Shared, Path(id): Path<LogIndex>, body: Bytes) -> Redirect {
     let form = Form::read(&body);
     let decided: Result<String> = async {
-        let (verb, said) = match form.get("do") {
-            "confirm" => ("confirm", "The change was confirmed."),
-            "reject" => ("reject", "The change was rejected and was not applied."),
-            "undo" => ("undo", "The change was undone."),
+        let (endpoint, said) = match form.get("do") {
+            "confirm" => (endpoints::CONFIRM_LARGE_CHANGE, "The change was confirmed."),
+            "reject" => (endpoints::REJECT_LARGE_CHANGE, "The change was rejected and was not applied."),
+            "undo" => (endpoints::UNDO_LARGE_CHANGE, "The change was undone."),
             _ => bail!("choose one of the buttons"),
         };
         let decision =
             BulkChangeDecision { by: Some(console.by.clone()), reason: form.get("reason").to_owned() };
-        let done: BulkChangeDone =
-            console.api.post(&format!("/v1/large-changes/{id}/{verb}"), &decision).await?;
+        let done = console.api.post(endpoint.at(id), &decision).await?;
         let left_alone: String =
             done.left_alone.iter().take(20).map(|what| format!(" Skipped: {what}.")).collect();
         let more = done.left_alone.len().checked_sub(21).map(|more| format!(" And {} more.", more + 1));

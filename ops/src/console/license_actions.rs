@@ -14,10 +14,16 @@ use control::times::{self, TimeRole, Unit};
 use control::views::ledger::term_summary;
 use control::views::sales::entitlements_text;
 use events::ids::{DeviceId, LicenseId, LogIndex};
-use nodes_api::billing::LicenseChanged;
+use nodes_api::billing::{
+    AssignDevice, DetachDevice, LicenseChanged, LiftHold, PlaceHold, RecordPayment, RefundPayment,
+    SelectPlan, SetAddOns, SetCancellation, SetCustomer,
+};
+use nodes_api::endpoint::Endpoint;
+use nodes_api::{
+    PlainCode, ReferToLicense, ReissueLicense, SwitchLicense, UndoLicenseChange, UseCode, endpoints,
+};
 use nodes_client::confirmation::{Confirmation, Stop};
 use projector::view::LicenseDetails;
-use serde_json::{Value, json};
 
 pub(super) const NEW_CODE: &str = "Read or send the new code to the customer. It is shown only once";
 const PREVIEWED: [&str; 9] =
@@ -53,8 +59,7 @@ struct Change<'a> {
 impl Change<'_> {
     async fn preview(&self, back: &str) -> Result<Response> {
         let before = self.read().await?;
-        let (path, body) = self.request(before.version).await?;
-        match Confirmation::DryRun.during(self.console.api.post::<_, Value>(&path, &body)).await {
+        match Confirmation::DryRun.during(Box::pin(self.send(before.version))).await {
             (_, Some(Stop::DryRun(impact))) => {
                 Ok(preview(self.console, &before, &impact, self.action, self.form, back).into_response())
             }
@@ -63,22 +68,8 @@ impl Change<'_> {
     }
 
     async fn apply(&self) -> Result<Notice> {
-        let api = &self.console.api;
-        let version = self.form.get("version").parse().ok();
-        let (path, body) = self.request(version.unwrap_or_default()).await?;
-        if path.starts_with("/v1/") {
-            let _: Value = api.post(&path, &body).await?;
+        let Some(changed) = Box::pin(self.send(self.previewed_version().unwrap_or_default())).await? else {
             return Ok(self.result(&self.read().await?).into());
-        }
-        let changed: LicenseChanged = match version {
-            None => api.post(&path, &body).await?,
-            Some(version) => {
-                let is_changed = || async { Ok(self.read().await?.version > version) };
-                let changed = api.post_unless_changed(&path, &body, version, is_changed).await?;
-                changed.context(
-                    "the license has changed since the preview, perhaps through this very form; check its timeline before you try again",
-                )?
-            }
         };
         let mut text = self.result(&changed.license);
         if changed.duplicate {
@@ -92,66 +83,117 @@ impl Change<'_> {
     }
 
     async fn read(&self) -> Result<LicenseDetails> {
-        self.console.api.get(&format!("/v2/licenses/{}", self.license)).await
+        self.console.api.get(endpoints::SHOW_LICENSE_DETAILS.at(self.license)).await
     }
 
-    /// The API path and body.
-    async fn request(&self, version: LogIndex) -> Result<(String, Value)> {
+    fn previewed_version(&self) -> Option<LogIndex> {
+        self.form.get("version").parse().ok()
+    }
+
+    async fn post<B: serde::Serialize>(
+        &self,
+        endpoint: Endpoint<LicenseId, B, LicenseChanged>,
+        body: B,
+    ) -> Result<LicenseChanged> {
+        let api = &self.console.api;
+        let target = endpoint.at(self.license);
+        let Some(version) = self.previewed_version() else { return api.post(target, &body).await };
+        let is_changed = || async { Ok(self.read().await?.version > version) };
+        api.post_unless_changed(target, &body, version, is_changed).await?.context(
+            "the license has changed since the preview, perhaps through this very form; check its timeline before you try again",
+        )
+    }
+
+    /// Returns `None` after a request of API version 1, whose response lacks the license's details.
+    async fn send(&self, version: LogIndex) -> Result<Option<LicenseChanged>> {
         let Change { console, license, action, form } = *self;
         let given = |name| Some(form.get(name)).filter(|text| !text.is_empty());
         let date = |name, role| given(name).map(|text| zone().time(text, times::now(), role)).transpose();
         let future = |name, role| given(name).map(|text| future_date(text, role)).transpose();
-        let (route, mut body) = match action {
-            "pay" => (
-                "payments",
-                json!({ "reference": form.get("reference"), "starts": date("starts", TimeRole::Start)?, "until": date("until", TimeRole::End)? }),
-            ),
-            "credit" => {
-                let seconds = times::span(form.get("days"), Unit::Days)?;
-                ("payments", json!({ "reference": format!("goodwill-{version}"), "credit_seconds": seconds }))
+        let text = |name| form.get(name).to_owned();
+        let optional = |name| given(name).map(str::to_owned);
+        let starts = date("starts", TimeRole::Start)?;
+        let (by, reason) = signature(console, form);
+        let changed = match action {
+            "pay" | "credit" => {
+                let (reference, credit_seconds) = match action {
+                    "pay" => (text("reference"), None),
+                    _ => (format!("goodwill-{version}"), Some(times::span(form.get("days"), Unit::Days)?)),
+                };
+                let until = date("until", TimeRole::End)?;
+                let payment =
+                    RecordPayment { reference, starts, until, endless: false, credit_seconds, by, reason };
+                self.post(endpoints::RECORD_PAYMENT, payment).await
             }
-            "top-up" => ("top-up", json!({ "code": given("code"), "code_id": given("code_id") })),
-            "refund" => ("refunds", json!({ "reference": form.get("reference") })),
-            "hold" => (
-                "holds",
-                json!({ "name": form.get("name"), "starts": date("starts", TimeRole::Start)?, "until": future("until", TimeRole::Start)? }),
-            ),
-            "lift" => ("holds/lift", json!({ "name": form.get("name"), "reference": given("reference") })),
-            "cancel" => ("cancellation", json!({ "ends": future("until", TimeRole::End)? })),
-            "withdraw" => ("cancellation/withdraw", json!({})),
-            "undo" => ("undo", json!({ "change": form.get("change").parse::<LogIndex>()? })),
+            "top-up" => {
+                let code = optional("code").map(|code| PlainCode(code.into()));
+                let code_id = given("code_id").map(str::parse).transpose()?;
+                self.post(endpoints::REDEEM_CODE, UseCode { code, code_id, by, reason }).await
+            }
+            "refund" => {
+                self.post(
+                    endpoints::REFUND_PAYMENT,
+                    RefundPayment { reference: text("reference"), by, reason },
+                )
+                .await
+            }
+            "hold" => {
+                let until = future("until", TimeRole::Start)?;
+                let hold = PlaceHold { name: text("name"), reference: None, starts, until, by, reason };
+                self.post(endpoints::PLACE_HOLD, hold).await
+            }
+            "lift" => {
+                let hold = LiftHold { name: text("name"), reference: optional("reference"), by, reason };
+                self.post(endpoints::LIFT_HOLD, hold).await
+            }
+            "cancel" => {
+                let ends = future("until", TimeRole::End)?;
+                self.post(endpoints::SET_CANCELLATION, SetCancellation { ends, by, reason }).await
+            }
+            "withdraw" => self.post(endpoints::WITHDRAW_CANCELLATION, SwitchLicense { by, reason }).await,
+            "undo" => {
+                let change = form.get("change").parse()?;
+                self.post(endpoints::UNDO_LEDGER_CHANGE, UndoLicenseChange { change, by, reason }).await
+            }
             "plan" => {
-                ("plan", json!({ "plan": form.get("plan"), "starts": date("starts", TimeRole::Start)? }))
+                self.post(endpoints::SELECT_PLAN, SelectPlan { plan: text("plan"), starts, by, reason }).await
             }
             "add-ons" => {
                 let names = form.get("add_ons").split(',').map(str::trim).filter(|name| !name.is_empty());
-                ("add-ons", json!({ "add_ons": Vec::from_iter(names) }))
+                let add_ons = names.map(str::to_owned).collect();
+                self.post(endpoints::SET_ADD_ONS, SetAddOns { add_ons, by, reason }).await
             }
-            "assign" => (
-                "device",
-                json!({ "device": meant(console, form.get("to")).await?, "swap": given("swap").is_some() }),
-            ),
-            "detach" => ("detach", json!({ "issue_code": form.get("next") == "code" })),
-            "code" => ("code", json!({})),
+            "assign" => {
+                let device = meant(console, form.get("to")).await?.to_string();
+                let swap = given("swap").is_some();
+                self.post(endpoints::ASSIGN_DEVICE, AssignDevice { device, swap, by, reason }).await
+            }
+            "detach" => {
+                let issue_code = form.get("next") == "code";
+                self.post(endpoints::DETACH_DEVICE, DetachDevice { issue_code, by, reason }).await
+            }
+            "code" => {
+                self.post(endpoints::ISSUE_LICENSE_CODE, ReissueLicense { code: None, by, reason }).await
+            }
             "customer" => {
-                return Ok((
-                    format!("/v2/licenses/{license}/customer"),
-                    json!({ "customer": given("customer"), "by": console.by }),
-                ));
+                self.post(endpoints::SET_CUSTOMER, SetCustomer { customer: optional("customer"), by }).await
             }
             "reference" => {
-                return Ok((
-                    format!("/v1/licenses/{license}/reference"),
-                    json!({ "reference": given("reference"), "by": console.by }),
-                ));
+                let request = ReferToLicense { reference: optional("reference"), by };
+                return console
+                    .api
+                    .post(endpoints::REFER_TO_LICENSE.at(license), &request)
+                    .await
+                    .map(|_| None);
             }
             // A policy's suspension is not in the ledger.
-            "resume" => return Ok((format!("/v1/licenses/{license}/resume"), signature(console, form))),
+            "resume" => {
+                let request = SwitchLicense { by, reason };
+                return console.api.post(endpoints::RESUME_LICENSE.at(license), &request).await.map(|_| None);
+            }
             _ => bail!("unknown action"),
         };
-        body["by"] = json!(console.by);
-        body["reason"] = json!(form.get("reason"));
-        Ok((format!("/v2/licenses/{license}/{route}"), body))
+        changed.map(Some)
     }
 
     fn result(&self, license: &LicenseDetails) -> String {

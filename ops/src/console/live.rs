@@ -4,6 +4,7 @@ use super::{Console, Shared};
 use axum::extract::State;
 use axum::response::IntoResponse;
 use axum::response::sse::{Event, KeepAlive, Sse};
+use nodes_api::endpoints;
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -25,7 +26,7 @@ pub(super) async fn changes(State(console): Shared) -> impl IntoResponse {
 async fn next_change(console: &Console, feed: &mut Option<reqwest::Response>) {
     loop {
         if feed.is_none() {
-            *feed = console.api.follow("/v1/events").await.ok();
+            *feed = console.api.follow(endpoints::EVENTS).await.ok();
         }
         let part = match feed {
             Some(open) => open.chunk().await.ok().flatten(),

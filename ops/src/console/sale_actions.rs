@@ -12,12 +12,11 @@ use control::times::{self, TimeRole};
 use control::views::sales::{Sale, is_included, left_out};
 use events::ids::LicenseId;
 use nodes_api::{
-    ChangeLicenses, CodeReplacement, Done, LicenseAction, LicenseRow, ROWS_MAX, RowDone, RowsDone, SaleDone,
+    ChangeLicenses, LicenseAction, LicenseRow, ROWS_MAX, ReplaceCode, RowDone, UseCode, VoidSale, endpoints,
 };
 use nodes_client::confirmation::{Confirmation, Stop, as_one_list, note};
 use projector::bulk_change::FEW;
 use projector::view::Impact;
-use serde_json::json;
 use std::collections::BTreeMap;
 
 /// How many warnings are shown for one form. Any others are only counted.
@@ -25,9 +24,9 @@ const WARNINGS_SHOWN: usize = 5;
 
 /// Replaces an unredeemed code with a new one.
 pub(super) async fn replace_code(console: &Console, form: &Form) -> Result<Notice> {
-    let mut body = signature(console, form);
-    body["license"] = json!(form.get("code_id"));
-    let done: CodeReplacement = console.api.post("/v1/codes/replace", &body).await?;
+    let (by, reason) = signature(console, form);
+    let body = ReplaceCode { license: form.get("code_id").parse()?, code: None, by, reason };
+    let done = console.api.post(endpoints::REPLACE_CODE, &body).await?;
     Ok(Notice {
         code: done.code,
         page: Some(format!("/code/{}", done.license)),
@@ -49,16 +48,16 @@ pub(super) async fn void_code(console: &Console, form: &Form) -> Result<Notice> 
 }
 
 pub(super) async fn restore_code(console: &Console, form: &Form) -> Result<Notice> {
-    let mut body = signature(console, form);
-    body["code_id"] = json!(form.get("code_id"));
-    let _: Done = console.api.post("/v1/codes/restore", &body).await?;
+    let (by, reason) = signature(console, form);
+    let body = UseCode { code: None, code_id: Some(form.get("code_id").parse()?), by, reason };
+    console.api.post(endpoints::RESTORE_CODE, &body).await?;
     Ok("The code is valid again.".to_owned().into())
 }
 
 pub(super) async fn void_order(console: &Console, form: &Form) -> Result<Notice> {
-    let mut body = signature(console, form);
-    body["reference"] = json!(form.get("reference"));
-    let done: SaleDone = console.api.post("/v1/sales/void", &body).await?;
+    let (by, reason) = signature(console, form);
+    let body = VoidSale { reference: form.get("reference").to_owned(), by, reason };
+    let done = console.api.post(endpoints::VOID_SALE, &body).await?;
     let (codes, licenses) = (counted(done.codes, "code"), counted(done.licenses, "license"));
     let text = format!("The order was voided, which ended {codes} and {licenses}.");
     Ok(Notice { warnings: Vec::from_iter(done.warning), ..text.into() })
@@ -66,7 +65,7 @@ pub(super) async fn void_order(console: &Console, form: &Form) -> Result<Notice>
 
 pub(super) async fn change_selection(console: &Console, form: &Form) -> Result<Notice> {
     let action: LicenseAction =
-        serde_json::from_value(json!(form.get("action"))).ok().context("choose an action")?;
+        serde_json::from_value(form.get("action").into()).ok().context("choose an action")?;
     let (date, now) = (form.get("until"), times::now());
     let ends = match action {
         LicenseAction::Renew | LicenseAction::Cancel | LicenseAction::Pause if date.is_empty() => {
@@ -180,5 +179,5 @@ async fn post(console: &Console, form: &Form, rows: &[LicenseRow]) -> Result<Vec
         by: Some(console.by.clone()),
         reason: form.get("reason").to_owned(),
     };
-    Ok(console.api.post::<_, RowsDone>("/v1/license-changes", &request).await?.rows)
+    Ok(console.api.post(endpoints::CHANGE_LICENSES, &request).await?.rows)
 }

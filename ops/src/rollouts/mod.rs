@@ -10,7 +10,7 @@ use events::ids::RolloutId;
 use events::time::Timestamp;
 use events::update::{SignedOffer, UpdateScope};
 use events::vocabulary::update::RolloutRules;
-use nodes_api::{Base64, CreateUpdate, UpdateDone};
+use nodes_api::{Base64, CreateUpdate, UpdateDone, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::{REFUSED, coded, in_words, usage};
 use phases::{Phases, parse_phases};
@@ -71,7 +71,7 @@ pub(crate) fn usual_rules(phases: &str) -> Result<RolloutRules, String> {
 /// Starts the rollout. Fails if it has already ended.
 pub(crate) async fn start(api: &Api, rollout: RolloutId, body: &CreateUpdate) -> Result<UpdateDone> {
     // The request may list thousands of canary devices.
-    let done: Result<UpdateDone> = api.patient().post("/v1/updates", body).await;
+    let done: Result<UpdateDone> = api.patient().post(endpoints::CREATE_UPDATE, body).await;
     let done = done.map_err(|refused| match SignedOffer::parse(&body.offer.0) {
         Ok(offer) => name_sku(&offer.unverified().scope, refused),
         Err(_) => refused,

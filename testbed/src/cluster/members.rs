@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, bail};
 use control::cluster::regions::Regions;
 use control::cluster::{ClusterFiles, ClusterPlan, NatsAccess, NodePlan, init};
 use events::ids::NodeId;
-use nodes_api::{Role, Status};
+use nodes_api::{Role, Status, endpoints};
 use nodes_client::Api;
 use nodes_client::context::Context;
 use nodes_client::files::{read_text, write_secret};
@@ -258,7 +258,7 @@ impl DevCluster {
 
 /// The status of every node that answers.
 pub async fn statuses(api: &Api) -> Vec<Status> {
-    let answers = api.get_from_each::<Status>("/v1/status").await;
+    let answers = api.get_from_each(endpoints::STATUS).await;
     answers.into_iter().filter_map(|(_, answer)| answer.ok()).collect()
 }
 

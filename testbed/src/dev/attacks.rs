@@ -14,7 +14,7 @@ use control::listing::pages;
 use events::ids::{DeviceId, GATE, RecordDigest};
 use events::vocabulary::shared::{FlagKind, Legitimacy};
 use futures::FutureExt as _;
-use nodes_api::{DeviceDetail, FlagPage};
+use nodes_api::{FlagQuery, endpoints};
 use nodes_client::Api;
 use projector::view::{FlagSubject, FlagView};
 use std::time::Duration;
@@ -85,7 +85,7 @@ pub async fn prepare<'a>(
 
 /// The open flags, the newest first.
 pub(super) async fn open_flags(api: &Api) -> Result<Vec<FlagView>> {
-    pages::all::<FlagPage>(api, "/v1/flags", &[("open", "true".to_owned())]).await
+    pages::all(api, endpoints::FLAGS.with(&FlagQuery { open: Some(true), ..Default::default() })).await
 }
 
 impl Attackers<'_> {
@@ -111,7 +111,7 @@ impl Attackers<'_> {
         let found = self.until_flagged(FlagKind::Clone, FlagSubject::Device(device), async || Ok(())).await?;
         let evidence = found.map_or(0, |flag| flag.evidence.len());
         let restricted = poll(self.patience, PAUSE, async || {
-            let detail: DeviceDetail = self.api.get(&format!("/v1/devices/{device}")).await?;
+            let detail = self.api.get(endpoints::DEVICE.at(device)).await?;
             Ok((detail.summary.legitimacy == Legitimacy::Restricted).then_some(()))
         });
         let raised = Check::new(

@@ -7,12 +7,10 @@ use control::times::{DAY_MILLIS, now};
 use events::ids::RolloutId;
 use events::update::{Offer, UpdateKey, UpdateScope};
 use events::vocabulary::update::{RolloutPhase, RolloutRules};
-use nodes_api::billing::{
-    DefinePlan, LicenseChanged, LicenseDetailsPage, RecordPayment, SelectPlan, SetCustomer,
-};
+use nodes_api::billing::{DefinePlan, RecordPayment, SelectPlan, SetCustomer};
 use nodes_api::{
-    Base64, CreateUpdate, DeviceLabel, Done, LabelUnits, PlainCode, PlanUpdate, ROWS_MAX, ReferenceRow,
-    RowsDone, SetReferences, UpdateDone,
+    Base64, CreateUpdate, DeviceLabel, LabelUnits, PlainCode, PlanUpdate, ROWS_MAX, ReferenceRow,
+    SetReferences, endpoints,
 };
 use nodes_client::Api;
 use nodes_common::entropy::{EntropyRng, OsEntropy};
@@ -36,8 +34,11 @@ async fn label_devices(stage: &Stage) -> Result<()> {
     let label = |(device, number)| DeviceLabel { device, label: Some(format!("SN {number:04}")) };
     let labels: Vec<_> = stage.devices().zip(1_u32..).map(label).collect();
     for labels in labels.chunks(ROWS_MAX) {
-        let _: Done =
-            stage.cluster.api.post("/v1/labels", &LabelUnits { labels: labels.to_vec(), by: None }).await?;
+        stage
+            .cluster
+            .api
+            .post(endpoints::LABEL_DEVICES, &LabelUnits { labels: labels.to_vec(), by: None })
+            .await?;
     }
     Ok(())
 }
@@ -51,7 +52,7 @@ async fn create_orders(stage: &Stage) -> Result<()> {
     let rows: Vec<_> = stage.codes.iter().enumerate().map(row).collect();
     for rows in rows.chunks(ROWS_MAX) {
         let request = SetReferences { references: rows.to_vec(), by: None };
-        let _: RowsDone = stage.cluster.api.post("/v1/references", &request).await?;
+        stage.cluster.api.post(endpoints::SET_REFERENCES, &request).await?;
     }
     Ok(())
 }
@@ -66,19 +67,18 @@ async fn define_plans(api: &Api) -> Result<()> {
             by: author(),
             reason: REASON.to_owned(),
         };
-        let _: Done = api.post("/v2/plans", &plan).await?;
+        api.post(endpoints::DEFINE_PLAN, &plan).await?;
     }
     Ok(())
 }
 
 /// Each customer has paid one invoice in addition to the activation code, and changes the plan when it ends.
 async fn add_customers(api: &Api) -> Result<()> {
-    let page: LicenseDetailsPage = api.get("/v2/licenses").await?;
+    let page = api.get(endpoints::LIST_LICENSE_DETAILS).await?;
     let month_end = Some(now().plus_millis(30 * DAY_MILLIS));
     for (number, (license, name)) in page.licenses.iter().zip(CUSTOMERS).enumerate() {
-        let path = |change: &str| format!("/v2/licenses/{}/{change}", license.license);
         let customer = SetCustomer { customer: Some(format!("{name}@example.com")), by: author() };
-        let _: LicenseChanged = api.post(&path("customer"), &customer).await?;
+        api.post(endpoints::SET_CUSTOMER.at(license.license), &customer).await?;
         let payment = RecordPayment {
             reference: format!("invoice {}", 5001 + number),
             starts: None,
@@ -88,10 +88,10 @@ async fn add_customers(api: &Api) -> Result<()> {
             by: author(),
             reason: REASON.to_owned(),
         };
-        let _: LicenseChanged = api.post(&path("payments"), &payment).await?;
+        api.post(endpoints::RECORD_PAYMENT.at(license.license), &payment).await?;
         let plan = PLANS[number % PLANS.len()].0.to_owned();
         let plan = SelectPlan { plan, starts: month_end, by: author(), reason: REASON.to_owned() };
-        let _: LicenseChanged = api.post(&path("plan"), &plan).await?;
+        api.post(endpoints::SELECT_PLAN.at(license.license), &plan).await?;
     }
     Ok(())
 }
@@ -129,7 +129,7 @@ async fn schedule_rollout(stage: &Stage) -> Result<()> {
         by: author(),
         reason: REASON.to_owned(),
     };
-    let _: UpdateDone = stage.cluster.api.post("/v1/updates", &request).await?;
+    stage.cluster.api.post(endpoints::CREATE_UPDATE, &request).await?;
     Ok(())
 }
 

@@ -17,7 +17,7 @@ use anyhow::Result;
 use control::listing::pages;
 use events::ids::{DeviceId, GATE};
 use events::vocabulary::shared::{FlagKind, Legitimacy};
-use nodes_api::DevicePage;
+use nodes_api::endpoints;
 use projector::view::{DeviceSummary, FlagSubject, FlagView, LicenseState};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -121,7 +121,7 @@ async fn conclude(
     acknowledged.extend(crowd.iter().map(|acknowledgement| acknowledgement.name));
 
     let evidence = evidence::gather(&stage.cluster).await?;
-    let devices = pages::all::<DevicePage>(&stage.cluster.api, "/v1/devices", &[]).await?;
+    let devices = pages::all(&stage.cluster.api, endpoints::DEVICES).await?;
     let flags = open_flags(&stage.cluster.api).await?;
 
     let takeover = evidence.first_after_term(death.term);

@@ -18,7 +18,7 @@ use events::time::Timestamp;
 use events::vocabulary::ConnectionSeen;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
 use nodes::auth_callout::SpeaksFor;
-use nodes_api::{OrderAnswer, OrderOperation};
+use nodes_api::{OrderAnswer, OrderOperation, endpoints};
 use nodes_common::clock::Clock as _;
 use projector::Projector;
 use std::collections::BTreeSet;
@@ -235,7 +235,7 @@ impl Environment {
     pub async fn order(&self, kind: OperationKind, device: DeviceId) -> Result<OrderAnswer> {
         let (by, reason) = ("the suite".to_owned(), "a part of the attack".to_owned());
         let order = OrderOperation { kind, by, reason, for_seconds: None, factors: Vec::new() };
-        self.local.nodes.api.post(&format!("/v1/devices/{device}/operations"), &order).await
+        self.local.nodes.api.post(endpoints::ORDER_DEVICE.at(device), &order).await
     }
 
     /// Starts the first terminal of a lot as a legitimate one. It connects as `user`, or else through the auth callout.

@@ -4,6 +4,7 @@ use crate::support::{CommandOutput, muster};
 use control::times::{DAY_MILLIS, now};
 use events::ids::GATE;
 use hmac::{Hmac, KeyInit as _, Mac as _};
+use nodes_api::endpoint::Address;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -66,7 +67,7 @@ impl Business {
 
     async fn licenses_of(&self, customer: &str) -> Value {
         let query = [("customer", customer.to_owned())];
-        self.staged.stage.cluster.api.get_where::<Value>("/v2/licenses", &query).await.unwrap()["licenses"]
+        self.staged.stage.cluster.api.get::<Value>("/v2/licenses".with_common(&query)).await.unwrap()["licenses"]
             .take()
     }
 

@@ -8,7 +8,8 @@ use clap::{Args, Subcommand};
 use control::listing::pages;
 use control::output::{Column, table};
 use events::time::Timestamp;
-use nodes_api::{AccessList, CallerAccess, Done, LoginList, SwitchLogin};
+use nodes_api::endpoint::Endpoint;
+use nodes_api::{CallerAccess, Done, SwitchLogin, endpoints};
 use projector::view::LoginView;
 
 #[derive(Subcommand)]
@@ -45,22 +46,27 @@ pub(crate) async fn run(global: &Global, command: AccessCommand) -> Result<()> {
         }),
         AccessCommand::Changes(arguments) => audit::run(global, arguments).await,
         AccessCommand::List { roles: true } => {
-            let list: AccessList = global.api()?.get("/v1/access").await?;
+            let list = global.api()?.get(endpoints::LIST_ACCESS).await?;
             global.print(&list, |list| table(&list.callers, CALLERS) + NOT_LISTED)
         }
         AccessCommand::List { roles: false } => {
-            let list: LoginList = global.api()?.get("/v1/logins").await?;
+            let list = global.api()?.get(endpoints::LIST_LOGINS).await?;
             global.print(&list, |list| table(&list.logins, LOGINS))
         }
-        AccessCommand::Revoke(login) => switch(global, login, "revoke", "is revoked").await,
-        AccessCommand::Restore(login) => switch(global, login, "restore", "may log in").await,
+        AccessCommand::Revoke(login) => switch(global, login, endpoints::REVOKE_LOGIN, "is revoked").await,
+        AccessCommand::Restore(login) => switch(global, login, endpoints::RESTORE_LOGIN, "may log in").await,
     }
 }
 
-async fn switch(global: &Global, login: LoginArguments, verb: &str, result: &str) -> Result<()> {
+async fn switch(
+    global: &Global,
+    login: LoginArguments,
+    endpoint: Endpoint<(), SwitchLogin, Done>,
+    result: &str,
+) -> Result<()> {
     let LoginArguments { name, signature: Signature { reason, by } } = login;
     let request = SwitchLogin { name, by: Some(by), reason };
-    let done: Done = global.api()?.post(&format!("/v1/logins/{verb}"), &request).await?;
+    let done = global.api()?.post(endpoint, &request).await?;
     pages::warn(done.warning.as_deref());
     global.print(&done, |done| match done.duplicate {
         true => format!("{} {result}; this was already the case, so nothing changed", request.name),

@@ -7,7 +7,7 @@ use control::listing::Listing;
 use control::output::{Column, counted};
 use control::times::{self, TimeRole};
 use events::ids::DeviceId;
-use nodes_api::AuditPage;
+use nodes_api::{AuditQuery, endpoints};
 use nodes_client::exit::usage;
 use projector::view::AuditEntry;
 
@@ -37,15 +37,9 @@ pub(crate) async fn run(global: &Global, arguments: AuditArguments) -> Result<()
     let (begin, before) = day.map_err(|why| usage(format!("--day: {why}")))?.unzip();
     let since = since.map(|since| times::time(&since, times::now(), TimeRole::Since)).transpose();
     let since = since.map_err(|why| usage(format!("--since: {why}")))?.or(begin);
-    let conditions = [
-        name.map(|name| ("name", name)),
-        device.map(|device| ("device", device.to_string())),
-        since.map(|since| ("since", since.to_string())),
-        before.map(|before| ("before", before.to_string())),
-    ];
-    let query: Vec<_> = conditions.into_iter().flatten().collect();
+    let query = AuditQuery { name, device, since, before, ..Default::default() };
     Listing::new(global.format(), CHANGES)
-        .print::<AuditPage>(&global.api()?, "/v1/audit", &query, limit, "change")
+        .print(&global.api()?, endpoints::LIST_AUDIT.with(&query), limit, "change")
         .await
 }
 

@@ -7,12 +7,10 @@ use clap::{Args, Subcommand};
 use control::listing::{Listing, pages};
 use control::output::{Column, joined, name_of};
 use events::ids::LogIndex;
-use nodes_api::{BulkChangeDecision, BulkChangeDone, BulkChangePage};
+use nodes_api::{BulkChangeDecision, BulkChangeQuery, endpoints};
 use nodes_client::confirmation::warnings;
 use nodes_client::stderr::say;
 use projector::view::{BulkChangeStatus, BulkChangeStep, BulkChangeView};
-
-const PATH: &str = "/v1/large-changes";
 
 #[derive(Subcommand)]
 pub(crate) enum BulkChangeCommand {
@@ -56,29 +54,34 @@ pub(crate) struct DecisionArguments {
 
 pub(crate) async fn run(global: &Global, command: BulkChangeCommand) -> Result<()> {
     let api = global.api()?;
-    let (verb, DecisionArguments { change, signature: Signature { reason, by } }) = match command {
+    let (endpoint, DecisionArguments { change, signature: Signature { reason, by } }) = match command {
         BulkChangeCommand::List { waiting } => {
-            let query = Vec::from_iter(waiting.then(|| ("standing", "waiting".to_owned())));
+            let query = BulkChangeQuery {
+                standing: waiting.then_some(BulkChangeStatus::Waiting),
+                ..Default::default()
+            };
             let listing = Listing::new(global.format(), COLUMNS);
-            return listing.print::<BulkChangePage>(&api, PATH, &query, usize::MAX, "bulk change").await;
+            return listing
+                .print(&api, endpoints::LIST_LARGE_CHANGES.with(&query), usize::MAX, "bulk change")
+                .await;
         }
         BulkChangeCommand::Show { change } => {
-            return global.print(&api.get(&format!("{PATH}/{change}")).await?, in_lines);
+            return global.print(&api.get(endpoints::SHOW_LARGE_CHANGE.at(change)).await?, in_lines);
         }
         BulkChangeCommand::Approve { decision, .. } => {
             if !global.json {
-                let change: BulkChangeView = api.get(&format!("{PATH}/{}", decision.change)).await?;
+                let change = api.get(endpoints::SHOW_LARGE_CHANGE.at(decision.change)).await?;
                 if change.standing == BulkChangeStatus::Waiting {
                     in_lines(&BulkChangeView { waits_until: None, ..change }).lines().for_each(say);
                 }
             }
-            ("confirm", decision)
+            (endpoints::CONFIRM_LARGE_CHANGE, decision)
         }
-        BulkChangeCommand::Reject(decision) => ("reject", decision),
-        BulkChangeCommand::Undo { decision, .. } => ("undo", decision),
+        BulkChangeCommand::Reject(decision) => (endpoints::REJECT_LARGE_CHANGE, decision),
+        BulkChangeCommand::Undo { decision, .. } => (endpoints::UNDO_LARGE_CHANGE, decision),
     };
     let decision = BulkChangeDecision { by: Some(by), reason };
-    let done: BulkChangeDone = api.post(&format!("{PATH}/{change}/{verb}"), &decision).await?;
+    let done = api.post(endpoint.at(change), &decision).await?;
     pages::warn(done.warning.as_deref());
     global.print(&done, |done| {
         let left_alone = done.left_alone.iter().map(|what| format!("\nleft unchanged: {what}"));

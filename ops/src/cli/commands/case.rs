@@ -17,8 +17,8 @@ use events::time::Timestamp;
 use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
 use nodes_api::{
-    CaseDetail, CasePage, DecideCases, DecideFlagGroup, DecidedCases, DecidedFlagGroup, DevicePage, FlagPage,
-    Policies,
+    CaseDetail, CaseQuery, DecideCases, DecideFlagGroup, DecidedCases, DecidedFlagGroup, DeviceQuery,
+    FlagGroupQuery, FlagQuery, Policies, endpoints,
 };
 use nodes_client::Api;
 use nodes_client::exit::{FAILED, REFUSED, answered, coded, usage};
@@ -122,7 +122,7 @@ pub(crate) async fn run(global: &Global, command: CaseCommand) -> Result<()> {
     match command {
         CaseCommand::List(arguments) => list(global, &arguments).await,
         CaseCommand::Show { case } => {
-            let detail = global.api()?.get(&format!("/v1/cases/{case}")).await?;
+            let detail = global.api()?.get_whole(endpoints::SHOW_CASE.at(case)).await?;
             global.show(&detail, |detail| human_detail(detail, control::times::now()))
         }
         CaseCommand::Decide(mut arguments) => match arguments.rule.take() {
@@ -134,21 +134,21 @@ pub(crate) async fn run(global: &Global, command: CaseCommand) -> Result<()> {
 
 async fn list(global: &Global, arguments: &ListArguments) -> Result<()> {
     let ListArguments { all, asks, filter, device, limit } = arguments;
-    let conditions = [
-        (!all).then(|| ("open", "true".to_owned())),
-        asks.then(|| ("asks", "true".to_owned())),
-        filter.kind.map(|kind| ("kind", kind.to_string())),
-        device.map(|device| ("device", device.to_string())),
-    ];
-    let query: Vec<_> = conditions.into_iter().flatten().collect();
+    let query = CaseQuery {
+        open: (!all).then_some(true),
+        asks: asks.then_some(true),
+        kind: filter.kind,
+        device: *device,
+        ..Default::default()
+    };
     let (listing, api) = (Listing::new(global.format(), COLUMNS), global.api()?);
     if filter.are_known_to_the_api() {
-        return listing.print::<CasePage>(&api, "/v1/cases", &query, *limit, "case").await;
+        return listing.print(&api, endpoints::CASES.with(&query), *limit, "case").await;
     }
     filter.warn_of_policy(&api).await;
     let of_lot = filter.devices(&api).await?;
     let is_wanted = |case: &CaseView| filter.matches(case, of_lot.as_ref());
-    listing.print_those::<CasePage>(&api, "/v1/cases", &query, *limit, "case", is_wanted).await
+    listing.print_those(&api, endpoints::CASES.with(&query), *limit, "case", is_wanted).await
 }
 
 impl FilterArguments {
@@ -163,7 +163,7 @@ impl FilterArguments {
     /// Warns if no active policy has this name. Does nothing if the caller's role cannot read policies.
     async fn warn_of_policy(&self, api: &Api) {
         let Some(name) = &self.policy else { return };
-        let Ok(Policies { adopted, .. }) = api.get("/v1/policies").await else { return };
+        let Ok(Policies { adopted, .. }) = api.get(endpoints::POLICIES).await else { return };
         let known = adopted.iter().flat_map(|adopted| &adopted.policies).map(|policy| policy.name.as_str());
         pages::warn(projector::names::unknown("policy", name, known).as_deref());
     }
@@ -171,7 +171,9 @@ impl FilterArguments {
     /// The devices of the lot in `--lot`, if it was given.
     async fn devices(&self, api: &Api) -> Result<Option<BTreeSet<DeviceId>>> {
         let Some(lot) = self.lot else { return Ok(None) };
-        let devices = pages::all::<DevicePage>(api, "/v1/devices", &[("lot", lot.to_string())]).await?;
+        let devices =
+            pages::all(api, endpoints::DEVICES.with(&DeviceQuery { lot: Some(lot), ..Default::default() }))
+                .await?;
         Ok(Some(devices.into_iter().map(|device| device.device).collect()))
     }
 
@@ -186,11 +188,10 @@ impl FilterArguments {
 
     /// The open, undecided cases in which a step was taken.
     async fn undecided(&self, api: &Api) -> Result<Vec<CaseNumber>> {
-        let mut query = vec![("open", "true".to_owned())];
-        query.extend(self.kind.map(|kind| ("kind", kind.to_string())));
+        let query = CaseQuery { open: Some(true), kind: self.kind, ..Default::default() };
         self.warn_of_policy(api).await;
         let of_lot = self.devices(api).await?;
-        let cases = pages::all::<CasePage>(api, "/v1/cases", &query).await?;
+        let cases = pages::all(api, endpoints::CASES.with(&query)).await?;
         let is_wanted = |case: &&CaseView| {
             case.step.is_some() && case.decision.is_none() && self.matches(case, of_lot.as_ref())
         };
@@ -223,7 +224,7 @@ async fn decide(global: &Global, arguments: DecideArguments) -> Result<()> {
     let mut decided = DecidedCases { cases: Vec::with_capacity(cases.len()) };
     let send = async |some: &[CaseNumber]| {
         let request = DecideCases { cases: some.to_vec(), decision, by: by.clone(), reason: reason.clone() };
-        decided.cases.extend(api.post::<_, DecidedCases>("/v1/cases/decide", &request).await?.cases);
+        decided.cases.extend(api.post(endpoints::DECIDE_CASES, &request).await?.cases);
         Ok(())
     };
     send_in_parts(global, (cases.len(), "case"), cases.chunks(CASES_AT_ONCE), send).await?;
@@ -235,8 +236,12 @@ async fn decide(global: &Global, arguments: DecideArguments) -> Result<()> {
 async fn decide_rule(global: &Global, rule: String, arguments: DecideArguments) -> Result<()> {
     let DecideArguments { reverse, signature: Signature { reason, by }, yes, .. } = arguments;
     let api = global.api()?;
-    let FlagGroups { through, groups, .. } =
-        api.get_where("/v1/flag-groups", &[("rule", rule.clone())]).await?;
+    let FlagGroups { through, groups, .. } = api
+        .get(
+            endpoints::LIST_FLAG_GROUPS
+                .with(&FlagGroupQuery { rule: Some(rule.clone()), only_stopped: None }),
+        )
+        .await?;
     let contents =
         |group: &FlagGroup| format!("{} of {}", group_contents(group), joined(group.flags.keys(), ", "));
     if let Some(group) = groups.first().filter(|group| !yes && !group.flags.is_empty()) {
@@ -250,7 +255,7 @@ async fn decide_rule(global: &Global, rule: String, arguments: DecideArguments) 
     }
     let decision = if reverse { Decision::Reversed } else { Decision::Upheld };
     let request = DecideFlagGroup { rule, through, decision, by, reason };
-    let decided: DecidedFlagGroup = api.post("/v1/flag-groups/decide", &request).await?;
+    let decided = api.post(endpoints::DECIDE_FLAG_GROUP, &request).await?;
     global.print(&decided, |DecidedFlagGroup { index, group, .. }| match group.flags.is_empty() {
         true => format!("no flags of {} are left to decide together", group.rule),
         false => format!("{decision} {}, at log index {index}", contents(group)),
@@ -264,11 +269,17 @@ async fn decide_rule(global: &Global, rule: String, arguments: DecideArguments) 
 
 /// A reversal keeps earlier decisions. Returns how to end those of this rule that are still in force.
 async fn still_upheld(api: &Api, rule: &str) -> Result<Option<String>> {
-    let filter = if rule.parse::<FlagKind>().is_ok() { "kind" } else { "scenario" };
-    let query = [("open", "true".to_owned()), (filter, rule.to_owned())];
-    let flags = pages::all::<FlagPage>(api, "/v1/flags", &query).await?;
+    let kind = rule.parse::<FlagKind>().ok();
+    let query = FlagQuery {
+        open: Some(true),
+        kind,
+        scenario: kind.is_none().then(|| rule.to_owned()),
+        ..Default::default()
+    };
+    let flags = pages::all(api, endpoints::FLAGS.with(&query)).await?;
     let flags = BTreeSet::from_iter(flags.iter().map(|flag| flag.id));
-    let mut cases = pages::all::<CasePage>(api, "/v1/cases", &query[..1]).await?;
+    let mut cases =
+        pages::all(api, endpoints::CASES.with(&CaseQuery { open: Some(true), ..Default::default() })).await?;
     cases.retain(|case| case.confirmed && case.step.is_some() && flags.contains(&case.flag));
     Ok((!cases.is_empty()).then(|| {
         format!(

@@ -31,7 +31,7 @@ use control::cluster::{
 use control::output::{joined, shell_word};
 use control::times::this_year;
 use events::ids::RegionName;
-use nodes_api::{DeclareRestore, Done, TakeOver};
+use nodes_api::{DeclareRestore, TakeOver, endpoints};
 use nodes_client::exit::usage;
 use nodes_common::entropy::OsEntropy;
 use std::net::Ipv6Addr;
@@ -221,7 +221,7 @@ pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<()> 
         ClusterCommand::Replace(arguments) => replace::run(global, &arguments),
         ClusterCommand::AdoptArchive(arguments) => backup::run_adopt_archive(global, &arguments),
         ClusterCommand::Restored => {
-            let done: Done = global.api()?.post("/v1/restored", &DeclareRestore {}).await?;
+            let done = global.api()?.post(endpoints::DECLARE_RESTORE, &DeclareRestore {}).await?;
             global.print(&done, |done| format!("a new generation started at log index {}", done.index))
         }
         ClusterCommand::TakeOver(arguments) => {

@@ -20,10 +20,9 @@ use control::uploads::register_codes;
 use control::views::sales;
 use events::ids::{CodeBatchId, LicenseId};
 use events::vocabulary::license::Plan;
-use nodes_api::billing::PlanCatalog;
 use nodes_api::{
-    CodeFate, CodeFound, Done, FindCode, PlainCode, ROWS_MAX, RefusalCode, RowDone, RowsDone, Status,
-    VoidCode, VoidCodes,
+    CodeFate, CodeFound, Done, FindCode, PlainCode, ROWS_MAX, RefusalCode, RowDone, RowsDone, VoidCode,
+    VoidCodes, endpoints,
 };
 use nodes_client::Api;
 use nodes_client::confirmation::Confirmation;
@@ -204,7 +203,7 @@ pub(crate) async fn run(global: &Global, command: CodeCommand) -> Result<()> {
         CodeCommand::List { batch: Some(batch), .. } => sale::list_batch(global, batch).await,
         CodeCommand::List { .. } => batches::list(global, None).await,
         CodeCommand::Restore { id, signature } => {
-            let done: Done = global.api()?.post("/v1/codes/restore", &code_or_id(id, signature)?).await?;
+            let done = global.api()?.post(endpoints::RESTORE_CODE, &code_or_id(id, signature)?).await?;
             global.print(&done, |done| match done.duplicate {
                 true => "the code is valid; this was already the case, so nothing changed".to_owned(),
                 false => format!("the code is valid again; done at log index {}", done.index),
@@ -302,7 +301,7 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
 /// Returns the plan's lease in seconds, or `None` if the plan is unknown or the catalog cannot be read.
 /// A read failure is not an error, because codes can be issued offline and registered later.
 async fn lease_in_catalog(api: &Api, name: &str) -> Option<u32> {
-    let catalog = timeout(Duration::from_secs(2), api.get::<PlanCatalog>("/v2/plans")).await.ok()?.ok()?;
+    let catalog = timeout(Duration::from_secs(2), api.get(endpoints::LIST_PLANS)).await.ok()?.ok()?;
     catalog
         .plans
         .iter()
@@ -313,7 +312,7 @@ async fn lease_in_catalog(api: &Api, name: &str) -> Option<u32> {
 /// Only warns, because released versions accept any lease. There is no warning if the caller may not read the cluster
 /// status.
 async fn warn_of_short_lease(api: &Api, plan: &Plan) {
-    let interval = api.get::<Status>("/v1/status").await.ok().and_then(|status| status.heartbeat_ms);
+    let interval = api.get(endpoints::STATUS).await.ok().and_then(|status| status.heartbeat_ms);
     let needed_seconds = (2 * u64::from(interval.unwrap_or(0))).div_ceil(1_000);
     if u64::from(plan.lease_seconds) < needed_seconds {
         say(&format!(
@@ -384,7 +383,7 @@ impl VoidResult {
 
 async fn find(global: &Global) -> Result<()> {
     let code = read_code()?;
-    let found: CodeFound = global.api()?.look_up("/v1/codes/find", &FindCode { code }).await?;
+    let found = global.api()?.look_up(endpoints::FIND_CODE, &FindCode { code }).await?;
     global.print(&found, |found| {
         let CodeFound { fate, batch, plan, reseller, reference, license } = found;
         let called = reference.as_ref().map(|reference| format!(" as {reference}")).unwrap_or_default();
@@ -416,7 +415,7 @@ async fn void(global: &Global, list: &Path, consent: Consent) -> Result<()> {
         };
         if has_lists {
             let codes = some.iter().map(request).collect();
-            match api.post::<_, RowsDone>("/v1/codes/void-many", &VoidCodes { codes }).await {
+            match api.post(endpoints::VOID_CODES, &VoidCodes { codes }).await {
                 Ok(RowsDone { index, rows }) => {
                     results.extend(
                         some.iter().zip(rows).map(|(order, row)| VoidResult::of(order.line, index, row)),
@@ -441,7 +440,7 @@ async fn void(global: &Global, list: &Path, consent: Consent) -> Result<()> {
             }
         }
         for order in some {
-            let done: Result<Done> = api.post("/v1/codes/void", &request(order)).await;
+            let done: Result<Done> = api.post(endpoints::VOID_CODE, &request(order)).await;
             let refused = done.as_ref().err().map(in_words);
             results.push(VoidResult { line: order.line, done: done.as_ref().ok().cloned(), refused });
             let _ = catch_refusal(done)?;

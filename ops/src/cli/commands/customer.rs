@@ -7,12 +7,10 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 use control::output::{counted, joined, shell_word};
 use events::span::in_words;
-use nodes_api::{CustomerErasure, EraseCustomer};
+use nodes_api::{CustomerErasure, EraseCustomer, endpoints};
 use nodes_client::confirmation::Confirmation;
 use nodes_client::stderr::say;
 use projector::view::CustomerRecords;
-
-const PATH: &str = "/v1/erasures";
 
 #[derive(Subcommand)]
 pub(crate) enum CustomerCommand {
@@ -37,7 +35,8 @@ pub(crate) struct EraseArguments {
 pub(crate) async fn run(global: &Global, CustomerCommand::Erase(arguments): CustomerCommand) -> Result<()> {
     let (EraseArguments { name, consent, by }, api) = (arguments, global.api()?);
     let request = EraseCustomer { name, confirm: false, by: Some(by) };
-    let found: CustomerErasure = Confirmation::Unasked.during(api.post(PATH, &request)).await.0?;
+    let found: CustomerErasure =
+        Confirmation::Unasked.during(api.post(endpoints::ERASE_CUSTOMER, &request)).await.0?;
     let records = records_text(&found.records);
     if Confirmation::current() == Confirmation::DryRun {
         return global.print(&found, |_| format!("{records}\nnothing was changed"));
@@ -51,7 +50,7 @@ pub(crate) async fn run(global: &Global, CustomerCommand::Erase(arguments): Cust
         ));
     }
     consent.require("Erase it?")?;
-    let erased: CustomerErasure = api.post(PATH, &EraseCustomer { confirm: true, ..request }).await?;
+    let erased = api.post(endpoints::ERASE_CUSTOMER, &EraseCustomer { confirm: true, ..request }).await?;
     let log = match retention.scheduled_max_age_seconds.or(retention.max_age_seconds) {
         Some(age) if retention.holds.is_empty() => {
             format!("until that entry expires, in about {}", in_words(age))

@@ -7,6 +7,7 @@ mod send;
 mod theft;
 
 use crate::cli::shared::device_text::{epoch_text, human_detail, human_replayed_story, human_story};
+use crate::cli::shared::lists::named;
 use crate::cli::shared::log_files::warn_of_damage;
 use crate::cli::shared::naming::LabelArguments;
 use crate::cli::shared::options::Global;
@@ -22,7 +23,8 @@ use control::output::{Column, or_dash};
 use control::views::search::service_text;
 use events::ids::{DeviceId, LotId, RegionName, SourceId};
 use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
-use nodes_api::DevicePage;
+use nodes_api::endpoint::Address;
+use nodes_api::{DeviceQuery, endpoints};
 use nodes_client::Api;
 use projector::view::{DeviceSummary, ServiceReason};
 use send::{ChallengeArguments, OrderArguments, TimedOrderArguments};
@@ -159,7 +161,7 @@ pub(crate) async fn run(global: &Global, command: DeviceCommand) -> Result<()> {
     match command {
         DeviceCommand::List(arguments) => list(global, &arguments).await,
         DeviceCommand::Show { device } => {
-            global.show(&global.api()?.get(&format!("/v1/devices/{device}")).await?, human_detail)
+            global.show(&global.api()?.get_whole(endpoints::DEVICE.at(device)).await?, human_detail)
         }
         DeviceCommand::Explain(arguments) if arguments.data.is_empty() => {
             let story = ask_story(&global.api()?, arguments.device, arguments.whole).await?;
@@ -189,8 +191,10 @@ pub(crate) async fn ask_story<T: DeserializeOwned + Send>(
     device: DeviceId,
     whole: bool,
 ) -> Result<T> {
-    let path = format!("/v1/devices/{device}/story");
-    if whole { api.patient().get(&format!("{path}/whole")).await } else { api.get(&path).await }
+    match whole {
+        true => api.patient().get(endpoints::WHOLE_DEVICE_HISTORY.at(device).read_as()).await,
+        false => api.get(endpoints::DEVICE_HISTORY.at(device).read_as()).await,
+    }
 }
 
 fn explain_from_files(global: &Global, arguments: ExplainArguments) -> Result<()> {
@@ -205,32 +209,33 @@ fn explain_from_files(global: &Global, arguments: ExplainArguments) -> Result<()
 }
 
 async fn list(global: &Global, arguments: &ListArguments) -> Result<()> {
-    let (listing, api, query) =
-        (Listing::new(global.format(), COLUMNS), global.api()?, arguments.conditions());
-    listing.print::<DevicePage>(&api, "/v1/devices", &query, arguments.limit, "device").await
+    let (listing, api, query) = (Listing::new(global.format(), COLUMNS), global.api()?, arguments.query()?);
+    listing.print(&api, endpoints::DEVICES.with(&query), arguments.limit, "device").await
 }
 
 impl ListArguments {
-    fn conditions(&self) -> Vec<(&'static str, String)> {
-        let conditions = [
-            self.legitimacy.map(|state| ("legitimacy", state.to_string())),
-            self.lot.map(|lot| ("lot", lot.to_string())),
-            self.source.as_ref().map(|source| ("source", source.to_string())),
-            self.flag.map(|kind| ("flag", kind.to_string())),
-            self.license.as_ref().map(|state| ("license", state.clone())),
-            self.activation_lost.then(|| ("activation_lost", "true".to_owned())),
-            self.silent.then(|| ("silent", "true".to_owned())),
-            self.region.as_ref().map(|region| ("region", region.to_string())),
-            self.label.clone().map(|label| ("label", label)),
-            self.reference.clone().map(|reference| ("reference", reference)),
-            self.firmware.map(|version| ("firmware", version.to_string())),
-            self.firmware_below.map(|version| ("firmware_below", version.to_string())),
-            self.may_play.map(|may| ("may_play", may.to_string())),
-            self.reason.map(|reason| ("reason", reason.to_string())),
-            self.hardware_key.clone().map(|state| ("hardware_key", state)),
-            self.order.clone().map(|order| ("order", order)),
-        ];
-        conditions.into_iter().flatten().chain(self.changed.conditions()).collect()
+    fn query(&self) -> Result<DeviceQuery> {
+        Ok(DeviceQuery {
+            legitimacy: self.legitimacy,
+            lot: self.lot,
+            flag: self.flag,
+            firmware: self.firmware,
+            firmware_below: self.firmware_below,
+            may_play: self.may_play,
+            source: self.source.clone(),
+            region: self.region.clone(),
+            label: self.label.clone(),
+            reference: self.reference.clone(),
+            activation_lost: self.activation_lost.then_some(true),
+            silent: self.silent.then_some(true),
+            reason: self.reason.map(|reason| reason.to_string()),
+            license: named(self.license.as_deref())?,
+            hardware_key: named(self.hardware_key.as_deref())?,
+            order: named(self.order.as_deref())?,
+            changed_since: self.changed.changed_since,
+            descending: self.changed.descending.then_some(true),
+            ..Default::default()
+        })
     }
 }
 

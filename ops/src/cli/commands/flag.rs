@@ -15,7 +15,8 @@ use control::listing::with_unknown::PageWithUnknown;
 use control::output::{Table, counted, joined};
 use events::ids::{DeviceId, FlagId, LogIndex, SourceId};
 use events::vocabulary::shared::FlagKind;
-use nodes_api::{ClearFlag, Done, FlagDetail, FlagPage};
+use nodes_api::endpoint::{Address, Endpoint};
+use nodes_api::{ClearFlag, Done, FlagDetail, FlagPage, FlagQuery, endpoints};
 use nodes_client::Api;
 use nodes_client::unknown_kinds::MaybeKnown;
 use projector::CaseStatus;
@@ -100,7 +101,7 @@ pub(crate) async fn run(global: &Global, command: FlagCommand) -> Result<()> {
         FlagCommand::Export(arguments) => export::run(global, &api, arguments).await,
         FlagCommand::Report(arguments) => report::run(global, &api, &arguments).await,
         FlagCommand::Show { flag } => {
-            global.show(&api.get(&format!("/v1/flags/{flag}")).await?, human_detail)
+            global.show(&api.get_whole(endpoints::SHOW_FLAG.at(flag)).await?, human_detail)
         }
         FlagCommand::Confirm(JudgeArguments { flag, withdraw, signature: Signature { reason, by } }) => {
             let how = if withdraw { WITHDRAW } else { CONFIRM };
@@ -110,21 +111,21 @@ pub(crate) async fn run(global: &Global, command: FlagCommand) -> Result<()> {
     }
 }
 
-/// The suffix of the API path, the message if the flag changed, and the message if it did not.
-type Judgement = (&'static str, &'static str, &'static str);
-const CONFIRM: Judgement = ("confirm", "confirmed", "was already confirmed");
-const WITHDRAW: Judgement = ("confirm/withdraw", "no longer confirmed", "was not confirmed");
-const CLEAR: Judgement = ("clear", "cleared", "was already cleared");
+/// The endpoint, the message if the flag changed, and the message if it did not.
+type Judgement = (Endpoint<FlagId, ClearFlag, Done>, &'static str, &'static str);
+const CONFIRM: Judgement = (endpoints::CONFIRM_FLAG, "confirmed", "was already confirmed");
+const WITHDRAW: Judgement = (endpoints::WITHDRAW_CONFIRMATION, "no longer confirmed", "was not confirmed");
+const CLEAR: Judgement = (endpoints::CLEAR_FLAG, "cleared", "was already cleared");
 
 async fn judge(
     global: &Global,
     api: &Api,
     flag: FlagId,
     said: ClearFlag,
-    (how, done, before): Judgement,
+    (endpoint, done, before): Judgement,
 ) -> Result<()> {
-    let said: Done = api.post(&format!("/v1/flags/{flag}/{how}"), &said).await?;
-    let goes_on = if how == "clear" { goes_on(api, flag).await } else { None };
+    let said = api.post(endpoint.at(flag), &said).await?;
+    let goes_on = if endpoint.route == endpoints::CLEAR_FLAG.route { goes_on(api, flag).await } else { None };
     global.print(&said, |said| {
         let what = match said.duplicate {
             true => format!("{flag} {before}, so nothing changed"),
@@ -136,7 +137,7 @@ async fn judge(
 
 /// Closing a flag does not lift its restrictions. Describes the restriction that remains, and how to lift it.
 async fn goes_on(api: &Api, flag: FlagId) -> Option<String> {
-    let detail: FlagDetail = api.get(&format!("/v1/flags/{flag}")).await.ok()?;
+    let detail: FlagDetail = api.get(endpoints::SHOW_FLAG.at(flag)).await.ok()?;
     let case = detail.case.filter(|case| case.step.is_some() && case.standing != CaseStatus::Ended)?;
     let way_back = case_text::way_back(&case)?;
     let (number, until) = (case.case, until_when(case.until, control::times::now()));
@@ -144,28 +145,29 @@ async fn goes_on(api: &Api, flag: FlagId) -> Option<String> {
 }
 
 impl ListArguments {
-    fn query(&self) -> Vec<(&'static str, String)> {
-        let open = (!self.all).then(|| ("open", "true".to_owned()));
-        open.into_iter().chain(self.filter.query()).collect()
+    fn query(&self) -> FlagQuery {
+        FlagQuery { open: (!self.all).then_some(true), ..self.filter.query() }
     }
 }
 
 impl FilterArguments {
-    fn query(&self) -> Vec<(&'static str, String)> {
+    fn query(&self) -> FlagQuery {
         let FilterArguments { kind, device, source, scenario } = self;
-        let conditions = [
-            kind.map(|kind| ("kind", kind.to_string())),
-            device.map(|device| ("device", device.to_string())),
-            source.as_ref().map(|source| ("source", source.to_string())),
-            scenario.clone().map(|scenario| ("scenario", scenario)),
-        ];
-        conditions.into_iter().flatten().collect()
+        FlagQuery {
+            kind: *kind,
+            device: *device,
+            source: source.clone(),
+            scenario: scenario.clone(),
+            ..Default::default()
+        }
     }
 }
 
 /// The latest flags, up to `limit`, in the order in which they were raised.
 async fn flags<P: Page>(api: &Api, filter: &ListArguments, limit: usize) -> Result<Vec<P::Item>> {
-    let mut flags = pages::first::<P>(api, "/v1/flags", &filter.query(), limit, Duration::MAX).await?;
+    let mut flags =
+        pages::first::<P>(api, endpoints::FLAGS.with(&filter.query()).read_as(), limit, Duration::MAX)
+            .await?;
     flags.reverse();
     Ok(flags)
 }

@@ -11,7 +11,7 @@ pub(crate) mod statement;
 mod subscription;
 
 use crate::cli::shared::interrupt::Interrupt;
-use crate::cli::shared::lists::Changed;
+use crate::cli::shared::lists::{Changed, named};
 use crate::cli::shared::naming::LicenseReferenceArguments;
 use crate::cli::shared::options::{Global, Signature};
 use crate::cli::shared::time_text::when;
@@ -26,9 +26,10 @@ use events::ids::{CodeBatchId, DeviceId, LicenseId};
 use events::license::code::ActivationCode;
 use events::time::Timestamp;
 use events::vocabulary::license::Plan;
+use nodes_api::endpoint::Endpoint;
 use nodes_api::{
-    CancelLicense, DeviceDetail, LicenseDone, LicensePage, PlainCode, RefusalCode, ReissueLicense,
-    SwitchLicense, TokenLeft, TransferLicense,
+    CancelLicense, LicenseDone, LicenseQuery, PlainCode, RefusalCode, ReissueLicense, SwitchLicense,
+    TokenLeft, TransferLicense, endpoints,
 };
 use nodes_client::Api;
 use nodes_client::exit::{REFUSED, coded, refusal_of, usage};
@@ -182,7 +183,7 @@ pub(crate) async fn run(global: &Global, command: LicenseCommand) -> Result<()> 
                 (None, Some(device)) => license_of(&api, device).await?,
                 (None, None) => return Err(usage("specify a license or --device")),
             };
-            global.show(&api.get(&format!("/v1/licenses/{id}")).await?, human_license)
+            global.show(&api.get_whole(endpoints::SHOW_LICENSE.at(id)).await?, human_license)
         }
         LicenseCommand::Statement(arguments) => statement::run(global, &api, arguments).await,
         LicenseCommand::Import(arguments) => import::run(global, &api, arguments).await,
@@ -196,19 +197,28 @@ pub(crate) async fn run(global: &Global, command: LicenseCommand) -> Result<()> 
         LicenseCommand::Undo(arguments) => subscription::undo(global, &api, arguments).await,
         LicenseCommand::Cancel(arguments) => cancel(global, &api, arguments).await,
         LicenseCommand::Change(arguments) => change_list::run(global, &api, arguments).await,
-        LicenseCommand::Suspend(arguments) => switch(global, &api, "suspend", arguments).await,
-        LicenseCommand::Resume(arguments) => switch(global, &api, "resume", arguments).await,
+        LicenseCommand::Suspend(arguments) => {
+            switch(global, &api, endpoints::SUSPEND_LICENSE, arguments).await
+        }
+        LicenseCommand::Resume(arguments) => switch(global, &api, endpoints::RESUME_LICENSE, arguments).await,
         LicenseCommand::Reissue(arguments) => reissue(global, &api, arguments).await,
         LicenseCommand::Reference(arguments) => naming::refer_to_license(global, arguments).await,
     }
 }
 
 async fn show(api: &Api, license: LicenseId) -> Result<LicenseView> {
-    api.get(&format!("/v1/licenses/{license}")).await
+    api.get(endpoints::SHOW_LICENSE.at(license)).await
 }
 
-async fn change(api: &Api, license: LicenseId, verb: &str, request: &impl Serialize) -> Result<LicenseDone> {
-    let done: LicenseDone = api.post(&format!("/v1/licenses/{license}/{verb}"), request).await?;
+type Change<B> = Endpoint<LicenseId, B, LicenseDone>;
+
+async fn change<B: Serialize>(
+    api: &Api,
+    license: LicenseId,
+    endpoint: Change<B>,
+    request: &B,
+) -> Result<LicenseDone> {
+    let done = api.post(endpoint.at(license), request).await?;
     Ok(LicenseDone { duplicate: done.duplicate && !has_moved(&done), ..done })
 }
 
@@ -219,27 +229,28 @@ fn has_moved(done: &LicenseDone) -> bool {
 }
 
 async fn license_of(api: &Api, device: DeviceId) -> Result<LicenseId> {
-    let detail: DeviceDetail = api.get(&format!("/v1/devices/{device}")).await?;
+    let detail = api.get(endpoints::DEVICE.at(device)).await?;
     let license = detail.license.map(|license| license.license);
     license.ok_or_else(|| coded(REFUSED, format!("{device} has no license")))
 }
 
 async fn list(global: &Global, api: &Api, arguments: &ListArguments) -> Result<()> {
-    let conditions = [
-        arguments.state.map(|state| ("state", state.into_str().to_owned())),
-        arguments.reseller.clone().map(|name| ("reseller", name)),
-        arguments.batch.map(|batch| ("batch", batch.to_string())),
-        arguments.reference.clone().map(|reference| ("reference", reference)),
-        arguments.ends_within.map(|seconds| {
-            let end = control::times::now().plus_millis(seconds.saturating_mul(1_000));
-            ("ends_before", end.as_millis().to_string())
-        }),
-        arguments.cancelled.then(|| ("cancelled", "true".to_owned())),
-        arguments.order.clone().map(|order| ("order", order)),
-    ];
-    let query: Vec<_> = conditions.into_iter().flatten().chain(arguments.changed.conditions()).collect();
+    let query = LicenseQuery {
+        state: arguments.state,
+        reseller: arguments.reseller.clone(),
+        batch: arguments.batch,
+        reference: arguments.reference.clone(),
+        ends_before: arguments
+            .ends_within
+            .map(|seconds| control::times::now().plus_millis(seconds.saturating_mul(1_000))),
+        cancelled: arguments.cancelled.then_some(true),
+        order: named(arguments.order.as_deref())?,
+        changed_since: arguments.changed.changed_since,
+        descending: arguments.changed.descending.then_some(true),
+        ..Default::default()
+    };
     let listing = Listing::new(global.format(), COLUMNS);
-    listing.print::<LicensePage>(api, "/v1/licenses", &query, arguments.limit, "license").await
+    listing.print(api, endpoints::LICENSES.with(&query), arguments.limit, "license").await
 }
 
 async fn transfer(global: &Global, api: &Api, arguments: TransferArguments) -> Result<()> {
@@ -251,7 +262,7 @@ async fn transfer(global: &Global, api: &Api, arguments: TransferArguments) -> R
     };
     let Signature { reason, by } = signature;
     let request = TransferLicense { from, to, by: Some(by), reason };
-    let done = change(api, license, "transfer", &request).await?;
+    let done = change(api, license, endpoints::TRANSFER_LICENSE, &request).await?;
     let how = "if the new device is online, it gets service within one heartbeat; an agent older than 0.2.0 \
         needs a restart, or the same code entered again";
     report(global, &done, &format!("{license} is transferred from {from} to {to}; {how}"))
@@ -276,7 +287,7 @@ async fn cancel(global: &Global, api: &Api, arguments: CancelArguments) -> Resul
         return with_new_code(
             global,
             api,
-            "convert-to-code",
+            endpoints::CONVERT_LICENSE_TO_CODE,
             ReissueArguments { license, out, signature },
             &what,
         )
@@ -285,7 +296,8 @@ async fn cancel(global: &Global, api: &Api, arguments: CancelArguments) -> Resul
     let Signature { reason, by } = signature;
     let ends = on.map(|text| times::end(&text, control::times::now(), false)).transpose();
     let ends = ends.map_err(|why| usage(format!("--on: {why}")))?;
-    let done = change(api, license, "cancel", &CancelLicense { ends, by: Some(by), reason }).await?;
+    let done = change(api, license, endpoints::CANCEL_LICENSE, &CancelLicense { ends, by: Some(by), reason })
+        .await?;
     let verb = if done.license.state == LicenseState::Expired { "ended" } else { "ends" };
     let paid = done.license.paid_until().map(|paid| match paid {
         Timestamp::ZERO => "; it had no end".to_owned(),
@@ -298,10 +310,15 @@ async fn cancel(global: &Global, api: &Api, arguments: CancelArguments) -> Resul
     report(global, &done, &format!("{license} {verb} {}{paid}", when(done.license.expires)))
 }
 
-async fn switch(global: &Global, api: &Api, verb: &str, arguments: SwitchArguments) -> Result<()> {
+async fn switch(
+    global: &Global,
+    api: &Api,
+    endpoint: Change<SwitchLicense>,
+    arguments: SwitchArguments,
+) -> Result<()> {
     let SwitchArguments { license, signature: Signature { reason, by } } = arguments;
     let request = SwitchLicense { by: Some(by), reason };
-    let done = change(api, license, verb, &request).await?;
+    let done = change(api, license, endpoint, &request).await?;
     report(
         global,
         &done,
@@ -319,20 +336,21 @@ struct ReissueOutput {
 
 async fn reissue(global: &Global, api: &Api, arguments: ReissueArguments) -> Result<()> {
     let what = format!("the code in {} activates {} from now on", arguments.out.display(), arguments.license);
-    with_new_code(global, api, "reissue", arguments, &what).await
+    with_new_code(global, api, endpoints::REISSUE_LICENSE, arguments, &what).await
 }
 
 async fn with_new_code(
     global: &Global,
     api: &Api,
-    verb: &str,
+    endpoint: Change<ReissueLicense>,
     arguments: ReissueArguments,
     what: &str,
 ) -> Result<()> {
     let ReissueArguments { license, out, signature: Signature { reason, by } } = arguments;
     let current = show(api, license).await?;
-    let term_seconds = match (verb, current.paid_until().unwrap_or(current.expires)) {
-        ("reissue", _) => current.plan.term_seconds,
+    let is_reissue = endpoint.route == endpoints::REISSUE_LICENSE.route;
+    let term_seconds = match (is_reissue, current.paid_until().unwrap_or(current.expires)) {
+        (true, _) => current.plan.term_seconds,
         (_, paid) => paid.millis_since(current.paused_until.unwrap_or_else(control::times::now)) / 1_000,
     };
     let (plan, reseller) = (Plan { term_seconds, ..current.plan }, current.reseller);
@@ -341,8 +359,8 @@ async fn with_new_code(
     let code = code_in(&out, SaleTerms { plan, reseller })?;
     let code = PlainCode(Zeroizing::new(code.to_string()));
     let request = ReissueLicense { code: Some(code), by: Some(by), reason };
-    let done = interrupt.or_result_of(change(api, license, verb, &request)).await.map_err(|error| {
-        if verb != "reissue" && refusal_of(&error) == Some(RefusalCode::Declined) {
+    let done = interrupt.or_result_of(change(api, license, endpoint, &request)).await.map_err(|error| {
+        if !is_reissue && refusal_of(&error) == Some(RefusalCode::Declined) {
             return match is_new && std::fs::remove_file(&out).is_ok() {
                 true => error,
                 false => error.context(format!("{} exists, and its code was not accepted", out.display())),

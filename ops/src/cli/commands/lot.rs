@@ -11,7 +11,7 @@ use events::identity::fingerprint::ComponentPolicy;
 use events::identity::lot::LotFirmware;
 use events::ids::LotId;
 use events::vocabulary::shared::ComponentKind;
-use nodes_api::{Base64, CreateLot, Done, LotPage};
+use nodes_api::{Base64, CreateLot, Done, LotPage, endpoints};
 use nodes_client::Api;
 use nodes_common::entropy::{EntropyRng, OsEntropy};
 use projector::view::StationView;
@@ -119,7 +119,7 @@ pub(crate) async fn register(api: &Api, firmware: &LotFirmware) -> Result<Done> 
         tamper_key: Base64(firmware.lot_secret.tamper_key(firmware.lot).as_bytes().to_vec()),
         factory_key: Base64(firmware.factory.as_bytes().to_vec()),
     };
-    api.post("/v1/lots", &request).await
+    api.post(endpoints::CREATE_LOT, &request).await
 }
 
 fn registered(lot: LotId, done: &Done) -> String {

@@ -7,7 +7,7 @@ use control::config::read_node_config;
 use control::output::{Table, or_dash};
 use control::views::health_issues::Survey;
 use events::ids::NodeId;
-use nodes_api::{AddMember, Done, MemberView, MembershipStatus, RemoveMember, Status};
+use nodes_api::{AddMember, MemberView, MembershipStatus, RemoveMember, endpoints};
 use nodes_client::Api;
 use nodes_client::stderr::say;
 use std::path::PathBuf;
@@ -60,7 +60,7 @@ pub(crate) async fn run(global: &Global, command: MemberCommand) -> Result<()> {
         MemberCommand::Remove(RemoveArguments { node, reason }) => {
             warn_of_last_copy(&global.api()?, node).await;
             let remove = RemoveMember { by: None, reason };
-            let done: Done = global.api()?.post(&format!("/v1/members/{node}/remove"), &remove).await?;
+            let done = global.api()?.post(endpoints::REMOVE_MEMBER.at(node), &remove).await?;
             global.print(&done, |done| match done.duplicate {
                 true => format!("node {node} was already removed at log index {}", done.index),
                 false => format!(
@@ -95,7 +95,7 @@ async fn add(global: &Global, arguments: AddArguments) -> Result<()> {
     let own = config.own_member().clone();
     let (id, name, region, address) = (own.id, own.name, own.region, own.address);
     let add = AddMember { id, name, region, address, votes: !learner, by: None, reason };
-    let done: Done = global.api()?.post("/v1/members", &add).await?;
+    let done = global.api()?.post(endpoints::ADD_MEMBER, &add).await?;
     global.print(&done, |_| {
         format!("node {id} will replicate the log as soon as it is running; see `muster member list`")
     })
@@ -104,13 +104,13 @@ async fn add(global: &Global, arguments: AddArguments) -> Result<()> {
 async fn list(global: &Global) -> Result<()> {
     let api = global.api()?;
     // A removed node that is still running has a stale member list, so use the response of the most up-to-date node.
-    let answers = api.get_from_each::<Status>("/v1/status").await;
+    let answers = api.get_from_each(endpoints::STATUS).await;
     let furthest =
         answers.into_iter().filter_map(|(_, answer)| answer.ok()).max_by_key(|status| status.applied);
     let members = match furthest {
         Some(status) => status.members,
         // No node responded. Querying them in sequence produces an error that includes the reasons.
-        None => api.get::<Status>("/v1/status").await?.members,
+        None => api.get(endpoints::STATUS).await?.members,
     };
     global.print(&members, |members| {
         let mut table =

@@ -14,7 +14,8 @@ use events::ids::DeviceId;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::OperationKind;
 use held::{AnswerHeldArguments, Decision, HeldArguments};
-use nodes_api::{CaseDetail, Done, OperationPage, SetBreaker, StepDecision};
+use nodes_api::endpoint::Endpoint;
+use nodes_api::{CaseDetail, Done, OperationQuery, SetBreaker, StepDecision, endpoints};
 use projector::view::OperationView;
 
 #[derive(Subcommand)]
@@ -92,31 +93,40 @@ pub(crate) async fn run(global: &Global, command: OperationCommand) -> Result<()
     match command {
         OperationCommand::List(arguments) => list(global, &arguments).await,
         OperationCommand::ResetBreaker { signature, .. } => {
-            set_breaker(global, "reset", signature, "automation resumed").await
+            set_breaker(global, endpoints::RESET_BREAKER, signature, "automation resumed").await
         }
         OperationCommand::TripBreaker(signature) => {
             let tells = "automation is stopped until `muster operation reset-breaker`";
-            set_breaker(global, "trip", signature, tells).await
+            set_breaker(global, endpoints::TRIP_BREAKER, signature, tells).await
         }
         OperationCommand::Held(arguments) => held::list(global, &arguments).await,
         OperationCommand::Release(arguments) => held::answer(global, Decision::Release, &arguments).await,
         OperationCommand::Drop(arguments) => held::answer(global, Decision::Drop, &arguments).await,
-        OperationCommand::Approve { answer, .. } => answer_ask(global, "approve", answer).await,
-        OperationCommand::Reject(answer) => answer_ask(global, "reject", answer).await,
+        OperationCommand::Approve { answer, .. } => answer_ask(global, endpoints::APPROVE_STEP, answer).await,
+        OperationCommand::Reject(answer) => answer_ask(global, endpoints::REJECT_STEP, answer).await,
     }
 }
 
-async fn set_breaker(global: &Global, how: &str, signature: Signature, tells: &str) -> Result<()> {
+async fn set_breaker(
+    global: &Global,
+    endpoint: Endpoint<(), SetBreaker, Done>,
+    signature: Signature,
+    tells: &str,
+) -> Result<()> {
     let Signature { by, reason } = signature;
-    let done: Done = global.api()?.post(&format!("/v1/breaker/{how}"), &SetBreaker { by, reason }).await?;
+    let done = global.api()?.post(endpoint, &SetBreaker { by, reason }).await?;
     global.print(&done, |done| format!("{tells}, at log index {}", done.index))
 }
 
-async fn answer_ask(global: &Global, how: &str, answer: AnswerArguments) -> Result<()> {
+async fn answer_ask(
+    global: &Global,
+    endpoint: Endpoint<CaseNumber, StepDecision, Done>,
+    answer: AnswerArguments,
+) -> Result<()> {
     let AnswerArguments { case, signature: Signature { by, reason } } = answer;
     let api = global.api()?;
-    let done: Done = api.post(&format!("/v1/cases/{case}/{how}"), &StepDecision { by, reason }).await?;
-    let CaseDetail { case: now, .. } = api.get(&format!("/v1/cases/{case}")).await?;
+    let done = api.post(endpoint.at(case), &StepDecision { by, reason }).await?;
+    let CaseDetail { case: now, .. } = api.get(endpoints::SHOW_CASE.at(case)).await?;
     global.print(&done, |done| {
         let when = match done.duplicate {
             true => "your decision was already recorded".to_owned(),
@@ -127,14 +137,14 @@ async fn answer_ask(global: &Global, how: &str, answer: AnswerArguments) -> Resu
 }
 
 async fn list(global: &Global, arguments: &ListArguments) -> Result<()> {
-    let conditions = [
-        arguments.open.then(|| ("open", "true".to_owned())),
-        arguments.kind.map(|kind| ("kind", kind.to_string())),
-        arguments.device.map(|device| ("device", device.to_string())),
-    ];
-    let query: Vec<_> = conditions.into_iter().flatten().collect();
+    let query = OperationQuery {
+        open: arguments.open.then_some(true),
+        kind: arguments.kind,
+        device: arguments.device,
+        ..Default::default()
+    };
     let (listing, api) = (Listing::new(global.format(), COLUMNS), global.api()?);
-    listing.print::<OperationPage>(&api, "/v1/operations", &query, arguments.limit, "operation").await
+    listing.print(&api, endpoints::OPERATIONS.with(&query), arguments.limit, "operation").await
 }
 
 const COLUMNS: &[Column<OperationView>] = &[

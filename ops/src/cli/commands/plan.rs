@@ -8,8 +8,8 @@ use clap::Subcommand;
 use control::output::{Column, table};
 use control::times::{Unit, in_words};
 use control::views::sales::entitlements_text;
-use nodes_api::Done;
 use nodes_api::billing::{DefinePlan, PlanCatalog};
+use nodes_api::{Done, endpoints};
 use nodes_client::exit::usage;
 use projector::view::PlanView;
 
@@ -46,9 +46,9 @@ const COLUMNS: &[Column<PlanView>] = &[
 pub(crate) async fn run(global: &Global, command: PlanCommand) -> Result<()> {
     let api = global.api()?;
     match command {
-        PlanCommand::List => {
-            global.print(&api.get("/v2/plans").await?, |catalog: &PlanCatalog| table(&catalog.plans, COLUMNS))
-        }
+        PlanCommand::List => global.print(&api.get(endpoints::LIST_PLANS).await?, |catalog: &PlanCatalog| {
+            table(&catalog.plans, COLUMNS)
+        }),
         PlanCommand::Set {
             name,
             entitlement: mut entitlements,
@@ -63,9 +63,11 @@ pub(crate) async fn run(global: &Global, command: PlanCommand) -> Result<()> {
                 .map_err(|_| usage("--lease-hours is too large"))?;
             let what = format!("the plan {name} has the entitlements: {}", entitlements_text(&entitlements));
             let request = DefinePlan { name, entitlements, lease_seconds, by: Some(by), reason };
-            global.print(&api.post("/v2/plans", &request).await?, |done: &Done| match done.duplicate {
-                true => format!("{what}; this was already the case, so nothing changed"),
-                false => format!("{what}; done at log index {}", done.index),
+            global.print(&api.post(endpoints::DEFINE_PLAN, &request).await?, |done: &Done| {
+                match done.duplicate {
+                    true => format!("{what}; this was already the case, so nothing changed"),
+                    false => format!("{what}; done at log index {}", done.index),
+                }
             })
         }
     }

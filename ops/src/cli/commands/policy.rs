@@ -15,7 +15,7 @@ use clap::Subcommand;
 use control::offline::Moment;
 use control::output::{counted, joined};
 use events::vocabulary::shared::FlagKind;
-use nodes_api::{Policies, PolicyText};
+use nodes_api::{Policies, PolicyText, endpoints};
 use nodes_client::exit::{CHECK_FAILED, answered, coded, usage};
 use projector::PartView;
 use projector::policy::{self, Policy};
@@ -65,7 +65,7 @@ pub(crate) enum PolicyCommand {
 
 pub(crate) async fn run(global: &Global, command: PolicyCommand) -> Result<()> {
     match command {
-        PolicyCommand::List => global.show(&global.api()?.get("/v1/policies").await?, human_list),
+        PolicyCommand::List => global.show(&global.api()?.get_whole(endpoints::POLICIES).await?, human_list),
         PolicyCommand::Show { name, shipped } => show(global, name.as_deref(), shipped).await,
         PolicyCommand::Check { file, data, keyring, .. } if !data.is_empty() => {
             try_out(global, &file, &Files::of(data, keyring))
@@ -79,7 +79,7 @@ async fn show(global: &Global, name: Option<&str>, shipped: bool) -> Result<()> 
     let text = if shipped {
         policy::SHIPPED.to_owned()
     } else {
-        let policies: Policies = global.api()?.get("/v1/policies").await?;
+        let policies = global.api()?.get(endpoints::POLICIES).await?;
         let nothing = "no policies have been adopted yet; `muster policy show --shipped` prints the defaults";
         policies.adopted.map(|adopted| adopted.text).ok_or_else(|| coded(CHECK_FAILED, nothing))?
     };

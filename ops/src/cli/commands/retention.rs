@@ -7,15 +7,13 @@ use clap::{Args, Subcommand};
 use control::output::{counted, joined};
 use events::span::{in_words, read_term};
 use events::text::trim;
-use nodes_api::{ChangeRetention, Done, RetentionAction, RetentionStatus};
+use nodes_api::{ChangeRetention, RetentionAction, RetentionQuery, RetentionStatus, endpoints};
 use nodes_client::Api;
 use nodes_client::confirmation::Confirmation;
 use nodes_client::exit::usage;
 use nodes_client::stderr::say;
 use projector::view::ExpiryPreview;
 use provisioning::table::shown;
-
-const PATH: &str = "/v1/retention";
 
 #[derive(Subcommand)]
 pub(crate) enum RetentionCommand {
@@ -69,7 +67,7 @@ fn age_seconds(text: &str) -> Result<u64, String> {
 }
 
 pub(super) async fn status(api: &Api) -> Result<RetentionStatus> {
-    api.get(PATH).await
+    api.get(endpoints::RETENTION_STATUS).await
 }
 
 pub(crate) async fn run(global: &Global, command: RetentionCommand) -> Result<()> {
@@ -110,7 +108,9 @@ pub(crate) async fn run(global: &Global, command: RetentionCommand) -> Result<()
         }
     };
     let planned = match deletes {
-        Some(age) => api.get(&format!("{PATH}?max_age_seconds={age}")).await?,
+        Some(age) => {
+            api.get(endpoints::RETENTION_STATUS.with(&RetentionQuery { max_age_seconds: Some(age) })).await?
+        }
         None => current,
     };
     let preview = planned.preview.as_ref().map(|preview| match request.action {
@@ -127,7 +127,7 @@ pub(crate) async fn run(global: &Global, command: RetentionCommand) -> Result<()
         say(&preview);
         consent.require("Delete this history permanently?")?;
     }
-    let _: Done = api.post(PATH, &request).await?;
+    api.post(endpoints::CHANGE_RETENTION, &request).await?;
     global.print(&status(&api).await?, status_text)
 }
 

@@ -16,7 +16,8 @@ use events::time::Timestamp;
 use events::update::{Offer, UpdateScope};
 use events::vocabulary::rollout::UpdateWindow;
 use events::vocabulary::update::RolloutPhase;
-use nodes_api::{SwitchUpdate, UpdateDone, UpdateList};
+use nodes_api::endpoint::Endpoint;
+use nodes_api::{SwitchUpdate, UpdateDone, UpdateList, endpoints};
 use nodes_client::exit::usage;
 use nodes_common::entropy::{Entropy as _, OsEntropy};
 use projector::view::{RolloutStatus, RolloutView};
@@ -128,12 +129,12 @@ pub(crate) async fn run(global: &Global, command: RolloutCommand) -> Result<()> 
         RolloutCommand::Create(arguments) => create::run(global, arguments).await,
         RolloutCommand::Status { rollout } => status(global, rollout).await,
         RolloutCommand::Devices(arguments) => devices::devices(global, arguments).await,
-        RolloutCommand::Retry(arguments) => switch(global, arguments, "retry").await,
-        RolloutCommand::Push { arguments, .. } => switch(global, arguments, "push").await,
+        RolloutCommand::Retry(arguments) => switch(global, arguments, endpoints::RETRY_UPDATE).await,
+        RolloutCommand::Push { arguments, .. } => switch(global, arguments, endpoints::PUSH_UPDATE).await,
         RolloutCommand::Group(arguments) => devices::group(global, arguments).await,
-        RolloutCommand::Pause(arguments) => switch(global, arguments, "pause").await,
-        RolloutCommand::Resume(arguments) => switch(global, arguments, "resume").await,
-        RolloutCommand::Abort(arguments) => switch(global, arguments, "abort").await,
+        RolloutCommand::Pause(arguments) => switch(global, arguments, endpoints::PAUSE_UPDATE).await,
+        RolloutCommand::Resume(arguments) => switch(global, arguments, endpoints::RESUME_UPDATE).await,
+        RolloutCommand::Abort(arguments) => switch(global, arguments, endpoints::ABORT_UPDATE).await,
     }
 }
 
@@ -201,10 +202,14 @@ fn measure(artifact: &Path) -> Result<(u64, [u8; 48])> {
     }
 }
 
-async fn switch(global: &Global, arguments: SwitchArguments, verb: &str) -> Result<()> {
+async fn switch(
+    global: &Global,
+    arguments: SwitchArguments,
+    endpoint: Endpoint<RolloutId, SwitchUpdate, UpdateDone>,
+) -> Result<()> {
     let SwitchArguments { rollout, signature } = arguments;
     let body = SwitchUpdate { by: Some(signature.by), reason: signature.reason };
-    let done: UpdateDone = global.api()?.post(&format!("/v1/updates/{rollout}/{verb}"), &body).await?;
+    let done = global.api()?.post(endpoint.at(rollout), &body).await?;
     global.print(&done, |done| {
         let standing = done.update.as_ref().map_or("unknown here", |update| standing(update.standing));
         let before = if done.duplicate { " (unchanged)" } else { "" };
@@ -215,8 +220,8 @@ async fn switch(global: &Global, arguments: SwitchArguments, verb: &str) -> Resu
 async fn status(global: &Global, rollout: Option<RolloutId>) -> Result<()> {
     let api = global.api()?;
     match rollout {
-        Some(rollout) => global.show(&api.get(&format!("/v1/updates/{rollout}")).await?, human),
-        None => global.show(&api.get("/v1/updates").await?, human_list),
+        Some(rollout) => global.show(&api.get_whole(endpoints::SHOW_UPDATE.at(rollout)).await?, human),
+        None => global.show(&api.get_whole(endpoints::UPDATES).await?, human_list),
     }
 }
 

@@ -13,7 +13,7 @@ use clap::{Args, Subcommand};
 use control::dirs::create_dir;
 use control::output::{Table, counted, or_dash};
 use control::times;
-use nodes_api::{AllowSubject, Done, ScenarioStanding, ScenariosInForce};
+use nodes_api::{AllowSubject, ScenarioStanding, ScenariosInForce, endpoints};
 use nodes_client::exit::{CHECK_FAILED, answered, usage};
 use nodes_client::files::write_public;
 use projector::scenario::{CaseResult, SHIPPED, Scenario, ScenarioSet, shipped};
@@ -167,7 +167,7 @@ pub(crate) async fn run(global: &Global, command: RuleCommand) -> Result<()> {
 }
 
 async fn in_force(global: &Global) -> Result<ScenariosInForce> {
-    global.api()?.get("/v1/scenarios").await
+    global.api()?.get(endpoints::SCENARIOS).await
 }
 
 fn unknown(name: &str, known: &ScenarioSet) -> anyhow::Error {
@@ -273,7 +273,7 @@ async fn allow(global: &Global, arguments: AllowArguments) -> Result<()> {
     let millis = lasts.map(|lasts| u64::try_from(lasts.as_millis()).unwrap_or(u64::MAX / 2));
     let until = millis.map(|millis| control::times::now().plus_millis(millis));
     let asked = AllowSubject { subject: subject.to_string(), until, by, reason };
-    let done: Done = global.api()?.post("/v1/allowances", &asked).await?;
+    let done = global.api()?.post(endpoints::ALLOW_SUBJECT, &asked).await?;
     control::listing::pages::warn(done.warning.as_deref());
     global.print(&done, |done| match until {
         Some(until) => {

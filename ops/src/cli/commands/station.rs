@@ -18,7 +18,7 @@ use events::identity::key::PublicKey;
 use events::identity::otp::SealError;
 use events::ids::StationId;
 use events::vocabulary::shared::ComponentKind;
-use nodes_api::{Base64, CertifyStation, Done, Reason, StationAnswer};
+use nodes_api::{Base64, CertifyStation, Reason, StationAnswer, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::{CHECK_FAILED, answered, usage};
 use nodes_common::entropy::{EntropyRng, OsEntropy};
@@ -169,8 +169,7 @@ pub(crate) async fn run(global: &Global, command: StationCommand) -> Result<()> 
             register_certificate(global, &certificate, factory_key).await
         }
         StationCommand::Revoke { station, reason, .. } => {
-            let path = format!("/v1/stations/{station}/revoke");
-            let done: Done = global.api()?.post(&path, &Reason { reason }).await?;
+            let done = global.api()?.post(endpoints::REVOKE_STATION.at(station), &Reason { reason }).await?;
             global.print(&done, |done| format!("{station} is revoked as of log index {}", done.index))
         }
     }
@@ -239,7 +238,7 @@ pub(crate) async fn register(
         certificate: Base64(station.certificate().encode().to_vec()),
         factory_key: Base64(factory.as_bytes().to_vec()),
     };
-    api.post("/v1/stations", &request).await
+    api.post(endpoints::CERTIFY_STATION, &request).await
 }
 
 fn equip(global: &Global, dir: &Path, firmware: &Path, cluster: &Path) -> Result<()> {

@@ -9,7 +9,7 @@ use control::dirs::create_dir;
 use control::output::{Column, joined, table};
 use fileio::atomic_file::NewFile;
 use nodes::config::TokenDigest;
-use nodes_api::{CreateToken, Done, RevokeToken, TOKEN_PREFIX, TokenList, TokenView};
+use nodes_api::{CreateToken, RevokeToken, TOKEN_PREFIX, TokenList, TokenView, endpoints};
 use nodes_client::context::Context;
 use nodes_client::exit::{REFUSED, coded, explicit_code, usage};
 use nodes_client::files::{read_one_secret, write_public};
@@ -70,7 +70,7 @@ pub(crate) async fn run(global: &Global, command: TokenCommand) -> Result<()> {
     match command {
         TokenCommand::Create(arguments) => create(global, arguments).await,
         TokenCommand::List => {
-            let list: TokenList = global.api()?.get("/v1/tokens").await?;
+            let list = global.api()?.get(endpoints::LIST_TOKENS).await?;
             global.print(&list, |list| table(&list.tokens, COLUMNS))
         }
         TokenCommand::Revoke { token, signature } => revoke(global, token.trim(), signature).await,
@@ -98,7 +98,7 @@ async fn create(global: &Global, arguments: CreateArguments) -> Result<()> {
         by: Some(by),
         reason,
     };
-    let created = api.post("/v1/tokens", &request).await.inspect_err(|error| {
+    let created = api.post(endpoints::CREATE_TOKEN, &request).await.inspect_err(|error| {
         if let Some(file) = new_file.filter(|_| explicit_code(error) == Some(REFUSED)) {
             let _ = std::fs::remove_file(file);
         }
@@ -158,7 +158,7 @@ fn save_context(dir: &Path, own: &Context) -> Result<PathBuf> {
 
 async fn revoke(global: &Global, wanted: &str, Signature { reason, by }: Signature) -> Result<()> {
     let api = global.api()?;
-    let TokenList { mut tokens } = api.get("/v1/tokens").await?;
+    let TokenList { mut tokens } = api.get(endpoints::LIST_TOKENS).await?;
     let is_id = tokens.iter().any(|token| token.id.eq_ignore_ascii_case(wanted));
     tokens.retain(|token| if is_id { &token.id } else { &token.name }.eq_ignore_ascii_case(wanted));
     let (revoked, others): (Vec<_>, Vec<_>) = tokens.iter().partition(|token| token.status == "revoked");
@@ -170,8 +170,7 @@ async fn revoke(global: &Global, wanted: &str, Signature { reason, by }: Signatu
     let unknown = "`muster token list` has no token with this ID or name. For one in node.toml, use `muster access revoke`";
     let TokenView { id, name, .. } =
         others.first().or(revoked.last()).ok_or_else(|| coded(REFUSED, unknown))?;
-    let done: Done =
-        api.post(&format!("/v1/tokens/{id}/revoke"), &RevokeToken { by: Some(by), reason }).await?;
+    let done = api.post(endpoints::REVOKE_TOKEN.at(id), &RevokeToken { by: Some(by), reason }).await?;
     control::listing::pages::warn(done.warning.as_deref());
     global.print(&done, |done| match done.duplicate {
         true => format!("{id} ({name}) was already revoked"),

@@ -6,7 +6,8 @@ use anyhow::Result;
 use control::output::{Table, agrees};
 use control::views::scenarios::adopted_at;
 use events::ids::LogIndex;
-use nodes_api::{Done, Policies, ScenariosInForce};
+use nodes_api::endpoint::Endpoint;
+use nodes_api::{Done, Policies, ScenariosInForce, endpoints};
 use nodes_client::Api;
 use nodes_client::stderr::say;
 use projector::scenario::ScenarioSet;
@@ -29,8 +30,8 @@ pub(crate) struct RulesInForce {
 impl RulesInForce {
     pub(crate) async fn read(api: &Api) -> Result<Self> {
         Ok(RulesInForce {
-            policies: api.get("/v1/policies").await?,
-            scenarios: api.get("/v1/scenarios").await?,
+            policies: api.get(endpoints::POLICIES).await?,
+            scenarios: api.get(endpoints::SCENARIOS).await?,
         })
     }
 
@@ -49,11 +50,11 @@ impl RulesInForce {
 
     /// Posts an adoption that replaces the rules adopted at `since`. Returns `None` if someone else adopted rules
     /// after these were read. The preview is then stale and must be shown again.
-    pub(crate) async fn replace(
+    pub(crate) async fn replace<B: Serialize>(
         &self,
         api: &Api,
-        path: &str,
-        request: &impl Serialize,
+        endpoint: Endpoint<(), B, Done>,
+        request: &B,
         since: LogIndex,
     ) -> Result<Option<Done>> {
         let is_changed = || async {
@@ -69,7 +70,7 @@ impl RulesInForce {
             ));
             Ok(true)
         };
-        api.post_unless_changed(path, request, since, is_changed).await
+        api.post_unless_changed(endpoint, request, since, is_changed).await
     }
 }
 

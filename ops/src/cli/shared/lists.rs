@@ -65,21 +65,19 @@ impl Consent {
 pub(crate) struct Changed {
     /// List only what has changed since this time, such as yesterday or 2h
     #[arg(long, value_name = "TIME", value_parser = changed_since)]
-    changed_since: Option<Timestamp>,
+    pub changed_since: Option<Timestamp>,
     /// Reverse the sort order
     #[arg(long)]
-    descending: bool,
+    pub descending: bool,
 }
 
 fn changed_since(text: &str) -> Result<Timestamp, control::times::TimeError> {
     control::times::time(text, control::times::now(), control::times::TimeRole::Since)
 }
 
-impl Changed {
-    pub(crate) fn conditions(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let since = self.changed_since.map(|since| ("changed_since", since.as_millis().to_string()));
-        since.into_iter().chain(self.descending.then(|| ("descending", "true".to_owned())))
-    }
+/// The value of an API enum that a flag names.
+pub(crate) fn named<T: serde::de::DeserializeOwned>(name: Option<&str>) -> Result<Option<T>> {
+    Ok(serde_json::from_value(name.into())?)
 }
 
 /// Reads the table in the text of the file `list`, and stops at the first row that `parse` refuses.

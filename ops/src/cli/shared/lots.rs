@@ -1,7 +1,7 @@
 //! Lists lots and their stations.
 
 use anyhow::Result;
-use nodes_api::{Cursor, LotPage};
+use nodes_api::{LotPage, PageQuery, endpoints};
 use nodes_client::Api;
 
 /// Lots per request.
@@ -9,10 +9,9 @@ const PAGE: usize = 500;
 
 /// Fetches all pages and merges them.
 pub(crate) async fn all(api: &Api) -> Result<LotPage> {
-    let mut all: LotPage = api.get_where("/v1/lots", &[("limit", PAGE.to_string())]).await?;
-    while let Some(Cursor(after)) = all.next.take() {
-        let page: LotPage =
-            api.get_where("/v1/lots", &[("limit", PAGE.to_string()), ("after", after)]).await?;
+    let mut all = api.get(endpoints::LOTS.with(&PageQuery { after: None, limit: Some(PAGE) })).await?;
+    while let after @ Some(_) = all.next.take() {
+        let page = api.get(endpoints::LOTS.with(&PageQuery { after, limit: Some(PAGE) })).await?;
         all.lots.extend(page.lots);
         all.stations.extend(page.stations);
         all.next = page.next;

@@ -9,9 +9,10 @@ use control::output::counted;
 use events::ids::{DeviceId, LicenseId};
 use events::limits::{LABELS_PER_EVENT_MAX, NAMING_CHARS_MAX};
 use events::text::bare;
+use nodes_api::endpoint::Address;
 use nodes_api::{
-    DeviceLabel, Done, LabelUnits, PartialNaming, PlainCode, ROWS_MAX, ReferToCodes, ReferToLicense,
-    ReferenceRow, RefusalCode, RowsDone, SetReferences,
+    DeviceLabel, LabelUnits, NamingQuery, PartialNaming, PlainCode, ROWS_MAX, ReferToCodes, ReferToLicense,
+    ReferenceRow, RefusalCode, RowsDone, SetReferences, endpoints,
 };
 use nodes_client::Api;
 use nodes_client::exit::{REFUSED, answered, in_words, refusal_of, usage};
@@ -24,6 +25,8 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
+
+const SKIP_UNKNOWN: NamingQuery = NamingQuery { skip_unknown: Some(true) };
 
 /// Record the label printed on a terminal, so that `muster find` can look the device up by it
 ///
@@ -154,7 +157,7 @@ pub(crate) async fn label(global: &Global, arguments: LabelArguments) -> Result<
         let device = arguments.device.ok_or_else(|| usage("specify a device and its label, or --list"))?;
         let what = if arguments.label.is_some() { "set" } else { "erased" };
         let body = LabelUnits { labels: vec![DeviceLabel { device, label: arguments.label }], by: None };
-        let done: Done = global.api()?.post("/v1/labels", &body).await?;
+        let done = global.api()?.post(endpoints::LABEL_DEVICES, &body).await?;
         let totals = NamingTotals { named: 1, index: done.index, ..NamingTotals::default() };
         return global.print(&totals, |_| format!("label of {device} {what} at log index {}", done.index));
     };
@@ -165,8 +168,10 @@ pub(crate) async fn label(global: &Global, arguments: LabelArguments) -> Result<
     }
     let (mut totals, rows) = (NamingTotals::default(), labels.len());
     labels.retain(|(line, unit)| totals.takes(*line, unit.label.as_deref().unwrap_or_default()));
-    let send =
-        async |labels| api.post("/v1/labels?skip_unknown=true", &LabelUnits { labels, by: None }).await;
+    let send = async |labels| {
+        api.post(endpoints::LABEL_DEVICES.with(&SKIP_UNKNOWN).read_as(), &LabelUnits { labels, by: None })
+            .await
+    };
     let send = async |some: &[(usize, DeviceLabel)]| totals.send((some, Decline::UnknownDevice), &send).await;
     send_in_parts(global, (rows, "unit"), labels.chunks(LABELS_PER_EVENT_MAX), send).await?;
     totals.finish(global, "label")
@@ -193,9 +198,8 @@ fn read_labels(list: &Path) -> Result<Vec<(usize, DeviceLabel)>> {
 }
 
 pub(crate) async fn refer_to_license(global: &Global, arguments: LicenseReferenceArguments) -> Result<()> {
-    let path = format!("/v1/licenses/{}/reference", arguments.license);
     let body = ReferToLicense { reference: arguments.reference, by: None };
-    let done: Done = global.api()?.post(&path, &body).await?;
+    let done = global.api()?.post(endpoints::REFER_TO_LICENSE.at(arguments.license), &body).await?;
     global.print(&done, |done| match (&body.reference, done.duplicate) {
         (_, true) => "already up to date; nothing changed".to_owned(),
         (Some(reference), false) => format!("reference {reference} set at log index {}", done.index),
@@ -240,7 +244,7 @@ async fn set_references(api: &Api, rows: Vec<ReferenceRow>, has_lists: &Cell<boo
     let body = SetReferences { references: rows, by: None };
     let mut all = PartialNaming { index: 0, duplicate: false, unknown: Vec::new() };
     if has_lists.get() {
-        match api.post::<_, RowsDone>("/v1/references", &body).await {
+        match api.post(endpoints::SET_REFERENCES, &body).await {
             Err(error) if refusal_of(&error) == Some(RefusalCode::NotFound) => has_lists.set(false),
             done => {
                 let RowsDone { index, rows } = done?;
@@ -254,7 +258,8 @@ async fn set_references(api: &Api, rows: Vec<ReferenceRow>, has_lists: &Cell<boo
     for alike in body.references.chunk_by(|one, other| one.reference == other.reference) {
         let codes = alike.iter().filter_map(|row| row.code.clone()).collect();
         let body = ReferToCodes { codes, reference: alike[0].reference.clone(), by: None };
-        let done: PartialNaming = api.post("/v1/codes/reference?skip_unknown=true", &body).await?;
+        let done: PartialNaming =
+            api.post(endpoints::REFER_TO_CODES.with(&SKIP_UNKNOWN).read_as(), &body).await?;
         all.unknown.extend(done.unknown.iter().map(|place| first + place));
         (all.index, first) = (done.index, first + alike.len());
     }

@@ -13,7 +13,7 @@ use anyhow::Result;
 use control::listing::pages;
 use control::views::search::search;
 use events::ids::{CodeBatchId, DeviceId, FlagId, IdError, LicenseId, LotId, RolloutId, StationId};
-use nodes_api::{CodePage, FlagPage, FoundBy, LotPage, SearchAnswer, SearchResult, UpdateList};
+use nodes_api::{FoundBy, LotPage, SearchAnswer, SearchResult, endpoints};
 use nodes_client::Api;
 use nodes_client::context::Context;
 use nodes_client::exit::in_words;
@@ -149,15 +149,15 @@ async fn candidates(
 async fn all_ids(api: &Api, prefix: &str) -> Result<Vec<String>> {
     Ok(match prefix {
         FlagId::PREFIX => {
-            let flags = pages::all::<FlagPage>(api, "/v1/flags", &[]).await?;
+            let flags = pages::all(api, endpoints::FLAGS).await?;
             flags.iter().map(|flag| flag.id.to_string()).collect()
         }
         CodeBatchId::PREFIX => {
-            let batches = pages::all::<CodePage>(api, "/v1/codes", &[]).await?;
+            let batches = pages::all(api, endpoints::CODES).await?;
             batches.iter().map(|batch| batch.batch.to_string()).collect()
         }
         RolloutId::PREFIX => {
-            let list: UpdateList = api.get("/v1/updates").await?;
+            let list = api.get(endpoints::UPDATES).await?;
             list.updates.iter().map(|update| update.rollout.to_string()).collect()
         }
         LotId::PREFIX | StationId::PREFIX => {

@@ -17,8 +17,9 @@ use events::time::Timestamp;
 use events::vocabulary::shared::{FlagKind, OperationKind};
 use futures::StreamExt as _;
 use maud::{Markup, html};
-use nodes_api::{CasePage, FlagDetail, FlagPage, HeldPage};
-use nodes_client::{Api, Query};
+use nodes_api::endpoint::{Address, NoBody};
+use nodes_api::endpoints;
+use nodes_client::Api;
 use projector::view::{FlagGroup, FlagGroups, FlagSubject, FlagView};
 use projector::{CaseStatus, CaseView, EscalationView};
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,12 +65,11 @@ pub(super) async fn read(
     if open.values().all(|count| *count == 0) {
         return Vec::new();
     }
-    let ungrouped = Selection { kind: "", except_groups: &grouped_rules(stopped) }.query();
-    let query = [ungrouped.as_slice(), &[("open", "true".to_owned())]].concat();
+    let ungrouped = Selection { kind: "", except_groups: &grouped_rules(stopped) };
     let (flags, cases, held) = tokio::join!(
-        latest::<FlagPage>(api, "/v1/flags", &query),
-        latest::<CasePage>(api, "/v1/cases", &query),
-        latest::<HeldPage>(api, "/v1/operations/held", &ungrouped)
+        latest(api, endpoints::FLAGS.with(&ungrouped.open_flags().unwrap_or_default())),
+        latest(api, endpoints::CASES.with(&ungrouped.open_cases().unwrap_or_default())),
+        latest(api, endpoints::HELD_STEPS.with(&ungrouped.held_steps().unwrap_or_default()))
     );
     let attack = |(&kind, &count): (&FlagKind, &u32)| {
         let held = held.iter().filter(|step| step.kind == kind).count();
@@ -86,7 +86,7 @@ pub(super) async fn read(
     }
     let asked = attacks.into_iter().enumerate().map(|(at, (mut attack, flag))| async move {
         if let Some(flag) = flag.filter(|_| !attack.is_answered() && !attack.is_over(now)) {
-            let detail = api.get::<FlagDetail>(&format!("/v1/flags/{flag}")).await.ok();
+            let detail = api.get(endpoints::SHOW_FLAG.at(flag)).await.ok();
             let ladders = detail.into_iter().flat_map(|detail| detail.ladders);
             // For each policy, all flags of a subject share one escalation state.
             let acting = ladders.filter(|ladder| !ladder.simulate);
@@ -104,8 +104,8 @@ pub(super) async fn read(
 }
 
 /// The first items of a list. If the list cannot be read, the rest of the page is still shown.
-async fn latest<P: ListPage>(api: &Api, path: &str, query: Query<'_>) -> Vec<P::Item> {
-    pages::first::<P>(api, path, query, LATEST, LOOK_FOR).await.unwrap_or_default()
+async fn latest<P: ListPage>(api: &Api, list: impl Address<NoBody, P>) -> Vec<P::Item> {
+    pages::first::<P>(api, list, LATEST, LOOK_FOR).await.unwrap_or_default()
 }
 
 fn attack_of(kind: FlagKind, count: u32, flags: &[FlagView], cases: &[CaseView]) -> Attack {

@@ -12,8 +12,8 @@ use control::output::{name_of, thousands};
 use events::ids::LogIndex;
 use events::time::Timestamp;
 use maud::{Markup, html};
-use nodes_api::BulkChangePage;
 use nodes_api::roles::Right;
+use nodes_api::{BulkChangeQuery, endpoints};
 use nodes_client::Api;
 use nodes_client::confirmation::warnings;
 use projector::view::{BulkChangeStatus, BulkChangeStep, BulkChangeView, Impact};
@@ -62,7 +62,7 @@ pub(in crate::console) fn question(
 }
 
 pub(in crate::console) async fn show(State(console): Shared, Path(id): Path<LogIndex>) -> Page {
-    let change: BulkChangeView = console.api.get(&format!("/v1/large-changes/{id}")).await?;
+    let change = console.api.get(endpoints::SHOW_LARGE_CHANGE.at(id)).await?;
     let labels = Labels::of(&console.api, change.impact.devices.iter().copied().collect()).await;
     let main = screen(&change, &labels, &Reader::of(&console));
     Ok(page(&console, "/cases", &format!("Bulk change {id}"), &main))
@@ -105,9 +105,9 @@ fn screen(change: &BulkChangeView, labels: &Labels, reader: &Reader) -> Markup {
 
 /// Returns an empty list if the nodes are older, or if the user may not see bulk changes.
 pub(super) async fn read(api: &Api, only_current: bool, limit: usize) -> Vec<BulkChangeView> {
-    let mut query = vec![("limit", limit.to_string())];
-    query.extend(only_current.then(|| ("current", "true".to_owned())));
-    api.get_where::<BulkChangePage>("/v1/large-changes", &query).await.unwrap_or_default().large_changes
+    let query =
+        BulkChangeQuery { limit: Some(limit), current: only_current.then_some(true), ..Default::default() };
+    api.get(endpoints::LIST_LARGE_CHANGES.with(&query)).await.unwrap_or_default().large_changes
 }
 
 /// The changes that are pending or can be undone, each with its buttons.

@@ -22,8 +22,8 @@ use events::time::Timestamp;
 use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::FlagKind;
 use maud::{Markup, html};
-use nodes_api::HeldPage;
 use nodes_api::roles::Right;
+use nodes_api::{HeldPage, endpoints};
 use projector::view::{FlagGroups, FlagSubject, FlagView};
 use projector::{AskView, CaseStatus, CaseView};
 use serde::Deserialize;
@@ -145,8 +145,11 @@ fn open(
         waiting.cases.iter().partition(|item| item.what.standing == CaseStatus::Asks);
     let is_chosen = |list: &str| conditions.all == list;
     let choice = |list, right| Choice::of(forms, list, right, is_chosen(list));
-    let (approvals, restrictions, flags) =
-        (choice("asking", Right::Operate), choice("taken", Right::Assist), choice("findings", Right::Detect));
+    let (approvals, restrictions, flags) = (
+        choice("asking", endpoints::APPROVE_STEP.right()),
+        choice("taken", endpoints::DECIDE_CASES.right()),
+        choice("findings", endpoints::CONFIRM_FLAG.right()),
+    );
     let choose = |list: &'static str, may: bool, count: usize| {
         let query = [("kind", conditions.kind.as_str()), ("all", if is_chosen(list) { "" } else { list })];
         let query =
@@ -185,7 +188,7 @@ fn open(
             form.decide #taken method="post" action="/act/decide" {
                 (list_head("Restrictions to review", taken.len(), &choose("taken", restrictions.may, taken.len())))
                 (ways_back(&taken))
-                @if restrictions.may { p.ways { (CONFIRM) @if forms.may(Right::Operate) { " To keep a device restricted, open its page and use “Restrict indefinitely”." } } }
+                @if restrictions.may { p.ways { (CONFIRM) @if forms.may(endpoints::ORDER_MANY.right()) { " To keep a device restricted, open its page and use “Restrict indefinitely”." } } }
                 @for item in taken.iter().take(SHOWN) { (one(item, &restrictions, now)) }
                 (restrictions.bar(&every("taken", taken.len(), newest_of(&taken)), &html! {
                     button.plain[has_copies].danger[has_copies] name="decision" value="reversed" { "Restore service" }

@@ -13,7 +13,7 @@ use control::views::search::{only_device, search};
 use events::ids::DeviceId;
 use events::text::trim;
 use maud::{Markup, html};
-use nodes_api::{AuditPage, Cursor, LoginList};
+use nodes_api::{AuditPage, AuditQuery, Cursor, endpoints};
 use projector::view::AuditEntry;
 use serde::Deserialize;
 
@@ -31,7 +31,7 @@ pub(in crate::console) struct Filter {
 }
 
 pub(in crate::console) async fn show(State(console): Shared, Query(filter): Query<Filter>) -> Page {
-    let known: LoginList = console.api.get("/v1/logins").await?;
+    let known = console.api.get(endpoints::LIST_LOGINS).await?;
     let list = match read(&console, &filter).await {
         Ok(found) => {
             let devices = found.changes.iter().flat_map(|change| change.devices.iter().copied());
@@ -55,14 +55,17 @@ pub(in crate::console) async fn show(State(console): Shared, Query(filter): Quer
 }
 
 async fn read(console: &Console, filter: &Filter) -> Result<AuditPage> {
-    let mut query = vec![("limit", SHOWN.to_string())];
-    let given = [("name", trim(&filter.name)), ("after", &filter.after)];
-    query.extend(
-        given.into_iter().filter(|(_, text)| !text.is_empty()).map(|(name, text)| (name, text.to_owned())),
-    );
+    let given = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+    let mut query = AuditQuery {
+        limit: Some(SHOWN),
+        name: given(trim(&filter.name)),
+        after: given(&filter.after).map(Cursor),
+        ..Default::default()
+    };
     if !trim(&filter.day).is_empty() {
         let (since, before) = zone().day(&filter.day, times::now())?;
-        query.extend([("since", since.to_string()), ("before", before.to_string())]);
+        query.since = Some(since);
+        query.before = Some(before);
     }
     let words = trim(&filter.device);
     if !words.is_empty() {
@@ -72,9 +75,9 @@ async fn read(console: &Console, filter: &Filter) -> Result<AuditPage> {
                 format!("“{words}” does not match exactly one device; enter the full label or the device ID")
             })?,
         };
-        query.push(("device", device.to_string()));
+        query.device = Some(device);
     }
-    console.api.get_where("/v1/audit", &query).await
+    console.api.get(endpoints::LIST_AUDIT.with(&query)).await
 }
 
 fn list(found: &AuditPage, filter: &Filter, labels: &Labels) -> Markup {

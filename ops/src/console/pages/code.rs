@@ -14,8 +14,7 @@ use control::views::sales::{entitlements_text, kind_text, term_text};
 use control::views::search::search;
 use events::ids::LicenseId;
 use maud::{Markup, html};
-use nodes_api::roles::Right;
-use nodes_api::{FoundBy, FoundDevice, FoundLicense, SearchResult};
+use nodes_api::{FoundBy, FoundDevice, FoundLicense, SearchResult, endpoints};
 
 /// The URL contains the code's ID, from which the code cannot be derived.
 pub(in crate::console) async fn show(State(console): Shared, Path(id): Path<String>) -> Page {
@@ -118,7 +117,7 @@ fn acts(forms: &Forms, code: LicenseId, sold: &FoundLicense) -> Vec<Act> {
         let restore = act(
             "code-restore",
             "Restore the code",
-            Right::Void,
+            endpoints::RESTORE_CODE.right(),
             effect,
             forms.fields("code-restore").reason(),
         );
@@ -137,21 +136,21 @@ fn acts(forms: &Forms, code: LicenseId, sold: &FoundLicense) -> Vec<Act> {
         act(
             "code-apply",
             "Apply the code",
-            Right::License,
+            endpoints::REDEEM_CODE.right(),
             "Redeems the code and adds its time to the license of the device.",
             target,
         ),
         act(
             "code-replace",
             "Send a new code",
-            Right::License,
+            endpoints::REPLACE_CODE.right(),
             "Invalidates this code. The next page shows the new code once. Check the proof of purchase first.",
             proof,
         ),
         act(
             "code-void",
             "Void the code",
-            Right::Void,
+            endpoints::VOID_CODE.right(),
             "The code can no longer be redeemed. You can restore it on this page.",
             forms.fields("code-void").reason(),
         ),

@@ -9,7 +9,7 @@ use crate::console::Shared;
 use axum::extract::{Query, State};
 use events::time::Timestamp;
 use maud::{Markup, html};
-use nodes_api::{Cursor, OperationPage};
+use nodes_api::{Cursor, OperationPage, OperationQuery, endpoints};
 use projector::view::OperationView;
 use serde::Deserialize;
 
@@ -32,9 +32,12 @@ pub(in crate::console) async fn show(
         true => bulk_change::read(&console.api, false, CHANGES_SHOWN).await,
         false => Vec::new(),
     };
-    let mut query = vec![("limit", SHOWN.to_string())];
-    query.extend((!after.is_empty()).then_some(("after", after)));
-    let orders: OperationPage = console.api.get_where("/v1/operations", &query).await?;
+    let query = OperationQuery {
+        limit: Some(SHOWN),
+        after: (!after.is_empty()).then_some(Cursor(after)),
+        ..Default::default()
+    };
+    let orders = console.api.get(endpoints::OPERATIONS.with(&query)).await?;
     let labels = Labels::of(&console.api, orders.operations.iter().map(|order| order.device).collect()).await;
     let now = control::times::now();
     let changes = bulk_change::list(&changes, &Reader::of(&console), now);

@@ -11,8 +11,8 @@ use axum::extract::{Path, RawQuery, State};
 use control::output::counted;
 use events::ids::LicenseId;
 use maud::{Markup, html};
-use nodes_api::DeviceDetail;
-use nodes_api::billing::LicenseDetailsPage;
+use nodes_api::billing::{LicenseDetailsPage, LicenseDetailsQuery};
+use nodes_api::{Cursor, endpoints};
 use projector::view::{DeviceSummary, LicenseDetails};
 
 const SHOWN: usize = 50;
@@ -27,18 +27,23 @@ pub(in crate::console) async fn show(
 ) -> Page {
     let api = &console.api;
     let id: LicenseId = id.parse().map_err(anyhow::Error::from)?;
-    let named_by: LicenseDetails = api.get(&format!("/v2/licenses/{id}")).await?;
+    let named_by = api.get(endpoints::SHOW_LICENSE_DETAILS.at(id)).await?;
     let customer = named_by.customer.context("this license has no customer reference")?;
     let query = crate::console::form::Form::read(query.unwrap_or_default().as_bytes());
-    let mut filter = vec![("customer", customer.clone()), ("limit", SHOWN.to_string())];
-    filter.extend(query.all("after").map(|after| ("after", after.to_owned())));
-    let LicenseDetailsPage { licenses, next, .. } = api.get_where("/v2/licenses", &filter).await?;
-    let paths: Vec<_> =
-        licenses.iter().filter_map(|it| Some(format!("/v1/devices/{}", it.device?))).collect();
+    let after = query.all("after").next().map(|after| Cursor(after.to_owned()));
+    let filter = LicenseDetailsQuery {
+        customer: Some(customer.clone()),
+        limit: Some(SHOWN),
+        after,
+        ..Default::default()
+    };
+    let LicenseDetailsPage { licenses, next, .. } =
+        api.get(endpoints::LIST_LICENSE_DETAILS.with(&filter)).await?;
+    let ids = Vec::from_iter(licenses.iter().filter_map(|it| it.device));
     let mut devices = Vec::new();
-    for some in paths.chunks(READS_AT_ONCE) {
+    for some in ids.chunks(READS_AT_ONCE) {
         let details =
-            futures::future::try_join_all(some.iter().map(|path| api.get::<DeviceDetail>(path))).await?;
+            futures::future::try_join_all(some.iter().map(|id| api.get(endpoints::DEVICE.at(id)))).await?;
         devices.extend(details.into_iter().map(|detail| detail.summary));
     }
     let main = html! {

@@ -23,8 +23,7 @@ use events::time::Timestamp;
 use events::vocabulary::license::Plan;
 use events::vocabulary::shared::FlagKind;
 use maud::{Markup, html};
-use nodes_api::roles::Right;
-use nodes_api::{DeviceDetail, DeviceHistory};
+use nodes_api::{DeviceDetail, DeviceHistory, endpoints};
 use projector::view::{
     DeviceHistoryLine, DeviceSummary, Explanation, FlagView, HardwareKeyView, LicenseDetails, OperationView,
     RefusedView, ServiceReason, UnfinishedUpdate,
@@ -36,16 +35,15 @@ const ORDERS_SHOWN: usize = 8;
 
 pub(in crate::console) async fn show(State(console): Shared, Path(device): Path<String>) -> Page {
     let id: DeviceId = device.parse().map_err(anyhow::Error::from)?;
-    let (detail_path, story_path) = (format!("/v1/devices/{id}"), format!("/v1/devices/{id}/story"));
     let api = &console.api;
     let (detail, story, plans) = tokio::join!(
-        api.get::<DeviceDetail>(&detail_path),
-        api.get::<DeviceHistory>(&story_path),
+        api.get(endpoints::DEVICE.at(id)),
+        api.get(endpoints::DEVICE_HISTORY.at(id)),
         sold_plans(api)
     );
     let (detail, story) = (detail?, story?);
     let license = match detail.summary.license {
-        Some(license) => api.get(&format!("/v2/licenses/{license}")).await.ok(),
+        Some(license) => api.get(endpoints::SHOW_LICENSE_DETAILS.at(license)).await.ok(),
         None => None,
     };
     let title = detail.summary.label.clone().unwrap_or_else(|| id.to_string());
@@ -87,7 +85,7 @@ fn screen(
                 h1 { @match &summary.label { Some(label) => (label), None => "Device" } }
                 @if is_key_refused { (badge(Some(ServiceReason::HardwareKey), "hardware key missing")) } @else { (device_status(summary)) }
                 code.whole { (device) }
-                @if forms.may(Right::Read) { a.aside href={ "/changes?device=" (device) } { "Audit log" } }
+                @if forms.may(endpoints::LIST_AUDIT.right()) { a.aside href={ "/changes?device=" (device) } { "Audit log" } }
             }
             @if let Some(why) = &detail.explanation { (explained(why, next.as_ref().map(|next| next.show(forms)), summary, now)) }
             @for case in open.into_iter().rev() { (open_case(forms, device, case)) }
@@ -152,9 +150,9 @@ fn unfinished(update: &UnfinishedUpdate, now: Timestamp) -> Markup {
 fn open_case(forms: &Forms, device: DeviceId, case: &CaseView) -> Markup {
     let (ask, is_copied) = (case.asks.as_ref().filter(|ask| !ask.settled), case.kind == FlagKind::Clone);
     let (right, buttons): (_, &[_]) = match ask {
-        Some(_) => (Right::Operate, &[("approve", "Approve"), ("reject", "Reject")]),
-        None if is_copied => (Right::Assist, &[("upheld", "Confirm")]),
-        None => (Right::Assist, &[("reversed", "Restore service"), ("upheld", "Confirm")]),
+        Some(_) => (endpoints::APPROVE_STEP.right(), &[("approve", "Approve"), ("reject", "Reject")]),
+        None if is_copied => (endpoints::DECIDE_CASES.right(), &[("upheld", "Confirm")]),
+        None => (endpoints::DECIDE_CASES.right(), &[("reversed", "Restore service"), ("upheld", "Confirm")]),
     };
     let id = format!("case-{}", case.case);
     html! {
@@ -320,6 +318,7 @@ mod model_test;
 mod tests {
     use super::*;
     use crate::fixtures::example_case;
+    use nodes_api::roles::Right;
     use serde_json::json;
 
     #[test]

@@ -6,6 +6,7 @@ use control::output::or_dash;
 use events::ids::DeviceId;
 use events::vocabulary::shared::Legitimacy;
 use maud::{Markup, html};
+use nodes_api::endpoints;
 use nodes_api::roles::Right;
 use projector::view::{DeviceSummary, HardwareKeyView, HolderView, ServiceReason};
 
@@ -69,12 +70,12 @@ fn mark_stolen(forms: &Forms, summary: &DeviceSummary) -> Act {
         id: "stolen",
         action: "stolen",
         name: "Mark as stolen",
-        right: Right::Assist,
+        right: endpoints::MARK_STOLEN.right(),
         is_risky: true,
         effect: html! { "The device loses service and accepts no activation codes. Only an operator can undo this, so check the proof of purchase first." },
         fields: html! {
             (hidden("device", summary.device))
-            @if summary.license.is_some() && forms.may(Right::License) {
+            @if summary.license.is_some() && forms.may(endpoints::TRANSFER_LICENSE.right()) {
                 label { "Move the license to" input name="to" value=(fields.value("to", "")) placeholder="label or ID (optional)" autocomplete="off"; }
             }
             (fields.reason())
@@ -100,7 +101,7 @@ pub(super) fn change_binding(forms: &Forms, device: DeviceId, key: &HardwareKeyV
         id,
         action: id,
         name,
-        right: Right::Assist,
+        right: endpoints::BIND_DEVICE.right(),
         is_risky: true,
         effect: html! { (effect) },
         fields: html! { (hidden("device", device)) (hidden("key", key.key)) (forms.fields(id).reason()) },
@@ -112,7 +113,7 @@ pub(super) fn confirm_owner(forms: &Forms, device: DeviceId, terminals: &[Holder
         id: "confirm-owner",
         action: "confirm-owner",
         name: "Confirm the owner",
-        right: Right::Assist,
+        right: endpoints::CONFIRM_OWNER.right(),
         is_risky: true,
         effect: html! { "Acts as if the customer had entered the activation code: copies lose their license tokens. The caller might have a copy, so verify their identity first." },
         fields: html! {
@@ -135,7 +136,7 @@ pub(super) fn mark_found(forms: &Forms, device: DeviceId) -> Act {
         id: "found",
         action: "found",
         name: "Mark as found",
-        right: Right::Operate,
+        right: endpoints::MARK_FOUND.right(),
         is_risky: true,
         effect: html! { "The device accepts activation codes again, and regains service if it still has its license." },
         fields: html! { (hidden("device", device)) (forms.fields("found").reason()) },
@@ -147,7 +148,7 @@ pub(super) fn order(forms: &Forms, device: DeviceId, order @ (kind, name, effect
         id: kind,
         action: "order",
         name,
-        right: if [RESTRICT, KEEP, REVOKE].contains(&order) { Right::Operate } else { Right::Assist },
+        right: kind.parse().map_or(endpoints::ORDER_DEVICE.right(), Right::for_command),
         is_risky: [REINSTATE_BOTH, RESTRICT, KEEP, REVOKE].contains(&order),
         effect: html! { (effect) },
         fields: html! { (hidden("device", device)) (hidden("kind", kind)) (forms.fields(kind).reason()) },
@@ -165,7 +166,7 @@ pub(super) fn let_in(
         id: "let-in",
         action,
         name,
-        right: Right::Assist,
+        right: endpoints::UNBAN.right(),
         is_risky: false,
         effect: html! { "Lifts the ban for all devices that use this source. The device reconnects automatically, or immediately if it is restarted." },
         fields: html! { (hidden("device", device)) (how) (forms.fields("let-in").reason()) },
@@ -178,7 +179,7 @@ pub(super) fn approve(forms: &Forms, device: DeviceId, case: &str) -> Act {
         id: "approve",
         action: "decide",
         name: "Approve",
-        right: Right::Operate,
+        right: endpoints::APPROVE_STEP.right(),
         is_risky: true,
         effect: html! { "Automation performs the step that case " (case) " requests." },
         fields: html! {
@@ -193,7 +194,7 @@ pub(super) fn retry_update(forms: &Forms, device: DeviceId, rollout: &str) -> Ac
         id: "retry",
         action: "update",
         name: "Retry the update",
-        right: Right::Operate,
+        right: endpoints::RETRY_UPDATE.right(),
         is_risky: true,
         effect: html! { "All devices on which " a href={ "/rollouts/" (rollout) } { "this rollout" } " failed receive the offer again, even if the rollout was aborted." },
         fields: html! {
@@ -210,7 +211,7 @@ fn label(forms: &Forms, summary: &DeviceSummary) -> Act {
         id: "label",
         action: "label",
         name: "Change the label",
-        right: Right::Name,
+        right: endpoints::LABEL_DEVICES.right(),
         is_risky: false,
         effect: html! { "You can search for the device by its label." },
         fields: html! {

@@ -10,7 +10,8 @@ use control::output::thousands;
 use events::time::Timestamp;
 use events::vocabulary::shared::{FlagKind, Legitimacy};
 use maud::{Markup, html};
-use nodes_api::{Cursor, DevicePage};
+use nodes_api::{Cursor, DeviceQuery, RefusalCode, endpoints};
+use nodes_client::exit::{REFUSED, refused};
 use projector::names::key;
 use projector::view::{DeviceSummary, ServiceReason};
 use std::time::{Duration, Instant};
@@ -23,6 +24,11 @@ const LOOK_FOR: Duration = Duration::from_millis(700);
 /// The list's filters, from its URL.
 type Conditions = Vec<(String, String)>;
 
+fn query_of(conditions: &Conditions) -> anyhow::Result<DeviceQuery> {
+    let query = serde_urlencoded::from_str(&serde_urlencoded::to_string(conditions)?);
+    query.map_err(|error| refused(REFUSED, Some(RefusalCode::Malformed), format!("invalid filter: {error}")))
+}
+
 pub(in crate::console) async fn show(
     State(console): Shared,
     Query(mut conditions): Query<Conditions>,
@@ -32,15 +38,11 @@ pub(in crate::console) async fn show(
     conditions.retain(|(_, value)| !value.is_empty());
     let mut warning = None;
     let (began, mut devices, mut next) = (Instant::now(), Vec::new(), None::<Cursor>);
+    let mut query = query_of(&conditions)?;
     loop {
-        let mut query: Vec<(&str, String)> =
-            conditions.iter().map(|(name, value)| (name.as_str(), value.clone())).collect();
-        query.push(("limit", (SHOWN - devices.len()).to_string()));
-        if let Some(Cursor(cursor)) = next.take() {
-            query.retain(|(name, _)| *name != "after");
-            query.push(("after", cursor));
-        }
-        let found: DevicePage = console.api.get_where("/v1/devices", &query).await?;
+        query.limit = Some(SHOWN - devices.len());
+        query.after = next.take().or(query.after);
+        let found = console.api.get(endpoints::DEVICES.with(&query)).await?;
         devices.extend(found.devices);
         warning = warning.or(found.warning);
         next = found.next;

@@ -14,8 +14,7 @@ use events::ids::FlagId;
 use events::time::Timestamp;
 use events::vocabulary::shared::{FlagKind, OperationKind};
 use maud::{Markup, html};
-use nodes_api::FlagDetail;
-use nodes_api::roles::Right;
+use nodes_api::{FlagDetail, endpoints};
 use projector::EscalationView;
 use projector::view::{DeviceSummary, FlagDecision, FlagSubject, FlagView};
 
@@ -24,7 +23,7 @@ const SHOWN: usize = 50;
 
 pub(in crate::console) async fn show(State(console): Shared, Path(flag): Path<String>) -> Page {
     let id: FlagId = flag.parse().map_err(anyhow::Error::from)?;
-    let detail: FlagDetail = console.api.get(&format!("/v1/flags/{id}")).await?;
+    let detail = console.api.get(endpoints::SHOW_FLAG.at(id)).await?;
     let labels = Labels::of(&console.api, detail.flag.subject.device().into_iter().collect()).await;
     Ok(page(
         &console,
@@ -202,7 +201,7 @@ fn facts(flag: &FlagView, right: Option<bool>, labels: &Labels, now: Timestamp) 
 fn judge(forms: &Forms, flag: &FlagView, right: Option<bool>) -> Markup {
     let is_open = flag.cleared.is_none();
     html! {
-        @if (is_open || right != Some(true)) && forms.may(Right::Detect) {
+        @if (is_open || right != Some(true)) && forms.may(endpoints::CONFIRM_FLAG.right()) {
             section.panel {
                 h2 { "Is this flag correct?" }
                 form method="post" action="/act/decide" {
@@ -224,6 +223,7 @@ fn judge(forms: &Forms, flag: &FlagView, right: Option<bool>) -> Markup {
 mod tests {
     use super::*;
     use events::ids::LotId;
+    use nodes_api::roles::Right;
     use serde_json::json;
 
     fn detail(subject: serde_json::Value, found: serde_json::Value) -> FlagDetail {

@@ -7,7 +7,7 @@ use control::views::cases::group_contents;
 use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
 use maud::{Markup, html};
-use nodes_api::roles::Right;
+use nodes_api::endpoints;
 use projector::view::{FlagGroup, FlagGroups};
 
 /// The rows of the Cases page.
@@ -15,7 +15,7 @@ pub(super) fn group_forms(forms: &Forms, groups: &FlagGroups, now: Timestamp) ->
     html! {
         @for group in &groups.groups {
             @let id = format!("rule-{}", group.rule);
-            @let may_uphold = group.held == 0 || forms.may(Right::Operate);
+            @let may_uphold = group.held == 0 || forms.may(endpoints::RELEASE_HELD.right());
             @let has_copies = group.rule == FlagKind::Clone.as_str();
             form.decide.group id=(id) method="post" action="/act/flag-group" {
                 div.listhead {
@@ -23,7 +23,7 @@ pub(super) fn group_forms(forms: &Forms, groups: &FlagGroups, now: Timestamp) ->
                     a href="/cases?ungrouped=yes" { "List individually" }
                 }
                 div.contents { (summary(group, now)) }
-                @if forms.may(Right::Detect) {
+                @if forms.may(endpoints::DECIDE_FLAG_GROUP.right()) {
                     p.ways {
                         "“Close as false positives” restores service and drops the held steps. "
                         @if has_copies { "It also restores service to the copies. " }
@@ -66,6 +66,7 @@ fn summary(group: &FlagGroup, now: Timestamp) -> Markup {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use nodes_api::roles::Right;
 
     #[test]
     fn each_role_is_offered_only_the_decisions_that_it_may_make() {

@@ -10,8 +10,7 @@ use control::output::thousands;
 use control::views::cases::Selection;
 use events::time::Timestamp;
 use maud::{Markup, html};
-use nodes_api::HeldPage;
-use nodes_api::roles::Right;
+use nodes_api::{HeldPage, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::catch_refusal;
 use projector::HeldStep;
@@ -21,10 +20,10 @@ const SHOWN: usize = 50;
 
 /// The first held steps. Older nodes do not have this list.
 pub(super) async fn read_held(api: &Api, selection: Selection<'_>) -> Result<HeldPage> {
-    let mut query = vec![("limit", SHOWN.to_string())];
-    query.extend(selection.query());
     let none = HeldPage { count: 0, steps: Vec::new(), next: None, warning: None };
-    Ok(catch_refusal(api.get_where("/v1/operations/held", &query).await)?.unwrap_or(none))
+    let Ok(mut query) = selection.held_steps() else { return Ok(none) };
+    query.limit = Some(SHOWN);
+    Ok(catch_refusal(api.get(endpoints::HELD_STEPS.with(&query)).await)?.unwrap_or(none))
 }
 
 /// Renders nothing if no step is held. `choose` is the link that selects all steps in the list.
@@ -37,7 +36,7 @@ pub(super) fn held_form(
     now: Timestamp,
 ) -> Markup {
     let shown = held.steps.len() as u64;
-    let choice = Choice::of(forms, "held", Right::Operate, is_chosen);
+    let choice = Choice::of(forms, "held", endpoints::RELEASE_HELD.right(), is_chosen);
     html! {
         @if shown > 0 {
             form.decide #held method="post" action="/act/held" {
@@ -83,6 +82,7 @@ mod tests {
     use super::*;
     use events::ids::{DeviceId, FlagId};
     use events::vocabulary::shared::{FlagKind, OperationKind};
+    use nodes_api::roles::Right;
     use projector::view::FlagSubject;
 
     fn step(number: u8) -> HeldStep {

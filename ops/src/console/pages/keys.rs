@@ -8,15 +8,15 @@ use axum::extract::State;
 use control::output::{or_dash, thousands};
 use events::keyring::KeyNumbers;
 use maud::{Markup, html};
-use nodes_api::{OutdatedTerminals, TrustStatus};
+use nodes_api::{OutdatedQuery, endpoints};
 
 const DEVICES_SHOWN: usize = 50;
 
 pub(in crate::console) async fn show(State(console): Shared) -> Page {
     let (status, mut outdated, all) = tokio::try_join!(
-        console.api.get::<TrustStatus>("/v1/trust"),
-        console.api.get::<OutdatedTerminals>("/v1/trust/devices?cut_off=true"),
-        console.api.get::<OutdatedTerminals>("/v1/trust/devices")
+        console.api.get(endpoints::TRUST_STATUS),
+        console.api.get(endpoints::OUTDATED_TERMINALS.with(&OutdatedQuery { from: None, cut_off: true })),
+        console.api.get(endpoints::OUTDATED_TERMINALS)
     )?;
     outdated.devices.extend(all.devices.into_iter().filter(|it| !it.would_be_cut_off));
     let has_more = outdated.devices.len() > DEVICES_SHOWN;

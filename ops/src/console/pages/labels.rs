@@ -4,7 +4,7 @@ use super::parts::device_link;
 use events::ids::DeviceId;
 use futures::StreamExt as _;
 use maud::{Markup, html};
-use nodes_api::DeviceDetail;
+use nodes_api::endpoints;
 use nodes_client::Api;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,7 +21,7 @@ impl Labels {
     /// Fetches each device once.
     pub(super) async fn of(api: &Api, devices: BTreeSet<DeviceId>) -> Self {
         let asked = devices.into_iter().map(|device| async move {
-            let detail = api.get::<DeviceDetail>(&format!("/v1/devices/{device}")).await.ok()?;
+            let detail = api.get(endpoints::DEVICE.at(device)).await.ok()?;
             Some((device, detail.summary.label?))
         });
         let answers = futures::stream::iter(asked).buffer_unordered(ASKED_AT_ONCE);

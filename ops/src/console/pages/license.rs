@@ -13,12 +13,13 @@ use control::views::ledger::{credit_text, has_ended, status_text};
 use control::views::sales::{entitlements_text, license_status};
 use events::ids::LicenseId;
 use maud::{Markup, html};
+use nodes_api::endpoints;
 use projector::view::{LicenseDetails, LicenseState, LicenseTerm, LicenseView};
 
 pub(in crate::console) async fn show(State(console): Shared, Path(id): Path<String>) -> Page {
     let id: LicenseId = id.parse().map_err(anyhow::Error::from)?;
-    let path = format!("/v2/licenses/{id}");
-    let (license, plans) = tokio::join!(console.api.get::<LicenseDetails>(&path), sold_plans(&console.api));
+    let (license, plans) =
+        tokio::join!(console.api.get(endpoints::SHOW_LICENSE_DETAILS.at(id)), sold_plans(&console.api));
     let license = license?;
     let forms = Forms::of(&console);
     let acts = LicenseActs { forms: &forms, device: None, license: id };

@@ -9,9 +9,7 @@ use control::views::sales::{entitlements_text, term_text};
 use events::ids::{DeviceId, LicenseId};
 use events::vocabulary::license::Plan;
 use maud::{Markup, html};
-use nodes_api::CodePage;
-use nodes_api::billing::PlanCatalog;
-use nodes_api::roles::Right;
+use nodes_api::{BatchQuery, endpoints};
 use nodes_client::Api;
 use projector::view::{LicenseDetails, PaymentView, PlanView, UnusedCode};
 use std::collections::BTreeSet;
@@ -273,7 +271,7 @@ impl LicenseActs<'_> {
                 label { "New " (field) input name=(field) value=(fields.value(field, value.unwrap_or_default())) maxlength="64" placeholder="leave empty to delete"; }
             }
         };
-        Act { right: Right::Name, ..self.act(field, action, name, effect, fields) }
+        Act { right: endpoints::SET_CUSTOMER.right(), ..self.act(field, action, name, effect, fields) }
     }
 
     fn act(
@@ -288,7 +286,7 @@ impl LicenseActs<'_> {
             @if let Some(device) = self.device { (hidden("device", device)) }
             (hidden("license", self.license)) (hidden("title", name)) (fields(self.forms.fields(id)))
         };
-        Act { id, action, name, right: Right::License, is_risky: false, effect, fields }
+        Act { id, action, name, right: endpoints::CHANGE_LICENSES.right(), is_risky: false, effect, fields }
     }
 }
 
@@ -319,7 +317,7 @@ pub(super) fn move_here(forms: &Forms, device: DeviceId) -> Act {
         id: "license-fetch",
         action: "license-fetch",
         name: "Move the license",
-        right: Right::License,
+        right: endpoints::ASSIGN_DEVICE.right(),
         is_risky: true,
         effect: html! { "This device receives the license, and the other device loses service." },
         fields: html! {
@@ -332,10 +330,9 @@ pub(super) fn move_here(forms: &Forms, device: DeviceId) -> Act {
 
 /// The plans of the catalog, and others that were sold recently.
 pub(super) async fn sold_plans(api: &Api) -> Vec<Plan> {
-    let query = [("descending", "true".to_owned()), ("limit", BATCHES_READ.to_string())];
-    let batches =
-        api.get_where::<CodePage>("/v1/codes", &query).await.map(|page| page.batches).unwrap_or_default();
-    let catalog = api.get::<PlanCatalog>("/v2/plans").await.map(|catalog| catalog.plans).unwrap_or_default();
+    let query = BatchQuery { descending: Some(true), limit: Some(BATCHES_READ), ..Default::default() };
+    let batches = api.get(endpoints::CODES.with(&query)).await.map(|page| page.batches).unwrap_or_default();
+    let catalog = api.get(endpoints::LIST_PLANS).await.map(|catalog| catalog.plans).unwrap_or_default();
     let defined = catalog.into_iter().map(|PlanView { name, entitlements, lease_seconds }| Plan {
         name,
         entitlements,

@@ -10,11 +10,10 @@ use axum::body::Bytes;
 use axum::extract::State;
 use axum::response::Redirect;
 use maud::html;
-use nodes_api::roles::Right;
-use nodes_api::{Done, LoginList, SwitchLogin};
+use nodes_api::{LoginList, SwitchLogin, endpoints};
 
 pub(in crate::console) async fn show(State(console): Shared) -> Page {
-    let LoginList { logins } = console.api.get("/v1/logins").await?;
+    let LoginList { logins } = console.api.get(endpoints::LIST_LOGINS).await?;
     let now = control::times::now();
     let rows = logins.iter().map(|login| html! {
         tr {
@@ -27,7 +26,7 @@ pub(in crate::console) async fn show(State(console): Shared) -> Page {
     let fields = forms.fields("login");
     let main = html! {
         div.title { h1 { "Logins" } (tabs("/logins")) }
-        @if console.may(Right::Administer) {
+        @if console.may(endpoints::REVOKE_LOGIN.right()) {
             section.panel {
                 h2 { "Revoke or restore a login" }
                 p.quiet { "All nodes reject a revoked login immediately, and its sessions end. Users who have never made a change are not listed, so type their name." }
@@ -47,11 +46,14 @@ pub(in crate::console) async fn show(State(console): Shared) -> Page {
 
 pub(in crate::console) async fn switch(State(console): Shared, body: Bytes) -> Redirect {
     let form = Form::read(&body);
-    let (verb, result) =
-        if form.get("do") == "restore" { ("restore", "was restored") } else { ("revoke", "was revoked") };
+    let (endpoint, result) = if form.get("do") == "restore" {
+        (endpoints::RESTORE_LOGIN, "was restored")
+    } else {
+        (endpoints::REVOKE_LOGIN, "was revoked")
+    };
     let (name, reason) = (form.get("name").to_owned(), form.get("reason").to_owned());
     let request = SwitchLogin { name, by: Some(console.by.clone()), reason };
-    let done = console.api.post::<_, Done>(&format!("/v1/logins/{verb}"), &request).await;
+    let done = console.api.post(endpoint, &request).await;
     let said = done.map(|done| {
         let but = done.warning.map_or_else(String::new, |warning| format!(" Warning: {warning}."));
         format!("The login {} {result}.{but}", request.name).into()

@@ -16,9 +16,8 @@ use control::views::overview::{NodeState, Overview, region_name};
 use control::views::series;
 use events::time::Timestamp;
 use maud::{Markup, html};
-use nodes_api::Role;
 use nodes_api::health_issues::Severity;
-use nodes_api::roles::Right;
+use nodes_api::{Role, endpoints};
 use projector::view::{BreakerView, BulkChangeView, FlagGroup, FlagGroups, PLAYS, ServiceReason};
 
 /// How many bulk changes are shown. The Commands page has the rest.
@@ -261,7 +260,7 @@ fn automation(now: &Overview, forms: &Forms) -> Markup {
             }
             @if exempts_clones { p { "This limit does not hold steps against proven clones." } }
             @for (scope, period) in &scopes { p { "Automation is stopped for " strong { (scope) } ", at the limit for " (period) "." } }
-            @if forms.may(Right::Operate) {
+            @if forms.may(endpoints::TRIP_BREAKER.right()) {
                 form method="post" action="/act/automation" {
                     (forms.fields("automation").reason())
                     @if is_stopped || !scopes.is_empty() { button name="do" value="reset" { "Resume automation" } }

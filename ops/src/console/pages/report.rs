@@ -9,7 +9,7 @@ use control::output::thousands;
 use control::views::month_report::{COLUMNS, FIGURES, Figure, median_to_decision, name_of, shown, tables};
 use control::views::series::{DAY_MILLIS, Part, Series};
 use maud::{Markup, html};
-use nodes_api::Month;
+use nodes_api::{Month, ReportQuery, endpoints};
 use projector::view::{FindingCounts, MonthReport, ReportRow};
 use serde::Deserialize;
 
@@ -44,7 +44,7 @@ pub(in crate::console) async fn show(
     Query(WhichMonth { month }): Query<WhichMonth>,
 ) -> Page {
     let month = if month.trim().is_empty() { "this".to_owned() } else { month };
-    let report: MonthReport = console.api.get_where("/v1/report", &[("month", month)]).await?;
+    let report = console.api.get(endpoints::MONTH_REPORT.with(&ReportQuery { month: Some(month) })).await?;
     Ok(page(&console, "/report", &format!("Report {}", report.month), &screen(&report)))
 }
 

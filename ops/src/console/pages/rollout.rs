@@ -14,11 +14,11 @@ use control::output::{name_of, thousands};
 use events::ids::RolloutId;
 use events::time::Timestamp;
 use maud::{Markup, html};
-use nodes_api::{Cursor, UpdateDevices};
+use nodes_api::{AskUpdateDevices, Cursor, UpdateDevices, endpoints};
 use projector::view::{RolloutDeviceState, RolloutDeviceView, RolloutView};
 use serde::Deserialize;
 
-const SHOWN: &str = "50";
+const SHOWN: usize = 50;
 
 const STATES: [RolloutDeviceState; 5] = [
     RolloutDeviceState::Failed,
@@ -41,13 +41,11 @@ pub(in crate::console) async fn show(
     Query(conditions): Query<Conditions>,
 ) -> Page {
     let id: RolloutId = rollout.parse().map_err(anyhow::Error::from)?;
-    let mut query = vec![("limit", SHOWN.to_owned())];
-    query.extend(conditions.state.map(|state| ("state", name_of(&state))));
-    query.extend(conditions.after.map(|after| ("after", after)));
-    let (view_path, devices_path) = (format!("/v1/updates/{id}"), format!("/v1/updates/{id}/devices"));
+    let query =
+        AskUpdateDevices { state: conditions.state, after: conditions.after.map(Cursor), limit: Some(SHOWN) };
     let (view, devices) = tokio::join!(
-        console.api.get::<RolloutView>(&view_path),
-        console.api.get_where::<UpdateDevices>(&devices_path, &query)
+        console.api.get(endpoints::SHOW_UPDATE.at(id)),
+        console.api.get(endpoints::UPDATE_DEVICES.at(id).with(&query))
     );
     let (view, devices) = (view?, devices?);
     let labels = Labels::of(&console.api, devices.devices.iter().map(|device| device.device).collect()).await;

@@ -14,20 +14,19 @@ use control::output::thousands;
 use events::time::Timestamp;
 use events::vocabulary::update::RolloutPhase;
 use maud::{Markup, html};
-use nodes_api::roles::Right;
-use nodes_api::{DeviceGroups, OperationPage, UpdateList};
+use nodes_api::{GroupQuery, OperationPage, OperationQuery, endpoints};
 use projector::view::{RolloutEnding, RolloutStatus, RolloutView};
 
 /// How many open commands are shown.
 const ORDERS_SHOWN: usize = 10;
 
 pub(in crate::console) async fn show(State(console): Shared) -> Page {
-    let query = [("open", "true".to_owned()), ("limit", ORDERS_SHOWN.to_string())];
-    let only_counted = [("devices", false.to_string())];
+    let query = OperationQuery { open: Some(true), limit: Some(ORDERS_SHOWN), ..Default::default() };
+    let only_counted = GroupQuery { devices: Some(false), ..Default::default() };
     let (updates, orders, groups) = tokio::join!(
-        console.api.get::<UpdateList>("/v1/updates"),
-        console.api.get_where::<OperationPage>("/v1/operations", &query),
-        pages::all::<DeviceGroups>(&console.api, "/v1/groups", &only_counted)
+        console.api.get(endpoints::UPDATES),
+        console.api.get(endpoints::OPERATIONS.with(&query)),
+        pages::all(&console.api, endpoints::DEVICE_GROUPS.with(&only_counted))
     );
     let (updates, orders) = (updates?, orders?);
     // Nodes of an earlier version have no groups.
@@ -53,7 +52,7 @@ pub(in crate::console) async fn show(State(console): Shared) -> Page {
                     (steer(&forms, update))
                 }
             }
-            @if forms.may(Right::Operate) { (new_rollout(forms.fields("start"), &groups)) }
+            @if forms.may(endpoints::CREATE_UPDATE.right()) { (new_rollout(forms.fields("start"), &groups)) }
             @if !ended.is_empty() { (over(&ended, now)) }
             @if updates.left_out > 0 { p.quiet { (thousands(updates.left_out)) " older rollouts are not shown." } }
             @if !orders.operations.is_empty() { (unsettled(&orders, &labels, now)) }
@@ -137,7 +136,7 @@ pub(super) fn steer(forms: &Forms, update: &RolloutView) -> Markup {
         RolloutStatus::Ended(_) => Vec::new(),
     };
     html! {
-        @if !acts.is_empty() && forms.may(Right::Operate) {
+        @if !acts.is_empty() && forms.may(endpoints::PAUSE_UPDATE.right()) {
             form method="post" action="/act/update" {
                 input type="hidden" name="rollout" value=(update.rollout);
                 input type="hidden" name="phase" value=(update.phase);

@@ -20,7 +20,7 @@ use events::ids::{CodeBatchId, LicenseId};
 use events::time::Timestamp;
 use maud::{Markup, html};
 use nodes_api::roles::Right;
-use nodes_api::{BatchPage, CodeFate, Cursor, SalePage, SoldCode};
+use nodes_api::{BatchPage, CodeFate, Cursor, PageQuery, SalePage, SaleQuery, SoldCode, endpoints};
 use nodes_client::Api;
 use projector::view::LicenseState;
 use serde::Deserialize;
@@ -30,25 +30,19 @@ pub(in crate::console) const SHOWN: usize = 200;
 
 /// The action in the API, its display name, and the permission that it needs.
 const ACTIONS: [(&str, &str, Right); 7] = [
-    ("renew", "Renew until a date", Right::License),
-    ("cancel", "Cancel on a date", Right::License),
-    ("pause", "Pause until a date", Right::License),
-    ("change_plan", "Change to another plan", Right::License),
-    ("suspend", "Suspend", Right::License),
-    ("resume", "Resume", Right::License),
-    ("void", "Void unused codes", Right::Void),
+    ("renew", "Renew until a date", endpoints::RENEW_LICENSE.right()),
+    ("cancel", "Cancel on a date", endpoints::CANCEL_LICENSE.right()),
+    ("pause", "Pause until a date", endpoints::PAUSE_LICENSE.right()),
+    ("change_plan", "Change to another plan", endpoints::CHANGE_PLAN.right()),
+    ("suspend", "Suspend", endpoints::SUSPEND_LICENSE.right()),
+    ("resume", "Resume", endpoints::RESUME_LICENSE.right()),
+    ("void", "Void unused codes", endpoints::VOID_CODES.right()),
 ];
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(in crate::console) struct PageStart {
-    after: Option<String>,
-}
-
-impl PageStart {
-    fn query(self) -> Vec<(&'static str, String)> {
-        self.after.map(|after| ("after", after)).into_iter().chain([("limit", SHOWN.to_string())]).collect()
-    }
+    after: Option<Cursor>,
 }
 
 /// A URL identifies an order by the ID of one of its codes, because a reference may be a customer's name.
@@ -66,8 +60,8 @@ pub(in crate::console) async fn order(
 ) -> Page {
     let (id, reference) = reference_of(&console.api, &id).await?;
     let is_first = start.after.is_none();
-    let query = [start.query(), vec![("reference", reference.clone())]].concat();
-    let SalePage { codes, next, .. } = console.api.get_where("/v1/sales", &query).await?;
+    let query = SaleQuery { after: start.after, limit: Some(SHOWN), reference: Some(reference.clone()) };
+    let SalePage { codes, next, .. } = console.api.get(endpoints::SALES.with(&query)).await?;
     let (forms, is_whole) = (Forms::of(&console), is_first && next.is_none());
     let main = html! {
         div.live data-live="" {
@@ -92,8 +86,10 @@ pub(in crate::console) async fn batch(
 ) -> Page {
     let id: CodeBatchId = id.parse().map_err(anyhow::Error::from)?;
     let is_first = start.after.is_none();
-    let BatchPage { batch, codes, next } =
-        console.api.get_where(&format!("/v1/code-batches/{id}"), &start.query()).await?;
+    let BatchPage { batch, codes, next } = console
+        .api
+        .get(endpoints::SHOW_CODE_BATCH.at(id).with(&PageQuery { after: start.after, limit: Some(SHOWN) }))
+        .await?;
     let (forms, is_whole) = (Forms::of(&console), is_first && next.is_none());
     let main = html! {
         div.live data-live="" {
@@ -124,7 +120,7 @@ async fn list(
     codes: &[SoldCode],
     (next, is_whole): (Option<Cursor>, bool),
 ) -> Markup {
-    let (may_change, fields) = (forms.may(Right::License), forms.fields("selection"));
+    let (may_change, fields) = (forms.may(endpoints::CHANGE_LICENSES.right()), forms.fields("selection"));
     let plans = if may_change { sold_plans(&console.api).await } else { Vec::new() };
     let rows = codes.iter().map(|code| {
         let id = code.license.to_string();
@@ -193,7 +189,7 @@ fn void(forms: &Forms, id: LicenseId, reference: &str, codes: &[SoldCode], is_wh
         id: "sale-void",
         action: "sale-void",
         name: "Void the order",
-        right: Right::License,
+        right: endpoints::VOID_SALE.right(),
         is_risky: true,
         effect: html! {
             "This voids " strong { (counted(unused, "unused code")) } ", and ends " strong { (counted(running, "license")) } " now."

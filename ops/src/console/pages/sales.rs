@@ -11,7 +11,7 @@ use control::listing::pages;
 use control::output::{Column, thousands};
 use control::views::sales::{kind_text, term_text};
 use maud::{Markup, html};
-use nodes_api::{CodePage, Cursor, ResellerPage};
+use nodes_api::{BatchQuery, Cursor, endpoints};
 use projector::names::same;
 use projector::view::{CodeBatchView, ResellerView};
 use serde::Deserialize;
@@ -28,23 +28,24 @@ pub(in crate::console) struct Selection {
 }
 
 impl Selection {
-    fn conditions(&self) -> Vec<(&'static str, String)> {
-        let reseller = self.reseller.clone().map(|name| ("reseller", name));
-        reseller.into_iter().chain([("descending", "true".to_owned())]).collect()
+    fn conditions(&self) -> BatchQuery {
+        BatchQuery { reseller: self.reseller.clone(), descending: Some(true), ..Default::default() }
     }
 }
 
 pub(in crate::console) async fn show(State(console): Shared, Query(selection): Query<Selection>) -> Page {
-    let mut resellers = pages::all::<ResellerPage>(&console.api, "/v1/resellers", &[]).await?;
+    let mut resellers = pages::all(&console.api, endpoints::LIST_RESELLERS).await?;
     resellers.retain(|one| selection.reseller.as_ref().is_none_or(|name| same(&one.reseller, name)));
     resellers.sort_by_key(|one| std::cmp::Reverse(one.issued));
     // Each API request scans only some of the batches, so keep paging until the list is full.
     let (mut batches, mut after) = (Vec::new(), selection.after.clone());
     while batches.len() < BATCHES_SHOWN {
-        let mut query = selection.conditions();
-        query.push(("limit", (BATCHES_SHOWN - batches.len()).to_string()));
-        query.extend(after.map(|after| ("after", after)));
-        let found: CodePage = console.api.get_where("/v1/codes", &query).await?;
+        let query = BatchQuery {
+            limit: Some(BATCHES_SHOWN - batches.len()),
+            after: after.map(Cursor),
+            ..selection.conditions()
+        };
+        let found = console.api.get(endpoints::CODES.with(&query)).await?;
         batches.extend(found.batches);
         after = found.next.map(|Cursor(next)| next);
         if after.is_none() {
@@ -129,14 +130,10 @@ pub(in crate::console) async fn export(
     Query(selection): Query<Selection>,
 ) -> Result<Response, PageError> {
     match selection.reseller {
-        None => download(
-            "resellers",
-            &pages::all::<ResellerPage>(&console.api, "/v1/resellers", &[]).await?,
-            RESELLERS,
-        ),
+        None => download("resellers", &pages::all(&console.api, endpoints::LIST_RESELLERS).await?, RESELLERS),
         Some(_) => download(
             "batches",
-            &pages::all::<CodePage>(&console.api, "/v1/codes", &selection.conditions()).await?,
+            &pages::all(&console.api, endpoints::CODES.with(&selection.conditions())).await?,
             BATCHES,
         ),
     }

@@ -17,8 +17,7 @@ use control::views::series::flags_of;
 use events::ids::LogIndex;
 use events::vocabulary::shared::FlagKind;
 use maud::{Markup, html};
-use nodes_api::roles::Right;
-use nodes_api::{Policies, RefusalCode, ScenarioStanding, ScenariosInForce, TryScenarios};
+use nodes_api::{RefusalCode, ScenarioStanding, ScenariosInForce, TryScenarios, endpoints};
 use nodes_client::exit::refusal_of;
 use projector::scenario::{BackTestReport, ScenarioSet};
 use projector::view::{AllowanceView, Charts, FlagSubject};
@@ -56,8 +55,8 @@ impl TestFailure {
 pub(in crate::console) async fn show(State(console): Shared) -> Page {
     let (known, charts, reactions) = tokio::join!(
         in_force(&console.api),
-        console.api.get::<Charts>("/v1/charts"),
-        console.api.get::<Policies>("/v1/policies")
+        console.api.get(endpoints::CHARTS),
+        console.api.get(endpoints::POLICIES)
     );
     let charts = charts.unwrap_or_default();
     let known = known?;
@@ -80,8 +79,8 @@ pub(in crate::console) async fn try_out(State(console): Shared, body: Bytes) -> 
         (console.api.patient(), TryScenarios { since: None, text: Some(text.to_owned()), policies: None });
     let (known, charts, report) = tokio::join!(
         in_force(&console.api),
-        console.api.get::<Charts>("/v1/charts"),
-        patient.post("/v1/scenarios/back-test", &asked)
+        console.api.get(endpoints::CHARTS),
+        patient.post(endpoints::BACK_TEST, &asked)
     );
     let (known, report) = (known?, report.map_err(|error| TestFailure::of(&error)));
     let is_sound = report.as_ref().err().is_none_or(|failure| failure.may_be_adopted);
@@ -101,7 +100,7 @@ async fn on_honest_fleet(
     scenarios: ScenarioSet,
 ) -> anyhow::Result<Markup> {
     let before = ScenarioSet::read_adopted(known.adopted.as_ref().map_or("", |adopted| &adopted.text))?;
-    let policies = console.api.get::<Policies>("/v1/policies").await?.adopted.map(|adopted| adopted.text);
+    let policies = console.api.get(endpoints::POLICIES).await?.adopted.map(|adopted| adopted.text);
     let fleet = HonestFleet::judged_by(Rules { scenarios: scenarios.clone(), policies }).await?;
     let rows = fleet.rows(|rule| before.get(rule) != scenarios.get(rule));
     Ok(html! {
@@ -116,7 +115,7 @@ async fn on_honest_fleet(
 
 fn screen(forms: &Forms, known: &ScenariosInForce, charts: &Charts, draft: Option<&Draft<'_>>) -> Markup {
     let adopted = known.adopted.as_ref();
-    let fields = forms.may(Right::Detect).then(|| forms.fields("adopt"));
+    let fields = forms.may(endpoints::ADOPT_SCENARIOS.right()).then(|| forms.fields("adopt"));
     let of_scenarios = known.scenarios.iter().map(|scenario| (scenario, scenario.status.as_str()));
     let mut scenarios: Vec<_> =
         of_scenarios.chain(known.proven.iter().map(|proof| (proof, "proven"))).collect();

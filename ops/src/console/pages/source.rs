@@ -7,8 +7,7 @@ use crate::console::Console;
 use events::ids::SourceId;
 use events::time::Timestamp;
 use maud::{Markup, html};
-use nodes_api::roles::Right;
-use nodes_api::{BanPage, FlagPage};
+use nodes_api::{BanQuery, FlagQuery, endpoints};
 use projector::view::FlagView;
 
 /// Open flags of the source that are shown.
@@ -26,12 +25,10 @@ pub(super) async fn source(console: &Console, name: Option<&str>, now: Timestamp
     };
     let api = &console.api;
     // Nodes of an earlier version, and some roles, do not list bans.
-    let of_source = ("source", source.to_string());
-    let (of_bans, of_flags) = ([of_source.clone()], [of_source, ("open", "true".to_owned())]);
-    let (bans, flags) = tokio::join!(
-        api.get_where::<BanPage>("/v1/bans", &of_bans),
-        api.get_where::<FlagPage>("/v1/flags", &of_flags)
-    );
+    let of_bans = BanQuery { source: Some(source.clone()), ..Default::default() };
+    let of_flags = FlagQuery { source: Some(source.clone()), open: Some(true), ..Default::default() };
+    let (bans, flags) =
+        tokio::join!(api.get(endpoints::BANS.with(&of_bans)), api.get(endpoints::FLAGS.with(&of_flags)));
     let Ok(bans) = bans else { return html! {} };
     let flags = flags.map(|page| page.flags).unwrap_or_default();
     let ban = bans.bans.iter().find(|ban| ban.source == source);
@@ -46,7 +43,7 @@ pub(super) async fn source(console: &Console, name: Option<&str>, now: Timestamp
             } @else {
                 p.quiet { "A ban disconnects all devices that use this source. If it affects more than a few, the next page shows how many." }
             }
-            @if forms.may(if ban.is_some() { Right::Assist } else { Right::Operate }) {
+            @if forms.may(if ban.is_some() { endpoints::UNBAN.right() } else { endpoints::BAN.right() }) {
                 form method="post" action="/act/source" {
                     (hidden("source", source.as_str()))
                     @if ban.is_none() {

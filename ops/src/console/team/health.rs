@@ -4,6 +4,8 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::get;
+use nodes_api::endpoint::Address;
+use nodes_api::endpoints;
 use nodes_client::Api;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -34,8 +36,11 @@ pub(super) fn routes(health: Arc<Health>) -> Router {
 async fn ready(State(health): State<Arc<Health>>) -> (StatusCode, &'static str) {
     let mut last = health.last.lock().await;
     if last.is_none_or(|(at, _)| at.elapsed() >= CACHED_FOR) {
-        let answer =
-            tokio::time::timeout(TIMEOUT, health.api.get::<serde::de::IgnoredAny>("/health/api")).await;
+        let answer = tokio::time::timeout(
+            TIMEOUT,
+            health.api.get(endpoints::HEALTH_API.read_as::<serde::de::IgnoredAny>()),
+        )
+        .await;
         *last = Some((Instant::now(), matches!(answer, Ok(Ok(_)))));
     }
     match *last {

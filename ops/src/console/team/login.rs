@@ -16,8 +16,7 @@ use axum::routing::{get, post};
 use control::exit_code::code_of;
 use data_encoding::BASE64URL_NOPAD;
 use events::text::bare;
-use nodes_api::roles::Right;
-use nodes_api::{AccountLogin, AccountName, Person, RefusalCode};
+use nodes_api::{AccountLogin, AccountName, Person, RefusalCode, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::{UNREACHABLE, refusal_of};
 use nodes_client::random::random_text;
@@ -109,7 +108,7 @@ async fn from_provider(State(team): Shared, headers: HeaderMap, query: RawQuery)
 
 /// The name under which this account logged in first. Before feature level 12, the cluster records none.
 async fn first_name(service: &Api, account: String, name: String) -> Result<String> {
-    match service.post("/v1/accounts", &AccountLogin { account, name: name.clone() }).await {
+    match service.post(endpoints::NAME_ACCOUNT, &AccountLogin { account, name: name.clone() }).await {
         Ok(AccountName { name }) => Ok(name),
         Err(error) if refusal_of(&error) == Some(RefusalCode::NotFound) => Ok(name),
         Err(error) => Err(error),
@@ -135,7 +134,7 @@ impl Team {
             let api = api?.for_pages();
             let identity = api.identity().await?;
             ensure!(
-                identity.may(Right::Support),
+                identity.may(endpoints::SEARCH.right()),
                 "the role {} is not allowed to view devices",
                 identity.role
             );

@@ -13,9 +13,7 @@ use control::listing::pages;
 use control::output::counted;
 use events::ids::{DeviceId, FlagId};
 use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
-use nodes_api::{
-    DevicePage, Done, HeldPage, HeldStepsAnswer, OrderAnswer, OrderOperation, ReleaseHeld, SetBreaker,
-};
+use nodes_api::{Done, HeldStepsAnswer, OrderAnswer, OrderOperation, ReleaseHeld, SetBreaker, endpoints};
 use projector::view::{DeviceSummary, FlagSubject, FlagView};
 use std::net::Ipv4Addr;
 use std::time::Instant;
@@ -266,13 +264,12 @@ impl Protection<'_> {
             for_seconds: None,
             factors: Vec::new(),
         };
-        let path = format!("/v1/devices/{device}/operations");
-        until_decided(|| self.api.post(&path, &order)).await
+        until_decided(|| self.api.post(endpoints::ORDER_DEVICE.at(device), &order)).await
     }
 
     /// The flags of these terminals whose steps the circuit breaker holds.
     async fn held_flags(&self, terminals: &[Terminal]) -> Result<Vec<FlagId>> {
-        let mut steps = pages::all::<HeldPage>(&self.api, "/v1/operations/held", &[]).await?;
+        let mut steps = pages::all(&self.api, endpoints::HELD_STEPS).await?;
         steps.retain(|step| {
             terminals.iter().any(|terminal| step.subject == FlagSubject::Device(terminal.device))
         });
@@ -283,9 +280,9 @@ impl Protection<'_> {
     async fn release(&self, flags: Vec<FlagId>) -> Result<usize> {
         let release = ReleaseHeld { flags, policy: None, by: OPERATOR.to_owned(), reason: REASON.to_owned() };
         let released: HeldStepsAnswer =
-            until_decided(|| self.api.post("/v1/operations/held/release", &release)).await?;
+            until_decided(|| self.api.post(endpoints::RELEASE_HELD, &release)).await?;
         let reset = SetBreaker { by: OPERATOR.to_owned(), reason: REASON.to_owned() };
-        let _: Done = until_decided(|| self.api.post("/v1/breaker/reset", &reset)).await?;
+        let _: Done = until_decided(|| self.api.post(endpoints::RESET_BREAKER, &reset)).await?;
         Ok(released.done.len())
     }
 
@@ -298,7 +295,7 @@ impl Protection<'_> {
         terminals: &[Terminal],
         is_counted: impl Fn(&DeviceSummary) -> bool,
     ) -> Result<usize> {
-        let mut devices = pages::all::<DevicePage>(&self.api, "/v1/devices", &[]).await?;
+        let mut devices = pages::all(&self.api, endpoints::DEVICES).await?;
         devices.retain(|device| terminals.iter().any(|terminal| terminal.device == device.device));
         Ok(devices.into_iter().filter(is_counted).count())
     }

@@ -27,7 +27,7 @@ use crate::wait::poll;
 use anyhow::{Context as _, Result};
 use control::top::PlayerGroup;
 use events::ids::DeviceId;
-use nodes_api::{AdoptScenarios, Done};
+use nodes_api::{AdoptScenarios, Done, endpoints};
 use parking_lot::Mutex;
 use roles::ServiceRoles;
 use std::net::Ipv4Addr;
@@ -199,7 +199,7 @@ async fn shorten_zombie_rule(api: &nodes_client::Api) -> Result<()> {
     *capacity.context("the shipped rules have no zombie rule")? = (FLOOD_REPORTS - 1).into();
     let reason = format!("demo: the shipped rules, but floods are restricted after {FLOOD_REPORTS} reports");
     let request = AdoptScenarios { text: toml::to_string(&rules)?, by: OPERATOR.to_owned(), reason };
-    let _: Done = until_decided(|| api.post("/v1/scenarios", &request)).await?;
+    let _: Done = until_decided(|| api.post(endpoints::ADOPT_SCENARIOS, &request)).await?;
     Ok(())
 }
 

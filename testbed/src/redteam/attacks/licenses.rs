@@ -4,7 +4,7 @@ use super::network;
 use crate::redteam::trial::Trial;
 use anyhow::{Context as _, Result};
 use events::ids::DeviceId;
-use nodes_api::{LicenseDone, TransferLicense};
+use nodes_api::{LicenseDone, TransferLicense, endpoints};
 use std::time::Duration;
 
 /// The node being read may lag behind the one that granted the license.
@@ -50,7 +50,7 @@ async fn move_license(trial: &Trial<'_>, from: DeviceId, to: DeviceId) -> Result
     let license = license.context("a terminal without a license")?;
     let (by, reason) = (Some("the suite".to_owned()), "a part of the attack".to_owned());
     let moved = TransferLicense { from, to, by, reason };
-    let path = format!("/v1/licenses/{license}/transfer");
-    let LicenseDone { index, .. } = environment.local.nodes.api.post(&path, &moved).await?;
+    let LicenseDone { index, .. } =
+        environment.local.nodes.api.post(endpoints::TRANSFER_LICENSE.at(license), &moved).await?;
     environment.wait_until_applied(index).await
 }

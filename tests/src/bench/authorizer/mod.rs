@@ -36,7 +36,8 @@ use authorizer::cluster::fetch_keys;
 use control::offline::read_keyring;
 use credentials::{Issuer, Licensee};
 use nginx::{NginxProgram, SERVICE_PATH};
-use nodes_api::AuthorizationPage;
+use nodes_api::endpoint::Address;
+use nodes_api::{AuthorizationPage, endpoints};
 use nodes_client::Api;
 use nodes_client::context::Context;
 use std::path::PathBuf;
@@ -176,7 +177,7 @@ pub async fn run(plan: &AuthorizerPlan, say: &dyn Fn(&str)) -> Result<Authorizer
 async fn licensees(api: &Api) -> Result<Vec<Licensee>> {
     let (mut query, mut rows) = (Vec::new(), Vec::new());
     loop {
-        let page: AuthorizationPage = api.get_where("/v1/authorizer/devices", &query).await?;
+        let page: AuthorizationPage = api.get(endpoints::FOLLOW_AUTHORIZATIONS.with_common(&query)).await?;
         rows.extend(page.devices.into_iter().filter(|row| row.refusal.is_none()));
         if page.as_of.is_some() {
             let licensed = (0..).zip(rows).filter_map(|(number, row)| {

@@ -46,7 +46,7 @@ impl Flagged {
 impl Detection {
     pub async fn read(api: &Api, zombies: &BTreeSet<DeviceId>, attack_began: Timestamp) -> Result<Self> {
         let mut detection = Detection::default();
-        let mut flags = pages::all::<FlagPage>(api, "/v1/flags", &[]).await?;
+        let mut flags = pages::all::<FlagPage>(api, "/v1/flags").await?;
         flags.sort_by_key(|flag| flag.raised);
         for flag in flags.iter().filter(|flag| !flag.reports_only()) {
             let rule =
@@ -63,7 +63,7 @@ impl Detection {
                 detection.zombies_by_rule.entry(rule.clone()).or_default().add(device, after_millis);
             }
         }
-        for command in pages::all::<OperationPage>(api, "/v1/operations", &[]).await? {
+        for command in pages::all::<OperationPage>(api, "/v1/operations").await? {
             let counts = match zombies.contains(&command.device) {
                 true => &mut detection.zombie_commands,
                 false => &mut detection.paying_commands,

@@ -88,7 +88,7 @@ async fn survivors(sockets: &[Socket], count: usize) -> Vec<usize> {
 }
 
 async fn flags(cluster: &DevCluster) -> Vec<Option<DeviceId>> {
-    let flags = pages::all::<FlagPage>(&cluster.api, "/v1/flags", &[]).await.unwrap();
+    let flags = pages::all::<FlagPage>(&cluster.api, "/v1/flags").await.unwrap();
     flags.iter().map(|flag| flag.subject.device()).collect()
 }
 

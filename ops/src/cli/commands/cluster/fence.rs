@@ -8,7 +8,7 @@ use control::offline::unshared::{UnsharedWrite, last_shared_entry, writes_after}
 use control::offline::{Moment, Span, read_keyring};
 use control::output::{Column, counted, joined, table};
 use events::ids::{Generation, LogIndex};
-use nodes_api::{Done, TakeOver};
+use nodes_api::{TakeOver, endpoints};
 use nodes_client::exit::usage;
 use nodes_storage::disk::OsDisk;
 use nodes_storage::history_record::HistoryRecord;
@@ -64,7 +64,7 @@ pub(super) async fn run(global: &Global, command: FenceCommand) -> Result<()> {
 }
 
 pub(super) async fn take_over(global: &Global, request: TakeOver) -> Result<()> {
-    let done: Done = global.api()?.post_once("/v1/takeover", &request).await?;
+    let done = global.api()?.post_once(endpoints::TAKE_OVER, &request).await?;
     global.print(&done, |done| {
         let result = match done.duplicate {
             true => "this cluster is already the current one; nothing was changed".to_owned(),

@@ -7,7 +7,7 @@ use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
 use clap::Args;
 use nodes::config::HEARTBEAT_MS;
-use nodes_api::{Done, SetHeartbeatInterval, Status};
+use nodes_api::{SetHeartbeatInterval, endpoints};
 use nodes_client::confirmation::Confirmation;
 use nodes_client::stderr::say;
 
@@ -40,7 +40,7 @@ fn millis(text: &str) -> Result<u32, String> {
 pub(super) async fn run(global: &Global, arguments: SetHeartbeatArguments) -> Result<()> {
     let SetHeartbeatArguments { interval, signature: Signature { reason, by }, consent } = arguments;
     let api = global.api()?;
-    let current = api.get::<Status>("/v1/status").await?.heartbeat_ms;
+    let current = api.get(endpoints::STATUS).await?.heartbeat_ms;
     let new = interval_text(interval);
     let effect = format!(
         "with an interval of {new}, a command can take that long to reach a terminal, and so can a later change to a shorter interval"
@@ -54,7 +54,7 @@ pub(super) async fn run(global: &Global, arguments: SetHeartbeatArguments) -> Re
         consent.ask(global, "Change the heartbeat interval?")?;
     }
     let request = SetHeartbeatInterval { heartbeat_ms: interval, by: Some(by), reason };
-    let done: Done = api.post("/v1/heartbeat-interval", &request).await?;
+    let done = api.post(endpoints::SET_HEARTBEAT_INTERVAL, &request).await?;
     global.print(&done, |done| match done.duplicate {
         true => format!("the heartbeat interval is already {new}"),
         false => format!("the heartbeat interval is {new} as of log index {}; each terminal receives it with its next verdict", done.index),

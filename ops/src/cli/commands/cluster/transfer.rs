@@ -6,7 +6,7 @@ use clap::Args;
 use control::times;
 use events::ids::{NodeId, RegionName};
 use nodes::clock_guard::CLOCK_APART_MILLIS_MAX;
-use nodes_api::{LeaderTransfer, MembershipStatus, Status, TransferLeader};
+use nodes_api::{MembershipStatus, Status, TransferLeader, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::{UNREACHABLE, coded, usage};
 use std::time::{Duration, Instant};
@@ -36,7 +36,7 @@ pub(super) async fn run(global: &Global, arguments: &TransferArguments) -> Resul
     let to = match &arguments.region {
         None => arguments.to,
         Some(region) => {
-            let status = api.get::<Status>("/v1/status").await?;
+            let status = api.get(endpoints::STATUS).await?;
             let there = status.members.iter().filter(|member| member.region == region.as_str());
             let best = there.min_by_key(|member| {
                 let cannot_lead = member.standing.is_some_and(|standing| standing != MembershipStatus::Voter);
@@ -48,8 +48,7 @@ pub(super) async fn run(global: &Global, arguments: &TransferArguments) -> Resul
         }
     };
     let hold_seconds = u32::try_from(arguments.hold.as_secs()).ok().filter(|seconds| *seconds > 0);
-    let done: LeaderTransfer =
-        api.post_once("/v1/leader/transfer", &TransferLeader { to, hold_seconds }).await?;
+    let done = api.post_once(endpoints::TRANSFER_LEADER, &TransferLeader { to, hold_seconds }).await?;
     wait_for_leader(&api, done.to).await?;
     global.print(&done, |done| {
         let warning =
@@ -65,7 +64,7 @@ pub(super) async fn run(global: &Global, arguments: &TransferArguments) -> Resul
 async fn wait_for_leader(api: &Api, expected: NodeId) -> Result<()> {
     let deadline = Instant::now() + CONFIRM_WITHIN;
     loop {
-        let Status { leader, members, .. } = api.get("/v1/status").await?;
+        let Status { leader, members, .. } = api.get(endpoints::STATUS).await?;
         if leader == Some(expected) {
             return Ok(());
         }

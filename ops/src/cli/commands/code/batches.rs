@@ -5,7 +5,7 @@ use anyhow::Result;
 use control::listing::{Listing, pages};
 use control::output::{Column, table};
 use control::views::sales::{kind_text, term_text};
-use nodes_api::{CodePage, ResellerPage};
+use nodes_api::{BatchQuery, CodePage, endpoints};
 use projector::view::{CodeBatchView, ResellerView};
 
 const BATCHES: &[Column<CodeBatchView>] = &[
@@ -29,12 +29,12 @@ const RESELLERS: &[Column<ResellerView>] = &[
 ];
 
 pub(super) async fn list(global: &Global, reseller: Option<String>) -> Result<()> {
-    let query = Vec::from_iter(reseller.map(|name| ("reseller", name)));
-    let batches = pages::all::<CodePage>(&global.api()?, "/v1/codes", &query).await?;
+    let query = BatchQuery { reseller, ..Default::default() };
+    let batches = pages::all(&global.api()?, endpoints::CODES.with(&query)).await?;
     global.print(&CodePage { batches, next: None, warning: None }, |page| table(&page.batches, BATCHES))
 }
 
 pub(super) async fn resellers(global: &Global) -> Result<()> {
     let listing = Listing::new(global.format(), RESELLERS);
-    listing.print::<ResellerPage>(&global.api()?, "/v1/resellers", &[], usize::MAX, "reseller").await
+    listing.print(&global.api()?, endpoints::LIST_RESELLERS, usize::MAX, "reseller").await
 }

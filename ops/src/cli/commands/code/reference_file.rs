@@ -4,7 +4,7 @@
 use anyhow::Result;
 use control::uploads::register_codes;
 use events::ids::CodeBatchId;
-use nodes_api::{CodeFound, Done, FindCode, PlainCode, RefusalCode};
+use nodes_api::{CodeFound, Done, FindCode, PlainCode, RefusalCode, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::{refusal_of, usage};
 use nodes_client::files::{read_text, write_secret};
@@ -45,7 +45,7 @@ impl ReferenceFile {
         let reference = Some(self.reference.clone());
         // A large batch takes several log entries, and a restore loses the last one first.
         let code = PlainCode(Zeroizing::new(codes.codes.last().map(ToString::to_string).unwrap_or_default()));
-        let found: Result<CodeFound> = api.look_up("/v1/codes/find", &FindCode { code }).await;
+        let found: Result<CodeFound> = api.look_up(endpoints::FIND_CODE, &FindCode { code }).await;
         match found.map_err(|error| (refusal_of(&error), error)) {
             Ok(_) => register_codes(api, codes, None).await,
             Err((Some(RefusalCode::NotFound), _)) => register_codes(api, codes, reference).await,

@@ -11,7 +11,7 @@ use control::output::{Column, counted};
 use control::views::sales::{Sale, code_status};
 use events::ids::{CodeBatchId, LicenseId};
 use nodes_api::{
-    BatchPage, CodeFate, CodeReplacement, PlainCode, ReplaceCode, SaleDone, SalePage, SoldCode, VoidSale,
+    CodeFate, CodeReplacement, PlainCode, ReplaceCode, SaleQuery, SoldCode, VoidSale, endpoints,
 };
 use nodes_client::Api;
 use nodes_client::exit::{REFUSED, coded};
@@ -47,13 +47,14 @@ const COLUMNS: &[Column<SoldCode>] = &[
 ];
 
 pub(super) async fn list(global: &Global, reference: String) -> Result<()> {
-    let (listing, query) = (Listing::new(global.format(), COLUMNS), [("reference", reference)]);
-    listing.print::<SalePage>(&global.api()?, "/v1/sales", &query, usize::MAX, "code").await
+    let listing = Listing::new(global.format(), COLUMNS);
+    let query = SaleQuery { reference: Some(reference), ..Default::default() };
+    listing.print(&global.api()?, endpoints::SALES.with(&query), usize::MAX, "code").await
 }
 
 pub(super) async fn list_batch(global: &Global, batch: CodeBatchId) -> Result<()> {
-    let (listing, path) = (Listing::new(global.format(), COLUMNS), format!("/v1/code-batches/{batch}"));
-    listing.print::<BatchPage>(&global.api()?, &path, &[], usize::MAX, "code").await
+    let listing = Listing::new(global.format(), COLUMNS);
+    listing.print(&global.api()?, endpoints::SHOW_CODE_BATCH.at(batch), usize::MAX, "code").await
 }
 
 async fn sold(api: &Api, reference: &str) -> Result<Vec<SoldCode>> {
@@ -73,7 +74,7 @@ pub(super) async fn void(global: &Global, reference: String, reason: String, con
         global,
         &format!("{reference} has {codes} and {licenses}. Void the codes, and end the licenses now?"),
     )?;
-    let done: SaleDone = api.post("/v1/sales/void", &VoidSale { reference, by: None, reason }).await?;
+    let done = api.post(endpoints::VOID_SALE, &VoidSale { reference, by: None, reason }).await?;
     pages::warn(done.warning.as_deref());
     global.print(&done, |done| {
         let mut what =
@@ -99,7 +100,7 @@ pub(super) async fn replace(global: &Global, arguments: ReplaceArguments) -> Res
     })?;
     let code = PlainCode(Zeroizing::new(code_in(&file, SaleTerms { plan, reseller })?.to_string()));
     let request = ReplaceCode { license, code: Some(code), by: Some(by), reason };
-    let done = api.post("/v1/codes/replace", &request).await;
+    let done = api.post(endpoints::REPLACE_CODE, &request).await;
     let CodeReplacement { index, duplicate, license, .. } = done.with_context(|| {
         format!(
             "the code in {} may not be valid yet; run the command again with the same --out",

@@ -6,7 +6,7 @@ use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
 use clap::Args;
 use events::identity::hardware_key::HardwareKey;
-use nodes_api::{BindDevice, ChangeBindings, Done};
+use nodes_api::{BindDevice, ChangeBindings, SwitchLicense, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::usage;
 
@@ -59,15 +59,16 @@ async fn change(
         }
         let send = async |api: &Api, some: &[ListedDevice], totals: &mut OrderTotals| {
             let request = |devices| ChangeBindings { devices, bound, by: by.clone(), reason: reason.clone() };
-            post_part(api, "/v1/bindings", request, some, totals).await
+            post_part(api, endpoints::CHANGE_BINDINGS, request, some, totals).await
         };
         return for_list(global, (&list, consent, true), (verb, ""), send).await;
     }
     let device = device.ok_or_else(|| usage("specify a device or --list"))?;
-    let done: Done = global
-        .api()?
-        .post(&format!("/v1/devices/{device}/{verb}"), &BindDevice { key, replace, by, reason })
-        .await?;
+    let api = global.api()?;
+    let done = match bound {
+        true => api.post(endpoints::BIND_DEVICE.at(device), &BindDevice { key, replace, by, reason }).await?,
+        false => api.post(endpoints::UNBIND_DEVICE.at(device), &SwitchLicense { by, reason }).await?,
+    };
     let state = if bound { "bound to its hardware key" } else { "unbound, and needs no hardware key" };
     global.print(&done, |done| format!("{device} is {state}; {}", result(done.duplicate, done.index)))
 }

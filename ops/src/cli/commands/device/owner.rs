@@ -4,8 +4,8 @@ use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
 use clap::Args;
 use events::ids::{DeviceId, Epoch};
-use nodes_api::Done;
 use nodes_api::billing::ConfirmOwner;
+use nodes_api::endpoints;
 
 /// Confirm which terminal is the customer's, as entering the activation code would
 ///
@@ -27,7 +27,7 @@ pub(crate) struct OwnerArguments {
 pub(super) async fn confirm(global: &Global, arguments: OwnerArguments) -> Result<()> {
     let OwnerArguments { device, epoch, signature: Signature { reason, by } } = arguments;
     let request = ConfirmOwner { epoch, by: Some(by), reason };
-    let done: Done = global.api()?.post(&format!("/v1/devices/{device}/confirm-owner"), &request).await?;
+    let done = global.api()?.post(endpoints::CONFIRM_OWNER.at(device), &request).await?;
     global
         .print(&done, |done| format!("the owner of {device} is confirmed; done at log index {}\n\
              if the terminal was reset, run `muster device explain {device}` in five minutes: a copy may be admitted with it", done.index))

@@ -5,11 +5,9 @@ use super::theft::result;
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::{Context as _, Result};
 use clap::Args;
-use nodes_api::{OrderedMany, RefusalCode, RetireDevices};
+use nodes_api::{RefusalCode, RetireDevices, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::{REFUSED, refused, usage};
-
-const PATH: &str = "/v1/retirements";
 
 /// Retire a scrapped device permanently
 ///
@@ -32,12 +30,12 @@ pub(super) async fn run(global: &Global, arguments: RetireArguments) -> Result<(
     consent.require("A retired device can never be used again. Continue?")?;
     if let Some(list) = list {
         let send = async |api: &Api, some: &[ListedDevice], totals: &mut OrderTotals| {
-            post_part(api, PATH, request, some, totals).await
+            post_part(api, endpoints::RETIRE_DEVICES, request, some, totals).await
         };
         return for_list(global, (&list, consent, true), ("retire", ""), send).await;
     }
     let device = device.ok_or_else(|| usage("specify a device or --list"))?;
-    let mut response: OrderedMany = global.api()?.post(PATH, &request(vec![device])).await?;
+    let mut response = global.api()?.post(endpoints::RETIRE_DEVICES, &request(vec![device])).await?;
     let outcome = response.devices.pop().context("the response lists no device")?;
     let why = format!("{device}: {}", outcome.refused.unwrap_or_default());
     let done = outcome.done.ok_or_else(|| refused(REFUSED, Some(RefusalCode::Declined), why))?;

@@ -13,8 +13,9 @@ use control::times::Unit;
 use events::ids::DeviceId;
 use events::vocabulary::shared::{Factor, OperationKind};
 use futures::stream::{StreamExt as _, iter};
+use nodes_api::endpoint::Endpoint;
 use nodes_api::{
-    DeviceHistory, OrderAnswer, OrderMany, OrderOperation, OrderedDevice, OrderedMany, RefusalCode,
+    DeviceHistory, OrderAnswer, OrderMany, OrderOperation, OrderedDevice, OrderedMany, RefusalCode, endpoints,
 };
 use nodes_client::Api;
 use nodes_client::exit::{UNREACHABLE, catch_refusal, refusal_of, usage};
@@ -107,7 +108,7 @@ async fn give(
 }
 
 async fn post(api: &Api, device: DeviceId, order: &OrderOperation) -> Result<OrderAnswer> {
-    api.post(&format!("/v1/devices/{device}/operations"), order).await
+    api.post(endpoints::ORDER_DEVICE.at(device), order).await
 }
 
 /// Retries while the cluster is unavailable, for example during an election. Commands are idempotent, so a retry is
@@ -204,7 +205,7 @@ async fn to_all(global: &Global, file: &Path, consent: Consent, order: &OrderOpe
     let is_harmful = matches!(order.kind, OperationKind::Restrict | OperationKind::Revoke);
     let send = async |api: &Api, some: &[ListedDevice], totals: &mut OrderTotals| {
         let request = |devices| OrderMany { devices, order: order.clone() };
-        match post_part(api, "/v1/operations", request, some, totals).await {
+        match post_part(api, endpoints::ORDER_MANY, request, some, totals).await {
             // Older nodes accept commands only for one device at a time.
             Err(error) if refusal_of(&error) == Some(RefusalCode::MethodNotAllowed) => {
                 one_by_one(api, some, order, totals).await
@@ -245,13 +246,13 @@ pub(super) async fn for_list(
 /// Sends one request for a batch of devices.
 pub(super) async fn post_part<T: Serialize>(
     api: &Api,
-    path: &str,
+    endpoint: Endpoint<(), T, OrderedMany>,
     request: impl FnOnce(Vec<DeviceId>) -> T,
     some: &[ListedDevice],
     totals: &mut OrderTotals,
 ) -> Result<()> {
     let request = request(some.iter().map(|(_, device)| *device).collect());
-    let ask = async || api.post(path, &request).await;
+    let ask = async || api.post(endpoint, &request).await;
     let (answer, again): (OrderedMany, bool) = with_retries(ask).await?;
     for (&(line, device), OrderedDevice { done, refused, .. }) in some.iter().zip(answer.devices) {
         totals.note((line, device), done.ok_or_else(|| refused.unwrap_or_default()), again);

@@ -4,7 +4,7 @@ use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
 use clap::Args;
 use events::ids::DeviceId;
-use nodes_api::{Done, MarkStolen, StolenDone, SwitchLicense};
+use nodes_api::{MarkStolen, SwitchLicense, endpoints};
 
 /// Mark a device as stolen, and optionally transfer its license
 ///
@@ -35,7 +35,7 @@ pub(crate) struct FoundArguments {
 pub(super) async fn mark_stolen(global: &Global, arguments: StolenArguments) -> Result<()> {
     let StolenArguments { device, to, signature: Signature { reason, by } } = arguments;
     let request = MarkStolen { to, by: Some(by), reason };
-    let done: StolenDone = global.api()?.post(&format!("/v1/devices/{device}/stolen"), &request).await?;
+    let done = global.api()?.post(endpoints::MARK_STOLEN.at(device), &request).await?;
     global.print(&done, |done| {
         let moved = done
             .transfer
@@ -52,7 +52,7 @@ pub(super) async fn mark_stolen(global: &Global, arguments: StolenArguments) -> 
 pub(super) async fn mark_found(global: &Global, arguments: FoundArguments) -> Result<()> {
     let FoundArguments { device, signature: Signature { reason, by } } = arguments;
     let request = SwitchLicense { by: Some(by), reason };
-    let done: Done = global.api()?.post(&format!("/v1/devices/{device}/found"), &request).await?;
+    let done = global.api()?.post(endpoints::MARK_FOUND.at(device), &request).await?;
     global.print(&done, |done| {
         format!("{device} is not marked as stolen; {}", result(done.duplicate, done.index))
     })

@@ -8,7 +8,7 @@ use clap::Args;
 use control::output::{agrees, counted};
 use events::ids::FlagId;
 use futures::stream::{StreamExt as _, iter};
-use nodes_api::{ClearFlag, Done, FlagPage, RefusedStep};
+use nodes_api::{ClearFlag, FlagPage, FlagQuery, RefusedStep, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::{catch_refusal, usage};
 use std::pin::pin;
@@ -43,7 +43,7 @@ pub(super) async fn run(global: &Global, api: &Api, arguments: ClearArguments) -
     if let [flag] = named[..] {
         return judge(global, api, flag, said, CLEAR).await;
     }
-    let named = match (named.is_empty(), filter.query().is_empty()) {
+    let named = match (named.is_empty(), filter.query() == FlagQuery::default()) {
         (false, _) => named,
         (true, true) => {
             let why = "no flags selected; specify flag IDs (fla_…), or --kind, --device, --source or --rule";
@@ -58,7 +58,7 @@ pub(super) async fn run(global: &Global, api: &Api, arguments: ClearArguments) -
             open.iter().map(|flag| flag.id).collect()
         }
     };
-    let clear = async |flag: FlagId| api.post::<_, Done>(&format!("/v1/flags/{flag}/clear"), &said).await;
+    let clear = async |flag: FlagId| api.post(endpoints::CLEAR_FLAG.at(flag), &said).await;
     let mut results = FlagResults::default();
     let send = async |some: &[FlagId]| {
         let mut answers =

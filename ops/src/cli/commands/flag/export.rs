@@ -10,7 +10,8 @@ use control::offline::Moment;
 use control::output::line;
 use events::ids::{ClusterId, LogIndex};
 use events::vocabulary::shared::FlagKind;
-use nodes_api::{Cursor, FlagPage};
+use nodes_api::endpoint::Address;
+use nodes_api::{FlagPage, FlagQuery, endpoints};
 use nodes_client::Api;
 use nodes_client::unknown_kinds::read_known;
 use serde_json::Value;
@@ -44,23 +45,22 @@ pub(super) async fn run(global: &Global, api: &Api, arguments: ExportArguments) 
     let cluster = global.context()?.cluster;
     filter.all |= since.is_some();
     let mut query = filter.query();
-    query.extend(since.map(|since| match since {
-        Moment::Index(index) => ("since_index", index.to_string()),
-        Moment::Time(time) => ("since", time.as_millis().to_string()),
-    }));
+    match since {
+        Some(Moment::Index(index)) => query.since_index = Some(index),
+        Some(Moment::Time(time)) => query.since = Some(time),
+        None => {}
+    }
     let told = told(api, cluster, &query).await?;
     let is_wanted = |told: &&FindingEvent| since.is_none_or(|since| !since.is_after(told.index, told.at));
     told.iter().filter(is_wanted).try_for_each(|told| line(&told.finding.to_string()))
 }
 
 /// Every change to the flags, in log order.
-async fn told(api: &Api, cluster: ClusterId, query: &[(&str, String)]) -> Result<Vec<FindingEvent>> {
+async fn told(api: &Api, cluster: ClusterId, query: &FlagQuery) -> Result<Vec<FindingEvent>> {
     let (mut told, mut through, mut after) = (Vec::new(), LogIndex::MAX, None);
     loop {
-        let mut query = query.to_vec();
-        query.push(("limit", FLAGS_AT_ONCE.to_string()));
-        query.extend(after.map(|Cursor(after)| ("after", after)));
-        let mut page: Value = api.get_where("/v1/flags", &query).await?;
+        let query = FlagQuery { after, limit: Some(FLAGS_AT_ONCE), ..query.clone() };
+        let mut page: Value = api.get(endpoints::FLAGS.with(&query).read_as()).await?;
         let unknown = take_unknown_kinds(&mut page);
         let page: FlagPage = read_known(page.to_string().as_bytes())?;
         through = page.through.map_or(through, |index| index.min(through));

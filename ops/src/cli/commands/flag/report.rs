@@ -11,7 +11,7 @@ use control::views::month_report::{COLUMNS, FIGURES, name_of, shown, tables};
 use control::views::report::{FindingSummary, LatestFinding, OrderSummary, Report, StepCounts, read};
 use control::views::shared_properties::SharedProperty;
 use events::vocabulary::shared::OperationKind;
-use nodes_api::Month;
+use nodes_api::{Month, ReportQuery, endpoints};
 use nodes_client::Api;
 use projector::view::MonthReport;
 
@@ -40,7 +40,8 @@ fn month(text: &str) -> Result<String, String> {
 
 pub(super) async fn run(global: &Global, api: &Api, arguments: &ReportArguments) -> Result<()> {
     if let Some(month) = &arguments.month {
-        let report = api.get_where("/v1/report", &[("month", month.clone())]).await?;
+        let report =
+            api.get_whole(endpoints::MONTH_REPORT.with(&ReportQuery { month: Some(month.clone()) })).await?;
         return global.show(&report, month_in_words);
     }
     let report = read(api, arguments.since).await?;

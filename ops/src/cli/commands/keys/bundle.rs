@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use clap::Subcommand;
 use data_encoding::HEXLOWER;
 use events::trust_bundle::{SignedBundle, TrustBundle};
-use nodes_api::{Base64, Done, PublishBundle, TrustStatus};
+use nodes_api::{Base64, PublishBundle, endpoints};
 use nodes_client::exit::usage;
 use nodes_client::files::{read_bytes, write_public};
 use provisioning::armor::{Kind, encode_bytes};
@@ -45,7 +45,7 @@ pub(super) async fn run(global: &Global, command: BundleCommand) -> Result<()> {
             let signed = match file {
                 Some(file) => read(&file)?,
                 None => {
-                    let status: TrustStatus = global.api()?.get("/v1/trust").await?;
+                    let status = global.api()?.get(endpoints::TRUST_STATUS).await?;
                     SignedBundle::parse(
                         &status.bundle.context("the cluster has published no trust bundle")?.signed.0,
                     )?
@@ -62,7 +62,7 @@ pub(super) async fn run(global: &Global, command: BundleCommand) -> Result<()> {
                 by: Some(by),
                 reason,
             };
-            let done: Done = global.api()?.post("/v1/trust/bundle", &request).await?;
+            let done = global.api()?.post(endpoints::PUBLISH_TRUST_BUNDLE, &request).await?;
             done.warning
                 .iter()
                 .for_each(|warning| nodes_client::stderr::say(&format!("muster: warning: {warning}")));

@@ -7,7 +7,7 @@ use control::views::health_issues::Survey;
 use events::keyring::Keyring;
 use events::keyring::rotation::KeyList;
 use nodes_api::authorizer_status::STATUS_INTERVAL;
-use nodes_api::{AuthorizerView, KeyUse, LoadedKey, SegmentKeyUse, Status, TrustStatus};
+use nodes_api::{AuthorizerView, KeyUse, LoadedKey, Status, TrustStatus, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::{CHECK_FAILED, UNREACHABLE, coded, usage};
 use nodes_client::stderr::say;
@@ -107,7 +107,7 @@ pub(super) async fn retire(global: &Global, keyring: &Keyring, list: KeyList, ke
     let has_promoted = |node: &Status| loaded(node, keyring, list, active).is_some_and(|it| it.active);
     let problem = format!("{} key {active} is not active", list.as_str());
     let survey = on_every_member(&api, &status, &problem, has_promoted).await?;
-    let trust: TrustStatus = api.get("/v1/trust").await?;
+    let trust = api.get(endpoints::TRUST_STATUS).await?;
     require_quorum(&api)?;
     if [(KeyList::Cluster, trust.key_sets.newest), (KeyList::Ticket, trust.ticket_keys.newest)]
         .contains(&(list, key))
@@ -132,7 +132,7 @@ pub(super) async fn retire_segment_key(
 ) -> Result<()> {
     let (api, status) = connect(global, keyring).await?;
     require_quorum(&api)?;
-    let responses = api.patient().get_from_each::<SegmentKeyUse>(&format!("/v1/segment-keys/{key}")).await;
+    let responses = api.patient().get_from_each(endpoints::SEGMENT_KEY_USE.at(key)).await;
     let uses: Vec<_> = responses.into_iter().filter_map(|(_, response)| response.ok()).collect();
     for member in &status.members {
         let why = match uses.iter().find(|it| it.node == member.id).map(|it| &it.needed_by) {
@@ -176,7 +176,7 @@ fn refusal(why: String) -> anyhow::Error {
 async fn connect(global: &Global, keyring: &Keyring) -> Result<(Api, Status)> {
     let purpose = "checking this step with the cluster (--danger-unasked skips the check)";
     let api = global.api().context(purpose)?;
-    let status: Status = api.get("/v1/status").await.context(purpose)?;
+    let status: Status = api.get(endpoints::STATUS).await.context(purpose)?;
     if status.cluster != keyring.cluster {
         return Err(usage(format!(
             "the keyring belongs to cluster {}, but the context to cluster {}",
@@ -273,7 +273,7 @@ fn require_quorum(api: &Api) -> Result<()> {
 }
 
 async fn check_secrets(api: &Api, list: KeyList, key: u32) -> Result<()> {
-    let uses: Vec<KeyUse> = api.get("/v1/keys").await?;
+    let uses: Vec<KeyUse> = api.get(endpoints::KEYS).await?;
     require_quorum(api)?;
     let kept = uses.iter().find(|one| one.purpose == list.as_str() && one.key == key && one.is_needed());
     kept.map_or(Ok(()), |kept| Err(coded(CHECK_FAILED, still_used(list, kept))))

@@ -10,7 +10,7 @@ use control::views::health_issues::Survey;
 use events::ids::NodeId;
 use events::keyring::Keyring;
 use events::keyring::rotation::KeyList;
-use nodes_api::{KeyUse, OutdatedTerminal, OutdatedTerminals, Status, TrustStatus};
+use nodes_api::{KeyUse, OutdatedQuery, OutdatedTerminal, Status, TrustStatus, endpoints};
 use nodes_client::stderr::say;
 use projector::view::TrustCount;
 use serde::Serialize;
@@ -97,7 +97,11 @@ impl ClusterState {
             say("muster: no node of this keyring's cluster responds, so only the keyring is shown");
             return Self::default();
         }
-        ClusterState { nodes, uses: api.get("/v1/keys").await.ok(), trust: api.get("/v1/trust").await.ok() }
+        ClusterState {
+            nodes,
+            uses: api.get(endpoints::KEYS).await.ok(),
+            trust: api.get(endpoints::TRUST_STATUS).await.ok(),
+        }
     }
 
     fn rows(&self, keyring: &Keyring, list: KeyList) -> Vec<KeyStatus> {
@@ -208,8 +212,9 @@ fn terminal_table(trust: &TrustStatus, keyring: &Keyring) -> String {
 async fn list_devices(global: &Global, only_cut_off: bool) -> Result<()> {
     let (api, mut devices, mut next) = (global.api()?, Vec::new(), Some(0));
     while let Some(from) = next {
-        let page: OutdatedTerminals =
-            api.get_where("/v1/trust/devices", &[("from", from.to_string())]).await?;
+        let page = api
+            .get(endpoints::OUTDATED_TERMINALS.with(&OutdatedQuery { from: Some(from), cut_off: false }))
+            .await?;
         devices.extend(page.devices.into_iter().filter(|it| it.would_be_cut_off || !only_cut_off));
         next = page.next;
     }

@@ -8,7 +8,7 @@ use clap::Subcommand;
 use events::ids::{DeviceId, LicenseId};
 use events::vocabulary::license::Plan;
 use nodes_api::billing::{AssignDevice, CreateLicense, DetachDevice, LicenseChanged, SetAddOns, SetCustomer};
-use nodes_api::{PlainCode, ReissueLicense};
+use nodes_api::{PlainCode, ReissueLicense, endpoints};
 use nodes_client::Api;
 use provisioning::codes::SaleTerms;
 use std::path::{Path, PathBuf};
@@ -93,16 +93,22 @@ pub(super) async fn run(global: &Global, api: &Api, command: AssignmentCommand) 
             let Signature { reason, by } = signature.clone();
             let device = device.map(|device| device.to_string());
             let request = CreateLicense { reference, customer, plan, device, reseller, by: Some(by), reason };
-            with_code(api, api.post("/v2/licenses", &request).await?, code_out.as_deref(), signature).await?
+            with_code(
+                api,
+                api.post(endpoints::CREATE_LICENSE, &request).await?,
+                code_out.as_deref(),
+                signature,
+            )
+            .await?
         }
         AssignmentCommand::Assign { license, to, swap, signature: Signature { reason, by } } => {
             let request = AssignDevice { device: to.to_string(), swap, by: Some(by), reason };
-            api.post(&format!("/v2/licenses/{license}/device"), &request).await?
+            api.post(endpoints::ASSIGN_DEVICE.at(license), &request).await?
         }
         AssignmentCommand::Detach { license, code_out, signature } => {
             let Signature { reason, by } = signature.clone();
             let request = DetachDevice { issue_code: false, by: Some(by), reason };
-            let detached = api.post(&format!("/v2/licenses/{license}/detach"), &request).await?;
+            let detached = api.post(endpoints::DETACH_DEVICE.at(license), &request).await?;
             with_code(api, detached, code_out.as_deref(), signature).await?
         }
         AssignmentCommand::AddOns {
@@ -111,11 +117,10 @@ pub(super) async fn run(global: &Global, api: &Api, command: AssignmentCommand) 
             signature: Signature { reason, by },
         } => {
             add_ons.retain(|name| !name.trim().is_empty());
-            api.post(&format!("/v2/licenses/{license}/add-ons"), &SetAddOns { add_ons, by: Some(by), reason })
-                .await?
+            api.post(endpoints::SET_ADD_ONS.at(license), &SetAddOns { add_ons, by: Some(by), reason }).await?
         }
         AssignmentCommand::Customer { license, customer, .. } => {
-            api.post(&format!("/v2/licenses/{license}/customer"), &SetCustomer { customer, by: None }).await?
+            api.post(endpoints::SET_CUSTOMER.at(license), &SetCustomer { customer, by: None }).await?
         }
     };
     report(global, &changed)
@@ -139,7 +144,7 @@ async fn with_code(
         let code =
             PlainCode(code_in(file, SaleTerms { plan, reseller: license.reseller })?.to_string().into());
         let request = ReissueLicense { code: Some(code), by: Some(by), reason };
-        api.post(&format!("/v2/licenses/{}/code", license.license), &request).await
+        api.post(endpoints::ISSUE_LICENSE_CODE.at(license.license), &request).await
     };
     let issued: LicenseChanged = issue
         .await

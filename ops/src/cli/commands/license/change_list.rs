@@ -13,7 +13,7 @@ use control::views::sales::{Sale, is_included, left_out};
 use events::ids::{CodeBatchId, LicenseId};
 use events::text::bare;
 use events::time::Timestamp;
-use nodes_api::{ChangeLicenses, LicenseAction, LicenseRow, ROWS_MAX, RowDone, RowsDone};
+use nodes_api::{ChangeLicenses, LicenseAction, LicenseRow, ROWS_MAX, RowDone, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::{REFUSED, coded, usage};
 use nodes_client::stderr::say;
@@ -136,7 +136,7 @@ async fn send(
     let send = async |some: &[NumberedRow]| {
         let changes = some.iter().map(|(_, row)| row.clone()).collect();
         let request = ChangeLicenses { changes, by: by.clone(), reason: reason.clone() };
-        let done: RowsDone = api.post("/v1/license-changes", &request).await?;
+        let done = api.post(endpoints::CHANGE_LICENSES, &request).await?;
         results.extend(some.iter().zip(done.rows).map(|((line, row), done)| LineResult {
             line: *line,
             license: row.license,

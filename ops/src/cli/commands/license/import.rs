@@ -8,8 +8,8 @@ use anyhow::Result;
 use clap::Args;
 use control::output::{counted, thousands};
 use control::times::{Zone, now};
-use nodes_api::ROWS_MAX;
-use nodes_api::billing::{ImportLicenses, ImportedLicense, LicenseResult, LicenseResults};
+use nodes_api::billing::{ImportLicenses, ImportedLicense, LicenseResult};
+use nodes_api::{ROWS_MAX, endpoints};
 use nodes_client::Api;
 use nodes_client::confirmation::as_one_list;
 use serde::Serialize;
@@ -66,7 +66,7 @@ pub(super) async fn run(global: &Global, api: &Api, arguments: ImportArguments) 
     let mut results = Vec::with_capacity(lines.len());
     let send = async |part: &[ImportLine]| {
         request.licenses = part.iter().map(|line| line.license.clone()).collect();
-        let done: LicenseResults = api.post("/v2/license-imports", &request).await?;
+        let done = api.post(endpoints::IMPORT_LICENSES, &request).await?;
         results.extend(done.rows);
         Ok(())
     };

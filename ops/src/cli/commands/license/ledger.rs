@@ -9,8 +9,8 @@ use clap::{ArgGroup, Subcommand};
 use control::times::{self, TimeError, TimeRole, Unit, now};
 use events::ids::LicenseId;
 use events::time::Timestamp;
-use nodes_api::SwitchLicense;
 use nodes_api::billing::{LiftHold, PlaceHold, RecordPayment, RefundPayment, SetCancellation};
+use nodes_api::{SwitchLicense, endpoints};
 use nodes_client::Api;
 
 #[derive(Subcommand)]
@@ -130,11 +130,11 @@ pub(super) async fn run(global: &Global, api: &Api, command: LedgerCommand) -> R
                 by: Some(by),
                 reason,
             };
-            api.post(&format!("/v2/licenses/{license}/payments"), &request).await?
+            api.post(endpoints::RECORD_PAYMENT.at(license), &request).await?
         }
         LedgerCommand::Refund { license, reference, signature: Signature { reason, by }, .. } => {
             api.post(
-                &format!("/v2/licenses/{license}/refunds"),
+                endpoints::REFUND_PAYMENT.at(license),
                 &RefundPayment { reference, by: Some(by), reason },
             )
             .await?
@@ -149,27 +149,21 @@ pub(super) async fn run(global: &Global, api: &Api, command: LedgerCommand) -> R
             ..
         } => {
             let request = PlaceHold { name, reference, starts: from, until, by: Some(by), reason };
-            api.post(&format!("/v2/licenses/{license}/holds"), &request).await?
+            api.post(endpoints::PLACE_HOLD.at(license), &request).await?
         }
         LedgerCommand::Lift { license, name, reference, signature: Signature { reason, by }, .. } => {
-            api.post(
-                &format!("/v2/licenses/{license}/holds/lift"),
-                &LiftHold { name, reference, by: Some(by), reason },
-            )
-            .await?
+            api.post(endpoints::LIFT_HOLD.at(license), &LiftHold { name, reference, by: Some(by), reason })
+                .await?
         }
         LedgerCommand::Cancellation {
             license, withdraw: true, signature: Signature { reason, by }, ..
         } => {
-            api.post(
-                &format!("/v2/licenses/{license}/cancellation/withdraw"),
-                &SwitchLicense { by: Some(by), reason },
-            )
-            .await?
+            api.post(endpoints::WITHDRAW_CANCELLATION.at(license), &SwitchLicense { by: Some(by), reason })
+                .await?
         }
         LedgerCommand::Cancellation { license, on, signature: Signature { reason, by }, .. } => {
             api.post(
-                &format!("/v2/licenses/{license}/cancellation"),
+                endpoints::SET_CANCELLATION.at(license),
                 &SetCancellation { ends: on, by: Some(by), reason },
             )
             .await?

@@ -11,7 +11,8 @@ use control::exit_code::code_of;
 use control::times::{self, Unit, now};
 use events::ids::{LicenseId, LogIndex};
 use events::time::Timestamp;
-use nodes_api::{LicenseDone, RenewLicense};
+use nodes_api::endpoint::Address;
+use nodes_api::{LicenseDone, MIN_INDEX, RenewLicense, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::{REFUSED, coded, usage};
 use projector::view::{LicenseMove, LicenseView};
@@ -63,8 +64,10 @@ pub(super) async fn run(global: &Global, api: &Api, arguments: RenewArguments) -
             checked(now.plus_millis(millis))?;
             extend(api, license, millis, |end| checked(end).map(request)).await?
         }
-        (None, Some(text)) => change(api, license, "renew", &request(until(text, far_off)?)).await?,
-        (None, None) => change(api, license, "renew", &request(Timestamp::ZERO)).await?,
+        (None, Some(text)) => {
+            change(api, license, endpoints::RENEW_LICENSE, &request(until(text, far_off)?)).await?
+        }
+        (None, None) => change(api, license, endpoints::RENEW_LICENSE, &request(Timestamp::ZERO)).await?,
     };
     let ends = when(done.license.expires);
     report(global, &done, &format!("{license} ends {ends}"))
@@ -77,7 +80,7 @@ async fn extend(
     mut millis: u64,
     request_for: impl Fn(Timestamp) -> Result<RenewLicense>,
 ) -> Result<LicenseDone> {
-    let (interrupt, path) = (Interrupt::watch_write()?, format!("/v1/licenses/{license}"));
+    let interrupt = Interrupt::watch_write()?;
     loop {
         let read = interrupt.or_result_of(show(api, license)).await?;
         let paid = read.paid_until().unwrap_or(read.expires);
@@ -89,11 +92,15 @@ async fn extend(
         let request = request_for(from.plus_millis(millis))?;
         let write = async {
             let is_changed = || async { Ok(last_change(&show(api, license).await?) > since) };
-            let done = api.post_unless_changed(&format!("{path}/renew"), &request, since, is_changed).await?;
+            let done = api
+                .post_unless_changed(endpoints::RENEW_LICENSE.at(license), &request, since, is_changed)
+                .await?;
             let Some(mut done): Option<LicenseDone> = done else { return Ok(None) };
             if !has_moved(&done) {
                 // The node may have answered before it applied the entry.
-                done.license = api.get_where(&path, &[("min_index", done.index.to_string())]).await?;
+                done.license = api
+                    .get(endpoints::SHOW_LICENSE.at(license).with_common(&[(MIN_INDEX, done.index)]))
+                    .await?;
             }
             Ok(Some(done))
         };

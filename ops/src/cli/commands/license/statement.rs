@@ -8,7 +8,8 @@ use control::output::{Column, or_dash};
 use control::views::ledger::{credit_text, hold_text, payment_text, status_text, term_summary};
 use control::views::sales::entitlements_text;
 use events::ids::LicenseId;
-use nodes_api::billing::{LicenseChanged, LicenseDetailsPage};
+use nodes_api::billing::{LicenseChanged, LicenseDetailsQuery};
+use nodes_api::endpoints;
 use nodes_client::Api;
 use projector::view::LicenseDetails;
 
@@ -38,13 +39,15 @@ pub(crate) const COLUMNS: &[Column<LicenseDetails>] = &[
 
 pub(super) async fn run(global: &Global, api: &Api, arguments: StatementArguments) -> Result<()> {
     if let Some(license) = arguments.license {
-        return global.print(&api.get(&format!("/v2/licenses/{license}")).await?, statement);
+        return global.print(&api.get(endpoints::SHOW_LICENSE_DETAILS.at(license)).await?, statement);
     }
-    let filter = arguments
-        .customer
-        .map_or_else(|| ("has_device", "false".to_owned()), |customer| ("customer", customer));
+    let query = LicenseDetailsQuery {
+        has_device: arguments.customer.is_none().then_some(false),
+        customer: arguments.customer,
+        ..Default::default()
+    };
     Listing::new(global.format(), COLUMNS)
-        .print::<LicenseDetailsPage>(api, "/v2/licenses", &[filter], usize::MAX, "license")
+        .print(api, endpoints::LIST_LICENSE_DETAILS.with(&query), usize::MAX, "license")
         .await
 }
 

@@ -10,10 +10,10 @@ use control::times;
 use control::times::now;
 use control::views::sales::{entitlements_text, license_status};
 use events::ids::{LicenseId, LogIndex};
-use nodes_api::{ChangePlan, PauseLicense, UndoLicenseChange};
+use nodes_api::{ChangePlan, PauseLicense, UndoLicenseChange, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::{REFUSED, coded, usage};
-use projector::view::{LicenseDetails, LicenseState};
+use projector::view::LicenseState;
 
 /// Change a license's plan and entitlements, immediately or on a date
 ///
@@ -88,7 +88,7 @@ pub(super) async fn change_plan(global: &Global, api: &Api, arguments: PlanArgum
         given.iter().map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()).collect()
     };
     let request = ChangePlan { name, entitlements: entitlement.map(names), starts, by: Some(by), reason };
-    let done = change(api, license, "plan", &request).await?;
+    let done = change(api, license, endpoints::CHANGE_PLAN, &request).await?;
     let (plan, next) = (&done.license.plan, done.license.next_plan.as_ref());
     let next = next.map(|next| {
         format!(
@@ -109,14 +109,15 @@ pub(super) async fn change_plan(global: &Global, api: &Api, arguments: PlanArgum
 
 pub(super) async fn top_up(global: &Global, api: &Api, arguments: TopUpArguments) -> Result<()> {
     let TopUpArguments { license, code_id, signature } = arguments;
-    let done = change(api, license, "top-up", &code_or_id(code_id, signature)?).await?;
+    let done = change(api, license, endpoints::TOP_UP_LICENSE, &code_or_id(code_id, signature)?).await?;
     report(global, &done, &format!("{license} ends {}", when(done.license.expires)))
 }
 
 pub(super) async fn pause(global: &Global, api: &Api, arguments: PauseArguments) -> Result<()> {
     let PauseArguments { license, until, signature: Signature { reason, by } } = arguments;
     let until = times::start(&until, now(), false).map_err(|why| usage(format!("--until: {why}")))?;
-    let done = change(api, license, "pause", &PauseLicense { until, by: Some(by), reason }).await?;
+    let done =
+        change(api, license, endpoints::PAUSE_LICENSE, &PauseLicense { until, by: Some(by), reason }).await?;
     report(
         global,
         &done,
@@ -126,13 +127,15 @@ pub(super) async fn pause(global: &Global, api: &Api, arguments: PauseArguments)
 
 pub(super) async fn undo(global: &Global, api: &Api, arguments: UndoArguments) -> Result<()> {
     let UndoArguments { license, change: index, signature: Signature { reason, by } } = arguments;
-    let path = format!("/v2/licenses/{license}");
     // Older nodes lack this route.
-    if let Ok(details) = api.get::<LicenseDetails>(&path).await
+    if let Ok(details) = api.get(endpoints::SHOW_LICENSE_DETAILS.at(license)).await
         && let Some(change) = index.or(details.undoable).filter(|it| details.undo_needs_v2(*it))
     {
         let request = UndoLicenseChange { change, by: Some(by), reason };
-        return super::statement::report(global, &api.post(&format!("{path}/undo"), &request).await?);
+        return super::statement::report(
+            global,
+            &api.post(endpoints::UNDO_LEDGER_CHANGE.at(license), &request).await?,
+        );
     }
     let current = show(api, license).await?;
     let nothing = || {
@@ -148,8 +151,13 @@ pub(super) async fn undo(global: &Global, api: &Api, arguments: UndoArguments) -
         .filter(|_| current.state == LicenseState::Expired)
         .filter(|last| last.undoes.is_none());
     let index = index.or(current.undoable).or(latest.map(|last| last.index)).ok_or_else(nothing)?;
-    let done =
-        change(api, license, "undo", &UndoLicenseChange { change: index, by: Some(by), reason }).await?;
+    let done = change(
+        api,
+        license,
+        endpoints::UNDO_LICENSE_CHANGE,
+        &UndoLicenseChange { change: index, by: Some(by), reason },
+    )
+    .await?;
     let undone = current
         .moves
         .iter()

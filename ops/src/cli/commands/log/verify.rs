@@ -27,7 +27,7 @@ use events::keyring::rotation::KeyList;
 use events::log::checkpoint::Checkpoint;
 use events::log::checkpoint_keys::CheckpointKeys;
 use folder::Folder;
-use nodes_api::Status;
+use nodes_api::{Status, endpoints};
 use nodes_client::exit::{CHECK_FAILED, FAILED, answered, coded};
 use nodes_storage::LOG_FOLDER;
 use nodes_storage::backup::RESTORED_FILE;
@@ -194,7 +194,7 @@ async fn verify(global: &Global, arguments: &VerifyArguments, keyring: &Keyring)
         folders.push(folder);
     }
     let statuses = match arguments.cluster {
-        true => global.api()?.get_from_each::<Status>("/v1/status").await,
+        true => global.api()?.get_from_each(endpoints::STATUS).await,
         false => Vec::new(),
     };
     let sizes = folders.iter().flat_map(|folder| folder.sizes.iter().copied());

@@ -8,11 +8,10 @@ use control::listing::{Listing, pages};
 use control::output::{Column, counted};
 use events::ids::FlagId;
 use events::vocabulary::shared::FlagKind;
-use nodes_api::{DropHeld, HeldPage, HeldStepsAnswer, ReleaseHeld};
+use nodes_api::{DropHeld, HeldQuery, HeldStepsAnswer, ReleaseHeld, endpoints};
 use nodes_client::exit::usage;
 use projector::HeldStep;
 
-const PATH: &str = "/v1/operations/held";
 /// Flags per request.
 const FLAGS_AT_ONCE: usize = 1_000;
 
@@ -55,20 +54,20 @@ pub(crate) struct AnswerHeldArguments {
 }
 
 impl FilterArguments {
-    fn query(&self) -> Vec<(&'static str, String)> {
-        let conditions = [
-            self.policy.clone().map(|policy| ("policy", policy)),
-            self.kind.map(|kind| ("kind", kind.to_string())),
-            self.scenario.clone().map(|scenario| ("scenario", scenario)),
-        ];
-        conditions.into_iter().flatten().collect()
+    fn query(&self) -> HeldQuery {
+        HeldQuery {
+            policy: self.policy.clone(),
+            kind: self.kind,
+            scenario: self.scenario.clone(),
+            ..Default::default()
+        }
     }
 }
 
 pub(super) async fn list(global: &Global, arguments: &HeldArguments) -> Result<()> {
     let HeldArguments { filter, limit } = arguments;
     let listing = Listing::new(global.format(), COLUMNS);
-    listing.print::<HeldPage>(&global.api()?, PATH, &filter.query(), *limit, "held step").await
+    listing.print(&global.api()?, endpoints::HELD_STEPS.with(&filter.query()), *limit, "held step").await
 }
 
 #[derive(Clone, Copy)]
@@ -85,13 +84,13 @@ pub(super) async fn answer(
     arguments: &AnswerHeldArguments,
 ) -> Result<()> {
     let mut flags = arguments.flags.clone();
-    if flags.is_empty() && !arguments.all && arguments.filter.query().is_empty() {
+    if flags.is_empty() && !arguments.all && arguments.filter.query() == HeldQuery::default() {
         let why = "no steps selected; specify flag IDs (fla_…), or --policy, --kind, --rule or --all";
         return Err(usage(why));
     }
     let api = global.api()?;
     if flags.is_empty() {
-        let held = pages::all::<HeldPage>(&api, PATH, &arguments.filter.query()).await?;
+        let held = pages::all(&api, endpoints::HELD_STEPS.with(&arguments.filter.query())).await?;
         flags = held.into_iter().map(|held| held.flag).collect();
     }
     let mut results = FlagResults::default();
@@ -100,9 +99,9 @@ pub(super) async fn answer(
         let answered: HeldStepsAnswer = match decision {
             Decision::Release => {
                 let request = ReleaseHeld { flags, policy: arguments.filter.policy.clone(), by, reason };
-                api.post(&format!("{PATH}/release"), &request).await?
+                api.post(endpoints::RELEASE_HELD, &request).await?
             }
-            Decision::Drop => api.post(&format!("{PATH}/drop"), &DropHeld { flags, by, reason }).await?,
+            Decision::Drop => api.post(endpoints::DROP_HELD, &DropHeld { flags, by, reason }).await?,
         };
         results.done.extend(answered.done);
         results.refused.extend(answered.refused);

@@ -16,7 +16,7 @@ use control::output::{Format, counted, joined, line};
 use control::views::scenarios::steps_in_words;
 use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
-use nodes_api::{AdoptPolicies, Done, PolicyReport, PolicyText, TryScenarios};
+use nodes_api::{AdoptPolicies, Done, PolicyReport, PolicyText, TryScenarios, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::{CHECK_FAILED, answered, in_words};
 use projector::AdoptionPreview;
@@ -114,7 +114,8 @@ pub(super) async fn check(global: &Global, file: &Path, offline: bool, test: &Te
 async fn plan(api: &Api, in_force: &RulesInForce, file: &Path, text: String) -> Result<PolicyPlan> {
     let scenarios = set_of(&in_force.scenarios)?;
     refuse_idle(api, &scenarios, file, &text).await?;
-    let PolicyReport { policies, preview } = api.look_up("/v1/policies/check", &PolicyText { text }).await?;
+    let PolicyReport { policies, preview } =
+        api.look_up(endpoints::CHECK_POLICIES, &PolicyText { text }).await?;
     let before = in_force.policies.adopted.as_ref().map_or(&[][..], |adopted| &adopted.policies[..]);
     Ok(planned(before, policies, &scenarios, preview))
 }
@@ -149,7 +150,7 @@ async fn on_history(api: &Api, rules: Rules, since: Option<Timestamp>) -> Result
     let text = (!rules.scenarios.is_empty()).then(|| rules.scenarios.text());
     let (api, asked) =
         (api.patient(), TryScenarios { since: since.or(Some(lately)), text, policies: rules.policies });
-    let tested = api.post_once("/v1/scenarios/back-test", &asked);
+    let tested = api.post_once(endpoints::BACK_TEST, &asked);
     let report: BackTestReport = match since {
         Some(_) => tested.await?,
         None => tokio::time::timeout(HISTORY_WITHIN, tested).await.map_err(|_| {
@@ -269,7 +270,8 @@ pub(super) async fn adopt(global: &Global, arguments: AdoptArguments) -> Result<
         if !(yes || is_json || is_refused || planned.changes.is_empty() || confirmed()?) {
             break planned;
         }
-        let adopted = in_force.replace(&api, "/v1/policies", &request, in_force.policies_since()).await?;
+        let adopted =
+            in_force.replace(&api, endpoints::ADOPT_POLICIES, &request, in_force.policies_since()).await?;
         if adopted.is_some() {
             break PolicyPlan { adopted, ..planned };
         }

@@ -11,7 +11,7 @@ use control::listing::pages;
 use control::output::{Format, Table, name_of, or_dash, table, thousands};
 use events::ids::{DeviceId, RolloutId};
 use events::time::Timestamp;
-use nodes_api::{ChangeGroup, DeviceGroups, Done, UpdateDevices};
+use nodes_api::{AskUpdateDevices, ChangeGroup, DeviceGroups, Done, GroupQuery, UpdateDevices, endpoints};
 use nodes_client::exit::usage;
 use projector::view::{RolloutDeviceState, RolloutDeviceView, RolloutEnding, RolloutStatus, RolloutView};
 use std::path::PathBuf;
@@ -82,12 +82,11 @@ impl From<DeviceState> for RolloutDeviceState {
 
 pub(super) async fn devices(global: &Global, arguments: DevicesArguments) -> Result<()> {
     let api = global.api()?;
-    let state = arguments.state.map(|state| format!("&state={}", name_of(&RolloutDeviceState::from(state))));
-    let path = format!("/v1/updates/{}/devices?limit=1000{}", arguments.rollout, state.unwrap_or_default());
+    let state = arguments.state.map(RolloutDeviceState::from);
     let mut found = UpdateDevices { devices: Vec::new(), next: None };
     loop {
-        let after = found.next.take().map(|next| format!("&after={}", next.0)).unwrap_or_default();
-        let page: UpdateDevices = api.get(&format!("{path}{after}")).await?;
+        let query = AskUpdateDevices { state, after: found.next.take(), limit: Some(1_000) };
+        let page = api.get(endpoints::UPDATE_DEVICES.at(arguments.rollout).with(&query)).await?;
         found.devices.extend(page.devices);
         found.next = page.next;
         if found.next.is_none() || found.devices.len() >= arguments.limit {
@@ -129,7 +128,7 @@ pub(super) async fn group(global: &Global, arguments: GroupArguments) -> Result<
         }
         let change = ChangeGroup { joined, left, by: Some(by), reason };
         // Use a single request for any number of devices, so that the change is atomic.
-        let done: Result<Done> = api.patient().post(&format!("/v1/groups/{group}"), &change).await;
+        let done: Result<Done> = api.patient().post(endpoints::CHANGE_DEVICE_GROUP.at(group), &change).await;
         let done = done.map_err(|refused| match &list {
             Some(list) => list.explain(refused),
             None => refused,
@@ -139,11 +138,11 @@ pub(super) async fn group(global: &Global, arguments: GroupArguments) -> Result<
             false => format!("group {group} changed, log index {}", done.index),
         });
     }
-    let wanted = group.iter().map(|name| ("group", name.clone()));
     // The table of all groups does not list their devices.
     let are_counted = group.is_none() && global.format() == Format::Human;
-    let query: Vec<_> = wanted.chain(are_counted.then(|| ("devices", false.to_string()))).collect();
-    let groups = pages::all::<DeviceGroups>(&api, "/v1/groups", &query).await?;
+    let query =
+        GroupQuery { group: group.clone(), devices: are_counted.then_some(false), ..Default::default() };
+    let groups = pages::all(&api, endpoints::DEVICE_GROUPS.with(&query)).await?;
     if let Some(name) = group.as_ref().filter(|_| groups.is_empty()) {
         return Err(usage(format!("there is no group `{name}`; create it by adding a device with --add")));
     }

@@ -18,7 +18,7 @@ use control::views::scenarios::steps_in_words;
 use events::time::Timestamp;
 use nodes_api::{
     AdoptScenarios, Done, RefusalCode, ScenarioReport, ScenarioStanding, ScenarioText, ScenariosInForce,
-    TryScenarios, UNTESTED,
+    TryScenarios, UNTESTED, endpoints,
 };
 use nodes_client::Api;
 use nodes_client::exit::{REFUSED, in_words, refusal_of, refused};
@@ -114,8 +114,7 @@ async fn show_and_adopt(
 ) -> Result<Option<ScenarioPlan>> {
     let known = &in_force.scenarios;
     let (before, text) = (set_of(known)?, set.text());
-    let report: ScenarioReport =
-        api.look_up("/v1/scenarios/check", &ScenarioText { text: text.clone() }).await?;
+    let report = api.look_up(endpoints::CHECK_SCENARIOS, &ScenarioText { text: text.clone() }).await?;
     let ((back_test, not_tested), honest_fleet) = match needs_test(&before, set, how) {
         Some(must) => {
             let honest_fleet = on_honest_fleet(Rules { scenarios: set.clone(), ..in_force.rules()? });
@@ -138,7 +137,8 @@ async fn show_and_adopt(
     }
     let Signature { by, reason } = how.signature.clone();
     let request = AdoptScenarios { text, by, reason };
-    let adopted = in_force.replace(api, "/v1/scenarios", &request, in_force.scenarios_since()).await?;
+    let adopted =
+        in_force.replace(api, endpoints::ADOPT_SCENARIOS, &request, in_force.scenarios_since()).await?;
     Ok(adopted.map(|done| ScenarioPlan { adopted: Some(done), ..said }))
 }
 
@@ -177,7 +177,7 @@ async fn test(
     }
     let asked = TryScenarios { since: how.since, text: Some(set.text()), policies: None };
     // Send the request only once, so that only one node reads its entire log.
-    let error = match api.patient().post_once("/v1/scenarios/back-test", &asked).await {
+    let error = match api.patient().post_once(endpoints::BACK_TEST, &asked).await {
         // Older nodes respond this way if they lack the beginning of their log.
         Ok(BackTestReport { through: 0, .. }) => {
             let why = format!("nothing was tested: the node lacks the oldest entries of its log; {UNTESTED}");

@@ -9,7 +9,7 @@ use control::listing::{Listing, pages};
 use control::output::Column;
 use control::times;
 use events::ids::SourceId;
-use nodes_api::{BanPage, BanSource, Done, UnbanSource};
+use nodes_api::{BanSource, UnbanSource, endpoints};
 use nodes_client::exit::usage;
 use projector::view::BanView;
 
@@ -48,7 +48,7 @@ pub(super) async fn ban(global: &Global, arguments: BanArguments) -> Result<()> 
         return Err(usage("--for: expected at least one second"));
     }
     let ban = BanSource { by, reason, for_seconds: lasts.map(|lasts| lasts.as_secs()) };
-    let done: Done = global.api()?.post(&format!("/v1/sources/{source}/ban"), &ban).await?;
+    let done = global.api()?.post(endpoints::BAN.at(&source), &ban).await?;
     pages::warn(done.warning.as_deref());
     let lasts = ban
         .for_seconds
@@ -64,8 +64,7 @@ pub(super) async fn ban(global: &Global, arguments: BanArguments) -> Result<()> 
 
 pub(super) async fn unban(global: &Global, arguments: UnbanArguments) -> Result<()> {
     let UnbanArguments { source, signature: Signature { reason, by } } = arguments;
-    let done: Done =
-        global.api()?.post(&format!("/v1/sources/{source}/unban"), &UnbanSource { by, reason }).await?;
+    let done = global.api()?.post(endpoints::UNBAN.at(&source), &UnbanSource { by, reason }).await?;
     pages::warn(done.warning.as_deref());
     global.print(&done, |done| match done.duplicate {
         true => format!("{source} is not banned; nothing changed"),
@@ -75,7 +74,7 @@ pub(super) async fn unban(global: &Global, arguments: UnbanArguments) -> Result<
 
 pub(super) async fn list(global: &Global) -> Result<()> {
     let listing = Listing::new(global.format(), COLUMNS);
-    listing.print::<BanPage>(&global.api()?, "/v1/bans", &[], usize::MAX, "ban").await
+    listing.print(&global.api()?, endpoints::BANS, usize::MAX, "ban").await
 }
 
 const COLUMNS: &[Column<BanView>] = &[

@@ -7,7 +7,7 @@ use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
 use control::offline::read_keyring;
-use nodes_api::{CheckpointAnswer, CheckpointList, SignCheckpoint};
+use nodes_api::{SignCheckpoint, endpoints};
 use nodes_client::exit::{REFUSED, coded};
 use std::path::PathBuf;
 
@@ -39,11 +39,11 @@ pub(crate) async fn checkpoint(global: &Global, arguments: CheckpointArguments) 
     let (note, size) = match (arguments.data.is_empty(), arguments.last) {
         (false, _) => from_files(global, &arguments)?,
         (true, false) => {
-            let signed: CheckpointAnswer = global.api()?.post("/v1/checkpoints", &SignCheckpoint {}).await?;
+            let signed = global.api()?.post(endpoints::SIGN_CHECKPOINT, &SignCheckpoint {}).await?;
             (signed.note, signed.size)
         }
         (true, true) => {
-            let kept: CheckpointList = global.api()?.get("/v1/checkpoints").await?;
+            let kept = global.api()?.get(endpoints::CHECKPOINTS).await?;
             let last = kept.checkpoints.into_iter().next();
             let last =
                 last.ok_or_else(|| coded(REFUSED, "the log has no checkpoint yet; omit --last to sign one"))?;

@@ -14,7 +14,7 @@ use events::keyring::rotation::KeyList;
 use events::log::checkpoint::Checkpoint;
 use events::log::checkpoint_keys::CheckpointKeys;
 use events::log::prover::ProofRequest;
-use nodes_api::ProofAnswer;
+use nodes_api::{AskProof, endpoints};
 use nodes_client::exit::{CHECK_FAILED, USAGE, coded};
 use std::path::{Path, PathBuf};
 
@@ -59,7 +59,8 @@ pub(crate) struct ProveArguments {
 pub(crate) async fn prove(global: &Global, arguments: ProveArguments) -> Result<()> {
     let since = arguments.since.as_deref().map(read_document).transpose()?;
     let (proof, size) = if arguments.data.is_empty() {
-        let asked: ProofAnswer = global.api()?.patient().get(&query(&arguments, since.as_deref())?).await?;
+        let asked =
+            global.api()?.patient().get(endpoints::PROVE.with(&query(&arguments, since.as_deref())?)).await?;
         (asked.proof, asked.size)
     } else {
         from_files(global, &arguments, since.as_deref())?
@@ -68,16 +69,13 @@ pub(crate) async fn prove(global: &Global, arguments: ProveArguments) -> Result<
 }
 
 /// Builds the query for a node. Only the size of the older checkpoint is read here; the node verifies it.
-fn query(arguments: &ProveArguments, since: Option<&str>) -> Result<String> {
+fn query(arguments: &ProveArguments, since: Option<&str>) -> Result<AskProof> {
     Ok(match (arguments.index, arguments.item, since) {
-        (Some(index), Some(item), _) => format!("/v1/proofs?index={index}&item={item}"),
-        (Some(index), None, _) => format!("/v1/proofs?index={index}"),
+        (index @ Some(_), item, _) => AskProof { index, item, since: None },
         (None, _, Some(since)) => {
             let size: Option<u64> = since.lines().nth(1).and_then(|size| size.parse().ok());
-            format!(
-                "/v1/proofs?since={}",
-                size.ok_or_else(|| coded(USAGE, "--since: this is not a checkpoint"))?
-            )
+            let size = size.ok_or_else(|| coded(USAGE, "--since: this is not a checkpoint"))?;
+            AskProof { index: None, item: None, since: Some(size) }
         }
         (None, _, None) => return Err(coded(USAGE, "specify a log index or --since")),
     })
