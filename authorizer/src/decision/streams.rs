@@ -69,7 +69,7 @@ struct Tracked {
     /// The stream may continue if the device is confined.
     is_proved: bool,
     counts_network: bool,
-    entitlement: Option<String>,
+    entitlements: Vec<String>,
     licensed: Licensed,
     /// The expiry of the latest access token that extended the stream.
     expires: u32,
@@ -94,14 +94,15 @@ impl Authorizer {
         &self,
         kind: StreamKind,
         access_token: Option<&str>,
-        entitlement: Option<&str>,
+        entitlements: &[String],
         client: IpAddr,
         now: Timestamp,
     ) -> Result<(Allowed, Arc<Stream>), Refusal> {
         // Read first, so that a revocation during the check ends the stream.
         let key_revocations = self.key_revocations.load(Ordering::Acquire);
         let Checked { allowed, licensed, session, is_proved, counts_network } =
-            self.check_token(access_token, entitlement, client, now)?;
+            self.check_token(access_token, None, client, now)?;
+        entitlements.iter().try_for_each(|name| require(&allowed.plan, Some(name)))?;
         let (limit, handle) = (self.config().limits.streams, Arc::default());
         let mut table = self.streams.0.lock();
         let streams = table.entry(allowed.device).or_default();
@@ -125,7 +126,7 @@ impl Authorizer {
             network: Network::of(client),
             is_proved,
             counts_network,
-            entitlement: entitlement.map(str::to_owned),
+            entitlements: entitlements.to_vec(),
             licensed,
             expires: session.expires,
             origin: session.origin,
@@ -183,7 +184,9 @@ impl Authorizer {
         if !stream.is_proved && device.is_some_and(|device| device.is_confined) {
             return Err(Refusal::WrongNetwork);
         }
-        standing.plan.iter().try_for_each(|plan| require(plan, stream.entitlement.as_deref()))?;
+        if let Some(plan) = &standing.plan {
+            stream.entitlements.iter().try_for_each(|name| require(plan, Some(name)))?;
+        }
         stream.superseded_since = (!standing.may_continue).then(|| stream.superseded_since.unwrap_or(now));
         if stream.superseded_since.is_some_and(|since| since.abs_diff(now) >= SUPERSEDED_GRACE_SECONDS) {
             return Err(Refusal::LicenseTokenSuperseded);

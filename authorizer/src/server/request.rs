@@ -36,16 +36,17 @@ pub(super) fn access_token<'a>(
     if is_ours(&first) { Some(first) } else { tokens.find(|token| is_ours(token)).or(Some(first)) }
 }
 
-/// The entitlement that the reverse proxy requires for a relayed request. If a proxy appends to a client's header instead of
+/// The entitlements that the reverse proxy requires for a relayed request. If a proxy appends to a client's header instead of
 /// replacing it, the client's value must not win.
-pub(super) fn required_entitlement(headers: &HeaderMap) -> Result<Option<Cow<'_, str>>, Refusal> {
+pub(super) fn required_entitlements(headers: &HeaderMap) -> Result<Vec<String>, Refusal> {
     if headers.get_all(REQUIRE).iter().count() > 1 {
         return Err(Refusal::Malformed("the request has several Muster-Require headers"));
     }
     // nginx has made this check already. The relay needs its entitlement to close the stream when the plan changes.
-    let inherited = || headers.get("muster-check")?.as_bytes().strip_prefix(b"/_muster/check/");
-    let name = headers.get(REQUIRE).map(|name| name.as_bytes()).or_else(inherited);
-    Ok(name.map(|name| percent_decode(name).decode_utf8_lossy()))
+    let inherited =
+        headers.get("muster-check").and_then(|uri| uri.as_bytes().strip_prefix(b"/_muster/check/"));
+    let names = headers.get(REQUIRE).map(|name| name.as_bytes()).into_iter().chain(inherited);
+    Ok(names.map(|name| percent_decode(name).decode_utf8_lossy().into_owned()).collect())
 }
 
 pub(super) fn bearer_token(headers: &HeaderMap) -> Option<Cow<'_, str>> {

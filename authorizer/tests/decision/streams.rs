@@ -27,7 +27,7 @@ impl Viewer {
     /// Sessions are opened and renewed from home 0.
     fn stream(&self, home: u8) -> Arc<Stream> {
         self.relay
-            .open_stream(StreamKind::Response, Some(&self.token), None, network(home), self.world.now())
+            .open_stream(StreamKind::Response, Some(&self.token), &[], network(home), self.world.now())
             .unwrap()
             .1
     }
@@ -58,7 +58,13 @@ fn a_stream_ends_when_a_new_request_would_be_refused() {
         let Viewer { world, terminal, relay, token } = &viewer;
         world.change(relay, DeviceAuthorization { plan: Some(1), ..terminal.row() });
         let (_, stream) = relay
-            .open_stream(StreamKind::Response, Some(token), Some("sports"), network(0), world.now())
+            .open_stream(
+                StreamKind::Response,
+                Some(token),
+                &["live".into(), "sports".into()],
+                network(0),
+                world.now(),
+            )
             .unwrap();
         change(&viewer);
         viewer.wait(0);
@@ -170,7 +176,7 @@ fn changing_channels_replaces_the_sessions_oldest_stream_and_is_not_reported() {
 fn changing_channels_does_not_close_the_apps_websocket() {
     let viewer = Viewer::new(Config::default());
     let (token, now) = (Some(viewer.token.as_str()), viewer.world.now());
-    let (_, socket) = viewer.relay.open_stream(StreamKind::WebSocket, token, None, network(0), now).unwrap();
+    let (_, socket) = viewer.relay.open_stream(StreamKind::WebSocket, token, &[], network(0), now).unwrap();
     let channels = [0; 9].map(|home| viewer.stream(home));
     assert_eq!(
         [&socket, &channels[5]].map(|stream| stream.end_reason()),
@@ -186,7 +192,7 @@ fn a_session_cannot_take_the_only_stream_of_another() {
     let (stream, other) = (viewer.stream(0), viewer.world.open(&viewer.relay, &viewer.terminal).unwrap());
     let refusal = viewer
         .relay
-        .open_stream(StreamKind::Response, Some(&other), None, network(1), viewer.world.now())
+        .open_stream(StreamKind::Response, Some(&other), &[], network(1), viewer.world.now())
         .err();
     assert_eq!((refusal, stream.end_reason()), (Some(Refusal::TooManyStreams), None));
 }

@@ -7,7 +7,7 @@ mod headers;
 mod peers;
 mod upstream;
 
-use super::request::{access_token, client_address, required_entitlement};
+use super::request::{access_token, client_address, required_entitlements};
 use super::routes::RENEWALS_ROUTE;
 use super::{Shared, listener, response};
 use crate::config::AuthorizerMode;
@@ -197,9 +197,8 @@ impl Exchange {
         let token = access_token(headers, request.uri().query(), |token| authorizer.recognizes(token));
         let client = client_address(headers, self.peer, &config.trusted_proxies);
         let kind = if headers::is_websocket(request) { StreamKind::WebSocket } else { StreamKind::Response };
-        let opened = required_entitlement(headers).and_then(|needed| {
-            authorizer.open_stream(kind, token.as_deref(), needed.as_deref(), client, clock.now())
-        });
+        let opened = required_entitlements(headers)
+            .and_then(|needed| authorizer.open_stream(kind, token.as_deref(), &needed, client, clock.now()));
         let stream = opened.as_ref().ok().map(|(allowed, stream)| (allowed.device, stream.clone()));
         let identity = self.shared.apply_mode(opened.map(|(allowed, _)| allowed), token.as_deref())?;
         let admitted = self.admitted.set(Admitted { stream: stream.clone(), _slot });

@@ -86,7 +86,7 @@ async fn the_relay_passes_requests_on_refuses_bad_ones_and_closes_revoked_stream
         ("/./down/1", "", "502 upstream_failed"),
         ("/a/../down%2f1", "", "502 upstream_failed"),
         ("/down/../1", "", "200"),
-        ("/", "Muster-Check: /_muster/check/sports\r\n", "403 entitlement_missing"),
+        ("/", "Muster-Require: live\r\nMuster-Check: /_muster/check/sports\r\n", "403 entitlement_missing"),
     ] {
         assert_eq!(get(path, headers).outcome(), expected, "{path}");
     }
