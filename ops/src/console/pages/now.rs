@@ -20,8 +20,9 @@ use nodes_api::health_issues::Severity;
 use nodes_api::{Role, endpoints};
 use projector::view::{BreakerView, BulkChangeView, FlagGroup, FlagGroups, PLAYS, ServiceReason};
 
-/// How many bulk changes are shown. The Commands page has the rest.
+/// How many bulk changes are shown besides the pending ones. The Commands page has the rest.
 const CHANGES_SHOWN: usize = 5;
+const CHANGES_READ: usize = 1_000;
 /// How long a loss of service stays in the headline.
 const NEWS_MILLIS: u64 = 3_600_000;
 const ALL_IS_WELL: &str = "No issues";
@@ -33,7 +34,7 @@ pub(in crate::console) async fn show(State(console): Shared) -> Page {
         false => flag_groups(&console.api, true).await.unwrap_or_default(),
     };
     let attacks = attacks::read(&console.api, &now.flags, &stopped, now.log_time).await;
-    let changes = bulk_change::read(&console.api, true, CHANGES_SHOWN).await;
+    let changes = most_urgent(bulk_change::read(&console.api, true, CHANGES_READ).await);
     let title = news(&changes, now.log_time).into_iter().chain(headline(&now, &attacks));
     let title = Some(title.collect::<Vec<_>>().join("; ")).filter(|title| !title.is_empty());
     let main = screen(&now, title.as_deref(), &attacks, &stopped.groups, &changes, &Reader::of(&console));
@@ -65,6 +66,15 @@ fn screen(
             (automation(now, &reader.forms))
         }
     }
+}
+
+/// Routine billing must not push pending changes or a loss of service off the page.
+fn most_urgent(mut changes: Vec<BulkChangeView>) -> Vec<BulkChangeView> {
+    changes.sort_by_key(|it| (it.waits_until.is_none(), !it.impact.takes_service(), it.impact.count == 0));
+    let pending = changes.iter().filter(|change| change.waits_until.is_some()).count();
+    changes.truncate(pending + CHANGES_SHOWN);
+    changes.sort_by_key(|change| std::cmp::Reverse(change.id));
+    changes
 }
 
 /// A recent loss of service that an operator caused, or else the pending bulk changes.
@@ -297,5 +307,26 @@ fn row(node: &NodeState, newest: u64) -> Markup {
             td.number { @if let Some(applied) = node.applied { (thousands(newest.saturating_sub(applied))) } }
             td.minor { @if let Some(version) = &node.version { (version) } }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use projector::view::Impact;
+    use serde_json::json;
+
+    #[test]
+    fn billing_runs_hide_neither_a_pending_change_nor_a_loss_of_service() {
+        let change = |id: u64| {
+            let mut impact = json!(Impact::none());
+            impact["effects"] =
+                json!([{ "effect": if id == 2 { "loses_service" } else { "extended" }, "count": 9 }]);
+            let change = json!({ "id": id, "standing": "done", "what": "", "author": "", "right": "", "impact": impact,
+                "asked": { "by": "", "reason": "", "at": 0 }, "waits_until": (id == 1).then_some(9), "can_be_undone": true });
+            serde_json::from_value(change).unwrap()
+        };
+        let shown = most_urgent((1..=20).rev().map(change).collect());
+        assert_eq!(Vec::from_iter(shown.iter().map(|change| change.id)), [20, 19, 18, 17, 2, 1]);
     }
 }
