@@ -77,7 +77,7 @@ fn changed_since(text: &str) -> Result<Timestamp, control::times::TimeError> {
 
 /// The value of an API enum that a flag names.
 pub(crate) fn named<T: serde::de::DeserializeOwned>(name: Option<&str>) -> Result<Option<T>> {
-    Ok(serde_json::from_value(name.into())?)
+    Ok(serde_json::from_value(name.map(str::to_ascii_lowercase).into())?)
 }
 
 /// Reads the table in the text of the file `list`, and stops at the first row that `parse` refuses.
