@@ -4,7 +4,7 @@
 use super::write::{author_and_reason, done, propose};
 use super::write_guard::{check_all_parts, require_number, stop_if_dry_run};
 use crate::api::ApiState;
-use crate::api::auth::access::{Caller, FEW_DEVICES_AT_ONCE};
+use crate::api::auth::access::{Caller, FEW_DEVICES_AT_ONCE, limit_reach};
 use crate::api::http::cursor::PageRequest;
 use crate::api::http::extract::{Id, QueryParams, Write};
 use crate::api::http::freshness;
@@ -117,6 +117,9 @@ pub(in crate::api) async fn undo(
     }
     if left.iter().flatten().any(|event| matches!(event, Event::StolenMarkLifted(_))) {
         caller.require(&state, Right::Operate)?;
+    }
+    if !caller.may(Right::Many) {
+        limit_reach(&state, &caller, &left.concat())?;
     }
     let actor = caller.actor(&state);
     for event in left.iter_mut().flatten() {
