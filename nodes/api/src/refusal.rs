@@ -3,9 +3,6 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The `reason` for a path that the node does not have.
-pub const UNKNOWN_ROUTE: &str = "unknown_route";
-
 /// An error response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Refusal {
@@ -24,6 +21,9 @@ pub struct Refusal {
     /// With the reason `needs_second_person`: the change that is waiting for approval.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub large_change: Option<Box<projector::view::BulkChangeView>>,
+    /// With the code `NOT_FOUND`: the node has no such path, perhaps because it runs an older version.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unknown_route: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

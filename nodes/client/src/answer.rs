@@ -4,7 +4,7 @@ use crate::exit::{REFUSED, UNREACHABLE, refused};
 use crate::unknown_kinds::AnyRefusal;
 use anyhow::{Result, anyhow};
 use bytes::Bytes;
-use nodes_api::{Refusal, RefusalCode, UNKNOWN_ROUTE};
+use nodes_api::{Refusal, RefusalCode};
 use reqwest::StatusCode;
 use std::time::Duration;
 
@@ -76,8 +76,8 @@ impl NodeResponse {
     }
 }
 
-/// Nodes before 0.4.0 send no specific reason, but their message can no longer change.
+/// Nodes before 0.4.0 lack the field, but their message can no longer change.
 fn is_unknown_route(body: &[u8]) -> bool {
     serde_json::from_slice::<Refusal>(body)
-        .is_ok_and(|refusal| refusal.reason == UNKNOWN_ROUTE || refusal.message == "there is no such path")
+        .is_ok_and(|refusal| refusal.unknown_route || refusal.message == "there is no such path")
 }

@@ -68,7 +68,7 @@ async fn a_request_unknown_to_an_older_node_goes_to_the_next_node_or_is_unavaila
         serde_json::json!({ "code": "NOT_FOUND", "message": "there is no such path", "what_to_do": "look" });
     let old = serve(Router::new().fallback(async move || (StatusCode::NOT_FOUND, Json(refusal)))).await;
     let (new, _asked) = node().await;
-    let refusal = serde_json::json!({ "code": "NOT_FOUND", "reason": "unknown_route", "message": "reworded", "what_to_do": "" });
+    let refusal = serde_json::json!({ "code": "NOT_FOUND", "unknown_route": true, "message": "reworded", "what_to_do": "" });
     let later = serve(Router::new().fallback(async move || (StatusCode::NOT_FOUND, Json(refusal)))).await;
     assert_eq!(api(&[old.clone(), later, new]).post::<_, u32>("/v1/new", &()).await.unwrap(), 7);
     let error = api(&[old]).get::<u32>("/v1/new").await.unwrap_err();
@@ -156,6 +156,7 @@ async fn a_possibly_applied_write_without_an_idempotency_key_is_not_retried_on_a
             rows: Vec::new(),
             impact: None,
             large_change: None,
+            unknown_route: false,
             message,
             what_to_do,
         };

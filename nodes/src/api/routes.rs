@@ -20,9 +20,8 @@ use super::{ApiState, openapi};
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::middleware::{from_fn, from_fn_with_state};
-use nodes_api::RefusalCode;
 use nodes_api::endpoint::{Limits, Permission};
-use nodes_api::endpoints;
+use nodes_api::{Refusal, RefusalCode, endpoints};
 
 pub(super) fn router(state: ApiState) -> Router {
     let mut open = Router::new();
@@ -41,8 +40,9 @@ pub(super) fn router(state: ApiState) -> Router {
         .merge(open)
         .fallback(|| async {
             // Released clients match this message.
-            Refused::new(RefusalCode::NotFound, "there is no such path", "see /v1/openapi.json")
-                .because(nodes_api::UNKNOWN_ROUTE)
+            let Refused(refusal) =
+                Refused::new(RefusalCode::NotFound, "there is no such path", "see /v1/openapi.json");
+            Refused(Refusal { unknown_route: true, ..refusal })
         })
         .method_not_allowed_fallback(|| async {
             let why = "this path does not support this HTTP method";

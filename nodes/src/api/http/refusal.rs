@@ -30,6 +30,7 @@ impl Refused {
             what_to_do: what_to_do.into(),
             impact: None,
             large_change: None,
+            unknown_route: false,
         })
     }
 
