@@ -1,8 +1,12 @@
 //! Tries the writes that can affect many customers with each limited role, below and above its limit.
 
+use crate::api_flag_groups::{self, faulty_app, restricted, until};
 use crate::api_large_changes::{ORDERS, fleet, post, revoke};
+use crate::support::device::{burned, heartbeats};
+use crate::support::members::lot;
 use crate::support::served::{Served, TOKEN, served_with, token_of, token_of_job};
-use events::ids::DeviceId;
+use events::ids::{DeviceId, LicenseId};
+use events::vocabulary::{LargeChangeUndone, LicenseResumed};
 use nodes_api::roles::{AccessRole, Job};
 use serde_json::{Value, json};
 
@@ -50,6 +54,35 @@ const DEVICE_WRITES: [(&str, Answers); 7] = [
     ("label", [Limited, Done, Never, Done, Never]),
     ("void_codes", [Waits, Waits, Never, Waits, Done]),
 ];
+
+const ASSISTS: Answers = [Limited, Never, Done, Done, Never];
+/// These affect a whole fleet under attack, with the default limits.
+const FLEET_WRITES: [(&str, Answers); 6] = [
+    ("ban", OPERATES),
+    ("rollout", OPERATES),
+    ("release", OPERATES),
+    ("uphold", OPERATES),
+    ("unban", ASSISTS),
+    ("reverse", ASSISTS),
+];
+
+impl Answer {
+    fn below_limit(self) -> Answer {
+        if self == Never { Never } else { Done }
+    }
+
+    fn matches(self, status: u16, answer: &Value) -> bool {
+        match self {
+            Done => status == 200 && answer["rows"][0]["refused"].is_null(),
+            Waits => answer["reason"] == "needs_second_person",
+            Limited | Never => status == 403,
+        }
+    }
+}
+
+fn token(role: &str) -> String {
+    Job::named(role).map_or_else(|| token_of(AccessRole::Shop), token_of_job)
+}
 
 /// Customers with a plan of their own, which is named after them.
 struct Customers<'a> {
@@ -159,6 +192,46 @@ impl<'a> Customers<'a> {
     }
 }
 
+async fn fleet_request(served: &Served, write: &str, size: u32) -> (String, Value) {
+    let prepare = async |write| {
+        let (path, body) = Box::pin(fleet_request(served, write, size)).await;
+        served.done::<Value>(&path, &body).await
+    };
+    let ids = async |path, list, field| {
+        let page: Value = served.get(path).await;
+        Value::from_iter(page[list].as_array().unwrap().iter().map(|item: &Value| item[field].clone()))
+    };
+    let mut body = json!({ "by": "kim", "reason": "reviewed" });
+    let path = match write {
+        "rollout" => return ("/v1/updates".into(), crate::api_updates::create(lot(1), 2)),
+        "uphold" => {
+            return ("/v1/flag-groups/decide".into(), api_flag_groups::request(served, "upheld").await);
+        }
+        "release" => {
+            body["flags"] = ids("/v1/operations/held", "steps", "flag").await;
+            "/v1/operations/held/release"
+        }
+        "reverse" => {
+            prepare("release").await;
+            until(served, "the restrictions", |projector| restricted(projector) == size).await;
+            body["cases"] = ids("/v1/cases", "cases", "case").await;
+            body["decision"] = "reversed".into();
+            "/v1/cases/decide"
+        }
+        "unban" => {
+            prepare("ban").await;
+            "/v1/sources/home.shop/unban"
+        }
+        _ => {
+            let heartbeats = heartbeats(&burned(size).0, "home.shop");
+            let index = served.members.core(1).proposer().propose_events(&heartbeats).await.unwrap().index;
+            until(served, "the heartbeats", |projector| projector.applied() >= index).await;
+            "/v1/sources/home.shop/ban"
+        }
+    };
+    (path.into(), body)
+}
+
 async fn cluster(limits_plans: bool, devices: usize) -> (Served, Vec<DeviceId>) {
     let served = served_with(|api| {
         api.limits.second_person_above = 20;
@@ -181,8 +254,8 @@ async fn each_role_keeps_to_its_limit_in_each_bulk_write_with_and_without_device
     {
         let (served, devices) = cluster(true, ROLES.len() * (BELOW + ABOVE)).await;
         for ((role, above), devices) in ROLES.iter().zip(answers).zip(devices.chunks(BELOW + ABOVE)) {
-            let token = Job::named(role).map_or_else(|| token_of(AccessRole::Shop), token_of_job);
-            let below = if *above == Never { Never } else { Done };
+            let token = token(role);
+            let below = above.below_limit();
             for (devices, expected) in [(&devices[..BELOW], below), (&devices[BELOW..], *above)] {
                 let customers =
                     Customers::new(&served, format!("{role}-{}", devices.len()), devices, are_attached).await;
@@ -193,14 +266,27 @@ async fn each_role_keeps_to_its_limit_in_each_bulk_write_with_and_without_device
                     Done if !are_attached && path == "/v1/license-changes" => {
                         answer["rows"][0]["refused"]["reason"] == "unknown_license"
                     }
-                    Done => status == 200 && answer["rows"][0]["refused"].is_null(),
-                    Waits => answer["reason"] == "needs_second_person",
-                    Limited | Never => status == 403,
+                    _ => expected.matches(status, &answer),
                 };
                 if !is_right {
                     wrong.push(format!(
                         "{write}, {}, attached {are_attached}: not {expected:?}: {:.200}",
                         customers.name,
+                        answer.to_string()
+                    ));
+                }
+            }
+        }
+    }
+    for (write, answers) in FLEET_WRITES {
+        for (role, above) in ROLES.iter().zip(answers) {
+            for (size, expected) in [(20, above.below_limit()), (70, above)] {
+                let served = faulty_app(size).await;
+                let (path, body) = fleet_request(&served, write, size).await;
+                let (status, answer) = post(&served, &token(role), &path, Some(size), &body).await;
+                if !expected.matches(status, &answer) {
+                    wrong.push(format!(
+                        "{write}, {role}-{size}: not {expected:?}: {:.200}",
                         answer.to_string()
                     ));
                 }
@@ -250,4 +336,19 @@ async fn a_retirement_is_never_undone() {
         json!([change["standing"], change["can_be_undone"], change["actions"]]),
         json!(["done", false, []])
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undo_whose_parts_are_all_rejected_leaves_the_change_in_force() {
+    let (served, devices) = cluster(false, BELOW).await;
+    let customers = Customers::new(&served, "unpaid".into(), &devices, true).await;
+    let large_change = customers.prepare(customers.request("suspend").await).await["index"].as_u64().unwrap();
+    let text = || "a test".to_owned();
+    let undo = [
+        LargeChangeUndone { large_change, is_complete: true, by: text(), reason: text() }.into(),
+        LicenseResumed { license: LicenseId::from_bytes([0; 16]), by: text(), reason: text() }.into(),
+    ];
+    let index = served.members.core(1).proposer().propose_events(&undo).await.unwrap().index;
+    let change: Value = served.get(&format!("/v1/large-changes/{large_change}?min_index={index}")).await;
+    assert_eq!(json!([change["standing"], change["can_be_undone"]]), json!(["done", true]));
 }

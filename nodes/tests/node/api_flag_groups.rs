@@ -14,12 +14,12 @@ use serde_json::{Value, json};
 const DECIDE: &str = "/v1/flag-groups/decide";
 const RULE: &str = "service-flood-continues";
 
-async fn until(served: &Served, what: &str, is_reached: impl Fn(&Projector) -> bool) {
+pub(crate) async fn until(served: &Served, what: &str, is_reached: impl Fn(&Projector) -> bool) {
     let projector = served.members.core(1).projector();
     in_time(what, projector.applied().wait_for(|_| projector.read(&is_reached))).await.unwrap();
 }
 
-fn restricted(projector: &Projector) -> u32 {
+pub(crate) fn restricted(projector: &Projector) -> u32 {
     projector.counts().legitimacy.get(&Legitimacy::Restricted).copied().unwrap_or(0)
 }
 
@@ -28,7 +28,7 @@ fn restricted_now(served: &Served) -> u32 {
 }
 
 /// Uses the two shipped flood rules, except that one report triggers them.
-async fn faulty_app(count: u32) -> Served {
+pub(crate) async fn faulty_app(count: u32) -> Served {
     let served = served().await;
     let devices = fleet(&served, count).await;
     served.members.core(1).proposer().propose_events(&activations(&devices)).await.unwrap();
@@ -57,7 +57,7 @@ async fn faulty_app(count: u32) -> Served {
     served
 }
 
-async fn request(served: &Served, decision: &str) -> Value {
+pub(crate) async fn request(served: &Served, decision: &str) -> Value {
     let FlagGroups { through, .. } = served.get("/v1/flag-groups").await;
     json!({ "rule": RULE, "through": through, "decision": decision, "by": "kim", "reason": "reviewed" })
 }

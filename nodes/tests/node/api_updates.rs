@@ -28,7 +28,7 @@ fn key() -> SigningKey {
 }
 
 /// A request that starts the rollout of this version.
-fn create(lot: LotId, firmware: u32) -> Value {
+pub(crate) fn create(lot: LotId, firmware: u32) -> Value {
     let offer = Offer {
         rollout: RolloutId::from_bytes([firmware as u8; 16]),
         scope: UpdateScope::Lots(vec![lot]),

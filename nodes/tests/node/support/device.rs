@@ -200,3 +200,12 @@ pub fn activations(devices: &[DeviceId]) -> Vec<Event> {
     };
     std::iter::once(issued.into()).chain(devices.iter().map(activate)).collect()
 }
+
+/// The first heartbeats after [`activations`], through this NATS user.
+pub fn heartbeats(devices: &[DeviceId], source: &str) -> Vec<Event> {
+    let Event::HeartbeatObserved(model) = Device::new().heartbeat(1) else { unreachable!() };
+    let heartbeat = |device: &DeviceId| {
+        HeartbeatObserved { device: *device, source: source.parse().unwrap(), ..model.clone() }.into()
+    };
+    devices.iter().map(heartbeat).collect()
+}
