@@ -40,6 +40,8 @@ pub struct ClusterPlan {
     pub regions: Regions,
     /// `retention.archive_directory` of every node.
     pub archive: Option<String>,
+    /// The setting of this name, which nodes before 0.4.0 reject.
+    pub second_person_for_plans: bool,
 }
 
 /// One node of the plan.
@@ -243,6 +245,7 @@ pub(super) mod tests {
         };
         let login = Some(("nodes".to_owned(), Zeroizing::new("a \"quoted\" password".to_owned())));
         ClusterPlan {
+            second_person_for_plans: true,
             nodes: vec![node(1), node(2), node(3)],
             nats: NatsAccess {
                 urls: vec!["nats://127.0.0.1:4222".into()],

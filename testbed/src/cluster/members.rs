@@ -65,6 +65,8 @@ impl DevCluster {
         });
         let login = (nats_user.name.clone(), Zeroizing::new(nats_user.password.clone()));
         let cluster_plan = ClusterPlan {
+            // Released binaries run these clusters too.
+            second_person_for_plans: false,
             nodes: planned.collect(),
             nats: NatsAccess { urls: vec![nats_url.clone()], login: Some(login), authority, gate: plan.gate },
             terminal_nats: vec![nats_url],

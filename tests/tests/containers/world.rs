@@ -73,6 +73,7 @@ impl World {
 
         let nodes_user = sources::user(sources::NODES, Permissions::Nodes);
         let plan = ClusterPlan {
+            second_person_for_plans: true,
             nodes: (0..NODES).map(|n| node_plan(n, &peers, &region)).collect(),
             nats: NatsAccess {
                 urls: vec![nats_url.clone()],

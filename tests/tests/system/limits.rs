@@ -123,3 +123,15 @@ fn a_disk_image_or_an_endless_device_in_place_of_a_file_is_refused_with_the_limi
         assert!(String::from_utf8_lossy(&said).contains("than 16 MiB"), "{}", String::from_utf8_lossy(&said));
     }
 }
+
+#[test]
+fn a_new_cluster_limits_the_plan_changes_of_shops() {
+    let dir = tempfile::tempdir().unwrap();
+    assert_eq!(
+        muster(dir.path(), &["cluster", "init", "--dir", "c", "--nats", "nats://127.0.0.1:1"]).code,
+        0
+    );
+    let config: toml::Table =
+        std::fs::read_to_string(dir.path().join("c/nodes/1/node.toml")).unwrap().parse().unwrap();
+    assert_eq!(config["api"]["second_person_for_plans"].as_bool(), Some(true));
+}

@@ -406,6 +406,7 @@ impl InitArguments {
             servers => servers.iter().map(NatsHost::url).collect(),
         };
         Ok(ClusterPlan {
+            second_person_for_plans: true,
             regions,
             nodes,
             nats: NatsAccess { urls: self.nats.clone(), login, authority, gate: self.gate },
