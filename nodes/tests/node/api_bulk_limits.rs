@@ -2,7 +2,7 @@
 
 use crate::api_flag_groups::{self, faulty_app, restricted, until};
 use crate::api_large_changes::{ORDERS, fleet, post, revoke};
-use crate::support::device::{burned, heartbeats};
+use crate::support::device::{burned, heartbeats, resume_with_key};
 use crate::support::members::lot;
 use crate::support::served::{Served, TOKEN, served_with, token_of, token_of_job};
 use events::ids::{DeviceId, LicenseId};
@@ -57,7 +57,13 @@ const DEVICE_WRITES: [(&str, Answers); 7] = [
 
 const ASSISTS: Answers = [Limited, Never, Done, Done, Never];
 /// These affect a whole fleet under attack, with the default limits.
-const FLEET_WRITES: [(&str, Answers); 6] = [
+const FLEET_WRITES: [(&str, Answers); 11] = [
+    ("bind", OPERATES),
+    ("unbind", OPERATES),
+    ("challenge", OPERATES),
+    ("policies", OPERATES),
+    // A reset releases only as many steps as the breaker allows.
+    ("reset", [Never, Never, Never, Done, Never]),
     ("ban", OPERATES),
     ("rollout", OPERATES),
     ("release", OPERATES),
@@ -201,12 +207,39 @@ async fn fleet_request(served: &Served, write: &str, size: u32) -> (String, Valu
         let page: Value = served.get(path).await;
         Value::from_iter(page[list].as_array().unwrap().iter().map(|item: &Value| item[field].clone()))
     };
+    let commit = async |events: Vec<_>| {
+        let index = served.members.core(1).proposer().propose_events(&events).await.unwrap().index;
+        until(served, "the events", |projector| projector.applied() >= index).await;
+    };
+    let (devices, _) = burned(size);
+    if matches!(write, "bind" | "challenge") {
+        commit(devices.iter().copied().flat_map(resume_with_key).collect()).await;
+    }
     let mut body = json!({ "by": "kim", "reason": "reviewed" });
     let path = match write {
         "rollout" => return ("/v1/updates".into(), crate::api_updates::create(lot(1), 2)),
         "uphold" => {
             return ("/v1/flag-groups/decide".into(), api_flag_groups::request(served, "upheld").await);
         }
+        "challenge" => {
+            body["kind"] = write.into();
+            return (ORDERS.into(), json!({ "devices": devices, "order": body }));
+        }
+        "bind" | "unbind" => {
+            if write == "unbind" {
+                prepare("bind").await;
+            }
+            body["devices"] = json!(devices);
+            body["bound"] = (write == "bind").into();
+            "/v1/bindings"
+        }
+        "policies" => {
+            body["text"] =
+                "[policy.strict]\nwhen = { flag = 'flood' }\nladder = [{ restrict = '1h' }]".into();
+            body["beyond_breaker"] = true.into();
+            "/v1/policies"
+        }
+        "reset" => "/v1/breaker/reset",
         "release" => {
             body["flags"] = ids("/v1/operations/held", "steps", "flag").await;
             "/v1/operations/held/release"
@@ -223,9 +256,7 @@ async fn fleet_request(served: &Served, write: &str, size: u32) -> (String, Valu
             "/v1/sources/home.shop/unban"
         }
         _ => {
-            let heartbeats = heartbeats(&burned(size).0, "home.shop");
-            let index = served.members.core(1).proposer().propose_events(&heartbeats).await.unwrap().index;
-            until(served, "the heartbeats", |projector| projector.applied() >= index).await;
+            commit(heartbeats(&devices, "home.shop")).await;
             "/v1/sources/home.shop/ban"
         }
     };
@@ -279,11 +310,21 @@ async fn each_role_keeps_to_its_limit_in_each_bulk_write_with_and_without_device
         }
     }
     for (write, answers) in FLEET_WRITES {
-        for (role, above) in ROLES.iter().zip(answers) {
-            for (size, expected) in [(20, above.below_limit()), (70, above)] {
-                let served = faulty_app(size).await;
-                let (path, body) = fleet_request(&served, write, size).await;
+        for (size, answers) in [(20, answers.map(Answer::below_limit)), (70, answers)] {
+            // A forbidden request changes nothing, so those roles go first and share a cluster.
+            let mut roles = Vec::from_iter(ROLES.iter().zip(answers));
+            roles.sort_by_key(|(_, expected)| matches!(expected, Done | Waits));
+            let mut unchanged = None;
+            for (role, expected) in roles {
+                let ((path, body), served) = match unchanged.take() {
+                    Some(prepared) => prepared,
+                    None => {
+                        let served = faulty_app(size).await;
+                        (fleet_request(&served, write, size).await, served)
+                    }
+                };
                 let (status, answer) = post(&served, &token(role), &path, Some(size), &body).await;
+                unchanged = (status == 403).then_some(((path, body), served));
                 if !expected.matches(status, &answer) {
                     wrong.push(format!(
                         "{write}, {role}-{size}: not {expected:?}: {:.200}",

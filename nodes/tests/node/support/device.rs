@@ -1,14 +1,17 @@
 //! The events of one device's life, as the nodes that admitted them would propose them.
 
 use super::members::lot;
+use events::identity::hardware_key::SoftwareKey;
 use events::identity::key::{DeviceSeed, PublicKey};
 use events::ids::{BootId, CodeBatchId, CodeDigest, DeviceId, RecordDigest, StationId};
 use events::time::Timestamp;
+use events::vocabulary::challenge::{abilities, extensions};
 use events::vocabulary::heartbeat::HeartbeatBody;
 use events::vocabulary::license::Plan;
 use events::vocabulary::shared::{Suite, Wrapped};
 use events::vocabulary::{
-    CodesIssued, DeviceActivated, DeviceProvisioned, Event, HeartbeatObserved, StationCertified,
+    AbilitiesSeen, CodesIssued, DeviceActivated, DeviceProvisioned, Event, HardwareKeyProven,
+    HeartbeatObserved, SessionResumed, StationCertified,
 };
 use nodes_common::entropy::{EntropyRng, OsEntropy};
 use sha2::{Digest as _, Sha384};
@@ -60,7 +63,7 @@ impl Device {
 
     /// Resumes from the first session, and sends a heartbeat in the new one.
     pub fn resume(&self) -> [Event; 2] {
-        let resumed = events::vocabulary::SessionResumed {
+        let resumed = SessionResumed {
             device: self.id(),
             from_epoch: 1,
             epoch: 2,
@@ -208,4 +211,19 @@ pub fn heartbeats(devices: &[DeviceId], source: &str) -> Vec<Event> {
         HeartbeatObserved { device: *device, source: source.parse().unwrap(), ..model.clone() }.into()
     };
     devices.iter().map(heartbeat).collect()
+}
+
+/// A resume after [`activations`], by an agent that has a hardware key and answers challenges.
+pub fn resume_with_key(device: DeviceId) -> [Event; 4] {
+    let [Event::SessionResumed(resumed), Event::HeartbeatObserved(first)] = Device::new().resume() else {
+        unreachable!()
+    };
+    let boot = resumed.boot;
+    let abilities = abilities::ANSWERS_CHALLENGES | (extensions::SIGNED_IN_HARDWARE as u8) << 4;
+    [
+        HardwareKeyProven { device, boot, key: SoftwareKey::from_seed(device.as_bytes()).public() }.into(),
+        AbilitiesSeen { device, boot, abilities, signed_ticket: false }.into(),
+        SessionResumed { device, ..resumed }.into(),
+        HeartbeatObserved { device, ..first }.into(),
+    ]
 }
