@@ -5,7 +5,7 @@ use crate::api_large_changes::{ORDERS, fleet, post, revoke};
 use crate::support::device::{burned, heartbeats, resume_with_key};
 use crate::support::members::lot;
 use crate::support::served::{Served, TOKEN, served_with, token_of, token_of_job};
-use events::ids::{DeviceId, LicenseId};
+use events::ids::{DeviceId, LicenseId, StationId};
 use events::vocabulary::{LargeChangeUndone, LicenseResumed};
 use nodes_api::roles::{AccessRole, Job};
 use serde_json::{Value, json};
@@ -57,7 +57,10 @@ const DEVICE_WRITES: [(&str, Answers); 7] = [
 
 const ASSISTS: Answers = [Limited, Never, Done, Done, Never];
 /// These affect a whole fleet under attack, with the default limits.
-const FLEET_WRITES: [(&str, Answers); 11] = [
+const FLEET_WRITES: [(&str, Answers); 14] = [
+    ("rules", [Never, Never, Waits, Waits, Never]),
+    ("push", OPERATES),
+    ("station", [Never; ROLES.len()]),
     ("bind", OPERATES),
     ("unbind", OPERATES),
     ("challenge", OPERATES),
@@ -240,6 +243,33 @@ async fn fleet_request(served: &Served, write: &str, size: u32) -> (String, Valu
             "/v1/policies"
         }
         "reset" => "/v1/breaker/reset",
+        "push" => {
+            let started = prepare("rollout").await;
+            return (format!("/v1/updates/{}/push", started["rollout"].as_str().unwrap()), body);
+        }
+        "station" => {
+            return (
+                format!("/v1/stations/{}/revoke", StationId::from_bytes([9; 4])),
+                json!({ "reason": "stolen" }),
+            );
+        }
+        // Makes an experimental rule stable, after it has flagged every device.
+        "rules" => {
+            let rule = "[scenario.shared]\nstatus = 'experimental'\non = 'service_shared'\ngroup_by = 'device'\n\
+                        capacity = 0\nleak_every = '5m'\nraises = 'simulator'";
+            let policy = "[policy.strict]\nwhen = { flag = 'simulator' }\nladder = [{ restrict = '1h' }]";
+            for (path, text) in [("/v1/scenarios", rule), ("/v1/policies", policy)] {
+                body["text"] = text.into();
+                served.done::<Value>(path, &body).await;
+            }
+            let violation =
+                |device| json!({ "device": device, "limit": "sessions", "amount": 9, "lease": 1 });
+            let violations = Vec::from_iter(devices.iter().map(violation));
+            let report = json!({ "instance": "edge", "window_seconds": 30, "violations": violations });
+            post(served, &token_of(AccessRole::Authorizer), "/v1/authorizer/usage", None, &report).await;
+            body["text"] = rule.replace("experimental", "stable").into();
+            "/v1/scenarios"
+        }
         "release" => {
             body["flags"] = ids("/v1/operations/held", "steps", "flag").await;
             "/v1/operations/held/release"
