@@ -173,12 +173,19 @@ impl Record {
     }
 
     /// Like [`Session::confirm`].
-    pub(crate) fn confirm(&mut self, epoch: Epoch, window: Window, at: LogIndex, now: Generation) -> bool {
+    pub(crate) fn confirm(
+        &mut self,
+        epoch: Epoch,
+        window: Window,
+        at: LogIndex,
+        now: Generation,
+        short_millis: u64,
+    ) -> bool {
         if self.session.pending.iter().all(|link| link.epoch != epoch) {
             return false;
         }
         let known = self.transcripts().to_vec();
-        let confirmed = self.session.confirm(epoch, window, at, now);
+        let confirmed = self.session.confirm(epoch, window, at, now, short_millis);
         self.know_transcripts(&known);
         confirmed
     }
@@ -292,7 +299,7 @@ mod tests {
                 let (epoch, parent) = (Epoch::from(epoch), Epoch::from(epoch - 1));
                 record.session.grant(Link { epoch, parent, origin, ..link.clone() });
                 assert_eq!(record.transcripts(), model);
-                assert!(record.confirm(epoch, Window::default(), 1, 1));
+                assert!(record.confirm(epoch, Window::default(), 1, 1, 0));
                 assert_eq!(record.transcripts(), model);
 
                 let with = |transcripts: &[[u8; 32]]| {

@@ -226,20 +226,22 @@ impl Session {
     }
 
     /// Makes a pending epoch the current one; `window` is the old one's. Drops the other successors of its parent,
-    /// and those whose parent is not kept any more. False if there is no such pending epoch.
+    /// and those whose parent is not kept any more. False if there is no such pending epoch. Epochs that lasted less
+    /// than `short_millis` do not evict the one before them.
     pub(crate) fn confirm(
         &mut self,
         epoch: Epoch,
         window: Window,
         at: LogIndex,
         generation: Generation,
+        short_millis: u64,
     ) -> bool {
         let Some(position) = self.pending.iter().position(|link| link.epoch == epoch) else { return false };
         let confirmed = self.pending.remove(position);
         let parent = confirmed.parent;
         if let Some(link) = self.current.replace(confirmed) {
             let superseded = SupersededEpoch { link, window, at, generation, confirmed: true };
-            match self.superseded_to_drop(&superseded.link) {
+            match self.superseded_to_drop(&superseded.link, short_millis) {
                 Some(gone) => {
                     // Done in place, since this happens at every boot of every device.
                     self.superseded[gone..].rotate_left(1);
@@ -316,16 +318,25 @@ impl Session {
     /// Chooses the superseded epoch to drop for `leaving`: the oldest of the current branch. The last epochs of other
     /// branches are kept. Otherwise an attacker with a device's seed could evict the legitimate epoch with a re-key and
     /// two resumes, and no fork would ever be detected.
-    fn superseded_to_drop(&self, leaving: &Link) -> Option<usize> {
+    ///
+    /// The epoch before a series of short ones is kept too. Otherwise a copy in a crash loop would evict it between two
+    /// of the owner's heartbeats.
+    fn superseded_to_drop(&self, leaving: &Link, short_millis: u64) -> Option<usize> {
         let current = self.current.as_ref().map_or(0, |link| link.branch);
         let is_own = |link: &Link| link.branch == current;
-        let own = || self.superseded.iter().filter(|old| is_own(&old.link)).count();
-        let first = |wanted: &dyn Fn(&Link) -> bool| self.superseded.iter().position(|old| wanted(&old.link));
+        let links = self.superseded.iter().map(|old| &old.link).chain([leaving]);
+        let mut own = links.enumerate().filter(|(_, link)| is_own(link));
         if self.superseded.len() < SUPERSEDED_KEPT {
             return None;
         }
-        if own() + usize::from(is_own(leaving)) > SUPERSEDED_KEPT {
-            return first(&is_own);
+        if let (Some((oldest, _)), Some((at, second)), Some((_, third))) =
+            (own.next(), own.next(), own.next())
+        {
+            if third.granted_at.millis_since(second.granted_at) >= short_millis {
+                return Some(oldest);
+            }
+            let is_full = self.superseded.len() == SUPERSEDED_KEPT + OTHER_BRANCHES_KEPT;
+            return (is_full || own.next().is_some()).then_some(at);
         }
         if self.superseded.len() < SUPERSEDED_KEPT + OTHER_BRANCHES_KEPT {
             return None;

@@ -151,6 +151,7 @@ fn two_superseded_epochs_are_kept_and_older_ones_are_unknown() {
     let mut terminal = Terminal::alive(&mut world, 1);
     let old = Terminal { entropy: terminal.entropy + 50, ..terminal.clone() };
     for _ in 0..3 {
+        world.wait(120_000);
         assert!(terminal.resume(&mut world));
         assert_eq!(terminal.beat(&mut world), COMMITTED);
     }
@@ -303,4 +304,18 @@ fn the_history_of_a_device_has_its_events_in_order() {
     assert_eq!(told[4], "sent its first message in epoch 1");
     assert_eq!(told[5], "resumed from epoch 1: epoch 2");
     assert!(story.windows(2).all(|pair| pair[0].index <= pair[1].index));
+}
+
+#[test]
+fn a_copy_in_a_crash_loop_does_not_evict_the_owners_epoch() {
+    let mut world = World::new();
+    let mut owner = Terminal::alive(&mut world, 1);
+    let mut copy = Terminal { entropy: owner.entropy + 50, ..owner.clone() };
+    for _ in 0..12 {
+        world.wait(5_000);
+        assert!(copy.resume(&mut world));
+        assert_eq!(copy.beat(&mut world), COMMITTED);
+    }
+    assert_eq!(world.fold.device(owner.slot).unwrap().summary().superseded, [1, 11, 12]);
+    assert!(owner.resume(&mut world));
 }

@@ -179,7 +179,7 @@ fn a_reset_copy_does_not_displace_an_owner_who_was_just_admitted() {
 
 #[test]
 fn support_finds_the_owner_beside_a_copy_in_a_crash_loop() {
-    for seconds in [5, 7, 10, 15, 20] {
+    for seconds in [2, 5, 7, 10, 15, 20] {
         let mut fleet = subscriber();
         let copy = fleet.copy(OWNER);
         fleet.switch_on(copy);

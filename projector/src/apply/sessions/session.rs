@@ -216,13 +216,19 @@ impl Step<'_> {
         let generation = self.state.generation;
         let was_exposed =
             self.state.rows.get(slot).is_some_and(|row| self.state.is_epoch_exposed(slot, row.epoch));
+        // A running terminal sends a heartbeat within this time, even with jitter.
+        let short_millis = if self.state.has_level(features::LASTING_OWNERS) {
+            u64::from(self.state.interval_of(slot)) * 5 / 4
+        } else {
+            0
+        };
         let Some((row, record)) = self.state.device_mut(slot) else {
             return;
         };
         let before = record.session.current.as_ref().map(|link| (link.boot, link.boot_count));
         let others = record.session.other_starts(epoch);
         let answered_challenges = record.session.answers_challenges();
-        if !record.confirm(epoch, row.window, self.index, generation) {
+        if !record.confirm(epoch, row.window, self.index, generation, short_millis) {
             return;
         }
         let Some(link) = &record.session.current else { return };
