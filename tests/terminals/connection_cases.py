@@ -224,7 +224,7 @@ def case_haproxy():
     for terminal in terminals:
         terminal.configure(urls=[TLS])
         terminal.activate()
-    connections = {it["ip"]: it["cid"] for it in cluster.connections() if it.get("name") == "muster-agent"}
+    connections = {it["ip"]: it["cid"] for it in cluster.connections() if it.get("name", "").startswith("muster-agent")}
     assert set(connections) == {it.wire.address for it in terminals}
     throughout(1 if QUICK else 200, "they stay connected", lambda: set(connections.values()) <= {it["cid"] for it in cluster.connections()})
 

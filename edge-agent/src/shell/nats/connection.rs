@@ -79,6 +79,10 @@ impl Connection {
     }
 }
 
+/// The random part lets nodes tell this terminal's connection from those that a copy leaks at the same address.
+static CLIENT_NAME: std::sync::LazyLock<String> =
+    std::sync::LazyLock::new(|| format!("muster-agent-{:08x}", getrandom::u32().unwrap_or_default()));
+
 fn options(auth: Auth, errors: mpsc::Sender<String>) -> ConnectOptions {
     // The client insists on one attempt to reconnect. Another program may have the port by then, and must not get the login.
     let auth = Mutex::new(Some(auth));
@@ -86,7 +90,7 @@ fn options(auth: Auth, errors: mpsc::Sender<String>) -> ConnectOptions {
     ConnectOptions::with_auth_callback(move |_| {
         ready(auth.lock().take().ok_or_else(|| AuthError::new("closed")))
     })
-    .name("muster-agent")
+    .name(&*CLIENT_NAME)
     .max_reconnects(1)
     .connection_timeout(2 * STEP_TIMEOUT)
     .event_callback(move |event| {

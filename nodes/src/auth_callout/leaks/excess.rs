@@ -2,6 +2,7 @@
 //! close the newest ones at an address.
 
 use events::ids::{DeviceId, LotId};
+use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
 
 /// The connections that a device or a lot always keeps at each address.
@@ -40,6 +41,8 @@ pub struct OpenConnection {
     pub server: std::sync::Arc<str>,
     pub cid: u64,
     pub has_published: bool,
+    /// A hash of the client's name. Each agent process chooses a random name.
+    pub client: u64,
 }
 
 /// An IPv6 client can choose any address of its /64, so they count as one.
@@ -62,15 +65,15 @@ pub fn excess(mut open: Vec<OpenConnection>, lot_size: impl Fn(&LotId) -> usize)
             User::Lot(lot) => fair_share(&addresses, lot_size(lot).max(LOT_CONNECTIONS_MIN)).max(KEPT),
         };
         for connections in addresses.into_iter().filter(|connections| connections.len() > kept) {
-            // The oldest two in use are kept too. One is the original's, if a copy leaks behind the same carrier address.
+            // Up to two older ones are kept too. One is the original's, if a copy leaks behind the same carrier address.
+            let mut of_client = HashMap::<u64, usize>::new();
+            connections.iter().for_each(|connection| *of_client.entry(connection.client).or_default() += 1);
+            let leaks = |connection: &OpenConnection| of_client[&connection.client] > 2;
             let mut older = connections[..=connections.len() - kept].to_vec();
-            older.remove(older.iter().position(|connection| connection.has_published).unwrap_or(0));
-            if let Some(second) = older.iter().position(|connection| connection.has_published)
-                && matches!(of_user[0].user, User::Device(_))
-            {
-                older.remove(second);
-            }
-            excess.append(&mut older);
+            older.sort_by_key(|connection| (leaks(connection), !connection.has_published));
+            let keeps_second =
+                matches!(of_user[0].user, User::Device(_)) && (older[1].has_published || !leaks(&older[1]));
+            excess.extend(older.drain(1 + usize::from(keeps_second)..));
         }
     }
     excess
@@ -108,6 +111,7 @@ mod tests {
             server: format!("server-{}", cid % 2).into(),
             cid,
             has_published: cid == 2,
+            client: 0,
         };
         cids.map(connection).collect()
     }
@@ -129,6 +133,14 @@ mod tests {
         let mut connections = open(device(), "192.0.2.1", 2..12);
         connections[3].has_published = true;
         assert_eq!(closed(&[connections]), [3, 4, 6, 7, 8]);
+    }
+
+    #[test]
+    fn an_original_that_has_sent_nothing_stays_connected_among_leaked_connections_in_use() {
+        let mut connections = open(device(), "192.0.2.1", 0..10);
+        connections.iter_mut().for_each(|connection| connection.has_published = connection.cid != 4);
+        connections[4].client = 1;
+        assert_eq!(closed(&[connections]), [1, 2, 3, 5, 6]);
     }
 
     #[test]

@@ -5,6 +5,7 @@ use crate::auth_callout::connz::{self, ConnzResponse, PAGE};
 use async_nats::{Client, Subscriber};
 use futures::StreamExt;
 use std::collections::BTreeSet;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -105,6 +106,7 @@ fn open_connections(page: &ConnzResponse) -> impl Iterator<Item = OpenConnection
             server: server.clone(),
             cid: connection.cid,
             has_published: connection.in_msgs > 0,
+            client: BuildHasherDefault::<DefaultHasher>::default().hash_one(&connection.name),
         })
     })
 }
