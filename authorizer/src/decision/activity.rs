@@ -26,6 +26,8 @@ pub(super) struct Activity {
     pub was_exposed: bool,
     pub sessions: Vec<Session>,
     pub handover: Option<Box<Handover>>,
+    /// The network of the first session. Copies appear later than their original, so it is probably the owner's.
+    pub first_network: Option<Network>,
     pub networks: NetworkUsage,
     /// Only for a confined device.
     pub confinement: Option<Box<Confinement>>,
@@ -116,6 +118,7 @@ impl Activity {
                 || (known.lease < min_lease || known.is_exposed && !session.is_exposed)
                     && session.lease >= min_lease
         };
+        self.first_network.get_or_insert(session.network);
         self.settle_handover(&session, limit, gives_way);
         let of_app = || self.sessions.iter().enumerate().filter(|(_, known)| known.app == session.app);
         if let Some((at, known)) = of_app().find(|(_, known)| known.id == session.id) {
@@ -133,11 +136,29 @@ impl Activity {
         } else if let Some((at, _)) =
             of_app().filter(|(_, known)| gives_way(known)).min_by_key(|(_, known)| known.used)
         {
+            if of_app().count() > limit.per_app as usize {
+                // A slot above the limit is not passed on.
+                self.sessions.remove(at);
+                return self.admit(session, limit, min_lease);
+            }
             self.sessions[at] = session;
         } else {
             return self.begin_handover(session);
         }
         true
+    }
+
+    /// Admits a session from the first network above the limit, up to twice that, while terminals elsewhere hold slots.
+    /// Otherwise copies that keep retrying would take every slot as soon as the owner's terminal is off.
+    pub(super) fn admit_above_limit(&mut self, new: Session, limit: SessionLimit) -> bool {
+        let is_first = |session: &Session| self.first_network.is_some_and(|it| it.is_near(session.network));
+        let of_app = || self.sessions.iter().filter(|known| known.app == new.app);
+        let is_admitted = !new.is_exposed
+            && is_first(&new)
+            && !of_app().all(is_first)
+            && of_app().count() < 2 * limit.per_app as usize;
+        self.sessions.extend(is_admitted.then_some(new));
+        is_admitted
     }
 
     fn begin_handover(&mut self, new: Session) -> bool {

@@ -160,6 +160,9 @@ impl Authorizer {
             violations.sessions = violations.sessions.saturating_add(1);
         }
         self.counters.session_violations.fetch_add(1, Ordering::Relaxed);
+        if session.lease >= min_lease && activity.admit_above_limit(session, limit) {
+            return Ok(());
+        }
         enforce(limit.mode, Refusal::TooManySessions)
     }
 }

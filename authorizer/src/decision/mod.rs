@@ -108,7 +108,13 @@ impl Authorizer {
             self.for_each_activity(|activity| {
                 let sessions = std::mem::take(&mut activity.sessions);
                 let handover = activity.handover.take();
-                *activity = Activity { sessions, handover, since: seconds(now), ..Activity::default() };
+                *activity = Activity {
+                    sessions,
+                    handover,
+                    first_network: activity.first_network,
+                    since: seconds(now),
+                    ..Activity::default()
+                };
             });
         }
         if running.apps != config.apps {

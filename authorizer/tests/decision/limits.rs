@@ -45,8 +45,8 @@ fn a_restarted_owner_plays_at_once_beside_a_copy_but_a_neighbor_cannot_take_the_
         let authorizer = world.authorizer(Config::default(), &[&terminal]);
         let open_at =
             |address| world.post(&authorizer, &world.request(&authorizer, &terminal, None), address);
-        let old = open_at(HOME).unwrap();
         let of_copy = open_at(network(50)).unwrap();
+        let old = open_at(HOME).unwrap();
         world.wait(5_000);
         open_at(HOME).unwrap();
         world.wait(5_000);
@@ -134,4 +134,33 @@ fn in_report_mode_nothing_is_refused_and_everything_is_reported() {
     let violations = authorizer.take_report("a", world.now()).violations;
     let violations: Vec<_> = violations.iter().map(|violation| (violation.limit, violation.amount)).collect();
     assert_eq!(violations, [(DeviceLimit::Requests, 51), (DeviceLimit::Sessions, 2)]);
+}
+
+#[test]
+fn copies_that_retry_while_the_owners_terminal_is_off_do_not_lock_it_out() {
+    for (second_copy, off_seconds) in [(HOME, 10), (HOME, 600), (network(100), 600)] {
+        let world = World::new();
+        let terminal = world.terminal(1);
+        let authorizer = world.authorizer(Config::default(), &[&terminal]);
+        let open_at =
+            |address| world.post(&authorizer, &world.request(&authorizer, &terminal, None), address);
+        let mut copies = [network(50), second_copy, network(150)].map(|address| (address, None::<String>));
+        open_at(HOME).unwrap();
+        for _ in 0..3 {
+            for _ in 0..off_seconds / 5 {
+                world.wait(5_000);
+                for (address, token) in &mut copies {
+                    if authorizer.check(token.as_deref(), None, *address, world.now()).is_err() {
+                        *token = open_at(*address).ok();
+                    }
+                }
+                assert!(copies.iter().filter(|(_, token)| token.is_some()).count() <= 2);
+            }
+            let token = open_at(HOME).unwrap();
+            assert!(world.check(&authorizer, &token).is_ok());
+            if off_seconds < 30 {
+                break;
+            }
+        }
+    }
 }
