@@ -26,8 +26,8 @@ pub(super) struct Activity {
     pub was_exposed: bool,
     pub sessions: Vec<Session>,
     pub handover: Option<Box<Handover>>,
-    /// The network of the first session. Copies appear later than their original, so it is probably the owner's.
-    pub first_network: Option<Network>,
+    /// The time and network of the first session. Copies appear later than their original, so it is probably the owner's.
+    pub first_network: Option<(u32, Network)>,
     pub networks: NetworkUsage,
     /// Only for a confined device.
     pub confinement: Option<Box<Confinement>>,
@@ -118,7 +118,7 @@ impl Activity {
                 || (known.lease < min_lease || known.is_exposed && !session.is_exposed)
                     && session.lease >= min_lease
         };
-        self.first_network.get_or_insert(session.network);
+        self.first_network.get_or_insert((now, session.network));
         self.settle_handover(&session, limit, gives_way);
         let of_app = || self.sessions.iter().enumerate().filter(|(_, known)| known.app == session.app);
         if let Some((at, known)) = of_app().find(|(_, known)| known.id == session.id) {
@@ -148,10 +148,24 @@ impl Activity {
         true
     }
 
+    /// The claim `first` of a token that is issued to this network.
+    pub(super) fn first_since(&self, network: Network, now: u32) -> Option<u32> {
+        let (since, first) = self.first_network.unwrap_or((now, network));
+        first.is_near(network).then_some(since)
+    }
+
+    /// Learns the first network from a token of another authorizer, or from before a restart.
+    pub(super) fn recall_first(&mut self, since: u32, network: Network) {
+        if self.first_network.is_none_or(|(known, _)| since < known) {
+            self.first_network = Some((since, network));
+        }
+    }
+
     /// Admits a session from the first network above the limit, up to twice that, while terminals elsewhere hold slots.
     /// Otherwise copies that keep retrying would take every slot as soon as the owner's terminal is off.
     pub(super) fn admit_above_limit(&mut self, new: Session, limit: SessionLimit) -> bool {
-        let is_first = |session: &Session| self.first_network.is_some_and(|it| it.is_near(session.network));
+        let is_first =
+            |session: &Session| self.first_network.is_some_and(|(_, it)| it.is_near(session.network));
         let of_app = || self.sessions.iter().filter(|known| known.app == new.app);
         let is_admitted = !new.is_exposed
             && is_first(&new)

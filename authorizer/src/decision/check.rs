@@ -98,6 +98,9 @@ impl Authorizer {
         let counts_network = !device.is_confined
             || activity.confinement.get_or_insert_default().check(&claims, fingerprint, network, now)?;
         let is_proved = device.is_confined || claims.covers(network);
+        if let Some(since) = claims.first {
+            activity.recall_first(since, session.renewed_from);
+        }
         self.admit(&config, activity, session, standing.min_lease)?;
         if counts_network {
             activity.networks.record(network, seconds(now), &config);

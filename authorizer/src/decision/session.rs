@@ -243,6 +243,8 @@ impl Authorizer {
         let nets = self.devices.shard_of(&device).get(&device).and_then(|device| {
             Some(device.activity.as_ref()?.confinement.as_ref()?.after_proof(pending.nonce.session, network))
         });
+        let first = (self.devices.shard_of(&device).get(&device).and_then(|device| device.activity.as_ref()))
+            .map_or(Some(issued), |activity| activity.first_since(network, issued));
         let mut claims = Claims {
             iss: keys.cluster,
             aud: config.audience.clone(),
@@ -260,6 +262,7 @@ impl Authorizer {
             as_of,
             nets: nets.unwrap_or_else(|| vec![network.address()]),
             early: pending.nonce.is_early,
+            first,
         };
         let access_token = claims.sign(keys).ok_or(Refusal::Busy)?;
         let (app, token) = (app_number(&config, &claims.app)?, self.hasher.hash_one(access_token.as_str()));

@@ -65,6 +65,9 @@ pub(super) struct Claims {
     /// The player of a confined device requested this token before the previous one was due for renewal.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub early: bool,
+    /// When the device began to play, if it did so in the network to which this token was issued.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first: Option<u32>,
 }
 
 impl Claims {

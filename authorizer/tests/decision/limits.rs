@@ -164,3 +164,16 @@ fn copies_that_retry_while_the_owners_terminal_is_off_do_not_lock_it_out() {
         }
     }
 }
+
+#[test]
+fn copies_that_reach_a_restarted_authorizer_first_do_not_lock_out_the_owner() {
+    let world = World::new();
+    let terminal = world.terminal(1);
+    let [before, after] = [(); 2].map(|()| world.authorizer(Config::default(), &[&terminal]));
+    let token = world.open(&before, &terminal).unwrap();
+    world.wait(5_000);
+    let open_at = |address| world.post(&after, &world.request(&after, &terminal, None), address);
+    assert_eq!([50, 100, 150].map(|at| open_at(network(at)).is_ok()), [true, true, false]);
+    assert!(world.check(&after, &token).is_ok());
+    assert!(open_at(HOME).is_ok());
+}
