@@ -148,19 +148,6 @@ impl Activity {
         true
     }
 
-    /// The claim `first` of a token that is issued to this network.
-    pub(super) fn first_since(&self, network: Network, now: u32) -> Option<u32> {
-        let (since, first) = self.first_network.unwrap_or((now, network));
-        first.is_near(network).then_some(since)
-    }
-
-    /// Learns the first network from a token of another authorizer, or from before a restart.
-    pub(super) fn recall_first(&mut self, since: u32, network: Network) {
-        if self.first_network.is_none_or(|(known, _)| since < known) {
-            self.first_network = Some((since, network));
-        }
-    }
-
     /// Admits a session from the first network above the limit, up to twice that, while terminals elsewhere hold slots.
     /// Otherwise copies that keep retrying would take every slot as soon as the owner's terminal is off.
     pub(super) fn admit_above_limit(&mut self, new: Session, limit: SessionLimit) -> bool {

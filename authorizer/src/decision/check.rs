@@ -70,6 +70,9 @@ impl Authorizer {
         if !activity.is_some_and(|activity| activity.has_verified(fingerprint)) {
             parking_lot::MutexGuard::unlocked(&mut shard, || token.verify_signature())?;
         }
+        // A restarted authorizer, or another one, learns the first network from any of the device's tokens.
+        let first =
+            token.first_before(shard.get(&id).and_then(|device| device.activity.as_ref()?.first_network));
         let claims = token.claims;
         let Claims { lic: license, lctr: lease, as_of, sid, iat, exp, .. } = claims;
         let licensed = Licensed { license, lease, as_of };
@@ -98,9 +101,7 @@ impl Authorizer {
         let counts_network = !device.is_confined
             || activity.confinement.get_or_insert_default().check(&claims, fingerprint, network, now)?;
         let is_proved = device.is_confined || claims.covers(network);
-        if let Some(since) = claims.first {
-            activity.recall_first(since, session.renewed_from);
-        }
+        activity.first_network = first.or(activity.first_network);
         self.admit(&config, activity, session, standing.min_lease)?;
         if counts_network {
             activity.networks.record(network, seconds(now), &config);

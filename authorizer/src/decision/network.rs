@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// A /24 of IPv4 or a /48 of IPv6, as the cluster groups addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(super) struct Network(u64);
+pub(super) struct Network(pub u64);
 
 const IS_V6: u64 = 1 << 63;
 /// The size of an IPv4 address pool, in networks, through which one terminal's connections may leave.

@@ -148,7 +148,7 @@ impl Refusal {
             Refusal::TooManySessions => (
                 429,
                 "too_many_sessions",
-                "the device has too many sessions; if others are using its identity, enter its activation code",
+                "the device has too many sessions; if others are using its identity, enter its activation code if it has one, or contact support",
             ),
             Refusal::TooManyAttempts => {
                 (429, "too_many_attempts", "too many session requests from this address")

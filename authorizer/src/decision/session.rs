@@ -243,8 +243,11 @@ impl Authorizer {
         let nets = self.devices.shard_of(&device).get(&device).and_then(|device| {
             Some(device.activity.as_ref()?.confinement.as_ref()?.after_proof(pending.nonce.session, network))
         });
-        let first = (self.devices.shard_of(&device).get(&device).and_then(|device| device.activity.as_ref()))
-            .map_or(Some(issued), |activity| activity.first_since(network, issued));
+        let first = self
+            .devices
+            .shard_of(&device)
+            .get(&device)
+            .and_then(|device| device.activity.as_ref()?.first_network);
         let mut claims = Claims {
             iss: keys.cluster,
             aud: config.audience.clone(),
@@ -262,8 +265,9 @@ impl Authorizer {
             as_of,
             nets: nets.unwrap_or_else(|| vec![network.address()]),
             early: pending.nonce.is_early,
-            first,
+            first: None,
         };
+        claims.set_first(first.unwrap_or((issued, network)), keys);
         let access_token = claims.sign(keys).ok_or(Refusal::Busy)?;
         let (app, token) = (app_number(&config, &claims.app)?, self.hasher.hash_one(access_token.as_str()));
         let session = Session {

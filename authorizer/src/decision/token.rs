@@ -4,6 +4,7 @@
 //! renewed, without the cost of verifying a signature.
 
 use super::keys::{Key, KeySet};
+use super::network::Network;
 use super::refusal::Refusal;
 use super::rotation::KeyOrigin;
 use aws_lc_rs::constant_time::verify_slices_are_equal;
@@ -65,9 +66,9 @@ pub(super) struct Claims {
     /// The player of a confined device requested this token before the previous one was due for renewal.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub early: bool,
-    /// When the device began to play, if it did so in the network to which this token was issued.
+    /// When and where the device began to play. The network is encrypted, because copies get this claim too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub first: Option<u32>,
+    pub first: Option<(u32, [u32; 2])>,
 }
 
 impl Claims {
@@ -85,6 +86,22 @@ impl Claims {
             self.sub.as_bytes(),
             self.aud.as_bytes(),
         ]))
+    }
+
+    /// The key stream of the claim `first`. It differs for each token.
+    fn first_mask(&self, key: &Key, since: u32) -> u64 {
+        u64::from_le_bytes(key.mac::<8>(&[
+            b"first",
+            &self.sid.0.to_le_bytes(),
+            &self.iat.to_le_bytes(),
+            &since.to_le_bytes(),
+            self.sub.as_bytes(),
+        ]))
+    }
+
+    pub(super) fn set_first(&mut self, (since, network): (u32, Network), keys: &KeySet) {
+        let bits = network.0 ^ self.first_mask(keys.current(), since);
+        self.first = Some((since, [(bits >> 32) as u32, bits as u32]));
     }
 
     /// Sets `jti`, and returns the signed token.
@@ -130,6 +147,16 @@ impl<'a> ParsedToken<'a> {
             key_set: self.claims.kset.unwrap_or(keys.rotation.key_sets.oldest),
             ticket_key: self.key.ticket_key,
         }
+    }
+
+    /// The claim `first`, if it is earlier than what is known.
+    pub(super) fn first_before(&self, known: Option<(u32, Network)>) -> Option<(u32, Network)> {
+        let (since, [high, low]) =
+            self.claims.first.filter(|(since, _)| known.is_none_or(|(known, _)| *since < known))?;
+        Some((
+            since,
+            Network((u64::from(high) << 32 | u64::from(low)) ^ self.claims.first_mask(self.key, since)),
+        ))
     }
 
     pub(super) fn verify_signature(&self) -> Result<(), Refusal> {

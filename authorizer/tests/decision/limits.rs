@@ -177,3 +177,17 @@ fn copies_that_reach_a_restarted_authorizer_first_do_not_lock_out_the_owner() {
     assert!(world.check(&after, &token).is_ok());
     assert!(open_at(HOME).is_ok());
 }
+
+#[test]
+fn a_restarted_authorizer_learns_the_owners_network_from_the_token_of_a_copy() {
+    let world = World::new();
+    let terminal = world.terminal(1);
+    let [before, after] = [(); 2].map(|()| world.authorizer(Config::default(), &[&terminal]));
+    let open = |at, address| world.post(at, &world.request(at, &terminal, None), address);
+    open(&before, HOME).unwrap();
+    world.wait(60_000);
+    for address in [50, 100].map(network) {
+        assert!(after.check(Some(&open(&before, address).unwrap()), None, address, world.now()).is_ok());
+    }
+    assert_eq!([network(50), HOME].map(|address| open(&after, address).is_ok()), [false, true]);
+}
