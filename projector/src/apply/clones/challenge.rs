@@ -137,6 +137,13 @@ impl Step<'_> {
         {
             return Outcome::Declined(Decline::NotApplicable);
         }
+        // A copy can answer any challenge, which would reopen what support has decided.
+        if self.state.confirmed_owner(slot).is_some()
+            && self.state.is_contested(slot)
+            && !factors.has(Factor::Code)
+        {
+            return Outcome::Declined(Decline::NotApplicable);
+        }
         if !self.state.has_policies() || !self.state.can_answer_challenge(slot) {
             return Outcome::Declined(Decline::NoAnswer);
         }

@@ -70,7 +70,10 @@ impl Step<'_> {
         if resumption.confirms {
             self.confirm(slot, event.from_epoch);
         }
-        if resumption.forks && self.state.is_contested(slot) {
+        // Only the owner got the epochs since a confirmation, so its flash has lost a write.
+        let is_owner = !self.beside
+            && self.state.confirmed_owner(slot).is_some_and(|owner| event.from_epoch >= owner.next_epoch);
+        if resumption.forks && self.state.is_contested(slot) && !is_owner {
             let Some(at) = self.part(slot, event.from_epoch) else {
                 return Outcome::Refused(RejectionReason::EpochStale);
             };

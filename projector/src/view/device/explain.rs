@@ -195,7 +195,10 @@ impl DeviceView<'_> {
         match self.legitimacy() {
             _ if let Some(theft) = self.state.theft(self.slot) => self.stolen(theft),
             Legitimacy::Restricted | Legitimacy::Revoked => self.bound(),
-            Legitimacy::Suspect => self.suspect(),
+            Legitimacy::Suspect => {
+                let (sentence, next_step) = self.suspect();
+                (sentence, next_step.or_else(|| self.without_service()?.1))
+            }
             Legitimacy::Retired => ("retired: it no longer gets service".to_owned(), None),
             Legitimacy::Provisioned if self.epoch() == 0 && self.last_heard() == Timestamp::ZERO => (
                 "provisioned: it was never activated, and has never connected".to_owned(),
