@@ -192,12 +192,23 @@ impl DeviceView<'_> {
         {
             return (sentence, next.map(|text| NextStep::new(text, &[MoveLicenseHere])));
         }
+        let activate = || {
+            NextStep::new(
+                "activate it with a code, or move a license to it: `muster license transfer`",
+                &[MoveLicenseHere],
+            )
+        };
         match self.legitimacy() {
             _ if let Some(theft) = self.state.theft(self.slot) => self.stolen(theft),
             Legitimacy::Restricted | Legitimacy::Revoked => self.bound(),
             Legitimacy::Suspect => {
                 let (sentence, next_step) = self.suspect();
-                (sentence, next_step.or_else(|| self.without_service()?.1))
+                (
+                    sentence,
+                    next_step
+                        .or_else(|| self.without_service()?.1)
+                        .or_else(|| self.license().is_none().then(activate)),
+                )
             }
             Legitimacy::Retired => ("retired: it no longer gets service".to_owned(), None),
             Legitimacy::Provisioned if self.epoch() == 0 && self.last_heard() == Timestamp::ZERO => (
@@ -207,13 +218,9 @@ impl DeviceView<'_> {
                     &[MoveLicenseHere],
                 )),
             ),
-            Legitimacy::Provisioned => (
-                "provisioned: it is genuine and has no license".to_owned(),
-                Some(NextStep::new(
-                    "activate it with a code, or move a license to it: `muster license transfer`",
-                    &[MoveLicenseHere],
-                )),
-            ),
+            Legitimacy::Provisioned => {
+                ("provisioned: it is genuine and has no license".to_owned(), Some(activate()))
+            }
             Legitimacy::Legitimate if self.condition() & condition::RESTRICTED != 0 => {
                 let next = format!(
                     "`muster-agent boot-check` on the terminal shows what differs; if it was repaired, provision it \
