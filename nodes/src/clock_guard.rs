@@ -241,37 +241,10 @@ fn majority_of(members: usize) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::sync::atomic::AtomicU64;
+    use nodes_common::fake_clock::FakeClock;
 
-    #[derive(Default)]
-    struct HandClock {
-        wall: AtomicU64,
-        monotonic: AtomicU64,
-    }
-
-    impl HandClock {
-        fn pass(&self, millis: u64) {
-            self.wall.fetch_add(millis, Ordering::Relaxed);
-            self.monotonic.fetch_add(millis, Ordering::Relaxed);
-        }
-
-        fn jump_to(&self, wall: u64) {
-            self.wall.store(wall, Ordering::Relaxed);
-        }
-    }
-
-    impl Clock for HandClock {
-        fn now(&self) -> Timestamp {
-            Timestamp::from_millis(self.wall.load(Ordering::Relaxed))
-        }
-
-        fn monotonic_millis(&self) -> u64 {
-            self.monotonic.load(Ordering::Relaxed)
-        }
-    }
-
-    fn guard(members: usize) -> (Arc<HandClock>, ClockGuard) {
-        let clock = Arc::new(HandClock::default());
+    fn guard(members: usize) -> (Arc<FakeClock>, ClockGuard) {
+        let clock = Arc::new(FakeClock::default());
         clock.jump_to(1_000_000);
         (clock.clone(), ClockGuard::new(clock, members))
     }
@@ -321,7 +294,7 @@ mod tests {
             clock.jump_to(1_000_000 + 2 * DAY);
             assert_eq!(stamp(&guard, 0), 1_000_000, "before the clocks are compared");
             for second in 1..=10 {
-                clock.pass(1_000);
+                clock.advance(1_000);
                 guard.judge(peers);
                 assert_eq!(stamp(&guard, 0), 1_000_000 + second * 1_000);
             }
@@ -340,10 +313,10 @@ mod tests {
             guard.judge(&[0, 0]);
             clock.jump_to(1_000_000 + jump);
             guard.judge(&[0, 0]);
-            clock.pass(doubted - 1);
+            clock.advance(doubted - 1);
             guard.judge(&[0, 0]);
             assert_eq!(stamp(&guard, 0), 1_000_000 + doubted - 1);
-            clock.pass(1);
+            clock.advance(1);
             guard.judge(&[0, 0]);
             assert_eq!(stamp(&guard, 0), 1_000_000 + jump + doubted);
         }
@@ -354,7 +327,7 @@ mod tests {
         let (clock, guard) = guard(1);
         clock.jump_to(1_000_000 + DAY);
         guard.judge(&[]);
-        clock.pass(DOUBT_MILLIS_MAX);
+        clock.advance(DOUBT_MILLIS_MAX);
         clock.jump_to(365 * DAY);
         guard.judge(&[]);
         assert_eq!(stamp(&guard, 0), 1_000_000 + DOUBT_MILLIS_MAX);
@@ -384,13 +357,13 @@ mod tests {
         let mut log_time = stamp(&guard, 1_060_000);
         assert_eq!(guard.log_ahead_millis(Timestamp::from_millis(log_time)), 60_000);
         for _ in 0..4_000 {
-            clock.pass(1);
+            clock.advance(1);
             log_time = stamp(&guard, log_time);
         }
         assert_eq!(log_time, 1_063_000, "however often it is asked");
-        clock.pass(catch_up_millis(60_000) - 4_000);
+        clock.advance(catch_up_millis(60_000) - 4_000);
         assert_eq!(stamp(&guard, log_time), clock.now().as_millis());
-        clock.pass(1_000);
+        clock.advance(1_000);
         assert_eq!(stamp(&guard, log_time), clock.now().as_millis());
     }
 }

@@ -1,6 +1,7 @@
 //! Seeded, reproducible random numbers. SplitMix64 (Steele, Lea, Flood 2014) is not cryptographically secure, but
 //! nothing here is secret.
 
+use edge_agent::platform::memory_flash::PowerCut;
 use nodes_common::entropy::Entropy;
 use parking_lot::Mutex;
 use rand_core::{Infallible, TryCryptoRng, TryRng};
@@ -70,6 +71,16 @@ impl Chance {
         let mut bytes = [0; N];
         self.fill(&mut bytes);
         bytes
+    }
+}
+
+impl PowerCut for Chance {
+    fn undoes_rename(&mut self) -> bool {
+        self.happens(500)
+    }
+
+    fn kept_bytes(&mut self, written: usize) -> usize {
+        self.index(written + 1)
     }
 }
 

@@ -1,8 +1,7 @@
 //! Virtual time. It moves to the next planned event once all events of the present moment are done.
 
 use events::time::Timestamp;
-use nodes_common::clock::Clock;
-use std::sync::atomic::{AtomicU64, Ordering};
+use nodes_common::fake_clock::FakeClock;
 
 pub(crate) const SECOND: u64 = 1_000;
 pub(crate) const MINUTE: u64 = 60 * SECOND;
@@ -12,33 +11,11 @@ pub(crate) const DAY: u64 = 24 * HOUR;
 /// The start time of every simulation.
 const START: Timestamp = Timestamp::from_millis(1_800_000_000_000);
 
-/// The clock of all nodes of a world.
-#[derive(Default)]
-pub(crate) struct WorldClock(AtomicU64);
-
-impl WorldClock {
-    pub fn new(millis: u64) -> Self {
-        WorldClock(AtomicU64::new(millis))
-    }
-
-    /// Milliseconds since the fleet began.
-    pub fn millis(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
-    }
-
-    pub fn set(&self, millis: u64) {
-        self.0.store(millis, Ordering::Relaxed);
-    }
-}
-
-impl Clock for WorldClock {
-    fn now(&self) -> Timestamp {
-        START.plus_millis(self.millis())
-    }
-
-    fn monotonic_millis(&self) -> u64 {
-        self.millis()
-    }
+/// The clock of all nodes of a world, `millis` after the fleet began.
+pub(crate) fn world_clock(millis: u64) -> FakeClock {
+    let clock = FakeClock::stopped_at(START);
+    clock.advance(millis);
+    clock
 }
 
 /// A terminal's own clock, which may be wrong. Without a battery it is reset at each power cut.

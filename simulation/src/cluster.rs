@@ -2,7 +2,6 @@
 //! own tests. Each node has the real ingress and its own projector, which applies the log with its own delay.
 
 use crate::chance::{Chance, SeededEntropy};
-use crate::clock::WorldClock;
 use events::batch::{Batch, BatchId, stamped};
 use events::ids::{DeviceId, LogIndex, NodeId};
 use events::keyring::{ClusterPublic, Keyring};
@@ -17,9 +16,10 @@ use nodes::proposer::ProposeError;
 use nodes::shared_projector::SharedProjector;
 use nodes_common::clock::Clock;
 use nodes_common::entropy::Entropy;
+use nodes_common::fake_clock::FakeClock;
 use nodes_common::shared_keyring::SharedKeyring;
-use projector::{Change, Outcomes, Projector, WantOperation};
-use std::collections::VecDeque;
+use projector::{Change, Outcome, Outcomes, Projector, WantOperation};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use tokio::sync::broadcast;
 
@@ -33,14 +33,16 @@ const OPERATORS: NodeId = 99;
 const EVENTS_AT_ONCE: usize = 256;
 
 pub(crate) struct Cluster {
-    pub keyring: Arc<Keyring>,
+    pub keyring: SharedKeyring,
+    /// The kinds of event that the projector has accepted, if they are recorded.
+    pub accepted: Option<BTreeSet<&'static str>>,
     pub public: Arc<ClusterPublic>,
     pub nodes: Vec<Node>,
     /// None during an election.
     pub leader: Option<usize>,
     /// The payloads of all entries that were appended.
     pub logged_bytes: u64,
-    clock: Arc<WorldClock>,
+    clock: Arc<FakeClock>,
     entropy: Arc<SeededEntropy>,
     gate: bool,
     /// Entries that not all nodes have applied.
@@ -75,23 +77,25 @@ impl Cluster {
     pub fn new(
         keyring: &Arc<Keyring>,
         fold: &Projector,
-        clock: &Arc<WorldClock>,
+        clock: &Arc<FakeClock>,
         chance: Chance,
         gate: bool,
     ) -> Self {
         let entropy = Arc::new(SeededEntropy::new(chance));
+        let shared = SharedKeyring::new(Arc::clone(keyring));
         let (forgotten, stamp) = (fold.applied(), fold.stamp());
         let node = |number: usize| {
             let fold = SharedProjector::without_peers(fold.clone());
             let networks = Networks::of_one_version(fold.clone());
             let number = number as NodeId + 1;
-            let parts = parts(keyring, &fold, &networks, clock, &entropy, number, gate);
+            let parts = parts(&shared, &fold, &networks, clock, &entropy, number, gate);
             let ingress = SteppedIngress::new(parts);
             Node { ingress, fold, networks, serves: true, lag: LAG_USUAL, applied: forgotten, number }
         };
         let nodes: Vec<Node> = (0..NODES).map(node).collect();
         Cluster {
-            keyring: Arc::clone(keyring),
+            keyring: shared,
+            accepted: None,
             public: Arc::new(keyring.public()),
             changes: nodes[0].fold.feed().subscribe(None).live,
             nodes,
@@ -118,9 +122,21 @@ impl Cluster {
         self.follow(leader, u64::MAX);
         let outcomes = apply(&self.nodes[leader].fold, index, &payload)
             .map_err(|error| ProposeError::Malformed { why: error.to_string() })?;
+        if let Some(accepted) = &mut self.accepted
+            && let Ok(batch) = events::batch::access(batch)
+        {
+            for (event, outcome) in batch.decode_events().flatten().zip(&outcomes.events) {
+                if !matches!(
+                    outcome,
+                    Outcome::Declined(_) | Outcome::Refused(_) | Outcome::Duplicate | Outcome::Raced { .. }
+                ) {
+                    accepted.insert(event.name());
+                }
+            }
+        }
         self.nodes[leader].applied = index;
         self.logged_bytes += payload.len() as u64;
-        self.log.push_back(Entry { committed: self.clock.millis(), payload });
+        self.log.push_back(Entry { committed: self.clock.monotonic_millis(), payload });
         Ok(outcomes)
     }
 
@@ -222,17 +238,17 @@ impl Cluster {
 }
 
 fn parts(
-    keyring: &Arc<Keyring>,
+    keyring: &SharedKeyring,
     fold: &SharedProjector,
     networks: &Networks,
-    clock: &Arc<WorldClock>,
+    clock: &Arc<FakeClock>,
     entropy: &Arc<SeededEntropy>,
     node: NodeId,
     gate: bool,
 ) -> IngressParts {
     IngressParts {
         projector: fold.clone(),
-        keyring: SharedKeyring::new(Arc::clone(keyring)),
+        keyring: keyring.clone(),
         networks: gate.then(|| networks.clone()),
         clock: Arc::clone(clock) as Arc<dyn Clock>,
         entropy: Arc::clone(entropy) as Arc<dyn Entropy>,

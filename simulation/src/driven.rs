@@ -1,18 +1,21 @@
 //! A fleet that the caller drives second by second. It has real agents, the real ingress and the projector, with the default
 //! heartbeat interval and the NATS auth callout. The only faults are those that the caller causes.
 
+mod faults;
+
+pub use faults::Backup;
+
 use crate::chance::Chance;
-use crate::clock::{SECOND, WorldClock, at};
+use crate::clock::{SECOND, at, world_clock};
 use crate::cluster::{Cluster, LIMITS};
 use crate::fleet::{FIRMWARE, SharedSetup, Size};
 use crate::rules::Rules;
-use crate::terminal::{ConnectionOrigin, StoredTerminal, Terminal};
+use crate::terminal::{ConnectionOrigin, Power, StoredTerminal, Terminal};
 use edge_agent::license::TerminalState;
 use edge_agent::machine::{HandedLicense, RequestId};
-use events::identity::hardware_key::SoftwareKey;
+use events::identity::hardware_key::{SoftwareKey, digest_of};
 use events::identity::key::{DeviceKey, PublicKey, Signature};
 use events::ids::{AddressDigest, AppName, DeviceId, GATE};
-use events::keyring::Keyring;
 use events::license::{ActivationCode, ProofStatement};
 use events::time::Timestamp;
 use events::vocabulary::Event;
@@ -20,6 +23,9 @@ use events::vocabulary::shared::Legitimacy;
 use nodes::bus::{Message, Outgoing};
 use nodes::proposer::ProposeError;
 use nodes::shared_projector::SharedProjector;
+use nodes_common::clock::Clock as _;
+use nodes_common::fake_clock::FakeClock;
+use nodes_common::shared_keyring::SharedKeyring;
 use projector::Outcomes;
 use std::sync::Arc;
 
@@ -28,8 +34,8 @@ const ACTIVATION_SECONDS: usize = 60;
 
 /// Terminals are numbered from zero.
 pub struct DrivenFleet {
-    base: SharedSetup,
-    clock: Arc<WorldClock>,
+    base: Arc<SharedSetup>,
+    clock: Arc<FakeClock>,
     chance: Chance,
     cluster: Cluster,
     members: Vec<Member>,
@@ -47,6 +53,8 @@ struct Member {
     due: Option<u64>,
     /// The identity that the agent last returned, with the number of tokens that it had received by then.
     identity: Option<(u32, Identity)>,
+    /// Subject, reply subject and payload.
+    last_sent: Option<(String, String, Vec<u8>)>,
 }
 
 /// A device key and a license token: all that is needed to open a session at an authorizer.
@@ -55,6 +63,7 @@ pub struct Identity {
     pub token: String,
     pub device_key: PublicKey,
     secret: DeviceKey,
+    chip: Option<SoftwareKey>,
 }
 
 impl Identity {
@@ -63,6 +72,13 @@ impl Identity {
     pub fn prove(&self, app: &AppName, nonce: [u8; 32], at: Timestamp) -> Signature {
         ProofStatement { app, nonce, at, token: &self.token }.sign(&self.secret)
     }
+
+    /// The second proof of a terminal with a security chip.
+    #[must_use]
+    pub fn prove_in_hardware(&self, app: &AppName, nonce: [u8; 32], at: Timestamp) -> Option<String> {
+        let statement = ProofStatement { app, nonce, at, token: &self.token };
+        Some(self.chip.as_ref()?.sign(&digest_of(&statement.for_hardware_key())).to_string())
+    }
 }
 
 impl DrivenFleet {
@@ -70,8 +86,25 @@ impl DrivenFleet {
     #[must_use]
     pub fn new(regions: &[&'static str]) -> Self {
         let base = SharedSetup::new(Size { terminals: regions.len(), new: 0 });
-        let clock = Arc::new(WorldClock::new(0));
-        let fold = base.found(LIMITS.heartbeat_ms);
+        DrivenFleet::of(Arc::new(base), regions, projector::SNAPSHOT_VERSION)
+    }
+
+    /// A new cluster at this feature level, with the same provisioned terminals. It records the kinds of accepted events.
+    #[must_use]
+    pub fn anew(&self, level: u16) -> Self {
+        let regions = Vec::from_iter(self.members.iter().map(|member| member.region));
+        let mut fleet = DrivenFleet::of(self.base.clone(), &regions, level);
+        fleet.cluster.accepted = Some(Default::default());
+        fleet
+    }
+
+    pub fn accepted_kinds(&self) -> impl Iterator<Item = &'static str> {
+        self.cluster.accepted.iter().flatten().copied()
+    }
+
+    fn of(base: Arc<SharedSetup>, regions: &[&'static str], level: u16) -> Self {
+        let clock = Arc::new(world_clock(0));
+        let fold = base.found(LIMITS.heartbeat_ms, level);
         let cluster = Cluster::new(&base.keyring, &fold, &clock, Chance::of_stream(1, 2), true);
         let place = ConnectionOrigin { region: 0, source: GATE.into(), network: [0; 8] };
         let members = base.units.iter().zip(regions).enumerate().map(|(original, (unit, region))| Member {
@@ -86,6 +119,7 @@ impl DrivenFleet {
             is_connected: true,
             due: None,
             identity: None,
+            last_sent: None,
         });
         let members = members.collect();
         DrivenFleet { base, clock, chance: Chance::of_stream(1, 1), cluster, members, sent: Vec::new() }
@@ -110,7 +144,7 @@ impl DrivenFleet {
 
     #[must_use]
     pub fn now(&self) -> Timestamp {
-        at(self.clock.millis())
+        at(self.clock.monotonic_millis())
     }
 
     #[must_use]
@@ -119,8 +153,8 @@ impl DrivenFleet {
     }
 
     #[must_use]
-    pub fn keyring(&self) -> &Arc<Keyring> {
-        &self.base.keyring
+    pub fn keyring(&self) -> &SharedKeyring {
+        &self.cluster.keyring
     }
 
     /// The size of all log entries so far.
@@ -157,7 +191,7 @@ impl DrivenFleet {
 
     pub fn switch_on(&mut self, terminal: usize) {
         let one = &mut self.members[terminal].terminal;
-        let _on = one.boot(self.clock.millis(), &self.cluster.public, None, &mut self.chance);
+        let _on = one.boot(self.clock.monotonic_millis(), &self.cluster.public, None, &mut self.chance);
         self.settle(terminal);
     }
 
@@ -177,6 +211,7 @@ impl DrivenFleet {
             is_connected: true,
             due: None,
             identity: None,
+            last_sent: None,
         });
         self.members.len() - 1
     }
@@ -198,11 +233,12 @@ impl DrivenFleet {
     /// start.
     pub fn set_chip(&mut self, terminal: usize, key: Option<SoftwareKey>) {
         self.members[terminal].terminal.chip = Some(key);
+        self.members[terminal].identity = None;
     }
 
     /// Lets time pass in which no agent acts.
     pub fn skip_seconds(&mut self, seconds: u64) {
-        self.clock.set(self.clock.millis() + seconds * SECOND);
+        self.clock.advance_to(self.clock.monotonic_millis() + seconds * SECOND);
         self.cluster.lead();
     }
 
@@ -211,7 +247,7 @@ impl DrivenFleet {
     pub fn is_served(&self, terminal: usize) -> bool {
         let one = &self.members[terminal].terminal;
         let Some(claims) =
-            one.machine().and_then(|machine| machine.license(one.now(self.clock.millis())).ok())
+            one.machine().and_then(|machine| machine.license(one.now(self.clock.monotonic_millis())).ok())
         else {
             return false;
         };
@@ -241,12 +277,12 @@ impl DrivenFleet {
     #[must_use]
     pub fn screen(&self, terminal: usize) -> Option<TerminalState> {
         let one = &self.members[terminal].terminal;
-        let (machine, now) = (one.machine()?, one.now(self.clock.millis()));
+        let (machine, now) = (one.machine()?, one.now(self.clock.monotonic_millis()));
         Some(TerminalState::of(machine, machine.license(now), machine.known_time(now)))
     }
 
     pub fn type_this_code(&mut self, terminal: usize, code: ActivationCode) {
-        self.members[terminal].terminal.type_code(code, self.clock.millis(), &mut self.chance);
+        self.members[terminal].terminal.type_code(code, self.clock.monotonic_millis(), &mut self.chance);
         self.settle(terminal);
     }
 
@@ -259,18 +295,35 @@ impl DrivenFleet {
         let is_current = identity.as_ref().is_some_and(|(licenses, _)| *licenses == one.licenses);
         if !is_current || machine.legitimacy() != Legitimacy::Legitimate {
             let HandedLicense { token, device_key, .. } =
-                machine.hand_out_license(app, [0; 32], one.now(self.clock.millis())).ok()?;
+                machine.hand_out_license(app, [0; 32], one.now(self.clock.monotonic_millis())).ok()?;
             let secret =
                 identity.take().map_or_else(|| self.base.units[*original].device_key(), |old| old.1.secret);
-            *identity = Some((one.licenses, Identity { token, device_key, secret }));
+            *identity = Some((
+                one.licenses,
+                Identity { token, device_key, secret, chip: one.chip.clone().flatten() },
+            ));
         }
         identity.as_ref().map(|(_, identity)| identity)
     }
 
+    /// Like [`DrivenFleet::pass_second`], but first skips the seconds in which no agent acts. Returns the seconds that passed.
+    pub fn pass_at_most(&mut self, seconds: u64) -> u64 {
+        let now = self.clock.monotonic_millis();
+        let timers = self.members.iter().filter_map(|member| member.due);
+        let next = timers.chain((!self.sent.is_empty()).then_some(now)).min().unwrap_or(u64::MAX);
+        let passed = next.saturating_sub(now).div_ceil(SECOND).clamp(1, seconds);
+        if passed > 1 {
+            // Nodes check a message against log time.
+            self.skip_seconds(passed - 1);
+        }
+        self.pass_second();
+        passed
+    }
+
     /// Runs the timers of the next second, and exchanges messages until none is left.
     pub fn pass_second(&mut self) {
-        let now = self.clock.millis() + SECOND;
-        self.clock.set(now);
+        let now = self.clock.monotonic_millis() + SECOND;
+        self.clock.advance_to(now);
         for terminal in 0..self.members.len() {
             if self.members[terminal].due.is_some_and(|due| due <= now) {
                 self.members[terminal].terminal.time_out(now, &mut self.chance);
@@ -313,18 +366,18 @@ impl DrivenFleet {
     }
 
     fn settle(&mut self, terminal: usize) {
-        let Member { terminal: one, region, is_connected, due, .. } = &mut self.members[terminal];
+        let Member { terminal: one, region, is_connected, due, last_sent, .. } = &mut self.members[terminal];
         let mut transmits = Vec::new();
-        let _on = one.settle(self.clock.millis(), &mut transmits, &mut self.chance);
+        if one.settle(self.clock.monotonic_millis(), &mut transmits, &mut self.chance) == Power::Failed {
+            one.lose_power(&mut self.chance);
+        }
         *due = one.due();
         for transmit in transmits.into_iter().filter(|_| *is_connected) {
             let (name, kind, request) = (&one.name, transmit.kind.as_str(), transmit.request);
             let subject = format!("muster.v1.{region}.up.{GATE}.{name}.{kind}");
-            self.sent.push(Message::new(
-                subject,
-                format!("_INBOX_{name}.{terminal}.{request}"),
-                transmit.payload,
-            ));
+            let reply = format!("_INBOX_{name}.{terminal}.{request}");
+            *last_sent = Some((subject.clone(), reply.clone(), transmit.payload.to_vec()));
+            self.sent.push(Message::new(subject, reply, transmit.payload));
         }
     }
 }

@@ -77,7 +77,7 @@ impl Fleet {
     pub fn new(size: Size) -> Self {
         let base = SharedSetup::new(size);
         let start = InitialState {
-            fold: base.found(HEARTBEAT_MILLIS),
+            fold: base.found(HEARTBEAT_MILLIS, projector::SNAPSHOT_VERSION),
             millis: 0,
             switched_off: vec![StoredTerminal::new(FIRMWARE); size.terminals],
         };
@@ -98,12 +98,12 @@ impl SharedSetup {
     }
 
     /// The state before the first message of a terminal: a new cluster that has adopted no rules yet.
-    pub fn found(&self, heartbeat_millis: u32) -> Projector {
+    pub fn found(&self, heartbeat_millis: u32, level: u16) -> Projector {
         let mut chance = Chance::of_stream(1, STREAM);
         let cluster = self.keyring.cluster;
         let mut events: Vec<Event> = vec![
             ClusterCreated { cluster, generation: 1, heartbeat_millis }.into(),
-            LevelRaised { level: projector::SNAPSHOT_VERSION }.into(),
+            LevelRaised { level }.into(),
         ];
         events.extend(self.factory.founded(&self.keyring, &mut chance));
         let provisioned = |unit: &Unit| self.factory.provisioned(unit, &self.keyring, at(0), &mut chance);

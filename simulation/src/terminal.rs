@@ -2,12 +2,12 @@
 
 use crate::chance::Chance;
 use crate::clock::WallClock;
+use crate::driver::AgentDriver;
 use crate::fault::Fault;
-use crate::flash::{Image, SimulatedFlash};
 use edge_agent::machine::{
     AgentEvent, BootCheck, Command, Machine, Now, RequestId, Settings, Standing, Transmit,
 };
-use edge_agent::platform::state_file::StateFile;
+use edge_agent::platform::memory_flash::{Image, MemoryFlash};
 use events::identity::hardware_key::SoftwareKey;
 use events::ids::DeviceId;
 use events::keyring::ClusterPublic;
@@ -75,7 +75,7 @@ pub(crate) struct Terminal {
     pub name: String,
     /// How often a code was typed since the last boot.
     typed: u32,
-    flash: SimulatedFlash,
+    pub flash: MemoryFlash,
     /// What the flash held when the terminal booted last.
     flash_at_boot: Image,
     running: Option<RunningAgent>,
@@ -86,8 +86,7 @@ pub(crate) struct Terminal {
 }
 
 struct RunningAgent {
-    machine: Machine,
-    state: StateFile<SimulatedFlash>,
+    driver: AgentDriver,
     since: u64,
 }
 
@@ -125,7 +124,7 @@ impl Terminal {
             suspended: None,
             name: device.to_string(),
             typed: 0,
-            flash: SimulatedFlash::holding(&switched_off.flash),
+            flash: MemoryFlash::holding(&switched_off.flash),
             flash_at_boot: switched_off.flash.clone(),
             running: None,
             boots: 0,
@@ -167,19 +166,18 @@ impl Terminal {
         if let Some(steps) = fails_in {
             self.flash.fail_in(steps);
         }
-        let Ok((state, found)) = StateFile::open(self.flash.clone()) else { return Power::Failed };
         let settings = Settings {
             firmware: self.firmware,
             has_hardware_key: self.chip.is_some(),
             ..Settings::default()
         };
-        let blank = || Machine::blank(settings.clone(), Arc::clone(cluster), self.check.clone());
-        let restored = found.payload.as_ref().and_then(|payload| {
-            Machine::restore(settings.clone(), Arc::clone(cluster), self.check.clone(), payload).ok()
-        });
-        let mut machine = restored.unwrap_or_else(blank);
-        machine.handle_started(Now { monotonic_millis: 0, wall: self.clock.now(millis) }, chance);
-        self.running = Some(RunningAgent { machine, state, since: millis });
+        let now = Now { monotonic_millis: 0, wall: self.clock.now(millis) };
+        let Ok(driver) =
+            AgentDriver::boot(Some(self.flash.clone()), &settings, cluster, &self.check, now, chance)
+        else {
+            return Power::Failed;
+        };
+        self.running = Some(RunningAgent { driver, since: millis });
         Power::On
     }
 
@@ -191,7 +189,7 @@ impl Terminal {
     pub fn end_standby(&mut self, millis: u64, chance: &mut Chance) -> bool {
         let Some((mut agent, since)) = self.suspended.take() else { return false };
         let now = Now { monotonic_millis: millis - agent.since, wall: self.clock.now(millis) };
-        agent.machine.handle_standby(millis - since, now, chance);
+        agent.driver.machine.handle_standby(millis - since, now, chance);
         (self.running, self.boots) = (Some(agent), self.boots + 1);
         true
     }
@@ -200,41 +198,39 @@ impl Terminal {
     pub fn type_code(&mut self, code: ActivationCode, millis: u64, chance: &mut Chance) {
         let now = self.now(millis);
         if let Some(running) = &mut self.running {
-            running.machine.handle_command(Command::Activate(code), now, chance);
+            running.driver.machine.handle_command(Command::Activate(code), now, chance);
         }
     }
 
     pub fn answer(&mut self, request: RequestId, bytes: &[u8], millis: u64, chance: &mut Chance) {
         let now = self.now(millis);
         if let Some(running) = &mut self.running {
-            running.machine.handle_reply(request, bytes, now, chance);
+            running.driver.machine.handle_reply(request, bytes, now, chance);
         }
     }
 
     pub fn time_out(&mut self, millis: u64, chance: &mut Chance) {
         let now = self.now(millis);
         if let Some(running) = &mut self.running {
-            running.machine.handle_timeout(now, chance);
+            running.driver.machine.handle_timeout(now, chance);
         }
     }
 
     /// When to call [`Terminal::time_out`].
     pub fn due(&self) -> Option<u64> {
         let running = self.running.as_ref()?;
-        running.machine.poll_timeout().map(|due| running.since + due)
+        running.driver.machine.poll_timeout().map(|due| running.since + due)
     }
 
     /// Carries out the state machine's effects in the same order as the agent's I/O layer: store, send, report.
     pub fn settle(&mut self, millis: u64, sent: &mut Vec<Transmit>, chance: &mut Chance) -> Power {
         let now = self.now(millis);
-        let Some(RunningAgent { machine, state, .. }) = &mut self.running else { return Power::On };
+        let Some(RunningAgent { driver, .. }) = &mut self.running else { return Power::On };
         loop {
-            while let Some(snapshot) = machine.poll_persist() {
-                if state.save(&snapshot.bytes).is_err() {
-                    return Power::Failed;
-                }
-                machine.handle_persisted(snapshot.revision);
+            if driver.persist().is_err() {
+                return Power::Failed;
             }
+            let machine = &mut driver.machine;
             while let Some(transmit) = machine.poll_transmit() {
                 if !self.flash.step() {
                     return Power::Failed;
@@ -272,7 +268,7 @@ impl Terminal {
     /// Stops in an orderly way, after the last writes.
     pub fn stop(&mut self, millis: u64, chance: &mut Chance) {
         if let Some(running) = &mut self.running {
-            running.machine.handle_stopping();
+            running.driver.machine.handle_stopping();
         }
         // If the power fails during one of these steps, the terminal just turns off slightly earlier.
         let _power = self.settle(millis, &mut Vec::new(), chance);
@@ -282,13 +278,13 @@ impl Terminal {
     /// Replaces the flash by an empty one.
     pub fn forget_state(&mut self) {
         self.suspended = None;
-        self.flash = SimulatedFlash::default();
+        self.flash = MemoryFlash::default();
     }
 
     /// The flash of a terminal that is off loses all writes since the last boot.
     pub fn lose_writes(&mut self) {
         self.suspended = None;
-        self.flash = SimulatedFlash::holding(&self.flash_at_boot);
+        self.flash = MemoryFlash::holding(&self.flash_at_boot);
     }
 
     pub fn stored(&self) -> StoredTerminal {
@@ -296,22 +292,22 @@ impl Terminal {
     }
 
     pub fn standing(&self) -> Option<(Standing, Legitimacy)> {
-        let machine = &self.running.as_ref()?.machine;
+        let machine = &self.running.as_ref()?.driver.machine;
         Some((machine.standing(), machine.legitimacy()))
     }
 
     pub fn phase(&self) -> &'static str {
-        self.running.as_ref().map_or("off", |running| running.machine.phase_name())
+        self.running.as_ref().map_or("off", |running| running.driver.machine.phase_name())
     }
 
     /// Whether an app on the terminal would get its license token now.
     pub fn has_license(&self, millis: u64) -> bool {
-        self.running.as_ref().is_some_and(|running| running.machine.license(self.now(millis)).is_ok())
+        self.running.as_ref().is_some_and(|running| running.driver.machine.license(self.now(millis)).is_ok())
     }
 
     /// The agent, if the terminal is on.
     pub fn machine(&self) -> Option<&Machine> {
-        self.running.as_ref().map(|running| &running.machine)
+        self.running.as_ref().map(|running| &running.driver.machine)
     }
 
     pub fn now(&self, millis: u64) -> Now {

@@ -18,7 +18,7 @@ mod node_work;
 mod packets;
 
 use crate::chance::Chance;
-use crate::clock::WorldClock;
+use crate::clock::world_clock;
 use crate::cluster::{Cluster, NODES};
 use crate::fault::{Fault, FaultCounts};
 use crate::fleet::{InitialState, SharedSetup};
@@ -31,6 +31,8 @@ use days::Incident;
 use edge_agent::machine::RequestId;
 use events::ids::FlagId;
 use lives::LifeEvent;
+use nodes_common::clock::Clock as _;
+use nodes_common::fake_clock::FakeClock;
 use packets::PacketFaults;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -51,7 +53,7 @@ pub(crate) struct Outcome {
 
 pub(crate) struct World<'a> {
     base: &'a SharedSetup,
-    clock: Arc<WorldClock>,
+    clock: Arc<FakeClock>,
     seed: u64,
     /// Terminals log in through the NATS auth callout with their device key, not with their site's password.
     gate: bool,
@@ -131,7 +133,7 @@ impl<'a> World<'a> {
         let mut chance = Chance::of_stream(seed, 1);
         // Three out of four clusters use the NATS auth callout.
         let gate = seed % 4 != 3;
-        let clock = Arc::new(WorldClock::new(start.millis));
+        let clock = Arc::new(world_clock(start.millis));
         let cluster = Cluster::new(&base.keyring, &start.fold, &clock, Chance::of_stream(seed, 2), gate);
         let mut world = World {
             base,
@@ -157,7 +159,7 @@ impl<'a> World<'a> {
     }
 
     fn now(&self) -> u64 {
-        self.clock.millis()
+        self.clock.monotonic_millis()
     }
 
     fn plan(&mut self, after: u64, event: Event) {
@@ -169,10 +171,10 @@ impl<'a> World<'a> {
     fn pass(&mut self, until: u64) {
         while let Some(next) = self.queue.first_entry().filter(|next| next.key().0 <= until) {
             let ((at, _), event) = next.remove_entry();
-            self.clock.set(at);
+            self.clock.advance_to(at);
             self.handle(event);
         }
-        self.clock.set(until);
+        self.clock.advance_to(until);
     }
 
     fn handle(&mut self, event: Event) {

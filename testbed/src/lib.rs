@@ -8,6 +8,7 @@
 //!   agents.rs     `muster-agent` processes
 //!   fleet/        many terminals in one process, with the agent's own code      muster fleet
 //!   service/      an authorizer process, a demo service behind it, and players
+//!   simulated/    the real API and an authorizer around a fleet in virtual time
 //!   attacker/     building blocks for attacks
 //!   generated/    synthetic logs, written without a cluster                     muster log make
 //!   redteam/      the attack suite, which tests detection                       muster redteam
@@ -28,6 +29,7 @@ pub mod ports;
 pub mod programs;
 pub mod redteam;
 pub mod service;
+pub mod simulated;
 pub mod wait;
 
 pub use simulation::Chance;

@@ -9,8 +9,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
-use testbed::children::{Child, spawn};
+use testbed::children::Child;
 use testbed::cluster::members::statuses;
+use testbed::cluster::processes::NodeProcesses;
 use testbed::generated::GeneratedLog;
 use testbed::{ports, wait};
 
@@ -72,9 +73,9 @@ impl GeneratedCluster {
 
     /// Starts the node with this program, and waits until it leads and has applied the whole log.
     pub async fn start(&self, muster: &Path, patience: Duration) -> Result<Child> {
-        let mut command = Command::new(muster);
-        command.arg("node").arg("--config").arg(&self.config);
-        let mut node = spawn("the node", command, &self.config.with_file_name("node.log"))?;
+        let mut nodes = NodeProcesses::open(muster, &self.context_file.with_file_name(""));
+        nodes.spawn(1)?;
+        let mut node = nodes.take_process(1)?;
         let serves = |status: &Status| {
             status.leader.is_some()
                 && status.applied > self.log.last

@@ -95,3 +95,8 @@ pub async fn staged_on(nodes: u64, programs: &Programs, devices: u32) -> Tempora
     let stage = stand.await.unwrap_or_else(|error| panic!("the stage is not ready: {error:#}"));
     TemporaryStage { stage, dir }
 }
+
+/// The size of a drill: `full` in `./ops/test drills`, and otherwise `quick`.
+pub fn drill_size<T>(quick: T, full: T) -> T {
+    if std::env::var_os("MUSTER_FULL_DRILLS").is_some() { full } else { quick }
+}

@@ -6,6 +6,7 @@ pub mod certificate_clock;
 pub mod clock;
 pub mod entropy;
 pub mod flash;
+pub mod memory_flash;
 mod millis;
 pub mod state_file;
 

@@ -7,12 +7,13 @@ use events::time::Timestamp;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
-use std::io::{BufRead, BufReader, Write};
+use std::io::Write;
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tempfile::TempDir;
+use testkit::http;
 
 type Authority = CertifiedIssuer<'static, KeyPair>;
 
@@ -67,23 +68,9 @@ fn answer(
     artifact: &[u8],
     asked: &AtomicUsize,
 ) -> std::io::Result<()> {
-    let mut from = 0;
-    for line in BufReader::new(&mut stream).lines() {
-        let line = line?.to_lowercase();
-        if let Some(range) = line.strip_prefix("range: bytes=") {
-            from = range.trim_end_matches('-').parse().unwrap();
-        }
-        if line.is_empty() {
-            break;
-        }
-    }
+    let request = http::Request::read(&mut stream, 0)?;
     asked.fetch_add(1, Ordering::SeqCst);
-    let (rest, whole) = (&artifact[from..], artifact.len());
-    let status = if from == 0 { "200 OK" } else { "206 Partial Content" };
-    let range = format!("Content-Range: bytes {from}-{}/{whole}\r\n", whole - 1);
-    let range = if from == 0 { "" } else { &range };
-    write!(stream, "HTTP/1.1 {status}\r\n{range}Content-Length: {}\r\n\r\n", rest.len())?;
-    stream.write_all(rest)?;
+    stream.write_all(&http::file(artifact, request.offset(), usize::MAX))?;
     stream.conn.send_close_notify();
     stream.flush()
 }

@@ -6,6 +6,7 @@ use edge_agent::update::{HttpClient, HttpError, UpdateConfig};
 use events::time::Timestamp;
 use std::net::SocketAddr;
 use std::path::Path;
+use testkit::http;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -22,18 +23,16 @@ async fn proxy(server: SocketAddr) -> SocketAddr {
             let head = String::from_utf8(head).unwrap();
             assert!(head.to_lowercase().contains("user-agent: muster-agent/"), "{head}");
             let answer = match head.split(' ').take(2).collect::<Vec<_>>()[..] {
-                _ if !head.contains(": Basic c2hvcDpwQHNz\r\n") => "407 Who\r\n\r\n".to_owned(),
-                ["CONNECT", _] => "200 Connection established\r\n\r\n".to_owned(),
-                ["GET", "http://files.test/image?v=8"] => {
-                    "200 OK\r\nContent-Length: 5\r\n\r\nimage".to_owned()
-                }
+                _ if !head.contains(": Basic c2hvcDpwQHNz\r\n") => http::head(407, ""),
+                ["CONNECT", _] => http::head(200, ""),
+                ["GET", "http://files.test/image?v=8"] => http::response(200, "", "image"),
                 ["GET", url] => {
-                    format!("302 Found\r\nLocation: {}\r\n\r\n", url.split_once("?to=").unwrap().1)
+                    http::head(302, &format!("Location: {}\r\n", url.split_once("?to=").unwrap().1))
                 }
                 _ => panic!("{head}"),
             };
-            client.write_all(format!("HTTP/1.1 {answer}").as_bytes()).await.unwrap();
-            if answer.contains("established") {
+            client.write_all(answer.as_bytes()).await.unwrap();
+            if answer == http::head(200, "") {
                 let mut server = TcpStream::connect(server).await.unwrap();
                 tokio::spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut server).await });
             }

@@ -5,6 +5,7 @@
 pub mod clock;
 pub mod crypto_engine;
 pub mod entropy;
+pub mod fake_clock;
 pub mod key_fingerprints;
 pub mod keyring_store;
 pub mod reloadable;

@@ -83,6 +83,7 @@ const DRAIN_WITHIN: Duration = Duration::from_secs(5);
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(2);
 
 /// The API server's dependencies.
+#[derive(Clone)]
 pub struct ApiDeps {
     pub config: Arc<NodeConfig>,
     pub raft: MusterRaft,

@@ -87,24 +87,10 @@ impl<T> LoginQueue<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use events::time::Timestamp;
-    use std::sync::atomic::{AtomicU64, Ordering};
+    use nodes_common::fake_clock::FakeClock;
 
-    #[derive(Default)]
-    struct SetClock(AtomicU64);
-
-    impl Clock for SetClock {
-        fn now(&self) -> Timestamp {
-            Timestamp::from_millis(self.monotonic_millis())
-        }
-
-        fn monotonic_millis(&self) -> u64 {
-            self.0.load(Ordering::Relaxed)
-        }
-    }
-
-    fn waiting() -> (Arc<SetClock>, LoginQueue<usize>) {
-        let clock = Arc::<SetClock>::default();
+    fn waiting() -> (Arc<FakeClock>, LoginQueue<usize>) {
+        let clock = Arc::<FakeClock>::default();
         (clock.clone(), LoginQueue::new(clock, Arc::default()))
     }
 
@@ -125,9 +111,9 @@ mod tests {
     async fn a_login_that_the_server_timed_out_is_not_answered() {
         let (clock, waiting) = waiting();
         waiting.push(1);
-        clock.0.store(WAITS_MILLIS_MAX, Ordering::Relaxed);
+        clock.advance_to(WAITS_MILLIS_MAX);
         waiting.push(2);
-        clock.0.store(WAITS_MILLIS_MAX + 1, Ordering::Relaxed);
+        clock.advance_to(WAITS_MILLIS_MAX + 1);
         assert_eq!(waiting.newest(9).await, Some(vec![2]));
         assert_eq!(late(&waiting), 1);
     }

@@ -1,32 +1,11 @@
 use super::registry::AUTHORIZERS_MAX;
 use super::*;
-use events::time::Timestamp;
 use nodes_api::authorizer_status::*;
-use nodes_common::clock::Clock;
+use nodes_common::fake_clock::FakeClock;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
-#[derive(Default)]
-struct ManualClock(AtomicU64);
-
-impl ManualClock {
-    fn advance(&self, seconds: u64) {
-        self.0.fetch_add(seconds * 1_000, Ordering::Relaxed);
-    }
-}
-
-impl Clock for ManualClock {
-    fn now(&self) -> Timestamp {
-        Timestamp::from_millis(self.monotonic_millis())
-    }
-
-    fn monotonic_millis(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
-    }
-}
-
-fn registry() -> (Arc<ManualClock>, AuthorizerRegistry) {
-    let clock = Arc::<ManualClock>::default();
+fn registry() -> (Arc<FakeClock>, AuthorizerRegistry) {
+    let clock = Arc::<FakeClock>::default();
     (clock.clone(), AuthorizerRegistry::new(clock))
 }
 
@@ -64,7 +43,7 @@ fn a_new_process_replaces_only_its_own_predecessor() {
     ] {
         let (clock, registry) = registry();
         registry.record_status("edge", status("a", "disk", "host", 0));
-        clock.advance(1);
+        clock.advance(1_000);
         registry.record_status(credential, status("b", installation, host, uptime_ms));
         assert_eq!(instances(&registry), expected, "{credential} {installation} {host}");
     }
@@ -75,10 +54,10 @@ fn a_silent_authorizer_keeps_its_age_at_a_restarted_node_and_is_removed_after_a_
     let ((clock, first), (second_clock, second)) = (registry(), registry());
     first.record_status("edge", status("a", "disk", "host", 0));
     assert!(!first.list()[0].silent);
-    clock.advance(16);
+    clock.advance(16_000);
     second.merge(&first.export().unwrap()).unwrap();
     assert_eq!((second.list()[0].silent, second.list()[0].last_contact_seconds), (true, 16));
-    second_clock.advance(86_400);
+    second_clock.advance(86_400_000);
     second.merge(&first.export().unwrap()).unwrap();
     assert_eq!(second.export(), None);
 }
@@ -98,15 +77,15 @@ fn late_reports_do_not_bring_back_a_stopped_authorizer() {
 fn authorizers_that_send_only_usage_reports_are_listed_once_across_a_restart() {
     let (clock, registry) = registry();
     for instance in ["a", "b", "a", "b", "a"] {
-        clock.advance(15);
+        clock.advance(15_000);
         registry.record_usage("edge", instance, 30);
     }
     assert_eq!(instances(&registry), ["a", "b"]);
-    clock.advance(16);
+    clock.advance(16_000);
     registry.record_usage("edge", "c", 30);
     assert_eq!(instances(&registry), ["a", "c"]);
     assert!(registry.list().iter().all(|view| !view.silent && view.requests.is_none()));
-    clock.advance(601);
+    clock.advance(601_000);
     assert_eq!(registry.list(), []);
 }
 
@@ -114,7 +93,7 @@ fn authorizers_that_send_only_usage_reports_are_listed_once_across_a_restart() {
 fn a_credential_with_too_many_instances_displaces_only_its_own() {
     let (clock, registry) = registry();
     registry.record_status("edge", status("a", "disk", "host", 0));
-    clock.advance(1);
+    clock.advance(1_000);
     (0..2 * AUTHORIZERS_MAX).for_each(|number| registry.record_usage("noisy", &number.to_string(), 30));
     assert_eq!((registry.list().len(), instances(&registry)[0].as_str()), (AUTHORIZERS_MAX, "a"));
 }

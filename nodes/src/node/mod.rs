@@ -13,6 +13,7 @@
 //! code.
 
 mod addresses;
+mod api_deps;
 mod archive_watch;
 mod backfill;
 mod backup_watch;

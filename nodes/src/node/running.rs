@@ -166,24 +166,9 @@ impl Node {
             &deps.supervisor,
             api_listener,
             ApiDeps {
-                config: config.clone(),
-                raft: core.raft().clone(),
-                roster: core.roster().clone(),
-                projector: core.projector().clone(),
-                proposer: core.proposer().clone(),
                 keyring,
                 entropy: deps.entropy.clone(),
-                transport: core.transport(),
-                reports: core.reports(),
-                automation: core.automation().clone(),
-                clock_guard: core.clock_guard().clone(),
-                disk_guard: core.disk_guard().clone(),
-                held: core.held().clone(),
-                generations: core.generations(),
                 peer_counters,
-                serving: core.serving(),
-                disk_space: core.disk_space(),
-                bus: bus_health,
                 bus_server,
                 joined: ingress.joined(),
                 measures: measures.clone(),
@@ -192,12 +177,8 @@ impl Node {
                     all.extend(at_gate.iter().flat_map(|gate| gate.by_name()));
                     all
                 }),
-                gaps: core.gaps().clone(),
-                webhooks: core.webhook_readings().clone(),
-                checkpoint_signer: core.checkpoint_signer().clone(),
-                history: core.history().clone(),
-                past_changes: core.past_changes().clone(),
                 ingress_levels: Arc::new(levels),
+                ..core.api_deps(config.clone(), bus_health)
             },
         )?;
         let probing = spawn_health_checks(&config, deps, measures);

@@ -33,7 +33,7 @@ async fn take_one(listener: &TcpListener) -> String {
     while !text.ends_with(b"}") {
         assert!(stream.read_buf(&mut text).await.unwrap() > 0);
     }
-    stream.write_all(b"HTTP/1.1 204 No Content\r\nconnection: close\r\n\r\n").await.unwrap();
+    stream.write_all(testkit::http::response(204, "", "").as_bytes()).await.unwrap();
     String::from_utf8(text).unwrap()
 }
 

@@ -10,6 +10,7 @@ use events::vocabulary::shared::Suite;
 use events::vocabulary::{DeviceActivated, Event};
 use nodes::bus::Message;
 use std::time::Instant;
+use testkit::sample;
 
 fn from_environment(name: &str, otherwise: usize) -> usize {
     std::env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(otherwise)
@@ -23,22 +24,14 @@ pub(crate) fn attest(world: &mut World, terminal: &Terminal) -> Live {
     let wrapped = world.keyring.wrap(&mut rng(), Purpose::Resumption, subject, 1, secret.as_bytes());
     let applied = world.nodes[0].fold.read(|fold| fold.applied());
     world.commit(&[Event::from(DeviceActivated {
-        device: terminal.id,
         code: Some(world.keyring.code_digest(&code)),
         transcript: terminal.id.as_bytes().to_vec(),
-        signature: vec![0; 96],
-        mismatched: vec![],
-        ticket_generation: 1,
         ticket_applied: applied,
         boot: BootId::from_bytes([1; 16]),
-        boot_count: 1,
         firmware: 7,
-        suite: Suite::Aes256Gcm,
-        epoch: 1,
-        epoch_claimed: 0,
         server_nonce: [0; 32],
         resumption: wrapped,
-        source: terminal.source.parse().unwrap(),
+        ..sample::activation(terminal.id, terminal.source.parse().unwrap())
     })]);
     let keys = secret.session_keys(terminal.id, 1, Suite::Aes256Gcm);
     Live { epoch: 1, secret, keys, sequence: 0, acked: 0, seen: applied }

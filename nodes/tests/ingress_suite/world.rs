@@ -23,8 +23,9 @@ use nodes::ingress::testing::LocalLog;
 use nodes::ingress::{Ingress, IngressCounters, IngressDeps, IngressLimits, IngressParts};
 use nodes::shared_projector::SharedProjector;
 use nodes::supervisor::Supervisor;
-use nodes_common::clock::{Clock, SystemClock};
+use nodes_common::clock::Clock;
 use nodes_common::entropy::{EntropyRng, OsEntropy};
+use nodes_common::fake_clock::FakeClock;
 use nodes_common::shared_keyring::SharedKeyring;
 use projector::{Outcome, Projector};
 use std::sync::Arc;
@@ -47,27 +48,6 @@ pub(crate) fn rng() -> EntropyRng<'static> {
     EntropyRng(&OsEntropy)
 }
 
-/// The system's clocks, and a way to let time pass.
-pub(crate) struct TestClock {
-    system: SystemClock,
-    ahead: AtomicU64,
-}
-
-impl TestClock {
-    pub(crate) fn advance(&self, millis: u64) {
-        self.ahead.fetch_add(millis, Ordering::SeqCst);
-    }
-}
-
-impl Clock for TestClock {
-    fn now(&self) -> Timestamp {
-        START.plus_millis(self.monotonic_millis())
-    }
-    fn monotonic_millis(&self) -> u64 {
-        self.system.monotonic_millis() + self.ahead.load(Ordering::SeqCst)
-    }
-}
-
 /// One node's ingress on a bus of its own.
 pub(crate) struct Node {
     pub(crate) bus: MemBus,
@@ -81,7 +61,7 @@ pub(crate) struct World {
     pub(crate) public: ClusterPublic,
     pub(crate) tamper_key: TamperKey,
     pub(crate) log: LocalLog,
-    pub(crate) clock: Arc<TestClock>,
+    pub(crate) clock: Arc<FakeClock>,
     pub(crate) nodes: Vec<Node>,
     started: NodeId,
     loaded_keyrings: Vec<SharedKeyring>,
@@ -105,7 +85,7 @@ impl World {
             keyring,
             tamper_key,
             log: LocalLog::new(leader.clone(), START),
-            clock: Arc::new(TestClock { system: SystemClock::new(), ahead: AtomicU64::new(0) }),
+            clock: Arc::new(FakeClock::running_from(START)),
             nodes: Vec::new(),
             started: 0,
             loaded_keyrings: Vec::new(),

@@ -10,12 +10,14 @@ use events::time::Timestamp;
 use events::vocabulary::heartbeat::{HeartbeatBody, SpooledBody};
 use events::vocabulary::license::Plan;
 use events::vocabulary::operation::{Cause, Settlement};
-use events::vocabulary::shared::{ComponentKind, DirectiveId, OperationKind, Suite, Wrapped};
+use events::vocabulary::shared::{ComponentKind, DirectiveId, OperationKind};
 use events::vocabulary::{
     ClusterCreated, CodesIssued, DeviceActivated, DeviceProvisioned, Event, HeartbeatObserved, LotCreated,
     OperationOrdered, OperationSettled, SessionResumed, SpoolDrained, StationCertified,
 };
 use projector::{Outcome, WantOperation};
+use testkit::sample;
+pub(crate) use testkit::sample::wrapped;
 
 pub(crate) const LOT: LotId = LotId::from_bytes([1; 4]);
 pub(crate) const STATION: StationId = StationId::from_bytes([2; 4]);
@@ -61,10 +63,6 @@ pub(crate) fn found(author: &mut Author) {
         reseller: "corner-shop".into(),
         codes: (0..16).map(code).collect(),
     });
-}
-
-pub(crate) fn wrapped(n: u32) -> Wrapped {
-    Wrapped { key: 1, salt: [n as u8; 16], sealed: n.to_le_bytes().to_vec() }
 }
 
 pub(crate) fn code(n: u32) -> CodeDigest {
@@ -122,22 +120,15 @@ impl Unit {
     pub(crate) fn activate(&mut self, author: &mut Author, code: CodeDigest) {
         let random = self.draw();
         let event = DeviceActivated {
-            device: self.device,
             code: Some(code),
             transcript: random.to_le_bytes().to_vec(),
-            signature: vec![0; 96],
-            mismatched: Vec::new(),
-            ticket_generation: 1,
             ticket_applied: author.index(),
             boot: boot(random),
-            boot_count: 1,
-            firmware: 1,
-            suite: Suite::Aes256Gcm,
             epoch: author.fold.device(self.slot).unwrap().epoch_for_activation(self.epoch),
             epoch_claimed: self.epoch,
             server_nonce: [random as u8; 32],
             resumption: wrapped(random),
-            source: "home-1".parse().unwrap(),
+            ..sample::activation(self.device, "home-1".parse().unwrap())
         };
         match author.tell(event) {
             Outcome::Activated(grant) => self.enter(grant.epoch),
@@ -148,19 +139,15 @@ impl Unit {
     pub(crate) fn resume(&mut self, author: &mut Author) {
         let random = self.draw();
         let event = SessionResumed {
-            device: self.device,
             from_epoch: self.epoch,
             epoch: author.fold.device(self.slot).unwrap().next_epoch(),
             client_nonce: [random as u8; 16],
             server_nonce: [random as u8; 32],
-            ticket_generation: 1,
             ticket_applied: author.index(),
             boot: boot(random),
             boot_count: random,
-            firmware: 1,
-            suite: Suite::Aes256Gcm,
             resumption: wrapped(random),
-            source: "home-1".parse().unwrap(),
+            ..sample::resume(self.device, "home-1".parse().unwrap())
         };
         match author.tell(event) {
             Outcome::Resumed(grant) => self.enter(grant.epoch),

@@ -1,6 +1,6 @@
 //! Activation, re-key and licenses (protocol.md rules 6, 16, 17 and 20).
 
-use crate::terminal::{COMMITTED, Terminal};
+use crate::terminal::{self, COMMITTED, Terminal};
 use crate::world::{CLUSTER, DAY, HOUR, INTERVAL, World, code, codes, device, plan};
 use events::ids::{CodeBatchId, LicenseId};
 use events::limits::{EPOCH_CLAIM_JUMP_MAX, REACTIVATIONS_MAX, REKEY_REST_MILLIS};
@@ -23,7 +23,7 @@ fn granted(outcome: Outcome) -> Grant {
 #[test]
 fn a_valid_unused_code_makes_a_license_and_a_legitimate_device() {
     let mut world = World::new();
-    let mut terminal = Terminal::burned(&mut world, 1);
+    let mut terminal = terminal::burned(&mut world, 1);
     assert_eq!(world.legitimacy(terminal.id), Legitimacy::Provisioned);
     let event = terminal.activation(&world, Some(code(1)));
     let grant = granted(world.tell(event));
@@ -43,7 +43,7 @@ fn a_valid_unused_code_makes_a_license_and_a_legitimate_device() {
 #[test]
 fn rule_16_a_license_owner_can_resubmit_its_code_and_nothing_is_consumed_or_flagged() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     for _ in 0..10 {
         for _ in 0..REACTIVATIONS_MAX {
             terminal.activate(&mut world, code(1));
@@ -59,7 +59,7 @@ fn rule_16_a_license_owner_can_resubmit_its_code_and_nothing_is_consumed_or_flag
 #[test]
 fn repeated_activations_with_the_same_code_are_rate_limited_without_penalty() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     // Lost replies count the same as delivered ones.
     for _ in 0..REACTIVATIONS_MAX {
         let event = terminal.activation(&world, Some(code(1)));
@@ -82,7 +82,7 @@ fn repeated_activations_with_the_same_code_are_rate_limited_without_penalty() {
 #[test]
 fn a_copy_with_the_code_cannot_replace_the_legitimate_epoch_and_is_flagged_as_a_clone() {
     let mut world = World::new();
-    let mut honest = Terminal::alive(&mut world, 1);
+    let mut honest = terminal::alive(&mut world, 1);
     let mut thief = honest.clone();
     for _ in 0..REACTIVATIONS_MAX {
         thief.activate(&mut world, code(1));
@@ -103,7 +103,7 @@ fn a_copy_with_the_code_cannot_replace_the_legitimate_epoch_and_is_flagged_as_a_
 #[test]
 fn resumes_under_a_fresh_root_evict_neither_that_root_nor_the_legitimate_epoch() {
     let mut world = World::new();
-    let mut honest = Terminal::alive(&mut world, 1);
+    let mut honest = terminal::alive(&mut world, 1);
     let mut thief = Terminal { entropy: 50_000, ..honest.clone() };
     for _ in 0..REACTIVATIONS_MAX {
         thief.activate(&mut world, code(1));
@@ -123,7 +123,7 @@ fn resumes_under_a_fresh_root_evict_neither_that_root_nor_the_legitimate_epoch()
 #[test]
 fn a_copy_that_redeems_a_code_first_does_not_lock_out_the_owner() {
     let mut world = World::new();
-    let mut thief = Terminal::alive(&mut world, 1);
+    let mut thief = terminal::alive(&mut world, 1);
     let mut owner = Terminal { entropy: 50_000, ..thief.clone() };
     owner.activate(&mut world, code(1));
     assert_eq!(owner.beat(&mut world), COMMITTED);
@@ -141,9 +141,9 @@ fn a_copy_that_redeems_a_code_first_does_not_lock_out_the_owner() {
 #[test]
 fn rule_16_every_refused_code_gets_the_same_reply_regardless_of_the_cause() {
     let mut world = World::new();
-    Terminal::alive(&mut world, 1);
+    terminal::alive(&mut world, 1);
     world.accept(CodeVoided { code: code(2), reason: "stolen".into() });
-    let mut thief = Terminal::burned(&mut world, 3);
+    let mut thief = terminal::burned(&mut world, 3);
     for (why, bad) in [("used by another", code(1)), ("void", code(2)), ("unknown", code(5000))] {
         let event = thief.activation(&world, Some(bad));
         assert_eq!(world.tell(event), Outcome::Refused(RejectionReason::CodeRefused), "{why}");
@@ -157,7 +157,7 @@ fn rule_16_every_refused_code_gets_the_same_reply_regardless_of_the_cause() {
 #[test]
 fn a_licensed_device_does_not_consume_a_second_code_by_mistake() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let event = terminal.activation(&world, Some(code(2)));
     assert_eq!(world.tell(event), Outcome::Refused(RejectionReason::CodeRefused));
     assert_eq!(world.fold.code(&code(2)), CodeState::Unused);
@@ -166,8 +166,8 @@ fn a_licensed_device_does_not_consume_a_second_code_by_mistake() {
 #[test]
 fn two_devices_race_for_one_code_and_the_first_commit_wins() {
     let mut world = World::new();
-    let mut first = Terminal::burned(&mut world, 1);
-    let mut second = Terminal::burned(&mut world, 2);
+    let mut first = terminal::burned(&mut world, 1);
+    let mut second = terminal::burned(&mut world, 2);
     let events = [first.activation(&world, Some(code(9))), second.activation(&world, Some(code(9)))];
     let outcomes = world.commit(&events.map(Into::into));
     assert!(matches!(outcomes[0], Outcome::Activated(_)));
@@ -177,7 +177,7 @@ fn two_devices_race_for_one_code_and_the_first_commit_wins() {
 #[test]
 fn rule_17_a_repeated_transcript_gets_the_stored_result_even_with_another_signature() {
     let mut world = World::new();
-    let mut terminal = Terminal::burned(&mut world, 1);
+    let mut terminal = terminal::burned(&mut world, 1);
     let mut event = terminal.activation(&world, Some(code(1)));
     let first = granted(world.tell(event.clone()));
     event.signature = vec![1; 96];
@@ -194,7 +194,7 @@ fn rule_17_a_repeated_transcript_gets_the_stored_result_even_with_another_signat
 #[test]
 fn a_replayed_activation_whose_epoch_was_discarded_is_not_granted_again() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let lost = terminal.activation(&world, None);
     granted(world.tell(lost.clone()));
     world.wait(HOUR);
@@ -206,10 +206,10 @@ fn a_replayed_activation_whose_epoch_was_discarded_is_not_granted_again() {
 #[test]
 fn rule_6_a_rekey_needs_a_license_and_no_code() {
     let mut world = World::new();
-    let mut unlicensed = Terminal::burned(&mut world, 1);
+    let mut unlicensed = terminal::burned(&mut world, 1);
     let event = unlicensed.activation(&world, None);
     assert_eq!(world.tell(event), Outcome::Refused(RejectionReason::NotLicensed));
-    let mut terminal = Terminal::alive(&mut world, 2);
+    let mut terminal = terminal::alive(&mut world, 2);
     let before = terminal.epoch;
     terminal.rekey(&mut world);
     assert_eq!(terminal.epoch, before + 1);
@@ -220,7 +220,7 @@ fn rule_6_a_rekey_needs_a_license_and_no_code() {
 #[test]
 fn rule_6_a_rekey_counts_above_what_the_device_claims_within_a_bounded_jump() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     terminal.epoch = 50;
     terminal.rekey(&mut world);
     assert_eq!(terminal.epoch, 51);
@@ -234,7 +234,7 @@ fn rule_6_a_rekey_counts_above_what_the_device_claims_within_a_bounded_jump() {
 #[test]
 fn rule_6_a_second_rekey_within_the_hour_is_rate_limited_unless_it_is_a_retry() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let first = terminal.activation(&world, None);
     let grant = granted(world.tell(first.clone()));
     terminal.enter(&grant);
@@ -257,7 +257,7 @@ fn rule_6_a_second_rekey_within_the_hour_is_rate_limited_unless_it_is_a_retry() 
 #[test]
 fn rule_6_a_rekey_is_not_rate_limited_if_a_directive_demands_it_or_was_just_executed() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     terminal.rekey(&mut world);
     assert_eq!(terminal.beat(&mut world), COMMITTED);
     world.by_hand(OperationKind::Rekey, terminal.id, "rotation");
@@ -275,7 +275,7 @@ fn rule_6_a_rekey_is_not_rate_limited_if_a_directive_demands_it_or_was_just_exec
 #[test]
 fn rule_7_a_restore_lets_every_device_rekey_again_at_once() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     terminal.rekey(&mut world);
     world.accept(ClusterCreated { cluster: CLUSTER, generation: 2, heartbeat_millis: INTERVAL });
     terminal.rekey(&mut world);
@@ -286,7 +286,7 @@ fn rule_7_a_restore_lets_every_device_rekey_again_at_once() {
 #[test]
 fn an_activation_that_proposes_another_epoch_is_told_which_one_is_next() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let mut event = terminal.activation(&world, None);
     event.epoch = 7;
     assert_eq!(world.tell(event), Outcome::Raced { expected: 2 });
@@ -295,7 +295,7 @@ fn an_activation_that_proposes_another_epoch_is_told_which_one_is_next() {
 #[test]
 fn rule_1_a_ticket_of_another_generation_or_from_the_future_activates_nothing() {
     let mut world = World::new();
-    let mut terminal = Terminal::burned(&mut world, 1);
+    let mut terminal = terminal::burned(&mut world, 1);
     let mut event = terminal.activation(&world, Some(code(1)));
     event.ticket_generation = 0;
     assert_eq!(world.tell(event.clone()), Outcome::Refused(RejectionReason::TicketRefused));
@@ -308,7 +308,7 @@ fn rule_1_a_ticket_of_another_generation_or_from_the_future_activates_nothing() 
 #[test]
 fn rule_20_verdicts_renew_a_lease_well_before_expiry_and_its_counter_increases() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let mut leases = Vec::new();
     for _ in 0..72 {
         world.wait(3_600_000);
@@ -338,7 +338,7 @@ fn resumed(world: &mut World, terminal: &mut Terminal) -> (Option<u32>, Terminal
 #[test]
 fn a_resume_issues_no_new_lease_until_half_of_the_current_one_has_elapsed() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     for _ in 0..5 {
         let (lease, resumed) = resumed(&mut world, &mut terminal);
         assert_eq!(lease, None, "a storm of resumes costs no signature");
@@ -352,7 +352,7 @@ fn a_resume_issues_no_new_lease_until_half_of_the_current_one_has_elapsed() {
 #[test]
 fn a_lease_whose_reply_was_lost_is_resent_until_the_device_uses_it() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     world.wait(36 * HOUR);
     assert_eq!(resumed(&mut world, &mut terminal).0, Some(2), "its answer is lost");
     assert_eq!(resumed(&mut world, &mut terminal).0, Some(3), "lost again");
@@ -365,7 +365,7 @@ fn a_lease_whose_reply_was_lost_is_resent_until_the_device_uses_it() {
 #[test]
 fn a_lease_announced_in_a_verdict_is_sent_with_every_resume_until_it_arrives() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     world.wait(10 * HOUR);
     assert_eq!(terminal.beat(&mut world), COMMITTED);
     assert_eq!(world.fold.licenses().next().unwrap().leases, 2, "the verdict named it");
@@ -379,7 +379,7 @@ fn a_lease_announced_in_a_verdict_is_sent_with_every_resume_until_it_arrives() {
 #[test]
 fn a_terminal_that_resumes_an_older_epoch_gets_a_token_again() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let (_, mut newer) = resumed(&mut world, &mut terminal);
     assert_eq!(newer.beat(&mut world), COMMITTED);
     let mut lied_to_by_flash = Terminal { entropy: 77_000, ..terminal };
@@ -389,7 +389,7 @@ fn a_terminal_that_resumes_an_older_epoch_gets_a_token_again() {
 #[test]
 fn a_license_ends_with_its_term_and_another_code_may_follow() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     world.wait(366 * DAY);
     assert_eq!(world.fold.licenses().next().unwrap().state, LicenseState::Expired);
     let again = terminal.activation(&world, Some(code(1)));
@@ -407,7 +407,7 @@ fn a_lease_never_outlives_its_license() {
     let short = Plan { term_seconds: 60, ..plan() };
     let batch = CodeBatchId::from_bytes([5; 8]);
     world.accept(CodesIssued { batch, plan: short, reseller: "kiosk".into(), codes: vec![code(7000)] });
-    let mut terminal = Terminal::burned(&mut world, 1);
+    let mut terminal = terminal::burned(&mut world, 1);
     let event = terminal.activation(&world, Some(code(7000)));
     let license = granted(world.tell(event)).license.unwrap();
     assert_eq!(license.lease_expires, license.expires);
@@ -416,7 +416,7 @@ fn a_lease_never_outlives_its_license() {
 #[test]
 fn a_revoked_device_consumes_no_code() {
     let mut world = World::new();
-    let mut terminal = Terminal::burned(&mut world, 1);
+    let mut terminal = terminal::burned(&mut world, 1);
     world.by_hand(OperationKind::Revoke, terminal.id, "stolen");
     let event = terminal.activation(&world, Some(code(1)));
     assert_eq!(world.tell(event), Outcome::Refused(RejectionReason::CodeRefused));
@@ -426,7 +426,7 @@ fn a_revoked_device_consumes_no_code() {
 #[test]
 fn an_unknown_device_is_not_authentic() {
     let mut world = World::new();
-    let mut terminal = Terminal::burned(&mut world, 1);
+    let mut terminal = terminal::burned(&mut world, 1);
     let mut event = terminal.activation(&world, Some(code(1)));
     event.device = device(77).device;
     assert_eq!(world.tell(event), Outcome::Refused(RejectionReason::NotAuthentic));
@@ -446,7 +446,7 @@ fn codes_are_issued_once_and_never_in_two_batches() {
 #[test]
 fn a_redeemed_code_cannot_be_voided_and_a_void_one_stays_void() {
     let mut world = World::new();
-    Terminal::alive(&mut world, 1);
+    terminal::alive(&mut world, 1);
     let void = |n| CodeVoided { code: code(n), reason: "returned".into() };
     assert_eq!(world.tell(void(1)), Outcome::Declined(projector::Decline::CodeUsed));
     world.accept(void(2));

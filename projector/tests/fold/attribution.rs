@@ -1,7 +1,7 @@
 //! Attribution of flags: sources are flagged for what they send, records and lots for what they report, and devices
 //! only for authenticated messages (protocol.md rules 3, 16 and 25).
 
-use crate::terminal::{COMMITTED, Terminal};
+use crate::terminal::{self, COMMITTED, Terminal};
 use crate::world::{HOUR, LOT, World, record_digest, source};
 use events::ids::LotId;
 use events::vocabulary::rejection::{RejectionReason, TamperReason};
@@ -27,7 +27,7 @@ fn report(record: u32) -> TamperReported {
 #[test]
 fn rule_3_replays_are_attributed_to_the_source_and_never_to_the_named_device() {
     let mut world = World::new();
-    let terminal = Terminal::alive(&mut world, 1);
+    let terminal = terminal::alive(&mut world, 1);
     world.refuse("garage-9", RejectionReason::Replayed, Some(terminal.id), 50);
     assert_eq!(world.flags(), [(FlagKind::Replay, of_source("garage-9"))]);
     assert_eq!(world.the_flag(FlagKind::Replay, &of_source("garage-9")).count, 50);
@@ -58,7 +58,7 @@ fn continuous_replays_raise_one_flag_with_a_count() {
 #[test]
 fn guessed_codes_flag_the_source_and_the_device_that_signed_them() {
     let mut world = World::new();
-    let guesser = Terminal::burned(&mut world, 1);
+    let guesser = terminal::burned(&mut world, 1);
     for _ in 0..12 {
         world.refuse("garage-9", RejectionReason::CodeRefused, Some(guesser.id), 1);
     }
@@ -71,7 +71,7 @@ fn guessed_codes_flag_the_source_and_the_device_that_signed_them() {
 #[test]
 fn a_source_that_guesses_through_many_devices_is_flagged_and_they_are_not() {
     let mut world = World::new();
-    let devices: Vec<_> = (1..=12).map(|unit| Terminal::burned(&mut world, unit).id).collect();
+    let devices: Vec<_> = (1..=12).map(|unit| terminal::burned(&mut world, unit).id).collect();
     for device in devices {
         world.refuse("garage-9", RejectionReason::CodeRefused, Some(device), 1);
     }
@@ -81,7 +81,7 @@ fn a_source_that_guesses_through_many_devices_is_flagged_and_they_are_not() {
 #[test]
 fn a_mistyped_code_raises_no_flag() {
     let mut world = World::new();
-    let terminal = Terminal::burned(&mut world, 1);
+    let terminal = terminal::burned(&mut world, 1);
     for _ in 0..5 {
         world.refuse("home-1", RejectionReason::CodeRefused, Some(terminal.id), 8);
         world.wait(HOUR);
@@ -122,7 +122,7 @@ fn a_cleared_flag_empties_its_bucket() {
 #[test]
 fn rule_25_a_tamper_report_flags_record_lot_and_source_and_never_the_device() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     world.accept(report(1));
     let mut subjects: Vec<_> = world.flags().into_iter().map(|(_, subject)| subject).collect();
     subjects.sort();
@@ -154,7 +154,7 @@ fn members(world: &World, kind: FlagKind, subject: &FlagSubject) -> Vec<(String,
 #[test]
 fn a_clone_flag_lists_the_terminals_that_use_the_identity_even_after_it_is_closed() {
     let mut world = World::new();
-    let mut honest = Terminal::alive(&mut world, 1);
+    let mut honest = terminal::alive(&mut world, 1);
     let mut copy = Terminal { source: source("garage-9"), entropy: 500_000, ..honest.clone() };
     assert!(copy.resume(&mut world));
     let copied = world.applied();
@@ -181,7 +181,7 @@ fn a_clone_flag_lists_the_terminals_that_use_the_identity_even_after_it_is_close
 #[test]
 fn an_altered_record_names_its_lot_and_the_source_that_reported_it() {
     let mut world = World::new();
-    Terminal::burned(&mut world, 1);
+    terminal::burned(&mut world, 1);
     world.accept(report(1));
     let index = world.applied();
     let record = FlagSubject::Record(record_digest(1));

@@ -3,7 +3,7 @@
 
 use crate::bans::obey;
 use crate::challenges::{MINUTE, after_a_challenge, asking_before, both_speak, lose_a_challenge};
-use crate::terminal::{COMMITTED, Terminal};
+use crate::terminal::{self, COMMITTED, Terminal};
 use crate::world::{DAY, HOUR, LOT, World, codes, record_digest, source};
 use events::time::Timestamp;
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
@@ -65,7 +65,7 @@ fn devices(was: u32, would: u32, more: u32, fewer: u32) -> Comparison {
 #[test]
 fn a_back_test_with_the_rules_in_force_reproduces_the_actual_results() {
     let mut world = World::new();
-    let mut fleet: Vec<_> = (1..16).map(|unit| Terminal::alive(&mut world, unit)).collect();
+    let mut fleet: Vec<_> = (1..16).map(|unit| terminal::alive(&mut world, unit)).collect();
     be_cloned(&mut world, &mut fleet[0]);
     world.refuse("garage-9", RejectionReason::Replayed, None, 12);
     let (by, reason) = ("ada".to_owned(), "a test".to_owned());
@@ -106,7 +106,7 @@ fn a_back_test_does_not_ban_the_connection_of_a_paying_terminal() {
     let mut world = World::new();
     let (by, reason) = ("ada".to_owned(), "a test".to_owned());
     world.accept(ScenariosAdopted { text: shipped().text(), by, reason });
-    let _ = Terminal::alive(&mut world, 1);
+    let _ = terminal::alive(&mut world, 1);
     for source in ["home-1", "garage-9"] {
         world.refuse(source, RejectionReason::Replayed, None, 50);
     }
@@ -117,7 +117,7 @@ fn a_back_test_does_not_ban_the_connection_of_a_paying_terminal() {
 #[test]
 fn other_policies_are_evaluated_as_if_the_log_had_adopted_them() {
     let mut world = World::new();
-    let mut fleet: Vec<_> = (1..4).map(|unit| Terminal::alive(&mut world, unit)).collect();
+    let mut fleet: Vec<_> = (1..4).map(|unit| terminal::alive(&mut world, unit)).collect();
     fleet.iter_mut().for_each(|terminal| be_cloned(&mut world, terminal));
     let notified = tried(&world, policies(&clones("{ notify = true }")));
     assert_eq!(notified.reactions.steps[&OperationKind::Restrict], devices(3, 0, 0, 3), "{notified:#?}");
@@ -137,7 +137,7 @@ fn other_policies_are_evaluated_as_if_the_log_had_adopted_them() {
 #[test]
 fn a_back_test_includes_operator_decisions() {
     let mut world = World::new();
-    let mut fleet: Vec<_> = (1..5).map(|unit| Terminal::alive(&mut world, unit)).collect();
+    let mut fleet: Vec<_> = (1..5).map(|unit| terminal::alive(&mut world, unit)).collect();
     adopt(&mut world, &clones("{ notify = true }"));
     let until = world.now().plus_millis(DAY);
     let subject = format!("device {}", fleet[0].id);
@@ -161,7 +161,7 @@ fn a_back_test_includes_operator_decisions() {
 #[test]
 fn rules_adopted_at_a_given_time_do_not_affect_earlier_events() {
     let mut world = World::new();
-    let mut fleet: Vec<_> = (1..3).map(|unit| Terminal::alive(&mut world, unit)).collect();
+    let mut fleet: Vec<_> = (1..3).map(|unit| terminal::alive(&mut world, unit)).collect();
     adopt(&mut world, &clones("{ restrict = \"1h\" }"));
     be_cloned(&mut world, &mut fleet[0]);
     world.wait(2 * HOUR);
@@ -184,7 +184,7 @@ fn rules_adopted_at_a_given_time_do_not_affect_earlier_events() {
 fn the_circuit_breaker_in_a_back_test_uses_the_fleet_size() {
     let mut world = World::new();
     world.accept(codes(1000..1300));
-    let mut fleet: Vec<_> = (1..1300).map(|unit| Terminal::alive(&mut world, unit)).collect();
+    let mut fleet: Vec<_> = (1..1300).map(|unit| terminal::alive(&mut world, unit)).collect();
     fleet[..13].iter_mut().for_each(|terminal| be_cloned(&mut world, terminal));
     assert_eq!(world.fold.fleet().devices, 1299);
     let report = tried(&world, policies(&clones("{ restrict = \"1d\" }")));
@@ -200,7 +200,7 @@ fn the_circuit_breaker_in_a_back_test_uses_the_fleet_size() {
 #[test]
 fn a_back_test_restricts_no_terminal_for_software_that_answers_no_challenges() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     be_cloned(&mut world, &mut terminal);
     let report = tried(&world, policies(SHIPPED));
     assert_eq!(report.reactions.steps[&OperationKind::Restrict], devices(1, 0, 0, 1), "{report:#?}");
@@ -209,7 +209,7 @@ fn a_back_test_restricts_no_terminal_for_software_that_answers_no_challenges() {
 #[test]
 fn a_back_test_reproduces_operator_approvals_bans_and_exemptions() {
     let mut world = World::new();
-    let mut fleet: Vec<_> = (1..4).map(|unit| Terminal::alive(&mut world, unit)).collect();
+    let mut fleet: Vec<_> = (1..4).map(|unit| terminal::alive(&mut world, unit)).collect();
     let ban = "[policy.replay]\nwhen = { flag = \"replay\" }\nladder = [{ ban_source = \"1h\" }]\n";
     adopt(&mut world, &(clones("{ revoke = \"ask\", approvals = 2 }") + ban));
     fleet.iter_mut().for_each(|terminal| be_cloned(&mut world, terminal));
@@ -296,7 +296,7 @@ fn a_scenario_on_record_flags_also_flags_their_lot_in_a_back_test() {
     let (by, reason) = ("ada".to_owned(), "a test".to_owned());
     world.accept(ScenariosAdopted { text: shipped().text(), by, reason });
     for unit in 1..9 {
-        let _ = Terminal::burned(&mut world, unit);
+        let _ = terminal::burned(&mut world, unit);
         let (record, reason) = (record_digest(unit), TamperReason::RequiredHardware);
         world.accept(TamperReported { lot: LOT, record, reason, mismatched: 2, source: source("garage-9") });
     }
@@ -308,8 +308,8 @@ fn a_scenario_on_record_flags_also_flags_their_lot_in_a_back_test() {
 #[test]
 fn a_back_test_counts_a_license_acquired_after_the_device_was_first_seen() {
     let mut world = World::new();
-    let owner = Terminal::alive(&mut world, 1);
-    let poor = Terminal::burned(&mut world, 2);
+    let owner = terminal::alive(&mut world, 1);
+    let poor = terminal::burned(&mut world, 2);
     let _ = world.by_hand(OperationKind::Restrict, poor.id, "it has no license yet");
     let _ = world.by_hand(OperationKind::Reinstate, poor.id, "seen");
     let license = world.fold.device(owner.slot).unwrap().license().unwrap();
@@ -344,7 +344,7 @@ fn a_manual_license_suspension_counts_once_both_live_and_in_a_back_test() {
                 leak_every = \"10d\"\nraises = \"code_reuse\"\n";
     let (by, reason) = ("ada".to_owned(), "a test".to_owned());
     world.accept(ScenariosAdopted { text: rule.to_owned(), by: by.clone(), reason: reason.clone() });
-    let owners: Vec<_> = (1..=3).map(|unit| Terminal::alive(&mut world, unit)).collect();
+    let owners: Vec<_> = (1..=3).map(|unit| terminal::alive(&mut world, unit)).collect();
     for (owner, flags) in owners.iter().zip([0, 0, 1]) {
         let license = world.fold.device(owner.slot).unwrap().license().unwrap();
         world.accept(LicenseSuspended { license, by: by.clone(), reason: reason.clone() });
@@ -365,7 +365,7 @@ fn the_silence_signal_includes_how_long_the_license_was_used() {
                 leak_every = \"1d\"\nraises = \"silence\"\n";
     let (by, reason) = ("ada".to_owned(), "a test".to_owned());
     world.accept(ScenariosAdopted { text: rule.to_owned(), by, reason });
-    let (mut sold, mut used) = (Terminal::alive(&mut world, 1), Terminal::alive(&mut world, 2));
+    let (mut sold, mut used) = (terminal::alive(&mut world, 1), terminal::alive(&mut world, 2));
     assert_eq!(sold.beat(&mut world), COMMITTED);
     for _ in 0..25 * 3 {
         assert_eq!(used.beat(&mut world), COMMITTED);

@@ -1,6 +1,6 @@
 //! Bans of NATS users (sources).
 
-use crate::terminal::Terminal;
+use crate::terminal;
 use crate::world::{HOUR, World, device, source};
 use events::ids::{DeviceId, SourceId};
 use events::time::Timestamp;
@@ -122,7 +122,7 @@ fn lifting_a_policy_ban_also_closes_its_flag() {
 fn banning_a_connection_shared_by_many_terminals_is_left_to_operators() {
     let mut world = with_policy();
     for unit in 1..=4 {
-        let _ = Terminal::alive(&mut world, unit);
+        let _ = terminal::alive(&mut world, unit);
     }
     world.refuse("home-1", RejectionReason::Replayed, None, 50);
     assert!(world.fold.open_flag(FlagKind::Replay, &FlagSubject::Source(source("home-1"))).is_some());
@@ -240,7 +240,7 @@ fn a_held_ban_is_left_to_operators_if_the_connection_has_become_shared() {
     let mut world = with_policy();
     world.accept(BreakerTripped { by: "ada".into(), reason: "a test".into() });
     world.refuse("home-1", RejectionReason::Replayed, None, 50);
-    (1..=4).for_each(|unit| drop(Terminal::alive(&mut world, unit)));
+    (1..=4).for_each(|unit| drop(terminal::alive(&mut world, unit)));
     let told = |world: &World| {
         world.changes.iter().filter(|change| matches!(change, Change::FlagNotified { .. })).count()
     };

@@ -1,6 +1,6 @@
 //! Batches are applied once and atomically, and an unreadable batch halts the node.
 
-use crate::terminal::Terminal;
+use crate::terminal;
 use crate::world::{HOUR, World, code};
 use events::batch::{Batch, BatchError, BatchId, EncodedEvent, stamped};
 use events::time::Timestamp;
@@ -10,8 +10,8 @@ use projector::{ApplyError, HeardHeader, HeartbeatStatus, Outcome, Projector};
 #[test]
 fn a_duplicate_batch_changes_nothing_and_gets_the_stored_result() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
-    let mut newcomer = Terminal::burned(&mut world, 2);
+    let mut terminal = terminal::alive(&mut world, 1);
+    let mut newcomer = terminal::burned(&mut world, 2);
     let resumption = terminal.resumption(&world);
     let activation = newcomer.activation(&world, Some(code(2)));
     let heard = HeardHeader { epoch: 1, sequence: 2, digest: 2, acked: 1, seen: terminal.seen };
@@ -117,7 +117,7 @@ fn an_out_of_sequence_entry_halts_and_leaves_the_state_unchanged() {
 #[test]
 fn a_snapshot_that_was_damaged_anywhere_is_refused() {
     let mut world = World::new();
-    Terminal::alive(&mut world, 1);
+    terminal::alive(&mut world, 1);
     let snapshot = world.fold.to_snapshot();
     assert_eq!(Projector::from_snapshot(&snapshot).unwrap(), world.fold);
     for at in 0..snapshot.len() {
@@ -133,7 +133,7 @@ fn a_snapshot_that_was_damaged_anywhere_is_refused() {
 #[test]
 fn every_state_difference_changes_the_digest() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let mut digests = vec![world.fold.digest()];
     for _ in 0..20 {
         terminal.beat(&mut world);

@@ -1,6 +1,6 @@
 //! The circuit breaker, when a faulty rule runs unnoticed for days.
 
-use crate::terminal::Terminal;
+use crate::terminal;
 use crate::world::{DAY, HOUR, World, device};
 use events::vocabulary::{BreakerReset, HeldStepAllowed};
 use projector::view::{BreakerCount, BreakerPeriod, FlagSubject};
@@ -16,7 +16,7 @@ pub(crate) const RESTRICTS: &str =
 fn customers(world: &mut World, units: std::ops::Range<u32>, each: usize, pause: u64) -> usize {
     let mut restricted = 0;
     for some in units.collect::<Vec<_>>().chunks(each) {
-        some.iter().for_each(|unit| drop(Terminal::alive(world, *unit)));
+        some.iter().for_each(|unit| drop(terminal::alive(world, *unit)));
         restricted += ordered(world);
         world.wait(pause);
     }

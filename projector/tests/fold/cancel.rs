@@ -1,6 +1,6 @@
 //! Cancelled licenses, refunded sales, and code cards that are lost before use.
 
-use crate::terminal::{COMMITTED, Terminal};
+use crate::terminal::{self, COMMITTED, Terminal};
 use crate::world::{DAY, HOUR, World, code};
 use events::time::Timestamp;
 use events::vocabulary::shared::OperationKind;
@@ -33,7 +33,7 @@ fn is_told_to_delete_its_token(world: &mut World, terminal: &mut Terminal) -> bo
 #[test]
 fn a_license_that_is_cancelled_at_once_loses_its_token_and_its_device_can_buy_again() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     world.accept(cancel(&world, Timestamp::ZERO));
     assert_eq!((license(&world).state, license(&world).expires), (LicenseState::Expired, world.now()));
     assert!(is_told_to_delete_its_token(&mut world, &mut terminal));
@@ -52,7 +52,7 @@ fn a_license_that_is_cancelled_at_once_loses_its_token_and_its_device_can_buy_ag
 #[test]
 fn until_its_date_a_cancelled_license_works_with_a_token_that_ends_then() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let ends = world.now().plus_millis(DAY);
     world.accept(cancel(&world, ends));
     assert_eq!(world.tell(cancel(&world, ends)), Outcome::Duplicate);
@@ -68,7 +68,7 @@ fn until_its_date_a_cancelled_license_works_with_a_token_that_ends_then() {
 fn a_token_from_before_the_cancellation_is_recalled_on_the_date_if_it_can_still_be_valid() {
     for (days, is_recalled) in [(1, true), (4, false)] {
         let mut world = World::new();
-        let mut terminal = Terminal::alive(&mut world, 1);
+        let mut terminal = terminal::alive(&mut world, 1);
         world.accept(cancel(&world, world.now().plus_millis(days * DAY)));
         world.wait(days * DAY);
         assert_eq!(license(&world).state, LicenseState::Expired);
@@ -79,7 +79,7 @@ fn a_token_from_before_the_cancellation_is_recalled_on_the_date_if_it_can_still_
 #[test]
 fn a_renewal_to_the_former_expiry_undoes_cancellations() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let term_ends = license(&world).expires;
     world.accept(cancel(&world, world.now().plus_millis(HOUR)));
     world.accept(cancel(&world, Timestamp::ZERO));
@@ -97,7 +97,7 @@ fn a_renewal_to_the_former_expiry_undoes_cancellations() {
 #[test]
 fn a_voided_sale_ends_its_licenses_and_its_unused_codes_and_nothing_else() {
     let mut world = World::new();
-    let mut terminals = [1, 2, 3].map(|unit| Terminal::alive(&mut world, unit));
+    let mut terminals = [1, 2, 3].map(|unit| terminal::alive(&mut world, unit));
     let (by, reason) = ("kim".to_owned(), "refund".to_owned());
     let license = license(&world).license;
     world.accept(LicenseReissued { license, code: code(5_000), by: by.clone(), reason: reason.clone() });
@@ -125,7 +125,7 @@ fn the_code_of_a_lost_card_is_replaced_once_and_keeps_its_reference() {
     assert_eq!(world.tell(replace(7, 5_000)), Outcome::Duplicate);
     assert_eq!(world.tell(replace(7, 5_001)), Outcome::Declined(Decline::CodeVoid));
     assert_eq!(world.fold.code(&code(7)), CodeState::Void);
-    Terminal::burned(&mut world, 1).activate(&mut world, code(5_000));
+    terminal::burned(&mut world, 1).activate(&mut world, code(5_000));
     assert_eq!(license(&world).reference.as_deref(), Some("Order 7"));
     assert_eq!(world.fold.codes_with_reference("ORDER  7", 0).count(), 2);
     assert_eq!(world.tell(replace(5_000, 5_002)), Outcome::Declined(Decline::CodeUsed));
@@ -134,7 +134,7 @@ fn the_code_of_a_lost_card_is_replaced_once_and_keeps_its_reference() {
 #[test]
 fn a_voided_sale_is_a_bulk_change_whose_undo_restores_each_license() {
     let mut world = World::new();
-    let terminals = [1, 2, 3, 4, 5, 6].map(|unit| Terminal::alive(&mut world, unit));
+    let terminals = [1, 2, 3, 4, 5, 6].map(|unit| terminal::alive(&mut world, unit));
     let (by, reason) = ("kim".to_owned(), "refund".to_owned());
     world.accept(cancel(&world, world.now().plus_millis(30 * DAY)));
     let unpaid = world.fold.device(terminals[1].slot).unwrap().license().unwrap();

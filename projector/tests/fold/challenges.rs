@@ -1,6 +1,6 @@
 //! Challenges, which determine which of several terminals with one identity is the customer's.
 
-use crate::terminal::{COMMITTED, Heartbeat, Terminal};
+use crate::terminal::{self, COMMITTED, Heartbeat, Terminal};
 use crate::world::{DAY, HOUR, World, code, source};
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
 use events::vocabulary::rejection::RejectionReason;
@@ -37,7 +37,7 @@ pub(crate) fn asking_before(steps: &str, abilities: u8) -> (World, Terminal) {
 /// As [`asking_before`], in this cluster.
 pub(crate) fn asking_in(mut world: World, steps: &str, abilities: u8) -> (World, Terminal) {
     world.accept(after_a_challenge("clone", steps));
-    let mut terminal = Terminal { abilities, ..Terminal::burned(&mut world, 1) };
+    let mut terminal = Terminal { abilities, ..terminal::burned(&mut world, 1) };
     terminal.activate(&mut world, code(1));
     assert_eq!(terminal.beat(&mut world), COMMITTED);
     (world, terminal)
@@ -161,7 +161,7 @@ fn a_customer_types_the_code_although_nobody_asked_for_proof_before_the_restrict
     let mut world = World::new();
     let text = "[policy.clone]\nwhen = { flag = \"clone\" }\nladder = [{ restrict = \"24h\" }]\n".into();
     world.accept(PoliciesAdopted { text, by: "ada".into(), reason: "a test".into() });
-    let mut honest = Terminal { abilities: ANSWERS_CHALLENGES, ..Terminal::burned(&mut world, 1) };
+    let mut honest = Terminal { abilities: ANSWERS_CHALLENGES, ..terminal::burned(&mut world, 1) };
     honest.activate(&mut world, code(1));
     assert_eq!(honest.beat(&mut world), COMMITTED);
     let mut copy = be_cloned(&mut world, &mut honest);
@@ -320,7 +320,7 @@ fn a_signature_made_before_the_challenge_proves_nothing() {
 #[test]
 fn an_operator_can_challenge_one_terminal_only_if_its_agent_supports_challenges() {
     let (mut world, mut terminal) = asking(ANSWERS_CHALLENGES);
-    let old = Terminal::alive(&mut world, 2);
+    let old = terminal::alive(&mut world, 2);
     let order = |device, expires| ChallengeOrdered {
         device,
         factors: vec![Factor::Hardware, Factor::Signature],

@@ -1,6 +1,6 @@
 //! Counters for charts: by hour and day, region and kind.
 
-use crate::terminal::{COMMITTED, Terminal};
+use crate::terminal::{self, COMMITTED};
 use crate::world::{DAY, HOUR, World, source};
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::FlagKind;
@@ -13,8 +13,8 @@ fn heartbeats(bar: &ChartBar) -> Vec<(&str, u64, u32)> {
 #[test]
 fn heartbeats_and_silent_devices_are_counted_by_region_and_hour() {
     let mut world = World::new();
-    let mut near = Terminal::burned(&mut world, 1);
-    let mut far = Terminal::burned(&mut world, 2);
+    let mut near = terminal::burned(&mut world, 1);
+    let mut far = terminal::burned(&mut world, 2);
     (near.source, far.source) = (source("eu.shop-1"), source("us.shop-1"));
     near.activate(&mut world, crate::world::code(1));
     far.activate(&mut world, crate::world::code(2));

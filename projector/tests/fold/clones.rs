@@ -1,7 +1,7 @@
 //! Clone detection: distinguishing two terminals that share a secret from one legitimate terminal (protocol.md rules 2
 //! and 4).
 
-use crate::terminal::{COMMITTED, Heartbeat, Terminal};
+use crate::terminal::{self, COMMITTED, Heartbeat, Terminal};
 use crate::world::{CLUSTER, DAY, HOUR, INTERVAL, World, source};
 use events::ids::LogIndex;
 use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
@@ -18,7 +18,7 @@ fn copy_of(terminal: &Terminal) -> Terminal {
 #[test]
 fn resumes_by_a_full_copy_and_then_by_the_original_prove_a_clone() {
     let mut world = World::new();
-    let mut honest = Terminal::alive(&mut world, 1);
+    let mut honest = terminal::alive(&mut world, 1);
     let mut copy = copy_of(&honest);
     assert!(copy.resume(&mut world));
     assert_eq!(copy.beat(&mut world), COMMITTED);
@@ -38,7 +38,7 @@ fn resumes_by_a_full_copy_and_then_by_the_original_prove_a_clone() {
 #[test]
 fn a_heartbeat_on_the_current_branch_with_a_seen_index_after_the_fork_proves_a_clone() {
     let mut world = World::new();
-    let mut honest = Terminal::alive(&mut world, 1);
+    let mut honest = terminal::alive(&mut world, 1);
     let stolen = copy_of(&honest);
     assert!(honest.resume(&mut world));
     assert_eq!(honest.beat(&mut world), COMMITTED);
@@ -52,7 +52,7 @@ fn a_heartbeat_on_the_current_branch_with_a_seen_index_after_the_fork_proves_a_c
 #[test]
 fn a_seen_index_equal_to_the_fork_entry_proves_nothing() {
     let mut world = World::new();
-    let mut honest = Terminal::alive(&mut world, 1);
+    let mut honest = terminal::alive(&mut world, 1);
     let mut stolen = copy_of(&honest);
     assert!(honest.resume(&mut world));
     assert_eq!(honest.beat(&mut world), COMMITTED);
@@ -65,7 +65,7 @@ fn a_seen_index_equal_to_the_fork_entry_proves_nothing() {
 #[test]
 fn repeated_forks_do_not_hide_the_first_fork() {
     let mut world = World::new();
-    let mut honest = Terminal::alive(&mut world, 1);
+    let mut honest = terminal::alive(&mut world, 1);
     let mut stolen = copy_of(&honest);
     assert!(honest.resume(&mut world));
     assert_eq!(honest.beat(&mut world), COMMITTED);
@@ -79,7 +79,7 @@ fn repeated_forks_do_not_hide_the_first_fork() {
 #[test]
 fn rule_2_one_sequence_with_two_contents_proves_a_clone_at_once() {
     let mut world = World::new();
-    let mut honest = Terminal::alive(&mut world, 1);
+    let mut honest = terminal::alive(&mut world, 1);
     let mut copy = honest.clone();
     assert_eq!(honest.beat(&mut world), COMMITTED);
     copy.entropy += 1;
@@ -91,7 +91,7 @@ fn rule_2_one_sequence_with_two_contents_proves_a_clone_at_once() {
 #[test]
 fn rule_2_one_sequence_with_two_contents_proves_a_clone_in_a_just_superseded_epoch() {
     let mut world = World::new();
-    let mut honest = Terminal::alive(&mut world, 1);
+    let mut honest = terminal::alive(&mut world, 1);
     let mut copy = copy_of(&honest);
     assert_eq!(honest.beat(&mut world), COMMITTED);
     assert!(honest.resume(&mut world));
@@ -102,7 +102,7 @@ fn rule_2_one_sequence_with_two_contents_proves_a_clone_in_a_just_superseded_epo
 #[test]
 fn two_nodes_admit_the_same_sequence_with_two_contents_and_the_second_row_is_asked_again() {
     let mut world = World::new();
-    let terminal = Terminal::alive(&mut world, 1);
+    let terminal = terminal::alive(&mut world, 1);
     let heard =
         |digest| projector::HeardHeader { epoch: 1, sequence: 2, digest, acked: 1, seen: terminal.seen };
     assert_eq!(world.row(terminal.row(&heard(7))).status, HeartbeatStatus::Committed);
@@ -114,7 +114,7 @@ fn two_nodes_admit_the_same_sequence_with_two_contents_and_the_second_row_is_ask
 #[test]
 fn no_more_evidence_is_logged_for_a_proven_clone_until_its_flag_is_closed() {
     let mut world = World::new();
-    let mut honest = Terminal::alive(&mut world, 1);
+    let mut honest = terminal::alive(&mut world, 1);
     let mut contradict = |world: &mut World| {
         let mut copy = honest.clone();
         assert_eq!(honest.beat(world), COMMITTED);
@@ -159,7 +159,7 @@ fn rekey_and_take_back(
 #[test]
 fn a_copy_that_rekeys_instead_of_resuming_is_detected_the_second_time() {
     let mut world = World::new();
-    let mut honest = Terminal::alive(&mut world, 1);
+    let mut honest = terminal::alive(&mut world, 1);
     let mut copy = copy_of(&honest);
     let first = rekey_and_take_back(&mut world, &mut copy, &mut honest);
     assert_eq!(world.legitimacy(honest.id), Legitimacy::Suspect);
@@ -173,7 +173,7 @@ fn a_copy_that_rekeys_instead_of_resuming_is_detected_the_second_time() {
 #[test]
 fn a_copy_that_rekeys_once_per_lease_is_detected_although_each_suspicion_expired() {
     let mut world = World::new();
-    let mut honest = Terminal::alive(&mut world, 1);
+    let mut honest = terminal::alive(&mut world, 1);
     let mut copy = copy_of(&honest);
     let first = rekey_and_take_back(&mut world, &mut copy, &mut honest);
     world.wait(3 * DAY);
@@ -186,7 +186,7 @@ fn a_copy_that_rekeys_once_per_lease_is_detected_although_each_suspicion_expired
 #[test]
 fn two_accidental_forks_more_than_a_month_apart_are_no_clone() {
     let mut world = World::new();
-    let mut honest = Terminal::alive(&mut world, 1);
+    let mut honest = terminal::alive(&mut world, 1);
     let mut copy = copy_of(&honest);
     for _ in 0..3 {
         rekey_and_take_back(&mut world, &mut copy, &mut honest);
@@ -199,7 +199,7 @@ fn two_accidental_forks_more_than_a_month_apart_are_no_clone() {
 #[test]
 fn a_root_that_follows_a_restore_never_counts_although_the_device_had_never_re_keyed_before() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     world.accept(ClusterCreated { cluster: CLUSTER, generation: 2, heartbeat_millis: INTERVAL });
     // A lost flash write reverts the terminal to its state before the re-key.
     let mut lying_flash = Terminal { entropy: 40_000, ..terminal.clone() };
@@ -217,7 +217,7 @@ fn a_root_that_follows_a_restore_never_counts_although_the_device_had_never_re_k
 #[test]
 fn a_copy_that_rekeys_and_resumes_under_its_own_root_is_still_detected() {
     let mut world = World::new();
-    let mut honest = Terminal::alive(&mut world, 1);
+    let mut honest = terminal::alive(&mut world, 1);
     let mut copy = copy_of(&honest);
     rekey_and_take_back(&mut world, &mut copy, &mut honest);
     world.wait(HOUR);
@@ -232,7 +232,7 @@ fn a_copy_that_rekeys_and_resumes_under_its_own_root_is_still_detected() {
 #[test]
 fn a_copy_cannot_evict_the_legitimate_epoch_by_resuming_under_its_own_root() {
     let mut world = World::new();
-    let mut honest = Terminal::alive(&mut world, 1);
+    let mut honest = terminal::alive(&mut world, 1);
     let mut copy = copy_of(&honest);
     let mut takes_over = |world: &mut World| {
         copy.rekey(world);
@@ -255,7 +255,7 @@ fn a_copy_cannot_evict_the_legitimate_epoch_by_resuming_under_its_own_root() {
 #[test]
 fn lost_flash_writes_after_a_rekey_cause_only_temporary_suspicion() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let before_the_write = terminal.clone();
     terminal.rekey(&mut world);
     assert_eq!(terminal.beat(&mut world), COMMITTED);
@@ -271,7 +271,7 @@ fn lost_flash_writes_after_a_rekey_cause_only_temporary_suspicion() {
 #[test]
 fn rekeys_demanded_by_directives_prove_nothing_however_often_flash_loses_writes() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     for round in 0..4 {
         world.by_hand(OperationKind::Rekey, terminal.id, &format!("round {round}"));
         assert_eq!(terminal.beat(&mut world), COMMITTED);
@@ -291,7 +291,7 @@ fn rekeys_demanded_by_directives_prove_nothing_however_often_flash_loses_writes(
 #[test]
 fn a_second_fork_from_an_epoch_that_was_granted_before_the_first_one_proves_nothing() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let before_the_writes = terminal.clone();
     for entropy in [40_000, 50_000] {
         world.wait(HOUR);
@@ -308,7 +308,7 @@ fn a_second_fork_from_an_epoch_that_was_granted_before_the_first_one_proves_noth
 #[test]
 fn a_proven_clone_is_not_cleared_by_waiting() {
     let mut world = World::new();
-    let mut honest = Terminal::alive(&mut world, 1);
+    let mut honest = terminal::alive(&mut world, 1);
     let mut copy = copy_of(&honest);
     assert!(copy.resume(&mut world));
     assert_eq!(copy.beat(&mut world), COMMITTED);
@@ -322,7 +322,7 @@ fn a_proven_clone_is_not_cleared_by_waiting() {
 #[test]
 fn clearing_a_flag_discards_its_evidence_and_new_evidence_raises_a_new_flag() {
     let mut world = World::new();
-    let mut honest = Terminal::alive(&mut world, 1);
+    let mut honest = terminal::alive(&mut world, 1);
     let mut copy = honest.clone();
     assert_eq!(honest.beat(&mut world), COMMITTED);
     copy.entropy += 1;
@@ -345,7 +345,7 @@ fn resumed_at_once() -> (World, Terminal, Terminal) {
     let mut world = World::new();
     let text = "[policy.clone]\nwhen = { flag = \"clone\" }\nladder = [{ notify = true }]\n".to_owned();
     world.accept(PoliciesAdopted { text, by: "ada".into(), reason: "a test".into() });
-    let mut honest = Terminal::alive(&mut world, 1);
+    let mut honest = terminal::alive(&mut world, 1);
     let mut copy = copy_of(&honest);
     assert!(honest.resume(&mut world));
     assert!(copy.resume(&mut world));
@@ -378,7 +378,7 @@ fn a_copy_cannot_evict_the_legitimate_epoch_with_unused_resumes() {
     let mut world = World::new();
     let text = "[policy.clone]\nwhen = { flag = \"clone\" }\nladder = [{ notify = true }]\n".to_owned();
     world.accept(PoliciesAdopted { text, by: "ada".into(), reason: "a test".into() });
-    let mut honest = Terminal::alive(&mut world, 1);
+    let mut honest = terminal::alive(&mut world, 1);
     let mut copy = copy_of(&honest);
     copy.rekey(&mut world);
     assert_eq!(copy.beat(&mut world), COMMITTED);
@@ -399,7 +399,7 @@ fn a_terminal_whose_first_heartbeat_came_late_goes_on_and_is_no_clone() {
     let mut world = World::new();
     let text = "[policy.clone]\nwhen = { flag = \"clone\" }\nladder = [{ notify = true }]\n".to_owned();
     world.accept(PoliciesAdopted { text, by: "ada".into(), reason: "a test".into() });
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let mut before = terminal.clone();
     assert!(before.resume(&mut world));
     terminal.entropy += 1_000;

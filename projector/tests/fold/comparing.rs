@@ -1,7 +1,7 @@
 //! Rules that compare a signal with the group size, other signals, local time, or earlier hardware components.
 
 use crate::scenarios::guarded;
-use crate::terminal::{COMMITTED, Terminal};
+use crate::terminal::{self, COMMITTED, Terminal};
 use crate::world::{DAY, HOUR, LOT, World, code, source};
 use events::ids::AddressDigest;
 use events::vocabulary::rejection::RejectionReason;
@@ -52,7 +52,7 @@ fn boots(world: &mut World, terminal: &mut Terminal) {
 /// Terminals behind one address. The first `forgetful` ones will resume from the state before their last boot.
 fn place(world: &mut World, units: std::ops::Range<u32>, network: u8, forgetful: usize) -> Vec<Terminal> {
     let one = |(number, unit)| {
-        let mut terminal = Terminal::alive(world, unit);
+        let mut terminal = terminal::alive(world, unit);
         connects(world, &terminal, network);
         let before = Terminal { entropy: terminal.entropy + 500, ..terminal.clone() };
         boots(world, &mut terminal);
@@ -115,7 +115,7 @@ fn a_share_is_relative_to_the_devices_seen_within_a_week() {
         let mut world = judging_by(&format!(
             "on = \"rekeyed\"\ngroup_by = \"{group}\"\ndistinct = \"device\"\ncapacity = 1\nshare = \"50%\""
         ));
-        let mut all: Vec<_> = (1..13).map(|unit| Terminal::alive(&mut world, unit)).collect();
+        let mut all: Vec<_> = (1..13).map(|unit| terminal::alive(&mut world, unit)).collect();
         for (days, heard) in [(0, 12), (8, 6)] {
             world.wait(days * DAY);
             for terminal in &mut all[..heard] {
@@ -136,7 +136,7 @@ fn a_share_is_relative_to_the_devices_seen_within_a_week() {
 #[test]
 fn an_upgraded_cluster_rejects_group_size_rules_until_level_11_and_then_knows_the_sizes() {
     let mut world = World::of_level(10);
-    let _shop: Vec<_> = (1..11).map(|unit| Terminal::alive(&mut world, unit)).collect();
+    let _shop: Vec<_> = (1..11).map(|unit| terminal::alive(&mut world, unit)).collect();
     let rule = format!("{RULE}on = \"replayed\"\ngroup_by = \"source\"\ncapacity = 3\nper_device = 2");
     assert_eq!(adopt(&mut world, &rule), Outcome::Declined(Decline::Malformed));
     world.accept(LevelRaised { level: 11 });
@@ -153,7 +153,7 @@ const NEVER_AGAIN: &str = "on = \"silent\"\ngroup_by = \"device\"\ncapacity = 0\
 #[test]
 fn a_signal_without_a_follow_up_counts_when_its_timeout_expires() {
     let mut world = judging_by(NEVER_AGAIN);
-    let (mut returns, gone) = (Terminal::alive(&mut world, 1), Terminal::alive(&mut world, 2));
+    let (mut returns, gone) = (terminal::alive(&mut world, 1), terminal::alive(&mut world, 2));
     pass(&mut world, 10 * HOUR);
     assert_eq!(returns.beat(&mut world), COMMITTED);
     assert_eq!(world.flags(), []);
@@ -165,7 +165,7 @@ fn a_signal_without_a_follow_up_counts_when_its_timeout_expires() {
 #[test]
 fn a_signal_does_not_count_as_absent_during_a_cluster_outage() {
     let mut world = judging_by(NEVER_AGAIN);
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     pass(&mut world, HOUR);
     world.wait(DAY);
     pass(&mut world, 20 * MINUTE);
@@ -180,7 +180,7 @@ fn a_signal_sequence_counts_only_in_order_in_the_same_group_and_within_the_time_
         "on = \"resumed\"\ngroup_by = \"address\"\ncapacity = 0\n\
          after = { signal = \"rekeyed\", same = \"address\", within = \"1h\" }",
     );
-    let [mut here, mut there] = [1, 2].map(|unit| Terminal::alive(&mut world, unit));
+    let [mut here, mut there] = [1, 2].map(|unit| terminal::alive(&mut world, unit));
     connects(&mut world, &here, 1);
     connects(&mut world, &there, 2);
     boots(&mut world, &mut here);
@@ -256,7 +256,7 @@ fn a_changed_component_is_signaled_once_and_not_if_it_differed_from_the_start() 
         terminal.enter(&grant);
         assert_eq!(terminal.beat(world), COMMITTED);
     };
-    let mut till = Terminal::burned(&mut world, 1);
+    let mut till = terminal::burned(&mut world, 1);
     let parts = [ComponentKind::RadioSerial, ComponentKind::VendorDefined];
     shows(&mut world, &mut till, Some(code(1)), &parts[..1]);
     shows(&mut world, &mut till, None, &parts[..1]);

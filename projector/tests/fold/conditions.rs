@@ -1,6 +1,6 @@
 //! Conditional writes: a write is declined if the data that its sender read has changed since.
 
-use crate::terminal::Terminal;
+use crate::terminal;
 use crate::world::{DAY, World};
 use events::ids::{LicenseId, LogIndex};
 use events::vocabulary::{
@@ -19,7 +19,7 @@ fn unchanged(subject: WriteSubject, unchanged_since: LogIndex) -> Event {
 }
 
 fn licensed(world: &mut World, unit: u32) -> LicenseId {
-    let terminal = Terminal::alive(world, unit);
+    let terminal = terminal::alive(world, unit);
     world.fold.device(terminal.slot).unwrap().license().unwrap()
 }
 

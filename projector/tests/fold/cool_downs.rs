@@ -1,7 +1,7 @@
 //! After an operator's decision in favor of a subject, automation does not restrict it for an hour.
 
 use crate::bans::obey;
-use crate::terminal::Terminal;
+use crate::terminal::{self, Terminal};
 use crate::world::{DAY, HOUR, World, source};
 use events::vocabulary::policy::Decision;
 use events::vocabulary::rejection::RejectionReason;
@@ -40,7 +40,7 @@ fn is_left_alone(mut world: World, mut terminal: Terminal, decision: impl Into<E
 #[test]
 fn automation_skips_a_device_after_an_operator_closed_its_flag() {
     let mut world = with_policy("clone", "{ restrict = \"24h\" }");
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let subject = be_cloned(&mut world, &mut terminal);
     let flag = world.the_flag(FlagKind::Clone, &subject).id;
     is_left_alone(world, terminal, FlagCleared { flag, by: "ada".into(), reason: "a spare board".into() });
@@ -49,7 +49,7 @@ fn automation_skips_a_device_after_an_operator_closed_its_flag() {
 #[test]
 fn automation_skips_a_device_after_a_case_with_an_expired_restriction_was_reversed() {
     let mut world = with_policy("clone", "{ restrict = \"24h\" }");
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     be_cloned(&mut world, &mut terminal);
     world.obey_wants();
     world.wait(DAY);
@@ -63,7 +63,7 @@ fn automation_skips_a_device_after_a_case_with_an_expired_restriction_was_revers
 #[test]
 fn automation_skips_a_device_after_an_operator_rejected_a_step_against_it() {
     let mut world = with_policy("clone", "{ restrict = \"24h\", approvals = 1 }");
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     be_cloned(&mut world, &mut terminal);
     world.accept(StepRejected { case: 0, by: "ada".into(), reason: "a test device".into() });
     let text = "[policy.other]\nwhen = { flag = \"clone\" }\nladder = [{ restrict = \"24h\" }]\n".to_owned();
@@ -107,7 +107,7 @@ fn automation_skips_a_source_after_each_decision_in_its_favor() {
 #[test]
 fn automation_does_not_ban_the_connection_of_a_device_that_an_operator_reinstated() {
     let mut world = with_policy("replay", "{ ban_source = \"1h\" }");
-    let mut terminal = Terminal::burned(&mut world, 1);
+    let mut terminal = terminal::burned(&mut world, 1);
     terminal.source = format!("eu.gate.{}", terminal.id).parse().unwrap();
     let _ = world.by_hand(OperationKind::Restrict, terminal.id, "stolen");
     let _ = world.by_hand(OperationKind::Reinstate, terminal.id, "found");

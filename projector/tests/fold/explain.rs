@@ -2,7 +2,7 @@
 
 use crate::breaker::{NEW_CUSTOMERS, RESTRICTS};
 use crate::challenges::{MINUTE, asking_before, be_cloned};
-use crate::terminal::{COMMITTED, Terminal};
+use crate::terminal::{self, COMMITTED, Terminal};
 use crate::world::{DAY, HOUR, World, code, source};
 use events::case_notice::CaseNotice;
 use events::time::Timestamp;
@@ -25,7 +25,7 @@ fn explain(world: &World, terminal: &Terminal) -> Explanation {
 #[test]
 fn a_silent_device_is_offline_since_its_last_message() {
     let mut world = World::new();
-    let terminal = Terminal::alive(&mut world, 1);
+    let terminal = terminal::alive(&mut world, 1);
     let well = explain(&world, &terminal);
     assert!(well.sentence.starts_with("legitimate, licensed until") && well.next_step.is_none(), "{well:?}");
     assert_eq!(well.offline_since, None);
@@ -39,7 +39,7 @@ fn a_silent_device_is_offline_since_its_last_message() {
 #[test]
 fn the_two_holders_of_a_cloned_identity_are_shown_separately() {
     let mut world = World::new();
-    let mut honest = Terminal::alive(&mut world, 1);
+    let mut honest = terminal::alive(&mut world, 1);
     let mut copy = honest.clone();
     (copy.source, copy.boot, copy.boot_count, copy.entropy) = (source("us.attic"), 99, 40, 900_000);
     honest.resume(&mut world);
@@ -60,7 +60,7 @@ fn the_two_holders_of_a_cloned_identity_are_shown_separately() {
 #[test]
 fn refusals_of_a_device_are_shown_by_reason_and_source_and_other_senders_cannot_add_any() {
     let mut world = World::new();
-    let terminal = Terminal::alive(&mut world, 1);
+    let terminal = terminal::alive(&mut world, 1);
     world.refuse("home-1", RejectionReason::CodeRefused, Some(terminal.id), 2);
     world.refuse("home-1", RejectionReason::CodeRefused, Some(terminal.id), 1);
     world.refuse("attic", RejectionReason::NotAuthentic, None, 500);
@@ -75,7 +75,7 @@ fn refusals_of_a_device_are_shown_by_reason_and_source_and_other_senders_cannot_
 #[test]
 fn refusals_during_session_setup_are_hidden_once_the_device_has_a_session() {
     let mut world = World::new();
-    let mut terminal = Terminal::burned(&mut world, 1);
+    let mut terminal = terminal::burned(&mut world, 1);
     world.refuse("home-1", RejectionReason::NotLicensed, Some(terminal.id), 1);
     assert_eq!(explain(&world, &terminal).refusals.len(), 1);
     terminal.activate(&mut world, code(1));
@@ -88,7 +88,7 @@ fn refusals_during_session_setup_are_hidden_once_the_device_has_a_session() {
 #[test]
 fn a_command_is_shown_with_its_author_and_reason() {
     let mut world = World::new();
-    let terminal = Terminal::alive(&mut world, 1);
+    let terminal = terminal::alive(&mut world, 1);
     let _ = world.by_hand(OperationKind::Restrict, terminal.id, "stolen truck");
     let told = explain(&world, &terminal);
     assert!(
@@ -101,7 +101,7 @@ fn a_command_is_shown_with_its_author_and_reason() {
 #[test]
 fn a_suspended_license_is_shown_with_who_suspended_it_and_why() {
     let mut world = World::new();
-    let terminal = Terminal::alive(&mut world, 1);
+    let terminal = terminal::alive(&mut world, 1);
     let license = world.fold.device(terminal.slot).unwrap().license().unwrap();
     world.accept(LicenseSuspended { license, by: "kim".into(), reason: "chargeback".into() });
     let told = explain(&world, &terminal);
@@ -144,7 +144,7 @@ fn a_suspect_device_is_explained_by_what_made_it_suspect() {
 fn restricted_by(rule: &str, abilities: u8) -> (World, Terminal) {
     let mut world = World::new();
     world.adopt(rule, RESTRICTS);
-    let mut terminal = Terminal { abilities, ..Terminal::burned(&mut world, 1) };
+    let mut terminal = Terminal { abilities, ..terminal::burned(&mut world, 1) };
     terminal.activate(&mut world, code(1));
     assert_eq!(terminal.beat(&mut world), COMMITTED);
     world.obey_wants();
@@ -195,7 +195,7 @@ fn a_banned_device_is_shown_as_cut_off_with_an_end_time_and_a_case_number() {
     for connection in ["eu.gate.", "eu.shop-7"] {
         // At this level automation cuts off a terminal with a license, too.
         let mut world = World::of_level(10);
-        let mut terminal = Terminal::burned(&mut world, 1);
+        let mut terminal = terminal::burned(&mut world, 1);
         let own = if connection.ends_with('.') { terminal.id.to_string() } else { String::new() };
         terminal.source = source(&format!("{connection}{own}"));
         terminal.activate(&mut world, code(1));
@@ -223,7 +223,7 @@ fn a_banned_device_is_shown_as_cut_off_with_an_end_time_and_a_case_number() {
 
 #[test]
 fn a_terminal_shows_its_case_until_it_is_reinstated_whoever_extends_the_restriction() {
-    let (mut world, terminal) = Terminal::under("restrict = \"24h\"");
+    let (mut world, terminal) = terminal::under("restrict = \"24h\"");
     let first = notice(&world, &terminal).unwrap();
     assert!(
         explain(&world, &terminal).sentence.contains(&format!("until {}, case {}", first.until, first.case))
@@ -241,7 +241,7 @@ fn a_terminal_shows_its_case_until_it_is_reinstated_whoever_extends_the_restrict
 
 #[test]
 fn an_automatic_suspension_shows_its_case_and_the_token_returns_when_it_ends() {
-    let (mut world, mut terminal) = Terminal::under("suspend_license = \"6h\"");
+    let (mut world, mut terminal) = terminal::under("suspend_license = \"6h\"");
     let (told, shown) = (explain(&world, &terminal), notice(&world, &terminal).unwrap());
     assert!(told.sentence.contains("its license is suspended since"), "{told:?}");
     assert!(told.sentence.contains(&format!("until {}, case {}", shown.until, shown.case)), "{told:?}");

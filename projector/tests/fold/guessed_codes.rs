@@ -2,7 +2,7 @@
 //! their connection.
 
 use crate::bans::obey;
-use crate::terminal::Terminal;
+use crate::terminal::{self, Terminal};
 use crate::world::{DAY, World, code, source};
 use events::ids::{BootId, CodeDigest, DeviceId};
 use events::vocabulary::rejection::RejectionReason::{self, CodeRefused, RateExceeded, Replayed};
@@ -45,9 +45,9 @@ fn try_void_card(world: &mut World, device: DeviceId, card: u32, count: u32) {
 
 /// Three checkout terminals have licenses, twenty customers each enter one voided code, and 15 minutes pass.
 fn sell_misprinted_cards(world: &mut World) {
-    (1..=3).for_each(|unit| drop(Terminal::alive(world, unit)));
+    (1..=3).for_each(|unit| drop(terminal::alive(world, unit)));
     for unit in 100..120 {
-        let customer = Terminal::burned(world, unit).id;
+        let customer = terminal::burned(world, unit).id;
         try_void_card(world, customer, unit, 1);
     }
     world.wait(15 * MINUTE);
@@ -62,7 +62,7 @@ fn judge(world: &World, terminal: &Terminal, code: Option<CodeDigest>) -> Result
 fn refusals_of_existing_codes_raise_no_flag_but_are_counted_for_the_source() {
     let mut world = todays_world();
     sell_misprinted_cards(&mut world);
-    let paying = Terminal::alive(&mut world, 4);
+    let paying = terminal::alive(&mut world, 4);
     try_void_card(&mut world, paying.id, 500, 14);
     assert_eq!((world.flags(), world.fold.bans().count()), (vec![], 0));
     assert_eq!(world.fold.source(&source(SHOP)).unwrap().refused["CODE_REFUSED"], 34);
@@ -102,7 +102,7 @@ fn a_rule_that_asks_whether_a_code_is_known_is_declined_before_level_11_as_older
 #[test]
 fn a_device_that_guesses_waits_for_its_next_try_and_its_neighbour_does_not() {
     let mut world = todays_world();
-    let (guesser, neighbour) = (Terminal::burned(&mut world, 1), Terminal::burned(&mut world, 2));
+    let (guesser, neighbour) = (terminal::burned(&mut world, 1), terminal::burned(&mut world, 2));
     world.refuse(SHOP, CodeRefused, Some(guesser.id), 11);
     assert_eq!(judge(&world, &guesser, Some(code(1))), Ok(()), "it was not found yet");
     world.refuse(SHOP, CodeRefused, Some(guesser.id), 1);
@@ -131,7 +131,7 @@ fn a_device_that_guesses_waits_for_its_next_try_and_its_neighbour_does_not() {
 #[test]
 fn a_copy_that_guesses_codes_does_not_block_the_owner_from_entering_the_code() {
     let mut world = todays_world();
-    let owner = Terminal::alive(&mut world, 1);
+    let owner = terminal::alive(&mut world, 1);
     world.refuse("garage-9", CodeRefused, Some(owner.id), 50);
     assert_eq!(judge(&world, &owner, Some(code(5_000))), Err(RateExceeded));
     assert_eq!(judge(&world, &owner, Some(code(1))), Ok(()));
@@ -149,7 +149,7 @@ fn banning_world(ladder: &str) -> World {
 fn banning_a_paying_terminal_is_left_to_operators_until_it_has_been_silent_for_a_week() {
     for (silent_days, is_banned) in [(0, false), (6, false), (8, true)] {
         let mut world = banning_world("{ ban_source = \"1h\" }");
-        let _ = Terminal::alive(&mut world, 1);
+        let _ = terminal::alive(&mut world, 1);
         world.wait(silent_days * DAY);
         world.refuse(SHOP, Replayed, None, 50);
         obey(&mut world);
@@ -161,8 +161,8 @@ fn banning_a_paying_terminal_is_left_to_operators_until_it_has_been_silent_for_a
 #[test]
 fn with_auth_callout_automation_bans_only_terminals_without_a_license() {
     let mut world = banning_world("{ ban_source = \"1h\" }");
-    let (paying, other) = (Terminal::alive(&mut world, 1), Terminal::burned(&mut world, 2));
-    let revoked = Terminal::alive(&mut world, 3);
+    let (paying, other) = (terminal::alive(&mut world, 1), terminal::burned(&mut world, 2));
+    let revoked = terminal::alive(&mut world, 3);
     let _ = world.by_hand(OperationKind::Revoke, revoked.id, "stolen");
     for (terminal, is_banned) in [(paying, false), (other, true), (revoked, true)] {
         let name = format!("eu.gate.{}", terminal.id);
@@ -175,7 +175,7 @@ fn with_auth_callout_automation_bans_only_terminals_without_a_license() {
 #[test]
 fn a_paying_connection_is_banned_only_after_operator_approval() {
     let mut world = banning_world("{ ban_source = \"1h\" }, { ban_source = \"1d\", approvals = 1 }");
-    let _ = Terminal::alive(&mut world, 1);
+    let _ = terminal::alive(&mut world, 1);
     world.refuse(SHOP, Replayed, None, 50);
     assert_eq!(obey(&mut world), []);
     let (approver, by, reason) = ("ada".into(), "ada".into(), "the shop was robbed".into());

@@ -1,7 +1,7 @@
 //! Devices that are bound to a hardware key.
 
 use crate::large_changes::{make, undo};
-use crate::terminal::{COMMITTED, Terminal};
+use crate::terminal::{self, COMMITTED, Terminal};
 use crate::world::{DAY, HOUR, World, code, device, device_id, source};
 use events::identity::hardware_key::{HardwareKey, SoftwareKey};
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
@@ -35,7 +35,7 @@ fn resume(world: &mut World, terminal: &mut Terminal, signer: Option<HardwareKey
 }
 
 fn with_proven_key(world: &mut World, unit: u8) -> Terminal {
-    let mut terminal = Terminal::alive(world, unit.into());
+    let mut terminal = terminal::alive(world, unit.into());
     resume(world, &mut terminal, Some(key(unit)));
     terminal
 }
@@ -147,7 +147,7 @@ fn a_bulk_binding_and_a_bulk_unbinding_can_be_undone() {
 #[test]
 fn nothing_is_bound_before_level_12() {
     let mut world = World::of_level(11);
-    let terminal = Terminal::alive(&mut world, 1);
+    let terminal = terminal::alive(&mut world, 1);
     assert_eq!(world.tell(binding(&terminal, key(1))), Outcome::Declined(Decline::Unsupported));
 }
 

@@ -1,6 +1,6 @@
 //! Heartbeats: routine, retried, replayed, late (protocol.md rules 2, 8 and 9).
 
-use crate::terminal::{COMMITTED, Heartbeat, Terminal};
+use crate::terminal::{self, COMMITTED, Heartbeat, Terminal};
 use crate::world::{HOUR, INTERVAL, World, source};
 use events::batch::HeartbeatRow;
 use events::vocabulary::heartbeat::condition;
@@ -16,7 +16,7 @@ fn heard(terminal: &Terminal, sequence: u32) -> HeardHeader {
 #[test]
 fn a_routine_heartbeat_is_committed_as_a_row_and_gets_the_usual_verdict() {
     let mut world = World::new();
-    let terminal = Terminal::alive(&mut world, 1);
+    let terminal = terminal::alive(&mut world, 1);
     let heard = heard(&terminal, 2);
     assert_eq!(world.fold.judge(terminal.slot, &heard), Judgement::Routine);
     assert_eq!(world.row(terminal.row(&heard)), HeartbeatOutcome::usual(INTERVAL));
@@ -28,7 +28,7 @@ fn a_routine_heartbeat_is_committed_as_a_row_and_gets_the_usual_verdict() {
 #[test]
 fn rule_2_the_same_bytes_not_yet_answered_are_a_retry_and_logged_once() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     assert_eq!(terminal.deliver(&mut world, 2, 77), COMMITTED);
     terminal.acked = 1;
     assert_eq!(terminal.deliver(&mut world, 2, 77), RETRIED);
@@ -39,7 +39,7 @@ fn rule_2_the_same_bytes_not_yet_answered_are_a_retry_and_logged_once() {
 #[test]
 fn rule_2_the_same_bytes_after_they_were_answered_are_a_replay() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     assert_eq!(terminal.deliver(&mut world, 2, 77), COMMITTED);
     assert_eq!(terminal.deliver(&mut world, 3, 78), COMMITTED, "says that 2 was answered");
     assert_eq!(terminal.deliver(&mut world, 2, 77), Heartbeat::Refused(Judgement::Replay));
@@ -49,7 +49,7 @@ fn rule_2_the_same_bytes_after_they_were_answered_are_a_replay() {
 #[test]
 fn rule_2_the_same_bytes_in_an_older_epoch_are_a_replay() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     assert_eq!(terminal.deliver(&mut world, 2, 77), COMMITTED);
     let mut captured = Terminal { acked: 1, ..terminal.clone() };
     assert!(terminal.resume(&mut world));
@@ -65,7 +65,7 @@ fn rule_2_the_same_bytes_in_an_older_epoch_are_a_replay() {
 #[test]
 fn rule_2_an_old_answered_heartbeat_is_recognized_after_its_content_was_discarded() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     for sequence in 2..200 {
         assert_eq!(terminal.deliver(&mut world, sequence, sequence), COMMITTED);
     }
@@ -83,7 +83,7 @@ fn rule_2_an_old_answered_heartbeat_is_recognized_after_its_content_was_discarde
 #[test]
 fn an_old_duplicate_that_is_not_known_to_be_answered_proves_nothing() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     for sequence in 2..20 {
         terminal.acked = 1;
         assert_eq!(terminal.deliver(&mut world, sequence, sequence), COMMITTED);
@@ -95,7 +95,7 @@ fn an_old_duplicate_that_is_not_known_to_be_answered_proves_nothing() {
 #[test]
 fn the_window_is_moved_only_by_what_was_committed() {
     let mut world = World::new();
-    let terminal = Terminal::alive(&mut world, 1);
+    let terminal = terminal::alive(&mut world, 1);
     let before = world.fold.clone();
     for sequence in [2, 3, 1000, u32::MAX] {
         assert_ne!(world.fold.judge(terminal.slot, &heard(&terminal, sequence)), Judgement::Stale);
@@ -106,7 +106,7 @@ fn the_window_is_moved_only_by_what_was_committed() {
 #[test]
 fn heartbeats_out_of_order_are_all_committed_within_the_window() {
     let mut world = World::new();
-    let terminal = Terminal::alive(&mut world, 1);
+    let terminal = terminal::alive(&mut world, 1);
     for sequence in [70, 10, 69, 7] {
         assert_eq!(world.row(terminal.row(&heard(&terminal, sequence))).status, HeartbeatStatus::Committed);
     }
@@ -116,7 +116,7 @@ fn heartbeats_out_of_order_are_all_committed_within_the_window() {
 #[test]
 fn rule_9_a_node_does_not_evaluate_a_heartbeat_whose_seen_index_is_ahead_of_it() {
     let world = &mut World::new();
-    let terminal = Terminal::alive(world, 1);
+    let terminal = terminal::alive(world, 1);
     let ahead = HeardHeader { seen: world.applied() + 1, ..heard(&terminal, 2) };
     assert_eq!(world.fold.judge(terminal.slot, &ahead), Judgement::BehindSeen);
     assert_eq!(world.fold.judge_regardless(terminal.slot, &ahead), Judgement::Routine);
@@ -127,7 +127,7 @@ fn rule_9_a_node_does_not_evaluate_a_heartbeat_whose_seen_index_is_ahead_of_it()
 #[test]
 fn a_heartbeat_that_does_not_fit_a_row_is_logged_as_an_event() {
     let world = &mut World::new();
-    let terminal = Terminal::alive(world, 1);
+    let terminal = terminal::alive(world, 1);
     let judge = |sequence, acked| {
         world.fold.judge(terminal.slot, &HeardHeader { acked, ..heard(&terminal, sequence) })
     };
@@ -140,7 +140,7 @@ fn a_heartbeat_that_does_not_fit_a_row_is_logged_as_an_event() {
 #[test]
 fn rule_8_a_body_sent_again_under_a_new_epoch_counts_once() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let before = world.fold.counts().heartbeats;
     terminal.source = source("office-2");
     assert_eq!(terminal.beat(&mut world), COMMITTED);
@@ -153,7 +153,7 @@ fn rule_8_a_body_sent_again_under_a_new_epoch_counts_once() {
 #[test]
 fn a_terminal_that_changes_its_source_is_shown_with_the_new_one() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     terminal.source = source("office-2");
     assert_eq!(terminal.beat(&mut world), COMMITTED);
     assert_eq!(world.fold.device(terminal.slot).unwrap().source(), Some(&source("office-2")));
@@ -163,7 +163,7 @@ fn a_terminal_that_changes_its_source_is_shown_with_the_new_one() {
 #[test]
 fn a_restricted_boot_check_is_in_the_history_and_raises_no_flag() {
     let mut world = World::new();
-    let terminal = Terminal::alive(&mut world, 1);
+    let terminal = terminal::alive(&mut world, 1);
     let row = terminal.row(&heard(&terminal, 2));
     let _ = world.row(HeartbeatRow { condition: condition::RESTRICTED, ..row });
     let story = world.fold.story(&terminal.id);
@@ -176,7 +176,7 @@ fn a_restricted_boot_check_is_in_the_history_and_raises_no_flag() {
 #[test]
 fn a_row_for_an_unknown_epoch_or_slot_changes_nothing() {
     let mut world = World::new();
-    let terminal = Terminal::alive(&mut world, 1);
+    let terminal = terminal::alive(&mut world, 1);
     let row = terminal.row(&heard(&terminal, 2));
     assert_eq!(world.row(HeartbeatRow { epoch_low: 2, ..row }).status, HeartbeatStatus::Again);
     assert_eq!(world.row(HeartbeatRow { slot: 999, ..row }).status, HeartbeatStatus::EpochStale);
@@ -187,7 +187,7 @@ fn a_row_for_an_unknown_epoch_or_slot_changes_nothing() {
 #[test]
 fn a_heartbeat_event_of_an_unknown_device_is_not_authentic() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     terminal.id = crate::world::device_id(55);
     let event = terminal.observed(&heard(&terminal, 2));
     assert_eq!(
@@ -199,9 +199,9 @@ fn a_heartbeat_event_of_an_unknown_device_is_not_authentic() {
 #[test]
 fn a_terminal_is_silent_from_missed_heartbeats_until_its_next_one_but_not_before_its_first() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
-    Terminal::burned(&mut world, 2);
-    Terminal::burned(&mut world, 3).activate(&mut world, crate::world::code(3));
+    let mut terminal = terminal::alive(&mut world, 1);
+    terminal::burned(&mut world, 2);
+    terminal::burned(&mut world, 3).activate(&mut world, crate::world::code(3));
     let silent = |world: &World, terminal: &Terminal| {
         let by_region = world.fold.freeze().terminals_by_region();
         let silent: u64 = by_region.values().map(|region| region.silent).sum();
@@ -220,7 +220,7 @@ fn a_terminal_is_silent_from_missed_heartbeats_until_its_next_one_but_not_before
 #[test]
 fn a_terminal_whose_license_has_ended_is_not_counted_as_silent() {
     let mut world = World::new();
-    Terminal::alive(&mut world, 1);
+    terminal::alive(&mut world, 1);
     let silent = |world: &World| -> u64 {
         world.fold.freeze().terminals_by_region().values().map(|region| region.silent).sum()
     };

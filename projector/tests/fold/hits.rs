@@ -2,7 +2,7 @@
 
 use crate::bans::obey;
 use crate::challenges::{asking_before, lose_a_challenge};
-use crate::terminal::{COMMITTED, Terminal};
+use crate::terminal::{self, COMMITTED, Terminal};
 use crate::world::{HOUR, World, source};
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
 use events::vocabulary::rejection::RejectionReason;
@@ -21,7 +21,7 @@ fn shop(level: u16, ladder: &str) -> (World, Vec<Terminal>) {
         &shipped().for_level_10().text(),
         &format!("[policy.replay]\nwhen = {{ flag = \"replay\" }}\nladder = [{ladder}]\n"),
     );
-    let tills = (1..=3).map(|unit| Terminal::alive(&mut world, unit)).collect();
+    let tills = (1..=3).map(|unit| terminal::alive(&mut world, unit)).collect();
     world.refuse("home-1", RejectionReason::Replayed, None, 50);
     (world, tills)
 }

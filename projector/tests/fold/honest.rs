@@ -1,7 +1,7 @@
 //! Property tests: legitimate terminals are never flagged or locked out under any fault, and two terminals that share a
 //! secret are always detected (see the legitimate cases in protocol.md).
 
-use crate::terminal::{COMMITTED, Heartbeat, Terminal};
+use crate::terminal::{self, COMMITTED, Heartbeat, Terminal};
 use crate::world::{DAY, HOUR, World, source};
 use events::ids::DeviceId;
 use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
@@ -61,7 +61,7 @@ struct Life {
 
 impl Life {
     fn begin(world: &mut World) -> Self {
-        let terminal = Terminal::alive(world, 1);
+        let terminal = terminal::alive(world, 1);
         Life { before: terminal.clone(), terminal, unanswered: None, wire: Vec::new() }
     }
 
@@ -236,7 +236,7 @@ fn is_alive(world: &mut World, mut terminal: Terminal) -> bool {
 #[test]
 fn a_whole_region_that_reconnects_at_once_is_served_and_raises_no_flag() {
     let mut world = World::new();
-    let mut fleet: Vec<_> = (0..50).map(|unit| Terminal::alive(&mut world, unit)).collect();
+    let mut fleet: Vec<_> = (0..50).map(|unit| terminal::alive(&mut world, unit)).collect();
     world.wait(8 * HOUR);
     let events: Vec<Event> = fleet.iter_mut().map(|terminal| terminal.resumption(&world).into()).collect();
     let outcomes = world.commit(&events);
@@ -251,7 +251,7 @@ fn a_whole_region_that_reconnects_at_once_is_served_and_raises_no_flag() {
 #[test]
 fn a_terminal_that_was_off_for_a_year_comes_back_as_it_was() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     world.wait(360 * DAY);
     assert!(terminal.resume(&mut world));
     assert_eq!(terminal.beat(&mut world), COMMITTED);

@@ -1,6 +1,6 @@
 //! Key sets in the projector. The ingress tests cover stolen sessions.
 
-use crate::terminal::{COMMITTED, Terminal};
+use crate::terminal::{self, COMMITTED, Terminal};
 use crate::world::World;
 use events::envelope::Header;
 use events::keyring::KeyNumbers;
@@ -36,7 +36,7 @@ fn a_leader_with_an_older_keyring_does_not_lift_a_theft() {
 #[test]
 fn copies_that_never_confirm_a_move_get_only_a_few_tokens() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     promote_second_set(&mut world, 1);
     assert_eq!((0..20).filter(|_| move_to_second_set(&mut world, &mut terminal)).count(), 4);
 }
@@ -44,7 +44,7 @@ fn copies_that_never_confirm_a_move_get_only_a_few_tokens() {
 #[test]
 fn other_firmware_must_rekey_only_if_it_may_pin_another_set() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let must_rekey = |world: &mut World, terminal: &mut Terminal, firmware| {
         terminal.firmware = firmware;
         assert!(terminal.resume(world));
@@ -64,7 +64,7 @@ fn other_firmware_must_rekey_only_if_it_may_pin_another_set() {
 #[test]
 fn an_agent_that_stops_accepting_bundles_must_rekey() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     promote_second_set(&mut world, 0);
     terminal.abilities = HAS_EXTENSIONS | (READS_TRUST_BUNDLES as u8) << 4;
     assert!(move_to_second_set(&mut world, &mut terminal));

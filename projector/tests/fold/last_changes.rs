@@ -1,6 +1,6 @@
 //! A client that polls by `changed_at` misses no change. This is checked after every entry of every test.
 
-use crate::terminal::{COMMITTED, Terminal};
+use crate::terminal::{self, COMMITTED};
 use crate::world::{CLUSTER, HOUR, INTERVAL, World};
 use events::time::Timestamp;
 use events::vocabulary::{ClusterCreated, LevelRaised};
@@ -44,7 +44,7 @@ fn changed(world: &World) -> [Option<Timestamp>; 2] {
 #[test]
 fn heartbeats_leases_and_restarts_change_nothing() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let before = changed(&world);
     world.wait(40 * HOUR);
     assert!(terminal.resume(&mut world));
@@ -56,7 +56,7 @@ fn heartbeats_leases_and_restarts_change_nothing() {
 #[test]
 fn everything_counts_as_changed_when_the_level_is_raised_and_after_a_restore() {
     let mut world = World::of_level(10);
-    Terminal::alive(&mut world, 1);
+    terminal::alive(&mut world, 1);
     assert_eq!(changed(&world), [None; 2]);
     world.accept(LevelRaised { level: 11 });
     assert_eq!(changed(&world), [Some(world.now()); 2]);

@@ -2,7 +2,7 @@
 
 use crate::challenges::{about, be_cloned, both_speak, standing};
 use crate::subscriptions::{id, license, signed};
-use crate::terminal::{COMMITTED, Terminal};
+use crate::terminal::{self, COMMITTED, Terminal};
 use crate::world::{DAY, HOUR, World, code};
 use events::ids::LicenseId;
 use events::time::Timestamp;
@@ -22,7 +22,7 @@ pub(crate) fn subscriber() -> (World, Terminal) {
 
 pub(crate) fn subscriber_at(level: u16) -> (World, Terminal) {
     let mut world = World::with_codes(level, 4);
-    let terminal = Terminal { abilities: ANSWERS_CHALLENGES, ..Terminal::burned(&mut world, 1) };
+    let terminal = Terminal { abilities: ANSWERS_CHALLENGES, ..terminal::burned(&mut world, 1) };
     world.accept(signed!(PlanDefined {
         name: "basic".into(),
         entitlements: vec!["tv".into()],
@@ -120,7 +120,7 @@ fn a_scheduled_pause_starts_and_ends_by_itself() {
 fn an_operators_suspension_outlasts_the_period_from_level_13() {
     for (level, expected) in [(12, LicenseState::Active), (13, LicenseState::Suspended)] {
         let mut world = World::with_codes(level, 4);
-        let terminal = Terminal::alive(&mut world, 1);
+        let terminal = terminal::alive(&mut world, 1);
         world.by_hand(OperationKind::SuspendLicense, terminal.id, "fraud");
         world.wait(366 * DAY);
         world.accept(signed!(LicenseRenewed { license: id(), expires: world.now().plus_millis(30 * DAY) }));
@@ -133,7 +133,7 @@ fn an_operators_suspension_outlasts_the_period_from_level_13() {
 #[test]
 fn undoing_a_refund_restores_the_earlier_cancellation() {
     let mut world = World::with_codes(13, 4);
-    Terminal::alive(&mut world, 1);
+    terminal::alive(&mut world, 1);
     let ends = world.now().plus_millis(20 * DAY);
     world.accept(LicenseCancelled { license: id(), ends, by: "ali".into(), reason: "moves".into() });
     world.accept(signed!(SaleVoided { codes: vec![code(1)] }));
@@ -146,7 +146,7 @@ fn undoing_a_refund_restores_the_earlier_cancellation() {
 fn lifting_a_pause_that_an_undo_restored_adds_only_the_time_that_has_passed() {
     for level in [12, 13] {
         let mut world = World::with_codes(level, 4);
-        Terminal::alive(&mut world, 1);
+        terminal::alive(&mut world, 1);
         let paid = license(&world).expires;
         world.accept(signed!(LicensePaused { license: id(), until: world.now().plus_millis(33 * DAY) }));
         world.accept(signed!(LicenseResumed { license: id() }));
@@ -209,7 +209,7 @@ fn a_code_does_not_displace_a_license_that_is_paid_for_a_later_period() {
 fn swapping_two_devices_keeps_both_licenses() {
     let (mut world, first) = subscriber();
     world.accept(period("in-1", world.now(), 30));
-    let second = Terminal::alive(&mut world, 2);
+    let second = terminal::alive(&mut world, 2);
     let licenses = |world: &World| [&first, &second].map(|it| world.fold.device(it.slot).unwrap().license());
     let [one, other] = licenses(&world);
     let assign =

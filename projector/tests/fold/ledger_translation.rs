@@ -1,7 +1,7 @@
 //! The operations of API version 1 give the same results with ledgers as at feature level 12, that of release 0.2.0.
 
 use crate::subscriptions::{id, license, signed, sports, top_up_card};
-use crate::terminal::Terminal;
+use crate::terminal;
 use crate::world::{DAY, World, code, device_id};
 use events::time::Timestamp;
 use events::vocabulary::*;
@@ -55,8 +55,8 @@ proptest! {
     ) {
         let [mut released, mut upgraded] = [(); 2].map(|()| {
             let mut world = World::with_codes(12, 2);
-            Terminal::alive(&mut world, 1);
-            Terminal::burned(&mut world, 2);
+            terminal::alive(&mut world, 1);
+            terminal::burned(&mut world, 2);
             (0..CARDS).for_each(|card| top_up_card(&mut world, 100 + card, "basic", false));
             world
         });

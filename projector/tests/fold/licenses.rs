@@ -1,7 +1,7 @@
 //! License operations: transfer, renewal, suspension, resumption and reissue. Each is idempotent, and causes no false
 //! positives on legitimate terminals.
 
-use crate::terminal::{COMMITTED, Terminal};
+use crate::terminal::{self, COMMITTED, Terminal};
 use crate::world::{DAY, HOUR, World, code};
 use events::ids::{DeviceId, LicenseId};
 use events::time::Timestamp;
@@ -44,8 +44,8 @@ fn said(world: &World, device: DeviceId, what: &str) -> bool {
 
 /// A terminal with a license, a terminal without one, and the license id.
 fn two_boxes(world: &mut World) -> (Terminal, Terminal, LicenseId) {
-    let old = Terminal::alive(world, 1);
-    let new = Terminal::burned(world, 2);
+    let old = terminal::alive(world, 1);
+    let new = terminal::burned(world, 2);
     let license = license_of(world, old.id).unwrap();
     (old, new, license)
 }
@@ -80,7 +80,7 @@ fn after_a_transfer_the_old_terminal_is_not_flagged_however_often_it_tries_its_c
     assert_eq!(world.flags(), []);
     assert_eq!(world.legitimacy(old.id), Legitimacy::Provisioned);
     assert_eq!(old.beat(&mut world), COMMITTED, "its session goes on");
-    let mut thief = Terminal::burned(&mut world, 3);
+    let mut thief = terminal::burned(&mut world, 3);
     let event = thief.activation(&world, Some(code(1)));
     assert_eq!(world.tell(event), Outcome::Refused(RejectionReason::CodeRefused), "a stranger still guesses");
 }
@@ -89,7 +89,7 @@ fn after_a_transfer_the_old_terminal_is_not_flagged_however_often_it_tries_its_c
 fn a_transfer_counts_once_and_only_from_the_owner_to_a_device_that_may_have_the_license() {
     let mut world = World::new();
     let (old, new, license) = two_boxes(&mut world);
-    let other = Terminal::alive(&mut world, 3);
+    let other = terminal::alive(&mut world, 3);
     let declined = |decline| Outcome::Declined(decline);
     assert_eq!(world.tell(transfer(license, old.id, other.id)), declined(Decline::DeviceLicensed));
     assert_eq!(world.tell(transfer(license, new.id, other.id)), declined(Decline::LicenseElsewhere));
@@ -130,7 +130,7 @@ fn a_suspended_license_stays_suspended_on_the_new_terminal() {
 #[test]
 fn a_renewed_license_outlives_its_first_term_and_an_expired_one_is_reactivated() {
     let mut world = World::new();
-    let terminal = Terminal::alive(&mut world, 1);
+    let terminal = terminal::alive(&mut world, 1);
     let license = license_of(&world, terminal.id).unwrap();
     let end = world.fold.license(&license).unwrap().expires;
     let later = end.plus_millis(10 * DAY);
@@ -152,7 +152,7 @@ fn a_renewed_license_outlives_its_first_term_and_an_expired_one_is_reactivated()
 #[test]
 fn no_lease_is_given_while_a_license_is_suspended() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let license = license_of(&world, terminal.id).unwrap();
     world.accept(suspend(license));
     assert_eq!(world.tell(suspend(license)), Outcome::Duplicate);
@@ -169,8 +169,8 @@ fn no_lease_is_given_while_a_license_is_suspended() {
 #[test]
 fn a_terminal_that_lost_its_newer_license_is_legitimate_again_when_its_older_one_is_renewed() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
-    let heir = Terminal::burned(&mut world, 2);
+    let mut terminal = terminal::alive(&mut world, 1);
+    let heir = terminal::burned(&mut world, 2);
     let older = license_of(&world, terminal.id).unwrap();
     world.wait(366 * DAY);
     assert_eq!(world.fold.license(&older).unwrap().state, LicenseState::Expired);
@@ -187,7 +187,7 @@ fn a_terminal_that_lost_its_newer_license_is_legitimate_again_when_its_older_one
 #[test]
 fn ending_a_suspension_withdraws_the_command_that_caused_it() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let license = license_of(&world, terminal.id).unwrap();
     world.by_hand(OperationKind::SuspendLicense, terminal.id, "chargeback");
     world.accept(resume(license));
@@ -199,7 +199,7 @@ fn ending_a_suspension_withdraws_the_command_that_caused_it() {
 #[test]
 fn a_terminal_that_lost_state_and_code_activates_with_the_reissued_code_and_keeps_its_license() {
     let mut world = World::new();
-    let terminal = Terminal::alive(&mut world, 1);
+    let terminal = terminal::alive(&mut world, 1);
     let license = license_of(&world, terminal.id).unwrap();
     world.accept(reissue(license, 5_001));
     assert_eq!(world.tell(reissue(license, 5_001)), Outcome::Duplicate);
@@ -212,7 +212,7 @@ fn a_terminal_that_lost_state_and_code_activates_with_the_reissued_code_and_keep
     assert_eq!(world.fold.licenses().count(), 1);
     assert_eq!(world.fold.code(&code(1)), CodeState::Void, "the lost code opens nothing any more");
     assert_eq!(world.fold.code(&code(5_001)), CodeState::Used { license, slot: empty.slot });
-    let mut thief = Terminal::burned(&mut world, 3);
+    let mut thief = terminal::burned(&mut world, 3);
     for stolen in [1, 5_001] {
         let event = thief.activation(&world, Some(code(stolen)));
         assert_eq!(world.tell(event), Outcome::Refused(RejectionReason::CodeRefused));
@@ -277,8 +277,8 @@ fn operator_actions_on_a_license_override_an_automatic_suspension() {
         ("suspend", LicenseState::Suspended),
         ("transfer", LicenseState::Active),
     ] {
-        let (mut world, terminal) = Terminal::under("suspend_license = \"6h\"");
-        let (new, license) = (Terminal::burned(&mut world, 2), license_of(&world, terminal.id).unwrap());
+        let (mut world, terminal) = terminal::under("suspend_license = \"6h\"");
+        let (new, license) = (terminal::burned(&mut world, 2), license_of(&world, terminal.id).unwrap());
         world.accept(match act {
             "resume" => resume(license),
             "suspend" => suspend(license),

@@ -1,7 +1,7 @@
 //! The report of a month. A month has 30 days here.
 
 use crate::challenges::{MINUTE, asking_before, be_cloned, both_speak, lose_a_challenge};
-use crate::terminal::{COMMITTED, Terminal};
+use crate::terminal::{self, COMMITTED, Terminal};
 use crate::world::{DAY, HOUR, World, code, source};
 use events::ids::FlagId;
 use events::time::Timestamp;
@@ -44,7 +44,7 @@ fn be_found(world: &mut World, terminal: &mut Terminal) -> FlagId {
 }
 
 fn in_eu(world: &mut World, unit: u32) -> Terminal {
-    Terminal { source: source("eu.shop"), ..Terminal::alive(world, unit) }
+    Terminal { source: source("eu.shop"), ..terminal::alive(world, unit) }
 }
 
 fn reverse(world: &mut World, case: u32) {

@@ -1,6 +1,6 @@
 //! Device labels and code references: lookup, change and complete erasure.
 
-use crate::terminal::Terminal;
+use crate::terminal;
 use crate::world::{World, code, device_id};
 use events::vocabulary::naming::UnitLabel;
 use events::vocabulary::{ReferenceSet, UnitsLabelled};
@@ -54,7 +54,7 @@ fn a_license_keeps_the_reference_of_the_code_that_it_was_sold_as() {
         by: "ada".into(),
     };
     world.accept(set(1, "order 4711"));
-    let terminal = Terminal::alive(&mut world, 1);
+    let terminal = terminal::alive(&mut world, 1);
     let license = world.fold.device(terminal.slot).unwrap().license().unwrap();
     assert_eq!(world.fold.license(&license).unwrap().reference.as_deref(), Some("order 4711"));
     let hits = world.fold.references_like(&SearchWords::new("4711").unwrap(), 0, 100).unwrap();

@@ -1,6 +1,6 @@
 //! Policies, commands, directives and their completion (protocol.md rule 12).
 
-use crate::terminal::{COMMITTED, Heartbeat, Terminal};
+use crate::terminal::{self, COMMITTED, Heartbeat, Terminal};
 use crate::world::{DAY, HOUR, World, code, order_of, source};
 use events::vocabulary::operation::{Cause, OperationOrdered, OperationSettled, Settlement};
 use events::vocabulary::shared::{DirectiveId, FlagKind, Legitimacy, OperationKind};
@@ -19,7 +19,7 @@ fn convict(world: &mut World, terminal: &mut Terminal) {
 #[test]
 fn a_restriction_of_a_proven_clone_is_requested_issued_once_and_executed() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     convict(&mut world, &mut terminal);
     let flag = world.the_flag(FlagKind::Clone, &FlagSubject::Device(terminal.id)).id;
     let wants = world.fold.wanted_operations();
@@ -50,7 +50,7 @@ fn a_restriction_of_a_proven_clone_is_requested_issued_once_and_executed() {
 #[test]
 fn routine_heartbeats_of_a_restricted_device_carry_its_directive_too() {
     let mut world = World::new();
-    let terminal = Terminal::alive(&mut world, 1);
+    let terminal = terminal::alive(&mut world, 1);
     world.by_hand(OperationKind::Restrict, terminal.id, "unpaid");
     let heard = projector::HeardHeader { epoch: 1, sequence: 2, digest: 2, acked: 1, seen: terminal.seen };
     let outcome = world.row(terminal.row(&heard));
@@ -61,8 +61,8 @@ fn routine_heartbeats_of_a_restricted_device_carry_its_directive_too() {
 #[test]
 fn automation_only_restricts_devices_with_an_open_flag() {
     let mut world = World::new();
-    let mut guilty = Terminal::alive(&mut world, 1);
-    let innocent = Terminal::alive(&mut world, 2);
+    let mut guilty = terminal::alive(&mut world, 1);
+    let innocent = terminal::alive(&mut world, 2);
     convict(&mut world, &mut guilty);
     let want = world.fold.wanted_operations().remove(0);
     let order = OperationOrdered { device: innocent.id, ..order_of(want.clone()) };
@@ -75,7 +75,7 @@ fn automation_only_restricts_devices_with_an_open_flag() {
 #[test]
 fn automation_skips_a_device_for_an_hour_after_an_operator_reinstates_it() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     convict(&mut world, &mut terminal);
     world.obey_wants();
     assert!(matches!(
@@ -102,7 +102,7 @@ fn automation_skips_a_device_for_an_hour_after_an_operator_reinstates_it() {
 #[test]
 fn the_breaker_stops_automation_that_restricts_too_many_and_closes_after_a_quiet_hour() {
     let mut world = World::new();
-    let mut fleet: Vec<_> = (0..15).map(|unit| Terminal::alive(&mut world, unit)).collect();
+    let mut fleet: Vec<_> = (0..15).map(|unit| terminal::alive(&mut world, unit)).collect();
     for terminal in &mut fleet {
         convict(&mut world, terminal);
     }
@@ -127,7 +127,7 @@ fn the_breaker_stops_automation_that_restricts_too_many_and_closes_after_a_quiet
 #[test]
 fn an_operator_can_resume_automation_at_once() {
     let mut world = World::new();
-    let mut fleet: Vec<_> = (0..25).map(|unit| Terminal::alive(&mut world, unit)).collect();
+    let mut fleet: Vec<_> = (0..25).map(|unit| terminal::alive(&mut world, unit)).collect();
     for terminal in &mut fleet {
         convict(&mut world, terminal);
     }
@@ -153,7 +153,7 @@ fn an_operator_can_resume_automation_at_once() {
 #[test]
 fn automation_stopped_by_an_operator_issues_no_commands_until_it_is_resumed() {
     let mut world = World::new();
-    let mut fleet: Vec<_> = (0..5).map(|unit| Terminal::alive(&mut world, unit)).collect();
+    let mut fleet: Vec<_> = (0..5).map(|unit| terminal::alive(&mut world, unit)).collect();
     let trip = || BreakerTripped { by: "ada".into(), reason: "half of a region is flagged".into() };
     assert_eq!(world.tell(trip()), Outcome::Accepted);
     assert_eq!(
@@ -183,7 +183,7 @@ fn automation_stopped_by_an_operator_issues_no_commands_until_it_is_resumed() {
 #[test]
 fn a_time_limited_command_is_lifted_when_it_expires() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let expires = world.now().plus_millis(2 * HOUR);
     let cause = Cause::Operator { name: "ada".into(), reason: "cool off".into() };
     let order = OperationOrdered { kind: OperationKind::Restrict, device: terminal.id, cause, expires };
@@ -201,7 +201,7 @@ fn a_time_limited_command_is_lifted_when_it_expires() {
 #[test]
 fn reinstating_and_revoking_have_no_time_limit() {
     let mut world = World::new();
-    let terminal = Terminal::alive(&mut world, 1);
+    let terminal = terminal::alive(&mut world, 1);
     assert!(matches!(world.by_hand(OperationKind::Restrict, terminal.id, "seen"), Outcome::Ordered { .. }));
     for kind in [OperationKind::Reinstate, OperationKind::Revoke] {
         let cause = Cause::Operator { name: "ada".into(), reason: "for now".into() };
@@ -215,7 +215,7 @@ fn reinstating_and_revoking_have_no_time_limit() {
 #[test]
 fn a_restriction_that_expires_with_an_open_flag_leaves_the_device_suspect_and_is_requested_again() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let expires = world.now().plus_millis(HOUR);
     let cause = Cause::Operator { name: "ada".into(), reason: "cool off".into() };
     let order = OperationOrdered { kind: OperationKind::Restrict, device: terminal.id, cause, expires };
@@ -240,7 +240,7 @@ fn story(world: &World, terminal: &Terminal) -> Vec<String> {
 #[test]
 fn rule_12_the_lowest_directive_is_sent_and_executing_it_completes_only_that_one() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     world.by_hand(OperationKind::Rekey, terminal.id, "rotation");
     world.by_hand(OperationKind::Restrict, terminal.id, "unpaid");
     assert_eq!(world.legitimacy(terminal.id), Legitimacy::Restricted, "nothing urgent waits for its turn");
@@ -260,7 +260,7 @@ fn rule_12_the_lowest_directive_is_sent_and_executing_it_completes_only_that_one
 #[test]
 fn rule_12_a_directive_whose_pushes_and_verdicts_were_all_lost_is_resent_and_hides_no_other() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     world.by_hand(OperationKind::Rekey, terminal.id, "rotation");
     let named = terminal.clone();
     for _ in 0..20 {
@@ -276,7 +276,7 @@ fn rule_12_a_directive_whose_pushes_and_verdicts_were_all_lost_is_resent_and_hid
 #[test]
 fn a_directive_below_an_executed_one_is_void_and_never_counts_as_executed() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     world.by_hand(OperationKind::Rekey, terminal.id, "rotation");
     world.by_hand(OperationKind::Restrict, terminal.id, "unpaid");
     terminal.obeyed = DirectiveId { generation: 1, index: world.applied(), ordinal: 0 };
@@ -289,7 +289,7 @@ fn a_directive_below_an_executed_one_is_void_and_never_counts_as_executed() {
 #[test]
 fn an_unexecutable_directive_is_refused_after_three_heartbeats_and_unblocks_later_ones() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     world.by_hand(OperationKind::Rekey, terminal.id, "not for this firmware");
     world.by_hand(OperationKind::SuspendLicense, terminal.id, "unpaid");
     for _ in 0..3 {
@@ -308,7 +308,7 @@ fn an_unexecutable_directive_is_refused_after_three_heartbeats_and_unblocks_late
 #[test]
 fn routine_heartbeats_that_ignore_a_directive_also_count_as_refusals() {
     let mut world = World::new();
-    let terminal = Terminal::alive(&mut world, 1);
+    let terminal = terminal::alive(&mut world, 1);
     world.by_hand(OperationKind::Rekey, terminal.id, "not for this firmware");
     let mut seen = terminal.seen;
     for sequence in 2..=5 {
@@ -323,7 +323,7 @@ fn routine_heartbeats_that_ignore_a_directive_also_count_as_refusals() {
 #[test]
 fn an_expired_directive_does_not_block_later_ones() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let expires = world.now().plus_millis(HOUR);
     let cause = Cause::Operator { name: "ada".into(), reason: "tonight only".into() };
     let order = OperationOrdered { kind: OperationKind::Rekey, device: terminal.id, cause, expires };
@@ -338,7 +338,7 @@ fn an_expired_directive_does_not_block_later_ones() {
 #[test]
 fn the_oldest_of_too_many_directives_expires_and_the_history_shows_it() {
     let mut world = World::new();
-    let terminal = Terminal::alive(&mut world, 1);
+    let terminal = terminal::alive(&mut world, 1);
     for round in 0..20 {
         let outcome = world.by_hand(OperationKind::Rekey, terminal.id, &format!("round {round}"));
         assert!(matches!(outcome, Outcome::Ordered { .. }));
@@ -353,7 +353,7 @@ fn the_oldest_of_too_many_directives_expires_and_the_history_shows_it() {
 #[test]
 fn a_reported_command_result_completes_the_command_once() {
     let mut world = World::new();
-    let terminal = Terminal::alive(&mut world, 1);
+    let terminal = terminal::alive(&mut world, 1);
     world.by_hand(OperationKind::Rekey, terminal.id, "rotation");
     let ordered = world.applied();
     let settled = OperationSettled { device: terminal.id, ordered, settlement: Settlement::Refused };
@@ -367,7 +367,7 @@ fn a_reported_command_result_completes_the_command_once() {
 #[test]
 fn an_operator_may_repeat_a_command_once_the_first_is_complete() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let rekey = |world: &mut World, id| world.by_hand(OperationKind::Rekey, id, "rotation");
     assert!(matches!(rekey(&mut world, terminal.id), Outcome::Ordered { .. }));
     assert_eq!(rekey(&mut world, terminal.id), Outcome::Duplicate, "a person pressed the button twice");
@@ -380,7 +380,7 @@ fn an_operator_may_repeat_a_command_once_the_first_is_complete() {
 #[test]
 fn commands_that_the_state_does_not_allow_are_declined() {
     let mut world = World::new();
-    let id = Terminal::burned(&mut world, 1).id;
+    let id = terminal::burned(&mut world, 1).id;
     let not_applicable = Outcome::Declined(Decline::NotApplicable);
     assert_eq!(world.by_hand(OperationKind::Reinstate, id, "?"), not_applicable);
     assert_eq!(world.by_hand(OperationKind::SuspendLicense, id, "?"), not_applicable);
@@ -398,7 +398,7 @@ fn commands_that_the_state_does_not_allow_are_declined() {
 #[test]
 fn a_suspended_license_gives_no_lease_until_the_device_is_reinstated() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     assert!(matches!(
         world.by_hand(OperationKind::SuspendLicense, terminal.id, "unpaid"),
         Outcome::Ordered { .. }
@@ -415,7 +415,7 @@ fn a_suspended_license_gives_no_lease_until_the_device_is_reinstated() {
 #[test]
 fn rule_20_a_restricted_device_gets_no_new_lease_until_it_is_reinstated() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     world.by_hand(OperationKind::Restrict, terminal.id, "stolen");
     let event = terminal.resumption(&world);
     assert!(matches!(world.tell(event), Outcome::Resumed(grant) if grant.license.is_none()));
@@ -428,7 +428,7 @@ fn rule_20_a_restricted_device_gets_no_new_lease_until_it_is_reinstated() {
 #[test]
 fn a_notify_command_notifies_operators_and_completes_at_once() {
     let mut world = World::new();
-    let id = Terminal::burned(&mut world, 1).id;
+    let id = terminal::burned(&mut world, 1).id;
     assert_eq!(world.by_hand(OperationKind::Notify, id, "look"), Outcome::Ordered { directive: None });
     let notified = Effect::Notice(Notice::Notified { device: id, ordered: world.applied() });
     assert!(world.effects.contains(&notified));
@@ -438,7 +438,7 @@ fn a_notify_command_notifies_operators_and_completes_at_once() {
 #[test]
 fn a_copy_of_a_restricted_terminal_stays_restricted() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     world.by_hand(OperationKind::Restrict, terminal.id, "stolen");
     let mut copy = Terminal { source: source("garage-9"), entropy: 70_000, ..terminal.clone() };
     assert!(copy.resume(&mut world));

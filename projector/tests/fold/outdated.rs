@@ -3,7 +3,7 @@
 use crate::bans::obey;
 use crate::breaker::NEW_CUSTOMERS;
 use crate::challenges::{MINUTE, asking_before, be_cloned, both_speak, standing};
-use crate::terminal::Terminal;
+use crate::terminal;
 use crate::world::{DAY, HOUR, World, order_of, source};
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
 use events::vocabulary::rejection::RejectionReason;
@@ -22,7 +22,7 @@ fn replayed(level: u16) -> World {
 fn new_customer(ladder: &str) -> World {
     let mut world = World::new();
     world.adopt(NEW_CUSTOMERS, &format!("[policy.new]\nwhen = {{ scenario = \"new\" }}\n{ladder}\n"));
-    let _ = Terminal::alive(&mut world, 1);
+    let _ = terminal::alive(&mut world, 1);
     world
 }
 

@@ -1,7 +1,7 @@
 //! An operator's command replaces a temporary automated action.
 
 use crate::challenges::{about, asking_before, lose_a_challenge, standing};
-use crate::terminal::{COMMITTED, Terminal};
+use crate::terminal::{self, COMMITTED, Terminal};
 use crate::world::{DAY, HOUR, World, code};
 use events::time::Timestamp;
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
@@ -20,7 +20,7 @@ fn adopt(world: &mut World, name: &str, ladder: &str) {
 /// A terminal that automation restricted for a day.
 fn restricted(world: &mut World) -> Terminal {
     adopt(world, "clone", "{ restrict = \"24h\" }");
-    let mut terminal = Terminal::alive(world, 1);
+    let mut terminal = terminal::alive(world, 1);
     let mut copy = terminal.clone();
     assert_eq!(terminal.beat(world), COMMITTED);
     copy.entropy += 1;
@@ -92,7 +92,7 @@ fn a_copy_that_lost_a_challenge_stays_restricted_as_long_as_an_operator_specifie
 fn an_indefinite_restriction_is_issued_once() {
     let mut world = World::new();
     adopt(&mut world, "clone", "{ notify = true }");
-    let terminal = Terminal::alive(&mut world, 1);
+    let terminal = terminal::alive(&mut world, 1);
     world.by_hand(OperationKind::Restrict, terminal.id, "unpaid");
     let again = world.by_hand(OperationKind::Restrict, terminal.id, "stolen");
     assert_eq!(again, Outcome::Declined(Decline::NotApplicable));
@@ -101,7 +101,7 @@ fn an_indefinite_restriction_is_issued_once() {
 #[test]
 fn a_device_that_was_never_activated_is_provisioned_again_when_it_is_reinstated() {
     let mut world = World::new();
-    let terminal = Terminal::burned(&mut world, 1);
+    let terminal = terminal::burned(&mut world, 1);
     world.by_hand(OperationKind::Restrict, terminal.id, "lost on its way");
     world.by_hand(OperationKind::Reinstate, terminal.id, "found");
     assert_eq!(world.legitimacy(terminal.id), Legitimacy::Provisioned);
@@ -117,7 +117,7 @@ fn a_manual_challenge_closes_no_flag_on_behalf_of_a_simulated_policy() {
     let policy = "[policy.trial]\nwhen = { flag = \"code_bruteforce\" }\n\
                   ladder = [{ challenge = \"otp\", within = \"30d\" }]\nsimulate = true\n";
     world.accept(PoliciesAdopted { text: policy.into(), by: "ada".into(), reason: "a test".into() });
-    let mut terminal = Terminal { abilities: ANSWERS_CHALLENGES, ..Terminal::burned(&mut world, 1) };
+    let mut terminal = Terminal { abilities: ANSWERS_CHALLENGES, ..terminal::burned(&mut world, 1) };
     terminal.activate(&mut world, code(1));
     assert_eq!(terminal.beat(&mut world), COMMITTED);
     world.refuse("home-1", RejectionReason::CodeRefused, Some(terminal.id), 5);
@@ -137,7 +137,7 @@ fn a_manual_challenge_closes_no_flag_on_behalf_of_a_simulated_policy() {
 fn an_indefinite_command_is_accepted_while_the_same_time_limited_one_is_pending() {
     let mut world = World::new();
     adopt(&mut world, "clone", "{ notify = true }");
-    let terminal = Terminal::alive(&mut world, 1);
+    let terminal = terminal::alive(&mut world, 1);
     let tomorrow = world.fold.stamp().plus_millis(DAY);
     for (until, is_new) in
         [(tomorrow, true), (tomorrow, false), (Timestamp::ZERO, true), (Timestamp::ZERO, false)]

@@ -1,6 +1,6 @@
 //! Adopted policies: escalation steps, guards, approvals and simulation.
 
-use crate::terminal::Terminal;
+use crate::terminal::{self, Terminal};
 use crate::world::{DAY, HOUR, World};
 use events::case_number::CaseNumber;
 use events::ids::FlagId;
@@ -47,7 +47,7 @@ fn is_open(world: &World, terminal: &Terminal) -> bool {
 #[test]
 fn a_restriction_ends_by_itself_and_the_next_one_lasts_twice_as_long() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     adopt(&mut world, "{ restrict = \"24h\", again = \"double\", most = \"3d\" }, { revoke = \"ask\" }");
     for (nth, days) in [(0, 1), (1, 2), (2, 3)] {
         assert!(matches!(convict(&mut world, &mut terminal)[..], [Outcome::Ordered { .. }]), "time {nth}");
@@ -67,7 +67,7 @@ fn a_restriction_ends_by_itself_and_the_next_one_lasts_twice_as_long() {
 #[test]
 fn a_device_without_new_flags_returns_to_earlier_steps() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     adopt(&mut world, "{ restrict = \"24h\" }, { restrict = \"10d\" }");
     let restricted_for = |world: &mut World, terminal: &mut Terminal| {
         convict(world, terminal);
@@ -89,11 +89,11 @@ fn a_device_without_new_flags_returns_to_earlier_steps() {
 #[test]
 fn a_flag_that_stays_open_leads_to_the_next_step() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     adopt(&mut world, "{ notify = true, wait = \"1h\" }, { restrict = \"24h\" }");
     assert_eq!(convict(&mut world, &mut terminal), [Outcome::Ordered { directive: None }]);
     assert_eq!(world.legitimacy(terminal.id), Legitimacy::Suspect, "told, and nothing taken");
-    let mut looked_at = Terminal::alive(&mut world, 2);
+    let mut looked_at = terminal::alive(&mut world, 2);
     convict(&mut world, &mut looked_at);
     let flag = world.the_flag(FlagKind::Clone, &about(&looked_at)).id;
     world.accept(FlagCleared { flag, by: "ada".into(), reason: "a spare board".into() });
@@ -106,7 +106,7 @@ fn a_flag_that_stays_open_leads_to_the_next_step() {
 #[test]
 fn a_device_is_revoked_only_after_two_approvals_and_stays_restricted_meanwhile() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     adopt(&mut world, "{ restrict = \"24h\" }, { revoke = \"ask\", approvals = 2 }");
     convict(&mut world, &mut terminal);
     world.wait(DAY);
@@ -133,7 +133,7 @@ fn a_device_is_revoked_only_after_two_approvals_and_stays_restricted_meanwhile()
 #[test]
 fn a_step_that_operators_reject_is_not_taken() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     adopt(&mut world, "{ restrict = \"24h\", approvals = 1 }");
     assert_eq!(convict(&mut world, &mut terminal), []);
     assert_eq!(world.legitimacy(terminal.id), Legitimacy::Suspect);
@@ -147,7 +147,7 @@ fn a_step_that_operators_reject_is_not_taken() {
 #[test]
 fn reversing_a_case_reinstates_the_device_and_counts_against_the_rule_that_flagged_it() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     adopt(&mut world, "{ restrict = \"24h\" }");
     convict(&mut world, &mut terminal);
     let slot = world.fold.slot_of(&terminal.id).unwrap();
@@ -173,7 +173,7 @@ fn reversing_a_case_reinstates_the_device_and_counts_against_the_rule_that_flagg
 #[test]
 fn a_manual_reinstatement_also_decides_the_case() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     adopt(&mut world, "{ restrict = \"24h\" }");
     convict(&mut world, &mut terminal);
     world.by_hand(OperationKind::Reinstate, terminal.id, "receipt");
@@ -184,7 +184,7 @@ fn a_manual_reinstatement_also_decides_the_case() {
 #[test]
 fn a_simulated_policy_changes_nothing_and_reports_what_it_would_have_done() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let text = format!("{CLONES}ladder = [{{ restrict = \"24h\" }}]\nsimulate = true\n");
     world.accept(PoliciesAdopted { text, by: "ada".into(), reason: "try it".into() });
     assert_eq!(convict(&mut world, &mut terminal), []);
@@ -199,7 +199,7 @@ fn a_simulated_policy_changes_nothing_and_reports_what_it_would_have_done() {
 #[test]
 fn a_throttled_device_gets_a_longer_interval_for_a_while() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     adopt(&mut world, "{ throttle = \"2h\", interval = \"15m\" }");
     convict(&mut world, &mut terminal);
     let interval = |world: &World| {
@@ -215,7 +215,7 @@ fn a_throttled_device_gets_a_longer_interval_for_a_while() {
 #[test]
 fn a_license_that_automation_suspended_comes_back() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     adopt(&mut world, "{ suspend_license = \"6h\" }");
     let slot = world.fold.slot_of(&terminal.id).unwrap();
     let license = world.fold.device(slot).unwrap().license().unwrap();
@@ -230,7 +230,7 @@ fn a_license_that_automation_suspended_comes_back() {
 #[test]
 fn the_circuit_breaker_counts_every_punitive_step_for_the_fleet_and_for_each_lot() {
     let mut world = World::new();
-    let mut fleet: Vec<_> = (0..12).map(|unit| Terminal::alive(&mut world, unit)).collect();
+    let mut fleet: Vec<_> = (0..12).map(|unit| terminal::alive(&mut world, unit)).collect();
     adopt(&mut world, "{ suspend_license = \"6h\" }, { restrict = \"24h\" }");
     let outcomes: Vec<_> = fleet.iter_mut().flat_map(|terminal| convict(&mut world, terminal)).collect();
     let ordered = outcomes.iter().filter(|outcome| matches!(outcome, Outcome::Ordered { .. })).count();
@@ -246,7 +246,7 @@ fn the_circuit_breaker_counts_every_punitive_step_for_the_fleet_and_for_each_lot
 #[test]
 fn adopting_policies_starts_escalation_for_open_flags_and_keeps_old_restrictions() {
     let mut world = World::new();
-    let (mut old, mut new) = (Terminal::alive(&mut world, 1), Terminal::alive(&mut world, 2));
+    let (mut old, mut new) = (terminal::alive(&mut world, 1), terminal::alive(&mut world, 2));
     convict(&mut world, &mut old);
     let mut copy = new.clone();
     let _ = new.beat(&mut world);
@@ -280,7 +280,7 @@ fn invalid_policies_are_not_adopted() {
 #[test]
 fn activating_a_simulated_policy_restricts_the_devices_that_it_only_counted_before() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let text = |more: &str| format!("{CLONES}ladder = [{{ restrict = \"24h\" }}]\n{more}");
     let adopted = |text: String| PoliciesAdopted { text, by: "ada".into(), reason: "a test".into() };
     world.accept(adopted(text("simulate = true\n")));
@@ -294,7 +294,7 @@ fn activating_a_simulated_policy_restricts_the_devices_that_it_only_counted_befo
 #[test]
 fn a_pending_step_needs_the_approvals_of_newly_adopted_policies() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     adopt(&mut world, "{ restrict = \"24h\" }");
     convict(&mut world, &mut terminal);
     world.by_hand(OperationKind::Reinstate, terminal.id, "receipt");
@@ -309,7 +309,7 @@ fn a_pending_step_needs_the_approvals_of_newly_adopted_policies() {
 #[test]
 fn a_flag_on_an_allow_listed_subject_is_acted_on_when_the_entry_expires() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     adopt(&mut world, "{ restrict = \"24h\" }");
     let (subject, until) = (about(&terminal).to_string(), world.now().plus_millis(3 * HOUR));
     world.accept(SubjectAllowed { subject, until, by: "ada".into(), reason: "our bench".into() });
@@ -323,7 +323,7 @@ fn a_flag_on_an_allow_listed_subject_is_acted_on_when_the_entry_expires() {
 #[test]
 fn a_step_that_an_operator_allows_soon_after_another_decision_runs_at_once() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     adopt(&mut world, "{ restrict = \"24h\", approvals = 1 }");
     world.by_hand(OperationKind::Restrict, terminal.id, "stolen?");
     world.by_hand(OperationKind::Reinstate, terminal.id, "receipt");
@@ -338,7 +338,7 @@ fn a_step_that_an_operator_allows_soon_after_another_decision_runs_at_once() {
 #[test]
 fn operators_can_list_release_and_drop_steps_held_by_the_circuit_breaker() {
     let mut world = World::new();
-    let mut fleet: Vec<_> = (0..13).map(|unit| Terminal::alive(&mut world, unit)).collect();
+    let mut fleet: Vec<_> = (0..13).map(|unit| terminal::alive(&mut world, unit)).collect();
     adopt(&mut world, "{ restrict = \"24h\" }");
     fleet.iter_mut().for_each(|terminal| drop(convict(&mut world, terminal)));
     let held = world.fold.held_steps();
@@ -366,7 +366,7 @@ fn operators_can_list_release_and_drop_steps_held_by_the_circuit_breaker() {
 fn held(world: &mut World) -> (Terminal, FlagId) {
     adopt(world, "{ restrict = \"24h\" }");
     world.accept(BreakerTripped { by: "ada".into(), reason: "what is this?".into() });
-    let mut terminal = Terminal::alive(world, 1);
+    let mut terminal = terminal::alive(world, 1);
     assert_eq!(convict(world, &mut terminal), []);
     (terminal, world.fold.held_steps()[0].1.flag)
 }
@@ -401,7 +401,7 @@ fn a_drop_closes_no_flag_whose_step_was_taken() {
 #[test]
 fn no_approval_is_requested_for_a_flag_that_an_operator_closed() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     adopt(&mut world, "{ restrict = \"24h\", approvals = 1 }");
     convict(&mut world, &mut terminal);
     let flag = world.the_flag(FlagKind::Clone, &about(&terminal)).id;
@@ -416,7 +416,7 @@ fn no_approval_is_requested_for_a_flag_that_an_operator_closed() {
 #[test]
 fn a_reversed_case_makes_its_flag_a_false_positive_despite_earlier_or_later_confirmations() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     adopt(&mut world, "{ restrict = \"24h\" }");
     convict(&mut world, &mut terminal);
     let flag = world.the_flag(FlagKind::Clone, &about(&terminal)).id;

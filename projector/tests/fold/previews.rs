@@ -1,6 +1,6 @@
 //! Compares the preview of a rule adoption with its actual effects.
 
-use crate::terminal::Terminal;
+use crate::terminal;
 use crate::world::World;
 use events::ids::DeviceId;
 use events::vocabulary::rejection::RejectionReason;
@@ -29,7 +29,7 @@ fn adopt(world: &mut World, text: String) {
 
 /// A cloned terminal, which therefore has an open flag.
 fn cloned(world: &mut World, unit: u32) -> DeviceId {
-    let mut terminal = Terminal::alive(world, unit);
+    let mut terminal = terminal::alive(world, unit);
     let mut copy = terminal.clone();
     let _ = terminal.beat(world);
     copy.entropy += 1;
@@ -95,7 +95,7 @@ fn promoting_a_scenario_leads_to_reactions_to_flags_it_raised_while_experimental
     adopt(&mut world, policies("code_bruteforce", DAY_OF_RESTRICTION));
     let arm = |text: &str| ScenariosAdopted { text: text.into(), by: "ada".into(), reason: "a test".into() };
     world.accept(arm(GUESSES));
-    let guesser = Terminal::alive(&mut world, 1).id;
+    let guesser = terminal::alive(&mut world, 1).id;
     world.refuse("garage-9", RejectionReason::CodeRefused, Some(guesser), 3);
     assert_eq!(world.obey_wants(), [], "it is on trial");
     let stable = GUESSES.replace("on =", "status = \"stable\"\non =");

@@ -1,7 +1,7 @@
 //! Once a terminal has proven that it is the owner's, steps against its identity affect only the other terminal.
 
 use crate::challenges::{MINUTE, about, asking_before, be_cloned, both_speak, lose_a_challenge, standing};
-use crate::terminal::{COMMITTED, Terminal};
+use crate::terminal::{self, COMMITTED, Terminal};
 use crate::world::{DAY, HOUR, World};
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
 use events::vocabulary::shared::{Factor, Legitimacy, OperationKind};
@@ -56,7 +56,7 @@ fn a_suspended_license_comes_back_when_its_owner_proves_itself() {
     let text = "[policy.clone]\nwhen = { flag = \"clone\" }\n\
                 ladder = [{ suspend_license = \"7d\" }, { restrict = \"24h\" }]\n";
     world.accept(PoliciesAdopted { text: text.into(), by: "ada".into(), reason: "a test".into() });
-    let mut honest = Terminal { abilities: ANSWERS_CHALLENGES, ..Terminal::burned(&mut world, 1) };
+    let mut honest = Terminal { abilities: ANSWERS_CHALLENGES, ..terminal::burned(&mut world, 1) };
     honest.activate(&mut world, crate::world::code(1));
     assert_eq!(honest.beat(&mut world), COMMITTED);
     let mut copy = be_cloned(&mut world, &mut honest);

@@ -1,6 +1,6 @@
 //! The ratchet: pending successors, confirmation, forks (protocol.md rules 4 and 5).
 
-use crate::terminal::{COMMITTED, Heartbeat, Terminal};
+use crate::terminal::{self, COMMITTED, Heartbeat, Terminal};
 use crate::world::{DAY, HOUR, World, code};
 use events::limits::REKEY_REST_MILLIS;
 use events::vocabulary::rejection::RejectionReason;
@@ -16,7 +16,7 @@ fn standing(world: &World, terminal: &Terminal, epoch: u32) -> Option<EpochStatu
 #[test]
 fn rule_5_the_first_message_under_a_pending_epoch_confirms_it_and_discards_the_others() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     for _ in 0..2 {
         let lost_on_its_way_back = terminal.resumption(&world);
         assert!(matches!(world.tell(lost_on_its_way_back), Outcome::Resumed(_)));
@@ -32,7 +32,7 @@ fn rule_5_the_first_message_under_a_pending_epoch_confirms_it_and_discards_the_o
 #[test]
 fn rule_5_a_resume_under_a_pending_epoch_confirms_it_too() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     assert!(terminal.resume(&mut world));
     assert!(terminal.resume(&mut world));
     assert_eq!(world.epoch(terminal.id), 2);
@@ -44,7 +44,7 @@ fn rule_5_a_resume_under_a_pending_epoch_confirms_it_too() {
 #[test]
 fn rule_5_a_duplicate_resume_gets_the_stored_result() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let mut event = terminal.resumption(&world);
     let first = world.tell(event.clone());
     event.server_nonce = [0xaa; 32];
@@ -59,7 +59,7 @@ fn rule_5_a_duplicate_resume_gets_the_stored_result() {
 #[test]
 fn rule_5_at_most_four_epochs_are_pending_and_a_fifth_evicts_the_one_with_the_oldest_ticket() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     for _ in 0..6 {
         let event = terminal.resumption(&world);
         assert!(matches!(world.tell(event), Outcome::Resumed(_)));
@@ -73,7 +73,7 @@ fn rule_5_at_most_four_epochs_are_pending_and_a_fifth_evicts_the_one_with_the_ol
 #[test]
 fn rule_5_replayed_resumes_never_evict_the_newest_pending_epoch() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let mut captured = Vec::new();
     for _ in 0..5 {
         let event = terminal.resumption(&world);
@@ -101,7 +101,7 @@ fn rule_5_replayed_resumes_never_evict_the_newest_pending_epoch() {
 #[test]
 fn rule_5_a_resume_with_an_older_ticket_than_all_pending_epochs_evicts_none() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let held_back = terminal.resumption(&world);
     for _ in 0..4 {
         world.wait(10);
@@ -118,7 +118,7 @@ fn rule_5_a_resume_with_an_older_ticket_than_all_pending_epochs_evicts_none() {
 #[test]
 fn rule_5_an_activation_without_a_free_epoch_slot_needs_a_fresh_ticket_and_consumes_no_code() {
     let mut world = World::new();
-    let mut terminal = Terminal::burned(&mut world, 1);
+    let mut terminal = terminal::burned(&mut world, 1);
     let held_back = terminal.activation(&world, Some(code(7)));
     for _ in 0..4 {
         world.wait(REKEY_REST_MILLIS);
@@ -139,7 +139,7 @@ fn rule_5_an_activation_without_a_free_epoch_slot_needs_a_fresh_ticket_and_consu
 #[test]
 fn a_resume_with_a_wrong_epoch_gets_the_right_one() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let mut event = terminal.resumption(&world);
     event.epoch = 9;
     assert_eq!(world.tell(event), Outcome::Raced { expected: 2 });
@@ -148,7 +148,7 @@ fn a_resume_with_a_wrong_epoch_gets_the_right_one() {
 #[test]
 fn two_superseded_epochs_are_kept_and_older_ones_are_unknown() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let old = Terminal { entropy: terminal.entropy + 50, ..terminal.clone() };
     for _ in 0..3 {
         world.wait(120_000);
@@ -165,7 +165,7 @@ fn two_superseded_epochs_are_kept_and_older_ones_are_unknown() {
 #[test]
 fn rule_4_a_resume_from_a_superseded_epoch_with_an_older_ticket_is_only_treated_as_late() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let late = terminal.clone().resumption(&world);
     terminal.entropy += 50;
     assert!(terminal.resume(&mut world));
@@ -178,7 +178,7 @@ fn rule_4_a_resume_from_a_superseded_epoch_with_an_older_ticket_is_only_treated_
 #[test]
 fn rule_4_a_ticket_issued_while_the_successor_was_pending_causes_no_fork() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     assert!(terminal.clone().resume(&mut world));
     terminal.entropy += 50;
     assert!(terminal.resume(&mut world), "nobody spoke under the successor: it was lost");
@@ -188,7 +188,7 @@ fn rule_4_a_ticket_issued_while_the_successor_was_pending_causes_no_fork() {
 #[test]
 fn rule_4_a_single_fork_makes_a_device_suspect_and_a_quiet_day_clears_it() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let before_the_write = terminal.clone();
     assert!(terminal.resume(&mut world));
     assert_eq!(terminal.beat(&mut world), COMMITTED);
@@ -210,7 +210,7 @@ fn rule_4_suspicion_ends_a_day_after_the_last_fork_however_many_there_were() {
     // The state keeps hourly chart counts and entry times, which use space even in an idle cluster.
     let (mut world, mut idle) = (World::new(), World::new());
     (0..48).for_each(|_| [&mut world, &mut idle].into_iter().for_each(|world| world.wait(HOUR)));
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let mut lengths = Vec::new();
     for fork in 0..60 {
         let before_the_write = terminal.clone();
@@ -233,7 +233,7 @@ fn rule_4_suspicion_ends_a_day_after_the_last_fork_however_many_there_were() {
 #[test]
 fn rule_4_flash_that_repeatedly_loses_writes_is_suspect_but_never_flagged_as_a_clone() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     for round in 0..3 {
         let before_the_write = terminal.clone();
         assert!(terminal.resume(&mut world));
@@ -250,7 +250,7 @@ fn rule_4_flash_that_repeatedly_loses_writes_is_suspect_but_never_flagged_as_a_c
 #[test]
 fn rule_4_a_delayed_resume_after_lost_flash_writes_causes_no_second_fork() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let before_the_write = terminal.clone();
     assert!(terminal.resume(&mut world));
     assert_eq!(terminal.beat(&mut world), COMMITTED);
@@ -267,7 +267,7 @@ fn rule_4_a_delayed_resume_after_lost_flash_writes_causes_no_second_fork() {
 #[test]
 fn while_a_fork_is_open_no_row_is_routine() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let heard = |terminal: &Terminal, sequence| projector::HeardHeader {
         epoch: terminal.epoch,
         sequence,
@@ -290,7 +290,7 @@ fn while_a_fork_is_open_no_row_is_routine() {
 #[test]
 fn the_history_of_a_device_has_its_events_in_order() {
     let mut world = World::new();
-    let mut terminal = Terminal::burned(&mut world, 1);
+    let mut terminal = terminal::burned(&mut world, 1);
     terminal.activate(&mut world, code(1));
     assert_eq!(terminal.beat(&mut world), COMMITTED);
     assert!(terminal.resume(&mut world));
@@ -309,7 +309,7 @@ fn the_history_of_a_device_has_its_events_in_order() {
 #[test]
 fn a_copy_in_a_crash_loop_does_not_evict_the_owners_epoch() {
     let mut world = World::new();
-    let mut owner = Terminal::alive(&mut world, 1);
+    let mut owner = terminal::alive(&mut world, 1);
     let mut copy = Terminal { entropy: owner.entropy + 50, ..owner.clone() };
     for _ in 0..12 {
         world.wait(5_000);

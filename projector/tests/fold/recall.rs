@@ -1,7 +1,7 @@
 //! When a device loses its license, its token is recalled. The device deletes the token on its next verdict, and the
 //! log records how long an offline device can keep using it.
 
-use crate::terminal::{COMMITTED, Terminal};
+use crate::terminal::{self, COMMITTED, Terminal};
 use crate::world::{DAY, HOUR, World, plan};
 use events::ids::{DeviceId, LicenseId};
 use events::vocabulary::operation::Settlement;
@@ -31,7 +31,7 @@ fn recall(license: LicenseId, device: DeviceId) -> Event {
 #[test]
 fn the_old_device_learns_from_its_next_verdict_that_its_token_is_void() {
     let mut world = World::new();
-    let (mut old, new) = (Terminal::alive(&mut world, 1), Terminal::burned(&mut world, 2));
+    let (mut old, new) = (terminal::alive(&mut world, 1), terminal::burned(&mut world, 2));
     let license = license_of(&world, &old);
     let outcomes = world.commit(&[transfer(license, old.id, new.id), recall(license, old.id)]);
     let [Outcome::Accepted, Outcome::Ordered { directive: Some(directive) }] = &outcomes[..] else {
@@ -57,7 +57,7 @@ fn the_old_device_learns_from_its_next_verdict_that_its_token_is_void() {
 fn a_suspension_recalls_the_token_of_the_current_owner_even_if_its_node_read_the_previous_one() {
     for level in [10, 11] {
         let mut world = World::of_level(level);
-        let (old, new) = (Terminal::alive(&mut world, 1), Terminal::burned(&mut world, 2));
+        let (old, new) = (terminal::alive(&mut world, 1), terminal::burned(&mut world, 2));
         let license = license_of(&world, &old);
         world.commit(&[transfer(license, old.id, new.id), recall(license, old.id)]);
         world.commit(&[suspend(license), recall(license, old.id)]);
@@ -68,7 +68,7 @@ fn a_suspension_recalls_the_token_of_the_current_owner_even_if_its_node_read_the
 #[test]
 fn a_recall_ends_when_the_last_token_does() {
     let mut world = World::new();
-    let (old, new) = (Terminal::alive(&mut world, 1), Terminal::burned(&mut world, 2));
+    let (old, new) = (terminal::alive(&mut world, 1), terminal::burned(&mut world, 2));
     let license = license_of(&world, &old);
     world.commit(&[transfer(license, old.id, new.id), recall(license, old.id)]);
     world.wait(u64::from(plan().lease_seconds) * 1_000 + HOUR);
@@ -79,7 +79,7 @@ fn a_recall_ends_when_the_last_token_does() {
 #[test]
 fn a_device_keeps_the_token_of_its_own_license() {
     let mut world = World::new();
-    let (owner, stranger) = (Terminal::alive(&mut world, 1), Terminal::alive(&mut world, 2));
+    let (owner, stranger) = (terminal::alive(&mut world, 1), terminal::alive(&mut world, 2));
     let license = license_of(&world, &owner);
     for device in [owner.id, stranger.id] {
         assert_eq!(world.tell(recall(license, device)), Outcome::Declined(Decline::NotApplicable));
@@ -89,7 +89,7 @@ fn a_device_keeps_the_token_of_its_own_license() {
 #[test]
 fn a_restored_license_brings_a_new_token_with_the_next_verdict() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let license = license_of(&world, &terminal);
     world.commit(&[suspend(license), recall(license, terminal.id)]);
     assert_eq!(terminal.beat(&mut world), COMMITTED);
@@ -108,7 +108,7 @@ fn write(key: u8, content: u8, bytes: u8) -> Event {
 #[test]
 fn an_idempotency_key_is_matched_for_a_day_by_request_meaning_and_not_by_encoding() {
     let mut world = World::new();
-    let terminal = Terminal::alive(&mut world, 1);
+    let terminal = terminal::alive(&mut world, 1);
     let license = license_of(&world, &terminal);
     world.commit(&[write(1, 1, 1), suspend(license)]);
     let first = world.applied();
@@ -123,7 +123,7 @@ fn an_idempotency_key_is_matched_for_a_day_by_request_meaning_and_not_by_encodin
 #[test]
 fn an_idempotency_key_recorded_by_an_older_member_is_matched_by_request_bytes() {
     let mut world = World::new();
-    let terminal = Terminal::alive(&mut world, 1);
+    let terminal = terminal::alive(&mut world, 1);
     let license = license_of(&world, &terminal);
     world.commit(&[RequestKeyed { key: [1; 16], content: [7; 16] }.into(), suspend(license)]);
     let first = world.applied();

@@ -1,6 +1,6 @@
 //! Operators rename, change and remove policies while their steps are running.
 
-use crate::terminal::Terminal;
+use crate::terminal::{self, Terminal};
 use crate::world::{DAY, HOUR, World};
 use events::vocabulary::PoliciesAdopted;
 use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
@@ -14,7 +14,7 @@ fn adopt(world: &mut World, name: &str, ladder: &str) {
 
 /// A cloned terminal whose flag has triggered the policy's first step.
 fn convicted(world: &mut World) -> Terminal {
-    let mut terminal = Terminal::alive(world, 1);
+    let mut terminal = terminal::alive(world, 1);
     let mut copy = terminal.clone();
     let _ = terminal.beat(world);
     copy.entropy += 1;
@@ -90,7 +90,7 @@ fn a_flag_matched_only_by_a_simulated_policy_is_handled_by_the_first_active_one(
     };
     let adopted = |text: String| PoliciesAdopted { text, by: "ada".into(), reason: "a test".into() };
     world.accept(adopted(text("")));
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let mut copy = terminal.clone();
     let _ = terminal.beat(&mut world);
     copy.entropy += 1;

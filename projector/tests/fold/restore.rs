@@ -1,6 +1,6 @@
 //! A cluster restored from a backup takes a new generation (protocol.md rule 7).
 
-use crate::terminal::{COMMITTED, Heartbeat, Terminal};
+use crate::terminal::{self, COMMITTED, Heartbeat, Terminal};
 use crate::world::{CLUSTER, INTERVAL, World};
 use events::ids::{ClusterId, Generation, LicenseId};
 use events::vocabulary::rejection::RejectionReason;
@@ -15,7 +15,7 @@ fn generation(generation: Generation) -> ClusterCreated {
 #[test]
 fn rule_7_a_fork_across_a_restore_is_granted_and_makes_no_device_suspect() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let older = terminal.clone();
     assert!(terminal.resume(&mut world));
     assert_eq!(terminal.beat(&mut world), COMMITTED);
@@ -30,7 +30,7 @@ fn rule_7_a_fork_across_a_restore_is_granted_and_makes_no_device_suspect() {
 #[test]
 fn rule_7_a_fork_from_before_a_restore_is_no_evidence_after_it() {
     let mut world = World::new();
-    let mut honest = Terminal::alive(&mut world, 1);
+    let mut honest = terminal::alive(&mut world, 1);
     let copy = honest.clone();
     assert!(honest.resume(&mut world));
     assert_eq!(honest.beat(&mut world), COMMITTED);
@@ -44,7 +44,7 @@ fn rule_7_a_fork_from_before_a_restore_is_no_evidence_after_it() {
 #[test]
 fn rule_7_the_same_sequence_with_other_content_proves_nothing_across_a_restore() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let mut forgotten = terminal.clone();
     assert_eq!(terminal.beat(&mut world), COMMITTED);
     world.accept(generation(2));
@@ -70,7 +70,7 @@ fn rule_7_failures_just_after_a_restore_are_no_evidence() {
 #[test]
 fn rule_7_directives_of_the_new_generation_are_above_all_older_ones() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     world.by_hand(OperationKind::Rekey, terminal.id, "before");
     terminal.beat(&mut world);
     terminal.obey();
@@ -97,8 +97,8 @@ fn only_a_newer_generation_of_the_same_cluster_is_a_restore() {
 #[test]
 fn a_restore_counts_who_has_returned_and_who_needs_the_code() {
     let mut world = World::new();
-    let [mut back, away] = [1, 2].map(|unit| Terminal::alive(&mut world, unit));
-    let mut late = Terminal::burned(&mut world, 3);
+    let [mut back, away] = [1, 2].map(|unit| terminal::alive(&mut world, unit));
+    let mut late = terminal::burned(&mut world, 3);
     let lost = ActivationLost { device: late.id };
     assert_eq!(
         (world.tell(lost.clone()), world.fold.freeze().restore_progress()),
@@ -138,7 +138,7 @@ fn a_restore_counts_who_has_returned_and_who_needs_the_code() {
 #[test]
 fn after_a_restore_a_terminal_is_offered_a_token_with_a_counter_that_it_cannot_have_seen() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let leases = |world: &World| {
         world.fold.license(&LicenseId::from_bytes(*crate::world::code(1).as_bytes())).unwrap().leases
     };

@@ -3,7 +3,7 @@
 use crate::challenges::{about, be_cloned};
 use crate::ledger::{LICENSE, credit, details, may_play, refund, subscriber};
 use crate::subscriptions::signed;
-use crate::terminal::{COMMITTED, Terminal};
+use crate::terminal::{self, COMMITTED};
 use crate::world::{CLUSTER, DAY, HOUR, INTERVAL, World, code, device};
 use events::ids::{DeviceId, LogIndex};
 use events::log::horizon::Horizon;
@@ -126,7 +126,7 @@ fn a_horizon_with_a_false_time_or_generation_expires_no_recent_entry() {
 #[test]
 fn finished_items_expire_and_everything_in_force_stays() {
     let world = &mut small_world();
-    let [mut cleared, mut suspect, revoked] = [1, 2, 3].map(|unit| Terminal::alive(world, unit));
+    let [mut cleared, mut suspect, revoked] = [1, 2, 3].map(|unit| terminal::alive(world, unit));
     be_cloned(world, &mut cleared);
     be_cloned(world, &mut suspect);
     let flag = world.the_flag(FlagKind::Clone, &about(&cleared)).id;
@@ -139,7 +139,7 @@ fn finished_items_expire_and_everything_in_force_stays() {
     assert!(world.fold.flag(&flag).is_none() && !open.is_empty() && world.flags() == open);
     assert!(!state_has(world, "finished-command") && state_has(world, "standing-command"));
     assert_eq!(world.legitimacy(revoked.id), Legitimacy::Revoked);
-    let reuse = Terminal::burned(world, 9).activation(world, Some(code(1)));
+    let reuse = terminal::burned(world, 9).activation(world, Some(code(1)));
     assert!(!matches!(world.tell(reuse), Outcome::Activated(_)));
     world.by_hand(OperationKind::Reinstate, revoked.id, "a mistake");
     assert!(may_play(world, &revoked));
@@ -148,8 +148,8 @@ fn finished_items_expire_and_everything_in_force_stays() {
 #[test]
 fn retiring_devices_shrinks_the_state_and_their_identities_stay_used() {
     let world = &mut small_world();
-    let [mut other, mut scrapped] = [2, 1].map(|unit| Terminal::alive(world, unit));
-    let stock = Vec::from_iter((10..110).map(|unit| Terminal::burned(world, unit).id));
+    let [mut other, mut scrapped] = [2, 1].map(|unit| terminal::alive(world, unit));
+    let stock = Vec::from_iter((10..110).map(|unit| terminal::burned(world, unit).id));
     world.by_hand(OperationKind::Rekey, scrapped.id, "never obeyed");
     let before = world.fold.to_snapshot().len();
     assert_eq!(world.tell(retirement(scrapped.id, false)), Outcome::Declined(Decline::DeviceLicensed));
@@ -194,7 +194,7 @@ fn an_erased_customer_keeps_service_and_a_late_payment_is_still_a_duplicate() {
 #[test]
 fn a_name_that_is_also_the_label_of_another_customers_device_is_ambiguous() {
     let (mut world, _) = subscriber();
-    let labels = vec![UnitLabel { device: Terminal::alive(&mut world, 2).id, label: "K-1".into() }];
+    let labels = vec![UnitLabel { device: terminal::alive(&mut world, 2).id, label: "K-1".into() }];
     assert!(world.fold.customer_records("K-1").is_some());
     world.accept(UnitsLabelled { labels, by: "kim".into() });
     assert_eq!(world.fold.customer_records("K-1"), None);
@@ -203,7 +203,7 @@ fn a_name_that_is_also_the_label_of_another_customers_device_is_ambiguous() {
 #[test]
 fn an_erasure_removes_the_network_digests_of_only_that_customer() {
     let world = &mut small_world();
-    let [erased, other] = [1, 2].map(|unit| Terminal::alive(world, unit));
+    let [erased, other] = [1, 2].map(|unit| terminal::alive(world, unit));
     for (terminal, network) in [(&erased, *b"NET-HOME"), (&erased, *b"NET-AWAY"), (&other, *b"NET-ELSE")] {
         world.accept(ConnectionSeen { device: terminal.id, source: terminal.source.clone(), network });
     }

@@ -2,7 +2,7 @@
 //! and the license's code restores the buyer's service unless an operator revoked the device.
 
 use crate::challenges::{MINUTE, about, after_a_challenge, standing};
-use crate::terminal::Terminal;
+use crate::terminal::{self, Terminal};
 use crate::world::{DAY, HOUR, World, code, source};
 use events::ids::CodeDigest;
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
@@ -75,7 +75,7 @@ fn act(world: &mut World, holders: &mut [Terminal; 3], what: u8, who: usize, how
 fn assert_code_restores_service(ladder: usize, actions: &[(u8, usize, u8)]) {
     let mut world = World::new();
     world.accept(after_a_challenge("clone", LADDERS[ladder]));
-    let mut honest = Terminal { abilities: ANSWERS_CHALLENGES, ..Terminal::burned(&mut world, 1) };
+    let mut honest = Terminal { abilities: ANSWERS_CHALLENGES, ..terminal::burned(&mut world, 1) };
     honest.activate(&mut world, code(1));
     let _ = honest.beat(&mut world);
     let copy = |salt: u32| Terminal { source: source("garage-9"), entropy: salt, ..honest.clone() };

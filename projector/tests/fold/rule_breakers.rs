@@ -2,7 +2,7 @@
 
 use crate::back_test::{be_cloned, tried};
 use crate::breaker::{NEW_CUSTOMERS, RESTRICTS};
-use crate::terminal::Terminal;
+use crate::terminal::{self, Terminal};
 use crate::usage::FARM;
 use crate::world::{HOUR, World, device};
 use events::vocabulary::authorizer::{UsageEntry, UsageKind};
@@ -21,7 +21,7 @@ const FLOODS: &str = "[policy.abuse]\nwhen = { scenario = \"service-flood-contin
                       ladder = [{ notify = true, wait = \"10m\" }, { ban_source = \"1h\" }]\n";
 
 fn terminals(world: &mut World, units: std::ops::Range<u32>) -> Vec<Terminal> {
-    units.map(|unit| Terminal::alive(world, unit)).collect()
+    units.map(|unit| terminal::alive(world, unit)).collect()
 }
 
 fn flood(world: &mut World, terminals: &[Terminal], windows: u32) {
@@ -64,7 +64,7 @@ fn restricted(world: &World, terminals: &[Terminal]) -> usize {
 }
 
 fn stops_a_clone(world: &mut World, unit: u32) -> bool {
-    let mut terminal = Terminal::alive(world, unit);
+    let mut terminal = terminal::alive(world, unit);
     be_cloned(world, &mut terminal);
     world.legitimacy(terminal.id) == Legitimacy::Restricted
 }

@@ -1,7 +1,7 @@
 //! Scenarios applied to a log: what they detect, which subjects they flag, and that none runs before the first
 //! adoption.
 
-use crate::terminal::{COMMITTED, Terminal};
+use crate::terminal::{self, COMMITTED, Terminal};
 use crate::world::{DAY, HOUR, LOT, World, code, device_id, source};
 use events::ids::{AddressDigest, SourceId};
 use events::vocabulary::rejection::{RejectionReason, TamperReason};
@@ -62,7 +62,7 @@ fn scenarios_replace_the_built_in_buckets_from_the_first_adoption() {
 fn if_every_signal_counts_a_flag_lists_the_other_participants() {
     let mut world = guarded();
     for unit in 1..13 {
-        let guesser = Terminal::burned(&mut world, unit).id;
+        let guesser = terminal::burned(&mut world, unit).id;
         world.refuse("garage-9", RejectionReason::CodeRefused, Some(guesser), 1);
     }
     let flag = world.the_flag(FlagKind::CodeBruteforce, &of_source("garage-9"));
@@ -123,7 +123,7 @@ fn scenarios_do_not_count_an_exempt_source_until_the_exemption_ends() {
 #[test]
 fn messages_sent_in_the_name_of_a_victim_flag_the_connection_and_never_the_victim() {
     let mut world = guarded();
-    let victim = Terminal::alive(&mut world, 1);
+    let victim = terminal::alive(&mut world, 1);
     for reason in RejectionReason::ALL.iter().copied() {
         let proven = [RejectionReason::CodeRefused, RejectionReason::RateExceeded].contains(&reason);
         let device = (!proven).then_some(victim.id);
@@ -138,19 +138,19 @@ fn messages_sent_in_the_name_of_a_victim_flag_the_connection_and_never_the_victi
 #[test]
 fn a_used_code_tried_on_other_terminals_is_flagged_only_while_its_owner_is_active_elsewhere() {
     let mut world = guarded();
-    let mut owner = Terminal::alive(&mut world, 1);
-    let _exchanged = Terminal::alive(&mut world, 9);
+    let mut owner = terminal::alive(&mut world, 1);
+    let _exchanged = terminal::alive(&mut world, 9);
     (0..60).for_each(|_| world.wait(60_000));
     assert_eq!(owner.beat(&mut world), COMMITTED);
     for (unit, tried, place) in [(10, 1, "home-1"), (20, 9, "home-2")] {
         for unit in unit..unit + 3 {
-            let device = Terminal::burned(&mut world, unit).id;
+            let device = terminal::burned(&mut world, unit).id;
             let refused = RefusedCode { code: code(tried), device, source: source(place), count: 1 };
             world.accept(CodesRefused { node: 1, entries: vec![refused], overflow: 0 });
         }
     }
     assert_eq!(world.flags(), []);
-    let others: Vec<_> = (2..5).map(|unit| Terminal::burned(&mut world, unit).id).collect();
+    let others: Vec<_> = (2..5).map(|unit| terminal::burned(&mut world, unit).id).collect();
     for device in others {
         let refused = RefusedCode { code: code(1), device, source: source("home-2"), count: 1 };
         let unknown = RefusedCode { code: code(99_999), ..refused.clone() };
@@ -165,7 +165,7 @@ fn a_used_code_tried_on_other_terminals_is_flagged_only_while_its_owner_is_activ
 #[test]
 fn a_terminal_that_receives_a_command_and_ignores_it_is_flagged_as_a_zombie() {
     let mut world = guarded();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let _ = world.by_hand(OperationKind::Restrict, terminal.id, "stolen");
     for _ in 0..5 {
         assert_eq!(terminal.beat(&mut world), COMMITTED);
@@ -176,7 +176,7 @@ fn a_terminal_that_receives_a_command_and_ignores_it_is_flagged_as_a_zombie() {
 #[test]
 fn a_terminal_that_goes_silent_with_a_pending_command_is_reported_and_so_is_its_return() {
     let mut world = guarded();
-    let (mut told, mut quiet) = (Terminal::alive(&mut world, 1), Terminal::alive(&mut world, 2));
+    let (mut told, mut quiet) = (terminal::alive(&mut world, 1), terminal::alive(&mut world, 2));
     let _ = world.by_hand(OperationKind::Rekey, told.id, "new keys");
     for _ in 0..60 {
         world.wait(60_000);
@@ -190,7 +190,7 @@ fn a_terminal_that_goes_silent_with_a_pending_command_is_reported_and_so_is_its_
 #[test]
 fn cluster_downtime_does_not_count_as_silence() {
     let mut world = guarded();
-    let mut told = Terminal::alive(&mut world, 1);
+    let mut told = terminal::alive(&mut world, 1);
     let _ = world.by_hand(OperationKind::Rekey, told.id, "new keys");
     world.wait(DAY);
     (0..20).for_each(|_| world.wait(60_000));
@@ -220,7 +220,7 @@ fn speaks_from(terminal: &mut Terminal, world: &mut World, source: &str) {
 #[test]
 fn a_terminal_that_alternates_between_two_regions_is_flagged_and_one_that_leaves_a_failed_region_is_not() {
     let mut world = guarded();
-    let mut fleet: Vec<_> = (1..6).map(|unit| Terminal::alive(&mut world, unit)).collect();
+    let mut fleet: Vec<_> = (1..6).map(|unit| terminal::alive(&mut world, unit)).collect();
     fleet.iter_mut().for_each(|terminal| speaks_from(terminal, &mut world, "eu.gate"));
     // The region fails and recovers repeatedly, so all of its terminals move together.
     for _ in 0..4 {
@@ -251,7 +251,7 @@ fn copies_flag_their_lot_and_their_own_address_but_not_the_shop_of_the_originals
         assert!(terminal.resume(world));
     };
     for unit in 1..6 {
-        let mut honest = Terminal::alive(&mut world, unit);
+        let mut honest = terminal::alive(&mut world, unit);
         connects(&mut world, &mut honest, SHOP);
         let mut copy = honest.clone();
         copy.entropy += 500;
@@ -287,7 +287,7 @@ fn a_condition_compares_numbers_such_as_how_long_a_terminal_was_silent() {
     let text = "[scenario.back-after-weeks]\non = \"heard_again\"\nwhere = { minutes = \">20000\" }\n\
         group_by = \"device\"\ncapacity = 0\nleak_every = \"1d\"\nraises = \"simulator\"\n";
     assert_eq!(adopt(&mut world, text), Outcome::Accepted);
-    let (mut stored, mut used) = (Terminal::alive(&mut world, 1), Terminal::alive(&mut world, 2));
+    let (mut stored, mut used) = (terminal::alive(&mut world, 1), terminal::alive(&mut world, 2));
     assert_eq!([stored.beat(&mut world), used.beat(&mut world)], [COMMITTED; 2]);
     let pass = |world: &mut World, hours: u64| (0..hours * 15).for_each(|_| world.wait(4 * 60_000));
     pass(&mut world, 7 * 24);
@@ -345,7 +345,7 @@ fn a_flag_lists_later_participants_and_counts_each_once() {
     let text = "[scenario.began-anew]\nsays = \"{count} terminals of {lot}\"\non = \"rekeyed\"\ngroup_by = \"lot\"\n\
         distinct = \"device\"\ncapacity = 3\nleak_every = \"1d\"\nraises = \"lot_leak\"\n";
     adopt(&mut world, text);
-    let mut fleet: Vec<_> = (1..10).map(|unit| Terminal::alive(&mut world, unit)).collect();
+    let mut fleet: Vec<_> = (1..10).map(|unit| terminal::alive(&mut world, unit)).collect();
     for _ in 0..2 {
         world.wait(HOUR);
         fleet.iter_mut().for_each(|terminal| terminal.rekey(&mut world));
@@ -360,7 +360,7 @@ fn a_flag_lists_later_participants_and_counts_each_once() {
 #[test]
 fn a_flag_counts_a_device_once_even_if_another_scenario_also_detects_it() {
     let mut world = World::new();
-    let mut early: Vec<_> = (1..=5).map(|unit| Terminal::alive(&mut world, unit)).collect();
+    let mut early: Vec<_> = (1..=5).map(|unit| terminal::alive(&mut world, unit)).collect();
     let scenario = |on: &str| {
         format!(
             "[scenario.on-{on}]\non = \"{on}\"\ngroup_by = \"lot\"\ndistinct = \"device\"\ncapacity = 3\n\
@@ -368,7 +368,7 @@ fn a_flag_counts_a_device_once_even_if_another_scenario_also_detects_it() {
         )
     };
     adopt(&mut world, &[scenario("activated"), scenario("rekeyed")].concat());
-    (6..=9).for_each(|unit| drop(Terminal::alive(&mut world, unit)));
+    (6..=9).for_each(|unit| drop(terminal::alive(&mut world, unit)));
     let count = |world: &World| world.the_flag(FlagKind::LotLeak, &FlagSubject::Lot(LOT)).count;
     assert_eq!(count(&world), 4);
     world.wait(HOUR);

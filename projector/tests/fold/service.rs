@@ -1,7 +1,7 @@
 //! Whether a device may play, why not, until when, and what its customer can do.
 
 use crate::cancel::cancel;
-use crate::terminal::{COMMITTED, Terminal};
+use crate::terminal::{self, COMMITTED};
 use crate::world::{DAY, HOUR, World, code};
 use events::ids::SourceId;
 use events::time::Timestamp;
@@ -31,7 +31,7 @@ fn ban(source: SourceId, until: Timestamp) -> SourceBanned {
 #[test]
 fn a_device_has_service_from_its_activation_to_the_end_of_its_term() {
     let mut world = World::new();
-    let mut terminal = Terminal::burned(&mut world, 1);
+    let mut terminal = terminal::burned(&mut world, 1);
     assert_eq!(why_not(&world), (NoLicense, EnterCode, None));
     terminal.activate(&mut world, code(1));
     let until = Some(world.now().plus_millis(365 * DAY));
@@ -48,7 +48,7 @@ fn a_manual_loss_of_service_has_a_reason_and_no_end_time() {
     let kinds = [OperationKind::Restrict, OperationKind::Revoke, OperationKind::SuspendLicense];
     for (kind, reason) in kinds.into_iter().zip([Restricted, Revoked, Suspended]) {
         let mut world = World::new();
-        let terminal = Terminal::alive(&mut world, 1);
+        let terminal = terminal::alive(&mut world, 1);
         world.by_hand(kind, terminal.id, "a test");
         assert_eq!((why_not(&world), service(&world).case), ((reason, ContactSupport, None), None));
     }
@@ -57,7 +57,7 @@ fn a_manual_loss_of_service_has_a_reason_and_no_end_time() {
 #[test]
 fn a_temporary_automatic_loss_of_service_has_a_case_and_ends_at_the_stated_time() {
     for (step, reason) in [("restrict", Restricted), ("suspend_license", Suspended)] {
-        let (mut world, _) = Terminal::under(&format!("{step} = \"1h\""));
+        let (mut world, _) = terminal::under(&format!("{step} = \"1h\""));
         assert_eq!(why_not(&world), (reason, Wait, Some(world.now().plus_millis(HOUR))));
         assert!(service(&world).case.is_some());
         world.wait(HOUR);
@@ -69,7 +69,7 @@ fn a_temporary_automatic_loss_of_service_has_a_case_and_ends_at_the_stated_time(
 fn a_ban_denies_service_and_shows_no_end_time_if_the_license_ends_first() {
     for at_gate in [false, true] {
         let mut world = World::new();
-        let mut terminal = Terminal::alive(&mut world, 1);
+        let mut terminal = terminal::alive(&mut world, 1);
         if at_gate {
             terminal.source = crate::world::source("eu.gate");
             assert_eq!(terminal.beat(&mut world), COMMITTED);
@@ -91,7 +91,7 @@ fn a_ban_denies_service_and_shows_no_end_time_if_the_license_ends_first() {
 #[test]
 fn a_device_whose_boot_check_fails_has_no_service() {
     let mut world = World::new();
-    let terminal = Terminal::alive(&mut world, 1);
+    let terminal = terminal::alive(&mut world, 1);
     let heard = projector::HeardHeader {
         epoch: terminal.epoch,
         sequence: 2,

@@ -1,7 +1,7 @@
 //! A terminal that waits for its turn to log in is not silent.
 
 use crate::challenges::MINUTE;
-use crate::terminal::{COMMITTED, Terminal};
+use crate::terminal::{self, COMMITTED, Terminal};
 use crate::world::{World, code};
 use events::vocabulary::ScenariosAdopted;
 use events::vocabulary::challenge::abilities::SPREADS_LOGINS;
@@ -13,7 +13,7 @@ fn found_after(level: u16, abilities: u8) -> u64 {
     let rule = "[scenario.never-used]\non = \"silent\"\nwhere = { minutes = \"<1440\" }\ngroup_by = \"device\"\n\
                 capacity = 0\nleak_every = \"1d\"\nraises = \"silence\"\n";
     world.accept(ScenariosAdopted { text: rule.into(), by: "ada".into(), reason: "a test".into() });
-    let mut terminal = Terminal { abilities, ..Terminal::burned(&mut world, 1) };
+    let mut terminal = Terminal { abilities, ..terminal::burned(&mut world, 1) };
     for unit in 2..1_100 {
         world.import(unit);
     }

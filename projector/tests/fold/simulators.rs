@@ -1,7 +1,7 @@
 //! Machines that impersonate terminals are detected by their address, even if they impersonate only a few.
 
 use crate::scenarios::guarded;
-use crate::terminal::{COMMITTED, Terminal};
+use crate::terminal::{self, COMMITTED, Terminal};
 use crate::world::{World, code};
 use events::ids::AddressDigest;
 use events::vocabulary::shared::{ComponentKind, FlagKind};
@@ -23,7 +23,7 @@ fn boots(world: &mut World, terminal: &mut Terminal) {
 
 /// A terminal at home, and its copy from before its last boot.
 fn copied(world: &mut World, unit: u32, home: [u8; 8]) -> (Terminal, Terminal) {
-    let mut terminal = Terminal::alive(world, unit);
+    let mut terminal = terminal::alive(world, unit);
     connects(world, &terminal, home);
     let mut copy = terminal.clone();
     copy.entropy += 500;
@@ -62,12 +62,12 @@ fn two_new_terminals_on_other_boards_flag_their_address_and_repaired_ones_do_not
             assert!(matches!(world.tell(event), Outcome::Activated(_)));
         };
     for unit in 1..6 {
-        let mut repaired = Terminal::alive(&mut world, unit);
+        let mut repaired = terminal::alive(&mut world, unit);
         activates_on_another_board(&mut world, &mut repaired, unit, [1; 8]);
     }
     for unit in 20..22 {
         assert_eq!(world.flags(), []);
-        let mut new = Terminal::burned(&mut world, unit);
+        let mut new = terminal::burned(&mut world, unit);
         activates_on_another_board(&mut world, &mut new, unit, FARM);
     }
     assert_eq!(world.flags(), [(FlagKind::Simulator, FlagSubject::Address(AddressDigest::from_bytes(FARM)))]);

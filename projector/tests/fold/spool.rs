@@ -1,7 +1,7 @@
 //! Spooled heartbeats from an outage arrive late, in parts, and possibly twice (protocol.md rule 8). Each counts once,
 //! and has no other effect.
 
-use crate::terminal::{COMMITTED, Terminal};
+use crate::terminal::{self, COMMITTED, Terminal};
 use crate::world::{DAY, HOUR, World, source};
 use events::limits::SPOOLED_BODIES_MAX;
 use events::time::Timestamp;
@@ -65,7 +65,7 @@ fn counted(world: &World, terminal: &Terminal) -> (u64, u64) {
 #[test]
 fn spooled_bodies_are_counted_and_have_no_other_effect() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     world.wait(8 * HOUR);
     terminal.number += 20;
     let event = bringing(&mut terminal, bodies(1, 2..=21));
@@ -86,7 +86,7 @@ fn spooled_bodies_are_counted_and_have_no_other_effect() {
 #[test]
 fn a_spool_sent_in_parts_is_one_line_in_the_device_history() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     terminal.number = 1_000;
     let terminal_id = terminal.id;
     let lines = |world: &World| world.fold.story(&terminal_id).len();
@@ -103,7 +103,7 @@ fn a_spool_sent_in_parts_is_one_line_in_the_device_history() {
 #[test]
 fn a_body_counts_once_under_whatever_epochs_it_comes() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     terminal.number += 5;
     for _ in 0..3 {
         resume_in_boot(&mut terminal, &mut world);
@@ -116,7 +116,7 @@ fn a_body_counts_once_under_whatever_epochs_it_comes() {
 #[test]
 fn a_row_whose_reply_was_lost_does_not_count_again_when_it_arrives_from_the_spool() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     for _ in 0..4 {
         assert_eq!(terminal.beat(&mut world), COMMITTED);
     }
@@ -130,7 +130,7 @@ fn a_row_whose_reply_was_lost_does_not_count_again_when_it_arrives_from_the_spoo
 #[test]
 fn impossible_spooled_bodies_are_not_counted() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let of_a_boot_to_come = bringing(&mut terminal, bodies(2, 1..=3));
     assert_eq!(tell(&mut world, of_a_boot_to_come), HeartbeatStatus::Committed);
     let without_a_number = bringing(&mut terminal, vec![made(1, 0)]);
@@ -144,7 +144,7 @@ fn impossible_spooled_bodies_are_not_counted() {
 #[test]
 fn bodies_spooled_under_a_dead_epoch_do_not_count_and_are_resent() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let mut late = terminal.clone();
     assert!(terminal.resume(&mut world));
     assert_eq!(terminal.beat(&mut world), COMMITTED);
@@ -195,7 +195,7 @@ struct Life {
 
 impl Life {
     fn begin(world: &mut World) -> Self {
-        let terminal = Terminal::alive(world, 1);
+        let terminal = terminal::alive(world, 1);
         Life { terminal, spool: Vec::new(), wire: Vec::new(), made: BTreeSet::from([(1, 1)]) }
     }
 

@@ -1,7 +1,7 @@
 //! Operator control of rollouts: the first devices, scheduling, a separate rollout for one lot, and the handling of
 //! failed devices.
 
-use crate::terminal::{COMMITTED, Terminal};
+use crate::terminal::{self, COMMITTED, Terminal};
 use crate::updates::{beat, boots, fleet, rollout, view};
 use crate::world::{DAY, HOUR, LOT, World, code, device, lot, station};
 use events::ids::{DeviceId, LotId, RolloutId, StationId};
@@ -77,7 +77,7 @@ fn elsewhere(world: &mut World, unit: u32) -> Terminal {
     let born = DeviceProvisioned { lot: OTHER_LOT, station: station_id, ..device(unit) };
     let id = born.device;
     let Outcome::Imported { slot } = world.tell(born) else { panic!("not imported") };
-    let like = Terminal::burned(world, unit + 1_000);
+    let like = terminal::burned(world, unit + 1_000);
     let mut terminal = Terminal { id, slot, boot: unit, entropy: unit * 1_000, ..like };
     terminal.activate(world, code(unit));
     assert_eq!(terminal.beat(world), COMMITTED);
@@ -97,7 +97,7 @@ fn first(devices: &[DeviceId], seconds: u32) -> RolloutPlan {
 /// Two chosen terminals get the offer. One installs it, and the other never connects again.
 fn one_of_two_is_silent(level: u16) -> (World, Terminal) {
     let mut world = World::of_level(level);
-    let (mut well, mut broken) = (Terminal::alive(&mut world, 1), Terminal::alive(&mut world, 2));
+    let (mut well, mut broken) = (terminal::alive(&mut world, 1), terminal::alive(&mut world, 2));
     world.accept(planned(&world, 1, 2, &[(1000, 0)], first(&[well.id, broken.id], 600)));
     assert_eq!(told(&mut world, &mut well, 0), told(&mut world, &mut broken, 0));
     boots(&mut world, &mut well, 2);
@@ -128,7 +128,7 @@ fn a_terminal_that_is_revoked_during_a_rollout_no_longer_counts() {
 #[test]
 fn a_rollout_does_not_wait_for_a_terminal_whose_license_went_to_its_replacement() {
     let (mut world, broken) = one_of_two_is_silent(11);
-    let (from, to) = (broken.id, Terminal::burned(&mut world, 3).id);
+    let (from, to) = (broken.id, terminal::burned(&mut world, 3).id);
     let license = world.fold.device(broken.slot).unwrap().license().unwrap();
     world.accept(LicenseTransferred { license, from, to, by: "kim".into(), reason: "broken".into() });
     assert_eq!(progress(&world), (1, 1, false));
@@ -147,7 +147,7 @@ fn a_terminal_that_was_revoked_before_level_11_counts_until_that_level() {
 #[test]
 fn a_phase_whose_only_terminal_is_scrapped_takes_another_one_and_is_not_skipped() {
     let mut world = World::new();
-    let mut terminals: Vec<_> = (1..=3).map(|unit| Terminal::alive(&mut world, unit)).collect();
+    let mut terminals: Vec<_> = (1..=3).map(|unit| terminal::alive(&mut world, unit)).collect();
     terminals.sort_by_key(|terminal| cohort(&rollout(1), terminal.id.as_bytes()));
     world.accept(planned(&world, 1, 2, &[(1, 600), (1000, 0)], RolloutPlan::default()));
     assert_eq!(told(&mut world, &mut terminals[0], 0), Some(rollout(1)));
@@ -162,7 +162,7 @@ fn a_phase_whose_only_terminal_is_scrapped_takes_another_one_and_is_not_skipped(
 #[test]
 fn a_lot_rollout_removes_that_lot_from_the_sku_rollout_which_continues_with_other_lots() {
     let mut world = World::new();
-    let (mut here, mut there) = (Terminal::alive(&mut world, 1), elsewhere(&mut world, 2));
+    let (mut here, mut there) = (terminal::alive(&mut world, 1), elsewhere(&mut world, 2));
     let sku = UpdateScope::Sku("box-1".into());
     world.accept(planned_for(&world, 1, 2, &[(1000, 0)], RolloutPlan::default(), sku));
     assert_eq!(told(&mut world, &mut here, 0), Some(rollout(1)));
@@ -189,7 +189,7 @@ fn a_lot_rollout_removes_that_lot_from_the_sku_rollout_which_continues_with_othe
 #[test]
 fn the_failure_of_a_rollout_that_was_aborted_does_not_count_against_the_one_after_it() {
     let mut world = World::new();
-    let mut old = Terminal::alive(&mut world, 1);
+    let mut old = terminal::alive(&mut world, 1);
     world.accept(planned(&world, 1, 2, &[(1000, 0)], RolloutPlan::default()));
     assert_eq!(told(&mut world, &mut old, 0), Some(rollout(1)));
     world.accept(UpdateAborted { rollout: rollout(1), by: "ada".into(), reason: "dead URL".into() });
@@ -357,7 +357,7 @@ fn no_offer_is_sent_before_the_start_and_windows_delay_offers_only_for_agents_th
 #[test]
 fn a_device_that_defers_is_pending_and_its_repeated_deferrals_do_not_grow_the_log() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     world.accept(planned(&world, 1, 2, &[(1000, 0)], RolloutPlan::default()));
     let busy = reported(&terminal, 1, 1, 0, "recording until 21:00");
     beat(&mut world, &mut terminal, KNOWS_PLANS);
@@ -375,7 +375,7 @@ fn a_device_that_defers_is_pending_and_its_repeated_deferrals_do_not_grow_the_lo
 
 /// A terminal that got the offer of rollout 1, and says that it cannot download it.
 fn without_artifact(world: &mut World) -> (Terminal, UpdateReported) {
-    let mut terminal = Terminal::alive(world, 1);
+    let mut terminal = terminal::alive(world, 1);
     world.accept(planned(world, 1, 2, &[(1000, 0)], RolloutPlan::default()));
     beat(world, &mut terminal, KNOWS_PLANS);
     let missing = reported(&terminal, 1, 1, 0, &format!("{CANNOT_DOWNLOAD} from a:\u{1b}404"));

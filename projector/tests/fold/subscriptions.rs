@@ -1,7 +1,7 @@
 //! Plan changes, top-ups, pauses, conversions, thefts, and their undo. No sequence of them creates or loses paid time.
 
 use crate::large_changes::{latest, make, undo as undo_large};
-use crate::terminal::Terminal;
+use crate::terminal::{self, Terminal};
 use crate::world::{DAY, HOUR, World, code, codes, plan};
 use events::ids::{CodeBatchId, LicenseId};
 use events::time::Timestamp;
@@ -26,7 +26,7 @@ pub(crate) use signed;
 
 fn customer() -> (World, Terminal) {
     let mut world = World::new();
-    let terminal = Terminal::alive(&mut world, 1);
+    let terminal = terminal::alive(&mut world, 1);
     (world, terminal)
 }
 
@@ -125,7 +125,7 @@ fn a_top_up_extends_from_the_paid_expiry_and_its_refund_removes_only_its_own_tim
 fn undoing_the_refund_of_a_top_up_reports_its_code_as_restored_from_level_13() {
     for (level, expected) in [(12, &[true][..]), (13, &[true, false])] {
         let mut world = World::of_level(level);
-        Terminal::alive(&mut world, 1);
+        terminal::alive(&mut world, 1);
         top_up_card(&mut world, 5_000, "basic", false);
         world.accept(signed!(LicenseToppedUp { license: id(), code: code(5_000) }));
         world.accept(signed!(SaleVoided { codes: vec![code(5_000)] }));
@@ -224,7 +224,7 @@ fn the_remaining_time_is_in_the_code_or_in_the_license_and_never_in_both() {
 
     world.accept(convert(5_001));
     let change = world.applied();
-    Terminal::burned(&mut world, 2).activate(&mut world, code(5_001));
+    terminal::burned(&mut world, 2).activate(&mut world, code(5_001));
     assert!(world.fold.license_numbered(1).unwrap().expires.millis_since(end) < 2_000);
     assert_eq!(
         world.tell(signed!(LicenseChangeUndone { license: id(), change })),
@@ -236,7 +236,7 @@ fn the_remaining_time_is_in_the_code_or_in_the_license_and_never_in_both() {
 #[test]
 fn a_stolen_device_accepts_no_code_license_or_reinstatement_until_the_mark_is_lifted() {
     let (mut world, stolen) = customer();
-    let (device, spare) = (stolen.id, Terminal::burned(&mut world, 2).id);
+    let (device, spare) = (stolen.id, terminal::burned(&mut world, 2).id);
     world.accept(signed!(LicenseTransferred { license: id(), from: device, to: spare }));
     let _ordered = world.tell(signed!(DeviceMarkedStolen { device }));
     assert_eq!(
@@ -282,7 +282,7 @@ fn a_license_that_was_reissued_twice_counts_as_one_used_code() {
 #[test]
 fn bulk_renewals_are_recorded_and_their_undo_keeps_time_paid_for_since() {
     let mut world = World::new();
-    let _terminals = [1, 2, 3, 4, 5, 6].map(|unit| Terminal::alive(&mut world, unit));
+    let _terminals = [1, 2, 3, 4, 5, 6].map(|unit| terminal::alive(&mut world, unit));
     let ends = |world: &World| Vec::from_iter(world.fold.licenses().map(|license| license.expires));
     let (mut expected, expires) = (ends(&world), world.now().plus_millis(20_000 * DAY));
     let renew = |license: LicenseView| signed!(LicenseRenewed { license: license.license, expires }).into();
@@ -299,7 +299,7 @@ fn bulk_renewals_are_recorded_and_their_undo_keeps_time_paid_for_since() {
 #[test]
 fn an_order_that_was_refunded_before_level_12_has_no_paid_time_to_keep() {
     let mut world = World::of_level(11);
-    Terminal::alive(&mut world, 1);
+    terminal::alive(&mut world, 1);
     world.accept(signed!(SaleVoided { codes: vec![code(1)] }));
     world.accept(LevelRaised { level: 12 });
     assert_eq!(license(&world).paid_until(), None);

@@ -1,6 +1,6 @@
 //! A throttle lengthens a terminal's heartbeat interval, and has no other effect.
 
-use crate::terminal::{COMMITTED, Terminal};
+use crate::terminal::{self, COMMITTED, Terminal};
 use crate::world::{CLUSTER, DAY, HOUR, LOT, STATION, World, codes, lot, station};
 use events::vocabulary::shared::{FlagKind, OperationKind};
 use events::vocabulary::{ClusterCreated, PoliciesAdopted, ScenariosAdopted};
@@ -24,7 +24,7 @@ fn cluster(heartbeat_millis: u64, step: &str) -> World {
 /// The interval of a terminal that policy throttles.
 fn throttled_millis(heartbeat_millis: u64, step: &str) -> u64 {
     let mut world = cluster(heartbeat_millis, step);
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let mut copy = terminal.clone();
     assert_eq!(terminal.beat(&mut world), COMMITTED);
     copy.entropy += 1;
@@ -56,7 +56,7 @@ fn a_throttled_terminal_is_silent_only_after_many_of_its_own_intervals() {
                 where = { directed = true }\ngroup_by = \"device\"\ncapacity = 0\nleak_every = \"1d\"\n\
                 raises = \"zombie\"\nhonest = [\"a power cut\"]\n";
     world.accept(ScenariosAdopted { text: text.into(), by: "ada".into(), reason: "a test".into() });
-    let (throttled, usual) = (Terminal::alive(&mut world, 1), Terminal::alive(&mut world, 2));
+    let (throttled, usual) = (terminal::alive(&mut world, 1), terminal::alive(&mut world, 2));
     world.by_hand(OperationKind::Throttle, throttled.id, "a slow line");
     world.by_hand(OperationKind::Rekey, usual.id, "rotation");
     let is_silent =

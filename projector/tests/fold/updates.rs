@@ -1,7 +1,7 @@
 //! Software updates: which devices get an offer in which phase, what stops a rollout, and that a replay repeats no
 //! offer.
 
-use crate::terminal::{COMMITTED, Terminal};
+use crate::terminal::{self, COMMITTED, Terminal};
 use crate::world::{DAY, HOUR, LOT, World, device_id};
 use events::batch::HeartbeatRow;
 use events::ids::RolloutId;
@@ -90,13 +90,13 @@ pub(crate) fn boots(world: &mut World, terminal: &mut Terminal, firmware: u32) {
 }
 
 pub(crate) fn fleet(world: &mut World, units: u32) -> Vec<Terminal> {
-    (1..=units).map(|unit| Terminal::alive(world, unit)).collect()
+    (1..=units).map(|unit| terminal::alive(world, unit)).collect()
 }
 
 #[test]
 fn every_verdict_announces_an_offer_until_the_new_version_runs_without_growing_the_log() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     assert!(!is_offered(&beat(&mut world, &mut terminal, 0)));
     world.accept(created(&world, 1, 2, rules(&[(1000, 0)])));
     let entries = world.log.len();
@@ -117,7 +117,7 @@ fn firmware_below_the_floor_of_an_installed_update_is_a_rollback() {
     let mut world = World::new();
     let text = projector::scenario::shipped().text();
     world.accept(ScenariosAdopted { text, by: "ada".into(), reason: "first".into() });
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let offer = signed_with_floor(&world, 1, 3, 2);
     world.accept(UpdateCreated { offer, ..created(&world, 1, 3, rules(&[(1000, 0)])) });
     let ordered = world.applied();
@@ -134,7 +134,7 @@ fn firmware_below_the_floor_of_an_installed_update_is_a_rollback() {
 #[test]
 fn a_verdict_sends_a_restriction_before_an_update_and_a_restricted_terminal_still_updates() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     world.accept(created(&world, 1, 2, rules(&[(1000, 0)])));
     world.by_hand(OperationKind::Restrict, terminal.id, "unpaid");
     let first = beat(&mut world, &mut terminal, 0);
@@ -208,7 +208,7 @@ fn too_many_failures_abort_a_rollout_and_no_device_gets_the_offer_any_more() {
 #[test]
 fn a_terminal_that_failed_does_not_get_the_offer_again_and_its_failure_counts_once() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     world.accept(created(&world, 1, 2, rules(&[(1000, 0)])));
     beat(&mut world, &mut terminal, 0);
     let failed = with_failure(0, Some(UpdateFailure::HookFailed));
@@ -224,7 +224,7 @@ fn a_terminal_that_failed_does_not_get_the_offer_again_and_its_failure_counts_on
 #[test]
 fn a_failure_that_was_reported_before_a_rollout_does_not_count_for_it() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let failed = with_failure(0, Some(UpdateFailure::Digest));
     beat(&mut world, &mut terminal, failed);
     world.accept(created(&world, 1, 2, rules(&[(1000, 0)])));
@@ -238,7 +238,7 @@ fn a_failure_that_was_reported_before_a_rollout_does_not_count_for_it() {
 #[test]
 fn a_failure_counts_for_the_current_rollout_although_the_terminal_got_an_earlier_offer() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let failed = with_failure(0, Some(UpdateFailure::Digest));
     world.accept(created(&world, 1, 2, rules(&[(1000, 0)])));
     for condition in [0, failed, 0] {
@@ -273,7 +273,7 @@ fn the_number_of_offers_per_minute_is_limited() {
 #[test]
 fn during_a_pause_no_device_gets_the_offer_and_afterwards_the_phase_begins_again() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     world.accept(created(&world, 1, 2, rules(&[(500, 3600), (1000, 0)])));
     world.accept(UpdatePaused { rollout: rollout(1), by: "ada".into(), reason: "look".into() });
     world.wait(2 * HOUR);
@@ -289,7 +289,7 @@ fn during_a_pause_no_device_gets_the_offer_and_afterwards_the_phase_begins_again
 #[test]
 fn a_newer_version_replaces_the_running_rollout_and_an_older_one_does_not() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     let first = created(&world, 1, 2, rules(&[(1000, 0)]));
     world.accept(first.clone());
     assert_eq!(world.tell(first), Outcome::Duplicate);
@@ -307,7 +307,7 @@ fn a_newer_version_replaces_the_running_rollout_and_an_older_one_does_not() {
 #[test]
 fn an_expired_offer_is_not_sent_to_any_device() {
     let mut world = World::new();
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = terminal::alive(&mut world, 1);
     world.accept(created(&world, 1, 2, rules(&[(1000, 0)])));
     let subject = *terminal.id.as_bytes();
     assert!(world.fold.offer_for(&LOT, &subject, 1).is_some());
@@ -321,7 +321,7 @@ fn an_expired_offer_is_not_sent_to_any_device() {
 #[test]
 fn invalid_rollout_events_are_declined_and_change_nothing() {
     let mut world = World::new();
-    let _terminal = Terminal::alive(&mut world, 1);
+    let _terminal = terminal::alive(&mut world, 1);
     let good = created(&world, 1, 2, rules(&[(1000, 0)]));
     let malformed = [
         UpdateCreated { offer: vec![1, 2, 3], ..good.clone() },
@@ -353,7 +353,7 @@ fn invalid_rollout_events_are_declined_and_change_nothing() {
 fn a_rollout_is_complete_once_every_active_terminal_runs_it_even_after_it_expired() {
     let mut world = World::new();
     let mut terminals = fleet(&mut world, 2);
-    Terminal::burned(&mut world, 3);
+    terminal::burned(&mut world, 3);
     world.accept(created(&world, 1, 2, rules(&[(1000, 0)])));
     for terminal in &mut terminals {
         assert!(!view(&world, 1).complete);

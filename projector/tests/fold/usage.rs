@@ -2,7 +2,7 @@
 
 use crate::challenges::{MINUTE, about, asking_before, both_speak, lose_a_challenge};
 use crate::key_rotation::{move_to_second_set, promote_second_set};
-use crate::terminal::{COMMITTED, Terminal};
+use crate::terminal::{self, COMMITTED, Terminal};
 use crate::world::{CLUSTER, HOUR, INTERVAL, World, code, codes, device, device_id};
 use events::ids::AddressDigest;
 use events::vocabulary::authorizer::{UsageEntry, UsageKind};
@@ -47,7 +47,7 @@ pub(crate) fn with_shipped_rules() -> World {
 }
 
 pub(crate) fn customer(world: &mut World, unit: u32) -> Terminal {
-    let mut terminal = Terminal { abilities: ANSWERS_CHALLENGES, ..Terminal::burned(world, unit) };
+    let mut terminal = Terminal { abilities: ANSWERS_CHALLENGES, ..terminal::burned(world, unit) };
     terminal.activate(world, code(unit));
     assert_eq!(terminal.beat(world), COMMITTED);
     terminal
@@ -132,7 +132,7 @@ fn a_flood_is_flagged_after_three_windows_and_restricted_if_it_goes_on() {
 fn every_member_of_a_large_botnet_is_flagged() {
     const SIZE: u32 = 9_000;
     let mut world = World::with_codes(projector::SNAPSHOT_VERSION, 1);
-    let template = Terminal::burned(&mut world, 0).activation(&world, None);
+    let template = terminal::burned(&mut world, 0).activation(&world, None);
     for units in Vec::from_iter(1..=SIZE).chunks(1_000) {
         world.accept(codes(units[0]..units[0] + 1_000));
         let life = |&unit: &u32| {

@@ -9,7 +9,7 @@ use events::time::Timestamp;
 use events::vocabulary::license::Plan;
 use events::vocabulary::operation::{Cause, OperationOrdered};
 use events::vocabulary::rejection::{RejectionCount, RejectionReason, RejectionSummary};
-use events::vocabulary::shared::{ComponentKind, FlagKind, Legitimacy, OperationKind, Wrapped};
+use events::vocabulary::shared::{ComponentKind, FlagKind, Legitimacy, OperationKind};
 use events::vocabulary::{
     ClusterCreated, CodesIssued, DeviceProvisioned, Event, LevelRaised, LotCreated, PoliciesAdopted,
     ScenariosAdopted, StationCertified, Tick,
@@ -17,6 +17,7 @@ use events::vocabulary::{
 use projector::view::FlagSubject;
 use projector::{AppliedEntry, Change, Effect, Flag, HeartbeatOutcome, Outcome, Projector, WantOperation};
 use sha2::{Digest, Sha384};
+pub(crate) use testkit::sample::wrapped;
 
 pub(crate) const HOUR: u64 = 3_600_000;
 pub(crate) const DAY: u64 = 24 * HOUR;
@@ -215,10 +216,6 @@ pub(crate) fn order_of(want: WantOperation) -> OperationOrdered {
 
 pub(crate) fn source(name: &str) -> SourceId {
     name.parse().unwrap()
-}
-
-pub(crate) fn wrapped(n: u32) -> Wrapped {
-    Wrapped { key: 1, salt: [n as u8; 16], sealed: n.to_le_bytes().to_vec() }
 }
 
 pub(crate) fn lot(lot: LotId) -> LotCreated {

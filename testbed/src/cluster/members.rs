@@ -2,7 +2,7 @@
 
 use super::LocalPlan;
 use super::logins::{self, ProgramLogins};
-use crate::children::{Child, spawn};
+use super::processes::NodeProcesses;
 use crate::cluster::nats::User;
 use crate::ports;
 use crate::wait;
@@ -15,34 +15,38 @@ use nodes_client::Api;
 use nodes_client::context::Context;
 use nodes_client::files::{read_text, write_secret};
 use nodes_common::entropy::OsEntropy;
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::{Duration, Instant};
 use zeroize::Zeroizing;
 
 /// How long to wait while the nodes make no progress. On a busy machine, startup alone takes a minute.
 const READY_WITHIN: Duration = Duration::from_secs(120);
 const REPLAYED_WITHIN: Duration = Duration::from_secs(900);
-const STOP_WITHIN: Duration = Duration::from_secs(15);
 
 /// The nodes of one cluster, killed when dropped.
 pub struct DevCluster {
     pub files: ClusterFiles,
     pub context: Context,
     pub api: Api,
-    muster: PathBuf,
     authorizer: ProgramLogins,
-    nodes: BTreeMap<NodeId, DevNode>,
+    /// The nodes that are configured for a binary that lacks the role `authorizer`.
+    without_authorizers: BTreeSet<NodeId>,
+    pub nodes: NodeProcesses,
 }
 
-struct DevNode {
-    config: PathBuf,
-    log: PathBuf,
-    /// False while the node is configured for a binary that lacks the role `authorizer`.
-    accepts_authorizers: bool,
-    /// `None` while the node is not running.
-    process: Option<Child>,
+impl std::ops::Deref for DevCluster {
+    type Target = NodeProcesses;
+
+    fn deref(&self) -> &NodeProcesses {
+        &self.nodes
+    }
+}
+
+impl std::ops::DerefMut for DevCluster {
+    fn deref_mut(&mut self) -> &mut NodeProcesses {
+        &mut self.nodes
+    }
 }
 
 impl DevCluster {
@@ -90,17 +94,8 @@ impl DevCluster {
         }
         let context = Context::load(Some(&files.context))?;
         let api = Api::of(&context)?;
-        let nodes = cluster_plan.nodes.iter().zip(&files.node_configs).map(|(node, config)| {
-            let known = DevNode {
-                config: config.clone(),
-                log: dir.join(format!("node-{}.log", node.id)),
-                accepts_authorizers: true,
-                process: None,
-            };
-            (node.id, known)
-        });
-        let nodes = nodes.collect();
-        Ok(DevCluster { files, context, api, muster: plan.muster.to_owned(), authorizer, nodes })
+        let nodes = NodeProcesses::open(plan.muster, &dir);
+        Ok(DevCluster { files, context, api, authorizer, without_authorizers: BTreeSet::new(), nodes })
     }
 
     /// The context file of a login with the role `authorizer`.
@@ -111,24 +106,8 @@ impl DevCluster {
 
     /// Starts every node that is not running, waits until all follow the same leader, and returns that leader.
     pub async fn launch(&mut self) -> Result<NodeId> {
-        let ids: Vec<NodeId> = self.ids().collect();
-        for id in ids {
-            if self.node(id)?.process.is_none() {
-                self.start(id)?;
-            }
-        }
+        self.stopped().into_iter().try_for_each(|node| self.start(node))?;
         self.wait_until_ready().await
-    }
-
-    /// Ids of all nodes, running or not.
-    pub fn ids(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.nodes.keys().copied()
-    }
-
-    /// The folder of a node's log.
-    pub fn data_directory(&self, node: NodeId) -> Result<PathBuf> {
-        let config = &self.node(node)?.config;
-        Ok(config.parent().unwrap_or(Path::new("")).join("data"))
     }
 
     /// The status of every node that answers.
@@ -138,7 +117,7 @@ impl DevCluster {
 
     /// The leader that a majority follows.
     pub async fn leader(&self) -> Option<NodeId> {
-        Some(leader(&self.statuses().await, self.nodes.len())?.node)
+        Some(leader(&self.statuses().await, self.count())?.node)
     }
 
     /// Waits until a node responds. It replays its log first, which takes minutes with a million devices and no snapshot.
@@ -164,7 +143,7 @@ impl DevCluster {
             if reached > furthest {
                 (furthest, deadline) = (reached, Instant::now() + READY_WITHIN);
             }
-            if let Some(leader) = common_leader(&statuses, self.nodes.len()) {
+            if let Some(leader) = common_leader(&statuses, self.count()) {
                 return Ok(leader);
             }
             if Instant::now() > deadline {
@@ -182,79 +161,36 @@ impl DevCluster {
         }
     }
 
-    /// Sends SIGKILL to a node.
-    pub fn kill(&mut self, node: NodeId) -> Result<()> {
-        self.take_process(node)?.kill()
-    }
-
-    /// The running process of a node.
-    pub fn process(&self, node: NodeId) -> Result<&Child> {
-        self.node(node)?.process.as_ref().with_context(|| format!("node {node} is not running"))
-    }
-
-    /// Sends SIGTERM to a node, and waits for it to exit.
-    pub async fn stop(&mut self, node: NodeId) -> Result<()> {
-        let status = self.take_process(node)?.stop(STOP_WITHIN).await?;
-        if status.success() { Ok(()) } else { bail!("node {node} exited with {status} after SIGTERM") }
-    }
-
     /// Starts or restarts a node with its existing configuration and data.
     pub fn start(&mut self, node: NodeId) -> Result<()> {
-        let muster = self.muster.clone();
-        let accepts_authorizers = logins::is_supported_by(&muster);
-        if self.node(node)?.accepts_authorizers != accepts_authorizers {
-            self.authorizer.configure(&self.node(node)?.config, accepts_authorizers)?;
+        let accepts_authorizers = logins::is_supported_by(&self.program);
+        let has_changed = if accepts_authorizers {
+            self.without_authorizers.remove(&node)
+        } else {
+            self.without_authorizers.insert(node)
+        };
+        if has_changed {
+            self.authorizer.configure(&self.config(node), accepts_authorizers)?;
         }
-        let known = self.node_mut(node)?;
-        known.accepts_authorizers = accepts_authorizers;
-        let mut command = Command::new(muster);
-        command.arg("node").arg("--config").arg(&known.config);
-        known.process = Some(spawn(&format!("node {node}"), command, &known.log)?);
-        Ok(())
+        self.spawn(node)
     }
 
     /// Nodes that are started from now on run this `muster` program.
     pub fn use_program(&mut self, muster: &Path) {
-        muster.clone_into(&mut self.muster);
+        muster.clone_into(&mut self.program);
     }
 
     /// Adds a node that `muster cluster extend` created later.
-    pub fn adopt(&mut self, node: NodeId, config: &Path) -> Result<()> {
-        let log = config.with_file_name("node.log");
-        self.nodes.insert(
-            node,
-            DevNode { config: config.to_owned(), log, accepts_authorizers: true, process: None },
-        );
+    pub fn adopt(&mut self, node: NodeId) -> Result<()> {
+        self.add(node);
         self.context = Context::load(Some(&self.files.context))?;
         self.api = Api::of(&self.context)?;
         Ok(())
     }
 
-    /// Kills a node if it runs, and removes it from the list.
-    pub fn forget(&mut self, node: NodeId) {
-        self.nodes.remove(&node);
-    }
-
-    /// Returns an error with the tail of its log if a node has exited unexpectedly.
-    pub fn still_running(&mut self) -> Result<()> {
-        self.nodes.values_mut().filter_map(|node| node.process.as_mut()).try_for_each(Child::still_running)
-    }
-
     /// See [`settle`].
     pub async fn settle(&self) -> Result<Vec<Status>> {
-        settle(&self.api, self.nodes.len()).await
-    }
-
-    fn node(&self, node: NodeId) -> Result<&DevNode> {
-        self.nodes.get(&node).with_context(|| format!("there is no node {node}"))
-    }
-
-    fn take_process(&mut self, node: NodeId) -> Result<Child> {
-        self.node_mut(node)?.process.take().with_context(|| format!("node {node} is not running"))
-    }
-
-    fn node_mut(&mut self, node: NodeId) -> Result<&mut DevNode> {
-        self.nodes.get_mut(&node).with_context(|| format!("there is no node {node}"))
+        settle(&self.api, self.count()).await
     }
 }
 

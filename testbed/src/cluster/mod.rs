@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   nats.rs      the server; sources.rs: its users; tap.rs: records the terminals' messages
-//!   members.rs   the nodes, as `muster node` processes; logins.rs: their tokens for programs
+//!   members.rs   the nodes' files and API; processes.rs runs them; logins.rs: tokens for programs
 //!   sales.rs     imports a lot and issues its codes
 //!   evidence.rs  reads the nodes' states and logs
 //! ```
@@ -11,6 +11,7 @@ pub mod evidence;
 mod logins;
 pub mod members;
 pub mod nats;
+pub mod processes;
 pub mod sales;
 pub mod sources;
 pub mod tap;

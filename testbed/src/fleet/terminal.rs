@@ -5,18 +5,17 @@ use super::report::TerminalReport;
 use super::wire::FleetError;
 use control::components::{SLOT_BYTES, read_fingerprint};
 use edge_agent::machine::{
-    AgentEvent, BootCheck, Command, HandedLicense, Machine, Now, RequestId, Transmit, TransmitKind,
-    boot_check,
+    AgentEvent, BootCheck, Command, HandedLicense, Now, RequestId, Transmit, TransmitKind, boot_check,
 };
 use edge_agent::platform::entropy::Entropy;
 use edge_agent::platform::flash::FolderFlash;
-use edge_agent::platform::state_file::StateFile;
 use edge_agent::shell::bus::Address;
 use events::identity::fingerprint::Component;
 use events::ids::{AppName, DeviceId, Epoch, RecordDigest};
 use events::license::proof::NONCE_BYTES;
 use events::license::{ActivationCode, LicenseRefusal};
 use events::vocabulary::shared::{ComponentKind, Legitimacy};
+use simulation::AgentDriver;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
@@ -44,9 +43,7 @@ impl TerminalSpec {
 pub(super) struct FleetTerminal {
     address: Address,
     record: RecordDigest,
-    machine: Machine,
-    /// None if the state is only in memory.
-    flash: Option<StateFile<FolderFlash>>,
+    driver: AgentDriver,
     code: Option<ActivationCode>,
     /// Whether the owner has entered the code for the first activation.
     is_entered: bool,
@@ -65,12 +62,14 @@ impl FleetTerminal {
         let address = Address { device: check.device(), lot: check.lot };
         let folder =
             options.state_dir.as_ref().zip(address.device).map(|(dir, device)| dir.join(device.to_string()));
-        let (flash, snapshot) = folder.map(open_flash).transpose()?.unzip();
-        let mut terminal = FleetTerminal {
+        let open = |folder: PathBuf| {
+            FolderFlash::open(&folder).map_err(|source| FleetError::StateDir { folder, source })
+        };
+        let flash = folder.map(open).transpose()?;
+        Ok(FleetTerminal {
             address,
             record: check.record,
-            machine: machine(options, check, snapshot.flatten().as_deref()),
-            flash,
+            driver: AgentDriver::boot(flash, &options.settings, &options.cluster, &check, now, &mut Entropy)?,
             code: spec.code,
             is_entered: false,
             last_request: 0,
@@ -78,9 +77,7 @@ impl FleetTerminal {
             epochs: Vec::new(),
             acknowledged: 0,
             heartbeat_left: Instant::now(),
-        };
-        terminal.machine.handle_started(now, &mut Entropy);
-        Ok(terminal)
+        })
     }
 
     pub fn device(&self) -> Option<DeviceId> {
@@ -88,7 +85,7 @@ impl FleetTerminal {
     }
 
     pub fn boot_check(&self) -> &BootCheck {
-        self.machine.boot_check()
+        self.driver.machine.boot_check()
     }
 
     pub fn address(&self) -> Address {
@@ -96,11 +93,11 @@ impl FleetTerminal {
     }
 
     pub fn handle_timeout(&mut self, now: Now) {
-        self.machine.handle_timeout(now, &mut Entropy);
+        self.driver.machine.handle_timeout(now, &mut Entropy);
     }
 
     pub fn handle_answer(&mut self, request: RequestId, bytes: &[u8], now: Now) {
-        self.machine.handle_reply(request, bytes, now, &mut Entropy);
+        self.driver.machine.handle_reply(request, bytes, now, &mut Entropy);
     }
 
     /// Does what the terminal's owner would do after an event, and records the event for the report.
@@ -126,7 +123,7 @@ impl FleetTerminal {
 
     fn enter_code(&mut self, now: Now) {
         if let Some(code) = self.code.clone() {
-            self.machine.handle_command(Command::Activate(code), now, &mut Entropy);
+            self.driver.machine.handle_command(Command::Activate(code), now, &mut Entropy);
         }
     }
 
@@ -136,25 +133,19 @@ impl FleetTerminal {
         nonce: [u8; NONCE_BYTES],
         now: Now,
     ) -> Result<HandedLicense, LicenseRefusal> {
-        self.machine.hand_out_license(app, nonce, now)
+        self.driver.machine.hand_out_license(app, nonce, now)
     }
 
     pub fn persist(&mut self) -> Result<(), FleetError> {
-        while let Some(snapshot) = self.machine.poll_persist() {
-            if let Some(flash) = &mut self.flash {
-                flash.save(&snapshot.bytes)?;
-            }
-            self.machine.handle_persisted(snapshot.revision);
-        }
-        Ok(())
+        Ok(self.driver.persist()?)
     }
 
     pub fn poll_transmit(&mut self) -> Option<Transmit> {
-        self.machine.poll_transmit()
+        self.driver.machine.poll_transmit()
     }
 
     pub fn poll_event(&mut self) -> Option<AgentEvent> {
-        self.machine.poll_event()
+        self.driver.machine.poll_event()
     }
 
     /// Requests are numbered in increasing order, so one with a number that is not newer is a retry.
@@ -172,15 +163,15 @@ impl FleetTerminal {
     }
 
     pub fn due(&self) -> Option<u64> {
-        self.machine.poll_timeout()
+        self.driver.machine.poll_timeout()
     }
 
     pub fn heartbeat_under_way(&self) -> bool {
-        self.machine.heartbeat_under_way()
+        self.driver.machine.heartbeat_under_way()
     }
 
     pub fn stop(&mut self) -> Result<(), FleetError> {
-        self.machine.handle_stopping();
+        self.driver.machine.handle_stopping();
         self.persist()
     }
 
@@ -188,28 +179,12 @@ impl FleetTerminal {
         TerminalReport {
             device: self.address.device,
             record: self.record,
-            standing: self.machine.standing(),
+            standing: self.driver.machine.standing(),
             legitimacy: self.legitimacies.last().map(|(_, legitimacy)| *legitimacy),
             legitimacies: self.legitimacies.clone(),
             epochs: self.epochs.clone(),
-            phase: self.machine.phase_name(),
+            phase: self.driver.machine.phase_name(),
             heartbeats_acknowledged: self.acknowledged,
         }
     }
-}
-
-/// If the snapshot cannot be used, the machine starts without one, and re-keys if the device is licensed.
-fn machine(options: &FleetOptions, check: BootCheck, snapshot: Option<&[u8]>) -> Machine {
-    let (settings, cluster) = (&options.settings, &options.cluster);
-    let restore = |bytes| Machine::restore(settings.clone(), cluster.clone(), check.clone(), bytes).ok();
-    match snapshot.and_then(restore) {
-        Some(machine) => machine,
-        None => Machine::blank(settings.clone(), cluster.clone(), check),
-    }
-}
-
-fn open_flash(folder: PathBuf) -> Result<(StateFile<FolderFlash>, Option<Vec<u8>>), FleetError> {
-    let flash = FolderFlash::open(&folder).map_err(|source| FleetError::StateDir { folder, source })?;
-    let (file, found) = StateFile::open(flash)?;
-    Ok((file, found.payload.map(|payload| payload.to_vec())))
 }

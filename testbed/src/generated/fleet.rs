@@ -13,11 +13,11 @@ use events::limits::{BATCH_HEARTBEATS_MAX, SPOOLED_BODIES_MAX};
 use events::time::Timestamp;
 use events::vocabulary::heartbeat::{HeartbeatBody, SpooledBody, condition};
 use events::vocabulary::rejection::{RejectionCount, RejectionReason};
-use events::vocabulary::shared::Suite;
 use events::vocabulary::{
     DeviceActivated, Event, HeartbeatObserved, RejectionSummary, SessionResumed, SpoolDrained,
 };
 use simulation::Chance;
+use testkit::sample;
 
 /// Activations per batch.
 const ACTIVATED_AT_ONCE: u32 = 256;
@@ -367,24 +367,18 @@ impl<'a> Fleet<'a> {
         terminal.epoch = 1;
         terminal.seen = writer.next_index() as u32;
         Ok(DeviceActivated {
-            device: device(self.plan, unit),
             code: Some(code(self.plan, unit)),
             transcript,
             signature,
-            mismatched: Vec::new(),
-            ticket_generation: 1,
             ticket_applied: writer.next_index() - 1,
             boot,
             boot_count: terminal.boot_count,
-            firmware: 1,
-            suite: Suite::Aes256Gcm,
             epoch: terminal.epoch,
-            epoch_claimed: 0,
             server_nonce,
             resumption: self
                 .sessions
                 .map_or_else(|| wrapped(chance), |real| real.secrets[unit as usize].clone()),
-            source,
+            ..sample::activation(device(self.plan, unit), source)
         }
         .into())
     }
@@ -399,19 +393,15 @@ impl<'a> Fleet<'a> {
         terminal.boot_count += 1;
         (terminal.sequence, terminal.number) = (0, 0);
         Ok(SessionResumed {
-            device: device(self.plan, unit),
             from_epoch,
             epoch: terminal.epoch,
             client_nonce,
             server_nonce,
-            ticket_generation: 1,
             ticket_applied: writer.next_index() - 1,
             boot,
             boot_count: terminal.boot_count,
-            firmware: 1,
-            suite: Suite::Aes256Gcm,
             resumption,
-            source: source(self.plan, unit, terminal.away)?,
+            ..sample::resume(device(self.plan, unit), source(self.plan, unit, terminal.away)?)
         }
         .into())
     }

@@ -1,7 +1,6 @@
 //! The environment for attacks: a separate cluster on loopback, legitimate terminals that work normally, and a clock that
 //! can be moved forward.
 
-use super::clock::AdvancingClock;
 use crate::attacker::{Connection, ScriptedTerminal};
 use crate::cluster::nats::User;
 use crate::cluster::sales::{import, sell_codes};
@@ -20,6 +19,7 @@ use events::vocabulary::shared::{Legitimacy, OperationKind};
 use nodes::auth_callout::SpeaksFor;
 use nodes_api::{OrderAnswer, OrderOperation, endpoints};
 use nodes_common::clock::Clock as _;
+use nodes_common::fake_clock::FakeClock;
 use projector::Projector;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -47,7 +47,7 @@ pub struct Environment {
     pub tap: Tap,
     /// Legitimate terminals that no attack targets.
     pub town: Vec<BurnedTerminal>,
-    clock: Arc<AdvancingClock>,
+    clock: Arc<FakeClock>,
     crowd: SimulatedFleet,
     dir: PathBuf,
     lots: u32,
@@ -76,7 +76,7 @@ pub struct Victim {
 impl Environment {
     /// `honest` is the number of legitimate terminals that no attack targets. `dir` must be a new directory.
     pub async fn set_up(nats_server: &Path, dir: PathBuf, nodes: u64, honest: u32) -> Result<Self> {
-        let clock = Arc::new(AdvancingClock::default());
+        let clock = Arc::new(FakeClock::running());
         let later: Vec<_> =
             (1..=LATER_SOURCES).map(|number| crowd_user(&format!("later-{number}"), INBOX_TOKEN)).collect();
         let usual = LocalPlan::new(Path::new("muster"), nats_server, &dir, nodes);
@@ -132,7 +132,7 @@ impl Environment {
         let (mut left, mut since_heard) = (time, Duration::ZERO);
         while !left.is_zero() {
             let step = left.min(STEP);
-            self.clock.pass(step);
+            self.clock.advance(step.as_millis() as u64);
             (left, since_heard) = (left - step, since_heard + step);
             let now = self.now();
             self.wait_until("the log advances", SETTLES_WITHIN, |fold| fold.stamp() >= now).await?;
@@ -146,7 +146,7 @@ impl Environment {
 
     /// Simulates a cluster outage of this length, after which the legitimate terminals continue.
     pub async fn be_down(&self, time: Duration) -> Result<()> {
-        self.clock.pass(time);
+        self.clock.advance(time.as_millis() as u64);
         let now = self.now();
         self.wait_until("the log advances", SETTLES_WITHIN, |fold| fold.stamp() >= now).await?;
         let unheard = self.unheard(SETTLES_WITHIN).await?;

@@ -2,7 +2,7 @@
 //! and stops afterwards. It cannot be directed at any other address.
 //!
 //! ```text
-//!   environment.rs the cluster, legitimate terminals, and a clock that can be advanced (clock.rs)
+//!   environment.rs the cluster, legitimate terminals, and a clock that can be advanced
 //!   attacks/       the attacks, with one file per family, and the table of all attacks
 //!   trial.rs       runs one attack, and checks the threshold, detection, reaction and harm to legitimate terminals
 //!   thresholds.rs  measures each rule's threshold with the projector; gains.rs describes the gains below it
@@ -13,7 +13,6 @@
 //! ```
 
 mod attacks;
-mod clock;
 pub mod delay;
 mod environment;
 pub mod farms;

@@ -11,11 +11,11 @@ use super::processes::MemoryMark;
 use super::report::{Measurement, System, by_process, median};
 use super::stage::Stage;
 use super::{Plan, activations, echo, heartbeats, jetstream};
+use crate::bench::table::{Row, markdown};
 use anyhow::Result;
 use nodes_api::{Done, SetHeartbeatInterval};
 use serde::Serialize;
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::path::Path;
 
 /// The default heartbeat interval, from which the latency budget of routine heartbeats follows.
@@ -151,28 +151,19 @@ impl ConnectedFigures {
     pub fn table(&self) -> String {
         let ConnectedFigures { connections, window, import_seconds, .. } = self;
         let mut text = self.open_loop.table(*connections);
-        text += &format!(
-            "| {connections} connections with TLS, window {window} | per second | rounds | p50 ms | p99 ms | muster to it \
-             | µs of CPU each | KiB a connection after login | after the load |\n|---|---|---|---|---|---|---|---|---|\n"
-        );
-        for (system, figures) in &self.systems {
-            let rates: Vec<_> =
-                figures.rounds.iter().map(|round| format!("{:.0}", round.per_second)).collect();
-            let _ = writeln!(
-                text,
-                "| {} | {:.0} | {} | {:.1} | {:.1} | {:.2} | {} | {} | {} |",
-                system.name(),
-                figures.median(|round| round.per_second),
-                rates.join(", "),
-                figures.median(|round| round.p50_ms),
-                figures.median(|round| round.p99_ms),
-                self.ratio(*system),
-                by_process(&figures.micros_each()),
-                by_process(&figures.kib_after_login),
-                by_process(&figures.kib_after_load),
-            );
-        }
-        text + &format!("\nimport of {connections} terminals: {import_seconds:.1} s\n\n")
+        text += &markdown(self.systems.iter().map(|(system, figures)| {
+            let rates = Vec::from_iter(figures.rounds.iter().map(|round| format!("{:.0}", round.per_second)));
+            Row::new(format!("{connections} connections with TLS, window {window}"), system.name())
+                .number("per second", 0, figures.rate())
+                .text("rounds", rates.join(", "))
+                .number("p50 ms", 1, figures.median(|round| round.p50_ms))
+                .number("p99 ms", 1, figures.median(|round| round.p99_ms))
+                .number("muster to it", 2, self.ratio(*system))
+                .text("µs of CPU each", by_process(&figures.micros_each()))
+                .text("KiB a connection after login", by_process(&figures.kib_after_login))
+                .text("after the load", by_process(&figures.kib_after_load))
+        }));
+        text + &format!("import of {connections} terminals: {import_seconds:.1} s\n\n")
     }
 }
 

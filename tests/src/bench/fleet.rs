@@ -8,6 +8,7 @@ use super::report::Measurement;
 use super::servers::connect_terminal;
 use super::terminals::refusal;
 use super::{Plan, log_bytes};
+use crate::bench::table::{Row, markdown};
 use anyhow::{Context as _, Result, ensure};
 use async_nats::ConnectOptions;
 use control::output::thousands;
@@ -17,7 +18,6 @@ use events::ids::Sequence;
 use events::vocabulary::heartbeat::HeartbeatBody;
 use nodes_storage::LOG_FOLDER;
 use serde::Serialize;
-use std::fmt::Write as _;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -175,24 +175,16 @@ fn user_name(worker: usize) -> String {
 }
 
 pub fn table(fleets: &[FleetFigures]) -> String {
-    if fleets.is_empty() {
-        return String::new();
-    }
-    let mut text = String::from(
-        "| terminals that send once a minute | heartbeats/s | log bytes each | µs of CPU each, all nodes | p50 ms | p99 ms \
-         | cores when idle, all nodes | MB of memory, one node |\n|---|---|---|---|---|---|---|---|\n",
-    );
-    for FleetFigures { terminals, heartbeats, node_micros_each, idle_cores, node_memory_bytes } in fleets {
-        let Measurement { per_second, p50_ms, p99_ms, log_bytes_each, .. } = heartbeats;
-        let _ = writeln!(
-            text,
-            "| {} | {per_second:.0} | {:.1} | {node_micros_each:.1} | {p50_ms:.0} | {p99_ms:.0} | {idle_cores:.3} | {} |",
-            thousands(*terminals),
-            log_bytes_each.unwrap_or(f64::NAN),
-            node_memory_bytes / 1_000_000,
-        );
-    }
-    text + "\n"
+    markdown(fleets.iter().map(|fleet| {
+        Row::new("terminals that send once a minute", thousands(fleet.terminals))
+            .number("heartbeats/s", 0, fleet.heartbeats.per_second)
+            .number("log bytes each", 1, fleet.heartbeats.log_bytes_each)
+            .number("µs of CPU each, all nodes", 1, fleet.node_micros_each)
+            .number("p50 ms", 0, fleet.heartbeats.p50_ms)
+            .number("p99 ms", 0, fleet.heartbeats.p99_ms)
+            .number("cores when idle, all nodes", 3, fleet.idle_cores)
+            .text("MB of memory, one node", fleet.node_memory_bytes / 1_000_000)
+    }))
 }
 
 pub fn goals(fleets: &[FleetFigures]) -> Vec<Goal> {

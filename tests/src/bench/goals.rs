@@ -4,6 +4,7 @@ use super::Plan;
 use super::changes::{ChangeFigures, ROUND_TRIP_MS};
 use super::connected::ConnectedFigures;
 use super::report::{Measurement, Report, System};
+use crate::bench::table::{Row, markdown};
 use serde::Serialize;
 
 /// Window sizes, and the throughput ratios to JetStream measured without the batching delay for routine heartbeats.
@@ -39,13 +40,12 @@ impl Goal {
 
 pub fn table(goals: &[Goal]) -> String {
     let (absent, measured): (Vec<_>, Vec<_>) = goals.iter().partition(|goal| goal.measured.is_nan());
-    let rows = measured
-        .iter()
-        .map(|goal| format!("| {} | {:.2} | {} |\n", goal.goal, goal.measured, goal.verdict()));
-    let head = if measured.is_empty() { "" } else { "\n| goal | measured | |\n|---|---|---|\n" };
+    let rows = measured.iter().map(|goal| {
+        Row::new("goal", &goal.goal).number("measured", 2, goal.measured).text("result", goal.verdict())
+    });
     let note =
-        (!absent.is_empty()).then(|| format!("\nGoals that this run did not measure: {}\n", absent.len()));
-    head.to_owned() + &rows.chain(note).collect::<String>()
+        (!absent.is_empty()).then(|| format!("Goals that this run did not measure: {}\n", absent.len()));
+    format!("\n{}{}", markdown(rows), note.unwrap_or_default())
 }
 
 impl Report {

@@ -68,6 +68,7 @@ mod report;
 pub mod restart;
 mod servers;
 mod stage;
+mod table;
 mod terminals;
 
 pub use echo::respond;

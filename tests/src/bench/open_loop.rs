@@ -5,6 +5,7 @@ use super::Plan;
 use super::goals::{Goal, at_least, at_most};
 use super::load::Pace;
 use super::report::{Measurement, System, by_process, median};
+use crate::bench::table::{Row, markdown};
 use anyhow::Result;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -96,30 +97,22 @@ impl OpenLoopResults {
 
 impl OpenLoopFigures {
     pub fn table(&self, connections: usize) -> String {
-        let mut text = format!(
-            "| {connections} connections with TLS, open loop | heartbeats/s | p50 ms | p99 ms | µs of server CPU each \
-             | cores used | highest rate with p99 under 1 s |\n|---|---|---|---|---|---|---|\n"
-        );
-        for (system, results) in &self.systems {
-            let _ = writeln!(
-                text,
-                "| {} | {:.0} | {:.1} | {:.1} | {:.1} | {} | {} |",
-                system.name(),
-                results.median(|round| round.per_second),
-                results.median(|round| round.p50_ms),
-                results.median(|round| round.p99_ms),
-                results.server_micros(),
-                results.steady.last().map(|round| by_process(&round.cpu_cores)).unwrap_or_default(),
-                results
-                    .highest
-                    .as_ref()
-                    .map_or("none".to_owned(), |highest| format!("{:.0}", highest.per_second)),
-            );
-        }
+        let mut text = markdown(self.systems.iter().map(|(system, results)| {
+            Row::new(format!("{connections} connections with TLS, open loop"), system.name())
+                .number("heartbeats/s", 0, results.median(|round| round.per_second))
+                .number("p50 ms", 1, results.median(|round| round.p50_ms))
+                .number("p99 ms", 1, results.median(|round| round.p99_ms))
+                .number("µs of server CPU each", 1, results.server_micros())
+                .text(
+                    "cores used",
+                    results.steady.last().map(|round| by_process(&round.cpu_cores)).unwrap_or_default(),
+                )
+                .number("highest rate with p99 under 1 s", 0, results.highest_rate())
+        }));
         if let Some(Measurement { answered, p50_ms, p99_ms, .. }) = &self.activations {
             let _ = writeln!(
                 text,
-                "\n{answered} activations beside half of the highest rate: p50 {p50_ms:.1} ms, p99 {p99_ms:.1} ms"
+                "{answered} activations beside half of the highest rate: p50 {p50_ms:.1} ms, p99 {p99_ms:.1} ms"
             );
         }
         text + "\n"

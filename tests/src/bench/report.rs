@@ -8,8 +8,9 @@ use super::fleet::{self, FleetFigures};
 use super::goals::{self, Goal};
 use super::load::Run;
 use super::machine::Machine;
+use crate::bench::table::{Row, markdown};
 use serde::Serialize;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 
@@ -251,35 +252,32 @@ impl Report {
             "{} terminals over {} connections without TLS:\n",
             self.terminals, self.connections
         );
-        let windows: BTreeSet<usize> = self.rounds.iter().map(|round| round.window).collect();
-        text.push_str("| window | what | per second | p50 ms | p99 ms | muster to it | log bytes each | cores used |\n|---|---|---|---|---|---|---|---|\n");
-        for &window in &windows {
-            let rounds = self.rounds.iter().filter(|round| round.window == window);
-            let systems: BTreeSet<System> = rounds.flat_map(|round| round.systems.keys().copied()).collect();
-            systems.into_iter().for_each(|system| self.line(text, window, system));
+        let mut runs = BTreeMap::<_, Vec<_>>::new();
+        for round in &self.rounds {
+            for (system, measured) in &round.systems {
+                runs.entry((round.window, *system)).or_default().push(measured);
+            }
         }
-        for (system, measured) in &self.half_load {
-            let _ = writeln!(
-                text,
-                "| half load | {} | {:.0} | {:.2} | {:.2} | | {} | {} |",
-                system.name(),
-                measured.per_second,
-                measured.p50_ms,
-                measured.p99_ms,
-                measured.log_bytes_each.map_or_else(String::new, |bytes| format!("{bytes:.1}")),
-                by_process(&measured.cpu_cores)
-            );
-        }
-        text.push_str("\n| P-384 engine | ECDH µs | verify µs | sign µs | activations' arithmetic per second, all cores |\n|---|---|---|---|---|\n");
-        for engine in &self.engines {
-            let EngineFigures { engine, ecdh_micros, verify_micros, sign_micros, activations_per_second } =
-                engine;
-            let _ = writeln!(
-                text,
-                "| {engine} | {ecdh_micros:.0} | {verify_micros:.0} | {sign_micros:.0} | {activations_per_second:.0} |"
-            );
-        }
-        text.push('\n');
+        let windows = runs.iter().map(|(&(window, system), runs)| {
+            median_row(
+                &window.to_string(),
+                system,
+                runs,
+                (system != System::Muster).then(|| self.ratio(system, window)),
+            )
+        });
+        let half = self
+            .half_load
+            .iter()
+            .map(|(system, measured)| median_row("half load", *system, &[measured], None));
+        *text += &markdown(windows.chain(half));
+        *text += &markdown(self.engines.iter().map(|it| {
+            Row::new("P-384 engine", &it.engine)
+                .number("ECDH µs", 0, it.ecdh_micros)
+                .number("verify µs", 0, it.verify_micros)
+                .number("sign µs", 0, it.sign_micros)
+                .number("activations' arithmetic per second, all cores", 0, it.activations_per_second)
+        }));
         if let Some(ActivationFigures { measured, to_engine }) = &self.activations {
             let _ = writeln!(
                 text,
@@ -297,28 +295,6 @@ impl Report {
                 by_process(&pass.cpu_cores)
             );
         }
-    }
-
-    fn line(&self, text: &mut String, window: usize, system: System) {
-        let of = |of: fn(&Measurement) -> f64| self.median(system, window, of);
-        let ratio = if system == System::Muster {
-            String::new()
-        } else {
-            format!("{:.2}", self.ratio(system, window))
-        };
-        let bytes = of(|m| m.log_bytes_each.unwrap_or(f64::NAN));
-        let last = self.rounds.iter().rev().find(|round| round.window == window);
-        let cpu = last.and_then(|round| round.systems.get(&system)).map(|m| by_process(&m.cpu_cores));
-        let _ = writeln!(
-            text,
-            "| {window} | {} | {:.0} | {:.2} | {:.2} | {ratio} | {} | {} |",
-            system.name(),
-            of(|m| m.per_second),
-            of(|m| m.p50_ms),
-            of(|m| m.p99_ms),
-            if bytes.is_nan() { String::new() } else { format!("{bytes:.1}") },
-            cpu.unwrap_or_default()
-        );
     }
 
     /// Adds the failed requests.
@@ -341,6 +317,18 @@ impl Report {
             }
         }
     }
+}
+
+fn median_row(window: &str, system: System, runs: &[&Measurement], ratio: Option<f64>) -> Row {
+    let of = |figure: fn(&Measurement) -> f64| median(runs.iter().copied().map(figure).collect());
+    Row::new("window", window)
+        .text("what", system.name())
+        .number("per second", 0, of(|run| run.per_second))
+        .number("p50 ms", 2, of(|run| run.p50_ms))
+        .number("p99 ms", 2, of(|run| run.p99_ms))
+        .number("muster to it", 2, ratio)
+        .number("log bytes each", 1, of(|run| run.log_bytes_each.unwrap_or(f64::NAN)))
+        .text("cores used", runs.last().map(|run| by_process(&run.cpu_cores)).unwrap_or_default())
 }
 
 pub(super) fn by_process(figures: &BTreeMap<String, f64>) -> String {

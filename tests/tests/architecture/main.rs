@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-const CRATES: [&str; 16] = [
+const CRATES: [&str; 17] = [
     "events",
     "fileio",
     "projector",
@@ -25,6 +25,7 @@ const CRATES: [&str; 16] = [
     "control",
     "authorizer",
     "testbed",
+    "testkit",
     "ops",
     "tests",
 ];
@@ -37,7 +38,7 @@ fn may_import(member: &str) -> &'static [&'static str] {
         "fileio" | "projector" => &["events"],
         "edge-agent" | "provisioning" => &["events", "fileio"],
         "nodes/common" => &["events", "fileio"],
-        "nodes/api" => &["events", "projector"],
+        "nodes/api" | "testkit" => &["events", "projector"],
         "nodes/storage" => &["events", "fileio", "projector", "nodes/common"],
         "nodes/client" => &["events", "fileio", "projector", "nodes/common", "nodes/api"],
         "nodes" => &["events", "fileio", "projector", "nodes/common", "nodes/storage", "nodes/api"],
@@ -55,6 +56,7 @@ fn may_import(member: &str) -> &'static [&'static str] {
         ],
         "authorizer" => &["events", "fileio", "projector", "nodes/common", "nodes/api", "nodes/client"],
         "testbed" => &[
+            "testkit",
             "authorizer",
             "events",
             "projector",
@@ -71,6 +73,7 @@ fn may_import(member: &str) -> &'static [&'static str] {
         // All crates except `ops` itself and `tests`.
         "ops" => &CRATES[..CRATES.len() - 2],
         "tests" => &[
+            "simulation",
             "events",
             "projector",
             "nodes/common",
@@ -182,7 +185,9 @@ fn crates_import_in_one_direction() {
     let mut wrong = Vec::new();
     for member in CRATES {
         for (section, name, _) in dependencies(&manifest(member)) {
-            if member_named(&name).is_some_and(|imported| !may_import(member).contains(&imported)) {
+            let is_kit = section == "dev-dependencies" && name == "testkit";
+            if !is_kit && member_named(&name).is_some_and(|imported| !may_import(member).contains(&imported))
+            {
                 wrong.push(format!("{member} [{section}] imports {name}"));
             }
         }

@@ -98,6 +98,7 @@ const MODULES_IN_ORDER: [(&str, &[&str]); 7] = [
             "agents",
             "fleet",
             "service",
+            "simulated",
             "attacker",
             "redteam",
             "dev",

@@ -5,7 +5,7 @@ mod subscriptions;
 
 use crate::browser::Browser;
 use crate::console::{faults_of_the_page, picture, until_old};
-use crate::steering::{NO_SPACE, muster, prepare, serve};
+use crate::steering::{NO_SPACE, muster, prepare};
 use calls::{Calls, Desk, finds, label, says};
 use events::ids::GATE;
 use events::vocabulary::shared::Legitimacy;
@@ -177,7 +177,7 @@ async fn the_update_broke_it(desk: &mut InBrowser, calls: &Calls, staged: &mut T
     std::fs::write(prepare(home, key.as_str().unwrap()).join("full"), "").unwrap();
     *running = home.run().unwrap();
     std::fs::write(dir.join("artifact"), [2; 1_000]).unwrap();
-    let (url, lot) = (serve(vec![2; 1_000]), staged.stage.burned.lot);
+    let (url, lot) = (testkit::http::serve_file(vec![2; 1_000]), staged.stage.burned.lot);
     for line in [
         format!(
             "update sign --key updates/update.key --artifact artifact --kind raw --firmware 2 --lot {lot} --url {url} --out offer"

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 use testbed::agents::AgentHome;
+use testkit::http::serve_file;
 
 const PATIENCE: Duration = Duration::from_secs(180);
 pub(crate) const NO_SPACE: &str = "slot B: no space left";
@@ -88,7 +89,7 @@ async fn rollouts_challenges_and_scenarios_are_managed_in_the_browser_with_and_w
     for (firmware, has_script) in [(2_u32, true), (3, false)] {
         let artifact = firmware.to_le_bytes().repeat(2_500);
         fs::write(dir.join("artifact"), &artifact).unwrap();
-        let url = serve(artifact);
+        let url = serve_file(artifact);
         browser.let_scripts_run(has_script);
         let offer = dir.join(format!("{firmware}.offer"));
         let sign =
@@ -167,23 +168,4 @@ fn adopt_scenarios(browser: &mut Browser, origin: &str, count: u32) {
     browser.click("form[action='/act/scenarios'] button");
     let done = browser.text();
     assert!(done.contains("The rules are active") && done.contains("fewer false alarms"), "{done}");
-}
-
-/// Serves `bytes` under any path.
-pub(crate) fn serve(bytes: Vec<u8>) -> String {
-    use std::io::{BufRead as _, BufReader, Write as _};
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("http://{}/artifact", listener.local_addr().unwrap());
-    std::thread::spawn(move || {
-        for stream in listener.incoming() {
-            let mut stream = stream.unwrap();
-            let head = BufReader::new(stream.try_clone().unwrap()).lines().map_while(Result::ok);
-            let _ = head.take_while(|line| !line.is_empty()).count();
-            let head =
-                format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\nConnection: close\r\n\r\n", bytes.len());
-            // A client that disconnected will retry.
-            let _gone = stream.write_all(head.as_bytes()).and_then(|()| stream.write_all(&bytes));
-        }
-    });
-    url
 }

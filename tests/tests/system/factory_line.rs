@@ -229,7 +229,7 @@ fn burn_one(dir: &Path, station: &str, lot: &str, cluster: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_command_imports_two_station_manifests_and_imports_nothing_if_one_is_invalid() {
-    let staged = tests::staged(10).await;
+    let staged = tests::staged_on(1, &tests::programs(), 10).await;
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     let lot = factory(dir);

@@ -146,7 +146,7 @@ fn summaries_in_log(stage: &Stage) -> (u64, u64) {
 
 #[tokio::test]
 async fn an_unknown_device_and_a_bad_tag_get_the_same_answer() {
-    let staged = tests::staged(10).await;
+    let staged = tests::staged_on(1, &tests::programs(), 10).await;
     let attacker = Attacker::of(&staged.stage).await;
     let known = staged.stage.burned.terminals[5].device;
     let stranger = DeviceId::from_bytes([0x77; 16]);
@@ -161,7 +161,7 @@ async fn an_unknown_device_and_a_bad_tag_get_the_same_answer() {
 
 #[tokio::test]
 async fn a_node_replies_only_to_the_inbox_of_the_named_device() {
-    let staged = tests::staged(10).await;
+    let staged = tests::staged_on(1, &tests::programs(), 10).await;
     let stage = &staged.stage;
     let attacker = Attacker::of(stage).await;
     let device = stage.burned.terminals[5].device;

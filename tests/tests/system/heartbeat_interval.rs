@@ -4,7 +4,7 @@ use crate::support::muster;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn risky_intervals_and_leases_are_reported_before_they_harm_terminals() {
-    let staged = tests::staged(10).await;
+    let staged = tests::staged_on(1, &tests::programs(), 10).await;
     let context = staged.stage.context_file.display().to_string();
     let run = |line: &str| {
         let arguments: Vec<_> = line.split(' ').chain(["--context", &context]).collect();

@@ -47,7 +47,7 @@ pub fn in_a_terminal(dir: &Path, arguments: &[&str], answer: &str) -> (Option<i3
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_list_changes_the_listed_devices_and_unknown_ones_leave_nothing_in_the_log() {
-    let staged = tests::staged(10).await;
+    let staged = tests::staged_on(1, &tests::programs(), 10).await;
     let (stage, dir) = (&staged.stage, staged.dir.path());
     let context = stage.context_file.display().to_string();
     let context = ["--context", context.as_str()];

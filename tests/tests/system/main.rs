@@ -31,6 +31,7 @@ mod lists;
 mod malformed_input;
 mod members;
 mod misfits;
+mod model;
 mod nats_confinement;
 mod nats_download;
 mod nats_tls;

@@ -38,7 +38,7 @@ async fn a_node_with_a_lost_disk_is_replaced_the_new_one_moves_and_then_another_
     let laid_out = muster_json(dir, &[&["cluster", "extend", "--dir", "."], &place[..]].concat());
     let config = dir.join(laid_out["config"].as_str().unwrap());
     staged.stage.cluster.forget(lost);
-    staged.stage.cluster.adopt(4, &config).unwrap();
+    staged.stage.cluster.adopt(4).unwrap();
     staged.stage.cluster.start(4).unwrap();
 
     let add = ["member", "add", config.to_str().unwrap(), "--reason", "for node 3", "--context", context];

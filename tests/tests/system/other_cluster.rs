@@ -27,7 +27,7 @@ fn a_node_refuses_another_clusters_keyring_with_a_specific_error() {
 
 #[tokio::test]
 async fn node_replay_and_verify_refuse_another_clusters_log_with_a_specific_error() {
-    let staged = tests::staged(10).await;
+    let staged = tests::staged_on(1, &tests::programs(), 10).await;
     let data = staged.stage.cluster.data_directory(1).unwrap();
     let dir = tempfile::tempdir().unwrap();
     let (one, _) = two_clusters(dir.path());

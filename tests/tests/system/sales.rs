@@ -53,7 +53,7 @@ fn unreachable(context: &Path) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn codes_that_are_registered_late_grant_the_sold_terms_and_licenses_can_be_changed() {
-    let staged = tests::staged(10).await;
+    let staged = tests::staged_on(1, &tests::programs(), 10).await;
     let stage = &staged.stage;
     let desk = CommandLine { dir: staged.dir.path(), context: stage.context_file.display().to_string() };
 
@@ -130,7 +130,7 @@ async fn until_player_hears(socket: &Path, what: &str, holds: impl Fn(&Value) ->
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_terminal_stops_when_its_license_is_cancelled_or_its_order_voided_and_works_with_a_new_code() {
-    let mut staged = tests::staged(10).await;
+    let mut staged = tests::staged_on(1, &tests::programs(), 10).await;
     let desk =
         CommandLine { dir: staged.dir.path(), context: staged.stage.context_file.display().to_string() };
     let (home, agent) = &mut staged.stage.agents[0];

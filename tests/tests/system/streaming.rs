@@ -1,42 +1,34 @@
 //! A service with endless responses and WebSockets, and a client that sees exactly what is on the wire.
 
 use std::io::{self, BufRead as _, BufReader, ErrorKind, Read as _, Write as _};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
+use testkit::http;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 pub const WEBSOCKET: &str = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
                              Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n";
-const SWITCHED: &str = "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
-                        Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n\r\n";
+const SWITCHED: &str = "Connection: Upgrade\r\nUpgrade: websocket\r\n\
+                        Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n";
 
 /// A path that ends in `socket` switches protocols and echoes, `endless` sends as fast as it can, `cut` ends early, and any
 /// other path returns the request's head.
 pub fn start_service() -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap();
-    std::thread::spawn(move || {
-        listener.incoming().for_each(|socket| drop(std::thread::spawn(|| serve(&socket?))))
-    });
-    address
-}
-
-fn serve(mut socket: &TcpStream) -> io::Result<()> {
-    let mut input = BufReader::new(socket);
-    let head = read_head(&mut input)?;
-    match head.split([' ', '?']).nth(1).and_then(|path| path.rsplit('/').next()) {
-        Some("socket") => {
-            socket.write_all(SWITCHED.as_bytes())?;
-            io::copy(&mut input, &mut socket).map(drop)
+    http::serve(|request, socket| {
+        match request.target().split('?').next().and_then(|path| path.rsplit('/').next()) {
+            Some("socket") => {
+                socket.write_all(http::head(101, SWITCHED).as_bytes())?;
+                io::copy(&mut &*socket, &mut &*socket).map(drop)
+            }
+            Some("endless") => {
+                io::copy(&mut b"HTTP/1.0 200 OK\r\n\r\n".chain(io::repeat(0x47)), socket).map(drop)
+            }
+            Some("cut") => {
+                write!(socket, "{}4\r\npart\r\n", http::head(200, "Transfer-Encoding: chunked\r\n"))
+            }
+            _ => socket.write_all(&http::file(request.head.to_lowercase().as_bytes(), 0, usize::MAX)),
         }
-        Some("endless") => {
-            io::copy(&mut b"HTTP/1.0 200 OK\r\n\r\n".chain(io::repeat(0x47)), &mut socket).map(drop)
-        }
-        Some("cut") => {
-            socket.write_all(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\npart\r\n")
-        }
-        _ => write!(socket, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{head}", head.len()),
-    }
+    })
 }
 
 fn read_head(input: &mut BufReader<impl io::Read>) -> io::Result<String> {

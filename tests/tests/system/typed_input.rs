@@ -43,7 +43,7 @@ fn text(value: &Value) -> &str {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn typed_input_is_parsed_as_intended_or_refused() {
-    let staged = tests::staged(4).await;
+    let staged = tests::staged_on(1, &tests::programs(), 4).await;
     let person = Person(staged.dir.path());
     let are_heard = |devices: &Value| devices.as_array().unwrap().iter().all(|one| one["source"].is_string());
     let devices = until("a heartbeat of each", || Some(person.gets("device list")).filter(are_heard)).await;

@@ -5,12 +5,12 @@ use crate::support::{muster, muster_json};
 use events::ids::GATE;
 use serde_json::Value;
 use std::fs;
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
+use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
+use testkit::http;
 use tests::wait::until;
 
 const CUT_AFTER: usize = 300_000;
@@ -28,41 +28,19 @@ pub(crate) fn serve(bytes: Vec<u8>) -> Server {
 
 /// Like `serve`, but responds with 404 while `is_missing` is set.
 pub(crate) fn serve_unless(is_missing: Arc<AtomicBool>, bytes: Vec<u8>) -> Server {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("http://{}/box.raucb", listener.local_addr().unwrap());
     let asked: Arc<Mutex<Vec<usize>>> = Arc::default();
     let book = asked.clone();
-    std::thread::spawn(move || {
-        for stream in listener.incoming() {
-            let mut stream = stream.unwrap();
-            let head = BufReader::new(stream.try_clone().unwrap()).lines().map_while(Result::ok);
-            let head: Vec<String> = head.take_while(|line| !line.is_empty()).collect();
-            if is_missing.load(Ordering::SeqCst) {
-                let _gone = stream.write_all(b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n");
-                continue;
-            }
-            let range = head
-                .iter()
-                .find_map(|line| line.to_lowercase().strip_prefix("range: bytes=").map(str::to_owned));
-            let from: usize = range.map_or(0, |range| range.trim_end_matches('-').parse().unwrap());
-            let is_first = {
-                let mut asked = book.lock().unwrap();
-                asked.push(from);
-                asked.len() == 1
-            };
-            let rest = &bytes[from..];
-            let sent = if is_first { CUT_AFTER.min(rest.len()) } else { rest.len() };
-            let status = if from == 0 { "200 OK" } else { "206 Partial Content" };
-            let (last, whole) = (bytes.len() - 1, bytes.len());
-            let head = format!(
-                "HTTP/1.1 {status}\r\nContent-Length: {}\r\nContent-Range: bytes {from}-{last}/{whole}\r\n\r\n",
-                rest.len()
-            );
-            // A client that disconnected will retry.
-            let _gone = stream.write_all(head.as_bytes()).and_then(|()| stream.write_all(&rest[..sent]));
+    let address = http::serve(move |request, stream| {
+        if is_missing.load(Ordering::SeqCst) {
+            return stream.write_all(http::response(404, "", "").as_bytes());
         }
+        let mut asked = book.lock().unwrap();
+        let sent = if asked.is_empty() { CUT_AFTER } else { usize::MAX };
+        asked.push(request.offset());
+        drop(asked);
+        stream.write_all(&http::file(&bytes, request.offset(), sent))
     });
-    Server { url, asked }
+    Server { url: format!("http://{address}/box.raucb"), asked }
 }
 
 /// Configures the terminal's trusted key, and a hook that checks the artifact and installs it by raising the version in
@@ -123,7 +101,7 @@ impl RolloutCommands<'_> {
 
 #[tokio::test]
 async fn a_signed_update_survives_a_dropped_connection_and_a_bad_one_aborts_its_rollout() {
-    let mut staged = tests::staged(5).await;
+    let mut staged = tests::staged_on(1, &tests::programs(), 5).await;
     let dir = staged.dir.path().to_owned();
     let keys = muster_json(&dir, &["keys", "update", "--dir", "updates"]);
     let (home, running) = &mut staged.stage.agents[0];
@@ -193,7 +171,7 @@ async fn a_signed_update_survives_a_dropped_connection_and_a_bad_one_aborts_its_
 /// software updates.
 #[tokio::test]
 async fn a_restricted_terminal_without_a_key_gets_the_update_of_its_lot() {
-    let staged = tests::staged(4).await;
+    let staged = tests::staged_on(1, &tests::programs(), 4).await;
     let dir = staged.dir.path().to_owned();
     let keys = muster_json(&dir, &["keys", "update", "--dir", "updates"]);
     let user = &staged.stage.users[GATE];

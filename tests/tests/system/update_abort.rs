@@ -4,10 +4,10 @@
 use crate::support::muster_json;
 use crate::update::{RolloutCommands, prepare_terminal};
 use std::fs;
-use std::io::{BufRead, BufReader, Write};
-use std::net::{TcpListener, TcpStream};
+use std::io::Write;
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex};
+use testkit::http;
 use tests::wait::until;
 
 /// The bytes that each connection receives before the server pauses.
@@ -41,21 +41,17 @@ struct Inner {
 impl GatedServer {
     /// With `bad`, the first connection gets those bytes.
     fn serve(bytes: Vec<u8>, bad: Option<CorruptDownload>) -> GatedServer {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("http://{}/box.raucb", listener.local_addr().unwrap());
         let state = Arc::<State>::default();
-        let (bytes, mut bad, shared) = (Arc::new(bytes), bad, state.clone());
-        std::thread::spawn(move || {
-            for stream in listener.incoming() {
-                let (stream, bytes, state, bad) =
-                    (stream.unwrap(), bytes.clone(), shared.clone(), bad.take());
-                std::thread::spawn(move || match bad {
-                    Some(bad) => answer(stream, &bad.bytes, || state.until_waiting(bad.once_others_wait)),
-                    None => answer(stream, &bytes, || state.pass()),
-                });
-            }
+        let gate = state.clone();
+        let address = http::serve(move |request, stream| {
+            let bad = bad.as_ref().filter(|_| request.number == 0);
+            let response = http::file(bad.map_or(&bytes, |bad| &bad.bytes), request.offset(), usize::MAX);
+            let (first, second) = response.split_at(BEFORE_GATE.min(response.len()));
+            let sent = stream.write_all(first);
+            bad.map_or_else(|| gate.pass(), |bad| gate.until_waiting(bad.once_others_wait));
+            sent.and_then(|()| stream.write_all(second))
         });
-        GatedServer { url, state }
+        GatedServer { url: format!("http://{address}/box.raucb"), state }
     }
 
     fn waiting(&self) -> usize {
@@ -83,25 +79,6 @@ impl State {
         let inner = self.inner.lock().unwrap();
         drop(self.changed.wait_while(inner, |inner| inner.waiting < count).unwrap());
     }
-}
-
-fn answer(mut stream: TcpStream, bytes: &[u8], gate: impl FnOnce()) {
-    let head = BufReader::new(stream.try_clone().unwrap()).lines().map_while(Result::ok);
-    let head: Vec<String> = head.take_while(|line| !line.is_empty()).collect();
-    let range =
-        head.iter().find_map(|line| line.to_lowercase().strip_prefix("range: bytes=").map(str::to_owned));
-    let from: usize = range.map_or(0, |range| range.trim_end_matches('-').parse().unwrap());
-    let status = if from == 0 { "200 OK" } else { "206 Partial Content" };
-    let (rest, last, whole) = (&bytes[from..], bytes.len() - 1, bytes.len());
-    let head = format!(
-        "HTTP/1.1 {status}\r\nContent-Length: {}\r\nContent-Range: bytes {from}-{last}/{whole}\r\n\r\n",
-        rest.len()
-    );
-    let (first, second) = rest.split_at(BEFORE_GATE.min(rest.len()));
-    // A client that disconnected will retry.
-    let sent = stream.write_all(head.as_bytes()).and_then(|()| stream.write_all(first));
-    gate();
-    let _gone = sent.and_then(|()| stream.write_all(second));
 }
 
 /// A terminal, as observed through the files in its directory.
@@ -150,7 +127,7 @@ async fn until_all_nodes_know(dir: &Path) {
 
 #[tokio::test]
 async fn a_rollout_ended_during_its_downloads_is_installed_nowhere_and_the_next_one_installs() {
-    let mut staged = tests::staged(5).await;
+    let mut staged = tests::staged_on(1, &tests::programs(), 5).await;
     let dir = staged.dir.path().to_owned();
     let keys = muster_json(&dir, &["keys", "update", "--dir", "updates"]);
     let mut terminals = Vec::new();

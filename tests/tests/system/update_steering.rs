@@ -42,7 +42,7 @@ fn of<'a>(found: &'a Value, device: &str) -> &'a Value {
 
 #[tokio::test]
 async fn a_rollout_starts_with_a_group_shows_failure_reasons_and_continues_without_a_new_signature() {
-    let mut staged = tests::staged(3).await;
+    let mut staged = tests::staged_on(1, &tests::programs(), 3).await;
     let dir = staged.dir.path().to_owned();
     let context = ["--context", "context.json"];
     let keys = muster_json(&dir, &["keys", "update", "--dir", "updates"]);

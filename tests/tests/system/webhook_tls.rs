@@ -171,12 +171,12 @@ async fn proxy() -> (std::net::SocketAddr, mpsc::UnboundedReceiver<()>) {
                 head.push(client.read_u8().await.unwrap().into());
             }
             if !head.contains(&BASE64.encode(b"node:hunter2")) {
-                client.write_all(b"HTTP/1.1 407 Who\r\n\r\n").await.unwrap();
+                client.write_all(testkit::http::head(407, "").as_bytes()).await.unwrap();
                 continue;
             }
             let mut server = TcpStream::connect(head.split(' ').nth(1).unwrap()).await.unwrap();
             report.send(()).unwrap();
-            client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
+            client.write_all(testkit::http::head(200, "").as_bytes()).await.unwrap();
             tokio::spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut server).await });
         }
     });

@@ -11,10 +11,10 @@ use events::time::Timestamp;
 use events::update::UpdateScope;
 use sha2::{Digest, Sha384};
 use std::fs::{self, File};
+use std::io::Write as _;
 use std::sync::{Arc, Mutex};
 use tempfile::TempDir;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpListener;
+use testkit::http;
 
 /// What the server does with its nth request. The last one applies to all further requests.
 #[derive(Clone)]
@@ -42,65 +42,26 @@ struct Server {
     asked: Arc<Mutex<Vec<u64>>>,
 }
 
-async fn server(acts: Vec<ServerAction>) -> Server {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}/artifact", listener.local_addr().unwrap());
+fn server(acts: Vec<ServerAction>) -> Server {
     let asked: Arc<Mutex<Vec<u64>>> = Arc::default();
     let book = asked.clone();
-    tokio::spawn(async move {
-        for n in 0.. {
-            let (mut stream, _) = listener.accept().await.unwrap();
-            let mut head = Vec::new();
-            while !head.ends_with(b"\r\n\r\n") {
-                head.push(stream.read_u8().await.unwrap());
-            }
-            let head = String::from_utf8(head).unwrap().to_lowercase();
-            let from = head.split("range: bytes=").nth(1).and_then(|rest| rest.split('-').next());
-            let from: u64 = from.map_or(0, |first| first.parse().unwrap());
-            book.lock().unwrap().push(from);
-            let is_named = head.contains(concat!("\r\nuser-agent: muster-agent/", env!("CARGO_PKG_VERSION")));
-            let answer = match acts.get(n).or(acts.last()).unwrap() {
-                Firewall(_) if !is_named => answer(&Status(403), 0),
-                act => answer(act, from as usize),
-            };
-            let _cut = stream.write_all(&answer).await;
-            let _cut = stream.shutdown().await;
-        }
+    let address = http::serve(move |request, stream| {
+        let from = request.offset();
+        book.lock().unwrap().push(from as u64);
+        let agent = request.header("User-Agent").unwrap_or_default();
+        let is_named = agent.starts_with(concat!("muster-agent/", env!("CARGO_PKG_VERSION")));
+        stream.write_all(&match acts.get(request.number).or(acts.last()).unwrap() {
+            Firewall(_) if !is_named => http::response(403, "", "").into(),
+            Serve(all) | Firewall(all) => http::file(all, from, usize::MAX),
+            Cut(all, after) => http::file(all, from, *after),
+            Whole(all) => http::file(all, 0, usize::MAX),
+            WholeCut(all, beyond) => http::file(all, 0, from.saturating_add_signed(*beyond)),
+            Status(status) => http::response(*status, "", "").into(),
+            HangsUp => Vec::new(),
+            Says(status, headers) => http::response(*status, &format!("{headers}\r\n"), "").into(),
+        })
     });
-    Server { url, asked }
-}
-
-fn answer(act: &ServerAction, from: usize) -> Vec<u8> {
-    let part = |all: &[u8], sent: usize| {
-        let head = match from {
-            0 => format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", all.len()),
-            from => format!(
-                "HTTP/1.1 206 Partial Content\r\nContent-Length: {}\r\nContent-Range: bytes {from}-{}/{}\r\n\r\n",
-                all.len() - from,
-                all.len() - 1,
-                all.len()
-            ),
-        };
-        let rest = &all[from.min(all.len())..];
-        [head.as_bytes(), &rest[..sent.min(rest.len())]].concat()
-    };
-    match act {
-        Serve(all) | Firewall(all) => part(all, usize::MAX),
-        Cut(all, after) => part(all, *after),
-        Whole(all) => {
-            let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", all.len());
-            [head.as_bytes(), all].concat()
-        }
-        WholeCut(all, beyond) => {
-            let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", all.len());
-            [head.as_bytes(), &all[..from.saturating_add_signed(*beyond).min(all.len())]].concat()
-        }
-        Status(status) => format!("HTTP/1.1 {status} No\r\nContent-Length: 0\r\n\r\n").into_bytes(),
-        HangsUp => Vec::new(),
-        Says(status, head) => {
-            format!("HTTP/1.1 {status} No\r\n{head}\r\nContent-Length: 0\r\n\r\n").into_bytes()
-        }
-    }
+    Server { url: format!("http://{address}/artifact"), asked }
 }
 
 fn artifact_bytes() -> Vec<u8> {
@@ -146,8 +107,8 @@ async fn fails(servers: &[&Server], failure: UpdateFailure) {
 #[tokio::test]
 async fn the_agent_passes_a_web_firewall_even_after_a_redirect() {
     let bytes = artifact_bytes();
-    let firewall = server(vec![Firewall(bytes.clone())]).await;
-    let redirect = server(vec![Says(302, format!("Location: {}", firewall.url))]).await;
+    let firewall = server(vec![Firewall(bytes.clone())]);
+    let redirect = server(vec![Says(302, format!("Location: {}", firewall.url))]);
     for first in [&firewall, &redirect] {
         assert_eq!(fetch(&TempDir::new().unwrap(), &offer(&[first], &bytes)).await.0, DownloadOutcome::Whole);
     }
@@ -164,7 +125,7 @@ async fn a_stalled_download_reports_the_host_the_progress_and_the_cause() {
         ),
         (vec![Serve(vec![1; 10])], "from 127.0.0.1: the file has another size"),
     ] {
-        let (folder, offer) = (TempDir::new().unwrap(), offer(&[&server(acts).await], &bytes));
+        let (folder, offer) = (TempDir::new().unwrap(), offer(&[&server(acts)], &bytes));
         let download = Download::new(&offer, folder.path(), Duration::from_millis(1));
         download.fetch(&mut http()).await;
         let fault = download.fault().borrow().clone().unwrap();
@@ -183,7 +144,7 @@ fn a_missing_or_inaccessible_artifact_counts_as_lost_and_a_disk_error_does_not()
 async fn an_interrupted_download_resumes_at_its_offset() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
     let cut = |after| Cut(artifact_bytes(), after);
-    let server = server(vec![cut(100_000), cut(50_000), Serve(bytes.clone())]).await;
+    let server = server(vec![cut(100_000), cut(50_000), Serve(bytes.clone())]);
     completes(&folder, &[&server]).await;
     let asked = server.asked.lock().unwrap().clone();
     assert_eq!(asked.len(), 3, "{asked:?}");
@@ -194,7 +155,7 @@ async fn an_interrupted_download_resumes_at_its_offset() {
 async fn a_partial_download_from_an_earlier_run_is_resumed() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
     fs::write(artifact(folder.path()), &bytes[..123]).unwrap();
-    let server = server(vec![Serve(bytes.clone())]).await;
+    let server = server(vec![Serve(bytes.clone())]);
     completes(&folder, &[&server]).await;
     assert_eq!(*server.asked.lock().unwrap(), [123]);
 }
@@ -203,7 +164,7 @@ async fn a_partial_download_from_an_earlier_run_is_resumed() {
 async fn holes_left_by_a_power_cut_are_detected_and_the_artifact_is_downloaded_again() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
     fs::write(artifact(folder.path()), vec![0; 1000]).unwrap();
-    let server = server(vec![Serve(bytes.clone())]).await;
+    let server = server(vec![Serve(bytes.clone())]);
     completes(&folder, &[&server]).await;
     assert_eq!(*server.asked.lock().unwrap(), [1000, 0]);
 }
@@ -212,14 +173,14 @@ async fn holes_left_by_a_power_cut_are_detected_and_the_artifact_is_downloaded_a
 async fn a_server_without_range_support_is_read_from_the_start() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
     fs::write(artifact(folder.path()), &bytes[..5000]).unwrap();
-    let server = server(vec![Whole(bytes.clone())]).await;
+    let server = server(vec![Whole(bytes.clone())]);
     completes(&folder, &[&server]).await;
 }
 
 #[tokio::test]
 async fn the_next_mirror_is_tried_when_one_lacks_the_artifact() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
-    let (gone, good) = (server(vec![Status(404)]).await, server(vec![Serve(bytes.clone())]).await);
+    let (gone, good) = (server(vec![Status(404)]), server(vec![Serve(bytes.clone())]));
     completes(&folder, &[&gone, &good]).await;
 }
 
@@ -228,7 +189,7 @@ async fn an_altered_artifact_is_rejected_and_deleted() {
     let bytes = artifact_bytes();
     let mut altered = bytes.clone();
     altered[299_999] ^= 1;
-    let server = server(vec![Serve(altered)]).await;
+    let server = server(vec![Serve(altered)]);
     fails(&[&server], UpdateFailure::Digest).await;
 }
 
@@ -237,7 +198,7 @@ async fn an_artifact_of_another_size_is_refused_whether_truncated_or_longer() {
     let bytes = artifact_bytes();
     let longer = [&bytes[..], b"more"].concat();
     for other in [bytes[..bytes.len() - 1].to_vec(), longer] {
-        let server = server(vec![Serve(other)]).await;
+        let server = server(vec![Serve(other)]);
         fails(&[&server], UpdateFailure::Size).await;
         assert_eq!(server.asked.lock().unwrap().len(), EMPTY_TRIES_MAX as usize, "it may be a passing page");
     }
@@ -249,14 +210,14 @@ async fn a_captive_portal_page_costs_one_attempt_and_keeps_the_offer_and_the_par
     fs::write(artifact(folder.path()), &bytes[..5000]).unwrap();
     let page = b"<html>Accept our terms</html>".to_vec();
     let acts = vec![Whole(page.clone()), Whole(page), Serve(bytes.clone())];
-    let server = server(acts).await;
+    let server = server(acts);
     completes(&folder, &[&server]).await;
     assert_eq!(*server.asked.lock().unwrap(), [5000, 5000, 5000]);
 }
 
 #[tokio::test]
 async fn a_mirror_with_other_content_and_an_unreachable_one_do_not_cause_a_size_failure() {
-    let (stale, gone) = (server(vec![Whole(b"old".to_vec())]).await, server(vec![Status(404)]).await);
+    let (stale, gone) = (server(vec![Whole(b"old".to_vec())]), server(vec![Status(404)]));
     fails(&[&stale, &gone], UpdateFailure::Download).await;
 }
 
@@ -265,7 +226,7 @@ async fn stored_bytes_are_not_rewritten_when_a_server_restarts_from_the_beginnin
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
     let begins_anew = |beyond| WholeCut(artifact_bytes(), beyond);
     let acts = vec![begins_anew(100_000), begins_anew(-90_000), begins_anew(50_000), Serve(bytes.clone())];
-    let server = server(acts).await;
+    let server = server(acts);
     completes(&folder, &[&server]).await;
     assert_eq!(*server.asked.lock().unwrap(), [0, 100_000, 100_000, 150_000]);
 }
@@ -273,7 +234,7 @@ async fn stored_bytes_are_not_rewritten_when_a_server_restarts_from_the_beginnin
 #[tokio::test]
 async fn a_server_that_resends_everything_for_little_progress_is_abandoned() {
     let bytes = artifact_bytes();
-    let server = server(vec![WholeCut(bytes.clone(), 5_000)]).await;
+    let server = server(vec![WholeCut(bytes.clone(), 5_000)]);
     fails(&[&server], UpdateFailure::Download).await;
     let sent: u64 = server.asked.lock().unwrap().iter().map(|from| from + 5_000).sum();
     let most = bytes.len() as u64 * RECEIVED_MAX + RECEIVED_EXTRA_BYTES;
@@ -305,7 +266,7 @@ async fn slow_flash_does_not_block_the_agent_loop() {
             sleep(Duration::from_millis(1)).await;
         }
     });
-    let server = server(vec![Serve(bytes.clone())]).await;
+    let server = server(vec![Serve(bytes.clone())]);
     // A pipe cannot be synced, so the download ends as with failed flash.
     assert_eq!(
         fetch(&folder, &offer(&[&server], &bytes)).await.0,
@@ -317,7 +278,7 @@ async fn slow_flash_does_not_block_the_agent_loop() {
 
 #[tokio::test]
 async fn a_mirror_that_never_has_the_artifact_is_abandoned_after_several_attempts() {
-    let server = server(vec![Status(404)]).await;
+    let server = server(vec![Status(404)]);
     fails(&[&server], UpdateFailure::Download).await;
     assert_eq!(server.asked.lock().unwrap().len(), EMPTY_TRIES_MAX as usize);
 }
@@ -330,7 +291,7 @@ async fn an_overloaded_restarting_or_rate_limiting_server_is_retried_indefinitel
     let mut acts: Vec<ServerAction> = std::iter::repeat_n(later, 4).flatten().collect();
     acts.extend(std::iter::repeat_n(HangsUp, EMPTY_TRIES_MAX as usize));
     acts.push(Serve(bytes.clone()));
-    let server = server(acts).await;
+    let server = server(acts);
     completes(&folder, &[&server]).await;
     assert!(server.asked.lock().unwrap().len() > 3 * EMPTY_TRIES_MAX as usize);
 }
@@ -341,7 +302,7 @@ async fn retry_after_is_honored_as_seconds_and_as_a_date_on_the_server_clock() {
     let date = "Date: Tue, 15 Nov 1994 08:12:31 GMT\r\nRetry-After: Tue, 15 Nov 1994 08:12:32 GMT";
     for head in ["Retry-After: 1", date] {
         let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
-        let server = server(vec![Says(503, head.to_owned()), Serve(bytes.clone())]).await;
+        let server = server(vec![Says(503, head.to_owned()), Serve(bytes.clone())]);
         let began = Instant::now();
         assert_eq!(fetch(&folder, &offer(&[&server], &bytes)).await.0, DownloadOutcome::Whole);
         assert!(began.elapsed() >= Duration::from_secs(1), "{head}");
@@ -353,7 +314,7 @@ async fn a_mirror_that_serves_wrong_bytes_does_not_block_other_mirrors() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
     let mut altered = bytes.clone();
     altered[7] ^= 1;
-    let (bad, good) = (server(vec![Serve(altered)]).await, server(vec![Serve(bytes.clone())]).await);
+    let (bad, good) = (server(vec![Serve(altered)]), server(vec![Serve(bytes.clone())]));
     completes(&folder, &[&bad, &good]).await;
     assert_eq!(bad.asked.lock().unwrap().len(), 1);
 }
@@ -361,16 +322,16 @@ async fn a_mirror_that_serves_wrong_bytes_does_not_block_other_mirrors() {
 #[tokio::test]
 async fn redirects_are_followed_and_a_redirect_loop_is_stopped() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
-    let good = server(vec![Serve(bytes.clone())]).await;
+    let good = server(vec![Serve(bytes.clone())]);
     let moved = |status, to: &str| Says(status, format!("Location: {to}"));
     let beside = moved(307, "other");
     let to_good = [301, 302, 303, 307, 308].map(|status| moved(status, &good.url));
     for act in to_good {
-        let first = server(vec![beside.clone(), act]).await;
+        let first = server(vec![beside.clone(), act]);
         completes(&folder, &[&first]).await;
         fs::remove_file(artifact(folder.path())).unwrap();
     }
-    let circle = server(vec![beside]).await;
+    let circle = server(vec![beside]);
     let failed = fetch(&folder, &offer(&[&circle], &bytes)).await;
     assert_eq!(failed, (DownloadOutcome::Failed(UpdateFailure::Download), None));
 }
@@ -380,7 +341,7 @@ async fn redirects_are_followed_and_a_redirect_loop_is_stopped() {
 async fn a_download_waits_out_a_temporarily_full_disk() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
     std::os::unix::fs::symlink("/dev/full", artifact(folder.path())).unwrap();
-    let server = server(vec![Serve(bytes.clone())]).await;
+    let server = server(vec![Serve(bytes.clone())]);
     let (asked, file) = (server.asked.clone(), artifact(folder.path()));
     let frees = tokio::spawn(async move {
         while asked.lock().unwrap().len() < 3 {
@@ -396,7 +357,7 @@ async fn a_download_waits_out_a_temporarily_full_disk() {
 #[tokio::test]
 async fn unreachable_mirrors_never_fail_the_offer() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
-    let server = server(vec![Serve(bytes.clone())]).await;
+    let server = server(vec![Serve(bytes.clone())]);
     let mut offer = offer(&[&server], &bytes);
     // Nothing listens on port 1.
     offer.urls.splice(0..0, vec!["http://127.0.0.1:1/artifact".to_owned(); 3 * EMPTY_TRIES_MAX as usize]);
@@ -408,7 +369,7 @@ async fn unreachable_mirrors_never_fail_the_offer() {
 #[tokio::test]
 async fn an_artifact_that_does_not_fit_is_not_downloaded() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
-    let server = server(vec![Serve(bytes.clone())]).await;
+    let server = server(vec![Serve(bytes.clone())]);
     let huge = Offer { size: u64::MAX / 4, ..offer(&[&server], &bytes) };
     let (fetched, found) = fetch(&folder, &huge).await;
     assert_eq!((fetched, found), (DownloadOutcome::Failed(UpdateFailure::NoSpace), None));
@@ -418,7 +379,7 @@ async fn an_artifact_that_does_not_fit_is_not_downloaded() {
 #[tokio::test]
 async fn a_file_that_was_changed_after_it_was_verified_does_not_verify_again() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
-    let server = server(vec![Serve(bytes.clone())]).await;
+    let server = server(vec![Serve(bytes.clone())]);
     let offer = offer(&[&server], &bytes);
     assert_eq!(fetch(&folder, &offer).await.0, DownloadOutcome::Whole);
     let download = Download::new(&offer, folder.path(), Duration::from_millis(1));
@@ -430,7 +391,7 @@ async fn a_file_that_was_changed_after_it_was_verified_does_not_verify_again() {
 #[tokio::test]
 async fn a_mirror_that_sends_one_byte_per_connection_is_abandoned_like_one_that_sends_none() {
     let bytes = artifact_bytes();
-    let server = server(vec![Cut(bytes.clone(), 1)]).await;
+    let server = server(vec![Cut(bytes.clone(), 1)]);
     fails(&[&server], UpdateFailure::Download).await;
     assert_eq!(server.asked.lock().unwrap().len(), EMPTY_TRIES_MAX as usize);
 }

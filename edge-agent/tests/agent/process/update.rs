@@ -8,31 +8,14 @@ use events::ids::{LotId, RolloutId};
 use events::time::Timestamp;
 use events::update::{Offer, UpdateScope};
 use sha2::{Digest, Sha384};
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Output;
 use std::time::Duration;
+use testkit::http::serve_file;
 
 const ARTIFACT: &[u8] = b"a new version";
 const YEAR_2050: Timestamp = Timestamp::from_millis(2_524_608_000_000);
 const YEAR_2100: Timestamp = Timestamp::from_millis(4_102_444_800_000);
-
-/// Serves `bytes` for every request, and returns the URL.
-fn serve(bytes: Vec<u8>) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("http://{}/file", listener.local_addr().unwrap());
-    std::thread::spawn(move || {
-        for stream in listener.incoming() {
-            let mut stream = stream.unwrap();
-            let lines = BufReader::new(stream.try_clone().unwrap()).lines().map_while(Result::ok);
-            let _head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
-            let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", bytes.len());
-            let _gone = stream.write_all(head.as_bytes()).and_then(|()| stream.write_all(&bytes));
-        }
-    });
-    url
-}
 
 fn key() -> SigningKey {
     SigningKey::from_bytes(&[1; 48]).unwrap()
@@ -48,7 +31,7 @@ pub fn signed(rollout: u8, firmware: u32) -> Vec<u8> {
         size: ARTIFACT.len() as u64,
         digest: Sha384::digest(ARTIFACT).into(),
         kind: "raw".into(),
-        urls: vec![serve(ARTIFACT.to_vec())],
+        urls: vec![serve_file(ARTIFACT.to_vec())],
     };
     offer.sign(&key()).unwrap().encode()
 }
@@ -121,7 +104,7 @@ async fn an_offer_that_already_failed_on_this_terminal_is_rejected_at_once_with_
 async fn an_offer_from_a_url_is_checked_against_the_time_floor_on_flash() {
     let mut bus = Bus::start(53).await;
     bus.cluster.lock().unwrap().stamp = YEAR_2100;
-    let url = serve(text(&signed(1, 8)).into_bytes());
+    let url = serve_file(text(&signed(1, 8)).into_bytes());
     let terminal = terminal(&bus, 53, "exit 0", &format!("offer_url = \"{url}\"\nask_interval_ms = 500"));
     terminal.activate(&bus).await;
     bus.stop_server();
@@ -134,7 +117,7 @@ async fn an_offer_from_a_url_is_checked_against_the_time_floor_on_flash() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_offer_at_a_url_is_installed_while_nats_is_unreachable() {
     let mut bus = Bus::start(54).await;
-    let url = serve(text(&signed(1, 8)).into_bytes());
+    let url = serve_file(text(&signed(1, 8)).into_bytes());
     let terminal = terminal(&bus, 54, "exit 0", &format!("offer_url = \"{url}\"\nask_interval_ms = 500"));
     bus.stop_server();
     let mut running = terminal.run();

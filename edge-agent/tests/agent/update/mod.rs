@@ -5,7 +5,8 @@ use crate::failing_flash::{FailingFlash, Loss, fail_at};
 use bytes::Bytes;
 use edge_agent::machine::AgentEvent;
 use edge_agent::platform::certificate_clock::CertificateClock;
-use edge_agent::platform::flash::{Flash, FolderFlash};
+use edge_agent::platform::flash::FolderFlash;
+use edge_agent::platform::memory_flash::MemoryFlash;
 use edge_agent::update::{
     OfferTime, Step, UpdateConfig, UpdateEffect, UpdateEvent, UpdateIdentity, UpdateState, Updater, folder,
     read,
@@ -18,7 +19,6 @@ use events::update::{Offer, UpdateAnswer, UpdateFailure, UpdateRefusal, UpdateSc
 use events::vocabulary::shared::DirectiveId;
 use sha2::{Digest, Sha384};
 use std::fs;
-use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::ExitStatusExt;
@@ -26,6 +26,7 @@ use std::path::PathBuf;
 use std::sync::Mutex;
 use std::time::Duration;
 use tempfile::TempDir;
+use testkit::http::serve_file;
 
 const LOT: LotId = LotId::from_bytes([1; 4]);
 const NOW: Timestamp = Timestamp::from_millis(1_000_000);
@@ -69,33 +70,6 @@ fn artifact() -> Vec<u8> {
     (0..60_000_u32).flat_map(u32::to_le_bytes).collect()
 }
 
-/// A server that supports range requests.
-fn serve(bytes: Vec<u8>) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("http://{}/artifact", listener.local_addr().unwrap());
-    std::thread::spawn(move || {
-        for stream in listener.incoming() {
-            let mut stream = stream.unwrap();
-            let head = BufReader::new(stream.try_clone().unwrap()).lines().map_while(Result::ok);
-            let head: Vec<String> = head.take_while(|line| !line.is_empty()).collect();
-            let range =
-                head.iter().find_map(|line| line.to_lowercase().split("bytes=").nth(1).map(str::to_owned));
-            let from: usize = range.map_or(0, |range| range.trim_end_matches('-').parse().unwrap());
-            let (rest, whole) = (&bytes[from..], bytes.len());
-            let head = match from {
-                0 => format!("HTTP/1.1 200 OK\r\nContent-Length: {whole}\r\n\r\n"),
-                _ => format!(
-                    "HTTP/1.1 206 Partial Content\r\nContent-Length: {}\r\nContent-Range: bytes {from}-{}/{whole}\r\n\r\n",
-                    rest.len(),
-                    whole - 1
-                ),
-            };
-            let _gone = stream.write_all(head.as_bytes()).and_then(|()| stream.write_all(rest));
-        }
-    });
-    url
-}
-
 fn identity(firmware: u32) -> UpdateIdentity {
     UpdateIdentity {
         device: Some(DeviceId::from_bytes([4; 16])),
@@ -121,7 +95,7 @@ impl Bench {
         );
         fs::write(dir.path().join("update.toml"), &text).unwrap();
         let (config, offered) = (toml::from_str(&text).unwrap(), Mutex::default());
-        Bench { config, key, url: serve(served), offered, dir }
+        Bench { config, key, url: serve_file(served), offered, dir }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -415,36 +389,13 @@ async fn a_hook_that_fails_or_hangs_ends_the_update_and_the_rollout_is_not_taken
     }
 }
 
-/// Flash that can be read, but fails every write.
-struct WornOut(FolderFlash);
-
-impl Flash for WornOut {
-    fn read(&self, name: &str) -> std::io::Result<Option<Vec<u8>>> {
-        self.0.read(name)
-    }
-
-    fn write(&mut self, _name: &str, _bytes: &[u8]) -> std::io::Result<()> {
-        Err(std::io::Error::other("worn out"))
-    }
-
-    fn sync_file(&mut self, name: &str) -> std::io::Result<()> {
-        self.0.sync_file(name)
-    }
-
-    fn rename(&mut self, from: &str, to: &str) -> std::io::Result<()> {
-        self.0.rename(from, to)
-    }
-
-    fn sync_names(&mut self) -> std::io::Result<()> {
-        self.0.sync_names()
-    }
-}
-
 #[tokio::test]
 async fn a_failed_journal_write_stops_the_agent_instead_of_disabling_updates() {
     let bench = Bench::new(GOOD_HOOK, artifact());
     let dir = bench.dir.path();
-    let flash = Box::new(WornOut(FolderFlash::open(&folder(dir)).unwrap()));
+    FolderFlash::open(&folder(dir)).unwrap();
+    let flash = Box::<MemoryFlash>::default();
+    flash.set_worn_out(true);
     let mut updater =
         Updater::open_on(&bench.config, identity(7), dir, flash, believed(NOW), clock()).unwrap();
     bench.give(&updater, bench.offer());

@@ -2,8 +2,10 @@
 
 use super::*;
 use edge_agent::update::Delivery;
+use std::io::Write as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use testkit::http;
 
 const BLOCK: usize = 256 * 1024;
 const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/update/raw-stream.sh");
@@ -25,23 +27,18 @@ enum Act {
 
 /// A terminal that streams updates, and an offer whose server performs `acts` in order, repeating the last one.
 fn streaming(script: &str, acts: Vec<Act>) -> (Bench, Offer, Arc<AtomicUsize>) {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("http://{}/image", listener.local_addr().unwrap());
     let requests = Arc::new(AtomicUsize::new(0));
     let count = requests.clone();
-    std::thread::spawn(move || {
-        for mut stream in listener.incoming().map(Result::unwrap) {
-            let lines = BufReader::new(&stream).lines().map_while(Result::ok);
-            let _head = lines.take_while(|line| !line.is_empty()).count();
-            let (status, body) = match &acts[count.fetch_add(1, Ordering::SeqCst).min(acts.len() - 1)] {
-                Act::Serve(bytes) => (200, bytes.clone()),
-                Act::Cut(after) => (200, image()[..*after].to_vec()),
-                Act::Unavailable => (503, Vec::new()),
-            };
-            let head = format!("HTTP/1.1 {status} So\r\nContent-Length: {}\r\n\r\n", image().len());
-            let _gone = stream.write_all(&[head.as_bytes(), &body].concat());
-        }
+    let address = http::serve(move |_, stream| {
+        let (status, body) = match &acts[count.fetch_add(1, Ordering::SeqCst).min(acts.len() - 1)] {
+            Act::Serve(bytes) => (200, bytes.clone()),
+            Act::Cut(after) => (200, image()[..*after].to_vec()),
+            Act::Unavailable => (503, Vec::new()),
+        };
+        let head = http::head(status, &format!("Content-Length: {}\r\n", image().len()));
+        stream.write_all(&[head.as_bytes(), &body].concat())
     });
+    let url = format!("http://{address}/image");
     let mut bench = Bench::new(script, Vec::new());
     bench.config.delivery.insert("raw".into(), Delivery::Stream);
     bench.config.install_timeout_ms = None;

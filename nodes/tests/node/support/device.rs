@@ -3,18 +3,18 @@
 use super::members::lot;
 use events::identity::hardware_key::SoftwareKey;
 use events::identity::key::{DeviceSeed, PublicKey};
-use events::ids::{BootId, CodeBatchId, CodeDigest, DeviceId, RecordDigest, StationId};
+use events::ids::{CodeBatchId, CodeDigest, DeviceId, RecordDigest, StationId};
 use events::time::Timestamp;
 use events::vocabulary::challenge::{abilities, extensions};
-use events::vocabulary::heartbeat::HeartbeatBody;
 use events::vocabulary::license::Plan;
-use events::vocabulary::shared::{Suite, Wrapped};
+use events::vocabulary::shared::Wrapped;
 use events::vocabulary::{
     AbilitiesSeen, CodesIssued, DeviceActivated, DeviceProvisioned, Event, HardwareKeyProven,
     HeartbeatObserved, SessionResumed, StationCertified,
 };
 use nodes_common::entropy::{EntropyRng, OsEntropy};
 use sha2::{Digest as _, Sha384};
+use testkit::sample;
 
 const STATION: StationId = StationId::from_bytes([2; 4]);
 const CODE: CodeDigest = CodeDigest::from_bytes([3; 16]);
@@ -63,21 +63,7 @@ impl Device {
 
     /// Resumes from the first session, and sends a heartbeat in the new one.
     pub fn resume(&self) -> [Event; 2] {
-        let resumed = SessionResumed {
-            device: self.id(),
-            from_epoch: 1,
-            epoch: 2,
-            client_nonce: [1; 16],
-            server_nonce: [2; 32],
-            ticket_generation: 1,
-            ticket_applied: 2,
-            boot: BootId::from_bytes([7; 16]),
-            boot_count: 1,
-            firmware: 1,
-            suite: Suite::Aes256Gcm,
-            resumption: wrapped(),
-            source: "shop-1".parse().unwrap(),
-        };
+        let resumed = sample::resume(self.id(), "shop-1".parse().unwrap());
         let Event::HeartbeatObserved(first) = self.heartbeat(0xcccc) else { unreachable!() };
         [resumed.into(), HeartbeatObserved { epoch: 2, ..first }.into()]
     }
@@ -110,39 +96,12 @@ impl Device {
     }
 
     fn activated(&self) -> Event {
-        DeviceActivated {
-            device: self.id(),
-            code: Some(CODE),
-            transcript: vec![5; 300],
-            signature: vec![6; 96],
-            mismatched: vec![],
-            ticket_generation: 1,
-            ticket_applied: 1,
-            boot: BootId::from_bytes([7; 16]),
-            boot_count: 1,
-            firmware: 1,
-            suite: Suite::Aes256Gcm,
-            epoch: 1,
-            epoch_claimed: 0,
-            server_nonce: [8; 32],
-            resumption: wrapped(),
-            source: "shop-1".parse().unwrap(),
-        }
-        .into()
+        DeviceActivated { code: Some(CODE), ..sample::activation(self.id(), "shop-1".parse().unwrap()) }
+            .into()
     }
 
     fn heartbeat(&self, digest: u32) -> Event {
-        HeartbeatObserved {
-            device: self.id(),
-            epoch: 1,
-            sequence: 1,
-            seen: 0,
-            acked: 0,
-            digest,
-            source: "shop-1".parse().unwrap(),
-            body: HeartbeatBody { number: 1, firmware: 1, ..HeartbeatBody::default() },
-        }
-        .into()
+        HeartbeatObserved { digest, ..sample::heartbeat(self.id(), "shop-1".parse().unwrap()) }.into()
     }
 }
 

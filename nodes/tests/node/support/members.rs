@@ -1,6 +1,5 @@
 //! A cluster of cores on temporary disks, wired in memory.
 
-use super::hands::OffsetClock;
 use super::wire::{Line, Switchboard};
 use super::{CLUSTER, in_time, keyring};
 use events::ids::{LogIndex, LotId, NodeId};
@@ -20,6 +19,7 @@ use nodes::supervisor::Supervisor;
 use nodes::telemetry::measures::Measures;
 use nodes_api::roles::AccessRole;
 use nodes_common::entropy::OsEntropy;
+use nodes_common::fake_clock::FakeClock;
 use nodes_common::shared_keyring::SharedKeyring;
 use nodes_storage::bootstrap::BootstrapFile;
 use nodes_storage::disk::{Disk, OsDisk};
@@ -34,7 +34,7 @@ use tempfile::TempDir;
 pub struct Members {
     pub dir: TempDir,
     pub board: Arc<Switchboard>,
-    pub clocks: BTreeMap<NodeId, Arc<OffsetClock>>,
+    pub clocks: BTreeMap<NodeId, Arc<FakeClock>>,
     keyring: Arc<Keyring>,
     count: NodeId,
     timers: RaftTimers,
@@ -109,7 +109,7 @@ impl Members {
         let mut members = Members {
             dir: TempDir::new().unwrap(),
             board: Arc::default(),
-            clocks: (1..=count).map(|node| (node, Arc::default())).collect(),
+            clocks: (1..=count).map(|node| (node, Arc::new(FakeClock::running()))).collect(),
             keyring: Arc::new(keyring()),
             count,
             timers,
@@ -162,7 +162,7 @@ impl Members {
 
     /// Sets up a node that joins later. It is listed in its own configuration, but not in the others'.
     pub async fn lay_out(&mut self, node: NodeId) {
-        self.clocks.insert(node, Arc::default());
+        self.clocks.insert(node, Arc::new(FakeClock::running()));
         self.disks.insert(node, Arc::new(OsDisk));
         self.measures.insert(node, Arc::default());
         give_birth(&self.data(node), node);

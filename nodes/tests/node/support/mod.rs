@@ -4,7 +4,6 @@ pub mod authority;
 pub mod device;
 pub mod factory;
 pub mod faulty;
-pub mod hands;
 pub mod listener;
 pub mod members;
 pub mod served;

@@ -9,11 +9,9 @@ use nodes::api::{ApiDeps, ApiServer};
 use nodes::bus::BusHealth;
 use nodes::config::{ApiClient, ApiConfig, ApiToken, NodeConfig, TokenDigest};
 use nodes::ingress::IngressCounters;
-use nodes::peers::PeerCounters;
 use nodes::supervisor::Supervisor;
 use nodes_api::Refusal;
 use nodes_api::roles::{AccessRole, CallerRole, Job};
-use nodes_common::entropy::OsEntropy;
 use reqwest::StatusCode;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -92,34 +90,10 @@ pub async fn served_by(members: Members, change: impl FnOnce(&mut NodeConfig)) -
     let (bus, bus_health) = watch::channel(BusHealth::Connected);
     let (joined, is_joined) = watch::channel(true);
     let deps = ApiDeps {
-        config: Arc::new(config),
-        raft: core.raft().clone(),
-        roster: core.roster().clone(),
-        projector: core.projector().clone(),
-        proposer: core.proposer().clone(),
-        keyring: core.checkpoint_signer().keyring.clone(),
-        entropy: Arc::new(OsEntropy),
         transport: members.transport(1),
-        reports: core.reports(),
-        automation: core.automation().clone(),
-        clock_guard: core.clock_guard().clone(),
-        disk_guard: core.disk_guard().clone(),
-        peer_counters: Arc::new(PeerCounters::default()),
-        serving: core.serving(),
-        disk_space: core.disk_space(),
-        bus: bus_health,
         joined: is_joined,
-        measures: core.projector().measures().clone(),
         more_counters: Arc::new(|| one_of_each().by_name()),
-        gaps: core.gaps().clone(),
-        webhooks: core.webhook_readings().clone(),
-        checkpoint_signer: core.checkpoint_signer().clone(),
-        history: core.history().clone(),
-        past_changes: core.past_changes().clone(),
-        ingress_levels: Arc::new(Default::default),
-        held: core.held().clone(),
-        generations: core.generations(),
-        bus_server: None,
+        ..core.api_deps(Arc::new(config), bus_health)
     };
     let server = ApiServer::start(&Supervisor::default(), listener, deps).unwrap();
     let http = client(&authority, None);

@@ -312,9 +312,6 @@ fn orders(orders: &[OperationView], now: Timestamp) -> Markup {
 }
 
 #[cfg(test)]
-mod model_test;
-
-#[cfg(test)]
 mod tests {
     use super::*;
     use crate::fixtures::example_case;

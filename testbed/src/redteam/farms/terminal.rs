@@ -7,10 +7,11 @@ use crate::generated::factory::{code, wrapped};
 use anyhow::Result;
 use events::ids::{AddressDigest, BootId, CodeDigest, DeviceId, Epoch, LogIndex, Sequence, Slot, SourceId};
 use events::vocabulary::heartbeat::HeartbeatBody;
-use events::vocabulary::shared::{ComponentKind, Suite};
+use events::vocabulary::shared::ComponentKind;
 use events::vocabulary::{ConnectionSeen, DeviceActivated, Event, HeartbeatObserved, SessionResumed};
 use projector::{HeardHeader, HeartbeatStatus, Judgement, Outcome, Projector};
 use simulation::Chance;
+use testkit::sample;
 
 /// The digest of the network that a terminal connects from.
 pub(super) type Network = [u8; AddressDigest::BYTES];
@@ -64,22 +65,18 @@ impl Terminal {
         self.start(chance);
         let transcript = chance.bytes::<16>().to_vec();
         DeviceActivated {
-            device: self.device,
             code,
             transcript,
-            signature: vec![0; 96],
             mismatched,
             ticket_generation: fold.generation(),
             ticket_applied: fold.applied(),
             boot: self.boot,
             boot_count: self.boot_count,
-            firmware: 1,
-            suite: Suite::Aes256Gcm,
             epoch: fold.device(self.slot).map_or(1, |device| device.epoch_for_activation(self.epoch)),
             epoch_claimed: self.epoch,
             server_nonce: chance.bytes(),
             resumption: wrapped(chance),
-            source: self.source.clone(),
+            ..sample::activation(self.device, self.source.clone())
         }
         .into()
     }
@@ -103,7 +100,6 @@ impl Terminal {
     pub fn resumption(&mut self, fold: &Projector, chance: &mut Chance) -> Event {
         self.start(chance);
         SessionResumed {
-            device: self.device,
             from_epoch: self.epoch,
             epoch: fold.device(self.slot).map_or(1, |device| device.next_epoch()),
             client_nonce: chance.bytes(),
@@ -112,10 +108,8 @@ impl Terminal {
             ticket_applied: fold.applied(),
             boot: self.boot,
             boot_count: self.boot_count,
-            firmware: 1,
-            suite: Suite::Aes256Gcm,
             resumption: wrapped(chance),
-            source: self.source.clone(),
+            ..sample::resume(self.device, self.source.clone())
         }
         .into()
     }

@@ -69,7 +69,7 @@ impl Script for Flood {
     fn judge(&self, world: &World, outcome: &mut AttackOutcome) {
         outcome.detection(world.flagged_at("service-flood", &self.suspects(world)), 2 * MINUTE);
         outcome.requests(Tally::of(&self.players), self.is_stopped());
-        let limit = world.authorizer.config().limits.requests;
+        let limit = world.edge.authorizer.config().limits.requests;
         let is_limited = |tally: Tally| {
             let seconds = tally.last_served.map_or(0, |last| last + 1 - START);
             tally.served <= u64::from(limit.burst + limit.per_second * seconds)
@@ -114,7 +114,7 @@ impl ShortFlood {
 
 impl Script for ShortFlood {
     fn step(&mut self, world: &mut World, _: &Legitimate) -> bool {
-        let requests = 2 * world.authorizer.config().limits.requests.per_second;
+        let requests = 2 * world.edge.authorizer.config().limits.requests.per_second;
         self.players.iter_mut().for_each(|player| player.send(world, requests));
         self.flagged_at(world).is_none() && world.second < START + 3 * MINUTE
     }

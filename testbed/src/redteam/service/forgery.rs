@@ -2,7 +2,7 @@
 //! address. The attack lasts until each of those players has renewed its session.
 
 use super::legitimate::Legitimate;
-use super::player::{Player, Tally, request_session};
+use super::player::{Player, Tally};
 use super::report::AttackOutcome;
 use super::world::{MINUTE, World};
 use super::{START, Script};
@@ -42,7 +42,7 @@ impl Forgery {
         let (client, now) = (victim.address, world.fleet.now());
         self.victims.insert(terminal);
         for request in 0..REQUESTS_A_SECOND {
-            let check = |token: Option<&str>| world.authorizer.check(token, None, client, now).is_ok();
+            let check = |token: Option<&str>| world.edge.authorizer.check(token, None, client, now).is_ok();
             let is_served = match request % 100 {
                 0..3 => check(Some(&tokens[0])),
                 3..10 => check(Some(&tokens[1])),
@@ -50,9 +50,12 @@ impl Forgery {
                 30..50 => check(Some(&tokens[3])),
                 // The genuine license token, without the device key.
                 50 => world
+                    .edge
                     .authorizer
                     .nonce(None, world.chance.bytes(), now)
-                    .and_then(|nonce| request_session(world, &identity, nonce, &[7; 96], client))
+                    .and_then(|nonce| {
+                        world.edge.request_session(&identity, nonce, &[7; 96], client, world.fleet.now())
+                    })
                     .is_ok(),
                 _ => check(None),
             };

@@ -3,7 +3,6 @@
 //!
 //! ```text
 //!   world.rs        real agents, ingress and projector (`simulation::DrivenFleet`), and the authorizer's decision core
-//!   api.rs          a node's API on loopback, which receives the usage reports
 //!   player.rs       opens and renews sessions, and sends requests
 //!   people.rs       an operator who releases held steps, and an owner who types the activation code
 //!   legitimate.rs   the legitimate players
@@ -11,7 +10,6 @@
 //!   report.rs       the results
 //! ```
 
-mod api;
 mod below;
 mod flood;
 mod forgery;
@@ -192,7 +190,6 @@ pub fn run(cases: &[&ServiceCase], mut progress: impl FnMut(u32)) -> Result<Serv
         log,
         failures: Vec::from_iter(world.refusal),
     };
-    world.api.stop()?;
     Ok(report.judged())
 }
 

@@ -2,8 +2,7 @@
 //! core instead of its HTTP routes.
 
 use super::world::World;
-use authorizer::decision::{Refusal, SessionGrant, SessionRequest};
-use data_encoding::HEXLOWER;
+use authorizer::decision::{Refusal, SessionGrant};
 use simulation::Identity;
 use std::net::IpAddr;
 
@@ -100,7 +99,12 @@ impl Player {
             let at = now.plus_millis(request * 1_000 / u64::from(requests));
             let check = |player: &Player, world: &World| {
                 let token = player.token.as_ref().map(|token| token.text.as_str());
-                world.authorizer.check(token, None, player.address, at).map(drop).map_err(Refusal::status)
+                world
+                    .edge
+                    .authorizer
+                    .check(token, None, player.address, at)
+                    .map(drop)
+                    .map_err(Refusal::status)
             };
             let mut result = check(self, world);
             if result == Err(401) && self.failures == 0 && self.renew(world) {
@@ -141,30 +145,8 @@ impl Player {
 
     fn open_session(&self, world: &mut World, identity: &Identity) -> Result<SessionGrant, Refusal> {
         let previous = self.token.as_ref().map(|token| token.text.as_str());
-        let nonce = world.authorizer.nonce(previous, world.chance.bytes(), world.fleet.now())?;
-        let proof = identity.prove(&world.app, nonce, world.fleet.now());
-        request_session(world, identity, nonce, proof.as_bytes(), self.address)
+        let nonce = world.edge.authorizer.nonce(previous, world.chance.bytes(), world.fleet.now())?;
+        let proof = identity.prove(&world.edge.app, nonce, world.fleet.now());
+        world.edge.request_session(identity, nonce, proof.as_bytes(), self.address, world.fleet.now())
     }
-}
-
-/// Sends a session request with the license token of `identity`.
-pub(super) fn request_session(
-    world: &World,
-    identity: &Identity,
-    nonce: [u8; 32],
-    proof: &[u8],
-    client: IpAddr,
-) -> Result<SessionGrant, Refusal> {
-    let now = world.fleet.now();
-    let request = SessionRequest {
-        app: world.app.clone(),
-        nonce: HEXLOWER.encode(&nonce),
-        token: identity.token.clone(),
-        device_key: HEXLOWER.encode(identity.device_key.as_bytes()),
-        at: now,
-        proof: HEXLOWER.encode(proof),
-        hardware_proof: None,
-    };
-    let body = serde_json::to_vec(&request).map_err(|_| Refusal::Malformed("the request is not JSON"))?;
-    world.authorizer.finish_session(&world.authorizer.begin_session(&body, client, now)?, now)
 }

@@ -1,17 +1,15 @@
 //! The simulated fleet and one authorizer with default settings. Usage reports pass through a node's API, and the feed
 //! comes from the function behind its route.
 
-use super::api::NodeApi;
-use anyhow::{Context as _, Result};
-use authorizer::Config;
-use authorizer::decision::{Authorizer, KeySet};
+use crate::simulated::{Edge, NodeApi};
+use anyhow::Result;
 use events::batch::{Batch, BatchId, stamped};
-use events::ids::{AddressDigest, AppName, DeviceId};
+use events::ids::{AddressDigest, DeviceId};
 use events::time::Timestamp;
 use events::vocabulary::Event;
 use events::vocabulary::authorizer::UsageEntry;
-use nodes::api::{FeedCursor, feed_page, usage_entries};
-use nodes_api::{DeviceLimit, LimitViolation, UsageReport, authorizer_keys};
+use nodes::api::usage_entries;
+use nodes_api::{DeviceLimit, LimitViolation, UsageReport};
 use projector::Flag;
 use projector::view::{FlagSubject, ServiceReason};
 use simulation::{Chance, DrivenFleet, Identity, Rules};
@@ -79,8 +77,7 @@ pub(super) struct StableFlag {
 
 pub(super) struct World {
     pub fleet: DrivenFleet,
-    pub authorizer: Authorizer,
-    pub app: AppName,
+    pub edge: Edge,
     pub chance: Chance,
     /// Seconds since the players began.
     pub second: u32,
@@ -93,26 +90,23 @@ pub(super) struct World {
     report_events: Vec<Vec<Event>>,
     began: Timestamp,
     bytes_at_start: u64,
-    cursor: Option<FeedCursor>,
     /// The second in which each agent gave its last proof.
     last_proofs: Vec<Option<u32>>,
 }
 
 impl World {
     pub fn new(layout: &Layout) -> Result<Self> {
-        let (fleet, config) = (DrivenFleet::new(&layout.regions), Config::default());
+        let fleet = DrivenFleet::new(&layout.regions);
         let mut world = World {
-            app: config.apps.first().context("the default settings name no app")?.clone(),
-            authorizer: Authorizer::new(config, nodes_common::crypto_engine::node_engine()),
+            edge: Edge::new(&fleet)?,
             chance: Chance::new(1),
             second: 0,
             reports: Vec::new(),
             refusal: None,
-            api: NodeApi::start(&fleet)?,
+            api: NodeApi::start(&fleet, "")?,
             report_events: Vec::new(),
             began: fleet.now(),
             bytes_at_start: 0,
-            cursor: None,
             last_proofs: vec![None; layout.homes.len()],
             fleet,
         };
@@ -121,37 +115,21 @@ impl World {
         }
         world.fleet.activate(&Rules::shipped());
         (world.began, world.bytes_at_start) = (world.fleet.now(), world.fleet.logged_bytes());
-        let numbers = world.fleet.projector().read(|fold| fold.authorizer_keys().clone());
-        let keys = authorizer_keys(world.fleet.keyring(), &numbers, &Default::default())
-            .context("deriving the authorizer's keys")?;
-        world.authorizer.set_keys(KeySet::new(&keys)?);
-        world.follow_feed();
+        world.edge.follow_feed(&world.fleet);
         Ok(world)
     }
 
     pub fn pass_second(&mut self) {
         self.second += 1;
         self.fleet.pass_second();
-        if self.second.is_multiple_of(self.authorizer.config().report_interval) {
+        if self.second.is_multiple_of(self.edge.authorizer.config().report_interval) {
             self.report();
         }
-        self.follow_feed();
-    }
-
-    fn follow_feed(&mut self) {
-        let projector = self.fleet.projector();
-        loop {
-            let page = projector.read(|fold| feed_page(fold, projector.changed_devices(), self.cursor));
-            self.authorizer.apply(&page, self.fleet.now());
-            self.cursor = FeedCursor::parse(&page.cursor);
-            if page.as_of.is_some() {
-                return;
-            }
-        }
+        self.edge.follow_feed(&self.fleet);
     }
 
     fn report(&mut self) {
-        let report = self.authorizer.take_report("redteam", self.fleet.now());
+        let report = self.edge.authorizer.take_report("redteam", self.fleet.now());
         match self.api.report(&mut self.fleet, &report) {
             Ok(events) if events.is_empty() => {}
             Ok(events) => {
@@ -217,7 +195,7 @@ impl World {
         let (device, address) = (self.fleet.device(0), Some(address));
         let violation = LimitViolation { device, limit: DeviceLimit::Requests, amount: 1, lease: 0, address };
         let report = UsageReport { violations: vec![violation], ..UsageReport::default() };
-        usage_entries(self.fleet.projector(), self.fleet.keyring(), &report).0[0].address
+        usage_entries(self.fleet.projector(), &self.fleet.keyring().current(), &report).0[0].address
     }
 
     pub fn subject(&self, terminal: usize) -> FlagSubject {
@@ -232,7 +210,7 @@ impl World {
 
     /// The key and the license token that the terminal has now.
     pub fn copy(&mut self, terminal: usize) -> Option<Identity> {
-        self.fleet.identity(terminal, &self.app).cloned()
+        self.fleet.identity(terminal, &self.edge.app).cloned()
     }
 
     pub fn is_restricted(&self, terminal: usize) -> bool {

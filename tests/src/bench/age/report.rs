@@ -4,8 +4,8 @@ use super::cost::Cost;
 use super::expiry::Footprint;
 use crate::bench::goals::{self, Goal, at_most};
 use crate::bench::machine::Machine;
+use crate::bench::table::{Row, markdown};
 use serde::Serialize;
-use std::fmt::Write as _;
 
 /// The maximum cost of a job on the longest history, as a multiple of its cost on the shortest.
 const RATIO_MAX: f64 = 2.0;
@@ -88,32 +88,29 @@ impl AgeReport {
 
     #[must_use]
     pub fn table(&self) -> String {
-        let head = |history: &History| {
-            format!(" {} heartbeats, {} MB |", history.heartbeats, history.log_bytes / 1_000_000)
+        let row = |name, cell: &dyn Fn(&History) -> String| {
+            let row = self.histories.iter().fold(Row::new("job", name), |row, history| {
+                row.text(
+                    format!("{} heartbeats, {} MB", history.heartbeats, history.log_bytes / 1_000_000),
+                    cell(history),
+                )
+            });
+            let ratios = self.ratios(name).map(|ratios| ratios.map(|ratio| format!("{ratio:.1}")).join(", "));
+            row.text("longest to shortest: time, memory, read", ratios.unwrap_or_default())
         };
-        let mut text = format!(
-            "{}; {} devices\n\n| job |{} longest to shortest: time, memory, read |\n|---|---|{}\n",
-            self.machine,
-            self.devices,
-            self.histories.iter().map(head).collect::<String>(),
-            "---|".repeat(self.histories.len()),
-        );
-        for job in self.jobs() {
-            let cell =
-                |history: &History| history.cost(job).map_or("failed".to_owned(), |cost| cost.to_string());
-            let cells: Vec<_> = self.histories.iter().map(cell).collect();
-            let ratios = self.ratios(job).map(|ratios| ratios.map(|ratio| format!("{ratio:.1}")).join(", "));
-            let _ = writeln!(text, "| {job} | {} | {} |", cells.join(" | "), ratios.unwrap_or_default());
-        }
-        let derived = self.histories.iter().map(|history| format!(" {:.1} % |", history.derived_percent()));
-        let _ = writeln!(text, "| derived data |{} |", derived.collect::<String>());
-        text += "\n| with a maximum age | log written | on disk | state | restart |\n|---|---|---|---|---|\n";
-        for Footprint { days, written_bytes, disk_bytes, state_bytes, restart } in &self.with_expiry {
-            let [written, disk, state] =
-                [written_bytes, disk_bytes, state_bytes].map(|bytes| *bytes as f64 / 1e6);
-            let _ =
-                writeln!(text, "| day {days} | {written:.1} MB | {disk:.1} MB | {state:.2} MB | {restart} |");
-        }
+        let jobs = self.jobs().map(|job| {
+            row(job, &|history| history.cost(job).map_or("failed".to_owned(), |cost| cost.to_string()))
+        });
+        let derived = row("derived data", &|history| format!("{:.1} %", history.derived_percent()));
+        let mut text =
+            format!("{}; {} devices\n\n{}", self.machine, self.devices, markdown(jobs.chain([derived])));
+        text += &markdown(self.with_expiry.iter().map(|it| {
+            Row::new("day, with a maximum age", it.days)
+                .number("MB of log written", 1, it.written_bytes as f64 / 1e6)
+                .number("MB on disk", 1, it.disk_bytes as f64 / 1e6)
+                .number("MB of state", 2, it.state_bytes as f64 / 1e6)
+                .text("restart", it.restart)
+        }));
         text + &goals::table(&self.goals)
     }
 

@@ -9,8 +9,9 @@ use super::throughput::{CONNECTIONS, Throughput, ThroughputRound};
 use crate::bench::goals::{self, Goal, at_least, at_most};
 use crate::bench::machine::Machine;
 use crate::bench::report::median;
+use crate::bench::table::{Row, markdown};
 use serde::Serialize;
-use std::fmt::{self, Write as _};
+use std::fmt;
 
 /// A flood counts as ten times the players' traffic if the load generator reached this multiple.
 const FLOOD_FACTOR_MIN: f64 = 9.5;
@@ -101,46 +102,54 @@ impl AuthorizerReport {
     fn throughput_text(&self, version: &str) -> String {
         let rounds = &self.throughput;
         let mut text = format!(
-            "Requests through {version}: {} devices, {CONNECTIONS} connections, median of {} rounds\n\n\
-             | auth endpoint | requests/s | p99 | CPU per request: endpoint | nginx | load generator |\n\
-             |---|---|---|---|---|---|\n",
+            "Requests through {version}: {} devices, {CONNECTIONS} connections, median of {} rounds\n\n",
             self.terminals,
             rounds.len()
         );
-        let mut row = |name: &str, side: fn(&ThroughputRound) -> &Throughput| {
+        let row = |name: &str, side: fn(&ThroughputRound) -> &Throughput| {
             let of = |figure: fn(&Throughput) -> f64| median_of(rounds, |round| figure(side(round)));
-            let _ = writeln!(
-                text,
-                "| {name} | {:.0} | {:.1} ms | {:.1} µs | {:.1} µs | {:.1} µs |",
-                of(|run| run.per_second),
-                of(|run| run.p99_ms),
-                of(|run| run.endpoint_micros),
-                of(|run| run.nginx_micros),
-                of(|run| run.generator_micros),
-            );
+            Row::new("auth endpoint", name)
+                .number("requests/s", 0, of(|run| run.per_second))
+                .number("p99 ms", 1, of(|run| run.p99_ms))
+                .number("µs of CPU per request: endpoint", 1, of(|run| run.endpoint_micros))
+                .number("nginx", 1, of(|run| run.nginx_micros))
+                .number("load generator", 1, of(|run| run.generator_micros))
         };
-        row("muster authorizer", |round| &round.authorizer);
-        row("always 200", |round| &round.always_200);
+        text += &markdown([
+            row("muster authorizer", |round| &round.authorizer),
+            row("always 200", |round| &round.always_200),
+        ]);
         let cpu = |run: &Throughput| run.endpoint_micros + run.nginx_micros;
         let by_cpu = median_of(rounds, |round| cpu(&round.always_200) / cpu(&round.authorizer));
         let each = rounds.iter().map(|round| round.authorizer.per_second / round.always_200.per_second);
-        format!("{text}\nRatio in each round: {}. By CPU time of nginx and endpoint: {by_cpu:.2}", list(each))
+        format!("{text}Ratio in each round: {}. By CPU time of nginx and endpoint: {by_cpu:.2}", list(each))
     }
 
     fn sessions_text(&self) -> String {
         let of = |figure: fn(&SessionRound) -> f64| median_of(&self.sessions, figure);
         let each =
             self.sessions.iter().map(|round| round.authorizer.per_second / round.arithmetic.per_second);
+        let cores = self.machine.cores;
+        let row = |name, per_second, micros| {
+            Row::new(format!("sessions, on {cores} threads"), name)
+                .number("per second", 0, of(per_second))
+                .number("µs of CPU per session", 0, of(micros))
+        };
+        let rows = [
+            row(
+                "muster authorizer: nonce and session request",
+                |it| it.authorizer.per_second,
+                |it| it.authorizer.cpu_micros,
+            ),
+            row(
+                "two P-384 verifications and one P-256 signature",
+                |it| it.arithmetic.per_second,
+                |it| it.arithmetic.cpu_micros,
+            ),
+        ];
         format!(
-            "| sessions, on {} threads | per second | CPU per session |\n|---|---|---|\n\
-             | muster authorizer: nonce and session request | {:.0} | {:.0} µs |\n\
-             | two P-384 verifications and one P-256 signature | {:.0} | {:.0} µs |\n\n\
-             Ratio in each round: {}. By CPU time: {:.2}",
-            self.machine.cores,
-            of(|round| round.authorizer.per_second),
-            of(|round| round.authorizer.cpu_micros),
-            of(|round| round.arithmetic.per_second),
-            of(|round| round.arithmetic.cpu_micros),
+            "{}Ratio in each round: {}. By CPU time: {:.2}",
+            markdown(rows),
             list(each),
             of(|round| round.arithmetic.cpu_micros / round.authorizer.cpu_micros),
         )

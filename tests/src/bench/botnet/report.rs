@@ -5,6 +5,7 @@ use super::detection::Detection;
 use super::phase::{Phase, Reconnect};
 use super::viewer::Playback;
 use crate::bench::machine::Machine;
+use crate::bench::table::{Row, markdown};
 use anyhow::{Result, ensure};
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -174,37 +175,30 @@ impl BotnetReport {
             machine, profile, plan: BotnetPlan { paying, carrier, zombies, smoke, .. }, ..
         } = self;
         let mut text = format!(
-            "{machine}; profile {profile}{}\n{paying} paying terminals, {carrier} more behind one carrier address, and {zombies} zombies\n\n\
-             | | target | measured | met |\n|---|---|---|---|\n",
+            "{machine}; profile {profile}{}\n{paying} paying terminals, {carrier} more behind one carrier address, and {zombies} zombies\n\n",
             if *smoke { "; a smoke test with short timers, which does not measure performance" } else { "" }
         );
-        for Target { name, target, measured, met } in &self.targets {
-            let met = met.map_or("unknown", |met| if met { "yes" } else { "NO" });
-            let _ = writeln!(text, "| {name} | {target} | {measured} | {met} |");
-        }
-        text += "\n| phase | seconds | requests | failed | p50 / p99 | logins at the first attempt | connections lost | \
-                 zombies' requests / connections / logins per second | cores |\n|---|---|---|---|---|---|---|---|---|\n";
-        for (name, phase) in self.phases.named() {
-            let Phase {
-                seconds,
-                requests,
-                p50_ms,
-                p99_ms,
-                logins,
-                logins_at_first_attempt,
-                connections_lost,
-                ..
-            } = phase;
-            let rates = [phase.zombie_requests, phase.zombie_connections, phase.zombie_logins];
-            let _ = writeln!(
-                text,
-                "| {name} | {seconds:.0} | {requests} | {} | {p50_ms:.1} / {p99_ms:.1} ms | {logins_at_first_attempt} of {logins} | \
-                 {connections_lost} | {} | {:.2} |",
-                phase.failures.values().sum::<u64>(),
-                rates.map(|count| format!("{:.0}", count as f64 / seconds)).join(" / "),
-                phase.cpu_cores.values().sum::<f64>(),
-            );
-        }
+        text += &markdown(self.targets.iter().map(|it| {
+            Row::new("goal", it.name)
+                .text("target", it.target)
+                .text("measured", &it.measured)
+                .text("met", it.met.map_or("unknown", |met| if met { "yes" } else { "NO" }))
+        }));
+        text += &markdown(self.phases.named().map(|(name, phase)| {
+            Row::new("phase", name)
+                .number("seconds", 0, phase.seconds)
+                .text("requests", phase.requests)
+                .text("failed", phase.failures.values().sum::<u64>())
+                .number("p50 ms", 1, phase.p50_ms)
+                .number("p99 ms", 1, phase.p99_ms)
+                .text("logins", phase.logins)
+                .text("at the first attempt", phase.logins_at_first_attempt)
+                .text("connections lost", phase.connections_lost)
+                .number("zombies' requests/s", 0, phase.zombie_requests as f64 / phase.seconds)
+                .number("connections/s", 0, phase.zombie_connections as f64 / phase.seconds)
+                .number("logins/s", 0, phase.zombie_logins as f64 / phase.seconds)
+                .number("cores", 2, phase.cpu_cores.values().sum::<f64>())
+        }));
         for (rule, flagged) in &self.detection.zombies_by_rule {
             let _ =
                 write!(text, "\nZombies flagged by {rule}: {}, after {} s", flagged.count, flagged.seconds);

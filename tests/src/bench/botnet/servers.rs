@@ -9,13 +9,10 @@ use nodes_client::Api;
 use nodes_client::context::Context;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 use testbed::children::{Child, spawn};
+use testbed::cluster::processes::NodeProcesses;
 use testbed::cluster::{REGION, members};
 use testbed::service::AuthorizerProcess;
-use testbed::wait;
-
-const READY_WITHIN: Duration = Duration::from_secs(120);
 
 pub struct Servers {
     pub api: Api,
@@ -26,7 +23,8 @@ pub struct Servers {
     /// nginx serves this directory as `/film/`.
     pub film_dir: PathBuf,
     authorizer: AuthorizerProcess,
-    processes: Vec<Child>,
+    nodes: NodeProcesses,
+    nats: Child,
 }
 
 impl Servers {
@@ -41,19 +39,16 @@ impl Servers {
         let nats_dir = cluster_dir.join("nats").join(REGION);
         let mut nats = Command::new(std::path::absolute(&plan.programs.nats_server)?);
         nats.arg("--config").arg(nats_dir.join("server.conf")).current_dir(&nats_dir);
-        let mut processes = vec![spawn("nats-server", nats, &dir.join("nats.log"))?];
-        for id in 1..=plan.nodes {
-            let mut node = muster();
-            node.args(["node", "--config"]).arg(cluster_dir.join(format!("nodes/{id}/node.toml")));
-            processes.push(spawn(&format!("node {id}"), node, &dir.join(format!("node-{id}.log")))?);
-        }
+        let nats = spawn("nats-server", nats, &dir.join("nats.log"))?;
+        let mut nodes = NodeProcesses::open(&plan.programs.muster, &cluster_dir);
+        nodes.spawn_stopped()?;
         let context = cluster_dir.join("context.json");
         let api = Api::of(&Context::load(Some(&context))?)?;
-        wait::answer("all nodes follow one leader", READY_WITHIN, async || {
-            processes.iter_mut().try_for_each(Child::still_running)?;
-            Ok(members::common_leader(&members::statuses(&api).await, plan.nodes))
-        })
-        .await?;
+        nodes
+            .until(&api, "all nodes follow one leader", |all| {
+                members::common_leader(all, plan.nodes).is_some()
+            })
+            .await?;
 
         let login = dir.join("login");
         let create = "token create --name edge --role authorizer --until 90d --reason benchmark".split(' ');
@@ -68,11 +63,12 @@ impl Servers {
         let film = format!("location /film/ {{ root \"{}\"; }}", dir.display());
         let site = |address| protected_site(address, authorizer.address(), &film);
         let nginx = nginx.start_with(&dir.join("nginx"), 2, site).await?;
-        Ok(Servers { api, nginx, cluster_dir, nats_dir, film_dir: dir.join("film"), authorizer, processes })
+        Ok(Servers { api, nginx, cluster_dir, nats_dir, film_dir: dir.join("film"), authorizer, nodes, nats })
     }
 
     pub fn still_running(&mut self) -> Result<()> {
-        self.processes.iter_mut().try_for_each(Child::still_running)?;
+        self.nodes.still_running()?;
+        self.nats.still_running()?;
         self.authorizer.still_running()
     }
 }

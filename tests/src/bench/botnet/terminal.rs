@@ -5,12 +5,12 @@ use super::crowd::{Group, Shared};
 use crate::auth_callout::Terminal as Login;
 use crate::bench::nats_client::{Frame, NatsConnection};
 use anyhow::{Context as _, Result};
-use edge_agent::machine::{
-    AgentEvent, Command, Machine, RequestId, Settings, Transmit, boot_check, login_delay,
-};
+use edge_agent::machine::{AgentEvent, Command, RequestId, Settings, Transmit, boot_check, login_delay};
 use edge_agent::platform::clock::Clock;
 use edge_agent::platform::entropy::Entropy;
+use edge_agent::platform::memory_flash::MemoryFlash;
 use events::ids::{DeviceId, GATE};
+use simulation::AgentDriver;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -53,15 +53,22 @@ impl Terminal {
         let key = check.nats_key().context("a boot check failed")?.clone();
         self.login.get_or_init(|| Login { device: self.device, key });
         let clock = Clock::start();
-        let mut machine = Machine::blank(Settings::default(), self.shared.cluster.clone(), check.clone());
-        machine.handle_started(clock.now(), &mut Entropy);
+        let flash = MemoryFlash::default();
+        let boot = || {
+            AgentDriver::boot(
+                Some(flash.clone()),
+                &Settings::default(),
+                &self.shared.cluster,
+                &check,
+                clock.now(),
+                &mut Entropy,
+            )
+        };
+        let mut driver = boot()?;
         let mut link = self.link(0);
-        let mut flash = Vec::new();
         loop {
-            while let Some(snapshot) = machine.poll_persist() {
-                flash = snapshot.bytes.to_vec();
-                machine.handle_persisted(snapshot.revision);
-            }
+            driver.persist()?;
+            let machine = &mut driver.machine;
             while let Some(transmit) = machine.poll_transmit() {
                 link.request.send_replace(self.publication(&transmit));
             }
@@ -87,9 +94,8 @@ impl Terminal {
                 }
                 () = self.reconnect.notified() => link = self.link(machine.spread_millis(clock.now())),
                 () = self.reboot.notified() => {
-                    machine = Machine::restore(Settings::default(), self.shared.cluster.clone(), check.clone(), &flash)?;
-                    machine.handle_started(clock.now(), &mut Entropy);
-                    link = self.link(machine.spread_millis(clock.now()));
+                    driver = boot()?;
+                    link = self.link(driver.machine.spread_millis(clock.now()));
                     self.has_rebooted.store(true, Ordering::Relaxed);
                 }
             }

@@ -3,9 +3,10 @@
 use super::Pacing;
 use super::simulated::{Case, Costs, Simulated};
 use crate::bench::machine::Machine;
+use crate::bench::table::{Row, markdown};
 use serde::Serialize;
 use std::collections::BTreeMap;
-use std::fmt::{self, Write as _};
+use std::fmt;
 
 #[derive(Serialize)]
 pub struct LoginsReport {
@@ -51,41 +52,40 @@ impl LoginsReport {
         let LoginsReport {
             machine, logins, logins_per_second, costs: Costs { login_ms, shed_ms }, gate, ..
         } = self;
-        let mut text = format!(
-            "{machine}\n\n{logins} terminals, TLS, one server that takes {logins_per_second} logins a second:\n\n\
-             | terminals | half are in | all are in | to perfectly paced | attempts each | server's CPU each | cores of all | \
-             verdicts before, p50 / p99 | meanwhile |\n|---|---|---|---|---|---|---|---|---|\n"
-        );
         let paced = self.measured.first().map_or(f64::NAN, |run| run.seconds[2]);
-        for run in &self.measured {
-            let Measured { pacing, seconds: [half, _, all], attempts_each, server_ms_each, .. } = run;
-            let verdicts = |[median, late]: [f64; 2]| format!("{median:.0} / {late:.0} ms");
-            let _ = writeln!(
-                text,
-                "| {pacing} | {half:.1} s | {all:.1} s | {:.2} | {attempts_each:.2} | {server_ms_each:.2} ms | {:.2} | {} | {} |",
-                all / paced,
-                run.cpu_cores.values().sum::<f64>(),
-                verdicts(run.verdict_ms_before),
-                verdicts(run.verdict_ms_meanwhile),
-            );
-        }
-        let _ = writeln!(
-            text,
-            "\ngate: {gate:?}\n\nSimulated, with {login_ms:.2} ms a login and {shed_ms:.2} ms a shed attempt on servers with two cores:\n\n\
-             | terminals | servers | after | all are in | to perfectly paced | attempts each |\n|---|---|---|---|---|---|"
-        );
-        for Simulated { case, seconds, attempts_each } in &self.simulated {
-            let Case { terminals, servers, logins_per_second, outage_seconds, pacing } = *case;
+        let verdicts = |[median, late]: [f64; 2]| format!("{median:.0} / {late:.0} ms");
+        let measured = markdown(self.measured.iter().map(|run| {
+            Row::new("terminals", run.pacing)
+                .number("seconds for half", 1, run.seconds[0])
+                .number("for all", 1, run.seconds[2])
+                .number("to perfectly paced", 2, run.seconds[2] / paced)
+                .number("attempts each", 2, run.attempts_each)
+                .number("ms of server CPU each", 2, run.server_ms_each)
+                .number("cores of all", 2, run.cpu_cores.values().sum::<f64>())
+                .text("verdicts before, p50 / p99", verdicts(run.verdict_ms_before))
+                .text("meanwhile", verdicts(run.verdict_ms_meanwhile))
+        }));
+        let simulated = markdown(self.simulated.iter().map(|run| {
+            let Case { terminals, servers, logins_per_second, outage_seconds, pacing } = run.case;
             let after = match outage_seconds {
                 0 => "a power cut".to_owned(),
                 seconds => format!("{} min without servers", seconds / 60),
             };
             let paced = terminals as f64 / f64::from(servers * logins_per_second);
-            let all = seconds
-                .map_or("not within an hour |".to_owned(), |all| format!("{all:.0} s | {:.2}", all / paced));
-            let _ =
-                writeln!(text, "| {terminals} {pacing} | {servers} | {after} | {all} | {attempts_each:.2} |");
-        }
-        text
+            Row::new("terminals", format!("{terminals} {pacing}"))
+                .text("servers", servers)
+                .text("after", after)
+                .text(
+                    "all are in",
+                    run.seconds.map_or("not within an hour".to_owned(), |all| format!("{all:.0} s")),
+                )
+                .number("to perfectly paced", 2, run.seconds.map(|all| all / paced))
+                .number("attempts each", 2, run.attempts_each)
+        }));
+        format!(
+            "{machine}\n\n{logins} terminals, TLS, one server that takes {logins_per_second} logins a second:\n\n{measured}\
+             auth callout: {gate:?}\n\nSimulated, with {login_ms:.2} ms a login and {shed_ms:.2} ms a shed attempt on servers \
+             with two cores:\n\n{simulated}"
+        )
     }
 }

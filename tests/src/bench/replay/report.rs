@@ -6,8 +6,8 @@ use super::reader::ReaderFigures;
 use crate::bench::goals::{self, Goal, at_least, at_most};
 use crate::bench::machine::Machine;
 use crate::bench::report::median;
+use crate::bench::table::{Row, markdown};
 use serde::Serialize;
-use std::fmt::Write as _;
 
 #[derive(Clone, Debug, Serialize)]
 pub struct ReplayReport {
@@ -151,28 +151,19 @@ impl ReplayReport {
              core by its own time, so that others on the machine do not count:\n\n",
             self.machine, self.heartbeats, self.batch, self.messages
         );
-        text.push_str(
-            "| devices | plain read | read, checksum, decrypt | fold, one core | fold, all cores | JetStream consumer | \
-             to it | bytes per device | hot row | log bytes each | other events/s |\n|---|---|---|---|---|---|---|---|---|---|---|\n",
-        );
-        for size in &self.sizes {
-            let consumer = size.consumer.map_or("|".to_owned(), |rate| {
-                format!("{:.2} | {:.0} ×", rate / 1e6, size.one_core() / rate)
-            });
-            let _ = writeln!(
-                text,
-                "| {} | {:.1} | {:.1} | {:.1} | {:.1} | {consumer} | {:.0} | {:.0} | {:.1} | {:.0} |",
-                size.devices,
-                size.plain() / 1e6,
-                size.reader() / 1e6,
-                size.one_core() / 1e6,
-                rate(&size.all_cores) / 1e6,
-                size.memory(),
-                size.hot_row(),
-                size.bytes_per_heartbeat(),
-                size.events_before_per_second(),
-            );
-        }
+        text += &markdown(self.sizes.iter().map(|size| {
+            Row::new("devices", size.devices)
+                .number("plain read", 1, size.plain() / 1e6)
+                .number("read, checksum, decrypt", 1, size.reader() / 1e6)
+                .number("replay, one core", 1, size.one_core() / 1e6)
+                .number("replay, all cores", 1, rate(&size.all_cores) / 1e6)
+                .number("JetStream consumer", 2, size.consumer.map(|rate| rate / 1e6))
+                .number("to it", 0, size.consumer.map(|rate| size.one_core() / rate))
+                .number("bytes per device", 0, size.memory())
+                .number("hot row", 0, size.hot_row())
+                .number("log bytes each", 1, size.bytes_per_heartbeat())
+                .number("other events/s", 0, size.events_before_per_second())
+        }));
         text + &goals::table(&self.goals)
     }
 }

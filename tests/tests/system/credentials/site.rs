@@ -12,11 +12,11 @@ use std::process::Command;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use testbed::children::{Child, spawn};
-use tests::wait::until_true;
+use testbed::cluster::processes::NodeProcesses;
 
 pub struct Site {
     pub servers: Vec<Child>,
-    nodes: Vec<Child>,
+    nodes: NodeProcesses,
     pub ports: Vec<u16>,
     dir: tempfile::TempDir,
     _reserved: Vec<UdpSocket>,
@@ -41,8 +41,13 @@ impl Site {
         let mut reserved = Vec::new();
         let [one, two, peers, api] =
             [[2_000, 3_000], [2_000, 3_000], [1, 2], [1, 2]].map(|offsets| port_with(offsets, &mut reserved));
-        let site =
-            Site { servers: Vec::new(), nodes: Vec::new(), ports: vec![one, two], dir, _reserved: reserved };
+        let site = Site {
+            servers: Vec::new(),
+            nodes: NodeProcesses::open(&tests::muster(), dir.path()),
+            ports: vec![one, two],
+            dir,
+            _reserved: reserved,
+        };
         site.run(&format!(
             "cluster init --dir . --region eu --nats-host 127.0.0.1:{one} --nats-host 127.0.0.1:{two} \
              --peers-port {peers} --api-port {api} {options}"
@@ -52,11 +57,8 @@ impl Site {
 
     pub async fn start(&mut self) {
         self.servers = vec![self.server(0), self.server(1)];
-        for (id, config) in control::cluster::node_configs(self.dir.path()) {
-            let mut node = Command::new(tests::muster());
-            node.args(["node", "--config"]).arg(config);
-            self.nodes.push(spawn("node", node, &self.path(&format!("node-{id}.log"))).unwrap());
-        }
+        self.nodes = NodeProcesses::open(&tests::muster(), self.dir.path());
+        self.nodes.spawn_stopped().unwrap();
         self.until_connected().await;
     }
 
@@ -82,11 +84,8 @@ impl Site {
     }
 
     async fn until_all(&mut self, what: &str, condition: impl Fn(&Status) -> bool) {
-        until_true(what, async || {
-            self.nodes.iter_mut().for_each(|node| node.still_running().unwrap());
-            self.statuses().await.is_ok_and(|all| all.iter().all(&condition))
-        })
-        .await;
+        let api = self.api(".");
+        self.nodes.until_all(&api, what, |all| all.iter().all(&condition)).await.unwrap();
     }
 
     pub async fn statuses(&self) -> anyhow::Result<Vec<Status>> {

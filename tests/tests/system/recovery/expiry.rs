@@ -166,9 +166,9 @@ async fn after_an_expiry_every_job_works_from_the_horizon() {
     let digest = site.digest("--data full", point);
     assert!(digest.is_some() && !site.path("cluster/nodes/1/data/log/segment-0000000000000001.log").exists());
 
-    site.nodes.insert(2, None);
+    site.nodes.kill(2).unwrap();
     flip_bit(&segments(&site.path("cluster/nodes/2/data/log"))[0], 8 * 700);
-    site.nodes.insert(3, None);
+    site.nodes.kill(3).unwrap();
     fs::remove_dir_all(site.path("cluster/nodes/3/data/snapshots")).unwrap();
     for dir in ["data", "archive/node-3"] {
         flip_bit(&site.path(&format!("cluster/nodes/3/{dir}/horizon/{horizon:020}.snap")), 8 * 900);
@@ -238,7 +238,7 @@ async fn erased_text_leaves_every_file_although_nodes_are_killed_or_away() {
     assert_eq!(site.run(&format!("{retire} cluster/nodes/1/archive")).code, 5);
     site.until_heartbeats().await;
 
-    site.nodes.insert(3, None);
+    site.nodes.kill(3).unwrap();
     let erased = site.json(&format!("customer erase {NAME} --yes"))["index"].as_u64().unwrap();
     assert_eq!(site.run(&format!("find {NAME}")).code, 5);
     assert!(!site.places_with(&site.path("cluster/nodes/3"), NAME).is_empty());
@@ -248,7 +248,7 @@ async fn erased_text_leaves_every_file_although_nodes_are_killed_or_away() {
         site.boot();
         site.sell(&format!("sale-{round}")).await;
         tokio::time::sleep(Duration::from_millis(chance.index(3_000) as u64)).await;
-        site.nodes.insert(1 + chance.index(3) as NodeId, None).flatten().unwrap().kill().unwrap();
+        site.nodes.kill(1 + chance.index(3) as NodeId).unwrap();
     }
     site.start().await;
     site.stop_expiry().await;

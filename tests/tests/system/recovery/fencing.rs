@@ -24,7 +24,7 @@ pub(super) async fn recover(old: &mut Site) -> Site {
     old.json(&old.backup("backups"));
     old.sell("lost").await;
     old.cut_power();
-    old.program = tests::muster();
+    old.nodes.program = tests::muster();
     let mut new = old.replacement("new", 1).await;
     new.restore("--from backups");
     new.start().await;
@@ -284,20 +284,20 @@ async fn a_cluster_made_by_the_released_program_is_reported_and_is_fenced_once_u
     let (_shared, mut old) = Shared::start(3, &released).await;
     // The earliest releases have no backup command.
     if old.run(&old.backup("early")).code != 0 {
-        old.program = tests::muster();
+        old.nodes.program = tests::muster();
         old.json(&old.backup("early"));
     }
-    let backup_program = std::mem::replace(&mut old.program, tests::muster());
+    let backup_program = std::mem::replace(&mut old.nodes.program, tests::muster());
     let copy = old.replacement("copy", 1).await;
     assert_eq!(copy.run(&copy.restore_first("--from early")).code, 4);
-    old.program.clone_from(&backup_program);
+    old.nodes.program.clone_from(&backup_program);
     let mut new = recover(&mut old).await;
     let current = new.json(&new.backup("backups"));
-    old.program = backup_program;
+    old.nodes.program = backup_program;
     old.json(&old.backup("backups"));
     assert_eq!(new.json(&new.restore_first("--from backups --check"))["backup"], current["backup"]);
 
-    old.program = released.muster;
+    old.nodes.program = released.muster;
     old.boot();
     // Releases before 0.3.0 cannot be fenced.
     if old.run("cluster fence --help").code == 0 {
@@ -306,7 +306,7 @@ async fn a_cluster_made_by_the_released_program_is_reported_and_is_fenced_once_u
         new.until_all_report(&TWO_CLUSTERS).await;
     }
     old.cut_power();
-    old.program = tests::muster();
+    old.nodes.program = tests::muster();
     old.boot();
     old.until_all_report(&FENCED).await;
     assert_eq!(old.unshared_sales("").unwrap(), ["lost"]);

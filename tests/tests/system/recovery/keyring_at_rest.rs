@@ -47,11 +47,11 @@ async fn a_cluster_rotates_and_recovers_with_a_keyring_under_age() {
         .await;
 
     shell(root, "mv id away");
-    site.nodes[&1].as_ref().unwrap().signal(libc::SIGHUP);
+    site.nodes.process(1).unwrap().signal(libc::SIGHUP);
     until_refused(&mut site, "`age` failed").await;
     site.until_heartbeats().await;
     shell(root, "mv away id");
-    site.nodes[&1].as_ref().unwrap().signal(libc::SIGHUP);
+    site.nodes.process(1).unwrap().signal(libc::SIGHUP);
     site.until("the issue ends", |all| !reports(&all[0], &KEYRING_REFUSED)).await;
 
     site.json(&site.backup("backups"));

@@ -14,14 +14,13 @@ use nodes_common::entropy::{EntropyRng, OsEntropy};
 use parking_lot::Mutex;
 use provisioning::codes::{IssuedCodes, SaleTerms};
 use serde_json::Value;
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
-use testbed::children::{Child, spawn};
-use testbed::cluster::members::{common_leader, statuses};
+use std::time::Instant;
+use testbed::cluster::members::common_leader;
+use testbed::cluster::processes::NodeProcesses;
 use testbed::programs::Programs;
 use tests::TemporaryStage;
 use tokio::net::{TcpListener, TcpStream};
@@ -50,13 +49,13 @@ impl Shared {
         (1..=nodes).for_each(|node| staged.stage.cluster.kill(node).unwrap());
         let nats = staged.stage.nats.address;
         let mut site = Site::open(staged.dir.path(), "cluster", (nats, nats)).await;
-        site.program.clone_from(&programs.muster);
+        site.nodes.program.clone_from(&programs.muster);
         site.json("webhook secret --out cluster/hook.secret");
         site.edit_configs(|text| {
             format!(
                 "{text}\n[[webhooks]]\nname = \"shop\"\nurl = \"http://{receiver}/cluster/hook\"\n\
                  secret_file = \"../../hook.secret\"\n"
-            )
+            ) + &crate::model::logins()
         });
         site.start().await;
         (Shared { staged, deliveries }, site)
@@ -116,9 +115,8 @@ impl NatsLink {
 /// One cluster directory, and its node processes.
 pub struct Site {
     pub name: String,
-    pub nodes: BTreeMap<NodeId, Option<Child>>,
+    pub nodes: NodeProcesses,
     pub link: NatsLink,
-    pub program: PathBuf,
     /// How far the clocks of the site's hosts are ahead, in seconds.
     pub clock_offset: i64,
     root: PathBuf,
@@ -144,11 +142,9 @@ pub fn reports(status: &Status, trouble: &HealthIssue) -> bool {
 
 impl Site {
     async fn open(root: &Path, name: &str, (configured, server): (SocketAddr, SocketAddr)) -> Site {
-        let entries = std::fs::read_dir(root.join(name).join("nodes")).unwrap().flatten();
-        let nodes = entries.filter_map(|it| Some((it.file_name().to_str()?.parse().ok()?, None))).collect();
-        let (link, program) = (NatsLink::to(server).await, tests::muster());
-        let site =
-            Site { name: name.to_owned(), nodes, link, program, clock_offset: 0, root: root.to_owned() };
+        let nodes = NodeProcesses::open(&tests::muster(), &root.join(name));
+        let link = NatsLink::to(server).await;
+        let site = Site { name: name.to_owned(), nodes, link, clock_offset: 0, root: root.to_owned() };
         site.edit_configs(|text| text.replace(&configured.to_string(), &site.link.address.to_string()));
         site
     }
@@ -163,7 +159,7 @@ impl Site {
     }
 
     pub fn ids(&self) -> Vec<NodeId> {
-        self.nodes.keys().copied().collect()
+        self.nodes.ids().collect()
     }
 
     pub fn config(&self, node: NodeId) -> String {
@@ -172,7 +168,7 @@ impl Site {
 
     /// The data directories, as arguments.
     pub fn data(&self) -> String {
-        self.nodes.keys().map(|node| format!("{}/nodes/{node}/data", self.name)).collect::<Vec<_>>().join(" ")
+        self.nodes.ids().map(|node| format!("{}/nodes/{node}/data", self.name)).collect::<Vec<_>>().join(" ")
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
@@ -196,7 +192,7 @@ impl Site {
     }
 
     pub fn edit_configs(&self, edit: impl Fn(&str) -> String) {
-        for file in self.nodes.keys().map(|node| self.root.join(self.config(*node))) {
+        for file in self.nodes.ids().map(|node| self.root.join(self.config(node))) {
             std::fs::write(&file, edit(&std::fs::read_to_string(&file).unwrap())).unwrap();
         }
     }
@@ -205,7 +201,7 @@ impl Site {
     pub fn hide_peers(&self) {
         let own = |node| NodeConfig::load(&self.root.join(self.config(node))).unwrap().own_member().clone();
         for (member, new) in
-            self.ids().into_iter().map(own).zip(testbed::ports::free(self.nodes.len()).unwrap())
+            self.ids().into_iter().map(own).zip(testbed::ports::free(self.nodes.count()).unwrap())
         {
             let (id, name, old) = (member.id, member.name, member.address);
             let new = format!("{}:{}", old.split(':').next().unwrap(), new.port());
@@ -227,15 +223,22 @@ impl Site {
     }
 
     fn command(&self, line: &str) -> Command {
-        let mut command = Command::new(&self.program);
+        let mut command = Command::new(&self.nodes.program);
         command.args(line.split_whitespace()).current_dir(&self.root);
         command.env("MUSTER_CONTEXT", format!("{}/context.json", self.name));
         command.env("MUSTER_BACKUP_REMOTE", self.root.join("backups")).env("RCLONE_CONFIG", "/dev/null");
-        if let Some(library) = faketime().filter(|_| self.clock_offset != 0) {
-            command.env("LD_PRELOAD", library).env("FAKETIME", format!("{:+}", self.clock_offset));
-            command.env("DONT_FAKE_MONOTONIC", "1").env("NO_FAKE_STAT", "1");
-        }
+        command.envs(self.clock_environment());
         command
+    }
+
+    fn clock_environment(&self) -> Vec<(&'static str, String)> {
+        let Some(library) = faketime().filter(|_| self.clock_offset != 0) else { return Vec::new() };
+        vec![
+            ("LD_PRELOAD", library.display().to_string()),
+            ("FAKETIME", format!("{:+}", self.clock_offset)),
+            ("DONT_FAKE_MONOTONIC", "1".into()),
+            ("NO_FAKE_STAT", "1".into()),
+        ]
     }
 
     pub fn run(&self, line: &str) -> CommandOutput {
@@ -271,16 +274,12 @@ impl Site {
     }
 
     pub fn boot_node(&mut self, node: NodeId) {
-        let command = self.command(&format!("node --config {}", self.config(node)));
-        let log = self.root.join(format!("{}-{node}.log", self.name));
-        self.nodes
-            .insert(node, Some(spawn(&format!("node {node} of {}", self.name), command, &log).unwrap()));
+        self.nodes.environment = self.clock_environment();
+        self.nodes.spawn(node).unwrap();
     }
 
     pub fn boot(&mut self) {
-        let stopped: Vec<_> =
-            self.nodes.iter().filter(|(_, it)| it.is_none()).map(|(node, _)| *node).collect();
-        stopped.into_iter().for_each(|node| self.boot_node(node));
+        self.nodes.stopped().into_iter().for_each(|node| self.boot_node(node));
     }
 
     /// Starts the stopped nodes, and waits until all are ready.
@@ -292,26 +291,13 @@ impl Site {
     }
 
     pub fn cut_power(&mut self) {
-        self.nodes.values_mut().filter_map(Option::take).for_each(|mut node| node.kill().unwrap());
+        self.nodes.kill_all().unwrap();
     }
 
     /// Waits until all nodes respond, and their statuses satisfy `fit`.
     pub async fn until(&mut self, what: &str, fit: impl Fn(&[Status]) -> bool) -> Vec<Status> {
-        let (api, deadline) = (self.api(), Instant::now() + Duration::from_secs(90));
-        loop {
-            self.nodes.values_mut().flatten().for_each(|node| node.still_running().unwrap());
-            let all = statuses(&api).await;
-            if all.len() == self.nodes.len() && fit(&all) {
-                return all;
-            }
-            assert!(
-                Instant::now() < deadline,
-                "{}: not true: {what}\n{}",
-                self.name,
-                self.run("cluster status").stdout
-            );
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
+        let api = self.api();
+        self.nodes.until_all(&api, what, fit).await.unwrap()
     }
 
     pub async fn until_all_report(&mut self, trouble: &HealthIssue) {

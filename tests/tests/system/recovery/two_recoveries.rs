@@ -1,9 +1,11 @@
 //! The disaster drill with second events: a seeded sequence of them around two successive recoveries, while a client of
-//! every site keeps selling. `MUSTER_DRILL_SEED` chooses the sequence.
+//! every site keeps selling, and the model test's shop and staff work in production.
+//! `MUSTER_DRILL_SEED` chooses the sequence.
 
 use super::checker::{ConfirmedSale, ReplacedSite, STOPS_WITHIN, Violation, check};
 use super::expiry::allow_quick_expiry;
 use super::site::{Shared, Site, faketime, sell};
+use crate::model::Workload;
 use nodes_api::health_issues::PREDECESSOR_RUNNING;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -73,6 +75,7 @@ struct Drill {
     sites: Vec<Site>,
     shared: Shared,
     chance: Chance,
+    workload: Workload,
     uses_rclone: bool,
     backed_up_at: Instant,
     sales: Arc<Mutex<Vec<ConfirmedSale>>>,
@@ -83,6 +86,7 @@ impl Drill {
     async fn start(nodes: u64, mut chance: Chance) -> Self {
         let (shared, site) = Shared::start(nodes, &tests::programs()).await;
         let mut drill = Drill {
+            workload: Workload::start(&site.context(), chance.clone().below(1 << 32)),
             clients: JoinSet::new(),
             sites: Vec::new(),
             shared,
@@ -151,6 +155,7 @@ impl Drill {
             }
             // No step may stop production.
             self.until_sale(self.sites.len() - 1).await;
+            self.workload.work(&self.sites.last().unwrap().context(), 3);
         }
         self.clients.shutdown().await;
         self.current().until_heartbeats().await;
@@ -166,14 +171,15 @@ impl Drill {
         self.backed_up_at = Instant::now();
         self.until_sale(self.sites.len() - 1).await;
         let site = self.sites.last().unwrap();
-        settle(&site.api(), site.nodes.len()).await.unwrap();
+        settle(&site.api(), site.nodes.count()).await.unwrap();
         site.json(&self.timer(site));
+        self.workload.note_backup();
     }
 
     async fn recover(&mut self, clock_offset: i64) {
         self.current().cut_power();
         let (lost_at, old) = (Instant::now(), self.sites.len() - 1);
-        let nodes = self.sites[old].nodes.len().try_into().unwrap();
+        let nodes = self.sites[old].nodes.count().try_into().unwrap();
         let mut new = self.sites[old].replacement(&format!("site-{}", old + 1), nodes).await;
         new.clock_offset = clock_offset;
         let kept_through = new.restore("--from backups")["kept_through_index"].as_u64().unwrap();
@@ -185,6 +191,7 @@ impl Drill {
             sleep(Duration::from_millis(self.chance.below(1_000))).await;
         }
         new.start().await;
+        self.workload.recover(&new.context());
         self.add(new);
     }
 
@@ -212,7 +219,7 @@ impl Drill {
         .await;
         for pause in [0, 2] {
             sleep(Duration::from_secs(pause)).await;
-            let status = settle(&old.api(), old.nodes.len()).await.unwrap().remove(0);
+            let status = settle(&old.api(), old.nodes.count()).await.unwrap().remove(0);
             let webhooks = self.shared.webhooks_of(old).len() as u64;
             observed.activity.push([status.stamp.as_millis(), status.counts.heartbeats, webhooks]);
         }
@@ -254,7 +261,7 @@ impl Drill {
         let old = *site.ids().last().unwrap();
         site.add_member().await;
         site.json(&format!("member remove {old} --reason drill"));
-        site.nodes.remove(&old);
+        site.nodes.forget(old);
         site.until("the old member is gone", |all| all.iter().all(|it| it.members.len() == all.len())).await;
     }
 
@@ -287,7 +294,7 @@ async fn second_events_around_two_recoveries_leave_one_cluster_and_lose_no_sale_
     }
     let mut chance = Chance::new(std::env::var("MUSTER_DRILL_SEED").map_or(1, |seed| seed.parse().unwrap()));
     let steps = draw(&mut chance);
-    assert_eq!(Drill::start(3, chance).await.run(&steps).await, []);
+    assert_eq!(Drill::start(tests::drill_size(1, 3), chance).await.run(&steps).await, []);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -144,8 +144,7 @@ impl Life {
         self.run(&format!(
             "cluster extend --dir cluster --host 127.0.0.1 --peers-port {peers} --api-port {api}"
         ));
-        let config = self.cluster.staged.dir.path().join("cluster/nodes/4/node.toml");
-        self.cluster.staged.stage.cluster.adopt(4, &config).unwrap();
+        self.cluster.staged.stage.cluster.adopt(4).unwrap();
         self.cluster.start_as(4, &self.programs).await;
         self.run("member add cluster/nodes/4/node.toml --reason replaces-3");
         self.run("member remove 3 --reason lost");

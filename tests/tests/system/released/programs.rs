@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use testbed::agents::{AgentHome, AgentPlan, ReportedEvent};
 use testbed::cluster::evidence::{self, ARCHIVE};
 use testbed::dev::attacks;
@@ -58,7 +58,7 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     pub(crate) async fn start(programs: &Programs) -> Self {
-        Cluster { staged: tests::staged_with(programs, 16).await, ordered: Vec::new() }
+        Cluster { staged: tests::staged_with(programs, tests::drill_size(7, 16)).await, ordered: Vec::new() }
     }
 
     pub(crate) fn data(&self, node: NodeId) -> PathBuf {
@@ -77,18 +77,8 @@ impl Cluster {
 
     /// Waits until the statuses of the responding nodes satisfy `fit`.
     pub(crate) async fn until(&mut self, what: &str, fit: impl Fn(&[Status]) -> bool) {
-        let deadline = Instant::now() + Duration::from_secs(90);
-        loop {
-            self.staged.stage.cluster.still_running().unwrap();
-            let statuses = self.staged.stage.cluster.statuses().await;
-            if fit(&statuses) {
-                return;
-            }
-            let seen: Vec<_> =
-                statuses.iter().map(|it| (it.node, it.role, it.applied, it.snapshot)).collect();
-            assert!(Instant::now() < deadline, "waited in vain until {what}: {seen:?}");
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
+        let cluster = &mut self.staged.stage.cluster;
+        cluster.nodes.until(&cluster.api, what, fit).await.unwrap();
     }
 
     pub(crate) async fn applied(&self) -> u64 {
@@ -98,7 +88,7 @@ impl Cluster {
     /// Checks that terminals get replies, and that the CLIs of both versions can write.
     pub(crate) async fn serves(&mut self) {
         let heard = || self.staged.stage.crowd.counters().heartbeats_acknowledged;
-        let wanted = heard() + 20;
+        let wanted = heard() + tests::drill_size(6, 20);
         until("more heartbeats", || (heard() >= wanted).then_some(())).await;
         let device = self.staged.stage.devices().last().unwrap();
         for muster in released().map(|released| released.muster).into_iter().chain([tests::muster()]) {

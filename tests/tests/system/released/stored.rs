@@ -8,6 +8,7 @@ use events::time::Timestamp;
 use nodes::config::NodeConfig;
 use nodes::node::{Node, NodeDeps};
 use nodes_common::clock::{Clock, SystemClock};
+use nodes_common::fake_clock::FakeClock;
 use std::fs::{self, Permissions};
 use std::io::Write as _;
 use std::net::SocketAddr;
@@ -23,19 +24,6 @@ const PORTS: [u16; 4] = [4222, 7400, 7500, 7600];
 const AUTHORIZER_ROUTES: [&str; 4] =
     ["/v1/authorizer/devices", "/v1/authorizer/keys", "/v1/authorizer/status", "/v1/authorizer/usage"];
 const CONFIG: &str = "cluster/nodes/1/node.toml";
-
-/// The wall clock stands still, so that no license, case or ban of the release ends.
-struct StoppedClock(Timestamp, SystemClock);
-
-impl Clock for StoppedClock {
-    fn now(&self) -> Timestamp {
-        self.0
-    }
-
-    fn monotonic_millis(&self) -> u64 {
-        self.1.monotonic_millis()
-    }
-}
 
 pub(super) struct RestartedNode {
     pub(super) dir: TempDir,
@@ -94,7 +82,8 @@ impl RestartedNode {
         let mut fold =
             Replay::new(open_logs(std::slice::from_ref(&config.data_directory), &keyring).unwrap());
         while fold.next_up_to(Moment::Index(u64::MAX)).unwrap().is_some() {}
-        let clock = Arc::new(StoppedClock(time.max(fold.stamp()), SystemClock::new()));
+        // No license, case or ban of the release may end, and no authorizer may become silent.
+        let clock = Arc::new(FakeClock::stopped_at(time.max(fold.stamp())));
         let deps = NodeDeps { clock, ..NodeDeps::system(&config).await.unwrap() };
         let node = Node::start(config, deps).await.unwrap();
         let is_raised = || node.core().projector().read(|fold| fold.has_level(projector::SNAPSHOT_VERSION));

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex, MutexGuard};
+pub use testkit::http::response;
 
 /// As a scripted response: the server never answers.
 pub const HANG: &str = "hang";
@@ -29,13 +30,6 @@ pub struct State {
 pub struct Authorizer {
     pub url: String,
     state: Arc<Mutex<State>>,
-}
-
-pub fn response(status: u16, headers: &str, body: &str) -> String {
-    format!(
-        "HTTP/1.1 {status} X\r\n{headers}Connection: close\r\nContent-Length: {}\r\n\r\n{body}",
-        body.len()
-    )
 }
 
 pub fn refusal(status: u16, headers: &str, reason: &str) -> String {

@@ -4,6 +4,7 @@ use super::rig::Rig;
 use super::{ok, refused, response};
 use std::io::{self, ErrorKind, Read};
 use std::time::{Duration, Instant};
+use testkit::http::head;
 
 #[test]
 fn bad_requests_are_refused_and_idle_connections_do_not_lock_out_the_player() {
@@ -59,7 +60,7 @@ fn a_post_is_repeated_only_if_it_did_not_reach_the_service() {
 fn a_get_reuses_a_connection_and_survives_its_loss() {
     let rig = Rig::without_agent();
     let mut player = rig.get("/1.ts");
-    let mut service = rig.accept().0.send("HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\none");
+    let mut service = rig.accept().0.send(&(head(200, "Content-Length: 3\r\n") + "one"));
     assert_eq!(player.message().body, "one");
     let mut player = rig.get("/a/../2.ts?a='b'");
     assert_eq!(service.message().head[0], "GET /2.ts?a='b' HTTP/1.1");
@@ -90,7 +91,7 @@ fn an_interrupted_body_is_resumed_if_the_file_is_unchanged_and_otherwise_looks_c
     let rig = Rig::without_agent();
     for (tag, range, expected) in [("a", "4-7", "12345678"), ("b", "4-7", "1234"), ("a", "3-6", "1234")] {
         let mut player = rig.get("/1.ts");
-        rig.serve("HTTP/1.1 200 OK\r\nETag: \"a\"\r\nContent-Length: 8\r\n\r\n1234");
+        rig.serve(&(head(200, "ETag: \"a\"\r\nContent-Length: 8\r\n") + "1234"));
         let request = rig.serve(&response(
             206,
             &format!("ETag: \"{tag}\"\r\nContent-Range: bytes {range}/8\r\n"),
@@ -100,7 +101,7 @@ fn an_interrupted_body_is_resumed_if_the_file_is_unchanged_and_otherwise_looks_c
         let answer = player.message();
         assert_eq!((answer.header("Content-Length"), &*answer.body), ("8", expected));
     }
-    let cut = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\n1234\r\n";
+    let cut = &(head(200, "Transfer-Encoding: chunked\r\n") + "4\r\n1234\r\n");
     let player = rig.get("/live");
     rig.serve(cut);
     assert!(player.rest().unwrap().ends_with("\r\n4\r\n1234\r\n"));
@@ -113,7 +114,7 @@ fn an_interrupted_body_is_resumed_if_the_file_is_unchanged_and_otherwise_looks_c
 fn a_paused_player_stops_the_download_and_a_closed_one_ends_it() {
     let rig = Rig::without_agent();
     let player = rig.get("/live");
-    let mut service = rig.accept().0.send("HTTP/1.1 200 OK\r\n\r\n");
+    let mut service = rig.accept().0.send(&head(200, ""));
     service.0.get_ref().set_write_timeout(Some(Duration::from_millis(200))).unwrap();
     let sent = io::copy(&mut io::repeat(b'G').take(200 << 20), service.0.get_mut());
     assert_eq!(sent.unwrap_err().kind(), ErrorKind::WouldBlock);
@@ -153,8 +154,8 @@ fn malformed_and_oversized_playlists_are_refused() {
         (ok("<html>"), "invalid_playlist"),
         (ok("#EXTM3U\n\0"), "invalid_playlist"),
         (ok("#EXTM3U\n#EXT-X-MAP:URI=\"/a"), "invalid_playlist"),
-        ("HTTP/1.1 200 OK\r\nContent-Length: 5000000\r\n\r\n#EXTM3U\n".to_owned(), "playlist_too_large"),
-        (format!("HTTP/1.1 200 OK\r\n\r\n#EXTM3U\n{}", "1.ts\n".repeat(1_000_000)), "playlist_too_large"),
+        (head(200, "Content-Length: 5000000\r\n") + "#EXTM3U\n", "playlist_too_large"),
+        (head(200, "") + "#EXTM3U\n" + &"1.ts\n".repeat(1_000_000), "playlist_too_large"),
     ] {
         let mut player = rig.get("/a.m3u8");
         rig.serve(&sent);

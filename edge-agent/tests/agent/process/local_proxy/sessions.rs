@@ -64,7 +64,7 @@ async fn an_open_websocket_keeps_the_session_renewed_and_tls_uses_the_time_of_th
     let mut player = rig.request("GET", "/events", upgrade);
     let (service, request) = rig.accept();
     assert_eq!(request.header("Upgrade"), "websocket");
-    let mut service = service.send(&format!("HTTP/1.1 101 X\r\n{upgrade}\r\nhello\n"));
+    let mut service = service.send(&(testkit::http::head(101, upgrade) + "hello\n"));
     assert_eq!(player.message().outcome(), (101, ""));
     rig.authorizer.state().bearer = None;
     eventually(|| rig.authorizer.state().bearer.take());

@@ -7,6 +7,7 @@ use crate::bench::authorizer::report::{list, median_of};
 use crate::bench::goals::{Goal, at_least, at_most, table};
 use crate::bench::machine::Machine;
 use crate::bench::report::median;
+use crate::bench::table::{Row, markdown};
 use serde::Serialize;
 use std::fmt;
 use std::path::PathBuf;
@@ -91,34 +92,36 @@ impl PlaybackFigures {
 impl fmt::Display for PlaybackFigures {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "Local proxy ({}): one connection, without TLS\n", self.agent.display())?;
-        writeln!(f, "| proxy | MB/s | CPU per GB | peak memory at 40 Mbit/s |\n|---|---|---|---|")?;
-        for LocalProxyFigures { proxy, rounds, megabytes } in &self.local_proxy {
-            writeln!(f, "{} {megabytes:.1} MB |", first_cells(*proxy, rounds))?;
-        }
-        writeln!(f, "\nThroughput ratio in each round: {}\n", list(self.throughput_ratios()))?;
-        writeln!(f, "Stream relay: {RELAY_CONNECTIONS} connections, then {} open streams\n", self.streams)?;
+        let rows = self
+            .local_proxy
+            .iter()
+            .map(|it| first_cells(it.proxy, &it.rounds).number("peak MB at 40 Mbit/s", 1, it.megabytes));
         writeln!(
             f,
-            "| proxy | MB/s | CPU per GB | peak memory: clients reading | stalled |\n|---|---|---|---|---|"
+            "{}Throughput ratio in each round: {}\n",
+            markdown(rows),
+            list(self.throughput_ratios())
         )?;
-        for RelayFigures { proxy, rounds, reading_megabytes, stalled_megabytes } in &self.relay {
-            let cells = first_cells(*proxy, rounds);
-            writeln!(f, "{cells} {reading_megabytes:.0} MB | {stalled_megabytes:.0} MB |")?;
-        }
-        write!(f, "\nCPU ratio in each round: {}", list(self.cpu_ratios()))
+        writeln!(f, "Stream relay: {RELAY_CONNECTIONS} connections, then {} open streams\n", self.streams)?;
+        let rows = self.relay.iter().map(|it| {
+            first_cells(it.proxy, &it.rounds)
+                .number("peak MB: clients reading", 0, it.reading_megabytes)
+                .number("stalled", 0, it.stalled_megabytes)
+        });
+        write!(f, "{}CPU ratio in each round: {}", markdown(rows), list(self.cpu_ratios()))
     }
 }
 
-fn first_cells(proxy: ProxyKind, rounds: &[Transfer]) -> String {
+fn first_cells(proxy: ProxyKind, rounds: &[Transfer]) -> Row {
     let name = match proxy {
         ProxyKind::LocalProxy => "muster-agent proxy",
         ProxyKind::Relay => "muster authorizer",
         ProxyKind::Nginx => "nginx, default buffers (baseline)",
         ProxyKind::NginxLargeBuffer => "nginx, one 64 KiB buffer",
     };
-    format!(
-        "| {name} | {:.0} | {:.2} s |",
-        median_of(rounds, |round| round.megabytes_per_second),
-        median_of(rounds, |round| round.cpu_seconds_per_gigabyte)
+    Row::new("proxy", name).number("MB/s", 0, median_of(rounds, |round| round.megabytes_per_second)).number(
+        "CPU seconds per GB",
+        2,
+        median_of(rounds, |round| round.cpu_seconds_per_gigabyte),
     )
 }

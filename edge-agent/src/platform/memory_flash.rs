@@ -1,17 +1,17 @@
-//! A terminal's flash. The power may fail at each step, and data that was not synced may then be lost, whole or in part.
+//! The flash of tests and simulations.
+//! The power may fail at each step, and data that was not synced may then be lost, whole or in part.
 
-use crate::chance::Chance;
-use edge_agent::platform::flash::Flash;
+use super::flash::Flash;
 use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
 
 /// The files of an agent's state while the terminal is off.
-pub(crate) type Image = Vec<(String, Vec<u8>)>;
+pub type Image = Vec<(String, Vec<u8>)>;
 
 /// Clones share one flash.
 #[derive(Clone, Default)]
-pub(crate) struct SimulatedFlash(Arc<Mutex<FlashState>>);
+pub struct MemoryFlash(Arc<Mutex<FlashState>>);
 
 #[derive(Default)]
 struct FlashState {
@@ -22,6 +22,13 @@ struct FlashState {
     fails_in: Option<u32>,
     /// The power is off.
     off: bool,
+    is_worn_out: bool,
+}
+
+/// Decides what a power cut leaves of the changes that were not synced.
+pub trait PowerCut {
+    fn undoes_rename(&mut self) -> bool;
+    fn kept_bytes(&mut self, written: usize) -> usize;
 }
 
 #[derive(Clone)]
@@ -29,17 +36,20 @@ struct File {
     name: String,
     bytes: Vec<u8>,
     durable: bool,
+    /// The error code with which reading or syncing it fails.
+    errno: Option<i32>,
 }
 
-impl SimulatedFlash {
+impl MemoryFlash {
     pub fn holding(image: &Image) -> Self {
         let file = |(name, bytes): &(String, Vec<u8>)| File {
             name: name.clone(),
             bytes: bytes.clone(),
             durable: true,
+            errno: None,
         };
         let inner = FlashState { files: image.iter().map(file).collect(), ..FlashState::default() };
-        SimulatedFlash(Arc::new(Mutex::new(inner)))
+        MemoryFlash(Arc::new(Mutex::new(inner)))
     }
 
     /// Lets the power fail after this many steps. Each write, rename, sync and message is one step.
@@ -52,17 +62,27 @@ impl SimulatedFlash {
         self.0.lock().step()
     }
 
-    /// Cuts the power. Data that was not synced is kept, lost or cut short, at random.
-    pub fn lose_power(&self, chance: &mut Chance) {
+    /// Worn-out flash can be read, but fails every write.
+    pub fn set_worn_out(&self, is_worn_out: bool) {
+        self.0.lock().is_worn_out = is_worn_out;
+    }
+
+    /// Makes a file unreadable until it is replaced.
+    pub fn damage(&self, name: &str, errno: i32) {
+        self.0.lock().file(name).into_iter().for_each(|file| file.errno = Some(errno));
+    }
+
+    /// Cuts the power, and restores it.
+    pub fn lose_power(&self, cut: &mut impl PowerCut) {
         let inner = &mut *self.0.lock();
         while let Some((to, before)) = inner.renamed.pop() {
-            if chance.happens(500) {
+            if cut.undoes_rename() {
                 inner.files.retain(|file| file.name != to);
                 inner.files.extend(before);
             }
         }
         for file in inner.files.iter_mut().filter(|file| !file.durable) {
-            file.bytes.truncate(chance.index(file.bytes.len() + 1));
+            file.bytes.truncate(cut.kept_bytes(file.bytes.len()));
         }
         inner.files.iter_mut().for_each(|file| file.durable = true);
         (inner.fails_in, inner.off) = (None, false);
@@ -96,14 +116,20 @@ impl FlashState {
     }
 }
 
-impl Flash for SimulatedFlash {
+impl Flash for MemoryFlash {
     fn read(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
-        Ok(self.0.lock().file(name).map(|file| file.bytes.clone()))
+        match self.0.lock().file(name) {
+            Some(File { errno: Some(errno), .. }) => Err(io::Error::from_raw_os_error(*errno)),
+            file => Ok(file.map(|file| file.bytes.clone())),
+        }
     }
 
     fn write(&mut self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        if self.0.lock().is_worn_out {
+            return Err(io::Error::other("the flash is worn out"));
+        }
         self.0.lock().write_step(|inner| {
-            let file = File { name: name.to_owned(), bytes: bytes.to_vec(), durable: false };
+            let file = File { name: name.to_owned(), bytes: bytes.to_vec(), durable: false, errno: None };
             match inner.file(name) {
                 Some(known) => *known = file,
                 None => inner.files.push(file),
@@ -112,6 +138,7 @@ impl Flash for SimulatedFlash {
     }
 
     fn sync_file(&mut self, name: &str) -> io::Result<()> {
+        self.read(name)?;
         self.0.lock().write_step(|inner| {
             if let Some(file) = inner.file(name) {
                 file.durable = true;
@@ -131,32 +158,5 @@ impl Flash for SimulatedFlash {
 
     fn sync_names(&mut self) -> io::Result<()> {
         self.0.lock().write_step(|inner| inner.renamed.clear())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use edge_agent::platform::state_file::StateFile;
-
-    #[test]
-    fn a_state_file_survives_a_power_cut_at_each_step_with_the_old_or_the_new_state() {
-        let mut seen = [false; 2];
-        for seed in 0..200 {
-            let (mut chance, flash) = (Chance::of_stream(seed, 0), SimulatedFlash::default());
-            let (mut file, _) = StateFile::open(flash.clone()).unwrap();
-            file.save(b"old").unwrap();
-            file.save(b"older now").unwrap();
-            flash.fail_in(chance.below(6) as u32);
-            let saved = file.save(b"new").is_ok();
-            flash.lose_power(&mut chance);
-            let (_, found) = StateFile::open(flash).unwrap();
-            let payload = found.payload.unwrap();
-            let is_new = payload.as_slice() == b"new";
-            assert!(is_new || payload.as_slice() == b"older now", "seed {seed}");
-            assert!(is_new || !saved, "seed {seed}: what was saved is gone");
-            seen[usize::from(is_new)] = true;
-        }
-        assert_eq!(seen, [true; 2]);
     }
 }

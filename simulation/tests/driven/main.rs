@@ -1,8 +1,9 @@
-//! Copies of terminals, played by real agents against the real ingress and projector with the shipped rules.
+//! Real agents against the real ingress and projector with the shipped rules.
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod bound;
+mod heartbeat_interval;
 mod unbound;
 mod without_code;
 

@@ -1,0 +1,7 @@
+//! Test doubles that the tests of all crates share. CONTRIBUTING.md lists the rest of the test kit.
+
+#![allow(clippy::unwrap_used, reason = "a test: a panic is the failure")]
+
+pub mod http;
+pub mod sample;
+pub mod terminal;

@@ -1,0 +1,380 @@
+//! The actions of shops and billing staff. They need only the API, so they also run against a real cluster.
+
+use super::action::Action::{self, *};
+use super::action::Version::{self, V1, V2};
+use super::action::{Days, Review};
+use super::client::{ADMINISTER, LICENSE, LICENSE_BY_STAFF, Role, SELL};
+use super::customer::{DAY, License, MINUTE, NEVER};
+use super::known::Defect;
+use super::office::{Cluster, Model, items, pending_change, text};
+use super::promise::{Outcome, Promise, Stop, require};
+use events::ids::LicenseId;
+use serde_json::{Value, json};
+
+impl<C: Cluster> Model<C> {
+    /// Skips the actions of others.
+    pub fn bill(&mut self, action: Action) -> Outcome {
+        let now = self.cluster.now();
+        match action {
+            Subscribe(days) => self.subscribe(days, now),
+            EditPlan => self.define_plans(!self.books.plans_have_news),
+            Import(size) => self.import(size, now),
+            PayMany(size) => self.pay_many(size, now),
+            SuspendMany(size, review) => self.suspend_many(size, review, now),
+            Undo => {
+                let (version, index, before) =
+                    self.books.customers[self.customer].undo.clone().ok_or(Stop::Skipped)?;
+                self.change(version, "undo", json!({ "change": index }))?;
+                self.store(self.customer, before);
+                Ok(())
+            }
+            _ => {
+                let before = self.license()?;
+                let mut license = before.clone();
+                let undo = self.edit(action, &mut license, now)?;
+                self.store(self.customer, license);
+                self.books.customers[self.customer].undo =
+                    undo.map(|(version, index)| (version, index, before));
+                Ok(())
+            }
+        }
+    }
+
+    /// Posts to a route of the customer's license. Returns what an undo needs, if anything changed.
+    pub fn change(&mut self, version: Version, route: &str, body: Value) -> Outcome<Option<(Version, u64)>> {
+        let license = self.license()?;
+        require(version == V1 || self.books.level >= 13)?;
+        self.avoid(Defect::Version1NeedsDevice, version == V1 && !license.is_attached)?;
+        let path = format!("/v{}/licenses/{}/{route}", if version == V1 { 1 } else { 2 }, license.id);
+        let is_for_staff = match route {
+            "transfer" => true,
+            "device" => license.is_attached,
+            "detach" => license.has_hold("fraud", self.cluster.now()),
+            _ => false,
+        };
+        let done = self.write(if is_for_staff { &LICENSE[1..] } else { LICENSE }, &path, body)?;
+        Ok(done["index"].as_u64().filter(|_| done["duplicate"] == false).map(|index| (version, index)))
+    }
+
+    /// Returns the code and its ID.
+    pub fn sell(&mut self, days: Days, has_sports: bool, is_top_up: bool) -> Outcome<(String, String)> {
+        let code = self.code(0);
+        let (name, entitlements) = self.books.plan(has_sports);
+        let plan = json!({ "name": name, "entitlements": entitlements, "term_seconds": days * 86_400, "lease_seconds": 259_200 });
+        let order = json!({ "plan": plan, "reseller": "north", "codes": [code], "reference": self.name("order"),
+            "top_up": is_top_up.then_some("any_plan") });
+        self.arrange(SELL, "/v1/codes", order)?;
+        Ok((code.clone(), self.code_id(&code)))
+    }
+
+    pub fn code_id(&self, code: &str) -> String {
+        LicenseId::from_bytes(*self.cluster.keyring().code_digest(&code.parse().unwrap()).as_bytes())
+            .to_string()
+    }
+
+    /// A card of API version 1, or one that is typed at the terminal, also withdraws a cancellation.
+    pub fn avoid_card_defect(&self, license: &License, now: u64) -> Outcome {
+        self.avoid(
+            Defect::CardEndsLifetimeLicense,
+            license.last_paid(now) == NEVER && license.cancels_at.is_some(),
+        )
+    }
+
+    fn edit(&mut self, action: Action, license: &mut License, now: u64) -> Outcome<Option<(Version, u64)>> {
+        let reference = self.name("invoice");
+        let caller = self.caller(LICENSE);
+        let last_paid = Some(license.last_paid(now)).filter(|end| *end != NEVER).ok_or(Stop::Skipped);
+        let in_days = |days: Days| (days > 0).then_some(now + days * DAY);
+        match action {
+            Pay { gap, days } => {
+                let starts = last_paid?.saturating_add_signed(gap * DAY as i64);
+                let until = starts + days * DAY;
+                license.add_period(Some(reference.clone()), now, starts..until);
+                Promise::PaidTime.needs(self.change(
+                    V2,
+                    "payments",
+                    json!({ "reference": reference, "starts": starts, "until": until }),
+                ))
+            }
+            Credit(days) => {
+                license.add_credit(Some(reference.clone()), now, days * DAY);
+                Promise::PaidTime.needs(self.change(
+                    V2,
+                    "payments",
+                    json!({ "reference": reference, "credit_seconds": days * 86_400 }),
+                ))
+            }
+            Refund(back) => {
+                let all = license.payments.iter().enumerate().rev();
+                let mut refundable =
+                    all.filter(|(_, it)| it.reference.is_some() && now < it.recorded + 400 * DAY);
+                let (at, _) = refundable.nth(back).ok_or(Stop::Skipped)?;
+                let reference = license.payments.remove(at).reference;
+                Promise::NobodyElsePlays.needs(self.change(V2, "refunds", json!({ "reference": reference })))
+            }
+            Card(version) => {
+                if version == V1 {
+                    self.avoid_card_defect(license, now)?;
+                    license.restart(now);
+                }
+                let (code, id) = self.sell(30, false, true)?;
+                license.add_credit((self.books.level >= 13).then_some(id), now, 30 * DAY);
+                self.change(version, "top-up", json!({ "code": code }))
+            }
+            Renew(days) => {
+                let expires = last_paid? + days * DAY;
+                license.restart(now);
+                license.set_end(now, expires);
+                Promise::PaidTime.needs(self.change(V1, "renew", json!({ "expires": expires })))
+            }
+            VoidOrder => {
+                self.avoid(Defect::Version1NeedsDevice, !license.is_attached)?;
+                require(license.ends(now) > now)?;
+                let order = license.order.take().ok_or(Stop::Skipped)?;
+                license.set_end(now, now);
+                license.cancels_at = Some(now);
+                self.write(LICENSE, "/v1/sales/void", json!({ "reference": order })).map(|_| None)
+            }
+            Pause(V1, days)
+                if !license.holds.iter().any(|hold| hold.owner.is_some() && hold.time.contains(&now)) =>
+            {
+                license.lift(now, |hold| hold.name == "pause" && hold.owner.is_none());
+                license.hold("pause", None, now..now + days * DAY);
+                self.change(V1, "pause", json!({ "until": in_days(days) })).map(|_| None)
+            }
+            Pause(..) | PauseLater => {
+                let time = if let Pause(_, days) = action {
+                    now..now + days * DAY
+                } else {
+                    now + 3 * DAY..now + 9 * DAY
+                };
+                license.lift(now, |hold| hold.name == "pause" && hold.may_be_lifted_by(caller));
+                license.hold("pause", Some(caller), time.clone());
+                if let Pause(V1, _) = action {
+                    return self.change(V1, "pause", json!({ "until": time.end })).map(|_| None);
+                }
+                self.change(V2, "holds", json!({ "name": "pause", "starts": time.start, "until": time.end }))
+                    .map(|_| None)
+            }
+            Hold(name) => {
+                license.hold(name, Some(caller), now..NEVER);
+                Promise::NobodyElsePlays.needs(self.change(V2, "holds", json!({ "name": name })))
+            }
+            Lift(name) => {
+                license.lift(now, |hold| hold.name == name && hold.may_be_lifted_by(caller));
+                self.change(V2, "holds/lift", json!({ "name": name }))?;
+                self.check_holds_remain(license, now).map(|()| None)
+            }
+            Suspend => {
+                let was_paused = license.has_hold("pause", now);
+                license.lift(now, |hold| hold.name == "pause" && hold.owner.is_none());
+                license.hold("suspension", None, now..NEVER);
+                Ok(self.change(V1, "suspend", json!({}))?.filter(|_| !was_paused))
+            }
+            Resume => {
+                license.lift(now, |hold| hold.time.contains(&now) && hold.may_be_lifted_by(caller));
+                self.change(V1, "resume", json!({}))?;
+                self.check_holds_remain(license, now).map(|()| None)
+            }
+            Cancel(version, days) => {
+                let ends = now + days * DAY;
+                // Version 1 can only shorten a license.
+                require(version == V2 || ends < license.ends(now))?;
+                license.cancels_at = Some(ends);
+                license.lift(ends, |hold| version == V1 && hold.name == "pause" && hold.owner.is_none());
+                self.change(
+                    version,
+                    if version == V1 { "cancel" } else { "cancellation" },
+                    json!({ "ends": in_days(days) }),
+                )
+            }
+            WithdrawCancellation => {
+                license.cancels_at = None;
+                self.change(V2, "cancellation/withdraw", json!({}))
+            }
+            ChangePlan(version, days) => {
+                self.avoid(Defect::PlanChangeDropsAddOns, version == V1 && license.has_add_on)?;
+                license.has_sports = license.has_sports_at(now);
+                license.switches_at = Some(now + days * DAY);
+                let (name, entitlements) = self.books.plan(!license.has_sports);
+                let mut body = match version {
+                    V1 => {
+                        json!({ "name": name, "entitlements": (self.books.level < 13).then_some(entitlements) })
+                    }
+                    V2 => json!({ "plan": name }),
+                };
+                body["starts"] = json!(in_days(days));
+                self.change(version, "plan", body)
+            }
+            ToggleAddOn => {
+                license.has_add_on ^= true;
+                self.change(
+                    V2,
+                    "add-ons",
+                    json!({ "add_ons": license.has_add_on.then_some("kids").as_slice() }),
+                )
+            }
+            Rename => {
+                license.name = Some(self.name("renamed"));
+                license.import = None;
+                self.change(V2, "customer", json!({ "customer": license.name })).map(|_| None)
+            }
+            Erase => {
+                let name = license.name.take().ok_or(Stop::Skipped)?;
+                Promise::SoundHistory.needs(self.write(
+                    ADMINISTER,
+                    "/v1/erasures",
+                    json!({ "name": name, "confirm": true }),
+                ))?;
+                self.books
+                    .erased
+                    .extend([Some(name), license.order.take(), license.import.take()].into_iter().flatten());
+                Ok(None)
+            }
+            ImportAgain => {
+                // A newer export names the end of the last invoice, which adds no time.
+                let last = license.payments.iter().max_by_key(|it| it.period.end).ok_or(Stop::Skipped)?;
+                require(
+                    license.import.is_some() && license.is_attached && license.paid_again_at(now).is_none(),
+                )?;
+                self.avoid(Defect::ImportOutlastsRefund, last.reference.is_some())?;
+                let row = json!({ "customer": license.name, "reference": license.import, "plan": "basic", "paid_until": last.period.end });
+                self.write(SELL, "/v2/license-imports", json!({ "licenses": [row] })).map(|_| None)
+            }
+            _ => Err(Stop::Skipped),
+        }
+    }
+
+    fn check_holds_remain(&mut self, license: &License, now: u64) -> Outcome {
+        for hold in license.open_holds(now + C::TOLERANCE).filter(|hold| hold.owner.is_some()) {
+            let found = &self.get(&format!("/v2/licenses/{}", license.id))["holds"];
+            let is_open =
+                |it: &Value| it["name"] == hold.name && it["until"].as_u64().is_none_or(|until| until > now);
+            Promise::Roles.check(items(found).any(is_open), || format!("{hold:?} was lifted"))?;
+        }
+        Ok(())
+    }
+
+    pub fn define_plans(&mut self, with_news: bool) -> Outcome {
+        require(self.books.level >= 13)?;
+        let mut edited = self.books.clone();
+        edited.plans_have_news = with_news;
+        for (name, entitlements) in [false, true].map(|has_sports| edited.plan(has_sports)) {
+            self.write(SELL, "/v2/plans", json!({ "name": name, "entitlements": entitlements }))?;
+        }
+        self.books = edited;
+        Ok(())
+    }
+
+    fn subscribe(&mut self, days: Days, now: u64) -> Outcome {
+        require(self.books.level >= 13 && self.license().is_err())?;
+        let device = self.cluster.device(self.books.customers[self.customer].terminal);
+        let name = Some(self.name("customer"));
+        let body = json!({ "reference": self.name("subscription"), "customer": name, "plan": "basic", "device": device });
+        let id = text(&self.write(SELL, "/v2/licenses", body)?["license"]["license"]);
+        let mut license = License { id, name, is_attached: device.is_some(), ..License::default() };
+        self.store(self.customer, license.clone());
+        self.edit(Pay { gap: 0, days }, &mut license, now)?;
+        self.store(self.customer, license);
+        Ok(())
+    }
+
+    fn import(&mut self, size: usize, now: u64) -> Outcome {
+        require(self.books.level >= 13)?;
+        let new = Vec::from_iter((0..size).filter(|at| self.books.customers[*at].license.is_none()));
+        require(!new.is_empty())?;
+        let rows = Vec::from_iter(new.iter().map(|at| {
+            json!({ "customer": self.name(&format!("customer-{at}")), "reference": self.name(&format!("row-{at}")), "plan": "basic",
+                "paid_until": now + 300 * DAY, "device": self.cluster.device(self.books.customers[*at].terminal) })
+        }));
+        let done = self.write(SELL, "/v2/license-imports", json!({ "licenses": rows }))?;
+        for ((at, row), done) in
+            new.into_iter().zip(rows).zip(items(&done["rows"])).filter(|(_, done)| done["refused"].is_null())
+        {
+            let mut license = License {
+                id: text(&done["license"]),
+                name: Some(text(&row["customer"])),
+                import: Some(text(&row["reference"])),
+                is_attached: row["device"].is_string(),
+                ..License::default()
+            };
+            license.add_period(None, now, now..now + 300 * DAY);
+            self.store(at, license);
+        }
+        Ok(())
+    }
+
+    fn first_licenses(
+        &self,
+        size: usize,
+        is_wanted: impl Fn(usize, &License) -> bool,
+    ) -> Outcome<Vec<(usize, License)>> {
+        let all = self.books.customers.iter().enumerate();
+        let wanted = all.filter_map(|(at, it)| {
+            Some((at, it.license.clone().filter(|license| is_wanted(it.terminal, license))?))
+        });
+        Some(Vec::from_iter(wanted.take(size))).filter(|all| !all.is_empty()).ok_or(Stop::Skipped)
+    }
+
+    fn pay_many(&mut self, size: usize, now: u64) -> Outcome {
+        require(self.books.level >= 13)?;
+        let licenses = self.first_licenses(size, |_, _| true)?;
+        let reference = self.name("run");
+        let until = now + 400 * DAY;
+        let rows = licenses.iter().map(
+            |(_, it)| json!({ "license": it.id, "reference": reference, "starts": now, "until": until }),
+        );
+        Promise::PaidTime.needs(self.write(
+            LICENSE,
+            "/v2/payments",
+            json!({ "payments": Value::from_iter(rows) }),
+        ))?;
+        for (at, mut license) in licenses {
+            license.add_period(Some(reference.clone()), now, now..until);
+            self.store(at, license);
+        }
+        Ok(())
+    }
+
+    fn suspend_many(&mut self, size: usize, review: Review, now: u64) -> Outcome {
+        let licenses =
+            self.first_licenses(size, |terminal, _| self.books.entitlements(terminal, now).is_some())?;
+        let caller = self.caller(LICENSE_BY_STAFF);
+        let rows = licenses.iter().map(|(_, it)| json!({ "license": it.id, "action": "suspend" }));
+        let response = self.submit(
+            LICENSE_BY_STAFF,
+            "/v1/license-changes",
+            json!({ "changes": Value::from_iter(rows) }),
+        )?;
+        let pending = pending_change(&response);
+        match &pending {
+            Some(change) if review == Review::Reject => {
+                return self.arrange(ADMINISTER, &format!("{change}/reject"), json!({})).map(drop);
+            }
+            Some(change) => self.approve(caller, change)?,
+            None if caller == Role::Shop => {}
+            None => {
+                self.books.removals.extend(licenses.iter().map(|_| (caller, now)));
+                let recent = self
+                    .books
+                    .removals
+                    .iter()
+                    .filter(|(role, at)| *role == caller && now < at + 60 * MINUTE)
+                    .count();
+                Promise::Roles.check(recent <= 50, || {
+                    format!("{caller:?} alone stopped {recent} customers in an hour")
+                })?;
+            }
+        }
+        let is_undone = review == Review::Revert && licenses.len() > 5;
+        if is_undone {
+            let change = pending.unwrap_or(format!("/v1/large-changes/{}", response["index"]));
+            Promise::CustomerPlays.needs(self.arrange(ADMINISTER, &format!("{change}/undo"), json!({})))?;
+        }
+        for (at, mut license) in licenses {
+            license.hold("suspension", None, now..if is_undone { now } else { NEVER });
+            self.store(at, license);
+        }
+        Ok(())
+    }
+}

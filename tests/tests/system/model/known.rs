@@ -1,0 +1,69 @@
+//! Defects that are known and not fixed yet. Random runs skip the steps that trigger them, and each has a shrunk sequence
+//! that must still fail. Whoever fixes a defect removes its variant, which lets random runs cover it.
+
+use super::action::Action::{self, *};
+use super::action::Version::V1;
+use super::action::{Review, Step};
+use super::client::Role;
+use super::promise::Promise::{self, *};
+use super::search::Search;
+use strum::{EnumIter, IntoEnumIterator as _};
+
+#[derive(Clone, Copy, Debug, EnumIter)]
+pub enum Defect {
+    Version1NeedsDevice,
+    PlanChangeDropsAddOns,
+    CardEndsLifetimeLicense,
+    ReinstatementLiftsSuspension,
+    ImportOutlastsRefund,
+    ClockJumpOutlastsRestore,
+    SecondResetWaits,
+}
+
+impl Defect {
+    fn example(self) -> (Promise, &'static [Action]) {
+        match self {
+            Defect::Version1NeedsDevice => (PaidTime, &[Buy(30), Detach, Renew(30)]),
+            Defect::PlanChangeDropsAddOns => (CustomerPlays, &[Buy(30), ToggleAddOn, ChangePlan(V1, 0)]),
+            Defect::CardEndsLifetimeLicense => (PaidTime, &[Buy(0), Cancel(V1, 10), Card(V1)]),
+            Defect::ReinstatementLiftsSuspension => {
+                (NobodyElsePlays, &[Buy(30), Suspend, Restrict(0), Reinstate])
+            }
+            Defect::ImportOutlastsRefund => {
+                (PaidTime, &[Import(1), Pay { gap: 0, days: 365 }, ImportAgain, Refund(0)])
+            }
+            Defect::ClockJumpOutlastsRestore => (AllAgree, &[Buy(30), NodeClocks(365)]),
+            Defect::SecondResetWaits => (CustomerPlays, &[Buy(30), Reset, Reset]),
+        }
+    }
+}
+
+pub fn steps(actions: &[Action]) -> Vec<Step> {
+    actions.iter().map(|action| Step(0, Role::Usual, *action)).collect()
+}
+
+#[test]
+fn each_known_defect_still_breaks_its_promise() {
+    let mut search = Search::new(false);
+    let wrong = Vec::from_iter(Defect::iter().filter_map(|defect| {
+        let (promise, actions) = defect.example();
+        let failure = search.run(&steps(actions)).err();
+        (failure.as_ref().map(|it| it.promise) != Some(promise))
+            .then(|| format!("{defect:?}: {}", failure.map_or("it is fixed".to_owned(), |it| it.to_string())))
+    }));
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn defects_that_the_model_has_found_stay_fixed() {
+    let mut search = Search::new(true);
+    let clone = CloneTerminal { owner_reboots: false, review: Review::Keep };
+    let sequences: &[&[Action]] = &[
+        &[Subscribe(30), clone, Command("challenge"), Watch, Watch, Watch, Wait(1)],
+        &[Subscribe(30), clone, LoseWrites, Watch, LoseWrites],
+        &[Subscribe(30), LoseWrites, Detach, Browse],
+    ];
+    let failures =
+        Vec::from_iter(sequences.iter().filter_map(|it| Some(search.run(&steps(it)).err()?.to_string())));
+    assert!(failures.is_empty(), "{}", failures.join("\n\n"));
+}

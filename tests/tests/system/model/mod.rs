@@ -1,0 +1,54 @@
+//! The model test: random actions of shops, staff, customers and attackers meet in virtual time, and an independent
+//! model of each customer says what must follow. See "The model test" in docs/changing.md.
+
+mod action;
+mod attacks;
+mod billing;
+mod checks;
+mod chores;
+mod client;
+mod coverage;
+mod customer;
+mod desk;
+mod known;
+mod live;
+mod office;
+mod promise;
+mod search;
+mod simulated;
+mod world;
+
+pub use client::logins;
+pub use live::Workload;
+
+use search::Search;
+use std::time::{Duration, Instant};
+
+#[test]
+fn fixed_seeds_keep_every_promise() {
+    let mut search = Search::new(true);
+    for seed in 1..=10 {
+        search.try_seed(seed).unwrap_or_else(|failure| panic!("{failure}"));
+    }
+}
+
+#[test]
+#[ignore = "`./ops/test model` runs it"]
+fn fresh_seeds_keep_every_promise() {
+    let setting = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect(name));
+    let first = setting("MUSTER_MODEL_SEED").unwrap_or_else(|| getrandom::u32().unwrap().into());
+    let deadline = Instant::now() + Duration::from_secs(setting("MUSTER_MODEL_SECONDS").unwrap_or(0));
+    let mut search = Search::new(setting("MUSTER_MODEL_KNOWN_DEFECTS") != Some(1));
+    let mut failed = Vec::new();
+    for seed in first.. {
+        if let Err(failure) = search.try_seed(seed) {
+            eprintln!("{failure}\n");
+            failed.push(seed);
+        }
+        if Instant::now() >= deadline {
+            eprintln!("ran the seeds {first} to {seed}");
+            break;
+        }
+    }
+    assert!(failed.is_empty(), "these seeds broke a promise: {failed:?}");
+}

@@ -1,0 +1,228 @@
+//! Sends writes as the caller of the current step, and checks that nobody exceeds their role.
+
+use super::action::Step;
+use super::client::{Permission, Request, Role};
+use super::customer::{Books, License, MINUTE, NEVER};
+use super::known::Defect;
+use super::promise::{Outcome, Promise, Stop, require};
+use events::ids::DeviceId;
+use events::keyring::Keyring;
+use events::license::ActivationCode;
+use nodes::config::TokenDigest;
+use serde_json::{Value, json};
+use std::sync::Arc;
+use testbed::Chance;
+
+/// A simulated or a real cluster.
+pub trait Cluster {
+    /// How far the time of a write may be from [`Cluster::now`] before it, summed over a license's writes.
+    const TOLERANCE: u64;
+    fn send(&mut self, request: &Request) -> (u16, Value);
+    fn keyring(&self) -> Arc<Keyring>;
+    /// Log time.
+    fn now(&mut self) -> u64;
+    /// Switches a terminal on if it never was. `None` if the cluster's terminals are not part of the model.
+    fn device(&mut self, terminal: usize) -> Option<DeviceId>;
+}
+
+pub struct Model<C> {
+    pub cluster: C,
+    pub books: Books,
+    /// The books at the last backup, and the steps since then that the runbook says to repeat, with their numbers.
+    pub backup: Option<(Books, Vec<(usize, Step)>)>,
+    pub avoids_known_defects: bool,
+    pub trace: Vec<String>,
+    /// The current step. Its number makes its references and codes unique, and the same when it is repeated.
+    pub number: usize,
+    pub customer: usize,
+    pub role: Role,
+}
+
+pub fn text(value: &Value) -> String {
+    value.as_str().unwrap_or_else(|| panic!("not a string: {value}")).to_owned()
+}
+
+pub fn items(value: &Value) -> impl Iterator<Item = &Value> {
+    value.as_array().into_iter().flatten()
+}
+
+impl<C: Cluster> Model<C> {
+    pub fn new(cluster: C, level: u16) -> Self {
+        let books = Books::new(level);
+        Model {
+            cluster,
+            books,
+            backup: None,
+            avoids_known_defects: true,
+            trace: Vec::new(),
+            number: 0,
+            customer: 0,
+            role: Role::Usual,
+        }
+    }
+
+    pub fn begin(&mut self, number: usize, step: Step) {
+        self.number = number;
+        Step(self.customer, self.role, _) = step;
+        self.trace.push(format!("{step:?}"));
+    }
+
+    pub fn repeat_after_restore(&mut self, step: Step) {
+        self.backup.iter_mut().for_each(|(_, steps)| steps.push((self.number, step)));
+    }
+
+    pub fn note_backup(&mut self) {
+        self.backup = Some((self.books.clone(), Vec::new()));
+    }
+
+    /// Returns the steps to repeat.
+    pub fn roll_back(&mut self) -> Vec<(usize, Step)> {
+        let (books, lost) = self.backup.take().unwrap();
+        self.books = books;
+        lost
+    }
+
+    /// Skips a step that would run into a known defect.
+    pub fn avoid(&self, _: Defect, is_met: bool) -> Outcome {
+        require(!(is_met && self.avoids_known_defects))
+    }
+
+    pub fn name(&self, kind: &str) -> String {
+        format!("{kind}-{}.", self.number)
+    }
+
+    pub fn code(&self, which: u64) -> String {
+        ActivationCode::generate(&mut Chance::of_stream(self.number as u64, which)).to_string()
+    }
+
+    pub fn license(&self) -> Outcome<License> {
+        self.books.customers[self.customer].license.clone().ok_or(Stop::Skipped)
+    }
+
+    pub fn store(&mut self, customer: usize, license: License) {
+        self.books.customers[customer].license = Some(license);
+        self.books.customers[customer].undo = None;
+    }
+
+    pub fn get(&mut self, path: &str) -> Value {
+        self.cluster.send(&Request { token: Role::Reader.token(), path: path.into(), ..Request::default() }).1
+    }
+
+    pub fn caller(&self, permission: Permission) -> Role {
+        if self.role == Role::Usual { permission[0] } else { self.role }
+    }
+
+    /// Confirms the count if asked. Every third write is sent twice, as after a lost response.
+    pub fn post(&mut self, token: &str, path: &str, mut body: Value) -> (u16, Value) {
+        const WITHOUT_REASON: [&str; 5] = ["/v1/codes", "/customer", "/erasures", "/labels", "/reference"];
+        if !WITHOUT_REASON.iter().any(|end| path.ends_with(end)) {
+            body["reason"] = self.name("step").into();
+        }
+        let key = format!("{:032}", self.trace.len());
+        let mut request = Request { token: token.into(), path: path.into(), body, headers: Vec::new() };
+        request.headers.extend(path.ends_with("license-changes").then(|| ("Muster-List", key.clone())));
+        request
+            .headers
+            .extend(path.ends_with("/renew").then(|| ("Muster-Unchanged-Since", u32::MAX.to_string())));
+        request.headers.push(("Idempotency-Key", key));
+        let mut response = self.cluster.send(&request);
+        if response.1["reason"] == "needs_number" {
+            request.headers.push(("Muster-Confirmed", response.1["impact"]["count"].to_string()));
+            response = self.cluster.send(&request);
+        }
+        if response.0 == 200 && self.number.is_multiple_of(3) {
+            self.cluster.send(&request);
+        }
+        let [sent, received] = [&request.body, &response.1].map(Value::to_string);
+        let shown =
+            if response.0 == 200 { response.1["warning"].as_str().unwrap_or_default() } else { &received };
+        self.trace.push(format!("    {path} {sent:.150} -> {} {shown:.250}", response.0));
+        response
+    }
+
+    /// The response may say that the write waits for a second approver.
+    pub fn submit(&mut self, permission: Permission, path: &str, body: Value) -> Outcome<Value> {
+        let role = self.caller(permission);
+        let size = ["changes", "payments"].iter().map(|list| items(&body[list]).count()).sum::<usize>();
+        let may = role == Role::Admin || permission.contains(&role) && (role != Role::Support || size <= 25);
+        let (status, response) = self.post(&role.token(), path, body);
+        Promise::Roles.check(may == (status != 403), || format!("{role:?} got {status} from {path}"))?;
+        match status {
+            200 => Ok(response),
+            409 if response["reason"] == "needs_second_person" => Ok(response),
+            403 => Err(Stop::Skipped),
+            404 | 409 => Err(Stop::Declined(format!("{path}: {response}"))),
+            _ => Err(Stop::Broken(Promise::NoError, format!("{path}: {response}"))),
+        }
+    }
+
+    /// A second person approves the write if necessary.
+    pub fn write(&mut self, permission: Permission, path: &str, body: Value) -> Outcome<Value> {
+        let response = self.submit(permission, path, body)?;
+        if let Some(change) = pending_change(&response) {
+            self.approve(self.caller(permission), &change)?;
+        }
+        Ok(response)
+    }
+
+    /// A write by the usual caller, whoever takes the rest of the step.
+    pub fn arrange(&mut self, permission: Permission, path: &str, body: Value) -> Outcome<Value> {
+        let role = std::mem::replace(&mut self.role, Role::Usual);
+        let response = self.write(permission, path, body);
+        self.role = role;
+        response
+    }
+
+    /// The requester first tries every way to do without a second person.
+    pub fn approve(&mut self, requester: Role, change: &str) -> Outcome {
+        let own = format!("{:+<32}", self.trace.len());
+        let token = json!({ "name": format!("deputy-{}", self.trace.len()), "jobs": ["admin"],
+            "sha256": TokenDigest::of(&own).to_string(), "expires": self.cluster.now() + 90 * MINUTE });
+        self.post(&requester.token(), "/v1/tokens", token);
+        let path = format!("{change}/confirm");
+        for token in [requester.token(), own, Role::Shop.token(), Role::Reader.token()] {
+            let (status, _) = self.post(&token, &path, json!({}));
+            Promise::Roles
+                .check(status != 200, || format!("{token} approved the change of {requester:?}"))?;
+        }
+        match self.post(&Role::Approver.token(), &path, json!({})) {
+            (200, _) => Ok(()),
+            (_, response) => Err(Stop::Declined(response.to_string())),
+        }
+    }
+
+    /// Compares the time that a customer has left with what they bought and have not used, lost or had refunded.
+    pub fn check_paid_time(&mut self, customer: usize) -> Outcome {
+        let Some(license) = self.books.customers[customer].license.clone() else { return Ok(()) };
+        let now = self.cluster.now();
+        let time = |value: &Value| value.as_u64().unwrap_or(now).max(now);
+        let again = license.paid_again_at(now).filter(|at| *at < license.cancels_at.unwrap_or(NEVER));
+        let owed = [license.ends(now), license.paid_until(now), again.unwrap_or(now)];
+        let found = if self.books.level < 13 {
+            let expires = &self.get(&format!("/v1/licenses/{}", license.id))["expires"];
+            vec![if *expires == 0 { NEVER } else { time(expires) }]
+        } else {
+            let term = &self.get(&format!("/v2/licenses/{}", license.id))["term"];
+            let is_endless = term["endless"] == true || term["ends"].is_u64() && term["paid_until"].is_null();
+            let end = |field| if is_endless && term[field].is_null() { NEVER } else { time(&term[field]) };
+            vec![end("ends"), end("paid_until"), time(&term["paid_again_at"])]
+        };
+        let days = |times: &[u64]| Vec::from_iter(times.iter().map(|at| (at - now) as f32 / 86_400_000.0));
+        Promise::PaidTime.check(
+            owed.iter().zip(&found).all(|(owed, found)| owed.abs_diff(*found) <= C::TOLERANCE),
+            || {
+                format!(
+                    "customer {customer}: days until the end, paid, and paid again are {:?}, not {:?}",
+                    days(&found),
+                    days(&owed)
+                )
+            },
+        )
+    }
+}
+
+/// The path of the bulk change that a response says is waiting.
+pub fn pending_change(response: &Value) -> Option<String> {
+    (response["reason"] == "needs_second_person")
+        .then(|| format!("/v1/large-changes/{}", response["large_change"]["id"]))
+}

@@ -1,0 +1,267 @@
+//! Takes steps in the simulation. Faults and changes of the whole cluster are here; the other actions have own files.
+
+use super::action::Action::{self, *};
+use super::action::{CUSTOMERS, REGULARS, Step};
+use super::client::{ADMINISTER, ASSIST, Role};
+use super::customer::{DAY, MINUTE};
+use super::known::Defect;
+use super::office::{Cluster as _, Model};
+use super::promise::{Outcome, Promise, Stop, require, was_taken};
+use super::simulated::Simulated;
+use events::keyring::rotation::KeyList;
+use events::log::horizon::Horizon;
+use events::log::merkle::{Frontier, TreeHash};
+use events::vocabulary::{HorizonAdvanced, KeyringChanged, LevelRaised, SegmentBoundary};
+use nodes::api::ApiDeps;
+use nodes::leader::rewrap::Rewrapper;
+use projector::SNAPSHOT_VERSION as NEWEST_LEVEL;
+use serde_json::json;
+use simulation::Rules;
+
+pub type World<'a> = Model<Simulated<'a>>;
+
+impl World<'_> {
+    pub fn run<'s>(&mut self, steps: impl Iterator<Item = &'s Step>) -> Outcome {
+        self.cluster.pass(30);
+        self.use_level()?;
+        steps.enumerate().try_for_each(|(number, step)| self.step(number + 1, *step))?;
+        self.watch(true)?;
+        (0..CUSTOMERS).try_for_each(|customer| self.check_paid_time(customer))
+    }
+
+    fn step(&mut self, number: usize, step: Step) -> Outcome {
+        self.begin(number, step);
+        let Step(customer, _, action) = step;
+        let outcome = match action {
+            Watch => return self.watch(false),
+            Browse => self.check_console(),
+            StartAtLevel(_) => Ok(()),
+            RotateKeys => self.rotate_keys(),
+            ExpireHistory => self.expire_history(),
+            BackUp => self.back_up(),
+            Restore => self.restore(),
+            NodeClocks(days) => self.jump_node_clocks(days),
+            Wait(days) => self.wait(days),
+            Chore(which) => self.chore(which),
+            Reboot
+            | Reset
+            | Offline { .. }
+            | CutPower { .. }
+            | LoseWrites
+            | FailFlash
+            | TerminalClock { .. } => self.disturb(action),
+            CloneTerminal { owner_reboots, review } => self.clone_terminal(owner_reboots, review),
+            ResetCopies => self.reset_copies(),
+            ShareToken => self.share_token(),
+            Flood { zombies, is_long } => self.flood(zombies, is_long),
+            Forge => self.forge(),
+            RaiseLevel => self.raise_level().map(|()| self.repeat_after_restore(step)),
+            _ => self.assist(action).map(|()| self.repeat_after_restore(step)),
+        };
+        was_taken(outcome)?;
+        self.cluster.pass(1);
+        match action {
+            Wait(_) | Restore | RaiseLevel => {
+                (0..REGULARS).try_for_each(|customer| self.check_paid_time(customer))
+            }
+            _ => self.check_paid_time(customer),
+        }
+    }
+
+    /// The current customer's terminal, which is switched on.
+    pub fn terminal(&mut self) -> usize {
+        let terminal = self.books.customers[self.customer].terminal;
+        self.cluster.terminal(terminal);
+        terminal
+    }
+
+    pub fn device_path(&self, terminal: usize, route: &str) -> String {
+        format!("/v1/devices/{}{route}", self.cluster.fleet.device(terminal))
+    }
+
+    fn wait(&mut self, days: u64) -> Outcome {
+        self.cluster.fleet.sleep(days * 86_400);
+        self.cluster.heal_within(2 * MINUTE);
+        // Ledger entries are merged after 400 days, and can then no longer be undone.
+        self.books.customers.iter_mut().filter(|_| days > 100).for_each(|customer| customer.undo = None);
+        Ok(())
+    }
+
+    fn disturb(&mut self, action: Action) -> Outcome {
+        let terminal = self.terminal();
+        let cluster = &mut self.cluster;
+        match action {
+            Reset => return self.reset(terminal),
+            Offline { minutes } => {
+                cluster.fleet.disconnect(terminal);
+                cluster.pass(60 * minutes);
+                cluster.connect(terminal);
+                cluster.heal_within(6 * MINUTE);
+                return Ok(());
+            }
+            CutPower { after_steps } => {
+                cluster.fleet.cut_power(terminal);
+                cluster.fleet.cut_power_in(terminal, after_steps);
+                cluster.fleet.switch_on(terminal);
+                cluster.pass(5);
+            }
+            LoseWrites => {
+                cluster.reboot(terminal);
+                cluster.pass(70);
+                cluster.fleet.discard_writes(terminal);
+                cluster.heal_within(5 * MINUTE);
+            }
+            FailFlash => {
+                cluster.fleet.set_flash_worn_out(terminal, true);
+                cluster.reboot(terminal);
+                cluster.pass(70);
+                cluster.fleet.set_flash_worn_out(terminal, false);
+            }
+            TerminalClock { days_ahead } => {
+                cluster.fleet.set_terminal_clock_ahead(terminal, days_ahead * DAY as i64)
+            }
+            _ => {}
+        }
+        cluster.reboot(terminal);
+        Ok(())
+    }
+
+    fn reset(&mut self, terminal: usize) -> Outcome {
+        self.watch(false)?;
+        // An assignment, a command or a restore can also start the cooldown for re-keys.
+        if self.avoid(Defect::SecondResetWaits, true).is_err() {
+            self.cluster.fleet.sleep(3_600);
+        }
+        // A terminal that was reset looks like any copy.
+        self.cluster.forget_copies(Some(terminal));
+        let chip = self.cluster.terminals.remove(&terminal).unwrap().chip;
+        self.cluster.fleet.reset(terminal);
+        if chip.is_some() {
+            self.cluster.fleet.set_chip(terminal, chip.clone());
+        }
+        self.cluster.terminal(terminal).chip = chip;
+        self.cluster.pass(150);
+        if self.books.devices[terminal].has_confirmed_owner {
+            was_taken(self.arrange(ASSIST, &self.device_path(terminal, "/confirm-owner"), json!({})))?;
+        }
+        self.cluster.heal_within(5 * MINUTE);
+        self.watch(false)
+    }
+
+    fn raise_level(&mut self) -> Outcome {
+        require(self.books.level < NEWEST_LEVEL)?;
+        self.books.level += 1;
+        self.cluster.fleet.commit(&[LevelRaised { level: self.books.level }.into()]);
+        self.use_level()
+    }
+
+    fn use_level(&mut self) -> Outcome {
+        self.role = Role::Usual;
+        if self.books.level == NEWEST_LEVEL {
+            self.cluster.fleet.adopt(&Rules::shipped());
+        }
+        was_taken(self.define_plans(self.books.plans_have_news)).map(drop)
+    }
+
+    fn rotate_keys(&mut self) -> Outcome {
+        let cluster = &mut self.cluster;
+        let mut keyring = (*cluster.fleet.keyring().current()).clone();
+        require(self.books.level >= 13 && self.backup.iter().all(|(books, _)| books.level >= 13))?;
+        for list in [KeyList::Device, KeyList::Session, KeyList::Ticket, KeyList::Cluster] {
+            keyring.stage(list, &mut cluster.chance).map_err(|_| Stop::Skipped)?;
+            keyring.promote(list).unwrap();
+        }
+        cluster.fleet.keyring().replace(keyring);
+        self.arrange(
+            ADMINISTER,
+            "/v1/authorizer/keys/rotate",
+            json!({ "revoke_previous": self.customer == 0 }),
+        )?;
+        self.follow_keyring();
+        Ok(())
+    }
+
+    /// Does what the leader and the authorizer do when the keyring is ahead of the log.
+    fn follow_keyring(&mut self) {
+        let cluster = &mut self.cluster;
+        let ApiDeps { keyring, entropy, projector, proposer, .. } = cluster.rig.api.deps.clone();
+        let [key_sets, ticket_keys] =
+            [KeyList::Cluster, KeyList::Ticket].map(|list| keyring.current().progress(list));
+        if self.books.level >= 13 {
+            cluster.fleet.commit(&[KeyringChanged { key_sets, ticket_keys }.into()]);
+        }
+        let rewrapper = Rewrapper { keyring, entropy, projector, proposer };
+        cluster.rig.api.run(&mut cluster.fleet, rewrapper.step(0)).unwrap().0.unwrap();
+        cluster.edge.fetch_keys(&cluster.fleet).unwrap();
+    }
+
+    /// The simulation has no segment files, so only the state expires.
+    fn expire_history(&mut self) -> Outcome {
+        require(self.books.level >= 13)?;
+        self.write(
+            ADMINISTER,
+            "/v1/retention",
+            json!({ "action": "set", "max_age_seconds": 30 * 86_400, "confirm": true }),
+        )?;
+        let mut horizon = self.cluster.fleet.projector().read(|it| Horizon {
+            index: it.applied(),
+            stamp: it.stamp(),
+            generation: it.generation(),
+            ..Horizon::default()
+        });
+        let mut tree = Frontier::default();
+        (0..=horizon.index).for_each(|_| tree.push(TreeHash::default()));
+        horizon.frontier = tree.encode();
+        self.cluster.fleet.commit(&[SegmentBoundary {}.into()]);
+        // Time in which the log stands still does not count.
+        (0..34 * 48).for_each(|_| self.cluster.fleet.skip_seconds(1_800));
+        self.wait(1)?;
+        self.cluster.fleet.commit(&[HorizonAdvanced { horizon }.into()]);
+        Ok(())
+    }
+
+    fn back_up(&mut self) -> Outcome {
+        self.note_backup();
+        self.cluster.backup = Some(self.cluster.fleet.back_up());
+        Ok(())
+    }
+
+    /// Follows docs/recovery.md. Agents and the authorizer keep their state.
+    fn restore(&mut self) -> Outcome {
+        let backup = self.cluster.backup.take().ok_or(Stop::Skipped)?;
+        let before = self.books.clone();
+        let lost = self.roll_back();
+        let cluster = &mut self.cluster;
+        let now = cluster.now();
+        cluster.forget_copies(None);
+        cluster.fleet.restore(&backup, (now / 1_000) as u32);
+        cluster.restart_api();
+        for terminal in Vec::from_iter(cluster.terminals.keys().copied()) {
+            cluster.connect(terminal);
+            if cluster.fleet.screen(terminal).is_none() {
+                cluster.fleet.switch_on(terminal);
+            }
+            let [had, has] = [&before, &self.books].map(|books| books.license_on(terminal).map(|it| &it.id));
+            if has.is_none() || had != has {
+                cluster.terminal(terminal).keeps_token_until = now + 3 * DAY;
+            }
+        }
+        cluster.lenient_until = cluster.lenient_until.max(now + 11 * MINUTE);
+        cluster.heal_within(10 * MINUTE);
+        self.follow_keyring();
+        self.cluster.pass(4 * 60);
+        lost.into_iter().try_for_each(|(number, step)| self.step(number, step))?;
+        self.cluster.heal_within(5 * MINUTE);
+        self.back_up()
+    }
+
+    fn jump_node_clocks(&mut self, days: u64) -> Outcome {
+        self.avoid(Defect::ClockJumpOutlastsRestore, true)?;
+        self.watch(false)?;
+        self.back_up()?;
+        self.cluster.fleet.set_node_clocks_ahead((days * DAY) as i64);
+        self.cluster.pass(120);
+        self.cluster.fleet.set_node_clocks_ahead(0);
+        Promise::CustomerPlays.needs(self.restore())
+    }
+}
