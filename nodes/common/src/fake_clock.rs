@@ -10,7 +10,6 @@ pub struct FakeClock {
     start: Timestamp,
     /// Adds the real time that has passed.
     real: Option<SystemClock>,
-    is_wall_frozen: bool,
     advanced_millis: AtomicU64,
     ahead_millis: AtomicI64,
 }
@@ -30,12 +29,6 @@ impl FakeClock {
     #[must_use]
     pub fn running() -> Self {
         FakeClock::running_from(SystemClock::new().now())
-    }
-
-    /// Only the monotonic clock runs.
-    #[must_use]
-    pub fn with_frozen_wall(time: Timestamp) -> Self {
-        FakeClock { is_wall_frozen: true, ..FakeClock::running_from(time) }
     }
 
     /// Moves both clocks forward, as if the time had passed.
@@ -62,7 +55,7 @@ impl FakeClock {
 
 impl Clock for FakeClock {
     fn now(&self) -> Timestamp {
-        let right = self.start.plus_millis(if self.is_wall_frozen { 0 } else { self.monotonic_millis() });
+        let right = self.start.plus_millis(self.monotonic_millis());
         Timestamp::from_millis(
             right.as_millis().saturating_add_signed(self.ahead_millis.load(Ordering::SeqCst)),
         )

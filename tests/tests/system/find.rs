@@ -10,7 +10,7 @@ fn write(dir: &Path, name: &str, text: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_terminal_is_found_by_details_that_a_customer_reads_out_until_they_are_erased() {
-    let staged = tests::staged_on(1, &tests::programs(), 10).await;
+    let staged = tests::staged(10).await;
     let (stage, dir) = (&staged.stage, staged.dir.path());
     let context = stage.context_file.display().to_string();
     let with = |arguments: &[&str]| {

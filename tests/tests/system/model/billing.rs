@@ -123,22 +123,32 @@ impl<C: Cluster> Model<C> {
             }
             Renew(days) => {
                 let expires = last_paid? + days * DAY;
+                self.avoid(
+                    Defect::ResumeShortensRenewal,
+                    license.open_holds(now).any(|hold| hold.is_v1_pause()),
+                )?;
+                let may_undo = self
+                    .avoid(Defect::UndoneRenewalLosesLaterPeriods, license.paid_again_at(now).is_some())
+                    .is_ok();
                 license.restart(now);
                 license.set_end(now, expires);
-                Promise::PaidTime.needs(self.change(V1, "renew", json!({ "expires": expires })))
+                Promise::PaidTime
+                    .needs(self.change(V1, "renew", json!({ "expires": expires })))
+                    .map(|undo| undo.filter(|_| may_undo))
             }
             VoidOrder => {
                 self.avoid(Defect::Version1NeedsDevice, !license.is_attached)?;
                 require(license.ends(now) > now)?;
                 let order = license.order.take().ok_or(Stop::Skipped)?;
                 license.set_end(now, now);
+                license.lift(now, |hold| hold.is_v1_pause());
                 license.cancels_at = Some(now);
                 self.write(LICENSE, "/v1/sales/void", json!({ "reference": order })).map(|_| None)
             }
             Pause(V1, days)
                 if !license.holds.iter().any(|hold| hold.owner.is_some() && hold.time.contains(&now)) =>
             {
-                license.lift(now, |hold| hold.name == "pause" && hold.owner.is_none());
+                license.lift(now, |hold| hold.is_v1_pause());
                 license.hold("pause", None, now..now + days * DAY);
                 self.change(V1, "pause", json!({ "until": in_days(days) })).map(|_| None)
             }
@@ -167,7 +177,7 @@ impl<C: Cluster> Model<C> {
             }
             Suspend => {
                 let was_paused = license.has_hold("pause", now);
-                license.lift(now, |hold| hold.name == "pause" && hold.owner.is_none());
+                license.lift(now, |hold| hold.is_v1_pause());
                 license.hold("suspension", None, now..NEVER);
                 Ok(self.change(V1, "suspend", json!({}))?.filter(|_| !was_paused))
             }
@@ -181,7 +191,7 @@ impl<C: Cluster> Model<C> {
                 // Version 1 can only shorten a license.
                 require(version == V2 || ends < license.ends(now))?;
                 license.cancels_at = Some(ends);
-                license.lift(ends, |hold| version == V1 && hold.name == "pause" && hold.owner.is_none());
+                license.lift(ends, |hold| version == V1 && hold.is_v1_pause());
                 self.change(
                     version,
                     if version == V1 { "cancel" } else { "cancellation" },

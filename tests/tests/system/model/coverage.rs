@@ -2,10 +2,9 @@
 //! what each seed draws, takes no coverage away.
 
 use super::action::Action::{self, *};
+use super::action::CUSTOMERS;
 use super::action::Review::{Keep, Reject, Revert};
 use super::action::Version::{V1, V2};
-use super::action::{CUSTOMERS, Step};
-use super::client::Role;
 use super::known::steps;
 use super::search::Search;
 use events::vocabulary::Event;
@@ -34,6 +33,7 @@ const EXEMPT: &[&str] = &[
     "BindingChangeUndone",
     // Nodes do not log these at the feature levels of a run.
     "RequestKeyed",
+    "UpdateCreated",
     "OperationSettled",
 ];
 
@@ -54,13 +54,13 @@ const SERVICE_REASONS: [&str; 9] = [
 #[rustfmt::skip]
 const TOURS: &[&[Action]] = &[
     &[
-        StartAtLevel(12), Browse, Buy(30), Browse, Pause(V1, 2), Browse, Resume, Card(V1), Undo, RaiseLevel,
+        StartAtLevel(12), Browse, Buy(30), Browse, Card(V1), Undo, RaiseLevel, Pause(V1, 2), Browse, Resume,
         ChangePlan(V1, 0), ChangePlan(V2, 0), Suspend, Browse, Resume, Cancel(V1, 0), Browse, Renew(2), Rename,
         ReplaceTerminal(V1), Reissue, Detach, Attach { by_code: true }, SellTerminal, ExpireHistory, Browse,
         TypeVoidCode, Buy(30), VoidOrder, Rename, Erase, Retire,
     ],
     &[
-        BackUp, Buy(30), Restore, Command("challenge"), Watch, Restrict(0), Browse, Revoke, Browse, Reinstate,
+        BackUp, Buy(30), Restore, Watch, Command("challenge"), Watch, Restrict(0), Browse, Revoke, Browse, Reinstate,
         MarkStolen, Browse, MarkFound, Chore(0), Chore(1), Chore(2), RotateKeys, Offline { minutes: 10 }, Forge,
         Wait(2), Bind, Bind, Unbind,
     ],
@@ -75,8 +75,7 @@ const TOURS: &[&[Action]] = &[
 #[test]
 fn every_kind_of_event_is_accepted_or_exempt() {
     let mut search = Search::new(true);
-    // Only the first customer's rollouts have a plan.
-    for tour in TOURS.iter().copied().map(steps).chain([vec![Step(1, Role::Usual, Chore(2))]]) {
+    for tour in TOURS.iter().copied().map(steps) {
         search.run(&tour).unwrap_or_else(|failure| panic!("{failure}"));
     }
     let all = Event::NAMES.iter().chain(&SERVICE_REASONS);

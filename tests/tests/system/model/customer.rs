@@ -130,6 +130,10 @@ impl Device {
 }
 
 impl Hold {
+    pub fn is_v1_pause(&self) -> bool {
+        self.name == "pause" && self.owner.is_none()
+    }
+
     pub fn may_be_lifted_by(&self, role: Role) -> bool {
         self.owner.is_none_or(|owner| owner == role)
             || match role {

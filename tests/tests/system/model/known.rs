@@ -16,6 +16,9 @@ pub enum Defect {
     CardEndsLifetimeLicense,
     ReinstatementLiftsSuspension,
     ImportOutlastsRefund,
+    UndoneRenewalLosesLaterPeriods,
+    UpgradeTurnsCreditIntoPeriod,
+    ResumeShortensRenewal,
     ClockJumpOutlastsRestore,
     SecondResetWaits,
 }
@@ -32,6 +35,13 @@ impl Defect {
             Defect::ImportOutlastsRefund => {
                 (PaidTime, &[Import(1), Pay { gap: 0, days: 365 }, ImportAgain, Refund(0)])
             }
+            Defect::UndoneRenewalLosesLaterPeriods => {
+                (PaidTime, &[Subscribe(2), Wait(4), Pay { gap: 1, days: 30 }, Renew(10), Wait(2), Undo])
+            }
+            Defect::UpgradeTurnsCreditIntoPeriod => {
+                (PaidTime, &[StartAtLevel(12), Buy(30), Pause(V1, 10), RaiseLevel, Wait(4), PayMany(1)])
+            }
+            Defect::ResumeShortensRenewal => (PaidTime, &[Buy(30), Pause(V1, 10), Renew(30), Resume]),
             Defect::ClockJumpOutlastsRestore => (AllAgree, &[Buy(30), NodeClocks(365)]),
             Defect::SecondResetWaits => (CustomerPlays, &[Buy(30), Reset, Reset]),
         }

@@ -82,7 +82,7 @@ impl Search {
         for customer in 0..super::action::REGULARS {
             simplify(&mut failure, &|steps| steps.retain(|step| step.0 != customer));
         }
-        for length in [4, 1] {
+        for length in [16, 4, 1] {
             for start in (0..failure.steps.len()).step_by(length).rev() {
                 simplify(&mut failure, &|steps| {
                     drop(steps.drain(start.min(steps.len())..steps.len().min(start + length)))

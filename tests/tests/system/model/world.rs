@@ -150,6 +150,9 @@ impl World<'_> {
 
     fn raise_level(&mut self) -> Outcome {
         require(self.books.level < NEWEST_LEVEL)?;
+        let mut licenses = self.books.customers.iter().filter_map(|it| it.license.as_ref());
+        let has_credit = licenses.any(|it| it.holds.iter().any(|hold| hold.keeps_paid_time));
+        self.avoid(Defect::UpgradeTurnsCreditIntoPeriod, self.books.level == 12 && has_credit)?;
         self.books.level += 1;
         self.cluster.fleet.commit(&[LevelRaised { level: self.books.level }.into()]);
         self.use_level()

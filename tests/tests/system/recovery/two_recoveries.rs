@@ -294,7 +294,7 @@ async fn second_events_around_two_recoveries_leave_one_cluster_and_lose_no_sale_
     }
     let mut chance = Chance::new(std::env::var("MUSTER_DRILL_SEED").map_or(1, |seed| seed.parse().unwrap()));
     let steps = draw(&mut chance);
-    assert_eq!(Drill::start(tests::drill_size(1, 3), chance).await.run(&steps).await, []);
+    assert_eq!(Drill::start(3, chance).await.run(&steps).await, []);
 }
 
 #[tokio::test(flavor = "multi_thread")]
