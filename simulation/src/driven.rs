@@ -12,7 +12,8 @@ use crate::fleet::{FIRMWARE, SharedSetup, Size};
 use crate::rules::Rules;
 use crate::terminal::{ConnectionOrigin, Power, StoredTerminal, Terminal};
 use edge_agent::license::TerminalState;
-use edge_agent::machine::{HandedLicense, RequestId};
+use edge_agent::machine::{HandedLicense, RequestId, StateSummary};
+use edge_agent::platform::state_file;
 use events::identity::hardware_key::{SoftwareKey, digest_of};
 use events::identity::key::{DeviceKey, PublicKey, Signature};
 use events::ids::{AddressDigest, AppName, DeviceId, GATE};
@@ -260,6 +261,13 @@ impl DrivenFleet {
                     && device.bound_key().is_none_or(|key| chip == Some(key))
             })
         })
+    }
+
+    /// The epoch that `muster-agent status` shows.
+    #[must_use]
+    pub fn epoch(&self, terminal: usize) -> Option<u32> {
+        let found = state_file::read_only(&self.members[terminal].terminal.flash).ok()?;
+        StateSummary::parse(&found.payload?).ok()?.epoch
     }
 
     /// Whether the screen asks for the activation code.

@@ -32,7 +32,6 @@ impl Core {
             generations: self.generations(),
             serving: self.serving(),
             disk_space: self.disk_space(),
-
             keyring: self.checkpoint_signer().keyring.clone(),
             measures: self.projector().measures().clone(),
             webhooks: self.webhook_readings().clone(),

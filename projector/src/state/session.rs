@@ -178,6 +178,20 @@ impl Session {
         self.all().find(|standing| standing.link().epoch == epoch)
     }
 
+    /// Whether the terminal that got this epoch still holds the session. Otherwise a copy may have taken it over.
+    pub(crate) fn is_held_by(&self, epoch: Epoch) -> bool {
+        match self.find(epoch) {
+            Some(EpochState::Current(_)) => true,
+            Some(EpochState::Pending(link)) => {
+                !matches!(self.find(link.parent), Some(EpochState::Superseded(_)))
+            }
+            Some(EpochState::Superseded(old)) => {
+                self.current.as_ref().is_some_and(|link| link.boot == old.link.boot)
+            }
+            None => false,
+        }
+    }
+
     /// The earlier grant for the same resume.
     pub(crate) fn resumed_before(&self, from: Epoch, nonce: &[u8; 16]) -> Option<&Link> {
         let same = |link: &&Link| link.parent == from && link.origin == Origin::Resume(*nonce);

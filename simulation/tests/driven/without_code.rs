@@ -194,3 +194,31 @@ fn support_finds_the_owner_beside_a_copy_in_a_crash_loop() {
         watch(&mut fleet, 3, &[copy]);
     }
 }
+
+#[test]
+fn confirming_the_owners_epoch_never_favors_a_copy_that_has_taken_over_the_session() {
+    for seconds in (10..200).step_by(15) {
+        let mut fleet = subscriber();
+        let copies = [(); 2].map(|()| fleet.copy(OWNER));
+        for copy in copies {
+            fleet.switch_on(copy);
+            pass(&mut fleet, 5);
+        }
+        pass(&mut fleet, seconds);
+        for _ in 0..5 {
+            if !explained(&fleet, OWNER).owner_confirmed {
+                let epoch = fleet.epoch(OWNER);
+                fleet.commit(&[OwnerConfirmed {
+                    device: fleet.device(OWNER),
+                    epoch,
+                    by: text(),
+                    reason: text(),
+                }
+                .into()]);
+            }
+            pass(&mut fleet, 2 * MINUTE);
+            assert!(plays(&fleet, OWNER), "confirmed after {seconds} s: {:#?}", explained(&fleet, OWNER));
+        }
+        watch(&mut fleet, 1, &copies);
+    }
+}

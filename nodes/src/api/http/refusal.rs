@@ -200,7 +200,9 @@ impl Refused {
             }
             Decline::CustomerConflict => "give each subscription its own reference",
             Decline::HoldNotOwned => "ask its owner, or someone with the role support",
-            Decline::UnknownTerminal => "`muster-agent status` on the customer's terminal shows its epoch",
+            Decline::UnknownTerminal => {
+                "`muster-agent status` on the customer's terminal shows its epoch; if a copy has just taken over that session, read it again after the next heartbeat"
+            }
             Decline::UnknownFlag => "check the id: `muster flag list`",
             Decline::UnknownOrder => "check the index: `muster operation list`",
             Decline::UnknownUpdate => "check the id: `muster rollout status`",

@@ -132,7 +132,11 @@ impl Step<'_> {
         let is_repeated = self.state.confirmed_owner(slot).is_some();
         let is_undisputed = claimants.len() == 1 || is_repeated;
         let position = match event.epoch {
-            Some(epoch) => claimants.iter().find(|it| it.session.find(epoch).is_some()).map(|it| it.place),
+            Some(epoch) => claimants
+                .iter()
+                .find(|it| it.session.find(epoch).is_some())
+                .filter(|it| !self.state.has_level(features::LASTING_OWNERS) || it.session.is_held_by(epoch))
+                .map(|it| it.place),
             None => is_undisputed.then_some(HolderPosition::Device),
         };
         let Some(position) = position else { return Outcome::Declined(Decline::UnknownTerminal) };
