@@ -3,6 +3,7 @@
 use super::action::{REGULARS, Review};
 use super::client::{ASSIST, DETECT, OPERATE, Role};
 use super::customer::MINUTE;
+use super::known::Defect;
 use super::office::{Cluster as _, items, text};
 use super::promise::{Outcome, Promise, require, was_taken};
 use super::world::World;
@@ -53,6 +54,7 @@ impl World<'_> {
         let owner = self.terminal();
         let mut playing = self.prepare_attack()?;
         require(playing.contains(&owner))?;
+        self.avoid(Defect::NewImageAfterConfirmationPlays, self.books.devices[owner].has_confirmed_owner)?;
         self.cluster.forget_copies(Some(owner));
         let began = self.cluster.now();
         let code = self.license()?.code;

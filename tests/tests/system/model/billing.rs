@@ -11,6 +11,8 @@ use super::promise::{Outcome, Promise, Stop, require};
 use events::ids::LicenseId;
 use serde_json::{Value, json};
 
+pub const RESELLER: &str = "north";
+
 impl<C: Cluster> Model<C> {
     /// Skips the actions of others.
     pub fn bill(&mut self, action: Action) -> Outcome {
@@ -61,7 +63,7 @@ impl<C: Cluster> Model<C> {
         let code = self.code(0);
         let (name, entitlements) = self.books.plan(has_sports);
         let plan = json!({ "name": name, "entitlements": entitlements, "term_seconds": days * 86_400, "lease_seconds": 259_200 });
-        let order = json!({ "plan": plan, "reseller": "north", "codes": [code], "reference": self.name("order"),
+        let order = json!({ "plan": plan, "reseller": RESELLER, "codes": [code], "reference": self.name("order"),
             "top_up": is_top_up.then_some("any_plan") });
         self.arrange(SELL, "/v1/codes", order)?;
         Ok((code.clone(), self.code_id(&code)))
@@ -139,6 +141,7 @@ impl<C: Cluster> Model<C> {
             VoidOrder => {
                 self.avoid(Defect::Version1NeedsDevice, !license.is_attached)?;
                 require(license.ends(now) > now)?;
+                self.avoid(Defect::VoidKeepsLaterCancellation, license.cancels_at.is_some())?;
                 let order = license.order.take().ok_or(Stop::Skipped)?;
                 license.set_end(now, now);
                 license.lift(now, |hold| hold.is_v1_pause());

@@ -9,6 +9,8 @@ use super::promise::Promise::{self, *};
 use super::search::Search;
 use strum::{EnumIter, IntoEnumIterator as _};
 
+const CLONE: Action = CloneTerminal { owner_reboots: false, review: Review::Keep };
+
 #[derive(Clone, Copy, Debug, EnumIter)]
 pub enum Defect {
     Version1NeedsDevice,
@@ -21,6 +23,9 @@ pub enum Defect {
     ResumeShortensRenewal,
     ClockJumpOutlastsRestore,
     SecondResetWaits,
+    VoidKeepsLaterCancellation,
+    NewImageAfterConfirmationPlays,
+    LostWriteRestrictsOwnerWithCode,
 }
 
 impl Defect {
@@ -42,6 +47,13 @@ impl Defect {
                 (PaidTime, &[StartAtLevel(12), Buy(30), Pause(V1, 10), RaiseLevel, Wait(4), PayMany(1)])
             }
             Defect::ResumeShortensRenewal => (PaidTime, &[Buy(30), Pause(V1, 10), Renew(30), Resume]),
+            Defect::VoidKeepsLaterCancellation => {
+                (PaidTime, &[Buy(30), Hold("unpaid"), Cancel(V1, 3), VoidOrder, PayMany(1)])
+            }
+            Defect::NewImageAfterConfirmationPlays => {
+                (NobodyElsePlays, &[Subscribe(2), CLONE, Detach, Attach { by_code: true }, CLONE])
+            }
+            Defect::LostWriteRestrictsOwnerWithCode => (AllAgree, &[Buy(0), CLONE, LoseWrites, VoidOrder]),
             Defect::ClockJumpOutlastsRestore => (AllAgree, &[Buy(30), NodeClocks(365)]),
             Defect::SecondResetWaits => (CustomerPlays, &[Buy(30), Reset, Reset]),
         }
@@ -67,10 +79,9 @@ fn each_known_defect_still_breaks_its_promise() {
 #[test]
 fn defects_that_the_model_has_found_stay_fixed() {
     let mut search = Search::new(true);
-    let clone = CloneTerminal { owner_reboots: false, review: Review::Keep };
     let sequences: &[&[Action]] = &[
-        &[Subscribe(30), clone, Command("challenge"), Watch, Watch, Watch, Wait(1)],
-        &[Subscribe(30), clone, LoseWrites, Watch, LoseWrites],
+        &[Subscribe(30), CLONE, Command("challenge"), Watch, Watch, Watch, Wait(1)],
+        &[Subscribe(30), CLONE, LoseWrites, Watch, LoseWrites],
         &[Subscribe(30), LoseWrites, Detach, Browse],
     ];
     let failures =

@@ -18,6 +18,7 @@ mod search;
 mod simulated;
 mod world;
 
+pub use billing::RESELLER;
 pub use client::logins;
 pub use live::Workload;
 

@@ -224,6 +224,8 @@ impl Drill {
             observed.activity.push([status.stamp.as_millis(), status.counts.heartbeats, webhooks]);
         }
         observed.listed.extend(old.unshared_sales("").unwrap_or_default());
+        // The workload repeats its lost sales, and checks them itself.
+        observed.listed.remove(crate::model::RESELLER);
         if self.chance.happens(500) {
             old.cut_power();
         }
