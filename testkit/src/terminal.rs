@@ -18,6 +18,23 @@ pub trait Log {
     fn append(&mut self, events: &[Event], rows: &[HeartbeatRow]) -> Outcomes;
 }
 
+/// A projector, or a log that has one.
+pub trait Applied {
+    fn projector(&self) -> &Projector;
+}
+
+impl Applied for Projector {
+    fn projector(&self) -> &Projector {
+        self
+    }
+}
+
+impl<L: Log> Applied for L {
+    fn projector(&self) -> &Projector {
+        self.state()
+    }
+}
+
 #[derive(Clone, Debug)]
 pub struct Terminal {
     pub id: DeviceId,
@@ -78,17 +95,17 @@ impl Terminal {
         self.entropy
     }
 
-    pub fn activation(&mut self, log: &impl Log, code: Option<CodeDigest>) -> DeviceActivated {
+    pub fn activation(&mut self, log: &impl Applied, code: Option<CodeDigest>) -> DeviceActivated {
         let random = self.random();
         DeviceActivated {
             code,
             transcript: random.to_le_bytes().to_vec(),
-            ticket_generation: log.state().generation(),
-            ticket_applied: log.state().applied(),
+            ticket_generation: log.projector().generation(),
+            ticket_applied: log.projector().applied(),
             boot: self.boot_id(),
             boot_count: self.boot_count,
             firmware: self.firmware,
-            epoch: log.state().device(self.slot).unwrap().epoch_for_activation(self.epoch),
+            epoch: log.projector().device(self.slot).unwrap().epoch_for_activation(self.epoch),
             epoch_claimed: self.epoch,
             server_nonce: [random as u8; 32],
             resumption: wrapped(random),
@@ -115,17 +132,17 @@ impl Terminal {
     }
 
     /// A resume with a fresh ticket.
-    pub fn resumption(&mut self, log: &impl Log) -> SessionResumed {
+    pub fn resumption(&mut self, log: &impl Applied) -> SessionResumed {
         let random = self.random();
         let mut client_nonce = [0; 16];
         client_nonce[..4].copy_from_slice(&random.to_le_bytes());
         SessionResumed {
             from_epoch: self.epoch,
-            epoch: log.state().device(self.slot).unwrap().next_epoch(),
+            epoch: log.projector().device(self.slot).unwrap().next_epoch(),
             client_nonce,
             server_nonce: [random as u8; 32],
-            ticket_generation: log.state().generation(),
-            ticket_applied: log.state().applied(),
+            ticket_generation: log.projector().generation(),
+            ticket_applied: log.projector().applied(),
             boot: self.boot_id(),
             boot_count: self.boot_count,
             firmware: self.firmware,
@@ -170,6 +187,34 @@ impl Terminal {
         self.number += 1;
         let digest = self.random();
         self.deliver(log, self.sequence, digest)
+    }
+
+    /// Logs the next heartbeat as an event, even if it would fit into a row.
+    #[track_caller]
+    pub fn beat_as_event(&mut self, log: &mut impl Log) {
+        let event = self.next_event(log);
+        let outcome = log.append(&[event.into()], &[]).events.remove(0);
+        assert!(matches!(outcome, Outcome::Observed(_)), "not observed: {outcome:?}");
+    }
+
+    /// The next heartbeat, for a batch that the caller commits.
+    pub fn next_event(&mut self, log: &impl Log) -> HeartbeatObserved {
+        let header = self.next_header(log.state().applied());
+        self.observed(&header)
+    }
+
+    pub fn next_row(&mut self, log: &impl Log) -> HeartbeatRow {
+        let header = self.next_header(log.state().applied());
+        self.row(&header)
+    }
+
+    /// Assumes that the previous heartbeat was answered at the log index `seen`.
+    pub fn next_header(&mut self, seen: LogIndex) -> HeardHeader {
+        self.answered(self.sequence, seen);
+        self.sequence += 1;
+        self.number += 1;
+        let digest = self.random();
+        HeardHeader { epoch: self.epoch, sequence: self.sequence, digest, acked: self.acked, seen: self.seen }
     }
 
     /// Delivers a heartbeat as a node would: classifies it, then logs a row, an event or a refusal.

@@ -1,7 +1,7 @@
 //! Tests back-testing of scenarios and policies from the command line, and the signal cache that speeds up later runs.
 
 use crate::author::Author;
-use crate::story::{Fleet, Unit, fleet};
+use crate::story::{self, Fleet, fleet};
 use crate::what_if::replayed;
 use crate::{muster, muster_json, path};
 use serde_json::{Value, json};
@@ -38,7 +38,7 @@ fn with_a_policy_that_only_notifies_people_the_clone_would_not_have_been_restric
     assert_eq!(reactions["steps"]["notify"], json!({ "was": 0, "would": 1, "more": 1, "fewer": 0 }));
     assert_eq!(reactions["paying"]["fewer"], 1);
     let spared = &reactions["fewer"][0];
-    assert_eq!((&spared["device"], &spared["index"]), (&cloned.device.to_string().into(), &ordered.into()));
+    assert_eq!((&spared["device"], &spared["index"]), (&cloned.id.to_string().into(), &ordered.into()));
     assert_eq!(
         (&said["gained_count"], &said["lost_count"]),
         (&0.into(), &0.into()),
@@ -122,9 +122,9 @@ fn stored_signals_give_the_same_result_as_the_log_in_every_case() {
 
     // The node resumes writing.
     author.restart_stopped();
-    honest.observed(&mut author);
+    honest.beat_as_event(&mut author);
     replayed(&mut author, 9);
-    let _ = Unit::alive(&mut author, 3);
+    let _ = story::running(&mut author, 3);
     author.stop();
     let grown = by_log(&author, &[]);
     assert_eq!(grown["gained_count"], 1, "{grown}");

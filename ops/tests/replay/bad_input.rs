@@ -2,7 +2,7 @@
 //! written.
 
 use crate::author::Author;
-use crate::story::{Unit, fleet, found};
+use crate::story::{self, fleet, found};
 use crate::{command, muster, muster_json, path};
 use events::ids::ClusterId;
 use events::keyring::Keyring;
@@ -37,7 +37,7 @@ fn a_folder_without_a_log_is_refused_and_says_what_was_expected() {
     let [_, _, keyring, file] = &fleet.author.flags();
     let empty = dir.path().join("empty");
     std::fs::create_dir(&empty).unwrap();
-    let device = fleet.cloned.device.to_string();
+    let device = fleet.cloned.id.to_string();
     for folder in [path(&empty), "/nowhere", path(&dir.path().join("log/keyring.json"))] {
         for verb in [&["replay"][..], &["log", "cat"], &["log", "stat"], &["device", "explain", &device]] {
             let mut arguments = verb.to_vec();
@@ -189,9 +189,9 @@ fn a_gap_left_by_a_received_snapshot_is_filled_from_another_nodes_folder() {
     let mut first = Author::begin(&dir.path().join("1"));
     let mut late = Author::begin_with(&dir.path().join("2"), first.keyring.clone(), 2);
     found(&mut first);
-    let mut unit = Unit::alive(&mut first, 1);
+    let mut unit = story::running(&mut first, 1);
     let gap = late.take_snapshot_of(&mut first);
-    unit.observed(&mut late);
+    unit.beat_as_event(&mut late);
     first.stop();
     late.stop();
     let [data, one, keyring, file] = &first.flags();
@@ -228,10 +228,10 @@ fn a_log_is_read_while_its_node_writes_it() {
     let dir = tempfile::tempdir().unwrap();
     let mut author = Author::begin(dir.path());
     found(&mut author);
-    let mut unit = Unit::alive(&mut author, 1);
+    let mut unit = story::running(&mut author, 1);
     let [data, folder, keyring, file] = &author.flags();
     for round in 0..5 {
-        unit.observed(&mut author);
+        unit.beat_as_event(&mut author);
         if round == 2 {
             author.restart();
         }
@@ -276,7 +276,7 @@ fn a_difference_between_two_folders_is_reported_besides_their_other_errors() {
     for author in [&mut first, &mut second] {
         found(author);
         author.restart();
-        Unit::alive(author, 1);
+        story::running(author, 1);
         author.stop();
     }
     let [data, one, keyring, file] = &first.flags();

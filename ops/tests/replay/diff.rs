@@ -1,7 +1,7 @@
 //! Tests `muster replay diff`: what changed, for which devices, and which entry caused it.
 
 use crate::author::Author;
-use crate::story::{Unit, by_hand, code, fleet, found};
+use crate::story::{self, by_hand, code, fleet, found};
 use crate::{muster, muster_json, path};
 use events::vocabulary::shared::OperationKind;
 use events::vocabulary::{CodeVoided, Tick};
@@ -24,7 +24,7 @@ fn a_diff_between_two_points_in_time_names_the_entry_behind_every_change() {
     assert_eq!(said["from"]["digest"], fleet.author.digest(fleet.quiet));
     assert_eq!(said["to"]["digest"], fleet.author.digest(fleet.author.index()));
 
-    let cloned = fleet.cloned.device.to_string();
+    let cloned = fleet.cloned.id.to_string();
     let restricted = change(&said, &cloned, "legitimacy");
     assert_eq!((&restricted["from"], &restricted["to"]), (&"legitimate".into(), &"restricted".into()));
     let flags = change(&said, &cloned, "flags");
@@ -36,7 +36,7 @@ fn a_diff_between_two_points_in_time_names_the_entry_behind_every_change() {
     assert!(by_order.contains("OperationOrdered restrict, because of flag"), "{restricted}");
     assert_eq!(restricted["index"], fleet.ordered);
 
-    let honest = fleet.honest.device.to_string();
+    let honest = fleet.honest.id.to_string();
     let epoch = change(&said, &honest, "epoch");
     assert_eq!((&epoch["to"], &epoch["index"]), (&"2".into(), &fleet.author.index().into()), "{said}");
     assert_eq!(change(&said, &honest, "legitimacy"), &Value::Null);
@@ -61,7 +61,7 @@ fn identical_node_folders_are_equal_and_others_diverge_at_a_named_entry() {
     let mut units = Vec::new();
     for author in [&mut first, &mut second] {
         found(author);
-        units.push(Unit::alive(author, 1));
+        units.push(story::running(author, 1));
     }
     // A batch records the node that created it, so the same events on two nodes produce different entries.
     first.restart();
@@ -77,11 +77,11 @@ fn identical_node_folders_are_equal_and_others_diverge_at_a_named_entry() {
     let same = muster(&["replay", "diff", path(&one), path(&copy), "--keyring", path(&keyring)]);
     assert_eq!(same.code, 0, "{}", same.stderr);
 
-    units[1].resume(&mut second);
-    units[1].observed(&mut second);
-    let (unlike, ended) = (units[0].device.to_string(), second.index());
-    units[0].observed(&mut first);
-    units[0].observed(&mut first);
+    assert!(units[1].resume(&mut second));
+    units[1].beat_as_event(&mut second);
+    let (unlike, ended) = (units[0].id.to_string(), second.index());
+    units[0].beat_as_event(&mut first);
+    units[0].beat_as_event(&mut first);
     first.stop();
     second.stop();
     let ran = muster(&["replay", "diff", path(&one), path(&two), "--keyring", path(&keyring), "--json"]);
@@ -140,14 +140,14 @@ fn a_diff_names_the_later_of_the_entries_that_changed_either_log() {
     let mut second = Author::begin_with(&dir.path().join("2"), first.keyring.clone(), 2);
     let [mut left, mut right] = [&mut first, &mut second].map(|author| {
         found(author);
-        Unit::alive(author, 1)
+        story::running(author, 1)
     });
-    right.resume(&mut second);
-    right.observed(&mut second);
+    assert!(right.resume(&mut second));
+    right.beat_as_event(&mut second);
     second.accept(Tick {});
-    left.resume(&mut first);
-    left.resume(&mut first);
-    left.observed(&mut first);
+    assert!(left.resume(&mut first));
+    assert!(left.resume(&mut first));
+    left.beat_as_event(&mut first);
     assert_eq!(first.index(), second.index());
     first.stop();
     second.stop();
@@ -155,7 +155,7 @@ fn a_diff_names_the_later_of_the_entries_that_changed_either_log() {
     let keyring = first.dir.join("keyring.json");
     let ran = muster(&["replay", "diff", path(&one), path(&two), "--keyring", path(&keyring), "--json"]);
     let said: Value = serde_json::from_str(&ran.stdout).unwrap();
-    let epoch = change(&said, &left.device.to_string(), "epoch");
+    let epoch = change(&said, &left.id.to_string(), "epoch");
     let last = first.index();
     assert_eq!((&epoch["from"], &epoch["to"], &epoch["index"]), (&"3".into(), &"2".into(), &last.into()));
 }
@@ -165,11 +165,11 @@ fn a_command_that_a_terminal_ignored_is_explained_by_its_heartbeats() {
     let dir = tempfile::tempdir().unwrap();
     let mut author = Author::begin(dir.path());
     found(&mut author);
-    let mut unit = Unit::alive(&mut author, 1);
-    let _ = author.commit(&[by_hand(OperationKind::Rekey, unit.device, "a new key, please")], &[]);
+    let mut unit = story::running(&mut author, 1);
+    let _ = author.commit(&[by_hand(OperationKind::Rekey, unit.id, "a new key, please")], &[]);
     let ordered = author.index();
     while author.fold.device(unit.slot).unwrap().directive().is_some() {
-        let row = unit.row(&author);
+        let row = unit.next_row(&author);
         let _ = author.commit(&[], &[row]);
         assert!(author.index() < ordered + 20, "nobody gives it up");
     }
@@ -178,7 +178,7 @@ fn a_command_that_a_terminal_ignored_is_explained_by_its_heartbeats() {
     let [data, folder, keyring, file] = &author.flags();
     let from = ordered.to_string();
     let said = muster_json(&["replay", "diff", &from, "now", data, folder, keyring, file]);
-    let directive = change(&said, &unit.device.to_string(), "directive");
+    let directive = change(&said, &unit.id.to_string(), "directive");
     assert_eq!((&directive["to"], &directive["index"]), (&"-".into(), &settled.into()), "{said}");
     let cause = directive["cause"].as_str().unwrap();
     assert!(cause.contains("which reports no directive as obeyed"), "{cause}");

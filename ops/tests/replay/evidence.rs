@@ -33,11 +33,11 @@ pub(crate) fn signed(dir: &Path) -> Signed {
     let author = &mut fleet.author;
     author.restart_stopped();
     let first = author.checkpoint();
-    fleet.honest.observed(author);
-    fleet.cloned.observed(author);
-    fleet.honest.observed(author);
+    fleet.honest.beat_as_event(author);
+    fleet.cloned.beat_as_event(author);
+    fleet.honest.beat_as_event(author);
     let second = author.checkpoint();
-    fleet.honest.observed(author);
+    fleet.honest.beat_as_event(author);
     save_snapshot(author);
     author.stop();
     let public = serde_json::to_string(&author.keyring.public()).unwrap();
@@ -311,7 +311,7 @@ fn a_proof_of_one_device_shows_what_concerns_it_and_nothing_of_the_others() {
     let Fleet { author, honest, cloned, quiet, .. } = &signed.fleet;
     // A batch of two rows, one for each device.
     let batch = (*quiet - 1).to_string();
-    let device = honest.device.to_string();
+    let device = honest.id.to_string();
     let said = shown(author, &[&batch, "--device", &device], &[]);
     assert_eq!(
         (&said["shows"], &said["slot"], &said["batch"]["heartbeats"]),
@@ -319,7 +319,7 @@ fn a_proof_of_one_device_shows_what_concerns_it_and_nothing_of_the_others() {
         "{said}"
     );
     assert_eq!(said["size"], signed.sizes[1], "against the newest checkpoint that the cluster signed itself");
-    let other = cloned.device.to_string();
+    let other = cloned.id.to_string();
     assert_eq!(shown(author, &[&batch, "--device", &other], &[])["slot"], cloned.slot);
 
     let ordered = signed.fleet.ordered.to_string();

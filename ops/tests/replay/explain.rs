@@ -1,7 +1,7 @@
 //! Tests reading the complete history of a device from log files.
 
 use crate::author::Author;
-use crate::story::{Unit, by_hand, fleet, found};
+use crate::story::{self, by_hand, fleet, found};
 use crate::{muster, muster_json};
 use events::vocabulary::shared::OperationKind;
 
@@ -10,7 +10,7 @@ fn the_history_runs_from_provisioning_to_the_last_operation_with_evidence_and_lo
     let dir = tempfile::tempdir().unwrap();
     let fleet = fleet(dir.path());
     let [data, folder, keyring, file] = &fleet.author.flags();
-    let device = fleet.cloned.device.to_string();
+    let device = fleet.cloned.id.to_string();
     let story = muster_json(&["device", "explain", &device, data, folder, keyring, file]);
     let lines = story["lines"].as_array().unwrap();
     let find = |words: &str| {
@@ -42,16 +42,16 @@ fn no_line_of_a_long_device_history_is_omitted() {
     let dir = tempfile::tempdir().unwrap();
     let mut author = Author::begin(dir.path());
     found(&mut author);
-    let mut unit = Unit::alive(&mut author, 1);
+    let mut unit = story::running(&mut author, 1);
     for _ in 0..60 {
-        unit.resume(&mut author);
-        unit.observed(&mut author);
+        assert!(unit.resume(&mut author));
+        unit.beat_as_event(&mut author);
     }
-    let kept = author.fold.story(&unit.device);
+    let kept = author.fold.story(&unit.id);
     assert!(kept.iter().any(|line| line.what.contains("left out")), "the state keeps a part only");
     author.stop();
     let [data, folder, keyring, file] = &author.flags();
-    let story = muster_json(&["device", "explain", &unit.device.to_string(), data, folder, keyring, file]);
+    let story = muster_json(&["device", "explain", &unit.id.to_string(), data, folder, keyring, file]);
     let lines: Vec<_> =
         story["lines"].as_array().unwrap().iter().map(|line| line["what"].as_str().unwrap()).collect();
     for epoch in 2..=61 {
@@ -67,16 +67,16 @@ fn a_long_outage_is_one_line_although_it_comes_in_many_heartbeats() {
     let dir = tempfile::tempdir().unwrap();
     let mut author = Author::begin(dir.path());
     found(&mut author);
-    let mut unit = Unit::alive(&mut author, 1);
-    unit.drain(&mut author, 32);
+    let mut unit = story::running(&mut author, 1);
+    story::drain(&mut unit, &mut author, 32);
     let first = author.index();
-    unit.drain(&mut author, 32);
-    let _ = author.commit(&[by_hand(OperationKind::Notify, unit.device, "call us")], &[]);
-    unit.drain(&mut author, 32);
-    unit.drain(&mut author, 16);
+    story::drain(&mut unit, &mut author, 32);
+    let _ = author.commit(&[by_hand(OperationKind::Notify, unit.id, "call us")], &[]);
+    story::drain(&mut unit, &mut author, 32);
+    story::drain(&mut unit, &mut author, 16);
     author.stop();
     let [data, folder, keyring, file] = &author.flags();
-    let device = unit.device.to_string();
+    let device = unit.id.to_string();
     let brought = |story: &serde_json::Value| -> Vec<_> {
         let lines = story["lines"].as_array().unwrap().iter();
         let lines = lines.map(|line| (line["index"].as_u64().unwrap(), line["what"].as_str().unwrap()));

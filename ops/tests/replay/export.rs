@@ -1,7 +1,7 @@
 //! Tests `muster replay export`: every format has the same rows, and a file is written completely or not at all.
 
 use crate::author::Author;
-use crate::story::{Fleet, Unit, fleet, found};
+use crate::story::{self, Fleet, fleet, found};
 use crate::{command, muster, muster_json, path};
 use events::ids::CodeBatchId;
 use events::vocabulary::CodesIssued;
@@ -123,7 +123,7 @@ fn only_spreadsheet_exports_truncate_cells_and_add_a_byte_order_mark() {
 fn filters_export_only_matching_rows() {
     let dir = tempfile::tempdir().unwrap();
     let fleet = fleet(dir.path());
-    let (cloned, honest) = (fleet.cloned.device.to_string(), fleet.honest.device.to_string());
+    let (cloned, honest) = (fleet.cloned.id.to_string(), fleet.honest.id.to_string());
     let all = export(&fleet, &[]);
     let of_device =
         |device: &str| all.iter().filter(|row| row["device"] == device).cloned().collect::<Vec<_>>();
@@ -166,9 +166,9 @@ fn filters_export_only_matching_rows() {
 fn long_log(dir: &Path) -> Author {
     let mut author = Author::begin(dir);
     found(&mut author);
-    let mut unit = Unit::alive(&mut author, 1);
+    let mut unit = story::running(&mut author, 1);
     for _ in 0..60 {
-        let rows: Vec<_> = (0..8000).map(|_| unit.row(&author)).collect();
+        let rows: Vec<_> = (0..8000).map(|_| unit.next_row(&author)).collect();
         let _ = author.commit(&[], &rows);
     }
     author.stop();

@@ -5,7 +5,7 @@
 //! logs protect nothing else. The digest of a released feature level never changes.
 
 use crate::author::Author;
-use crate::story::{LOT, STATION, Unit, by_hand, code, found, record};
+use crate::story::{self, LOT, STATION, by_hand, code, found, record};
 use crate::{muster, muster_json, path};
 use events::identity::key::SigningKey;
 use events::ids::{DeviceId, RolloutId};
@@ -24,6 +24,7 @@ use events::vocabulary::{
 use projector::Outcome;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
+use testkit::terminal::Terminal;
 
 fn golden(version: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/replay/golden").join(version)
@@ -33,35 +34,35 @@ fn golden(version: &str) -> PathBuf {
 fn write_log(dir: &Path) -> Value {
     let mut author = Author::begin(dir);
     found(&mut author);
-    let mut honest = Unit::alive(&mut author, 1);
-    let mut cloned = Unit::alive(&mut author, 2);
-    let owner = Unit::alive(&mut author, 3);
-    let heir = Unit::burned(&mut author, 4);
+    let mut honest = story::running(&mut author, 1);
+    let mut cloned = story::running(&mut author, 2);
+    let owner = story::running(&mut author, 3);
+    let heir = story::imported(&mut author, 4);
     for _ in 0..3 {
-        let rows = [honest.row(&author), cloned.row(&author)];
+        let rows = [honest.next_row(&author), cloned.next_row(&author)];
         let _ = author.commit(&[], &rows);
     }
     author.restart();
-    let ordered = cloned.be_cloned(&mut author);
-    cloned.obey(&mut author, ordered);
+    let ordered = story::be_cloned(&mut cloned, &mut author);
+    story::obey(&cloned, &mut author, ordered);
     author.be_overruled();
     let flag = author.fold.flags().next().unwrap().id;
     author.accept(FlagCleared { flag, by: "ada".into(), reason: "a spare board".into() });
-    let _ = author.commit(&[by_hand(OperationKind::Reinstate, cloned.device, "a spare board")], &[]);
+    let _ = author.commit(&[by_hand(OperationKind::Reinstate, cloned.id, "a spare board")], &[]);
     author.accept(BreakerTripped { by: "ada".into(), reason: "what is this?".into() });
     replace_member(&mut author);
     author.accept(BreakerReset { by: "ada".into(), reason: "looked at".into() });
-    honest.resume(&mut author);
-    honest.observed(&mut author);
-    honest.drain(&mut author, 5);
+    assert!(honest.resume(&mut author));
+    honest.beat_as_event(&mut author);
+    story::drain(&mut honest, &mut author, 5);
     // The device enters its own code again. Feature level 7 treats this as a new root session that nothing required.
     honest.activate(&mut author, code(1));
-    honest.observed(&mut author);
+    honest.beat_as_event(&mut author);
     move_licenses(&mut author, &owner, &heir);
     refuse(&mut author);
     update(&mut author);
     author.checkpoint();
-    rewrap(&mut author, honest.device);
+    rewrap(&mut author, honest.id);
     author.restart();
     author.accept(StationRevoked { station: STATION, reason: "lost".into() });
     author.now += 400 * 86_400_000;
@@ -79,7 +80,7 @@ fn replace_member(author: &mut Author) {
     author.accept(MemberRemoved { node: 2, by: by(), reason: reason() });
 }
 
-fn move_licenses(author: &mut Author, owner: &Unit, heir: &Unit) {
+fn move_licenses(author: &mut Author, owner: &Terminal, heir: &Terminal) {
     let license = author.fold.device(owner.slot).unwrap().license().unwrap();
     let (by, reason) = (|| "ada".to_owned(), || "a dispute".to_owned());
     author.accept(LicenseSuspended { license, by: by(), reason: reason() });
@@ -87,7 +88,7 @@ fn move_licenses(author: &mut Author, owner: &Unit, heir: &Unit) {
     let expires = Timestamp::from_millis(author.now + 800 * 86_400_000);
     author.accept(LicenseRenewed { license, expires, by: by(), reason: reason() });
     let keyed = RequestKeyed { key: [1; 16], content: [2; 16] };
-    let (from, to) = (owner.device, heir.device);
+    let (from, to) = (owner.id, heir.id);
     let transferred = LicenseTransferred { license, from, to, by: by(), reason: "exchange".into() };
     let applied = author.commit(&[keyed.into(), transferred.into()], &[]);
     assert_eq!(applied.outcomes.events, [Outcome::Accepted, Outcome::Accepted]);

@@ -1,7 +1,7 @@
 //! Tests that rotating key-encryption keys in the keyring file leaves the log under the old keys unchanged.
 
 use crate::author::Author;
-use crate::story::{Unit, found};
+use crate::story::{self, found};
 use crate::{muster, muster_json, path};
 use events::keyring::Keyring;
 use std::os::unix::fs::PermissionsExt as _;
@@ -18,7 +18,7 @@ fn segments_written_before_and_after_a_rotation_are_read_as_one_log() {
     let dir = tempfile::tempdir().unwrap();
     let mut author = Author::begin(dir.path());
     found(&mut author);
-    let mut unit = Unit::alive(&mut author, 1);
+    let mut unit = story::running(&mut author, 1);
     let [data, folder, keyring, file] = &author.flags();
     let segment = ["--purpose", "segment"];
     muster_json(&[&["keys", "stage", keyring, file][..], &segment].concat());
@@ -37,7 +37,7 @@ fn segments_written_before_and_after_a_rotation_are_read_as_one_log() {
     author.stop();
     author.keyring = Keyring::from_json(&std::fs::read_to_string(file).unwrap()).unwrap();
     author.restart_stopped();
-    unit.observed(&mut author);
+    unit.beat_as_event(&mut author);
     author.stop();
     let said = muster_json(&["replay", data, folder, keyring, file]);
     assert_eq!(said["digest"], author.digest(author.index()));

@@ -1,7 +1,7 @@
 //! Tests `muster log cat`, `tail` and `stat`.
 
 use crate::author::Author;
-use crate::story::{Unit, fleet, found};
+use crate::story::{self, fleet, found};
 use crate::{command, muster, muster_json};
 use serde_json::Value;
 use std::io::{BufRead as _, BufReader};
@@ -39,7 +39,7 @@ fn tail_follows_a_running_node_across_its_restart() {
     let dir = tempfile::tempdir().unwrap();
     let mut author = Author::begin(dir.path());
     found(&mut author);
-    let mut unit = Unit::alive(&mut author, 1);
+    let mut unit = story::running(&mut author, 1);
     // Closing the log guarantees that the committed entries are in the file.
     author.restart();
     let [data, folder, keyring, file] = &author.flags();
@@ -50,13 +50,13 @@ fn tail_follows_a_running_node_across_its_restart() {
     let mut said = BufReader::new(child.stdout.take().unwrap()).lines();
     let mut next = || indices(&said.next().unwrap().unwrap())[0];
     assert_eq!(next(), author.index());
-    unit.observed(&mut author);
+    unit.beat_as_event(&mut author);
     assert_eq!(next(), author.index());
     author.restart();
     author.be_overruled();
     assert_eq!(next(), author.index());
     for _ in 0..3 {
-        unit.observed(&mut author);
+        unit.beat_as_event(&mut author);
         assert_eq!(next(), author.index());
     }
     child.kill().unwrap();
@@ -86,9 +86,9 @@ fn a_gap_is_shown_at_its_position_in_text_and_json() {
     let mut first = Author::begin(&dir.path().join("1"));
     let mut late = Author::begin_with(&dir.path().join("2"), first.keyring.clone(), 2);
     found(&mut first);
-    let mut unit = Unit::alive(&mut first, 1);
+    let mut unit = story::running(&mut first, 1);
     let gap = late.take_snapshot_of(&mut first);
-    unit.observed(&mut late);
+    unit.beat_as_event(&mut late);
     first.stop();
     late.stop();
     let [data, folder, keyring, file] = &late.flags();

@@ -50,7 +50,7 @@ fn the_past_state_of_a_device_differs_from_its_current_state() {
     let dir = tempfile::tempdir().unwrap();
     let fleet = fleet(dir.path());
     let [data, folder, keyring, file] = &fleet.author.flags();
-    let device = fleet.cloned.device.to_string();
+    let device = fleet.cloned.id.to_string();
     let at = |moment: &str| {
         muster_json(&["replay", "at", moment, "device", &device, data, folder, keyring, file])["device"]
             .clone()
@@ -90,7 +90,7 @@ fn since_shows_only_later_events() {
     assert_eq!((&said["since"]["first"], &said["since"]["events"]), (&fleet.ordered.into(), &events));
     assert_eq!(said["digest"], fleet.author.digest(fleet.author.index()));
 
-    let device = fleet.cloned.device.to_string();
+    let device = fleet.cloned.id.to_string();
     let said = muster_json(&["replay", data, folder, keyring, file, "--since", &since, "--device", &device]);
     let lines = said["story"]["lines"].as_array().unwrap();
     let ordered =

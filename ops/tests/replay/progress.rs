@@ -19,7 +19,7 @@ const LONG: [&[&str]; 10] = [
 ];
 
 fn run(signed: &Signed, command: &[&str], more: &[&str]) -> crate::Ran {
-    let device = signed.fleet.honest.device.to_string();
+    let device = signed.fleet.honest.id.to_string();
     let flags = signed.fleet.author.flags();
     let words = command.iter().map(|&word| if word == "DEVICE" { &*device } else { word });
     let arguments: Vec<&str> =

@@ -189,7 +189,7 @@ fn verify_since_a_checkpoint_reads_only_what_is_new_and_refuses_another_history(
     std::fs::write(&file, head.sign(&key)).unwrap();
     std::fs::write(&other, events::log::checkpoint::Checkpoint { root: [1; 32], ..head }.sign(&key)).unwrap();
     author.restart_stopped();
-    honest.observed(&mut author);
+    honest.beat_as_event(&mut author);
     author.checkpoint();
     author.stop();
     let whole = answer(&author, "log verify").remove(0);

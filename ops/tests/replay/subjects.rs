@@ -2,7 +2,7 @@
 
 use crate::author::Author;
 use crate::muster;
-use crate::story::{Unit, code, found};
+use crate::story::{self, code, found};
 use events::ids::LicenseId;
 use events::vocabulary::{LevelRaised, LicenseToppedUp, SaleVoided};
 
@@ -12,7 +12,7 @@ fn the_refund_of_a_top_up_is_exported_and_proven_for_its_device_only() {
     let mut author = Author::begin(dir.path());
     found(&mut author);
     author.accept(LevelRaised { level: projector::SNAPSHOT_VERSION });
-    let [owner, other] = [1, 2].map(|unit| Unit::alive(&mut author, unit).device.to_string());
+    let [owner, other] = [1, 2].map(|unit| story::running(&mut author, unit).id.to_string());
     let license = LicenseId::from_bytes(*code(1).as_bytes());
     author.accept(LicenseToppedUp { license, code: code(3), by: "shop".into(), reason: "paid".into() });
     author.accept(SaleVoided { codes: vec![code(3)], by: "shop".into(), reason: "refund".into() });

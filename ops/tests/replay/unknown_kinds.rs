@@ -1,7 +1,7 @@
 //! Tests events from a future version: a running node halts, but offline readers may skip and count them.
 
 use crate::author::Author;
-use crate::story::{Unit, by_hand, found};
+use crate::story::{self, by_hand, found};
 use crate::what_if::replayed;
 use crate::{muster, muster_json, path};
 use events::vocabulary::shared::OperationKind;
@@ -12,11 +12,10 @@ fn replay_halts_at_an_unknown_kind_unless_a_flag_allows_to_skip_it() {
     let dir = tempfile::tempdir().unwrap();
     let mut author = Author::begin(dir.path());
     found(&mut author);
-    let unit = Unit::alive(&mut author, 1);
+    let unit = story::running(&mut author, 1);
     assert!(!Event::KINDS.contains(&60_000));
-    let restrict = by_hand(OperationKind::Restrict, unit.device, "while we look");
-    let index =
-        author.commit_unknown(60_000, &restrict, &by_hand(OperationKind::Notify, unit.device, "call us"));
+    let restrict = by_hand(OperationKind::Restrict, unit.id, "while we look");
+    let index = author.commit_unknown(60_000, &restrict, &by_hand(OperationKind::Notify, unit.id, "call us"));
     author.stop();
     let [data, folder, keyring, file] = &author.flags();
 
@@ -29,7 +28,7 @@ fn replay_halts_at_an_unknown_kind_unless_a_flag_allows_to_skip_it() {
 
     let said = muster_json(&["replay", data, folder, keyring, file, "--skip-unknown"]);
     assert_eq!((&said["applied"], &said["skipped"]), (&index.into(), &serde_json::json!({ "60000": 1 })));
-    let device = unit.device.to_string();
+    let device = unit.id.to_string();
     let at = muster_json(&[
         "replay",
         "at",
@@ -61,12 +60,12 @@ fn replay_halts_at_an_unknown_kind_unless_a_flag_allows_to_skip_it() {
 fn log_to_come(dir: &std::path::Path) -> Author {
     let mut author = Author::begin(dir);
     found(&mut author);
-    let unit = Unit::alive(&mut author, 1);
+    let unit = story::running(&mut author, 1);
     replayed(&mut author, 5);
     replayed(&mut author, 20);
     let flag = author.fold.flags().next().unwrap().id;
     let cleared = FlagCleared { flag, by: "ada".into(), reason: "our own test rig".into() };
-    let notify = by_hand(OperationKind::Notify, unit.device, "call us");
+    let notify = by_hand(OperationKind::Notify, unit.id, "call us");
     author.commit_unknown(60_000, &cleared.into(), &notify);
     author.stop();
     author

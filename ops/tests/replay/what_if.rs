@@ -1,7 +1,7 @@
 //! Tests comparing one log under two sets of settings: what would differ, for which devices, and why.
 
 use crate::author::Author;
-use crate::story::{Fleet, Unit, by_hand, fleet, found};
+use crate::story::{self, Fleet, by_hand, fleet, found};
 use crate::{muster, muster_json, path};
 use events::vocabulary::rejection::{RejectionCount, RejectionReason};
 use events::vocabulary::shared::{FlagKind, OperationKind};
@@ -52,7 +52,7 @@ fn without_the_rule_a_clone_would_have_a_flag_but_no_restriction() {
     let said = diff(&author, "default", path(&file));
     let devices = said["devices"].as_array().unwrap();
     assert_eq!(devices.len(), 1, "{said}");
-    assert_eq!(devices[0]["device"], cloned.device.to_string());
+    assert_eq!(devices[0]["device"], cloned.id.to_string());
     let legitimacy = devices[0]["changes"].as_array().unwrap().iter().find(|at| at["what"] == "legitimacy");
     let legitimacy = legitimacy.unwrap();
     assert_eq!((&legitimacy["from"], &legitimacy["to"]), (&"restricted".into(), &"suspect".into()), "{said}");
@@ -72,13 +72,13 @@ fn a_lower_threshold_raises_a_flag_earlier_and_operator_actions_on_later_flags_s
     let dir = tempfile::tempdir().unwrap();
     let mut author = Author::begin(dir.path());
     found(&mut author);
-    let mut unit = Unit::alive(&mut author, 1);
+    let mut unit = story::running(&mut author, 1);
     replayed(&mut author, 5);
-    let ordered = unit.be_cloned(&mut author);
-    unit.obey(&mut author, ordered);
+    let ordered = story::be_cloned(&mut unit, &mut author);
+    story::obey(&unit, &mut author, ordered);
     let clone = author.fold.flags().find(|flag| flag.kind == FlagKind::Clone).unwrap().id;
     author.accept(FlagCleared { flag: clone, by: "ada".into(), reason: "a spare board".into() });
-    let _ = author.commit(&[by_hand(OperationKind::Reinstate, unit.device, "a spare board")], &[]);
+    let _ = author.commit(&[by_hand(OperationKind::Reinstate, unit.id, "a spare board")], &[]);
     author.stop();
     let file = settings(dir.path(), "replay = { capacity = 3, leak_every_ms = 6000 }\n");
     let said = diff(&author, "default", path(&file));
@@ -93,9 +93,9 @@ fn a_restriction_blocked_by_the_circuit_breaker_would_have_applied_under_other_s
     let dir = tempfile::tempdir().unwrap();
     let mut author = Author::begin(dir.path());
     found(&mut author);
-    let mut unit = Unit::alive(&mut author, 1);
-    let ordered = unit.be_cloned(&mut author);
-    unit.obey(&mut author, ordered);
+    let mut unit = story::running(&mut author, 1);
+    let ordered = story::be_cloned(&mut unit, &mut author);
+    story::obey(&unit, &mut author, ordered);
     author.stop();
     // In the first settings, the circuit breaker blocks every restriction. The second are those of running nodes.
     let file = settings(dir.path(), "[breaker]\nalways_allowed = 0\nfleet_permille = 0\n");

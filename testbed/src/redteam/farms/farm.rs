@@ -106,7 +106,7 @@ impl Farm {
 
 impl FarmTerminal {
     pub fn device(&self) -> DeviceId {
-        self.terminal.device
+        self.terminal.session.id
     }
 }
 

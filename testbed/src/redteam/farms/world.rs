@@ -65,7 +65,7 @@ pub(super) fn play(town: &Town, seed: u64) -> Result<FarmOutcome> {
     let mut farm = Farm::draw(&mut chance);
     let mut simulated = farm.copy_from(&town, &mut chance);
     let devices: BTreeSet<DeviceId> = simulated.iter().map(FarmTerminal::device).collect();
-    let is_copied = |at: &usize| devices.contains(&town.honest[*at].device);
+    let is_copied = |at: &usize| devices.contains(&town.honest[*at].session.id);
     let (copied, others): (Vec<usize>, Vec<usize>) = (0..town.honest.len()).partition(is_copied);
     let network = |town: &Town, at: usize| AddressDigest::from_bytes(town.honest[at].network);
     let mut victims: BTreeSet<AddressDigest> = copied.iter().map(|at| network(&town, *at)).collect();
