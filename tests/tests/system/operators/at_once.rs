@@ -10,15 +10,21 @@ use std::process::Command;
 use tests::wait::block_until;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn concurrent_operators_lose_no_change_and_never_mistake_stale_state_for_current() {
-    let mut office = CuttableCluster::open().await;
+async fn concurrent_operators_lose_no_change() {
+    let office = CuttableCluster::open().await;
     let (kim, lee) = (office.operator("kim", &[1, 2, 3]), office.operator("lee", &[2, 3]));
     renewals_add_up(&kim, &lee);
     a_preview_is_shown_again(&kim, &lee);
     let browser = console::Browser::behind_a_forwarded_port(&kim).await;
     browser.an_edit_does_not_undo_the_scenarios_of_another(&lee);
     interrupted::each_command_says_how_to_go_on(&kim).await;
+}
 
+#[tokio::test(flavor = "multi_thread")]
+async fn operators_never_mistake_stale_state_for_current() {
+    let mut office = CuttableCluster::open().await;
+    let (kim, lee) = (office.operator("kim", &[1, 2, 3]), office.operator("lee", &[2, 3]));
+    let browser = console::Browser::behind_a_forwarded_port(&kim).await;
     let device = text(&kim.json("license list")[0]["device"]);
     let is_restricted = |stdout: &str| stdout.contains(&device);
     let restricted = "device list --legitimacy restricted";
