@@ -95,7 +95,8 @@ pub const APPROVER_NAMES: u16 = 13;
 
 /// Policies can confine a device's access tokens to the networks from which it has proved its key.
 pub const CONFINEMENT: u16 = 14;
-/// A license token is superseded only by a terminal that has proved more, and a confirmed owner stays confirmed.
+/// A license token is superseded only by a terminal that has proved more, a cloned terminal asks for the code before it is
+/// restricted, and a confirmed owner stays confirmed.
 pub const LASTING_OWNERS: u16 = 14;
 /// Each rule has its own circuit breaker, and one decision settles all of a rule's flags, cases and held steps.
 pub const RULE_BREAKERS: u16 = 14;

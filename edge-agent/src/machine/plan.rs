@@ -110,8 +110,9 @@ pub(super) fn after_refused_resume(
         return Phase::Hello(Hello::start(Purpose::Resume, core, delay, world));
     }
     // Lost sessions need no jitter, because few terminals lose them at the same time unless the cluster was restored.
+    // The cluster enforces the cooldown, which support can lift.
     let due = core.rekey_due.unwrap_or_else(|| match is_lost {
-        true => world.now.monotonic_millis + rekey_rest(core.settings.rekey_interval, &core.saved, world),
+        true => world.now.monotonic_millis,
         false => own_rekey_due(core, world),
     });
     let due = retry.map_or(due, |pause| due.min(world.now.monotonic_millis + pause));

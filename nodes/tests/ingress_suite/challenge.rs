@@ -132,7 +132,13 @@ async fn if_both_terminals_give_every_proof_the_activation_code_decides() {
     pair.honest = pair.answer(HONEST, None).await.unwrap();
     pair.copy = pair.answer(COPY, None).await.unwrap();
     pair.beat().await;
-    pair.obey();
+    pair.wait(14 * 60_000);
+    let (honest, copy) = pair.beat().await;
+    assert_eq!(
+        (honest.legitimacy, honest.asks, copy.asks),
+        (Legitimacy::Suspect, Factors::CODE, Factors::CODE)
+    );
+    pair.wait(60_000);
     let (honest, copy) = pair.beat().await;
     assert_eq!((honest.legitimacy, copy.legitimacy), (Legitimacy::Restricted, Legitimacy::Restricted));
     assert_eq!((honest.asks, copy.asks), (Factors::CODE, Factors::CODE));

@@ -105,6 +105,9 @@ pub(crate) struct Challenge {
     /// The time that a terminal has to answer after it receives the challenge, in milliseconds.
     pub within_ms: u64,
     pub judged: ChallengeResult,
+    /// Set once several terminals have passed. Until this time, they all play and ask for the activation code.
+    #[serde(with = "Since::<14>")]
+    pub code_deadline: Option<Timestamp>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -136,6 +139,10 @@ impl Proof {
 }
 
 impl Challenge {
+    pub(crate) fn awaits_code_until(&self) -> Option<Timestamp> {
+        self.code_deadline.filter(|_| self.judged == ChallengeResult::NotYet)
+    }
+
     /// The time until which other terminals may still answer.
     pub(crate) fn until(&self) -> Timestamp {
         self.asked_at.plus_millis(self.within_ms)

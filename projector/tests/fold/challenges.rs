@@ -124,6 +124,26 @@ fn the_holder_with_the_stronger_proof_keeps_its_license_and_the_copy_is_restrict
 }
 
 #[test]
+fn the_wait_for_the_code_starts_at_level_14_and_starts_over_after_an_outage() {
+    for level in [13, 14] {
+        let (mut world, mut owner) = asking_in(World::of_level(level), AFTER_CHALLENGE, ANSWERS_CHALLENGES);
+        let mut copy = be_cloned(&mut world, &mut owner);
+        world.obey_wants();
+        both_speak(&mut world, &mut owner, &mut copy, 1);
+        owner.rekey(&mut world);
+        copy.rekey(&mut world);
+        if level == 14 {
+            world.wait(4 * HOUR);
+            both_speak(&mut world, &mut owner, &mut copy, 1);
+            assert_eq!(world.obey_wants(), []);
+            world.wait(15 * MINUTE);
+        }
+        world.obey_wants();
+        assert_eq!(standing(&world, &copy), Legitimacy::Restricted);
+    }
+}
+
+#[test]
 fn if_both_terminals_give_every_proof_only_the_activation_code_begins_a_new_root() {
     let (mut world, mut honest) = asking(ANSWERS_CHALLENGES);
     let mut copy = be_cloned(&mut world, &mut honest);
@@ -131,6 +151,7 @@ fn if_both_terminals_give_every_proof_only_the_activation_code_begins_a_new_root
     both_speak(&mut world, &mut honest, &mut copy, 1);
     honest.rekey(&mut world);
     copy.rekey(&mut world);
+    world.wait(15 * MINUTE);
     assert!(matches!(world.obey_wants()[..], [Outcome::Ordered { .. }]), "a full copy proves the same");
     both_speak(&mut world, &mut honest, &mut copy, 2);
     for terminal in [&honest, &copy] {

@@ -148,6 +148,7 @@ fn the_owner_of_a_cloned_terminal_counts_as_affected_until_the_code_is_typed_unl
     both_speak(&mut world, &mut honest, &mut copy, 1);
     honest.rekey(&mut world);
     copy.rekey(&mut world);
+    world.wait(15 * MINUTE);
     world.obey_wants();
     world.wait(3 * HOUR);
     both_speak(&mut world, &mut honest, &mut copy, 1);

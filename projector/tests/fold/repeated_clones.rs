@@ -80,6 +80,7 @@ fn a_flash_copy_is_not_trusted_because_the_owner_entered_the_code_earlier() {
     both_speak(&mut world, &mut honest, &mut full_copy, 1);
     honest.rekey(&mut world);
     full_copy.rekey(&mut world);
+    world.wait(15 * MINUTE);
     world.obey_wants();
     honest.activate(&mut world, code(1));
     assert_eq!(honest.beat(&mut world), COMMITTED);

@@ -23,6 +23,48 @@ fn restricted_pair() -> (DrivenFleet, usize) {
 }
 
 #[test]
+fn an_owner_who_enters_the_code_in_time_is_never_interrupted_by_a_full_clone() {
+    for reboots in 0..2 {
+        let mut fleet = fleet_of(1);
+        // The second image is taken while the first copy is restricted.
+        for image in 0..2 {
+            let copy = fleet.copy(OWNER);
+            (0..reboots).for_each(|_| restart(&mut fleet, OWNER));
+            pass(&mut fleet, 2 * MINUTE);
+            fleet.switch_on(copy);
+            for second in 0..16 * MINUTE {
+                if second == 13 * MINUTE {
+                    assert!(fleet.screen(OWNER).unwrap().ask_code, "{:#?}", explained(&fleet, OWNER));
+                    fleet.type_code(OWNER);
+                }
+                fleet.pass_second();
+                let is_checked = second % 20 == 0 || second / 10 == 13 * MINUTE / 10;
+                assert!(
+                    !is_checked || plays(&fleet, OWNER),
+                    "{reboots}, {image}, {second} s: {:#?}",
+                    explained(&fleet, OWNER)
+                );
+            }
+            assert!(!fleet.is_served(copy));
+        }
+    }
+}
+
+#[test]
+fn copies_that_keep_restarting_do_not_extend_the_time_for_the_code() {
+    let mut fleet = fleet_of(1);
+    let copies = running_copies(&mut fleet, OWNER, 6);
+    within(&mut fleet, 10 * MINUTE, "the question for the code", |fleet| {
+        fleet.screen(OWNER).unwrap().ask_code
+    });
+    for copy in copies.iter().cycle().take(16) {
+        restart(&mut fleet, *copy);
+        pass(&mut fleet, MINUTE);
+    }
+    assert!(!copies.iter().any(|copy| fleet.is_served(*copy)), "{:#?}", explained(&fleet, OWNER));
+}
+
+#[test]
 fn a_copy_that_takes_turns_with_its_original_leads_to_a_case_and_is_stopped_by_the_code() {
     let mut fleet = fleet_of(1);
     let copy = fleet.copy(OWNER);

@@ -2,7 +2,11 @@
 
 use super::*;
 use events::ids::LicenseId;
+use events::time::Timestamp;
+use events::vocabulary::OperationOrdered;
 use events::vocabulary::billing::End;
+use events::vocabulary::operation::Cause;
+use events::vocabulary::shared::OperationKind;
 use events::vocabulary::{BreakerTripped, FlagCleared, LicenseCreated, OwnerConfirmed, PlanDefined};
 use projector::CaseStatus;
 
@@ -220,5 +224,35 @@ fn confirming_the_owners_epoch_never_favors_a_copy_that_has_taken_over_the_sessi
             assert!(plays(&fleet, OWNER), "confirmed after {seconds} s: {:#?}", explained(&fleet, OWNER));
         }
         watch(&mut fleet, 1, &copies);
+    }
+}
+
+#[test]
+fn a_reinstatement_restores_the_owner_after_support_has_confirmed_the_copy() {
+    // The owner is restricted at first, and has no session once the flag is closed.
+    for is_flag_closed in [false, true] {
+        let (mut fleet, copy) = imaged(1);
+        let device = fleet.device(OWNER);
+        fleet.commit(&[
+            OwnerConfirmed { device, epoch: fleet.epoch(copy), by: text(), reason: text() }.into()
+        ]);
+        pass(&mut fleet, 2 * MINUTE);
+        if is_flag_closed {
+            fleet.commit(&[FlagCleared { flag: cases(&fleet)[0].flag, by: text(), reason: text() }.into()]);
+        }
+        pass(&mut fleet, 3 * MINUTE);
+        assert!(!plays(&fleet, OWNER));
+        let cause = Cause::Operator { name: text(), reason: text() };
+        fleet.commit(&[OperationOrdered {
+            kind: OperationKind::Reinstate,
+            device,
+            cause,
+            expires: Timestamp::ZERO,
+        }
+        .into()]);
+        within(&mut fleet, 2 * MINUTE, "the owner's service", |fleet| plays(fleet, OWNER));
+        watch(&mut fleet, 5, &[]);
+        confirm_caller(&mut fleet);
+        watch(&mut fleet, 5, &[copy]);
     }
 }

@@ -12,7 +12,7 @@ use crate::wait::poll;
 use anyhow::{Context as _, Result};
 use control::listing::pages;
 use events::ids::{DeviceId, GATE, RecordDigest};
-use events::vocabulary::shared::{FlagKind, Legitimacy};
+use events::vocabulary::shared::FlagKind;
 use futures::FutureExt as _;
 use nodes_api::{FlagQuery, endpoints};
 use nodes_client::Api;
@@ -110,18 +110,11 @@ impl Attackers<'_> {
         (self.say)(&format!("{device} is cloned; the clone connects as NATS user {}", copy.source));
         let found = self.until_flagged(FlagKind::Clone, FlagSubject::Device(device), async || Ok(())).await?;
         let evidence = found.map_or(0, |flag| flag.evidence.len());
-        let restricted = poll(self.patience, PAUSE, async || {
-            let detail = self.api.get(endpoints::DEVICE.at(device)).await?;
-            Ok((detail.summary.legitimacy == Legitimacy::Restricted).then_some(()))
-        });
         let raised = Check::new(
             evidence >= 2,
             format!("`clone` is raised on the copied terminal with {evidence} log entries as evidence"),
         );
-        Ok((
-            agent,
-            vec![raised, Check::new(restricted.await?.is_some(), "the copied terminal is restricted")],
-        ))
+        Ok((agent, vec![raised]))
     }
 
     async fn guess(&self, line: &Connection, mut owned: Vec<ScriptedTerminal>) -> Result<Vec<Check>> {

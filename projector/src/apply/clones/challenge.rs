@@ -23,6 +23,8 @@ use events::vocabulary::{AbilitiesSeen, ChallengeOrdered, DeviceActivated, Opera
 const OUTAGE_MILLIS: u64 = 3 * 3_600_000;
 /// A clone flag within this time after the last one counts as a repetition, in milliseconds.
 const REPEATED_WITHIN_MILLIS: u64 = 30 * 24 * 3_600_000;
+/// A proven clone plays on for at most this long while its owner looks for the activation code.
+const CODE_ENTRY_MILLIS_MAX: u64 = 15 * 60_000;
 
 impl WorkingState {
     /// Whether any terminal with this identity supports challenges.
@@ -63,6 +65,14 @@ impl WorkingState {
         (had_no_step && self.stamp.millis_since(closed.stamp) < REPEATED_WITHIN_MILLIS).then_some(at)
     }
 
+    /// Whether a policy challenged a cloned device for other factors than a code that its customer has.
+    pub(super) fn code_can_break_tie(&self, slot: Slot, asked: &Challenge) -> bool {
+        self.has_level(features::LASTING_OWNERS)
+            && !asked.factors.has(Factor::Code)
+            && !self.lacks_code(slot)
+            && self.operations.get(asked.order).is_some_and(|order| matches!(order.cause, Cause::Flag(_)))
+    }
+
     fn policy_on(&self, flag: u32) -> Option<String> {
         let subject = self.subject_of(flag)?;
         self.escalations_of(&subject)
@@ -90,8 +100,9 @@ impl WorkingState {
 
     /// If a challenge cannot decide between several terminals, each is also asked for the activation code.
     pub(crate) fn with_code(&self, slot: Slot, proof: &Proof) -> Proof {
+        let is_tied = self.challenge_at(slot).is_some_and(|asked| asked.awaits_code_until().is_some());
         match self.has_level(features::CODE_CHALLENGES)
-            && self.is_left_to_people(slot)
+            && (is_tied || self.is_left_to_people(slot))
             && self.is_contested(slot)
         {
             true => Proof {
@@ -178,7 +189,7 @@ impl Step<'_> {
         let within_ms = until.millis_since(now);
         let judged = ChallengeResult::NotYet;
         record.incidents.contest.challenge =
-            Some(Challenge { order, factors, asked_at: now, since, within_ms, judged });
+            Some(Challenge { order, factors, asked_at: now, since, within_ms, judged, code_deadline: None });
         self.require_proof(slot, factors);
         self.ask_anew_for_usage(slot, order, factors);
         self.for_others(slot, |step| step.require_proof(slot, factors));
@@ -204,6 +215,16 @@ impl Step<'_> {
             proof.asked = proof.asked.and(Factors::CODE);
             proof.proven = proof.proven.without(Factors::CODE);
         }
+    }
+
+    /// Gives the owner time to enter the code before a step affects all terminals that have passed the challenge.
+    pub(super) fn set_code_deadline(&mut self, slot: Slot, asked: Challenge) {
+        let deadline = self.now.plus_millis(asked.within_ms.min(CODE_ENTRY_MILLIS_MAX));
+        if let Some(record) = self.state.records.get_mut(slot) {
+            record.incidents.contest.challenge = Some(Challenge { code_deadline: Some(deadline), ..asked });
+        }
+        self.state.timers.set(deadline, Timer::DirectiveExpires, slot);
+        self.challenge_changed(slot);
     }
 
     /// Counts heartbeats whose verdicts contain the challenge. The next heartbeat shows that the terminal received it.
@@ -238,6 +259,9 @@ impl Step<'_> {
         else {
             return;
         };
+        if asked.code_deadline.is_some() {
+            self.set_code_deadline(slot, asked);
+        }
         let ask_again = |step: &mut Self| {
             let Some(record) = step.state.records.get_mut(slot) else { return };
             let proof = &mut record.incidents.contest.proof;

@@ -3,7 +3,8 @@
 //! ```text
 //!   issued ─▶ sent with each verdict ─▶ an activation proves factors ─┐
 //!                   └─ received, but the deadline passed: failed ─────┴─▶ exactly one passed  it keeps the license
-//!                                                                        none, or several    escalation continues
+//!                                                                        none                escalation continues
+//!                                                                        several             the same, after a wait for the code
 //!                                                                        some cannot answer  the code or operators decide
 //!   the license's own code ─▶ whoever presents it owns the device; from then on only this code starts a new session
 //! ```
@@ -21,7 +22,7 @@ use crate::state::holder::{Challenge, ChallengeResult, Holder, Proof};
 use crate::state::row::Row;
 use crate::state::session::Session;
 use crate::vocabulary::subject::FlagSubject;
-use events::ids::Slot;
+use events::ids::{Epoch, Slot};
 use events::time::Timestamp;
 use events::vocabulary::operation::{Cause, Settlement};
 use events::vocabulary::shared::{Factor, Factors, FlagKind, Legitimacy, OperationKind};
@@ -84,6 +85,15 @@ impl WorkingState {
     /// Whether the terminal in the device's row won, by a challenge, by the code, or as the likely owner.
     pub(crate) fn is_decided_for_one(&self, slot: Slot) -> bool {
         self.challenge_at(slot).is_some_and(|challenge| challenge.judged == ChallengeResult::ForOne)
+    }
+
+    /// Whether the code or support has identified the terminal in the row as the owner's, before it got this epoch.
+    pub(crate) fn is_owners_epoch(&self, slot: Slot, epoch: Epoch) -> bool {
+        let coded = self.records.get(slot).map_or(0, |record| record.incidents.contest.coded);
+        let has_won_by_code =
+            self.has_level(features::LASTING_OWNERS) && coded != 0 && self.is_decided_for_one(slot);
+        has_won_by_code && epoch >= coded
+            || self.confirmed_owner(slot).is_some_and(|owner| epoch >= owner.next_epoch)
     }
 
     /// Whether the challenge was inconclusive because some terminals' software does not support challenges.
@@ -157,6 +167,9 @@ impl Step<'_> {
         let has_rival = claims.iter().any(|(place, claim)| Some(*place) != first && *claim != Claim::Silent);
         let may_show_up = self.state.open_clone(slot).is_some() && self.now < asked.until();
         match (count(Claim::Proven), count(Claim::Failed), count(Claim::Unable)) {
+            _ if asked.code_deadline.is_some_and(|deadline| self.now < deadline) => {}
+            _ if asked.code_deadline.is_some() => self.leave_undecided(slot),
+            (2.., _, _) if self.state.code_can_break_tie(slot, &asked) => self.set_code_deadline(slot, asked),
             (2.., _, _) => self.leave_undecided(slot),
             _ if count(Claim::Asked) > 0 => {}
             (0, 0, 0) if self.fails_by_silence(slot, &asked) => self.leave_undecided(slot),
@@ -255,7 +268,8 @@ impl Step<'_> {
         protect(self);
         let Some(record) = self.state.records.get_mut(slot) else { return };
         let (factors, judged) = (Factors::CODE, ChallengeResult::NotYet);
-        let challenge = Challenge { order, factors, asked_at, since, within_ms: 0, judged };
+        let challenge =
+            Challenge { order, factors, asked_at, since, within_ms: 0, judged, code_deadline: None };
         let challenge = *record.incidents.contest.challenge.get_or_insert(challenge);
         let asked_at = challenge.asked_at.min(asked_at);
         record.incidents.contest.challenge = Some(Challenge { asked_at, ..challenge });
@@ -316,6 +330,7 @@ impl Step<'_> {
             since: self.index,
             within_ms: 0,
             judged,
+            code_deadline: None,
         };
         if let Some(record) = self.state.records.get_mut(slot) {
             record.incidents.contest.challenge = Some(challenge);
@@ -395,6 +410,21 @@ impl Step<'_> {
         self.give_back_for(slot, flag);
         self.end_case(at);
         self.clear_flag(at, POLICY, why);
+    }
+
+    /// The owner's terminal was copied again, so the decision no longer identifies one terminal. The next flag continues
+    /// the escalation.
+    pub(crate) fn close_outdated_decision(&mut self, slot: Slot) {
+        let Some(flag) = self.state.open_clone(slot) else { return };
+        let Some(subject) = self.state.subject_of(flag) else { return };
+        let escalations = self.state.escalations_of(&subject).filter(|(_, it)| it.flag == flag);
+        for key in Vec::from_iter(escalations.map(|(key, _)| key.clone())) {
+            if let Some(policy) = self.state.policy(&key.1).cloned() {
+                self.rest(&policy, key);
+            }
+        }
+        self.end_case(flag);
+        self.clear_flag(flag, POLICY, "the owner's terminal was copied again");
     }
 
     pub(crate) fn signal_challenge(&mut self, slot: Slot, kind: SignalKind, factors: Factors) {

@@ -70,9 +70,8 @@ impl Step<'_> {
         if resumption.confirms {
             self.confirm(slot, event.from_epoch);
         }
-        // Only the owner got the epochs since a confirmation, so its flash has lost a write.
-        let is_owner = !self.beside
-            && self.state.confirmed_owner(slot).is_some_and(|owner| event.from_epoch >= owner.next_epoch);
+        // The owner's flash may have lost a write. If this is a new copy instead, `hear` finds out.
+        let is_owner = !self.beside && self.state.is_owners_epoch(slot, event.from_epoch);
         if resumption.forks && self.state.is_contested(slot) && !is_owner {
             let Some(at) = self.part(slot, event.from_epoch) else {
                 return Outcome::Refused(RejectionReason::EpochStale);
@@ -343,6 +342,9 @@ impl Step<'_> {
         let Some(fork) = record.session.clone_proof(standing.link(), fresh, self.state.generation) else {
             return false;
         };
+        if !self.beside && self.state.is_owners_epoch(slot, epoch) {
+            self.close_outdated_decision(slot);
+        }
         self.flag_clone(slot, &[fork.index, self.index]);
         true
     }

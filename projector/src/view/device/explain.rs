@@ -310,6 +310,13 @@ impl DeviceView<'_> {
                 Some(NextStep { text: next, actions }),
             );
         }
+        if let Some(deadline) = self.state.challenge_at(self.slot).and_then(|it| it.awaits_code_until()) {
+            let next = format!(
+                "ask the customer to enter the activation code at the terminal, which stops the copy. Otherwise, the \
+                 policy's next step affects both at {deadline}"
+            );
+            return (sentence.to_owned(), Some(NextStep::new(next, &[Restrict])));
+        }
         let whom = match self.state.is_settled(self.slot) {
             true => "the one that failed the challenge",
             false => "both until the customer types the activation code",

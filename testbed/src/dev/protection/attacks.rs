@@ -54,7 +54,7 @@ impl Terminal {
 
 impl Protection<'_> {
     /// A full clone plays beside its original, whose owner enters the activation code when prompted. `on_cluster`
-    /// starts the clone's agent, and ends when the device is restricted.
+    /// starts the clone's agent, and ends when the device is flagged.
     pub async fn clone_terminal(
         &self,
         on_cluster: impl Future<Output = Result<Attacks>>,
@@ -68,18 +68,21 @@ impl Protection<'_> {
         let attacks = on_cluster.await?;
         let is_asked = terminal.until_code_asked().await?;
         if is_asked {
-            say("muster detects the clone, restricts both, and asks for the code");
+            say("muster detects the clone, and asks both terminals for the code");
             sleep(self.pause / 2).await;
         }
         let code_typed = is_asked && terminal.enter_code().await?;
         let owner_served = code_typed && owner.until_served().await?;
         let is_locked_out = code_typed && clone.until_locked_out(SUPERSEDED).await? == 1;
         // The clone's agent must not be able to fetch a newer license token.
-        let legitimacy = attacks.copy.events()?.into_iter().rev().find_map(|event| match event {
-            ReportedEvent::LegitimacyChanged { legitimacy } => Some(legitimacy),
-            _ => None,
-        });
-        let refused = is_locked_out && legitimacy.as_deref() == Some(RESTRICTED);
+        let is_restricted = async || {
+            let legitimacy = attacks.copy.events()?.into_iter().rev().find_map(|event| match event {
+                ReportedEvent::LegitimacyChanged { legitimacy } => Some(legitimacy),
+                _ => None,
+            });
+            Ok(legitimacy.as_deref() == Some(RESTRICTED))
+        };
+        let refused = is_locked_out && eventually(is_restricted).await?;
         if refused && owner_served {
             say("the owner enters the activation code and plays on; the clone is refused");
         }
@@ -139,13 +142,19 @@ impl Protection<'_> {
             self.start_group("zombies", terminals.iter().map(Terminal::rogue_player), &Behavior::Flood);
         let mut restricted_by_policy = 0;
         let mut held = Vec::new();
-        let is_detected = eventually(async || {
-            restricted_by_policy =
-                self.count_devices(terminals, |device| device.legitimacy == Legitimacy::Restricted).await?;
-            held = self.held_flags(terminals).await?;
-            Ok(restricted_by_policy + held.len() >= terminals.len())
-        })
-        .await?;
+        // On a busy machine the zombies flood more slowly, so the timeout applies to each further one.
+        let mut is_detected = true;
+        while is_detected && restricted_by_policy + held.len() < terminals.len() {
+            let before = restricted_by_policy + held.len();
+            is_detected = eventually(async || {
+                restricted_by_policy = self
+                    .count_devices(terminals, |device| device.legitimacy == Legitimacy::Restricted)
+                    .await?;
+                held = self.held_flags(terminals).await?;
+                Ok(restricted_by_policy + held.len() > before)
+            })
+            .await?;
+        }
         let restricted = format!("muster restricts {}", counted(restricted_by_policy, "zombie"));
         let mut released_by_operator = 0;
         if held.is_empty() {

@@ -39,7 +39,6 @@ pub struct ClonedTerminal {
     /// The service refuses the clone's tokens, and its agent is restricted.
     pub refused: bool,
     pub owner_served: bool,
-    /// Both terminals are restricted until the owner enters the activation code.
     pub owner_requests_lost: u64,
 }
 
@@ -234,7 +233,7 @@ impl fmt::Display for ServiceReport {
         }
         writeln!(
             f,
-            "clone        {}refused, owner {}served; the owner lost {} until the code took effect",
+            "clone        {}refused, owner {}served; the owner lost {}",
             not(self.clone.refused),
             not(self.clone.owner_served),
             control::output::counted(self.clone.owner_requests_lost, "request")

@@ -3,7 +3,6 @@
 use super::action::{REGULARS, Review};
 use super::client::{ASSIST, DETECT, OPERATE, Role};
 use super::customer::MINUTE;
-use super::known::Defect;
 use super::office::{Cluster as _, items, text};
 use super::promise::{Outcome, Promise, require, was_taken};
 use super::world::World;
@@ -52,9 +51,8 @@ impl World<'_> {
 
     pub fn clone_terminal(&mut self, owner_reboots: bool, review: Review) -> Outcome {
         let owner = self.terminal();
-        let mut playing = self.prepare_attack()?;
+        let playing = self.prepare_attack()?;
         require(playing.contains(&owner))?;
-        self.avoid(Defect::NewImageAfterConfirmationPlays, self.books.devices[owner].has_confirmed_owner)?;
         self.cluster.forget_copies(Some(owner));
         let began = self.cluster.now();
         let code = self.license()?.code;
@@ -67,8 +65,6 @@ impl World<'_> {
         if self.books.devices[owner].is_bound {
             return self.watch(false);
         }
-        // An owner with a code may be interrupted until it is typed.
-        playing.retain(|terminal| *terminal != owner || code.is_none());
         for _ in 0..40 {
             self.play(&playing)?;
             let _served_until_decided = self.cluster.play(copy);

@@ -24,8 +24,6 @@ pub enum Defect {
     ClockJumpOutlastsRestore,
     SecondResetWaits,
     VoidKeepsLaterCancellation,
-    NewImageAfterConfirmationPlays,
-    LostWriteRestrictsOwnerWithCode,
 }
 
 impl Defect {
@@ -50,10 +48,6 @@ impl Defect {
             Defect::VoidKeepsLaterCancellation => {
                 (PaidTime, &[Buy(30), Hold("unpaid"), Cancel(V1, 3), VoidOrder, PayMany(1)])
             }
-            Defect::NewImageAfterConfirmationPlays => {
-                (NobodyElsePlays, &[Subscribe(2), CLONE, Detach, Attach { by_code: true }, CLONE])
-            }
-            Defect::LostWriteRestrictsOwnerWithCode => (AllAgree, &[Buy(0), CLONE, LoseWrites, VoidOrder]),
             Defect::ClockJumpOutlastsRestore => (AllAgree, &[Buy(30), NodeClocks(365)]),
             Defect::SecondResetWaits => (CustomerPlays, &[Buy(30), Reset, Reset]),
         }
@@ -83,6 +77,10 @@ fn defects_that_the_model_has_found_stay_fixed() {
         &[Subscribe(30), CLONE, Command("challenge"), Watch, Watch, Watch, Wait(1)],
         &[Subscribe(30), CLONE, LoseWrites, Watch, LoseWrites],
         &[Subscribe(30), LoseWrites, Detach, Browse],
+        &[Subscribe(2), CLONE, Detach, Attach { by_code: true }, CLONE],
+        &[Subscribe(30), CLONE, CLONE],
+        &[Buy(0), CLONE, LoseWrites, VoidOrder],
+        &[Buy(0), CLONE, LoseWrites, CLONE],
     ];
     let failures =
         Vec::from_iter(sequences.iter().filter_map(|it| Some(search.run(&steps(it)).err()?.to_string())));

@@ -89,9 +89,6 @@ impl World<'_> {
 
     fn disturb(&mut self, action: Action) -> Outcome {
         let terminal = self.terminal();
-        let is_cloned = self.cluster.terminals.values().any(|it| it.copy_of == Some(terminal));
-        let has_won_by_code = is_cloned && !self.books.devices[terminal].has_confirmed_owner;
-        self.avoid(Defect::LostWriteRestrictsOwnerWithCode, action == LoseWrites && has_won_by_code)?;
         let cluster = &mut self.cluster;
         match action {
             Reset => return self.reset(terminal),
