@@ -54,6 +54,10 @@ pub(super) fn take_grant(
         resumption: secret.as_bytes().to_vec().into(),
     });
     core.saved.epoch_highest = core.saved.epoch_highest.max(grant.epoch);
+    if origin != SessionOrigin::Resume && grant.license_token.is_some() {
+        // The lease counter starts over with a new license.
+        core.lease_asked = 0;
+    }
     match &grant.license_token {
         Some(token) => license::receive(token, grant, core),
         // 0 means no change: the stored lease stays.

@@ -2,6 +2,7 @@
 
 use super::State;
 use super::row::Row;
+use crate::features;
 use crate::rules::settings::QUIET_AFTER_RESTORE_MILLIS;
 use crate::vocabulary::LostPeriod;
 use events::ids::Slot;
@@ -44,6 +45,15 @@ impl State {
     }
 
     pub(crate) fn has_lost_activation(&self, slot: Slot) -> bool {
-        self.additions.restores.lost_activations.contains(&slot) && self.license_at(slot).is_none()
+        self.additions.restores.lost_activations.contains(&slot) && self.needs_code_after_restore(slot)
+    }
+
+    /// Whether a terminal whose session a restore has lost gets a new one only with a code: it has no license, or the
+    /// code has decided a clone case.
+    pub(crate) fn needs_code_after_restore(&self, slot: Slot) -> bool {
+        self.license_at(slot).is_none()
+            || self.has_level(features::LASTING_OWNERS)
+                && self.records.get(slot).is_some_and(|record| record.incidents.contest.coded != 0)
+                && self.rows.get(slot).is_some_and(|row| row.generation != self.generation)
     }
 }

@@ -69,6 +69,9 @@ pub struct KeyRefusalView {
     pub at: Timestamp,
     /// The device has sent heartbeats since, so the request came from a copy.
     pub heard_since: bool,
+    /// The device has not missed a heartbeat, so the request may have come from a copy.
+    #[serde(default)]
+    pub may_be_copy: bool,
 }
 
 impl std::fmt::Display for HardwareKeyView {

@@ -278,6 +278,8 @@ fn rule_7_a_restore_lets_every_device_rekey_again_at_once() {
     let mut terminal = terminal::alive(&mut world, 1);
     terminal.rekey(&mut world);
     world.accept(ClusterCreated { cluster: CLUSTER, generation: 2, heartbeat_millis: INTERVAL });
+    // The first to return may be a copy.
+    terminal.rekey(&mut world);
     terminal.rekey(&mut world);
     let event = terminal.activation(&world, None);
     assert_eq!(world.tell(event), Outcome::Refused(RejectionReason::RateExceeded));

@@ -52,6 +52,17 @@ fn restart(fleet: &mut DrivenFleet, terminal: usize) {
     fleet.switch_on(terminal);
 }
 
+/// Restores a backup from before `lost`, and restarts these terminals in between.
+fn restore_around(fleet: &mut DrivenFleet, terminals: &[usize], lost: impl FnOnce(&mut DrivenFleet)) {
+    let backup = fleet.back_up();
+    lost(fleet);
+    for _ in 0..2 {
+        terminals.iter().for_each(|terminal| restart(fleet, *terminal));
+        pass(fleet, 2 * MINUTE);
+    }
+    fleet.restore(&backup, (fleet.now().as_millis() / 1_000) as u32);
+}
+
 fn device<T>(fleet: &DrivenFleet, terminal: usize, read: impl FnOnce(DeviceView<'_>) -> T) -> T {
     fleet.projector().read(|fold| read(fold.device(fold.slot_of(&fleet.device(terminal)).unwrap()).unwrap()))
 }

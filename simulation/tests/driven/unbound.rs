@@ -247,3 +247,41 @@ fn the_flag_on_kiosks_with_a_write_filter_suggests_an_exception_that_resolves_it
     assert_eq!(open_flags(&fleet), []);
     assert!((0..12).all(|kiosk| plays(&fleet, kiosk)));
 }
+
+#[test]
+fn a_restore_that_loses_the_entered_code_gives_the_owner_time_to_enter_it_again() {
+    // The backup is taken during the wait for the code, and after it.
+    for minutes in [13, 20] {
+        let mut fleet = fleet_of(1);
+        let copy = running_copies(&mut fleet, OWNER, 1)[0];
+        pass(&mut fleet, minutes * MINUTE);
+        restore_around(&mut fleet, &[], |fleet| {
+            fleet.type_code(OWNER);
+            pass(fleet, 5 * MINUTE);
+        });
+        for minute in 0..14 {
+            pass(&mut fleet, MINUTE);
+            assert!(plays(&fleet, OWNER), "{minutes}, {minute}: {:#?}", explained(&fleet, OWNER));
+        }
+        assert!(fleet.screen(OWNER).unwrap().ask_code);
+        fleet.type_code(OWNER);
+        pass(&mut fleet, MINUTE);
+        assert!(plays(&fleet, OWNER) && !fleet.is_served(copy));
+    }
+}
+
+#[test]
+fn an_owner_who_needs_the_code_after_a_restore_is_listed_and_plays_throughout() {
+    let (mut fleet, _) = restricted_pair();
+    fleet.type_code(OWNER);
+    pass(&mut fleet, 2 * MINUTE);
+    restore_around(&mut fleet, &[OWNER], |_| {});
+    let is_listed = |fleet: &DrivenFleet| device(fleet, OWNER, |device| device.has_lost_activation());
+    within(&mut fleet, 4 * MINUTE, "the lost activation", is_listed);
+    fleet.type_code(OWNER);
+    for _ in 0..10 {
+        fleet.pass_second();
+        assert!(plays(&fleet, OWNER));
+    }
+    assert!(!is_listed(&fleet));
+}

@@ -256,3 +256,23 @@ fn a_reinstatement_restores_the_owner_after_support_has_confirmed_the_copy() {
         watch(&mut fleet, 5, &[copy]);
     }
 }
+
+#[test]
+fn a_copy_that_returns_first_after_a_restore_does_not_lock_out_the_owner() {
+    for (is_confirmed, minutes_off) in [(true, 3), (true, 20), (false, 3)] {
+        let (mut fleet, copy) = imaged(1);
+        if is_confirmed {
+            confirm_caller(&mut fleet);
+        }
+        restore_around(&mut fleet, &[OWNER, copy], |_| {});
+        let lost_epoch = fleet.epoch(OWNER);
+        fleet.cut_power(OWNER);
+        pass(&mut fleet, minutes_off * MINUTE);
+        fleet.switch_on(OWNER);
+        within(&mut fleet, 3 * MINUTE, "a new session", |fleet| fleet.epoch(OWNER) > lost_epoch);
+        assert!(!explained(&fleet, OWNER).owner_confirmed);
+        watch(&mut fleet, 15, &[]);
+        confirm_caller(&mut fleet);
+        watch(&mut fleet, 3, &[copy]);
+    }
+}

@@ -199,9 +199,12 @@ async fn the_update_broke_it(desk: &mut InBrowser, calls: &Calls, staged: &mut T
 
 /// A pirate and the owner both call, and say that the box is theirs.
 async fn a_caller_lies(desk: &mut InBrowser, calls: &Calls, staged: &TemporaryStage) {
+    crate::shorten_challenges(&staged.stage).await;
     let (owner, _) = &staged.stage.agents[0];
     let copy = owner.copy_to(&staged.stage.dir.join("copy"), &staged.stage.users[GATE]).unwrap();
     let _running = copy.run().unwrap();
+    finds(desk, &label(0), "both play until").await;
+    until_true("the restriction", async || !calls.may_play(0).await).await;
     let page = finds(desk, &label(0), "This device is restricted").await;
     says(&page, "Please type your activation code at the terminal.");
     assert_eq!(desk.next_buttons(), [""; 0], "no button in sight serves the copy");

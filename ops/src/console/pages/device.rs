@@ -66,7 +66,9 @@ fn screen(
     let is_copied = detail.explanation.as_ref().is_some_and(|why| !why.holders.is_empty());
     let next = detail.explanation.as_ref().and_then(|why| NextStep::of(forms, device, license, why));
     let key = detail.explanation.as_ref().and_then(|why| why.hardware_key.as_ref());
-    let is_key_refused = key.and_then(|key| key.refused.as_ref()).is_some_and(|refused| !refused.heard_since);
+    let is_key_refused = key
+        .and_then(|key| key.refused.as_ref())
+        .is_some_and(|refused| !refused.heard_since && !refused.may_be_copy);
     let mut of_device = device_acts(forms, summary, ends, is_copied);
     of_device.extend(key.map(|key| change_binding(forms, device, key)));
     of_device.retain(|act| act.id != ASK_FOR_CODE.0 || license.is_none_or(|license| license.has_code));

@@ -42,6 +42,7 @@ impl Step<'_> {
             restores.periods.push(LostPeriod { until: now, ..pause });
             restores.periods.drain(..restores.periods.len().saturating_sub(PERIODS_KEPT));
         }
+        self.dismiss_ties();
         self.renew_all_tokens();
     }
 
@@ -77,7 +78,7 @@ impl Step<'_> {
         Outcome::Accepted
     }
 
-    /// Called when the device gets a license.
+    /// Called when the device gets a license, or its owner enters the code again.
     pub(crate) fn forget_lost_activation(&mut self, slot: Slot) {
         self.state.additions.restores.lost_activations.remove(&slot);
     }
@@ -85,7 +86,7 @@ impl Step<'_> {
 
 impl WorkingState {
     fn may_have_lost_activation(&self, slot: Slot) -> bool {
-        self.restored_at().is_some() && self.license_at(slot).is_none()
+        self.restored_at().is_some() && self.needs_code_after_restore(slot)
     }
 }
 

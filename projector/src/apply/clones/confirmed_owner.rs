@@ -56,7 +56,7 @@ impl WorkingState {
     }
 
     /// A terminal that has just started has a whole interval for its first heartbeat.
-    pub(super) fn has_missed_heartbeat(&self, slot: Slot) -> bool {
+    pub(crate) fn has_missed_heartbeat(&self, slot: Slot) -> bool {
         self.rows.get(slot).zip(self.records.get(slot)).is_some_and(|(row, record)| {
             let heard =
                 record.session.pending.iter().map(|link| link.granted_at).fold(row.last_heard, Ord::max);
@@ -95,15 +95,32 @@ impl Step<'_> {
     }
 
     /// Handles a re-key that is about to be granted.
-    pub(crate) fn review_confirmation(&mut self, slot: Slot, boot: &BootId) {
+    pub(crate) fn review_confirmation(&mut self, slot: Slot) {
         if self.state.awaits_reset_terminal(slot)
             && let Some(record) = self.state.records.get_mut(slot)
             && let Some(owner) = &mut record.incidents.contest.confirmed
         {
             owner.admits_until = self.now.plus_millis(FOLLOWERS_MILLIS);
         }
-        if !self.state.holds_session(slot, boot) && self.state.spoke_before_restore(slot) {
-            self.forget_confirmation(slot);
+    }
+
+    /// After a restore, an unknown terminal that arrives before the owner's session is used may be the owner or a copy.
+    pub(crate) fn end_confirmation_after_restore(&mut self, slot: Slot, boot: &BootId) {
+        if self.state.confirmed_owner(slot).is_some()
+            && !self.state.holds_session(slot, boot)
+            && self.state.spoke_before_restore(slot)
+        {
+            self.readmit_all_terminals(slot);
+            self.dismiss_contest(slot, "a restore may have lost the confirmed owner's session");
+        }
+    }
+
+    /// Runs before a confirmation ends. The owner may have lost its session, and must not wait behind the copies' re-keys.
+    pub(crate) fn readmit_all_terminals(&mut self, slot: Slot) {
+        if self.state.confirmed_owner(slot).is_some()
+            && let Some(record) = self.state.records.get_mut(slot)
+        {
+            record.incidents.rekey_demanded_until = self.now.plus_millis(ADMISSION_MILLIS);
         }
     }
 

@@ -3,6 +3,7 @@
 pub(super) mod challenge;
 pub(crate) mod claimants;
 mod confirmed_owner;
+mod dismissal;
 pub(super) mod holder;
 pub(super) mod ownership;
 pub(super) mod usage_challenge;

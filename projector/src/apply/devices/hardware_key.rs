@@ -14,11 +14,8 @@ use crate::state::row::marks;
 use crate::state::session::{Link, Origin};
 use events::identity::hardware_key::HardwareKey;
 use events::ids::{BootId, DeviceId, Slot};
-use events::time::Timestamp;
 use events::vocabulary::challenge::extensions::{SIGNED_IN_HARDWARE, is_logged};
-use events::vocabulary::operation::Cause;
-use events::vocabulary::operation::Settlement;
-use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
+use events::vocabulary::shared::FlagKind;
 use events::vocabulary::{
     BindingChangeUndone, HardwareKeyBound, HardwareKeyProven, HardwareKeyProvisioned, HardwareKeyRefused,
     HardwareKeyReplaced, HardwareKeyUnbound,
@@ -135,40 +132,9 @@ impl Step<'_> {
             if step.state.bound_key(slot) == Some(event.key) {
                 return Outcome::Duplicate;
             }
-            step.end_contest_by_key(slot);
+            step.dismiss_contest(slot, "the device was bound to its owner's hardware key");
             step.set_binding(slot, event.key, true)
         })
-    }
-
-    /// The key tells the owner from the copies now, so the steps that automation took against all of them end.
-    fn end_contest_by_key(&mut self, slot: Slot) {
-        let clone = self
-            .state
-            .open_clone(slot)
-            .and_then(|at| self.state.flags.get(at))
-            .map(|flag| Cause::Flag(flag.id));
-        let order = self
-            .state
-            .records
-            .get(slot)
-            .and_then(|record| self.state.operations.get(record.incidents.bound_by?));
-        let is_restricted_as_clone = self.state.legitimacy_at(slot) == Some(Legitimacy::Restricted)
-            && order.is_some_and(|order| Some(&order.cause) == clone.as_ref());
-        self.end_challenge(slot, Settlement::Expired);
-        self.forgive_others(slot);
-        self.close_clone(slot, "the device was bound to its owner's hardware key");
-        self.forget_forks(slot);
-        // A copy may have made the last re-key, and the owner may need the next one.
-        if let Some(record) = self.state.records.get_mut(slot) {
-            (record.incidents.rekeyed_at, record.incidents.suspect_until) =
-                (Timestamp::ZERO, Timestamp::ZERO);
-        }
-        if is_restricted_as_clone {
-            self.withdraw(slot, |kind| kind == OperationKind::Restrict);
-            self.unbind(slot);
-        } else if self.state.legitimacy_at(slot) == Some(Legitimacy::Suspect) {
-            self.set_legitimacy(slot, self.normal_legitimacy(slot));
-        }
     }
 
     pub(crate) fn hardware_key_unbound(&mut self, event: &HardwareKeyUnbound) -> Outcome {

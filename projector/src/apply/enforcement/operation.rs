@@ -264,12 +264,7 @@ impl Step<'_> {
             _ => false,
         });
         self.end_throttle(slot);
-        // If support confirmed a copy, the owner has lost its session, and must not wait for a new one.
-        if self.state.confirmed_owner(slot).is_some()
-            && let Some(record) = self.state.records.get_mut(slot)
-        {
-            record.incidents.rekey_demanded_until = self.now.plus_millis(REKEY_GRACE_MILLIS);
-        }
+        self.readmit_all_terminals(slot);
         self.forgive_others(slot);
         self.close_case(slot, cause);
         self.unbind(slot);

@@ -3,7 +3,7 @@
 use super::judgement::epoch_after;
 use crate::apply::changes::Change;
 use crate::apply::clones::holder::HolderPosition;
-use crate::apply::outcome::Outcome;
+use crate::apply::outcome::{LicenseGrant, Outcome};
 use crate::apply::step::Step;
 use crate::features;
 use crate::rules::signal::{Signal, SignalKind, minutes_between};
@@ -17,7 +17,7 @@ use crate::vocabulary::LicenseState;
 use events::ids::{CodeDigest, Epoch, Generation, LicenseId, LogIndex, Slot};
 use events::time::Timestamp;
 use events::vocabulary::rejection::RejectionReason;
-use events::vocabulary::shared::Legitimacy;
+use events::vocabulary::shared::{Legitimacy, OperationKind};
 use events::vocabulary::{AbilitiesSeen, DeviceActivated};
 use sha2::{Digest, Sha256};
 
@@ -35,6 +35,7 @@ impl Step<'_> {
         if self.lacks_hardware_key(slot, &event.boot, seen.as_ref().map_or(0, |seen| seen.abilities)) {
             return Outcome::Refused(RejectionReason::Unavailable);
         }
+        self.end_confirmation_after_restore(slot, &event.boot);
         // Anybody can buy a top-up code, so it proves no ownership.
         let brings_code = event.code.is_some_and(|code| self.state.extended_by(slot, &code).is_none());
         let license = self.state.records.get(slot).and_then(|record| record.license);
@@ -92,6 +93,10 @@ impl Step<'_> {
         // A terminal that is still a secondary holder (not in the device's row) has not been recognized as the
         // identity's owner.
         if self.state.holder_of(slot, grant.epoch).is_none() {
+            if brings_code && self.state.has_level(features::LASTING_OWNERS) {
+                self.forget_lost_activation(slot);
+                grant.license = grant.license.take().or_else(|| self.add_lease(slot, grant.epoch));
+            }
             self.resolve_usage_flags(slot, &usage_flags, brings_code && has_same_license);
         }
         // This proof may have changed the terminal's legitimacy.
@@ -106,6 +111,15 @@ impl Step<'_> {
             grant.interval_millis = now.interval_millis;
         }
         Outcome::Activated(grant)
+    }
+
+    /// The code supersedes all earlier tokens, so a terminal that it has just identified as the owner's needs one at once.
+    fn add_lease(&mut self, slot: Slot, epoch: Epoch) -> Option<LicenseGrant> {
+        let lease = self.lease(slot)?;
+        let pending = &mut self.state.records.get_mut(slot)?.session.pending;
+        pending.iter_mut().find(|link| link.epoch == epoch)?.lease = lease.lease;
+        self.withdraw(slot, |kind| kind == OperationKind::SuspendLicense);
+        Some(lease)
     }
 
     fn begin_root(
@@ -180,7 +194,7 @@ impl Step<'_> {
         let (is_move, pins) = (self.is_own_move(slot, &event), self.pins_after_activation(&event));
         let demanded = is_move || self.state.root_is_demanded(slot, event.code.as_ref(), &event.boot);
         let is_top_up = event.code.take_if(|code| self.top_up_at_terminal(slot, *code)).is_some();
-        self.review_confirmation(slot, &event.boot);
+        self.review_confirmation(slot);
         self.prove(slot, &event, seen.is_some_and(|seen| seen.signed_ticket));
         let source = self.source(&event.source);
         let redeemed = event.code.and_then(|code| self.redeem(slot, &code, source));
@@ -208,15 +222,21 @@ impl Step<'_> {
             self.signal(signal);
         }
         self.compare_parts(slot, &event, first);
+        let was_restored =
+            self.state.has_level(features::LASTING_OWNERS) && self.state.restored_at().is_some();
         let Some(record) = self.state.stored.records.get_mut(slot) else {
             return Outcome::Refused(RejectionReason::NotAuthentic);
         };
         record.remember_transcript(transcript);
         // Any activation, with or without a code, counts as the re-key that a restore requires. Only a re-key delays
         // further re-keys.
-        record.incidents.rekeyed_in = self.state.stored.generation;
+        let generation = self.state.stored.generation;
+        let is_first_in_generation =
+            std::mem::replace(&mut record.incidents.rekeyed_in, generation) != generation;
         if event.code.is_none() && !is_top_up && !is_move {
-            record.incidents.rekeyed_at = self.now;
+            // The first terminal to return after a restore may be a copy, which must not make the owner wait.
+            record.incidents.rekeyed_at =
+                if was_restored && is_first_in_generation { Timestamp::ZERO } else { self.now };
         }
         if is_move && !self.beside && record.incidents.contest.coded != 0 {
             record.incidents.contest.coded = event.epoch;

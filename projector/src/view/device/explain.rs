@@ -311,11 +311,8 @@ impl DeviceView<'_> {
             );
         }
         if let Some(deadline) = self.state.challenge_at(self.slot).and_then(|it| it.awaits_code_until()) {
-            let next = format!(
-                "ask the customer to enter the activation code at the terminal, which stops the copy. Otherwise, the \
-                 policy's next step affects both at {deadline}"
-            );
-            return (sentence.to_owned(), Some(NextStep::new(next, &[Restrict])));
+            let sentence = format!("{sentence}; both play until {deadline}, and ask for the activation code");
+            return (sentence, Some(self.by_code()));
         }
         let whom = match self.state.is_settled(self.slot) {
             true => "the one that failed the challenge",

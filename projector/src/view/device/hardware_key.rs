@@ -38,6 +38,7 @@ impl DeviceView<'_> {
             cause: cause.to_string(),
             at,
             heard_since: self.last_heard() > at,
+            may_be_copy: !self.state.has_missed_heartbeat(self.slot),
         });
         Some(HardwareKeyView { key: known.key, bound: known.is_bound, since: known.since, refused })
     }
@@ -49,15 +50,18 @@ impl DeviceView<'_> {
         let Some((cause, at)) = refused.filter(|(_, at)| self.last_heard() <= *at) else {
             return (sentence, next_step);
         };
-        let sentence = format!(
-            "{sentence}; since {at} it gets no session, because its requests have {}",
-            cause.describe()
-        );
+        let cause = cause.describe();
+        let sentence = match self.state.has_missed_heartbeat(self.slot) {
+            true => format!("{sentence}; since {at} it gets no session, because its requests have {cause}"),
+            false => format!(
+                "{sentence}; at {at} a request had {cause}, and came from a copy if heartbeats continue"
+            ),
+        };
         let unbind = format!(
             "if the customer's terminal shows a hardware key error, its chip has failed or was replaced, or its \
              firmware does not use it: check the proof of purchase, then `muster device unbind {0}`, or for a new chip \
              `muster device bind {0} --replace --key KEY`. If that \
-             terminal is switched off, a copy was refused, and nothing needs to be done",
+             terminal plays or is switched off, a copy was refused, and nothing needs to be done",
             self.id()
         );
         let is_stopped =

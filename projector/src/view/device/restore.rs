@@ -29,6 +29,9 @@ impl DeviceView<'_> {
         let is_recent_agent =
             self.record.session.current.as_ref().is_some_and(|link| link.abilities & HAS_EXTENSIONS != 0);
         let wait = match is_recent_agent {
+            _ if self.state.needs_code_after_restore(self.slot) => {
+                "it was cloned earlier, so it may ask for its activation code; have the customer enter it before the license token expires"
+            }
             true => "if it is switched on, it reconnects automatically, usually within minutes",
             false => {
                 "its agent is older than 0.2.0: if it is switched on, it reconnects automatically within 90 minutes"

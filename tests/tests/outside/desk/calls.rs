@@ -226,7 +226,7 @@ impl Calls {
         code_in(self.codes.lines().nth(at + 1).unwrap())
     }
 
-    async fn may_play(&self, at: usize) -> bool {
+    pub async fn may_play(&self, at: usize) -> bool {
         self.detail(at).await.summary.service.unwrap().may_play
     }
 
