@@ -140,6 +140,12 @@ fn pick<T: Copy>(chance: &mut Chance, all: &[T]) -> T {
 }
 
 impl Action {
+    /// Whether it needs no terminal.
+    pub fn is_billing(self) -> bool {
+        let kind = std::mem::discriminant(&self);
+        Action::iter().take_while(|it| *it != Action::Buy(0)).any(|it| std::mem::discriminant(&it) == kind)
+    }
+
     fn with_random_values(self, chance: &mut Chance, size_max: usize) -> Action {
         use Action::*;
         let days = pick(chance, &[2, 10, 30, 30, 365]);

@@ -26,12 +26,12 @@ impl World<'_> {
     }
 
     /// Half a minute, after which the first few of these terminals must be served.
-    fn play(&mut self, terminals: &[usize]) -> Outcome {
+    pub fn play(&mut self, terminals: &[usize]) -> Outcome {
         self.cluster.pass(30);
         terminals.iter().take(REGULARS).try_for_each(|&terminal| {
             let served = self.cluster.play(terminal);
             Promise::CustomerPlays
-                .check(served.is_ok(), || format!("terminal {terminal}, during an attack: {served:?}"))
+                .check(served.is_ok(), || format!("terminal {terminal} is interrupted: {served:?}"))
         })
     }
 
@@ -70,6 +70,10 @@ impl World<'_> {
             let _served_until_decided = self.cluster.play(copy);
             if let Some(code) = code.as_ref().filter(|_| self.cluster.fleet.asks_for_code(owner)) {
                 self.type_code(owner, code);
+                self.cluster.pass(5);
+                Promise::NobodyElsePlays.check(self.cluster.request(copy, copy).is_err(), || {
+                    format!("the access token of terminal {owner}'s copy outlasts the code")
+                })?;
                 break;
             }
         }

@@ -254,7 +254,7 @@ impl<C: Cluster> Model<C> {
                 let row = json!({ "customer": license.name, "reference": license.import, "plan": "basic", "paid_until": last.period.end });
                 self.write(SELL, "/v2/license-imports", json!({ "licenses": [row] })).map(|_| None)
             }
-            _ => Err(Stop::Skipped),
+            _ => panic!("`World::step` has no arm for {action:?}"),
         }
     }
 

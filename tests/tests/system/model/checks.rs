@@ -77,7 +77,7 @@ impl World<'_> {
         let evidence = || {
             let refusal = session.as_ref().and_then(|session| session.as_ref().err());
             format!(
-                "terminal {terminal} is owed {owed:?}, and gets {served:?} ({refusal:?}, {request:?})\n{screen:?}\n{}",
+                "terminal {terminal} is owed {owed:?}, and gets {served:?} (session refusal: {refusal:?}, request: {request:?})\n{screen:?}\n{}",
                 detail["explanation"]["sentence"]
             )
         };

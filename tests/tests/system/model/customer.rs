@@ -38,6 +38,7 @@ pub struct Device {
     pub restricted_until: u64,
     pub is_revoked: bool,
     pub is_stolen: bool,
+    pub is_retired: bool,
     pub is_bound: bool,
     pub has_confirmed_owner: bool,
 }

@@ -5,7 +5,7 @@ use super::action::Version::{V1, V2};
 use super::client::{ASSIST, LICENSE, OPERATE};
 use super::customer::{DAY, License, MINUTE, NEVER};
 use super::known::Defect;
-use super::office::Cluster as _;
+use super::office::{Cluster as _, items};
 use super::promise::{Outcome, Stop, require, was_taken};
 use super::world::World;
 use events::identity::hardware_key::SoftwareKey;
@@ -109,8 +109,12 @@ impl World<'_> {
             }
             Restrict(days) => {
                 self.command(terminal, "restrict", (days > 0).then_some(days * 86_400))?;
-                self.books.devices[terminal].restricted_until =
-                    if days > 0 { now + days * DAY } else { NEVER };
+                // While a decided clone flag is open, the command affects only the copies.
+                let flags = self.get(&format!("/v1/flags?device={device}&kind=clone&open=true"));
+                if items(&flags["flags"]).next().is_none() {
+                    self.books.devices[terminal].restricted_until =
+                        if days > 0 { now + days * DAY } else { NEVER };
+                }
             }
             Revoke => {
                 self.command(terminal, "revoke", None)?;
@@ -127,7 +131,6 @@ impl World<'_> {
             }
             MarkFound => {
                 require(self.books.devices[terminal].is_stolen)?;
-                self.avoid_reinstatement_defect(terminal, now)?;
                 self.write(OPERATE, &self.device_path(terminal, "/found"), json!({}))?;
                 self.books.devices[terminal].is_stolen = false;
                 if !self.books.devices[terminal].is_revoked {
@@ -144,6 +147,7 @@ impl World<'_> {
                     json!({ "devices": [device], "detach_license": true }),
                 )?;
                 require(done["devices"][0]["refused"].is_null())?;
+                self.books.devices[terminal].is_retired = true;
                 self.cluster.fleet.cut_power(terminal);
                 self.attach(new, license);
                 self.store(self.customer, License { is_attached: false, ..self.license()? });

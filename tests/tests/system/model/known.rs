@@ -72,7 +72,6 @@ fn each_known_defect_still_breaks_its_promise() {
 
 #[test]
 fn defects_that_the_model_has_found_stay_fixed() {
-    let mut search = Search::new(true);
     let sequences: &[&[Action]] = &[
         &[Subscribe(30), CLONE, Command("challenge"), Watch, Watch, Watch, Wait(1)],
         &[Subscribe(30), CLONE, LoseWrites, Watch, LoseWrites],
@@ -81,8 +80,24 @@ fn defects_that_the_model_has_found_stay_fixed() {
         &[Subscribe(30), CLONE, CLONE],
         &[Buy(0), CLONE, LoseWrites, VoidOrder],
         &[Buy(0), CLONE, LoseWrites, CLONE],
+        &[Subscribe(30), CLONE, Restrict(0)],
+        &[Buy(30), Bind, CLONE, Browse, Browse, ResetCopies, Browse, Browse],
+        &[Buy(30), Retire, BackUp, Restore, Wait(4)],
     ];
-    let failures =
-        Vec::from_iter(sequences.iter().filter_map(|it| Some(search.run(&steps(it)).err()?.to_string())));
-    assert!(failures.is_empty(), "{}", failures.join("\n\n"));
+    assert_promises_kept(sequences);
+}
+
+pub fn assert_promises_kept(sequences: impl IntoIterator<Item = impl AsRef<[Action]>>) {
+    let mut search = Search::new(true);
+    let failures = sequences.into_iter().filter_map(|it| search.run(&steps(it.as_ref())).err());
+    let failures = Vec::from_iter(failures.map(|failure| failure.to_string()));
+    assert!(
+        failures.is_empty(),
+        "{}",
+        failures.join(
+            "
+
+"
+        )
+    );
 }

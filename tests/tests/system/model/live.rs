@@ -66,7 +66,7 @@ impl Workload {
         model.define_plans(false).unwrap();
         let steps = (seed..)
             .flat_map(|seed| draw(seed, 10))
-            .filter(|step| !matches!(step.2, Action::Watch | Action::Import(7..)));
+            .filter(|step| step.2.is_billing() && !matches!(step.2, Action::Import(7..)));
         Workload { model, steps: Box::new(steps.enumerate()) }
     }
 

@@ -16,6 +16,7 @@ mod office;
 mod promise;
 mod search;
 mod simulated;
+mod sweep;
 mod world;
 
 pub use billing::RESELLER;
@@ -36,12 +37,12 @@ fn fixed_seeds_keep_every_promise() {
 #[test]
 #[ignore = "`./ops/test model` runs it"]
 fn fresh_seeds_keep_every_promise() {
-    let setting = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect(name));
-    let first = setting("MUSTER_MODEL_SEED").unwrap_or_else(|| getrandom::u32().unwrap().into());
-    let deadline = Instant::now() + Duration::from_secs(setting("MUSTER_MODEL_SECONDS").unwrap_or(0));
-    let mut search = Search::new(setting("MUSTER_MODEL_KNOWN_DEFECTS") != Some(1));
+    let first = setting("MUSTER_MODEL_SEED", u64::MAX).unwrap_or_else(|| getrandom::u32().unwrap().into());
+    let deadline =
+        Instant::now() + Duration::from_secs(setting("MUSTER_MODEL_SECONDS", u32::MAX.into()).unwrap_or(0));
+    let mut search = Search::new(setting("MUSTER_MODEL_KNOWN_DEFECTS", 1) != Some(1));
     let mut failed = Vec::new();
-    for seed in first.. {
+    for seed in first..=u64::MAX {
         if let Err(failure) = search.try_seed(seed) {
             eprintln!("{failure}\n");
             failed.push(seed);
@@ -52,4 +53,10 @@ fn fresh_seeds_keep_every_promise() {
         }
     }
     assert!(failed.is_empty(), "these seeds broke a promise: {failed:?}");
+}
+
+fn setting(name: &str, max: u64) -> Option<u64> {
+    let text = std::env::var(name).ok().filter(|text| !text.is_empty())?;
+    let value = text.parse().ok().filter(|value| *value <= max);
+    Some(value.unwrap_or_else(|| panic!("{name} must be a number from 0 to {max}, not {text:?}")))
 }

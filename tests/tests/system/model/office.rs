@@ -212,7 +212,7 @@ impl<C: Cluster> Model<C> {
             owed.iter().zip(&found).all(|(owed, found)| owed.abs_diff(*found) <= C::TOLERANCE),
             || {
                 format!(
-                    "customer {customer}: days until the end, paid, and paid again are {:?}, not {:?}",
+                    "customer {customer}: days until the end, paid, and paid again are {:?} in the cluster, and {:?} in the model",
                     days(&found),
                     days(&owed)
                 )

@@ -27,7 +27,12 @@ pub struct Failure {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Failure { promise, evidence, steps, trace } = self;
-        write!(f, "{promise:?} is broken by {steps:?}\n{evidence}\n  {}", trace.join("\n  "))
+        // This is the notation of known.rs.
+        let steps = match steps.iter().all(|step| (step.0, step.1) == (0, Role::Usual)) {
+            true => format!("{:?}", Vec::from_iter(steps.iter().map(|step| step.2))),
+            false => format!("{steps:?}"),
+        };
+        write!(f, "{promise:?} is broken by {steps}\n{evidence}\n  {}", trace.join("\n  "))
     }
 }
 
@@ -37,7 +42,12 @@ impl Search {
     }
 
     pub fn try_seed(&mut self, seed: u64) -> Result<(), String> {
-        self.run(&draw(seed, STEPS)).map_err(|failure| format!("seed {seed}: {}", self.shrink(failure)))
+        self.run(&draw(seed, STEPS)).map_err(|failure| {
+            format!(
+                "seed {seed}: {}\nTo repeat: MUSTER_MODEL_SEED={seed} ./ops/test model 0",
+                self.shrink(failure)
+            )
+        })
     }
 
     pub fn run(&mut self, steps: &[Step]) -> Result<(), Failure> {
@@ -90,6 +100,7 @@ impl Search {
             }
         }
         simplify(&mut failure, &|steps| steps.iter_mut().for_each(|step| step.1 = Role::Usual));
+        simplify(&mut failure, &|steps| steps.iter_mut().for_each(|step| step.0 = 0));
         failure
     }
 }

@@ -237,11 +237,25 @@ impl World<'_> {
         let cluster = &mut self.cluster;
         let now = cluster.now();
         cluster.forget_copies(None);
+        // A customer whose purchase is lost plays on until the shop has repeated it.
+        let soon = now + 10 * MINUTE;
+        let mut buyers = Vec::from_iter(before.customers[..REGULARS].iter().map(|it| it.terminal));
+        buyers.retain(|&terminal| {
+            let device = &self.books.devices[terminal];
+            let is_lost =
+                self.books.license_on(terminal).is_none() && before.entitlements(terminal, soon).is_some();
+            is_lost
+                && self.books.level >= 13
+                && device.is_free(now)
+                && !device.is_bound
+                && cluster.play(terminal).is_ok()
+        });
         cluster.fleet.restore(&backup, (now / 1_000) as u32);
         cluster.restart_api();
         for terminal in Vec::from_iter(cluster.terminals.keys().copied()) {
             cluster.connect(terminal);
-            if cluster.fleet.screen(terminal).is_none() {
+            // The cluster cannot reach a retired terminal, so its screen is not promised to agree.
+            if cluster.fleet.screen(terminal).is_none() && !self.books.devices[terminal].is_retired {
                 cluster.fleet.switch_on(terminal);
             }
             let [had, has] = [&before, &self.books].map(|books| books.license_on(terminal).map(|it| &it.id));
@@ -253,6 +267,7 @@ impl World<'_> {
         cluster.heal_within(10 * MINUTE);
         self.follow_keyring();
         self.cluster.pass(4 * 60);
+        self.play(&buyers)?;
         lost.into_iter().try_for_each(|(number, step)| self.step(number, step))?;
         self.cluster.heal_within(5 * MINUTE);
         self.back_up()

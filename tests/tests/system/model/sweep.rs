@@ -1,0 +1,29 @@
+//! Runs each change of a license with each second event, which a few fixed seeds would mostly miss.
+
+use super::action::Action::{self, *};
+use super::action::Version::{V1, V2};
+use super::known::assert_promises_kept;
+
+#[rustfmt::skip]
+const CHANGES: &[Action] = &[
+    Pay { gap: 2, days: 30 }, Credit(30), Refund(0), Card(V1), Card(V2), Renew(30), VoidOrder, Pause(V1, 10), Pause(V2, 10),
+    PauseLater, Hold("unpaid"), Suspend, Cancel(V1, 10), Cancel(V2, 10), ChangePlan(V1, 3), ChangePlan(V2, 3), ToggleAddOn,
+];
+
+#[test]
+fn each_change_survives_time_an_undo_an_upgrade_and_a_restore() {
+    assert_promises_kept(CHANGES.iter().flat_map(|&change| {
+        [
+            vec![Subscribe(30), change, Watch, Wait(12), Watch, Wait(35)],
+            vec![Buy(0), change, Watch, MarkStolen, MarkFound],
+            vec![Buy(30), change, Undo, Wait(12)],
+            vec![StartAtLevel(12), Buy(30), change, RaiseLevel, RaiseLevel, Credit(2), Wait(12)],
+            vec![BackUp, Buy(30), change, Watch, Restore],
+        ]
+    }));
+}
+
+#[test]
+fn credit_survives_the_merging_of_old_entries() {
+    assert_promises_kept([[Subscribe(365), Credit(365), Wait(410), Credit(2)]]);
+}
