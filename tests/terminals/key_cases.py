@@ -192,13 +192,16 @@ def case_replaced_chip():
     time.sleep(8 if QUICK else 300)
     replace_key()
 
-    # After another restore, both terminals need a re-key, and the copy gets it.
+    # After another restore, both terminals need a re-key, and the copy uses up the two that are allowed.
     owner.stop()
     copy.stop()
     restore()
-    shell(f"rm -r {copy.name}/state/*; : >{owner.name}.log")
-    copy.start()
-    until("the copy has a session", lambda: copy.state()["play"])
+    for is_running in [False, True]:
+        if is_running:
+            copy.stop()
+        shell(f"rm -r {copy.name}/state/*; : >{owner.name}.log")
+        copy.start()
+        until("the copy has a session", lambda: copy.state()["play"])
     owner.start()
     until("the owner's re-key is refused", lambda: "re-key is delayed" in Path(f"{owner.name}.log").read_text())
     replace_key()

@@ -6,9 +6,12 @@ use projector::{AskView, CaseStatus, CaseView, EscalationView};
 
 /// A one-line summary of a case for a device's description, followed by how to restore service.
 pub(crate) fn human_case(case: &CaseView, now: Timestamp) -> String {
-    let step = case.step.map_or("awaiting approval", |step| step.as_str());
+    let without_step =
+        if case.standing == CaseStatus::Asks { "awaiting approval" } else { "no restriction," };
+    let step = case.step.map_or(without_step, |step| step.as_str());
     let until = match case.standing {
         CaseStatus::Ended => format!("ended {}", case.ended_at),
+        CaseStatus::InForce if case.step.is_none() => "undecided".to_owned(),
         CaseStatus::Asks | CaseStatus::InForce => until_when(case.until, now),
     };
     let way_back = way_back(case).map_or_else(String::new, |way| format!("  remedy      {way}\n"));

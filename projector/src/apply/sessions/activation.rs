@@ -222,8 +222,9 @@ impl Step<'_> {
             self.signal(signal);
         }
         self.compare_parts(slot, &event, first);
-        let was_restored =
-            self.state.has_level(features::LASTING_OWNERS) && self.state.restored_at().is_some();
+        let may_be_copy = self.state.has_level(features::LASTING_OWNERS)
+            && self.state.restored_at().is_some()
+            && self.state.confirmed_owner(slot).is_none();
         let Some(record) = self.state.stored.records.get_mut(slot) else {
             return Outcome::Refused(RejectionReason::NotAuthentic);
         };
@@ -236,7 +237,7 @@ impl Step<'_> {
         if event.code.is_none() && !is_top_up && !is_move {
             // The first terminal to return after a restore may be a copy, which must not make the owner wait.
             record.incidents.rekeyed_at =
-                if was_restored && is_first_in_generation { Timestamp::ZERO } else { self.now };
+                if may_be_copy && is_first_in_generation { Timestamp::ZERO } else { self.now };
         }
         if is_move && !self.beside && record.incidents.contest.coded != 0 {
             record.incidents.contest.coded = event.epoch;

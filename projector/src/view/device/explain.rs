@@ -314,6 +314,19 @@ impl DeviceView<'_> {
             let sentence = format!("{sentence}; both play until {deadline}, and ask for the activation code");
             return (sentence, Some(self.by_code()));
         }
+        let asks_code = self
+            .record
+            .incidents
+            .contest
+            .challenge
+            .filter(|asked| asked.judged == ChallengeResult::NotYet && asked.factors.has(Factor::Code));
+        if let Some(asked) = asks_code {
+            let sentence = format!(
+                "{sentence}; both are asked for the activation code, and play at least until {}",
+                asked.until()
+            );
+            return (sentence, Some(self.by_code()));
+        }
         let whom = match self.state.is_settled(self.slot) {
             true => "the one that failed the challenge",
             false => "both until the customer types the activation code",
