@@ -250,6 +250,8 @@ impl World<'_> {
                 && !device.is_bound
                 && cluster.play(terminal).is_ok()
         });
+        // No real restore ends in the millisecond in which the lost cluster issued its last token.
+        cluster.fleet.skip_seconds(1);
         cluster.fleet.restore(&backup, (now / 1_000) as u32);
         cluster.restart_api();
         for terminal in Vec::from_iter(cluster.terminals.keys().copied()) {
