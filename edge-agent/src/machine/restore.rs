@@ -81,6 +81,10 @@ impl Core {
 
     /// The restored cluster has no license for this terminal. The license token stays in use until it expires.
     pub fn lose_activation(&mut self) {
+        // A code may not help a terminal that had no service, so it polls its status instead.
+        if self.saved.restricted || self.saved.license_token.is_none() {
+            return self.await_code();
+        }
         self.saved.forget_sessions();
         (self.saved.code_asked, self.rekey_tried_blank) = (true, true);
         self.must_persist();

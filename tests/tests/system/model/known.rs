@@ -81,6 +81,7 @@ fn defects_that_the_model_has_found_stay_fixed() {
         &[Buy(0), CLONE, LoseWrites, VoidOrder],
         &[Buy(0), CLONE, LoseWrites, CLONE],
         &[Subscribe(30), CLONE, Restrict(0)],
+        &[Subscribe(2), Revoke, Detach, BackUp, CutPower { after_steps: 12 }, Wait(4), Restore, Wait(12)],
         &[Buy(30), Bind, CLONE, Browse, Browse, ResetCopies, Browse, Browse],
         &[Buy(30), Retire, BackUp, Restore, Wait(4)],
     ];
