@@ -142,19 +142,13 @@ impl Protection<'_> {
             self.start_group("zombies", terminals.iter().map(Terminal::rogue_player), &Behavior::Flood);
         let mut restricted_by_policy = 0;
         let mut held = Vec::new();
-        // On a busy machine the zombies flood more slowly, so the timeout applies to each further one.
-        let mut is_detected = true;
-        while is_detected && restricted_by_policy + held.len() < terminals.len() {
-            let before = restricted_by_policy + held.len();
-            is_detected = eventually(async || {
-                restricted_by_policy = self
-                    .count_devices(terminals, |device| device.legitimacy == Legitimacy::Restricted)
-                    .await?;
-                held = self.held_flags(terminals).await?;
-                Ok(restricted_by_policy + held.len() > before)
-            })
-            .await?;
-        }
+        let is_detected = eventually(async || {
+            restricted_by_policy =
+                self.count_devices(terminals, |device| device.legitimacy == Legitimacy::Restricted).await?;
+            held = self.held_flags(terminals).await?;
+            Ok(restricted_by_policy + held.len() >= terminals.len())
+        })
+        .await?;
         let restricted = format!("muster restricts {}", counted(restricted_by_policy, "zombie"));
         let mut released_by_operator = 0;
         if held.is_empty() {
