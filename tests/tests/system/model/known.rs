@@ -92,13 +92,5 @@ pub fn assert_promises_kept(sequences: impl IntoIterator<Item = impl AsRef<[Acti
     let mut search = Search::new(true);
     let failures = sequences.into_iter().filter_map(|it| search.run(&steps(it.as_ref())).err());
     let failures = Vec::from_iter(failures.map(|failure| failure.to_string()));
-    assert!(
-        failures.is_empty(),
-        "{}",
-        failures.join(
-            "
-
-"
-        )
-    );
+    assert!(failures.is_empty(), "{}", failures.join("\n\n"));
 }
