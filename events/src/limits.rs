@@ -69,6 +69,8 @@ pub const CODES_PER_EVENT_MAX: usize = 4096;
 pub const CODES_PER_ISSUE_MAX: usize = 100_000;
 /// The label or reference of a unit, a code or a license, in characters.
 pub const NAMING_CHARS_MAX: usize = 64;
+/// The longest grace period of a plan.
+pub const GRACE_SECONDS_MAX: u32 = 30 * 86_400;
 /// Labels that one `UnitsLabelled` event carries.
 pub const LABELS_PER_EVENT_MAX: usize = 512;
 

@@ -108,3 +108,6 @@ pub const LARGE_BOTNETS: u16 = 14;
 pub const COMPLETE_BULK_LIMITS: u16 = 14;
 /// A bulk change is not marked as undone if its undo was rejected.
 pub const REJECTED_UNDO: u16 = 14;
+/// Requests of API version 1 map directly to ledger entries. Plans have a grace period, periods name their plan, and add-ons
+/// can end.
+pub const SINGLE_LEDGER: u16 = 14;

@@ -144,6 +144,15 @@ pub fn has_column(text: &str, column: &str) -> bool {
     !matches!(find_head(text, &[column]), Err(TableError::NoHead { .. }))
 }
 
+/// The cells of the header that has `columns`, each with whether it is one of them.
+pub fn header(text: &str, columns: &[&str]) -> Result<Vec<(String, bool)>, TableError> {
+    let head = find_head(text, columns)?;
+    let record =
+        Records::new(beginning(text), head.separator).flatten().find(|record| record.line == head.line);
+    let cells = record.into_iter().flat_map(|record| record.cells).enumerate();
+    Ok(cells.map(|(at, cell)| (cell.to_string(), head.places.contains(&at))).collect())
+}
+
 fn find_head(text: &str, columns: &[&str]) -> Result<Header, TableError> {
     for separator in SEPARATORS {
         for Record { line, cells, .. } in
@@ -247,7 +256,8 @@ fn is_comment(line: &str) -> bool {
 }
 
 /// Normalizes a column name: `Term seconds` becomes `term_seconds`.
-fn name_of(cell: &str) -> String {
+#[must_use]
+pub fn name_of(cell: &str) -> String {
     bare(cell).to_lowercase().replace([' ', '-'], "_")
 }
 

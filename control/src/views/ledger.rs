@@ -8,7 +8,21 @@ use projector::view::{HoldView, LicenseDetails, LicenseTerm, PaymentView};
 
 #[must_use]
 pub fn status_text(term: &LicenseTerm) -> String {
-    term.status.replace('_', " ")
+    match term.status.as_str() {
+        "on_hold" => "suspended".to_owned(),
+        "active" if is_in_grace(term) => "in grace period".to_owned(),
+        status => status.replace('_', " "),
+    }
+}
+
+#[must_use]
+pub fn is_in_grace(term: &LicenseTerm) -> bool {
+    term.grace_until.is_some() && term.ends <= Some(crate::times::now())
+}
+
+#[must_use]
+pub fn grace_text(seconds: u32) -> String {
+    if seconds == 0 { "none".to_owned() } else { in_words(seconds.into()) }
 }
 
 /// Such as `active, and ends 2027-03-01T00:00:00.000Z`.
@@ -17,6 +31,9 @@ pub fn term_summary(term: &LicenseTerm) -> String {
     let status = status_text(term);
     match term.ends {
         Some(end) if has_ended(term) => format!("{status} since {end}"),
+        Some(end) if let Some(until) = term.grace_until => {
+            format!("{status}; it is paid until {end}, and its grace period ends {until}")
+        }
         Some(end) => format!("{status}, and ends {end}"),
         None if term.endless => format!("{status}, and has no end date"),
         None => status,
@@ -43,6 +60,12 @@ pub fn credit_text(seconds: u64) -> String {
 pub fn payment_text(payment: &PaymentView) -> String {
     let until = until_text(payment.until);
     match (payment.kind.as_str(), payment.starts, payment.credit_seconds) {
+        ("period", Some(starts), _) if payment.goodwill => {
+            format!("extension without a payment, from {starts} {until}")
+        }
+        ("period", Some(starts), _) if let Some(plan) = &payment.plan => {
+            format!("paid for {plan} from {starts} {until}")
+        }
         ("period", Some(starts), _) => format!("paid from {starts} {until}"),
         ("credit", _, Some(seconds)) => format!("credit of {}", credit_text(seconds)),
         ("end_set", ..) => format!("paid time set {until}"),
@@ -54,7 +77,7 @@ pub fn payment_text(payment: &PaymentView) -> String {
 #[must_use]
 pub fn hold_text(hold: &HoldView) -> String {
     let name = if matches!(hold.name.as_str(), "unpaid" | "fraud") {
-        format!("{} hold", hold.name)
+        format!("suspension ({})", hold.name)
     } else {
         hold.name.clone()
     };

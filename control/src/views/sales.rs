@@ -51,7 +51,9 @@ pub fn is_included(action: LicenseAction, code: &SoldCode) -> bool {
     };
     match action {
         LicenseAction::Void => false,
-        LicenseAction::Renew => license.cancellation.is_none() && code.device.is_some(),
+        LicenseAction::Renew => {
+            license.cancellation.is_none() && (code.device.is_some() || license.unassigned)
+        }
         LicenseAction::Resume => license.state == LicenseState::Suspended,
         LicenseAction::Cancel | LicenseAction::Suspend | LicenseAction::Pause | LicenseAction::ChangePlan => {
             license.state != LicenseState::Expired

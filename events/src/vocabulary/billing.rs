@@ -48,6 +48,8 @@ pub enum HoldName {
 }
 
 impl HoldName {
+    pub const ALL: [HoldName; 4] = [HoldName::Unpaid, HoldName::Pause, HoldName::Fraud, HoldName::Suspension];
+
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -140,6 +142,25 @@ pub enum LedgerChange {
     Undo {
         change: LogIndex,
     },
+    /// Since feature level 14. The box keeps the size of this enum, and thus the encoding of the other variants.
+    RecordPeriod(Box<ServicePeriod>),
+    /// Lifts exactly one hold. Since feature level 14.
+    LiftOneHold {
+        name: HoldName,
+        owner: Option<String>,
+        reference: Option<String>,
+    },
+}
+
+/// A period that names its plan, or that was not paid for.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct ServicePeriod {
+    pub reference: String,
+    pub starts: Option<Timestamp>,
+    pub until: End,
+    /// The name of a plan in the catalog.
+    pub plan: Option<String>,
+    pub goodwill: bool,
 }
 
 /// A license moves to a device, or is detached from its device. It keeps its ID.
@@ -183,6 +204,16 @@ pub struct PlanDefined {
     pub reason: String,
 }
 
+/// Sets how long the licenses of a plan keep their service after a paid period has run out.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct GracePeriodSet {
+    /// The name of a plan in the catalog.
+    pub name: String,
+    pub grace_seconds: u32,
+    pub by: String,
+    pub reason: String,
+}
+
 /// Changes a license's plan or its add-ons, and keeps the other.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct PlanSelected {
@@ -199,6 +230,8 @@ pub enum PlanSelection {
     Plan { name: String, entitlements: Vec<String>, starts: Option<Timestamp> },
     /// All entitlements that the license has in addition to those of its plan.
     AddOns { entitlements: Vec<String> },
+    /// Further add-ons, which end at this time. Since feature level 14.
+    TemporaryAddOns { entitlements: Vec<String>, until: Timestamp },
 }
 
 /// Support has identified the customer's terminal, as entering the license's code would.

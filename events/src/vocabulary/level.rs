@@ -1,8 +1,9 @@
 //! The feature level that a member needs to read an event. A member halts at an unknown event kind, and also at a known
-//! event that names an unknown hardware component.
+//! event that names an unknown hardware component or has an unknown variant.
 
-use super::Event;
+use super::billing::{LedgerChange, PlanSelection};
 use super::shared::ComponentKind;
+use super::{Event, LedgerChanged, PlanSelected};
 
 impl Event {
     /// The lowest feature level with which a member can read this event.
@@ -18,6 +19,13 @@ impl Event {
             Event::LotCreated(lot) => [&lot.required[..], &lot.optional[..]].concat(),
             Event::DeviceProvisioned(unit) => unit.components.iter().map(|digest| digest.kind).collect(),
             Event::DeviceActivated(activated) => activated.mismatched.clone(),
+            Event::LedgerChanged(LedgerChanged {
+                change: LedgerChange::RecordPeriod(_) | LedgerChange::LiftOneHold { .. },
+                ..
+            })
+            | Event::PlanSelected(PlanSelected {
+                selection: PlanSelection::TemporaryAddOns { .. }, ..
+            }) => return 14,
             // `tests/formats/golden.rs` checks that no other event names a component.
             _ => Vec::new(),
         };

@@ -44,8 +44,8 @@ pub use activation::{ActivationLost, DeviceActivated};
 pub use authorizer::{AuthorizerKeysRotated, ServiceAddressesSeen, UsageReported};
 pub use ban::{SourceBanned, SourceUnbanned};
 pub use billing::{
-    CustomerSet, LedgerChanged, LicenseAssigned, LicenseCodeIssued, LicenseCreated, OwnerConfirmed,
-    PlanDefined, PlanSelected,
+    CustomerSet, GracePeriodSet, LedgerChanged, LicenseAssigned, LicenseCodeIssued, LicenseCreated,
+    OwnerConfirmed, PlanDefined, PlanSelected,
 };
 pub use bulk_change::{
     LargeChangeConfirmed, LargeChangeRejected, LargeChangeUndone, WriteGuarded, WriteListed,
@@ -293,6 +293,7 @@ vocabulary! {
     169 => ApiTokenCreated since 13,
     170 => ApiTokenRevoked since 13,
     171 => ConnectionsLeaked since 14,
+    172 => GracePeriodSet since 14,
     old:
 }
 

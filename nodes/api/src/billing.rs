@@ -17,6 +17,13 @@ page_query! {
         /// The complete reference of the license. Case-insensitive.
         reference: String,
         has_device: bool,
+        /// The complete reference of a payment, such as an invoice number. Case-insensitive. It has no index, so follow `next` even
+        /// after an empty page.
+        payment: String,
+        /// Only the latest license of each customer.
+        one_per_customer: bool,
+        /// Lists the newest license first.
+        descending: bool,
         /// The `as_of` of an earlier listing, or 0.
         #[serde(deserialize_with = "moment::given")]
         changed_since: Timestamp,
@@ -96,11 +103,14 @@ pub struct ImportLicenses {
 pub struct ImportedLicense {
     pub customer: String,
     pub plan: String,
-    /// Either this or `endless` is required.
+    /// One of this, `endless` and `unpaid` is required.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "moment::plausible")]
     pub paid_until: Option<Timestamp>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub endless: bool,
+    /// The subscription has no paid time.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unpaid: bool,
     /// A device ID or a label.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub device: Option<String>,
@@ -148,6 +158,12 @@ pub struct RecordPayment {
     /// Time that is used only while no period covers the license.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credit_seconds: Option<u64>,
+    /// The plan of a period, from the catalog.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<String>,
+    /// The period is granted without a payment. It names no plan, and no grace period follows it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub goodwill: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 200)]
     pub by: Option<String>,
@@ -181,6 +197,12 @@ pub struct PaymentRow {
     pub endless: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credit_seconds: Option<u64>,
+    /// The plan of a period, from the catalog.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<String>,
+    /// The period is granted without a payment. It names no plan, and no grace period follows it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub goodwill: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -221,6 +243,9 @@ pub struct PlaceHold {
 pub struct LiftHold {
     /// `unpaid`, `pause`, `fraud` or `suspension`.
     pub name: String,
+    /// Lift only the hold that has this `index`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub index: Option<LogIndex>,
     /// Lift only the hold with this reference, which may arrive later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reference: Option<String>,
@@ -261,8 +286,11 @@ pub struct SelectPlan {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SetAddOns {
-    /// All entitlements that the license has in addition to those of its plan.
+    /// All entitlements that the license has in addition to those of its plan. Temporary add-ons that it omits stay.
     pub add_ons: Vec<String>,
+    /// Give `add_ons` until this time, and keep all others. A time in the past ends them if they are temporary.
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "moment::plausible")]
+    pub until: Option<Timestamp>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 200)]
     pub by: Option<String>,
@@ -317,6 +345,9 @@ pub struct DefinePlan {
     /// The lifetime of the license tokens of new licenses. Defaults to the present value, or to 72 hours.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lease_seconds: Option<u32>,
+    /// How long service continues after a paid period has run out, at most 30 days. Defaults to the present value, or to 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grace_seconds: Option<u32>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 200)]
     pub by: Option<String>,

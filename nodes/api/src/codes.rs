@@ -59,6 +59,9 @@ pub struct CodesDone {
     /// The codes that the node generated. They cannot be retrieved later.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub codes: Vec<PlainCode>,
+    /// Set if the plan is not in the catalog.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 /// A code to look up.

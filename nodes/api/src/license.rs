@@ -86,6 +86,13 @@ pub struct CancelLicense {
 pub struct ChangeLicenses {
     #[schema(min_items = 1, max_items = 1000)]
     pub changes: Vec<LicenseRow>,
+    /// Use the operations of API version 2, which keep credit, other holds and cancellations: `renew` records a period, `pause`
+    /// adds a pause, and `suspend` and `resume` place and lift only `hold`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub use_ledger: bool,
+    /// With `use_ledger`: the name of a hold. Defaults to `unpaid`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hold: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 200)]
     pub by: Option<String>,

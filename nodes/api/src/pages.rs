@@ -178,6 +178,8 @@ page_query! {
         /// `true` for licenses that were cancelled and not renewed since, whether or not they have ended; `false` for
         /// the others.
         cancelled: bool,
+        /// Also list the licenses that have no device. Defaults to true with `reference`, and otherwise to false.
+        include_unassigned: bool,
         /// Only licenses that changed at or after this time. Pass `as_of` from the previous poll, or 0 for the first
         /// poll.
         #[serde(deserialize_with = "moment::given")]

@@ -33,6 +33,30 @@ pub fn read_list(path: &Path) -> Result<Zeroizing<String>> {
     read(path, LARGE_FILE_BYTES_MAX, decode)
 }
 
+/// Like [`read_list`], for the export of another system. It also reads Windows-1252, and says so.
+pub fn read_export(path: &Path) -> Result<Zeroizing<String>> {
+    let name = path.display();
+    let bytes = read_up_to(path, LARGE_FILE_BYTES_MAX)?;
+    if bytes.starts_with(b"PK\x03\x04") || bytes.starts_with(b"\xd0\xcf\x11\xe0") {
+        return Err(usage(format!(
+            "{name} is a spreadsheet (.xlsx, .xls, .ods) or a ZIP archive: open it, and save the table as CSV"
+        )));
+    }
+    let text = match decode(&bytes) {
+        // If parts of it are UTF-8, no single encoding is right.
+        Err(TextError::NotUtf8 { .. }) if !is_partly_utf8(&bytes) => {
+            crate::stderr::say(&format!("muster: {name} is not UTF-8, so it is read as Windows-1252"));
+            decode_guessing(&bytes)
+        }
+        text => text,
+    };
+    text.map_err(|why| usage(format!("{name}: {why}")))
+}
+
+fn is_partly_utf8(bytes: &[u8]) -> bool {
+    bytes.split(|byte| *byte == b'\n').any(|line| !line.is_ascii() && str::from_utf8(line).is_ok())
+}
+
 /// Like [`read_list`], for a document whose signature is verified afterward. It tolerates a legacy code page, as saved
 /// by an old editor.
 pub fn read_verified(path: &Path) -> Result<Zeroizing<String>> {

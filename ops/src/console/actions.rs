@@ -1,5 +1,6 @@
 //! Handles form submissions. Each handler calls the operator API and redirects to a page that shows the result.
 
+use super::customer_actions;
 use super::form::Form;
 use super::pages::cases::SHOWN;
 use super::pages::parts::address;
@@ -34,6 +35,8 @@ pub(super) async fn act(State(console): Shared, Path(what): Path<String>, body: 
     let done = match what.as_str() {
         "order" => order(&console, &form).await.map(Notice::from),
         "label" => label(&console, &form).await.map(Notice::from),
+        "license-create" => customer_actions::create_license(&console, &form).await,
+        "customer-erase" => customer_actions::erase(&console, &form).await,
         "license-fetch" => device_actions::fetch_license(&console, &form).await,
         "confirm-owner" => device_actions::confirm_owner(&console, &form).await,
         "stolen" => device_actions::mark_stolen(&console, &form).await,
@@ -77,6 +80,9 @@ fn back(what: &str, form: &Form, is_done: bool) -> String {
     if let Ok(device) = form.get("device").parse::<DeviceId>() {
         return format!("/device/{device}");
     }
+    if let Ok(license) = form.get("customer_of").parse::<LicenseId>() {
+        return format!("/customer/{license}");
+    }
     if let Ok(code) = form.get("sale").parse::<LicenseId>() {
         return format!("/sale/{code}");
     }
@@ -93,6 +99,7 @@ fn back(what: &str, form: &Form, is_done: bool) -> String {
             Ok(rollout) => format!("/rollouts/{rollout}"),
             Err(_) => "/rollouts".to_owned(),
         },
+        ("license-create", _) => "/customers".to_owned(),
         ("scenarios", _) => "/scenarios".to_owned(),
         ("source", _) => address("/device", [("source", form.get("source"))]),
         _ => "/".to_owned(),

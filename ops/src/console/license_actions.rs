@@ -23,11 +23,13 @@ use nodes_api::{
     PlainCode, ReferToLicense, ReissueLicense, SwitchLicense, UndoLicenseChange, UseCode, endpoints,
 };
 use nodes_client::confirmation::{Confirmation, Stop};
-use projector::view::LicenseDetails;
+use projector::view::{HoldView, LicenseDetails};
 
 pub(super) const NEW_CODE: &str = "Read or send the new code to the customer. It is shown only once";
-const PREVIEWED: [&str; 9] =
-    ["pay", "credit", "top-up", "refund", "hold", "lift", "cancel", "withdraw", "undo"];
+const PREVIEWED: [&str; 12] = [
+    "pay", "extend", "pause", "add-ons", "credit", "top-up", "refund", "hold", "lift", "cancel", "withdraw",
+    "undo",
+];
 
 pub(super) async fn submit(State(console): Shared, Path(action): Path<String>, body: Bytes) -> Response {
     let form = Form::read(&body);
@@ -86,6 +88,13 @@ impl Change<'_> {
         self.console.api.get(endpoints::SHOW_LICENSE_DETAILS.at(self.license)).await
     }
 
+    async fn chosen_hold(&self) -> Result<HoldView> {
+        let mut holds = self.read().await?.holds.into_iter();
+        holds
+            .rfind(|hold| hold.is_open() && self.form.get("hold").parse() == Ok(hold.index))
+            .context("this suspension or pause has already ended")
+    }
+
     fn previewed_version(&self) -> Option<LogIndex> {
         self.form.get("version").parse().ok()
     }
@@ -115,14 +124,26 @@ impl Change<'_> {
         let starts = date("starts", TimeRole::Start)?;
         let (by, reason) = signature(console, form);
         let changed = match action {
-            "pay" | "credit" => {
+            "pay" | "extend" | "credit" => {
                 let (reference, credit_seconds) = match action {
                     "pay" => (text("reference"), None),
+                    "extend" => (format!("extension-{version}"), None),
                     _ => (format!("goodwill-{version}"), Some(times::span(form.get("days"), Unit::Days)?)),
                 };
-                let until = date("until", TimeRole::End)?;
-                let payment =
-                    RecordPayment { reference, starts, until, endless: false, credit_seconds, by, reason };
+                let goodwill = action == "extend";
+                let until =
+                    if goodwill { future("until", TimeRole::End)? } else { date("until", TimeRole::End)? };
+                let payment = RecordPayment {
+                    reference,
+                    starts,
+                    until,
+                    endless: false,
+                    credit_seconds,
+                    plan: None,
+                    goodwill,
+                    by,
+                    reason,
+                };
                 self.post(endpoints::RECORD_PAYMENT, payment).await
             }
             "top-up" => {
@@ -142,8 +163,25 @@ impl Change<'_> {
                 let hold = PlaceHold { name: text("name"), reference: None, starts, until, by, reason };
                 self.post(endpoints::PLACE_HOLD, hold).await
             }
+            "pause" => {
+                // A pause replaces only one that has the same reference.
+                let (reference, starts) = match given("hold") {
+                    Some(_) => self.chosen_hold().await.map(|hold| (hold.reference, Some(hold.starts)))?,
+                    None => (Some(format!("pause-{version}")), starts),
+                };
+                let until = future("until", TimeRole::Start)?;
+                self.post(
+                    endpoints::PLACE_HOLD,
+                    PlaceHold { name: "pause".to_owned(), reference, starts, until, by, reason },
+                )
+                .await
+            }
             "lift" => {
-                let hold = LiftHold { name: text("name"), reference: optional("reference"), by, reason };
+                let HoldView { name, reference, index, .. } = self.chosen_hold().await?;
+                // The index needs feature level 14, so it is sent only if the name is ambiguous.
+                let namesakes =
+                    self.read().await?.holds.iter().filter(|it| it.is_open() && it.name == name).count();
+                let hold = LiftHold { name, index: (namesakes > 1).then_some(index), reference, by, reason };
                 self.post(endpoints::LIFT_HOLD, hold).await
             }
             "cancel" => {
@@ -161,7 +199,11 @@ impl Change<'_> {
             "add-ons" => {
                 let names = form.get("add_ons").split(',').map(str::trim).filter(|name| !name.is_empty());
                 let add_ons = names.map(str::to_owned).collect();
-                self.post(endpoints::SET_ADD_ONS, SetAddOns { add_ons, by, reason }).await
+                self.post(
+                    endpoints::SET_ADD_ONS,
+                    SetAddOns { add_ons, until: date("until", TimeRole::End)?, by, reason },
+                )
+                .await
             }
             "assign" => {
                 let device = meant(console, form.get("to")).await?.to_string();

@@ -10,6 +10,7 @@
 
 mod actions;
 mod bulk_change_actions;
+mod customer_actions;
 mod device_actions;
 mod form;
 mod guard;
@@ -131,6 +132,10 @@ impl Console {
             .route("/license/{id}", get(pages::license::show))
             .route("/act/license/{action}", post(license_actions::submit))
             .route("/customer/{id}", get(pages::customer::show))
+            .route("/customer/{id}/export.json", get(pages::customer::export))
+            .route("/customers", get(pages::customers::customers))
+            .route("/licenses", get(pages::customers::licenses))
+            .route("/plans", get(pages::customers::plans))
             .route("/changes", get(pages::changes::show))
             .route("/logins", get(pages::logins::show).post(pages::logins::switch))
             .route("/sales", get(pages::sales::show))

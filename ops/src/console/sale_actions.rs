@@ -64,8 +64,9 @@ pub(super) async fn void_order(console: &Console, form: &Form) -> Result<Notice>
 }
 
 pub(super) async fn change_selection(console: &Console, form: &Form) -> Result<Notice> {
-    let action: LicenseAction =
-        serde_json::from_value(form.get("action").into()).ok().context("choose an action")?;
+    let action: LicenseAction = serde_json::from_value(form.get("action").split(':').next().into())
+        .ok()
+        .context("choose an action")?;
     let (date, now) = (form.get("until"), times::now());
     let ends = match action {
         LicenseAction::Renew | LicenseAction::Cancel | LicenseAction::Pause if date.is_empty() => {
@@ -176,6 +177,8 @@ async fn post_in_parts(console: &Console, form: &Form, rows: &[LicenseRow]) -> R
 async fn post(console: &Console, form: &Form, rows: &[LicenseRow]) -> Result<Vec<RowDone>> {
     let request = ChangeLicenses {
         changes: rows.to_vec(),
+        use_ledger: rows.iter().any(|row| row.action != LicenseAction::Void),
+        hold: form.get("action").split_once(':').map(|(_, hold)| hold.to_owned()),
         by: Some(console.by.clone()),
         reason: form.get("reason").to_owned(),
     };

@@ -177,6 +177,7 @@ impl Step<'_> {
             Event::LicenseCodeIssued(event) => self.license_code_issued(&event),
             Event::CustomerSet(event) => self.customer_set(&event),
             Event::PlanDefined(event) => self.plan_defined(&event),
+            Event::GracePeriodSet(event) => self.grace_period_set(&event),
             Event::PlanSelected(event) => self.plan_selected(&event),
             Event::OwnerConfirmed(event) => self.owner_confirmed(&event),
             Event::DeviceMarkedStolen(event) => self.device_marked_stolen(ordinal, event),

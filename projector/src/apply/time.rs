@@ -189,7 +189,7 @@ impl Step<'_> {
     fn expire_license(&mut self, slot: Slot) {
         let Some(at) = self.state.records.get(slot).and_then(|record| record.license) else { return };
         let is_over = |expires: Timestamp| expires > Timestamp::ZERO && expires <= self.now;
-        if self.state.licenses.get(at).is_some_and(|license| is_over(license.expires)) {
+        if self.state.licenses.get(at).is_some_and(|license| is_over(license.service_ends())) {
             self.preserve_suspension(at);
             self.end_license(at);
         }

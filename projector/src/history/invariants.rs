@@ -277,9 +277,10 @@ fn matches_ledger(state: &WorkingState, at: u32, license: &License) -> bool {
     let Some(ledger) = state.stored_ledger(at) else {
         return state.account(at).is_none_or(|account| account.ledger.is_empty());
     };
-    let status = ledger.status(state.stamp);
+    let status = state.status_with(at, &ledger);
     license.expires == status.ends.map_or(license.created_at, |end| end.to_expiry())
-        && license.has_ended() != status.is_paid
+        && license.grace_until == status.grace_until.unwrap_or_default()
+        && license.has_ended() != status.is_running
         && (license.state == LicenseState::Active) == (status.may_play() && !state.is_suspended_by_policy(at))
 }
 

@@ -2,6 +2,7 @@
 
 use super::State;
 use super::ledger::Ledger;
+use super::level::Since;
 use super::names::Names;
 use super::pages::Pages;
 use events::ids::LogIndex;
@@ -44,6 +45,16 @@ pub(crate) struct CatalogPlan {
     pub index: LogIndex,
     /// What an undo restores.
     pub previous: Option<Plan>,
+    #[serde(with = "Since::<14>")]
+    pub grace: Grace,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Grace {
+    pub seconds: u32,
+    pub index: LogIndex,
+    /// What an undo restores.
+    pub previous_seconds: u32,
 }
 
 /// Ignores only ASCII case, because Unicode tables may differ between members.
@@ -82,6 +93,10 @@ impl State {
 
     pub(crate) fn stored_ledger(&self, license: u32) -> Option<Ledger> {
         Ledger::unpack(&self.account(license)?.ledger)
+    }
+
+    pub(crate) fn grace_seconds(&self, plan: &str) -> u32 {
+        self.additions.billing.catalog.get(&catalog_key(plan)).map_or(0, |defined| defined.grace.seconds)
     }
 
     pub(crate) fn catalog_plan(&self, name: &str) -> Option<&Plan> {

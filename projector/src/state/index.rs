@@ -10,6 +10,7 @@ use super::license::{Code, CodeStatus, LicenseChange, license_id};
 use super::names::NameIndex;
 use super::networks::Network;
 use super::pages::Pages;
+use super::subscription::ChangeDetail;
 use super::update::ActiveRollout;
 use crate::parallel::DoAll;
 use crate::rules::scenario::ScenarioSet;
@@ -59,6 +60,8 @@ pub(crate) struct Index {
     pub licenses: BTreeMap<LicenseState, u32>,
     /// The changes of each license, in log order.
     pub moves_of: BTreeMap<LicenseId, Vec<u32>>,
+    /// All add-ons that a license has had.
+    pub add_ons: BTreeSet<String>,
     /// Former owners of licenses.
     pub owners_before: BTreeSet<(LicenseId, DeviceId)>,
     pub rollouts: BTreeMap<RolloutId, u32>,
@@ -178,6 +181,9 @@ impl Index {
 
     pub(crate) fn add_move(&mut self, at: u32, done: &LicenseChange) {
         self.moves_of.entry(done.license).or_default().push(at);
+        if let ChangeDetail::Plan { add_ons, .. } = &done.detail {
+            self.add_ons.extend(add_ons.iter().cloned());
+        }
         if let LicenseMove::Transferred { from, .. } = done.what {
             self.owners_before.insert((done.license, from));
         }

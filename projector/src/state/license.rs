@@ -6,13 +6,15 @@ use super::level::Since;
 use super::subscription::{ChangeDetail, Subscription, Terms};
 use super::usage::LeaseFloor;
 use crate::vocabulary::{CodeKind, LicenseMove, LicenseState};
-use events::ids::{CodeBatchId, CodeDigest, LicenseId, LogIndex, Slot};
+use events::ids::{CodeBatchId, CodeDigest, DeviceId, LicenseId, LogIndex, Slot};
 use events::time::Timestamp;
 use events::vocabulary::license::Plan;
 use serde::{Deserialize, Serialize};
 
 /// The slot of a license that has no device. Since feature level 13.
 pub(crate) const NO_DEVICE: Slot = Slot::MAX;
+/// The device that API version 1 shows for such a license, because its clients require one.
+pub(crate) const UNASSIGNED: DeviceId = DeviceId::from_bytes([0; 16]);
 
 /// One batch of issued codes. It may be split across several events.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,6 +73,9 @@ pub(crate) struct License {
     /// It is suspended only by holds that the operations of API version 1 leave alone.
     #[serde(with = "Since::<13>")]
     pub has_only_v2_holds: bool,
+    /// Zero unless a grace period follows `expires`, and is not over.
+    #[serde(with = "Since::<14>")]
+    pub grace_until: Timestamp,
 }
 
 /// One change that an operator made to a license.
@@ -120,7 +125,13 @@ impl License {
             floor: LeaseFloor::default(),
             subscription: Subscription::default(),
             has_only_v2_holds: false,
+            grace_until: Timestamp::ZERO,
         }
+    }
+
+    /// Like `expires`, but with the grace period.
+    pub(crate) fn service_ends(&self) -> Timestamp {
+        if self.expires == Timestamp::ZERO { self.expires } else { self.expires.max(self.grace_until) }
     }
 
     /// Whether the license ended, so that its device may redeem another code.
@@ -134,7 +145,7 @@ impl License {
 
     /// False if a cancellation ends the license during its pause.
     pub(crate) fn outlasts_its_pause(&self) -> bool {
-        self.expires == Timestamp::ZERO || self.subscription.paused_until < self.expires
+        self.expires == Timestamp::ZERO || self.subscription.paused_until < self.service_ends()
     }
 
     /// Suspended by an operator or by automation, and not by a pause.

@@ -50,6 +50,8 @@ pub(crate) enum ChangeDetail {
         /// What `plan` has become through edits of the catalog.
         #[serde(with = "Since::<13>")]
         redefined: Option<Box<Plan>>,
+        #[serde(with = "Since::<14>")]
+        context: Option<Box<PlanContext>>,
     },
     TopUp(CodeDigest),
     TopUpRefund(CodeDigest),
@@ -63,6 +65,17 @@ pub(crate) enum ChangeDetail {
     ConvertedTo(CodeDigest),
     /// It only reports a change of the ledger or the device. Since feature level 13.
     Ledger(LicenseOperation),
+}
+
+/// What a plan change needs to know if it is not simply the choice of a plan.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PlanContext {
+    /// The change that last chose a plan explicitly, or `None` for the plan of the sale.
+    pub choice: Option<u32>,
+    /// The end of each temporary add-on.
+    pub add_on_ends: BTreeMap<String, Timestamp>,
+    /// A period or the end of an add-on caused the change, so it cannot be undone and blocks no undo.
+    pub is_automatic: bool,
 }
 
 impl ChangeDetail {
@@ -131,6 +144,15 @@ impl State {
         match change.and_then(|at| self.moves.get(at)).map(|change| &change.detail) {
             Some(ChangeDetail::Plan { add_ons, .. }) => add_ons,
             _ => &[],
+        }
+    }
+
+    pub(crate) fn plan_context(&self, change: Option<u32>) -> PlanContext {
+        match change.and_then(|at| self.moves.get(at)).map(|change| &change.detail) {
+            Some(ChangeDetail::Plan { context: Some(context), .. }) => {
+                PlanContext { is_automatic: false, ..(**context).clone() }
+            }
+            _ => PlanContext { choice: change, ..PlanContext::default() },
         }
     }
 

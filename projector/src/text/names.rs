@@ -75,6 +75,15 @@ fn decomposed(text: &str) -> impl Iterator<Item = char> {
     letters.filter(move |letter| (std::mem::replace(&mut before, *letter), *letter) != ('i', '\u{307}'))
 }
 
+/// A warning if a catalog exists and lacks this plan, with the closest name.
+#[must_use]
+pub fn missing_plan(name: &str, catalog: &[&str]) -> Option<String> {
+    let is_missing =
+        !catalog.is_empty() && !catalog.iter().any(|known| known.eq_ignore_ascii_case(name.trim()));
+    let hint = || did_you_mean(super::near::near(name, catalog.iter().copied()));
+    is_missing.then(|| format!("the plan `{name}` is not in the catalog{}", hint()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

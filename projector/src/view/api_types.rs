@@ -124,7 +124,11 @@ pub struct OrderEnd {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct LicenseView {
     pub license: LicenseId,
+    /// If the license is `unassigned`, an ID of all zeros that no device has.
     pub device: DeviceId,
+    /// True if the license has no device.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unassigned: bool,
     pub state: LicenseState,
     /// The present plan. `term_seconds` is that of its code.
     pub plan: Plan,
@@ -134,6 +138,9 @@ pub struct LicenseView {
     pub created_at: Timestamp,
     /// When the license expires; zero means never.
     pub expires: Timestamp,
+    /// Service continues after `expires` until this time, because the plan has a grace period.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grace_until: Option<Timestamp>,
     /// The sequence number of the latest license token. A restore or a transfer can skip numbers.
     pub leases: u32,
     /// The changes made to the license, in order.

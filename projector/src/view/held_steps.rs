@@ -131,14 +131,27 @@ impl Projector {
             Guarded::PlanDefined(event) => {
                 format!("{action}: {} [{}]", event.name, event.entitlements.join(", "))
             }
+            Guarded::GracePeriodSet(event) => format!(
+                "{action} of {} for {}",
+                events::span::in_words(event.grace_seconds.into()),
+                event.name
+            ),
             Guarded::PlanSelected(event) => match &event.selection {
                 PlanSelection::Plan { name, starts, .. } => format!("{action} to {name} {}", from(*starts)),
+                PlanSelection::TemporaryAddOns { entitlements, until: end } => {
+                    format!("give the add-ons [{}] {}", entitlements.join(", "), until(*end))
+                }
                 PlanSelection::AddOns { entitlements } => {
                     format!("set the add-ons to [{}]", entitlements.join(", "))
                 }
             },
             Guarded::LedgerChanged(event) => match &event.change {
                 LedgerChange::PayPeriod { until: end, .. } => format!("{action} {}", until(end.to_expiry())),
+                LedgerChange::RecordPeriod(period) => {
+                    let plan =
+                        period.plan.as_ref().map(|plan| format!(" for the plan {plan}")).unwrap_or_default();
+                    format!("{action}{plan} {}", until(period.until.to_expiry()))
+                }
                 LedgerChange::AddCredit { seconds, .. } => {
                     format!("{action} of {}", events::span::in_words(*seconds))
                 }
@@ -149,6 +162,7 @@ impl Projector {
                 LedgerChange::RedeemCode { .. }
                 | LedgerChange::Refund { .. }
                 | LedgerChange::LiftHold { .. }
+                | LedgerChange::LiftOneHold { .. }
                 | LedgerChange::WithdrawCancellation
                 | LedgerChange::Undo { .. } => action.to_owned(),
             },

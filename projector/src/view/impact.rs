@@ -6,6 +6,7 @@ use crate::apply::working_state::WorkingState;
 use crate::features;
 use crate::state::bulk_change::{Harm, Hits};
 use events::ids::DeviceId;
+use events::vocabulary::billing::LedgerChange;
 use events::vocabulary::{Event, WriteGuarded};
 use serde::{Deserialize, Serialize};
 
@@ -252,8 +253,10 @@ impl Projector {
     /// The number of licenses that would lose entitlements through the plan changes among these events.
     #[must_use]
     pub fn downgraded_by(&self, events: &[Event]) -> u32 {
-        let changes =
-            events.iter().filter(|event| matches!(event, Event::PlanChanged(_) | Event::PlanSelected(_)));
+        let changes = events.iter().filter(|event| match event {
+            Event::LedgerChanged(event) => matches!(event.change, LedgerChange::RecordPeriod(_)),
+            _ => matches!(event, Event::PlanChanged(_) | Event::PlanSelected(_)),
+        });
         self.state.hits_of(&Vec::from_iter(changes.cloned()), 0).count()
     }
 
@@ -274,5 +277,6 @@ pub const fn is_harmful_undo(event: &Event) -> bool {
             | Event::BindingChangeUndone(_)
             | Event::LedgerChanged(_)
             | Event::PlanDefined(_)
+            | Event::GracePeriodSet(_)
     )
 }

@@ -4,13 +4,14 @@ use super::api_types::Cancellation;
 use crate::apply::changes::{LicenseMoveView, PlanChange};
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::projector::Projector;
-use crate::state::ledger::{Entry, Fact, Hold, Ledger};
+use crate::state::ledger::{Entry, Fact, Hold, Ledger, PeriodTerms};
 use crate::vocabulary::{LicenseMove, LicenseState};
 use events::ids::{CodeBatchId, DeviceId, LicenseId, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::Event;
 use events::vocabulary::billing::{End, HoldName, LedgerChange};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// What follows from a license's payments, holds and cancellation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,7 +19,7 @@ use serde::{Deserialize, Serialize};
 pub struct LicenseTerm {
     /// `active`, `paused`, `on_hold`, `not_started`, `expired`, `cancelled` or `converted`. Later versions may add more.
     pub status: String,
-    /// When its service ends, or ended. Null if it is `endless`, or if no paid time has started.
+    /// When it ends, or ended, without the grace period. Null if it is `endless`, or if no paid time has started.
     pub ends: Option<Timestamp>,
     pub endless: bool,
     /// Like `ends`, but without the cancellation.
@@ -29,6 +30,9 @@ pub struct LicenseTerm {
     pub credit_seconds: u64,
     /// The date of its cancellation, which may be after `ends`.
     pub cancels_at: Option<Timestamp>,
+    /// Service continues after `ends` until this time, because the plan has a grace period.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grace_until: Option<Timestamp>,
 }
 
 /// A license, with or without a device.
@@ -47,7 +51,11 @@ pub struct LicenseDetails {
     pub plan: String,
     /// Those of the plan, and the add-ons.
     pub entitlements: Vec<String>,
+    /// The add-ons that have no end.
     pub add_ons: Vec<String>,
+    /// The end of each other add-on.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub temporary_add_ons: BTreeMap<String, Timestamp>,
     /// The lifetime of its license tokens.
     pub lease_seconds: u32,
     pub next_plan: Option<PlanChange>,
@@ -83,6 +91,15 @@ pub struct PaymentView {
     pub refunded: bool,
     /// A later `end_set` has replaced its time.
     pub superseded: bool,
+    /// The plan that the period names.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<String>,
+    /// The period was granted without a payment.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub goodwill: bool,
+    /// The `index` of the refund, with which it can be undone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refund_index: Option<LogIndex>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -110,10 +127,14 @@ pub struct PlanView {
     pub entitlements: Vec<String>,
     /// The lifetime of the license tokens of new licenses.
     pub lease_seconds: u32,
+    /// How long service continues after a paid period has run out.
+    #[serde(default)]
+    #[cfg_attr(feature = "schema", schema(required = false))]
+    pub grace_seconds: u32,
 }
 
 impl LicenseDetails {
-    /// Whether undoing this change may leave the license without a device, which API version 1 cannot show.
+    /// Whether undoing this change may leave the license without a device.
     #[must_use]
     pub fn undo_needs_v2(&self, change: LogIndex) -> bool {
         self.device.is_none() || self.payments.iter().all(|it| it.index == change && it.kind == "period")
@@ -142,6 +163,9 @@ impl Projector {
         let ledger = state.ledger(at);
         let slot = state.attached_slot(at);
         let payments = ledger.entries.iter().enumerate();
+        let temporary_add_ons = state.plan_context(license.subscription.plan).add_on_ends;
+        let mut add_ons = state.add_ons_in(license.subscription.plan).to_vec();
+        add_ons.retain(|name| !temporary_add_ons.contains_key(name));
         Some(LicenseDetails {
             license: state.id_of_license(at)?,
             version: state.last_license_change(at).unwrap_or_default().max(license.created),
@@ -153,7 +177,8 @@ impl Projector {
             plan: plan.name.clone(),
             entitlements: plan.entitlements.clone(),
             lease_seconds: plan.lease_seconds,
-            add_ons: state.add_ons_in(license.subscription.plan).to_vec(),
+            add_ons,
+            temporary_add_ons,
             next_plan: state
                 .plan_in(license.subscription.next_plan)
                 .map(|(plan, starts)| PlanChange::of(plan, starts)),
@@ -177,11 +202,37 @@ impl Projector {
         self.state.index.customers.find(&self.state.additions.billing.customers, customer, 0)
     }
 
+    /// Whether the license has a customer, who has no later license.
+    #[must_use]
+    pub fn is_latest_of_customer(&self, at: u32) -> bool {
+        let customers = &self.state.additions.billing.customers;
+        customers
+            .get(at)
+            .is_some_and(|name| self.state.index.customers.find(customers, name, at + 1).next().is_none())
+    }
+
+    /// Whether one of the license's payments has this reference, in any case. A suffix after `/` or `|` is ignored.
+    #[must_use]
+    pub fn has_payment(&self, at: u32, reference: &str) -> bool {
+        let wanted = reference.as_bytes();
+        // Searching the packed ledger first saves decoding nearly all of them.
+        let packed = self.state.account(at).map_or(&[][..], |account| &account.ledger);
+        let is_wanted = |known: &str| {
+            known.split_at_checked(wanted.len()).is_some_and(|(head, rest)| {
+                head.eq_ignore_ascii_case(reference) && (rest.is_empty() || rest.starts_with(['/', '|']))
+            })
+        };
+        !wanted.is_empty()
+            && packed.windows(wanted.len()).any(|part| part.eq_ignore_ascii_case(wanted))
+            && self.state.ledger(at).facts().filter_map(Fact::payment_reference).any(is_wanted)
+    }
+
     pub fn catalog(&self) -> impl Iterator<Item = PlanView> + '_ {
         self.state.additions.billing.catalog.values().map(|defined| PlanView {
             name: defined.plan.name.clone(),
             entitlements: defined.plan.entitlements.clone(),
             lease_seconds: defined.plan.lease_seconds,
+            grace_seconds: defined.grace.seconds,
         })
     }
 
@@ -216,6 +267,11 @@ impl Projector {
             self.term(at, &self.state.ledger_after(at, event).unwrap_or_else(|_| self.state.ledger(at)));
         let LedgerChange::Undo { change } = event.change else { return Some(term) };
         let Ok(reversal) = self.state.reversal(at, change) else { return Some(term) };
+        if let Some(ledger) =
+            self.state.ledger_after_undo(at, change).filter(|_| !reversal.from.subscription.is_repaid)
+        {
+            return Some(self.term(at, &ledger));
+        }
         let to = reversal.to;
         let status = match to.state {
             state if state == reversal.from.state => &term.status,
@@ -238,12 +294,12 @@ impl Projector {
     }
 
     fn term(&self, at: u32, ledger: &Ledger) -> LicenseTerm {
-        let status = ledger.status(self.state.stamp);
+        let status = self.state.status_with(at, ledger);
         let name = match status.active_holds.first().map(|hold| hold.id.name) {
             _ if self.state.converted_to(at).is_some() => "converted",
             _ if status.cancelled_at.is_some_and(|end| end <= self.state.stamp) => "cancelled",
             _ if status.ends.is_none() => "not_started",
-            _ if !status.is_paid => "expired",
+            _ if !status.is_running => "expired",
             _ if self.state.is_suspended_by_policy(at) => "on_hold",
             Some(HoldName::Pause) => "paused",
             Some(_) => "on_hold",
@@ -257,6 +313,7 @@ impl Projector {
             paid_again_at: status.paid_again_at,
             credit_seconds: status.credit_millis / 1_000,
             cancels_at: status.cancelled_at,
+            grace_until: status.grace_until,
         }
     }
 
@@ -302,6 +359,10 @@ fn payment_view(ledger: &Ledger, position: usize, entry: &Entry) -> Option<Payme
         _ => return None,
     };
     let reference = entry.fact.payment_reference().or(entry.fact.refund_reference());
+    let refund =
+        reference.and_then(|_| ledger.entries.iter().find(|it| it.fact.refund_reference() == reference));
+    let terms =
+        if let Fact::Period { terms, .. } = &entry.fact { terms.clone() } else { PeriodTerms::default() };
     Some(PaymentView {
         kind: kind.to_owned(),
         reference: reference.map(str::to_owned),
@@ -310,7 +371,10 @@ fn payment_view(ledger: &Ledger, position: usize, entry: &Entry) -> Option<Payme
         starts,
         until,
         credit_seconds,
-        refunded: reference.is_some_and(|reference| ledger.is_refunded(reference)),
+        refunded: refund.is_some(),
+        refund_index: refund.map(|it| it.index),
+        plan: terms.plan,
+        goodwill: terms.is_goodwill,
         superseded: position < ledger.first_effective(),
     })
 }

@@ -1,14 +1,16 @@
 //! Warnings about license changes whose result the caller may not expect.
 
+use crate::apply::licensing::v1::request::Request;
 use crate::apply::projector::Projector;
 use crate::features;
 use crate::state::billing::catalog_key;
-use crate::state::ledger::{Fact, Ledger};
+use crate::state::ledger::{Fact, Hold, Ledger};
 use crate::state::license::{CodeStatus, LicenseChange, license_id};
 use crate::state::subscription::{ChangeDetail, ends_before};
 use events::ids::CodeDigest;
 use events::span::in_words;
-use events::vocabulary::billing::{End, HoldName, LedgerChange};
+use events::time::Timestamp;
+use events::vocabulary::billing::{End, HoldName, LedgerChange, PlanSelection};
 use events::vocabulary::{Event, LedgerChanged, LicenseCreated};
 
 impl Projector {
@@ -21,34 +23,89 @@ impl Projector {
             Event::LedgerChanged(event) => self.ledger_warning(event),
             Event::LicenseCreated(event) => self.creation_warning(event),
             Event::SaleVoided(event) => event.codes.iter().find_map(|code| self.refund_warning(code)),
-            _ => self.v1_warning(event),
+            Event::PlanSelected(event) => match &event.selection {
+                PlanSelection::AddOns { entitlements }
+                | PlanSelection::TemporaryAddOns { entitlements, .. } => self.unknown_add_ons(entitlements),
+                PlanSelection::Plan { .. } => None,
+            },
+            _ => joined([self.v1_warning(event), self.request_warning(event)]),
         }
+    }
+
+    /// Names what a request of API version 1 takes away although it does not ask for that.
+    fn request_warning(&self, event: &Event) -> Option<String> {
+        let state = &self.state;
+        let (id, request) = match event {
+            _ if !state.maps_to_ledger() => return None,
+            Event::LicenseRenewed(event) => (event.license, Request::Renew(event.expires)),
+            Event::LicenseToppedUp(event) => (event.license, Request::TopUp(event.code)),
+            Event::LicensePaused(event) => (event.license, Request::Pause(event.until)),
+            _ => return None,
+        };
+        let at = state.license_by_id(&id)?;
+        let license = state.licenses.get(at)?;
+        state.check_request(at, license, request).ok()?;
+        let before = state.ledger(at);
+        let after = state.ledger_after_request(at, license, request);
+        let lost = match request {
+            Request::Renew(end) => {
+                let replaced = before.first_effective()..after.first_effective();
+                let mut periods =
+                    before.periods().filter(|it| replaced.contains(&it.position) && !it.is_refunded);
+                (before.last_stated().is_some() && periods.any(|it| it.until > End::from_expiry(end)))
+                    .then(|| format!("this removes the paid time after {end}"))
+            }
+            Request::TopUp(_) if state.paid_until(at) == Timestamp::ZERO => Some(
+                "the code withdraws the cancellation, and adds no time, because the license has no end"
+                    .to_owned(),
+            ),
+            _ => None,
+        };
+        joined([lost, named_holds("this ends", &self.ended_holds(at, &after))])
+    }
+
+    /// The holds that are open now, but not in the ledger `after`.
+    fn ended_holds(&self, at: u32, after: &Ledger) -> Vec<Hold> {
+        let kept = Vec::from_iter(after.open_holds(self.state.stamp));
+        let is_kept = |hold: &Hold| {
+            kept.iter().any(|it| (&it.id, it.starts, it.until) == (&hold.id, hold.starts, hold.until))
+        };
+        self.state.ledger(at).open_holds(self.state.stamp).filter(|hold| !is_kept(hold)).collect()
     }
 
     fn ledger_warning(&self, event: &LedgerChanged) -> Option<String> {
         let at = self.state.license_by_id(&event.license)?;
         let ledger = self.state.ledger_after(at, event).ok()?;
-        let status = ledger.status(self.state.stamp);
+        let status = self.state.status_with(at, &ledger);
         let remaining_hold = || {
             let hold = status.active_holds.first().map(|hold| hold.id.name.as_str());
             let hold = hold.or(self.state.is_suspended_by_policy(at).then_some("a policy's suspension"))?;
-            Some(format!("the license is still on hold: {hold}"))
+            Some(format!("the terminal still does not play, because of: {hold}"))
         };
         let gap = || {
-            status.paid_again_at.map(|start| {
+            status.paid_again_at.filter(|start| status.grace_until < Some(*start)).map(|start| {
                 format!("some time before {start} is not paid for, and the terminal does not play then")
             })
         };
-        match &event.change {
+        let change = match &event.change {
+            LedgerChange::RecordPeriod(period) => &LedgerChange::PayPeriod {
+                reference: period.reference.clone(),
+                starts: period.starts,
+                until: period.until,
+            },
+            change => change,
+        };
+        match change {
             LedgerChange::PayPeriod { reference, .. } | LedgerChange::AddCredit { reference, .. }
                 if ledger.is_refunded(reference) =>
             {
                 Some("this payment was refunded before it arrived, and adds no time".to_owned())
             }
             LedgerChange::PayPeriod { .. }
+            | LedgerChange::RecordPeriod(_)
             | LedgerChange::AddCredit { .. }
             | LedgerChange::RedeemCode { .. } => {
-                let paid = if let LedgerChange::PayPeriod { until, .. } = event.change {
+                let paid = if let LedgerChange::PayPeriod { until, .. } = *change {
                     Some(until)
                 } else {
                     status.paid_until
@@ -66,10 +123,16 @@ impl Projector {
                     .to_owned(),
             ),
             LedgerChange::Refund { .. } | LedgerChange::Undo { .. } => gap(),
-            LedgerChange::LiftHold { .. } => remaining_hold(),
-            LedgerChange::PlaceHold { .. }
-            | LedgerChange::Cancel { .. }
-            | LedgerChange::WithdrawCancellation => None,
+            LedgerChange::LiftHold { name, .. } => {
+                let lifted = self.ended_holds(at, &ledger);
+                joined([
+                    named_holds("this lifts", &lifted).filter(|_| name.is_none() || lifted.len() > 1),
+                    remaining_hold(),
+                ])
+            }
+            LedgerChange::LiftOneHold { .. } => remaining_hold(),
+            LedgerChange::PlaceHold { .. } => named_holds("this replaces", &self.ended_holds(at, &ledger)),
+            LedgerChange::Cancel { .. } | LedgerChange::WithdrawCancellation => None,
         }
     }
 
@@ -126,10 +189,14 @@ impl Projector {
             Event::LicenseRenewed(event) if event.expires != license.expires => {
                 (self.renewal_warning(at)?, "payments")
             }
-            Event::LicenseResumed(_) if license.is_paused() && self.was_renewed_after(at, is_pause) => (
-                "the unused part of the pause is subtracted from the date of the last renewal".to_owned(),
-                "holds/lift",
-            ),
+            Event::LicenseResumed(_)
+                if !state.maps_to_ledger() && license.is_paused() && self.was_renewed_after(at, is_pause) =>
+            {
+                (
+                    "the unused part of the pause is subtracted from the date of the last renewal".to_owned(),
+                    "holds/lift",
+                )
+            }
             Event::LicenseSuspended(_) if license.is_paused() => {
                 ("this ends the customer's pause".to_owned(), "holds")
             }
@@ -190,4 +257,22 @@ impl Projector {
 /// Whether no `EndSet` has replaced this payment.
 fn counts(ledger: &Ledger, reference: &str) -> bool {
     ledger.facts().skip(ledger.first_effective()).any(|fact| fact.payment_reference() == Some(reference))
+}
+
+fn named_holds(verb: &str, holds: &[Hold]) -> Option<String> {
+    let names = holds.iter().map(|hold| {
+        let owner = hold.id.owner.as_ref().map(|owner| format!(" by {owner}")).unwrap_or_default();
+        match hold.id.name {
+            HoldName::Pause => {
+                format!("the pause{owner} from {} until {}", hold.starts, hold.until.to_expiry())
+            }
+            HoldName::Suspension => format!("the suspension{owner}"),
+            name => format!("the suspension ({}){owner}", name.as_str()),
+        }
+    });
+    (!holds.is_empty()).then(|| format!("{verb} {}", Vec::from_iter(names).join(", and ")))
+}
+
+fn joined(warnings: [Option<String>; 2]) -> Option<String> {
+    warnings.into_iter().flatten().reduce(|first, second| format!("{first}; {second}"))
 }

@@ -4,7 +4,7 @@ use super::api_types::{Cancellation, LicenseView};
 use crate::apply::changes::{Change, LicenseMoveView, PlanChange};
 use crate::apply::projector::Projector;
 use crate::features;
-use crate::state::license::{CodeStatus, LicenseChange};
+use crate::state::license::{CodeStatus, LicenseChange, NO_DEVICE, UNASSIGNED};
 use crate::state::subscription::ChangeDetail;
 use crate::vocabulary::{LicenseMove, LicenseOperation};
 use events::ids::{CodeDigest, LicenseId, LogIndex, Slot};
@@ -18,7 +18,8 @@ impl Projector {
         let id = self.state.id_of_license(at)?;
         Some(LicenseView {
             license: id,
-            device: self.state.records.get(license.slot)?.factory.device,
+            device: self.state.device_at(license.slot).unwrap_or(UNASSIGNED),
+            unassigned: license.slot == NO_DEVICE,
             state: license.state,
             plan: self.state.plan_of(license)?.clone(),
             reseller: batch.reseller.clone(),
@@ -26,6 +27,7 @@ impl Projector {
             created: license.created,
             created_at: license.created_at,
             expires: license.expires,
+            grace_until: Some(license.grace_until).filter(|until| *until != Timestamp::ZERO),
             leases: license.leases,
             moves: self.state.changes_of(at).map(Into::into).chain(self.unstored_change(at)).collect(),
             reference: self.state.references.get(license.code).map(ToOwned::to_owned),
@@ -221,7 +223,8 @@ impl LicenseMoveView {
         let what = match (self.operation, self.what) {
             _ if let Some(plan) = &self.plan => match plan.starts > self.stamp {
                 true => format!("plan {} scheduled for {}", plan.name, plan.starts),
-                false => format!("plan changed to {}", plan.name),
+                false if plan.entitlements.is_empty() => format!("plan changed to {}", plan.name),
+                false => format!("plan changed to {} ({})", plan.name, plan.entitlements.join(", ")),
             },
             _ if let Some(until) = self.paused_until => format!("paused until {until}"),
             (Some(LicenseOperation::ToppedUp), _) => format!("topped up, ends {end}"),
@@ -234,9 +237,9 @@ impl LicenseMoveView {
             }
             (Some(LicenseOperation::Paid), _) => format!("payment recorded, ends {end}"),
             (Some(LicenseOperation::PaymentRefunded), _) => format!("payment refunded, ends {end}"),
-            (Some(LicenseOperation::HoldPlaced), _) => "hold placed".to_owned(),
-            (Some(LicenseOperation::HoldStarted), _) => "hold started".to_owned(),
-            (Some(LicenseOperation::HoldLifted), _) => "hold lifted".to_owned(),
+            (Some(LicenseOperation::HoldPlaced), _) => "suspension or pause placed".to_owned(),
+            (Some(LicenseOperation::HoldStarted), _) => "suspension or pause started".to_owned(),
+            (Some(LicenseOperation::HoldLifted), _) => "suspension or pause lifted".to_owned(),
             (Some(LicenseOperation::CancellationWithdrawn), _) => {
                 format!("cancellation withdrawn, ends {end}")
             }

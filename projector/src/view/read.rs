@@ -95,9 +95,13 @@ impl Projector {
         self.state.license_by_id(license).and_then(|at| self.license_view(at))
     }
 
-    /// All licenses in the order in which they were created.
+    /// The licenses that have a device, in the order in which they were created.
     pub fn licenses(&self) -> impl Iterator<Item = LicenseView> + '_ {
-        self.state.licenses.numbered().filter_map(|(at, _)| self.license_view(at))
+        self.state
+            .licenses
+            .numbered()
+            .filter_map(|(at, _)| self.license_view(at))
+            .filter(|license| !license.unassigned)
     }
 
     /// The license that was created as number `at`, counted from 0.

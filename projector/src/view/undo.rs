@@ -18,9 +18,10 @@ use events::vocabulary::operation::Cause;
 use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
 use events::vocabulary::{
-    BindingChangeUndone, CaseDecided, CodeRestored, Event, LedgerChanged, LicenseAssigned, LicenseCancelled,
-    LicenseChangeUndone, LicenseRenewed, LicenseResumed, LicenseSuspended, LicenseTokenRecalled,
-    LicenseTransferred, OperationOrdered, PlanDefined, SourceUnbanned, StolenMarkLifted, UpdateAborted,
+    BindingChangeUndone, CaseDecided, CodeRestored, Event, GracePeriodSet, LedgerChanged, LicenseAssigned,
+    LicenseCancelled, LicenseChangeUndone, LicenseRenewed, LicenseResumed, LicenseSuspended,
+    LicenseTokenRecalled, LicenseTransferred, OperationOrdered, PlanDefined, SourceUnbanned,
+    StolenMarkLifted, UpdateAborted,
 };
 use std::collections::BTreeSet;
 
@@ -246,11 +247,22 @@ impl<'a> Undo<'a> {
     /// Restores the plans that the change edited, unless they were edited again.
     fn plans(self, change: &'a BulkChange) -> impl Iterator<Item = Event> + 'a {
         let catalog = self.fold.state.additions.billing.catalog.values();
-        catalog.filter(|plan| change.entries.contains(&plan.index)).filter_map(move |plan| {
+        let grace =
+            catalog.clone().filter(|plan| change.entries.contains(&plan.grace.index)).map(move |plan| {
+                let (by, reason) = self.signature();
+                GracePeriodSet {
+                    name: plan.plan.name.clone(),
+                    grace_seconds: plan.grace.previous_seconds,
+                    by,
+                    reason,
+                }
+                .into()
+            });
+        grace.chain(catalog.filter(|plan| change.entries.contains(&plan.index)).filter_map(move |plan| {
             let Plan { name, entitlements, lease_seconds, .. } = plan.previous.clone()?;
             let (by, reason) = self.signature();
             Some(PlanDefined { name, entitlements, lease_seconds, by, reason }.into())
-        })
+        }))
     }
 
     /// Reverts an automated step that the change released.
@@ -314,7 +326,7 @@ impl<'a> Undo<'a> {
         }
     }
 
-    /// Reinstating also ends a suspension and an earlier restriction, which the change did not cause, so both are
+    /// Reinstating also ends a suspension by a command and an earlier restriction, which the change did not cause, so both are
     /// issued again.
     fn reinstate(self, device: DeviceId, earlier: Option<&Command>) -> Vec<Event> {
         let order = |kind, expires| {
@@ -323,9 +335,11 @@ impl<'a> Undo<'a> {
         };
         let mut events = vec![order(OperationKind::Reinstate, Timestamp::ZERO)];
         events.extend(earlier.map(|earlier| order(OperationKind::Restrict, earlier.directive.expires)));
-        events.extend(
-            self.suspended_license(&device).into_iter().flat_map(|license| self.suspend(license, device)),
-        );
+        let state = &self.fold.state;
+        let is_resumed = state.slot_of(&device).is_some_and(|slot| state.is_resumed_by_reinstatement(slot));
+        if let Some(license) = self.suspended_license(&device).filter(|_| is_resumed) {
+            events.extend(self.suspend(license, device));
+        }
         events
     }
 

@@ -101,6 +101,37 @@ impl Projector {
         names::unknown("policy", name, in_force.map(|policy| policy.name.as_str()))
     }
 
+    /// As [`Projector::unknown_name`], among the plans of the catalog. Without a catalog, every name is fine.
+    #[must_use]
+    pub fn unknown_catalog_plan(&self, name: &str) -> Option<String> {
+        let catalog = &self.state.additions.billing.catalog;
+        names::missing_plan(name, &Vec::from_iter(catalog.values().map(|it| it.plan.name.as_str())))
+    }
+
+    /// As [`Projector::unknown_name`], among all entitlements that were ever defined, sold or given.
+    pub(super) fn unknown_add_ons(&self, add_ons: &[String]) -> Option<String> {
+        let state = &self.state;
+        add_ons.iter().find(|name| !state.index.add_ons.contains(*name))?;
+        let plans = state
+            .additions
+            .billing
+            .catalog
+            .values()
+            .map(|it| &it.plan)
+            .chain(state.code_batches.iter().map(|it| &it.plan));
+        let known: BTreeSet<_> = plans
+            .flat_map(|plan| &plan.entitlements)
+            .chain(&state.index.add_ons)
+            .map(String::as_str)
+            .collect();
+        let unknown = add_ons.iter().filter(|name| !known.contains(name.as_str())).take(NAMES_SHOWN_MAX);
+        let unknown = Vec::from_iter(
+            unknown.map(|name| format!("`{name}`{}", did_you_mean(near::near(name, known.iter().copied())))),
+        );
+        (!unknown.is_empty())
+            .then(|| format!("no plan or license has had the entitlement {}", unknown.join(" or ")))
+    }
+
     /// Rules compare the name of a plan exactly.
     fn unknown_plan(&self, name: &str) -> Option<String> {
         let sold = self.state.code_batches.iter().map(|batch| &batch.plan);

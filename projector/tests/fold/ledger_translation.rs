@@ -1,21 +1,27 @@
-//! The operations of API version 1 give the same results with ledgers as at feature level 12, that of release 0.2.0.
+//! The operations of API version 1 give the same results with ledgers as at feature level 12, that of release 0.2.0,
+//! and the same with the adapter as at level 13, that of release 0.3.0.
 
+use crate::ledger::{by_shop, credit, period, refund};
 use crate::subscriptions::{id, license, signed, sports, top_up_card};
 use crate::terminal;
 use crate::world::{DAY, World, code, device_id};
 use events::time::Timestamp;
+use events::vocabulary::billing::{End, HoldName, LedgerChange};
 use events::vocabulary::*;
+use projector::view::ServiceReason;
 use proptest::prelude::*;
-use proptest::test_runner::{Config, RngSeed};
+use proptest::test_runner::Config;
 
 const CARDS: u32 = 3;
 
 /// Applies one operation, and describes its result.
-fn take(world: &mut World, (kind, days): (u8, u32)) -> String {
+fn take(world: &mut World, (kind, days): (u8, u32), is_exact: bool) -> String {
     let date = world.now().plus_millis(u64::from(days) * DAY);
     let date_or_zero = if days.is_multiple_of(5) { Timestamp::ZERO } else { date };
     let card = code(100 + days % CARDS);
     let from = license(world).device;
+    let stated = |event| Event::from(LedgerChanged { license: id(), ..event });
+    let invoice = format!("in_{}", days % 3);
     let event: Event = match kind {
         0 | 1 => signed!(LicenseRenewed { license: id(), expires: date_or_zero }).into(),
         2 => signed!(LicenseCancelled { license: id(), ends: date_or_zero }).into(),
@@ -31,6 +37,22 @@ fn take(world: &mut World, (kind, days): (u8, u32)) -> String {
             signed!(LicenseChangeUndone { license: id(), change: license(world).undoable.unwrap_or(0) })
                 .into()
         }
+        18 | 19 => stated(period(&invoice, world.now(), days.into())),
+        20 => stated(credit(&invoice, days.into())),
+        21 => stated(refund(&invoice)),
+        22 => {
+            let name = if days.is_multiple_of(2) { HoldName::Pause } else { HoldName::Unpaid };
+            stated(by_shop(LedgerChange::PlaceHold {
+                name,
+                reference: None,
+                starts: None,
+                until: End::At(date),
+            }))
+        }
+        23 => stated(by_shop(LedgerChange::LiftHold { name: None, reference: None })),
+        24 => stated(by_shop(LedgerChange::Cancel { ends: Some(date) })),
+        25 => stated(by_shop(LedgerChange::WithdrawCancellation)),
+        26 => stated(by_shop(LedgerChange::Undo { change: license(world).undoable.unwrap_or(0) })),
         _ => {
             world.wait(u64::from(days) * DAY / 3);
             Tick {}.into()
@@ -38,34 +60,85 @@ fn take(world: &mut World, (kind, days): (u8, u32)) -> String {
     };
     let outcome = world.tell(event);
     let view = license(world);
-    let service = world.fold.device(world.fold.slot_of(&view.device).unwrap()).unwrap().service();
-    let dates = (view.expires, view.paid_until(), view.paused_until);
-    let rest =
-        (view.state, view.plan.name, view.next_plan, view.undoable, view.moves.len(), world.fold.code(&card));
-    format!("{outcome:?} {dates:?} {rest:?} {service:?}")
+    let mut service = world.fold.device(world.fold.slot_of(&view.device).unwrap()).unwrap().service();
+    // The adapter keeps the date of a cancellation when the paid time shrinks below it.
+    if view.cancellation.is_some()
+        && view.paid_until().is_none()
+        && service.reason == Some(ServiceReason::Expired)
+        && !is_exact
+    {
+        service.reason = Some(ServiceReason::Cancelled);
+    }
+    let dates = (view.expires, view.paid_until(), view.paused_until, view.cancellation.is_some());
+    let moves = view.moves.iter().filter(|it| it.index == world.fold.applied() && is_exact);
+    let moves = Vec::from_iter(moves.map(|it| (it.what, it.operation, it.cancelled, it.undoes)));
+    let rest = (view.state, view.plan.name, view.next_plan, view.undoable, world.fold.code(&card));
+    format!("{outcome:?} {dates:?} {rest:?} {service:?} {moves:?}")
+}
+
+/// Whether the changelog names a correction for this operation.
+fn is_corrected(world: &World, (kind, _): (u8, u32)) -> bool {
+    let view = license(world);
+    match kind {
+        // Ending the pause shortened the renewal.
+        0 | 1 => view.paused_until.is_some(),
+        // A card ended a cancelled lifetime license.
+        7 | 8 => view.paid_until() == Some(Timestamp::ZERO),
+        _ => false,
+    }
+}
+
+fn compare(level: u16, operations: Vec<(u8, u32)>, raised_at: usize) -> Result<(), TestCaseError> {
+    let [mut released, mut upgraded] = [(); 2].map(|()| {
+        let mut world = World::with_codes(level, 2);
+        terminal::alive(&mut world, 1);
+        terminal::burned(&mut world, 2);
+        (0..CARDS).for_each(|card| top_up_card(&mut world, 100 + card, "basic", false));
+        world
+    });
+    // With stated entries, level 13 first reported a wrong end, and then a recalculation.
+    let is_exact = operations.iter().all(|(kind, _)| *kind < 18);
+    for (at, operation) in operations.into_iter().enumerate() {
+        if at == raised_at {
+            released.wait(0);
+            upgraded.accept(LevelRaised { level: level + 1 });
+        }
+        if level == 12 || !is_corrected(&released, operation) {
+            prop_assert_eq!(
+                take(&mut released, operation, is_exact),
+                take(&mut upgraded, operation, is_exact),
+                "step {}",
+                at
+            );
+        }
+    }
+    Ok(())
 }
 
 proptest! {
-    #![proptest_config(Config { cases: 600, rng_seed: RngSeed::Fixed(58), failure_persistence: None, ..Config::default() })]
+    #![proptest_config(Config { cases: 600, failure_persistence: None, ..Config::default() })]
 
     #[test]
     fn raising_the_level_at_any_time_changes_no_result(
         operations in prop::collection::vec((0..18_u8, 1..800_u32), 1..24),
         raised_at in 0..8_usize,
     ) {
-        let [mut released, mut upgraded] = [(); 2].map(|()| {
-            let mut world = World::with_codes(12, 2);
-            terminal::alive(&mut world, 1);
-            terminal::burned(&mut world, 2);
-            (0..CARDS).for_each(|card| top_up_card(&mut world, 100 + card, "basic", false));
-            world
-        });
-        for (at, operation) in operations.into_iter().enumerate() {
-            if at == raised_at {
-                released.wait(0);
-                upgraded.accept(LevelRaised { level: 13 });
-            }
-            prop_assert_eq!(take(&mut released, operation), take(&mut upgraded, operation), "step {}", at);
-        }
+        compare(12, operations, raised_at)?;
+    }
+
+    #[test]
+    fn the_adapter_gives_the_results_and_changes_of_level_13(
+        operations in prop::collection::vec((0..18_u8, 1..800_u32), 1..24),
+        raised_at in 0..8_usize,
+    ) {
+        compare(13, operations, raised_at)?;
+    }
+
+    #[test]
+    fn both_versions_mixed_give_the_results_of_level_13(
+        operations in prop::collection::vec((0..27_u8, 1..800_u32), 1..24),
+        raised_at in 0..8_usize,
+    ) {
+        compare(13, operations, raised_at)?;
     }
 }

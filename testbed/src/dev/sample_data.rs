@@ -64,6 +64,7 @@ async fn define_plans(api: &Api) -> Result<()> {
             name: name.to_owned(),
             entitlements,
             lease_seconds: None,
+            grace_seconds: None,
             by: author(),
             reason: REASON.to_owned(),
         };
@@ -85,6 +86,8 @@ async fn add_customers(api: &Api) -> Result<()> {
             until: month_end,
             endless: false,
             credit_seconds: None,
+            plan: None,
+            goodwill: false,
             by: author(),
             reason: REASON.to_owned(),
         };

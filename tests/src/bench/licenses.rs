@@ -110,6 +110,8 @@ async fn pay(api: &Api, licenses: &[LicenseId], month: u64) -> Result<()> {
             until: Some(starts.plus_millis(MONTH_MILLIS)),
             endless: false,
             credit_seconds: None,
+            plan: None,
+            goodwill: false,
         });
         let request = RecordPayments { payments: payments.collect(), by: None, reason: "benchmark".into() };
         let done: LicenseResults = api.post("/v2/payments", &request).await?;

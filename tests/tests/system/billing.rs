@@ -1,5 +1,8 @@
 //! Existing subscribers move in and are billed, and a real agent shows the result.
 
+mod exports;
+mod version_1;
+
 use crate::support::{CommandOutput, muster};
 use control::times::{DAY_MILLIS, now};
 use events::ids::GATE;
@@ -87,7 +90,7 @@ impl Business {
         std::fs::write(dir.join("webhook.secret"), SECRET).unwrap();
         let mut command = Command::new("python3");
         command
-            .arg(tests::root().join("docs/examples/billing_webhook.py"))
+            .arg(tests::root().join("tests/released/566fb46a/billing_webhook.py"))
             .arg(address.port().to_string())
             .env("no_proxy", "*")
             .env("MUSTER_URLS", context.apis.join(","))
@@ -164,7 +167,7 @@ async fn a_spreadsheet_is_imported_once_and_its_terminal_plays_without_a_code() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_shop_guides_handler_survives_a_year_of_disordered_events() {
+async fn the_released_handler_survives_a_year_of_disordered_events() {
     let business = Business::start(&tests::programs().agent).await;
     let (handler, address) = business.start_webhook_handler().await;
     let today = now().as_millis() / 1_000;

@@ -19,6 +19,7 @@ const CONSTANTS: &[(&str, &str)] = &[
     ("provisioning/src/codes.rs", "NAME_BYTES_MAX"),
     (EVENTS, "NAMING_CHARS_MAX"),
     ("projector/src/state/billing.rs", "CATALOG_PLANS_MAX"),
+    (EVENTS, "GRACE_SECONDS_MAX"),
     ("projector/src/state/ledger/mod.rs", "LEDGER_ENTRIES_MAX"),
     ("nodes/src/api/writes/write.rs", "WORDS_MAX"),
     (EVENTS, "SKU_BYTES_MAX"),

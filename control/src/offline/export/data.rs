@@ -61,6 +61,9 @@ fn ledger_change(change: &LedgerChange) -> Value {
     let mut value = json!(change);
     match change {
         LedgerChange::PayPeriod { until, .. } => value["pay_period"]["until"] = json!(until.to_expiry()),
+        LedgerChange::RecordPeriod(period) => {
+            value["record_period"]["until"] = json!(period.until.to_expiry())
+        }
         LedgerChange::PlaceHold { until, .. } => value["place_hold"]["until"] = json!(until.to_expiry()),
         LedgerChange::WithdrawCancellation => value = json!({ "withdraw_cancellation": true }),
         _ => {}

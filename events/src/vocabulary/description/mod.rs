@@ -79,6 +79,7 @@ pub enum Guarded<'a> {
     LedgerChanged(&'a super::LedgerChanged),
     LicenseAssigned(&'a super::LicenseAssigned),
     PlanDefined(&'a super::PlanDefined),
+    GracePeriodSet(&'a super::GracePeriodSet),
     PlanSelected(&'a super::PlanSelected),
     HardwareKeyBound(&'a super::HardwareKeyBound),
     HardwareKeyReplaced(&'a super::HardwareKeyReplaced),

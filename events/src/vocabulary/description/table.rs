@@ -192,12 +192,19 @@ impl Event {
             Event::LedgerChanged(event) => {
                 let guarded = Guarded::LedgerChanged(event);
                 let (action, guard) = match event.change {
+                    LedgerChange::RecordPeriod(ref period) if period.goodwill => {
+                        ("extend service without a payment", Grants(guarded))
+                    }
+                    // The period's plan may have fewer entitlements than the present one.
+                    LedgerChange::RecordPeriod(_) => ("record a payment", Removes(guarded)),
                     LedgerChange::PayPeriod { .. } => ("record a payment", Grants(guarded)),
                     LedgerChange::AddCredit { .. } => ("add credit", Grants(guarded)),
                     LedgerChange::RedeemCode { .. } => ("redeem a code as credit", Grants(guarded)),
                     LedgerChange::Refund { .. } => ("refund a payment", Removes(guarded)),
                     LedgerChange::PlaceHold { .. } => ("place a hold", Removes(guarded)),
-                    LedgerChange::LiftHold { .. } => ("lift a hold", Grants(guarded)),
+                    LedgerChange::LiftHold { .. } | LedgerChange::LiftOneHold { .. } => {
+                        ("lift a hold", Grants(guarded))
+                    }
                     LedgerChange::Cancel { .. } => ("cancel a license", Removes(guarded)),
                     LedgerChange::WithdrawCancellation => ("withdraw a cancellation", Grants(guarded)),
                     LedgerChange::Undo { .. } => ("undo a change of a license", Removes(guarded)),
@@ -226,6 +233,11 @@ impl Event {
             Event::PlanDefined(event) => describe("define a plan", [], Removes(Guarded::PlanDefined(event)))
                 .by(&event.by, &event.reason)
                 .about(&event.name),
+            Event::GracePeriodSet(event) => {
+                describe("set a grace period", [], Removes(Guarded::GracePeriodSet(event)))
+                    .by(&event.by, &event.reason)
+                    .about(&event.name)
+            }
             Event::PlanSelected(event) => {
                 describe("change a plan", [License(event.license)], Removes(Guarded::PlanSelected(event)))
                     .by(&event.by, &event.reason)

@@ -43,8 +43,8 @@ pub(in crate::api) async fn import_licenses(
     let signature = author_and_reason(&caller, body.by, body.reason)?;
     require_ready(&state).await?;
     let row = |row: ImportedLicense| {
-        if row.paid_until.is_some() == row.endless {
-            return Err(Refused::malformed("expected either `paid_until` or `endless`"));
+        if [row.paid_until.is_some(), row.endless, row.unpaid].into_iter().filter(|it| *it).count() != 1 {
+            return Err(Refused::malformed("expected one of `paid_until`, `endless` and `unpaid`"));
         }
         creation(&state, row, body.reseller.as_deref(), signature.clone())
             .map(|event| (event.license, event.into()))

@@ -23,8 +23,23 @@ pub(in crate::api) async fn list_license_details(
     state: ApiState,
     QueryParams(query): QueryParams<LicenseDetailsQuery>,
 ) -> ApiResult<LicenseDetailsPage> {
-    let LicenseDetailsQuery { after, limit, customer, reference, has_device, changed_since } = query;
+    let LicenseDetailsQuery {
+        after,
+        limit,
+        customer,
+        reference,
+        has_device,
+        changed_since,
+        payment,
+        one_per_customer,
+        descending,
+    } = query;
     let name = format!("license details {customer:?} {reference:?} {has_device:?} {changed_since:?}");
+    // Without these filters, cursors stay compatible with older nodes.
+    let name = match (&payment, one_per_customer, descending) {
+        (None, None, None) => name,
+        filters => format!("{name} {filters:?}"),
+    };
     let ask = PageRequest::ordered(&state, name, after.as_ref(), limit)?;
     let listing = state.read(|projector| {
         let among = match (&reference, &customer) {
@@ -40,7 +55,7 @@ pub(in crate::api) async fn list_license_details(
             count: projector.license_count(),
             among,
             key: None,
-            descending: false,
+            descending: descending == Some(true),
             changed_since,
             changed_at: Projector::license_changed_at,
         }
@@ -51,7 +66,11 @@ pub(in crate::api) async fn list_license_details(
                 .as_ref()
                 .is_none_or(|wanted| license.customer.as_ref().is_some_and(|own| same(own, wanted)))
     };
-    let ListedPage { items: licenses, next, as_of } =
-        listing.page(&state, |projector, at| projector.license_details_numbered(at).filter(is_wanted)).await;
+    let wanted = |projector: &Projector, at| {
+        let is_candidate = payment.as_ref().is_none_or(|payment| projector.has_payment(at, payment.trim()))
+            && (one_per_customer != Some(true) || projector.is_latest_of_customer(at));
+        is_candidate.then(|| projector.license_details_numbered(at))?.filter(is_wanted)
+    };
+    let ListedPage { items: licenses, next, as_of } = listing.page(&state, wanted).await;
     Ok(Json(LicenseDetailsPage { licenses, next, as_of }))
 }

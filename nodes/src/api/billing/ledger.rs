@@ -8,9 +8,10 @@ use crate::api::http::freshness::expected_future;
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::licensing::codes;
 use crate::api::writes::write::author_and_reason;
+use events::ids::LicenseId;
 use events::time::Timestamp;
-use events::vocabulary::LedgerChanged;
-use events::vocabulary::billing::{End, HoldName, LedgerChange};
+use events::vocabulary::billing::{End, HoldName, LedgerChange, ServicePeriod};
+use events::vocabulary::{Event, LedgerChanged};
 use nodes_api::billing::{
     LicenseChanged, LicenseResults, LiftHold, PaymentRow, PlaceHold, RecordPayment, RecordPayments,
     RefundPayment, SetCancellation,
@@ -25,9 +26,17 @@ pub(in crate::api) async fn record_payment(
     target: Target,
     Write { body, caller, key, .. }: Write<RecordPayment>,
 ) -> ApiResult<LicenseChanged> {
-    let RecordPayment { reference, starts, until, endless, credit_seconds, .. } = body;
-    let change =
-        payment(PaymentRow { license: target.license, reference, starts, until, endless, credit_seconds })?;
+    let RecordPayment { reference, starts, until, endless, credit_seconds, plan, goodwill, .. } = body;
+    let change = payment(PaymentRow {
+        license: target.license,
+        reference,
+        starts,
+        until,
+        endless,
+        credit_seconds,
+        plan,
+        goodwill,
+    })?;
     target.change_ledger(key, &caller, (body.by, body.reason), change).await
 }
 
@@ -97,10 +106,18 @@ pub(in crate::api) async fn lift_hold(
     target: Target,
     Write { body, caller, key, .. }: Write<LiftHold>,
 ) -> ApiResult<LicenseChanged> {
-    let name =
-        hold_name(&body.name, &[HoldName::Unpaid, HoldName::Pause, HoldName::Fraud, HoldName::Suspension])?;
+    let name = hold_name(&body.name, &HoldName::ALL)?;
     let reference = body.reference.map(|text| required("reference", text)).transpose()?;
-    let change = LedgerChange::LiftHold { name: Some(name), reference };
+    let change = match body.index {
+        Some(index) => {
+            let details = target.state.read(|projector| projector.license_details(&target.license));
+            let holds = details.ok_or_else(|| Refused::not_found(target.license))?.holds;
+            let hold = holds.into_iter().rfind(|hold| hold.index == index && hold.name == name.as_str());
+            let hold = hold.ok_or_else(|| Refused::not_found("this hold"))?;
+            LedgerChange::LiftOneHold { name, owner: hold.owner, reference: hold.reference }
+        }
+        None => LedgerChange::LiftHold { name: Some(name), reference },
+    };
     target.change_ledger(key, &caller, (body.by, body.reason), change).await
 }
 
@@ -128,9 +145,75 @@ pub(in crate::api) async fn undo_ledger_change(
     target.change_ledger(key, &caller, (body.by, body.reason), change).await
 }
 
+/// What a row of a list means with `use_ledger`.
+pub(in crate::api) fn ledger_change_of(
+    state: &ApiState,
+    row: &Event,
+    hold: HoldName,
+) -> Option<(LicenseId, LedgerChange)> {
+    // A reference that was refunded or lifted has no effect again, so only one that is still in effect is repeated.
+    let reference = |license: &LicenseId, kind: &str, end: Timestamp| {
+        let details = state.read(|projector| projector.license_details(license))?;
+        let prefix = format!("{kind}-{}-", end.as_millis() / 1_000);
+        let payments =
+            details.payments.into_iter().filter(|it| !it.refunded && !it.superseded).map(|it| it.reference);
+        let holds = details.holds.into_iter().filter(|it| it.is_open()).map(|it| it.reference);
+        let known = payments.chain(holds).flatten().find(|it| it.starts_with(&prefix));
+        Some(known.unwrap_or_else(|| format!("{prefix}{}", details.version)))
+    };
+    Some(match row {
+        Event::LicenseRenewed(row) => {
+            let reference = reference(&row.license, "renewal", row.expires)?;
+            (
+                row.license,
+                LedgerChange::PayPeriod { reference, starts: None, until: End::from_expiry(row.expires) },
+            )
+        }
+        Event::LicenseCancelled(row) => {
+            (row.license, LedgerChange::Cancel { ends: Some(row.ends).filter(|end| *end != Timestamp::ZERO) })
+        }
+        Event::LicensePaused(row) => {
+            let reference = Some(reference(&row.license, "pause", row.until)?);
+            (
+                row.license,
+                LedgerChange::PlaceHold {
+                    name: HoldName::Pause,
+                    reference,
+                    starts: None,
+                    until: End::At(row.until),
+                },
+            )
+        }
+        Event::LicenseSuspended(row) => (
+            row.license,
+            LedgerChange::PlaceHold { name: hold, reference: None, starts: None, until: End::Never },
+        ),
+        Event::LicenseResumed(row) => {
+            (row.license, LedgerChange::LiftHold { name: Some(hold), reference: None })
+        }
+        _ => return None,
+    })
+}
+
 fn payment(row: PaymentRow) -> Result<LedgerChange, Refused> {
     let reference = required("reference", row.reference)?;
+    let plan = row.plan.map(|plan| codes::short("plan", plan)).transpose()?;
+    let has_terms = plan.is_some() || row.goodwill;
     match (row.until, row.endless, row.credit_seconds) {
+        _ if plan.is_some() && row.goodwill => Err(Refused::malformed("goodwill has no `plan`")),
+        (None, false, Some(_)) if has_terms => {
+            Err(Refused::malformed("only a period has `plan` or `goodwill`"))
+        }
+        (Some(_), false, None) | (None, true, None) if has_terms => {
+            let until = end(row.starts, row.until)?;
+            Ok(LedgerChange::RecordPeriod(Box::new(ServicePeriod {
+                reference,
+                starts: row.starts,
+                until,
+                plan,
+                goodwill: row.goodwill,
+            })))
+        }
         (Some(_), false, None) | (None, true, None) => {
             Ok(LedgerChange::PayPeriod { reference, starts: row.starts, until: end(row.starts, row.until)? })
         }
@@ -154,7 +237,7 @@ fn end(starts: Option<Timestamp>, until: Option<Timestamp>) -> Result<End, Refus
     }
 }
 
-fn hold_name(text: &str, allowed: &[HoldName]) -> Result<HoldName, Refused> {
+pub(in crate::api) fn hold_name(text: &str, allowed: &[HoldName]) -> Result<HoldName, Refused> {
     allowed.iter().copied().find(|name| name.as_str().eq_ignore_ascii_case(text.trim())).ok_or_else(|| {
         let names: Vec<_> = allowed.iter().map(|name| name.as_str()).collect();
         Refused::malformed(format!("`name`: expected one of {}", names.join(", ")))

@@ -5,11 +5,12 @@ use crate::api::ApiState;
 use crate::api::http::extract::Write;
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::licensing::codes::{checked, plan_for_change, short};
-use crate::api::writes::write::{author_and_reason, commit, done};
+use crate::api::writes::write::{author_and_reason, done, propose};
 use axum::Json;
+use events::limits::GRACE_SECONDS_MAX;
 use events::vocabulary::billing::PlanSelection;
 use events::vocabulary::license::Plan;
-use events::vocabulary::{PlanDefined, PlanSelected};
+use events::vocabulary::{GracePeriodSet, PlanDefined, PlanSelected};
 use nodes_api::Done;
 use nodes_api::billing::{DefinePlan, LicenseChanged, PlanCatalog, SelectPlan, SetAddOns};
 use nodes_api::roles::Right;
@@ -35,9 +36,19 @@ pub(in crate::api) async fn define_plan(
     let entitlements = distinct("entitlements", body.entitlements)?;
     let Plan { name, entitlements, .. } =
         checked(Plan { name: body.name, entitlements, term_seconds: 0, lease_seconds })?;
+    if let Some(seconds) = body.grace_seconds.filter(|seconds| *seconds > GRACE_SECONDS_MAX) {
+        return Err(Refused::out_of_bounds(format!(
+            "`grace_seconds` is {seconds}, expected at most {GRACE_SECONDS_MAX} (30 days)"
+        )));
+    }
+    let grace = body.grace_seconds.map(|grace_seconds| {
+        GracePeriodSet { name: name.clone(), grace_seconds, by: by.clone(), reason: reason.clone() }.into()
+    });
     let event = PlanDefined { name, entitlements, lease_seconds, by, reason }.into();
     done(0, &state.read(|projector| projector.expected_outcome(&event)))?;
-    commit(&state, key, event).await
+    let (index, outcomes) = propose(&state, key, [event].into_iter().chain(grace).collect()).await?;
+    let results = outcomes.iter().map(|outcome| done(index, outcome)).collect::<Result<Vec<_>, _>>()?;
+    Ok(Json(Done { index, duplicate: results.iter().all(|done| done.duplicate), warning: None }))
 }
 
 pub(in crate::api) async fn select_plan(
@@ -56,7 +67,11 @@ pub(in crate::api) async fn set_add_ons(
     Write { body, caller, key, .. }: Write<SetAddOns>,
 ) -> ApiResult<LicenseChanged> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
-    let selection = PlanSelection::AddOns { entitlements: distinct("add_ons", body.add_ons)? };
+    let entitlements = distinct("add_ons", body.add_ons)?;
+    let selection = match body.until {
+        Some(until) => PlanSelection::TemporaryAddOns { entitlements, until },
+        None => PlanSelection::AddOns { entitlements },
+    };
     let event = PlanSelected { license: target.license, selection, by, reason };
     target.commit(key, event.into()).await
 }

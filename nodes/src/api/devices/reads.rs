@@ -296,6 +296,7 @@ pub(in crate::api) async fn licenses(
     let ask = PageRequest::ordered(&state, name, query.after.as_ref(), query.limit)?;
     let is_wanted = |license: &LicenseView| {
         wanted.is_none_or(|wanted| license.state == wanted)
+            && (!license.unassigned || query.include_unassigned.unwrap_or(reference.is_some()))
             && reseller.as_ref().is_none_or(|wanted| same(&license.reseller, wanted))
             && batch.is_none_or(|wanted| license.batch == wanted)
             && reference

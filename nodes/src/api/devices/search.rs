@@ -325,6 +325,7 @@ fn of_code(projector: &Projector, code: &CodeDigest, by: FoundBy) -> Option<Sear
         CodeState::Used { license, .. } => projector.license(&license),
         CodeState::Unused | CodeState::Void => projector.license(&own),
     };
+    let license = license.filter(|license| !license.unassigned);
     let slot = license.as_ref().and_then(|license| projector.slot_of(&license.device));
     let issue = projector.code_batch_of(code);
     let reference = license.as_ref().and_then(|license| license.reference.clone());

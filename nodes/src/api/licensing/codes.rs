@@ -69,7 +69,11 @@ pub(in crate::api) async fn issue(
         Some(place) => place.work(digests).await??,
         None => digests()?,
     };
-    let mut all = CodesDone { index: 0, duplicate: true, batch, codes: Vec::new() };
+    // Such a card only adds time, whatever its plan is called.
+    let warning = state
+        .read(|projector| projector.unknown_catalog_plan(&plan.name))
+        .filter(|_| issue.top_up != Some(TopUp::AnyPlan));
+    let mut all = CodesDone { index: 0, duplicate: true, batch, codes: Vec::new(), warning };
     let mut has_duplicate = false;
     for (part, some) in digests.chunks(CODES_PER_EVENT_MAX).enumerate() {
         let (plan, reseller) = (plan.clone(), reseller.clone());
@@ -267,7 +271,10 @@ pub(in crate::api) fn plan_for_change(
     let plan = match entitlements {
         Some(entitlements) => checked(Plan { name, entitlements, term_seconds: 0, lease_seconds: 1 })?,
         None => state.read(known).ok_or_else(|| {
-            let why = format!("the plan `{}` is not in the catalog, and no codes were issued with it", name.escape_debug());
+            let name = name.escape_debug().to_string();
+            let missing = state.read(|projector| projector.unknown_catalog_plan(&name));
+            let missing = missing.unwrap_or_else(|| format!("the plan `{name}` is not in the catalog"));
+            let why = format!("{missing}, and no codes were issued with it");
             Refused::conflict(
                 "unknown_plan",
                 why,

@@ -3,6 +3,7 @@
 
 use super::codes;
 use crate::api::ApiState;
+use crate::api::billing::ledger::{hold_name, ledger_change_of};
 use crate::api::http::extract::{Id, UnchangedSince, Write};
 use crate::api::http::freshness::expected_future;
 use crate::api::http::refusal::{ApiResult, Refused, each_row};
@@ -133,8 +134,33 @@ pub(in crate::api) async fn change_licenses(
     if body.changes.iter().any(|row| row.action == LicenseAction::Void) {
         caller.require(&state, Right::Void)?;
     }
+    if body.hold.is_some() && !body.use_ledger {
+        return Err(Refused::malformed("`hold` requires `use_ledger`"));
+    }
+    let hold = hold_name(body.hold.as_deref().unwrap_or("unpaid"), &HoldName::ALL)?;
+    let to_ledger = |events: Vec<Event>| match events
+        .first()
+        .filter(|_| body.use_ledger)
+        .and_then(|first| ledger_change_of(&state, first, hold))
+    {
+        Some((license, change)) => vec![
+            LedgerChanged {
+                license,
+                change,
+                actor: caller.actor(&state),
+                by: by.clone(),
+                reason: reason.clone(),
+            }
+            .into(),
+        ],
+        None => events.into_iter().map(|event| translated(&state, event)).collect(),
+    };
     let warning = |row: &LicenseRow| {
-        lost_time(&state, &row.license, row.ends.filter(|_| row.action == LicenseAction::Renew)?)
+        lost_time(
+            &state,
+            &row.license,
+            row.ends.filter(|_| row.action == LicenseAction::Renew && !body.use_ledger)?,
+        )
     };
     let warnings: Vec<_> = body.changes.iter().map(warning).collect();
     let mut named = std::collections::BTreeSet::new();
@@ -142,10 +168,7 @@ pub(in crate::api) async fn change_licenses(
         true => Ok((codes::of_id(&row.license), events_of(&state, row, by.clone(), reason.clone())?)),
         false => Err(Refused::malformed(format!("{} appears twice", row.license))),
     })?;
-    let rows: Vec<_> = rows
-        .into_iter()
-        .map(|(code, events)| (code, Vec::from_iter(events.into_iter().map(|it| translated(&state, it)))))
-        .collect();
+    let rows: Vec<_> = rows.into_iter().map(|(code, events)| (code, to_ledger(events))).collect();
     let warn = |events: &[Event]| state.read(|projector| projector.license_warning(events.first()?));
     let warnings: Vec<_> =
         warnings.into_iter().zip(&rows).map(|(lost, (_, events))| joined([lost, warn(events)])).collect();
@@ -184,7 +207,10 @@ fn events_of(state: &ApiState, row: LicenseRow, by: String, reason: String) -> R
         (LicenseAction::Resume, None) => vec![LicenseResumed { license, by, reason }.into()],
         (LicenseAction::Suspend, None) => {
             let suspension = LicenseSuspended { license, by: by.clone(), reason: reason.clone() }.into();
-            let owner = read(state, &license).ok().map(|license| license.device);
+            let owner = read(state, &license)
+                .ok()
+                .filter(|license| !license.unassigned)
+                .map(|license| license.device);
             let recall = owner.map(|device| LicenseTokenRecalled { license, device, by, reason }.into());
             [suspension].into_iter().chain(recall).collect()
         }
@@ -234,6 +260,9 @@ async fn take_away(
     recall: LicenseTokenRecalled,
 ) -> ApiResult<LicenseDone> {
     let LicenseTokenRecalled { license, device, .. } = recall;
+    if read(state, &license).is_ok_and(|license| license.unassigned) {
+        return commit(state, key, license, event).await;
+    }
     let recall = Event::from(recall);
     let recalled = all_know(state, recall.level());
     let warning = warning(state, &event);
@@ -289,8 +318,7 @@ fn translated(state: &ApiState, event: Event) -> Event {
                 )
             }
             Event::LicenseChangeUndone(LicenseChangeUndone { license, change, .. })
-                if projector.is_v2_change(&license, change)
-                    && !projector.license_details(&license)?.undo_needs_v2(change) =>
+                if projector.is_v2_change(&license, change) =>
             {
                 (license, LedgerChange::Undo { change })
             }
@@ -342,12 +370,5 @@ pub(in crate::api) fn answer(state: &ApiState, license: LicenseId, done: Done) -
 }
 
 fn read(state: &ApiState, id: &LicenseId) -> Result<LicenseView, Refused> {
-    state.read(|projector| projector.license(id)).ok_or_else(|| {
-        let mut refused = Refused::not_found(id);
-        if state.read(|projector| projector.license_number(id).is_some()) {
-            refused.0.message = format!("{id} has no device, so API version 1 does not show it");
-            refused.0.what_to_do = format!("use `muster license statement {id}`, or /v2/licenses/{id}");
-        }
-        refused
-    })
+    state.read(|projector| projector.license(id)).ok_or_else(|| Refused::not_found(id))
 }

@@ -99,7 +99,6 @@ pub(in crate::api) async fn void(
             for code in some {
                 match projector.license(&license_of(code)) {
                     Some(license) => answer.licenses += u32::from(!is_converted(&license)),
-                    None if projector.unattached_license_of(code).is_some() => answer.licenses += 1,
                     None => answer.codes += 1,
                 }
             }

@@ -48,6 +48,11 @@ fn meanwhile(event: &Event) -> &'static str {
         Event::SourceBanned(_) => {
             "; to ban a source with a static user now, remove that user from the NATS servers"
         }
+        Event::LedgerChanged(_) | Event::PlanSelected(_) | Event::GracePeriodSet(_)
+            if event.level() >= projector::features::SINGLE_LEDGER =>
+        {
+            ""
+        }
         Event::LedgerChanged(_)
         | Event::LicenseAssigned(_)
         | Event::LicenseCodeIssued(_)

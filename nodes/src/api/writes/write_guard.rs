@@ -275,14 +275,16 @@ fn title(event: Guarded<'_>, now: Timestamp) -> String {
         Guarded::UpdatePushed(push) => format!("push the rollout {} to phase {}", push.rollout, push.phase),
         Guarded::LicenseCreated(_) => "import licenses".to_owned(),
         Guarded::LicenseAssigned(_) => "assign or detach licenses".to_owned(),
+        Guarded::GracePeriodSet(event) => format!("edit the plan {}", event.name),
         Guarded::PlanDefined(event) => format!("edit the plan {}", event.name),
         Guarded::LedgerChanged(event) => match event.change {
             LedgerChange::PayPeriod { .. }
+            | LedgerChange::RecordPeriod(_)
             | LedgerChange::AddCredit { .. }
             | LedgerChange::RedeemCode { .. } => "record payments",
             LedgerChange::Refund { .. } => "refund payments",
             LedgerChange::PlaceHold { .. } => "place holds",
-            LedgerChange::LiftHold { .. } => "lift holds",
+            LedgerChange::LiftHold { .. } | LedgerChange::LiftOneHold { .. } => "lift holds",
             LedgerChange::Cancel { .. } => "cancel licenses",
             LedgerChange::WithdrawCancellation => "withdraw cancellations",
             LedgerChange::Undo { .. } => "undo license changes",

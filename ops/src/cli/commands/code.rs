@@ -1,6 +1,7 @@
 //! `muster code`: activation codes.
 
 mod batches;
+mod catalog;
 mod reference_file;
 mod sale;
 mod unsent;
@@ -240,18 +241,26 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
     {
         bail!("{} already exists: {}", out.display(), unsent.what_to_do);
     }
-    let (codes, file) = match (&arguments.resume, arguments.count, &arguments.out) {
+    let mut lacks_lease = false;
+    let (mut codes, file) = match (&arguments.resume, arguments.count, &arguments.out) {
         (Some(file), _, _) => (as_sold(file, &arguments)?, file.clone()),
         (None, Some(count), Some(out)) => {
-            let mut sold = arguments.sold(&usual());
-            if arguments.lease_hours.is_none()
-                && let Some(seconds) = lease_in_catalog(&api, &sold.plan.name).await
-            {
-                sold.plan.lease_seconds = seconds;
-            }
+            let sold = arguments.sold(&usual());
             let issued = IssuedCodes::issue(sold, count, &mut EntropyRng(&OsEntropy));
             let kind = if arguments.same_plan { TopUpKind::SamePlan } else { TopUpKind::AnyPlan };
-            let codes = IssuedCodes { top_up: arguments.top_up.then_some(kind), ..issued.map_err(usage)? };
+            let mut codes =
+                IssuedCodes { top_up: arguments.top_up.then_some(kind), ..issued.map_err(usage)? };
+            // Codes can be issued offline. They then get their lease before they are registered.
+            match timeout(Duration::from_secs(2), catalog::read(&api)).await {
+                Ok(Ok(plans)) => {
+                    if let Some(seconds) =
+                        catalog::check(&plans, &codes)?.filter(|_| arguments.lease_hours.is_none())
+                    {
+                        codes.sold.plan.lease_seconds = seconds;
+                    }
+                }
+                _ => lacks_lease = arguments.lease_hours.is_none(),
+            }
             // Write the codes to disk before registering them, so that a valid code is never lost.
             codes.write_csv_for(out, arguments.spreadsheet)?;
             (codes, out.clone())
@@ -259,14 +268,19 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
         _ => return Err(usage("specify --count and --out, or --resume")),
     };
     let earlier = UnsentNote::read(&file)?.filter(|unsent| unsent.batch == codes.batch);
+    lacks_lease |= earlier.as_ref().is_some_and(|unsent| unsent.lacks_lease);
     let was_confirmed = arguments.resume.is_some() && earlier.is_none();
     let reference = arguments.reference.clone().or(earlier.and_then(|unsent| unsent.reference));
     let needs_reference = was_confirmed && reference.is_none();
     let saved = if needs_reference { ReferenceFile::read(&file, codes.batch)? } else { None };
     let what_to_do = how_to_resume(global, &file, reference.as_deref());
-    let unsent = UnsentNote { what_to_do, batch: codes.batch, reference };
+    let mut unsent = UnsentNote { what_to_do, batch: codes.batch, reference, lacks_lease };
     if arguments.resume.is_none() {
         unsent.write(&file).context(unsent.what_to_do.clone())?;
+    }
+    if std::mem::take(&mut unsent.lacks_lease) {
+        let completed = interrupt.or_result_of(catalog::complete(&api, &mut codes, &file)).await;
+        completed.and_then(|()| unsent.write(&file)).context(unsent.what_to_do.clone())?;
     }
     let done = match &saved {
         Some(saved) => interrupt.or_result_of(saved.register(&api, &codes)).await,
@@ -296,17 +310,6 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
         format!("valid as of log index {index}\n{}{}", term_text(&codes.sold.plan), adds.unwrap_or_default());
     let text = format!("{} (batch {batch}) in {}; {valid}", counted(count, "code"), file.display());
     global.answer(fields! { batch, count, file, index, duplicate }, &text)
-}
-
-/// Returns the plan's lease in seconds, or `None` if the plan is unknown or the catalog cannot be read.
-/// A read failure is not an error, because codes can be issued offline and registered later.
-async fn lease_in_catalog(api: &Api, name: &str) -> Option<u32> {
-    let catalog = timeout(Duration::from_secs(2), api.get(endpoints::LIST_PLANS)).await.ok()?.ok()?;
-    catalog
-        .plans
-        .iter()
-        .find(|plan| plan.name.eq_ignore_ascii_case(name.trim()))
-        .map(|plan| plan.lease_seconds)
 }
 
 /// Only warns, because released versions accept any lease. There is no warning if the caller may not read the cluster

@@ -5,13 +5,14 @@ pub(crate) mod change_list;
 mod date_column;
 mod import;
 mod import_file;
+mod import_layout;
 mod ledger;
 mod renew;
 pub(crate) mod statement;
 mod subscription;
 
 use crate::cli::shared::interrupt::Interrupt;
-use crate::cli::shared::lists::{Changed, named};
+use crate::cli::shared::lists::{Changed, Consent, named};
 use crate::cli::shared::naming::LicenseReferenceArguments;
 use crate::cli::shared::options::{Global, Signature};
 use crate::cli::shared::time_text::when;
@@ -72,7 +73,14 @@ pub(crate) enum LicenseCommand {
     /// Suspend a license, so that no license tokens are issued until it is resumed
     Suspend(SwitchArguments),
     /// Resume a suspended or paused license
-    Resume(SwitchArguments),
+    ///
+    /// It lifts every active hold that you may lift. `muster license lift` lifts only one.
+    Resume {
+        #[command(flatten)]
+        arguments: SwitchArguments,
+        #[command(flatten)]
+        _consent: Consent,
+    },
     Undo(subscription::UndoArguments),
     Reissue(ReissueArguments),
     Reference(LicenseReferenceArguments),
@@ -200,7 +208,10 @@ pub(crate) async fn run(global: &Global, command: LicenseCommand) -> Result<()> 
         LicenseCommand::Suspend(arguments) => {
             switch(global, &api, endpoints::SUSPEND_LICENSE, arguments).await
         }
-        LicenseCommand::Resume(arguments) => switch(global, &api, endpoints::RESUME_LICENSE, arguments).await,
+        LicenseCommand::Resume { arguments, .. } => {
+            subscription::ask_about_holds(&api, arguments.license).await?;
+            switch(global, &api, endpoints::RESUME_LICENSE, arguments).await
+        }
         LicenseCommand::Reissue(arguments) => reissue(global, &api, arguments).await,
         LicenseCommand::Reference(arguments) => naming::refer_to_license(global, arguments).await,
     }
@@ -235,7 +246,15 @@ async fn license_of(api: &Api, device: DeviceId) -> Result<LicenseId> {
 }
 
 async fn list(global: &Global, api: &Api, arguments: &ListArguments) -> Result<()> {
+    // Programs expect a device in each license, and older nodes refuse the parameter.
+    let probe = LicenseQuery { include_unassigned: Some(true), limit: Some(1), ..Default::default() };
+    let lists_all = !global.json
+        && match api.get(endpoints::LICENSES.with(&probe)).await {
+            Err(error) if refusal_of(&error) == Some(RefusalCode::Malformed) => false,
+            listed => listed.map(|_| true)?,
+        };
     let query = LicenseQuery {
+        include_unassigned: lists_all.then_some(true),
         state: arguments.state,
         reseller: arguments.reseller.clone(),
         batch: arguments.batch,
@@ -418,10 +437,14 @@ const COLUMNS: &[Column<LicenseView>] = &[
     ("license", |license| license.license.to_string()),
     ("state", |license| license_status(license).to_owned()),
     ("plan", |license| license.plan.name.clone()),
-    ("device", |license| license.device.to_string()),
+    ("device", device_text),
     ("ends", |license| when(license.expires)),
     ("reseller", |license| license.reseller.clone()),
 ];
+
+fn device_text(license: &LicenseView) -> String {
+    if license.unassigned { "none".to_owned() } else { license.device.to_string() }
+}
 
 fn human_license(license: &LicenseView) -> String {
     let mut text = format!(
@@ -437,7 +460,7 @@ fn human_license(license: &LicenseView) -> String {
         license.reseller,
         license.batch,
         entitlements_text(&license.plan.entitlements),
-        license.device,
+        device_text(license),
         when(license.created_at),
         license.created,
         license.leases,
@@ -446,6 +469,7 @@ fn human_license(license: &LicenseView) -> String {
     let mut say = |head: &str, what: String| text.push_str(&format!("{head:<14}{what}\n"));
     license.reference.iter().for_each(|reference| say("reference", reference.clone()));
     license.paid_until().into_iter().for_each(|paid| say("paid until", when(paid)));
+    license.grace_until.into_iter().for_each(|until| say("grace until", when(until)));
     license.paused_until.into_iter().for_each(|until| say("paused until", when(until)));
     if let Some(PlanChange { name, entitlements, starts }) = &license.next_plan {
         say("next plan", format!("{name} ({}) from {starts}", entitlements_text(entitlements)));

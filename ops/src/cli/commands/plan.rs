@@ -7,6 +7,7 @@ use anyhow::Result;
 use clap::Subcommand;
 use control::output::{Column, table};
 use control::times::{Unit, in_words};
+use control::views::ledger::grace_text;
 use control::views::sales::entitlements_text;
 use nodes_api::billing::{DefinePlan, PlanCatalog};
 use nodes_api::{Done, endpoints};
@@ -30,6 +31,9 @@ pub(crate) enum PlanCommand {
         /// How long the terminals of new licenses may play offline [default: unchanged, or 72]
         #[arg(long, value_name = "HOURS", value_parser = span(Unit::Hours))]
         lease_hours: Option<u64>,
+        /// How long service continues after a paid period has run out, such as 7d; at most 30 days [default: unchanged, or 0]
+        #[arg(long, value_name = "DAYS", value_parser = span(Unit::Days))]
+        grace: Option<u64>,
         #[command(flatten)]
         _consent: Consent,
         #[command(flatten)]
@@ -40,6 +44,7 @@ pub(crate) enum PlanCommand {
 const COLUMNS: &[Column<PlanView>] = &[
     ("plan", |plan| plan.name.clone()),
     ("lease", |plan| in_words(plan.lease_seconds.into())),
+    ("grace", |plan| grace_text(plan.grace_seconds)),
     ("entitlements", |plan| entitlements_text(&plan.entitlements)),
 ];
 
@@ -53,6 +58,7 @@ pub(crate) async fn run(global: &Global, command: PlanCommand) -> Result<()> {
             name,
             entitlement: mut entitlements,
             lease_hours,
+            grace,
             signature: Signature { reason, by },
             ..
         } => {
@@ -61,8 +67,15 @@ pub(crate) async fn run(global: &Global, command: PlanCommand) -> Result<()> {
                 .map(u32::try_from)
                 .transpose()
                 .map_err(|_| usage("--lease-hours is too large"))?;
-            let what = format!("the plan {name} has the entitlements: {}", entitlements_text(&entitlements));
-            let request = DefinePlan { name, entitlements, lease_seconds, by: Some(by), reason };
+            let grace_seconds =
+                grace.map(u32::try_from).transpose().map_err(|_| usage("--grace is more than 30 days"))?;
+            let grace = grace_seconds
+                .map(|seconds| format!("the grace period: {}, and ", grace_text(seconds)))
+                .unwrap_or_default();
+            let what =
+                format!("the plan {name} has {grace}the entitlements: {}", entitlements_text(&entitlements));
+            let request =
+                DefinePlan { name, entitlements, lease_seconds, grace_seconds, by: Some(by), reason };
             global.print(&api.post(endpoints::DEFINE_PLAN, &request).await?, |done: &Done| {
                 match done.duplicate {
                     true => format!("{what}; this was already the case, so nothing changed"),

@@ -3,9 +3,10 @@
 
 use super::lists::{Consent, send_in_parts};
 use super::options::Global;
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use clap::{ArgMatches, Args, Command, FromArgMatches};
-use control::output::{counted, joined, thousands};
+use control::listing::pages;
+use control::output::{agrees, counted, joined, thousands};
 use control::views::ledger::term_summary;
 use nodes_api::RefusalCode;
 use nodes_client::confirmation::{Confirmation, Stop, as_one_list, ask_at_terminal, note, warnings};
@@ -71,6 +72,25 @@ impl ConfirmationFlags {
             (done, _) => done,
         }
     }
+}
+
+/// In an interactive shell, shows a warning and fails unless the user wants to go on.
+pub(crate) fn ask_despite(warning: &str) -> Result<()> {
+    if Confirmation::current() == Confirmation::AtTerminal {
+        pages::warn(Some(warning));
+        ensure!(agrees("Continue?")?, "nothing was changed");
+    }
+    Ok(())
+}
+
+/// In an interactive shell, tries a write as a dry run, and asks about its warning.
+pub(crate) async fn ask_if_warned<T>(write: impl Future<Output = Result<T>>) -> Result<()> {
+    if Confirmation::current() == Confirmation::AtTerminal
+        && let (_, Some(Stop::DryRun(impact))) = Confirmation::DryRun.during(write).await
+    {
+        impact.warning.as_deref().map(ask_despite).transpose()?;
+    }
+    Ok(())
 }
 
 impl Consent {

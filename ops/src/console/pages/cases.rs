@@ -13,7 +13,6 @@ use super::parts::{
 use super::{Page, page};
 use crate::console::Shared;
 use axum::extract::{Query, State};
-use control::output::joined;
 use control::views::cases::{
     PendingDecisions, Selection, WithHistory, decided, flag_groups, grouped_rules, waiting,
 };
@@ -276,9 +275,9 @@ fn evidence<T>(item: &WithHistory<T>, indices: &[LogIndex]) -> Markup {
     html! {
         @if !lines.is_empty() {
             ol.evidence {
-                @for line in &lines { li { (time(line.stamp)) span { (event_text(&line.what)) } small { "log index " (line.index) } } }
+                @for line in &lines { li { (time(line.stamp)) span { (event_text(&line.what)) } } }
             }
-        } @else { p.quiet { "Evidence at log index " (joined(indices, ", ")) "." } }
+        } @else { p.quiet { "The evidence is in " (control::output::counted(indices.len(), "earlier event")) "." } }
         @if let Some(holders) = holders.filter(|holders| !holders.is_empty()) { (lanes(holders)) }
     }
 }

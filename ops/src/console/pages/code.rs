@@ -27,7 +27,7 @@ pub(in crate::console) async fn show(State(console): Shared, Path(id): Path<Stri
     let (found, sold) = found
         .and_then(|found| Some((found, found.license.as_ref()?)))
         .context("no activation code has this ID")?;
-    Ok(page(&console, "/sales", "Code", &screen(&Forms::of(&console), found, sold, None)))
+    Ok(page(&console, "/customers", "Code", &screen(&Forms::of(&console), found, sold, None)))
 }
 
 pub(super) fn order_page(sold: &FoundLicense) -> Option<String> {

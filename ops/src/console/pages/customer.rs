@@ -1,34 +1,46 @@
 //! The page of one customer, with all their licenses and devices.
 
+use super::act::{Act, action_bar};
+use super::customers::create_license;
+use super::forms::{Forms, hidden};
 use super::labels::named;
 use super::license::{end_date, term_badge};
 use super::parts::{address, brief, since, table};
 use super::service::device_status;
-use super::{Page, page};
+use super::{Page, PageError, page};
 use crate::console::Shared;
-use anyhow::Context as _;
+use anyhow::{Context as _, Result};
+use axum::Json;
 use axum::extract::{Path, RawQuery, State};
+use axum::http::header::CONTENT_DISPOSITION;
+use axum::response::{IntoResponse, Response};
+use control::listing::pages;
 use control::output::counted;
 use events::ids::LicenseId;
 use maud::{Markup, html};
 use nodes_api::billing::{LicenseDetailsPage, LicenseDetailsQuery};
 use nodes_api::{Cursor, endpoints};
+use nodes_client::Api;
 use projector::view::{DeviceSummary, LicenseDetails};
+use serde_json::json;
 
 const SHOWN: usize = 50;
 /// A node allows each caller only a few concurrent requests.
 const READS_AT_ONCE: usize = 8;
 
 /// The URL names one of the customer's licenses, which keeps customer references out of access logs.
+pub(in crate::console) async fn customer_of(api: &Api, license: &str) -> Result<(LicenseId, String)> {
+    let details = api.get(endpoints::SHOW_LICENSE_DETAILS.at(license.parse::<LicenseId>()?)).await?;
+    Ok((details.license, details.customer.context("this license has no customer reference")?))
+}
+
 pub(in crate::console) async fn show(
     State(console): Shared,
     Path(id): Path<String>,
     RawQuery(query): RawQuery,
 ) -> Page {
     let api = &console.api;
-    let id: LicenseId = id.parse().map_err(anyhow::Error::from)?;
-    let named_by = api.get(endpoints::SHOW_LICENSE_DETAILS.at(id)).await?;
-    let customer = named_by.customer.context("this license has no customer reference")?;
+    let (id, customer) = customer_of(api, &id).await?;
     let query = crate::console::form::Form::read(query.unwrap_or_default().as_bytes());
     let after = query.all("after").next().map(|after| Cursor(after.to_owned()));
     let filter = LicenseDetailsQuery {
@@ -46,20 +58,64 @@ pub(in crate::console) async fn show(
             futures::future::try_join_all(some.iter().map(|id| api.get(endpoints::DEVICE.at(id)))).await?;
         devices.extend(details.into_iter().map(|detail| detail.summary));
     }
+    let plans = api.get(endpoints::LIST_PLANS).await?.plans;
+    let forms = Forms::of(&console);
+    let acts = create_license(&forms, &plans, Some((id, &customer)))
+        .into_iter()
+        .chain([erase(&forms, id)])
+        .collect();
     let main = html! {
         div.live data-live="" {
-            div.title { h1 { "Customer " bdi { (customer) } } span.quiet { (counted(licenses.len(), "license")) @if next.is_some() { " on this page" } } }
-            (license_table(&licenses, &devices))
+            div.title {
+                h1 { "Customer " bdi { (customer) } }
+                span.quiet { (counted(licenses.len(), "license")) @if next.is_some() { " on this page" } }
+                a.aside href={ "/customer/" (id) "/export.json" } download { "Export the customer's data" }
+            }
+            (license_table(&licenses, Some(&devices)))
+            (action_bar(&forms, acts, 1))
             @if let Some(next) = next { p.more { a href=(address(&format!("/customer/{id}"), [("after", next.0.as_str())])) { "More licenses" } } }
         }
     };
-    Ok(page(&console, "/sales", "Customer", &main))
+    Ok(page(&console, "/customers", "Customer", &main))
 }
 
-pub(super) fn license_table(licenses: &[LicenseDetails], devices: &[DeviceSummary]) -> Markup {
+fn erase(forms: &Forms, license: LicenseId) -> Act {
+    Act {
+        id: "customer-erase",
+        action: "customer-erase",
+        name: "Erase the customer",
+        right: endpoints::ERASE_CUSTOMER.right(),
+        is_risky: true,
+        effect: html! { "Removes the customer's ID, references, device labels and reasons. This cannot be undone. Service continues, so cancel the licenses first if it should end." },
+        fields: html! {
+            (hidden("customer_of", license)) (forms.fields("customer-erase").id())
+            label { "Type the customer to confirm" input name="customer" required autocomplete="off"; }
+        },
+    }
+}
+
+/// A device's history is left out, because it may concern an earlier owner.
+pub(in crate::console) async fn export(
+    State(console): Shared,
+    Path(id): Path<String>,
+) -> Result<Response, PageError> {
+    let api = &console.api;
+    let (_, customer) = customer_of(api, &id).await?;
+    let query = LicenseDetailsQuery { customer: Some(customer.clone()), ..Default::default() };
+    let licenses = pages::all(api, endpoints::LIST_LICENSE_DETAILS.with(&query)).await?;
+    let mut devices = Vec::new();
+    for device in licenses.iter().filter_map(|license| license.device) {
+        devices.push(api.get(endpoints::DEVICE.at(device)).await?.summary);
+    }
+    let data = json!({ "customer": customer, "licenses": licenses, "devices": devices });
+    Ok(([(CONTENT_DISPOSITION, "attachment; filename=\"customer.json\"")], Json(data)).into_response())
+}
+
+/// The last columns describe `devices`, or else name each license's customer.
+pub(super) fn license_table(licenses: &[LicenseDetails], devices: Option<&[DeviceSummary]>) -> Markup {
     let now = control::times::now();
     let row = |license: &LicenseDetails| {
-        let summary = devices.iter().find(|summary| Some(summary.device) == license.device);
+        let summary = devices.into_iter().flatten().find(|summary| Some(summary.device) == license.device);
         html! {
             tr {
                 td { a href={ "/license/" (license.license) } { @match &license.reference { Some(reference) => (reference), None => (brief(&license.license.to_string())) } } }
@@ -67,12 +123,17 @@ pub(super) fn license_table(licenses: &[LicenseDetails], devices: &[DeviceSummar
                 td.minor { bdi { (license.plan) } }
                 td.minor { (end_date(&license.term)) }
                 td { @match license.device { Some(device) => (named(device, license.device_label.as_deref())), None => span.quiet { "none" } } }
-                td.minor { @if let Some(summary) = summary { (device_status(summary)) } }
-                td.minor { @if let Some(summary) = summary { (since(summary.last_heard, now)) } }
+                @if devices.is_some() {
+                    td.minor { @if let Some(summary) = summary { (device_status(summary)) } }
+                    td.minor { @if let Some(summary) = summary { (since(summary.last_heard, now)) } }
+                } @else {
+                    td.minor { @if let Some(customer) = &license.customer { a href={ "/customer/" (license.license) } { bdi { (customer) } } } }
+                }
             }
         }
     };
-    let heads =
-        ["License", "Status", "Plan.minor", "Ends.minor", "Device", "Service.minor", "Last seen.minor"];
+    let last: &[&str] =
+        if devices.is_some() { &["Service.minor", "Last seen.minor"] } else { &["Customer.minor"] };
+    let heads = [&["License", "Status", "Plan.minor", "Ends.minor", "Device"], last].concat();
     html! { section.panel { (table(&heads, licenses.iter().map(row))) } }
 }

@@ -209,7 +209,7 @@ fn history(story: &DeviceHistory, flags: &[FlagView]) -> Markup {
         html! {
             li.evidence[is_evidence(line)].gap[line.left_out.is_some()].routine[is_routine(line)] {
                 p { (event_text(&line.what)) @if is_evidence(line) { span.state.suspect { "evidence" } } }
-                @if line.left_out.is_none() { small title={ "log index " (line.index) } { (time(line.stamp)) } }
+                @if line.left_out.is_none() { small { (time(line.stamp)) } }
             }
         }
     };

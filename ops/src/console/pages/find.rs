@@ -12,10 +12,18 @@ use crate::console::{Console, Shared};
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::response::{IntoResponse, Redirect, Response};
+use control::listing::pages;
 use control::views::search::{found_by, license_text, only_device, search};
 use events::ids::{CodeBatchId, DeviceId, FlagId, LotId, RolloutId};
 use maud::{Markup, html};
+use nodes_api::billing::LicenseDetailsQuery;
 use nodes_api::{FoundBy, FoundLicense, SearchAnswer, SearchResult};
+use nodes_api::{RefusalCode, endpoints};
+use nodes_client::Api;
+use nodes_client::exit::refusal_of;
+use std::time::Duration;
+
+const INVOICES_SHOWN: usize = 50;
 
 /// The search uses a form, so that no code and no customer's name is in a URL.
 pub(in crate::console) async fn show(State(console): Shared, body: Bytes) -> Response {
@@ -24,7 +32,7 @@ pub(in crate::console) async fn show(State(console): Shared, body: Bytes) -> Res
     if let Some(page) = page_of(words) {
         return Redirect::to(&page).into_response();
     }
-    match search(&console.api, words).await {
+    match search_with_invoices(&console.api, words).await {
         Ok(answer) => match only_device(&answer) {
             _ if let Some(page) = customer_or_license(words, &answer) => Redirect::to(&page).into_response(),
             // A user who searches for a code wants to see its status.
@@ -39,10 +47,36 @@ pub(in crate::console) async fn show(State(console): Shared, body: Bytes) -> Res
     }
 }
 
-/// The page of the customer with this reference, or of the only match if that is a license without a device.
+/// Invoice numbers have no index, so they are searched only if nothing else matches exactly, or for a plain number.
+async fn search_with_invoices(api: &Api, words: &str) -> anyhow::Result<SearchAnswer> {
+    let mut answer = search(api, words).await?;
+    let is_known = !answer.licenses.is_empty() || answer.found.iter().any(|found| found.whole);
+    if !is_known || words.parse::<u64>().is_ok() {
+        let query = LicenseDetailsQuery { payment: Some(words.to_owned()), ..Default::default() };
+        match pages::first(api, endpoints::LIST_LICENSE_DETAILS.with(&query), INVOICES_SHOWN, Duration::MAX)
+            .await
+        {
+            Ok(mut licenses) => {
+                licenses.retain(|license| !answer.licenses.contains(license));
+                answer.licenses.extend(licenses);
+            }
+            // Older nodes lack the parameter or the route.
+            Err(error)
+                if matches!(refusal_of(&error), Some(RefusalCode::Malformed | RefusalCode::NotFound)) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(answer)
+}
+
+/// The page of the customer with this reference, or of the only match if that is a license.
 fn customer_or_license(words: &str, answer: &SearchAnswer) -> Option<String> {
     let first = answer.licenses.first().filter(|_| answer.found.iter().all(|found| !found.whole))?;
-    match first.customer.as_ref().is_some_and(|customer| projector::names::same(customer, words)) {
+    match answer
+        .licenses
+        .iter()
+        .all(|it| it.customer.as_ref().is_some_and(|name| projector::names::same(name, words)))
+    {
         true => Some(format!("/customer/{}", first.license)),
         false => (answer.licenses.len() == 1 && answer.found.is_empty())
             .then(|| format!("/license/{}", first.license)),
@@ -93,7 +127,7 @@ fn screen(console: &Console, words: &str, answer: &SearchAnswer) -> Page {
     }
     let main = html! {
         div.title { h1 { "Results for “" (words) "”" } }
-        @if !answer.licenses.is_empty() { (license_table(&answer.licenses, &[])) }
+        @if !answer.licenses.is_empty() { (license_table(&answer.licenses, None)) }
         @if !answer.found.is_empty() {
             (list(&answer.found))
             @if answer.more { p.quiet { "There are more results. Enter more characters." } }
@@ -112,7 +146,7 @@ fn screen(console: &Console, words: &str, answer: &SearchAnswer) -> Page {
 fn advice(why: Option<&str>) -> Markup {
     html! {
         @if let Some(why) = why { p { (sentence(why)) } }
-        p.quiet { "You can search for part of a terminal label or an order reference, a complete customer reference or activation code, or the case number that the terminal displays." }
+        p.quiet { "You can search for part of a terminal label or an order reference, a complete customer reference, invoice number or activation code, or the case number that the terminal displays." }
     }
 }
 

@@ -150,7 +150,7 @@ fn took_part(detail: &FlagDetail) -> Markup {
         @if !others.is_empty() {
             section.panel {
                 h2 { "Participants" }
-                ul.plainlist { @for member in others.iter().take(SHOWN) { li { (participant(&member.who)) " " small { "log index " (member.index) } } } }
+                ul.plainlist { @for member in others.iter().take(SHOWN) { li { (participant(&member.who)) } } }
                 @if others.len() > SHOWN { p.quiet { "and " (others.len() - SHOWN) " more: " code { "muster flag show " (detail.flag.id) " --json" } } }
             }
         }
@@ -180,7 +180,7 @@ fn facts(flag: &FlagView, right: Option<bool>, labels: &Labels, now: Timestamp) 
                 dt { "Subject" } dd { (subject(&flag.subject, labels.get(flag.subject.device()))) }
                 dt { "Raised" } dd { (since(flag.raised_at, now)) ", seen " (times(flag.count)) }
                 @if flag.last_seen > flag.raised_at { dt { "Last seen" } dd { (since(flag.last_seen, now)) } }
-                dt { "Evidence" } dd { "log index " (joined(&flag.evidence, ", ")) }
+                dt { "Evidence" } dd title=(joined(&flag.evidence, ", ")) { (control::output::counted(flag.evidence.len(), "event")) }
                 dt { "Detected by" }
                 dd {
                     @match &flag.found {

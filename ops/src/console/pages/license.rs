@@ -1,6 +1,6 @@
 //! The page of one license, and its summary on other pages.
 
-use super::act::action_bar;
+use super::act::{Act, action_bar};
 use super::forms::Forms;
 use super::labels::named;
 use super::license_acts::{LIKELY_ACTIONS, LicenseActs, sold_plans};
@@ -9,7 +9,7 @@ use super::parts::{address, time};
 use super::{Page, page};
 use crate::console::Shared;
 use axum::extract::{Path, State};
-use control::views::ledger::{credit_text, has_ended, status_text};
+use control::views::ledger::{credit_text, has_ended, is_in_grace, status_text};
 use control::views::sales::{entitlements_text, license_status};
 use events::ids::LicenseId;
 use maud::{Markup, html};
@@ -23,6 +23,10 @@ pub(in crate::console) async fn show(State(console): Shared, Path(id): Path<Stri
     let license = license?;
     let forms = Forms::of(&console);
     let acts = LicenseActs { forms: &forms, device: None, license: id };
+    let is_payment = |act: &Act| {
+        ["license/pay", "license/extend", "license/credit", "license/top-up"].contains(&act.action)
+    };
+    let (payments, others): (Vec<_>, Vec<_>) = acts.all(&license, &plans).into_iter().partition(is_payment);
     let main = html! {
         div.live data-live="" {
             div.title { h1 { "License" @if let Some(customer) = &license.customer { " of " bdi { (customer) } } } (term_badge(&license.term)) code.whole { (id) } }
@@ -34,19 +38,19 @@ pub(in crate::console) async fn show(State(console): Shared, Path(id): Path<Stri
                         (sale_facts(&license))
                     }
                 }
-                (action_bar(&forms, acts.all(&license, &plans), LIKELY_ACTIONS))
+                (action_bar(&forms, others, LIKELY_ACTIONS))
             }
-            (timeline(&license))
+            (timeline(&forms, &license, &action_bar(&forms, payments, usize::MAX)))
         }
     };
-    Ok(page(&console, "/sales", "License", &main))
+    Ok(page(&console, "/customers", "License", &main))
 }
 
 /// The summary on a device's page.
 pub(super) fn license_facts(license: &LicenseDetails) -> Markup {
     html! {
         dl {
-            dt { "Status" } dd { (term_badge(&license.term)) " " a href={ "/license/" (license.license) } { "Payments and holds" } }
+            dt { "Status" } dd { (term_badge(&license.term)) " " a href={ "/license/" (license.license) } { "Payments and changes" } }
             (term_facts(license))
             (sale_facts(license))
         }
@@ -56,8 +60,9 @@ pub(super) fn license_facts(license: &LicenseDetails) -> Markup {
 fn term_facts(license: &LicenseDetails) -> Markup {
     let term = &license.term;
     html! {
-        dt { @if has_ended(term) && term.ends.is_some() { "Ended" } @else { "Ends" } } dd { strong { (end_date(term)) } }
+        dt { @if has_ended(term) && term.ends.is_some() { "Ended" } @else if is_in_grace(term) { "Was paid until" } @else { "Ends" } } dd { strong { (end_date(term)) } }
         @if let Some(paid) = term.paid_until.filter(|paid| Some(*paid) != term.ends) { dt { "Paid until" } dd { (time(paid)) } }
+        @if let Some(until) = term.grace_until { dt { "Grace period" } dd { "until " (time(until)) } }
         @if let Some(start) = term.paid_again_at { dt { "Paid again from" } dd { (time(start)) } }
         @if term.credit_seconds >= 60 { dt { "Unused credit" } dd { (credit_text(term.credit_seconds)) } }
         @if let Some((cancelled, end)) = license.cancellation.as_ref().zip(term.cancels_at) {
@@ -65,6 +70,7 @@ fn term_facts(license: &LicenseDetails) -> Markup {
         }
         @if let Some(successor) = license.successor { dt { "Successor" } dd { a href={ "/code/" (successor) } { (successor) } } }
         dt { "Plan" } dd { bdi { (license.plan) } " (" bdi { (entitlements_text(&license.entitlements)) } ")" }
+        @for (name, until) in &license.temporary_add_ons { dt { "Add-on" } dd { bdi { (name) } " until " (time(*until)) } }
         @if let Some(next) = &license.next_plan {
             dt { "Next plan" } dd { bdi { (next.name) } " (" bdi { (entitlements_text(&next.entitlements)) } ") from " (time(next.starts)) }
         }
@@ -75,7 +81,7 @@ fn sale_facts(license: &LicenseDetails) -> Markup {
     html! {
         @if let Some(customer) = &license.customer { dt { "Customer" } dd { a href={ "/customer/" (license.license) } { (customer) } } }
         @if let Some(reference) = &license.reference {
-            dt { "Reference" } dd { @if license.device.is_some() { a href={ "/sale/" (license.license) } { (reference) } } @else { bdi { (reference) } } }
+            dt { "Reference" } dd { @if license.has_code { a href={ "/sale/" (license.license) } { (reference) } } @else { bdi { (reference) } } }
         }
         dt { "Sold by" }
         dd {
@@ -91,6 +97,7 @@ pub(super) fn end_date(term: &LicenseTerm) -> Markup {
 
 pub(super) fn term_badge(term: &LicenseTerm) -> Markup {
     let color = match term.status.as_str() {
+        "active" if is_in_grace(term) => "suspect",
         "active" => "legitimate",
         "paused" | "on_hold" => "suspect",
         "expired" | "cancelled" => "restricted",

@@ -4,15 +4,14 @@ use super::act::Act;
 use super::forms::{Fields, Forms, hidden};
 use super::parts::with_days;
 use crate::console::time_zone::zone;
-use control::views::ledger::{change_text, credit_text, has_ended};
+use control::views::ledger::{has_ended, hold_text, is_in_grace};
 use control::views::sales::{entitlements_text, term_text};
 use events::ids::{DeviceId, LicenseId};
 use events::vocabulary::license::Plan;
 use maud::{Markup, html};
 use nodes_api::{BatchQuery, endpoints};
 use nodes_client::Api;
-use projector::view::{LicenseDetails, PaymentView, PlanView, UnusedCode};
-use std::collections::BTreeSet;
+use projector::view::{LicenseDetails, PlanView, UnusedCode};
 
 /// The plan selector offers the plans of this many recent batches.
 const BATCHES_READ: usize = 500;
@@ -29,24 +28,27 @@ impl LicenseActs<'_> {
     /// The actions that apply to the license's state, most likely first.
     pub(super) fn all(&self, license: &LicenseDetails, plans: &[Plan]) -> Vec<Act> {
         if license.successor.is_some() {
-            return Vec::from_iter(self.undo(license));
+            return Vec::new();
         }
         let term = &license.term;
         let runs = !has_ended(term);
+        let is_unpaid = !runs || is_in_grace(term);
         let is_held = term.status == "on_hold" || license.holds.iter().any(|hold| hold.is_open());
         let acts = [
             is_held.then(|| self.resume(license)),
             license.device.is_none().then(|| self.assign()),
             term.cancels_at.map(|_| self.withdraw_cancellation()),
             (!runs).then(|| self.pay()),
+            is_unpaid.then(|| self.extend()),
             Some(self.change_plan(plans)),
             (!term.endless).then(|| self.top_up()),
-            runs.then(|| self.pause(term.status == "paused")),
+            runs.then(|| self.pause()),
             (runs && !term.endless).then(|| self.pay()),
+            (!is_unpaid && !term.endless).then(|| self.extend()),
             (!term.endless).then(|| self.credit()),
+            Some(self.temporary_add_on()),
             Some(self.add_ons(license)),
             Some(self.new_code()),
-            self.undo(license),
             Some(self.rename(
                 "license/customer",
                 "Change the customer",
@@ -61,7 +63,6 @@ impl LicenseActs<'_> {
             )),
             license.device.map(|_| self.transfer()),
             license.device.map(|_| self.detach()),
-            self.refund(license),
             Some(self.hold()),
             Some(self.cancel()),
         ];
@@ -79,13 +80,24 @@ impl LicenseActs<'_> {
 
     fn pay(&self) -> Act {
         let effect =
-            html! { "Adds a paid period, including both days. Credit, holds and a cancellation stay." };
+            html! { "Adds a paid period, including both days. Credit, suspensions and a cancellation stay." };
         self.act("license-pay", "license/pay", "Record a payment", effect, |fields| html! {
             label.short { "Invoice number" input name="reference" value=(fields.value("reference", "")) required maxlength="64" autocomplete="off"; }
             (date(fields, "starts", "From (optional)", false))
             (date(fields, "until", "Last paid day", true))
             (fields.reason())
         })
+    }
+
+    fn extend(&self) -> Act {
+        let effect = html! { "For a customer who will pay later. Service runs until the end of this day, and the payment overlaps that time." };
+        self.act(
+            "license-extend",
+            "license/extend",
+            "Allow time to pay",
+            effect,
+            |fields| html! { (date(fields, "until", "Last day", true)) (fields.reason()) },
+        )
     }
 
     fn credit(&self) -> Act {
@@ -118,23 +130,10 @@ impl LicenseActs<'_> {
         )
     }
 
-    fn refund(&self, license: &LicenseDetails) -> Option<Act> {
-        let payments = license.payments.iter().rev().filter(|it| !it.refunded && !it.superseded);
-        let payments: Vec<_> = payments.filter_map(|it| Some((it.reference.as_ref()?, extent(it)))).collect();
-        payments.first()?;
-        let effect = html! { "Removes the time of this payment, and keeps all others. Return the money in your shop." };
-        Some(risky(self.act("license-refund", "license/refund", "Refund a payment", effect, |fields| html! {
-            label { "Payment" select name="reference" { @for (reference, extent) in &payments { option value=(reference) selected[fields.has("reference", reference)] { (reference) ", " (extent) } } } }
-            (fields.reason())
-        })))
-    }
-
-    fn pause(&self, is_paused: bool) -> Act {
-        let name = if is_paused { "Change the pause" } else { "Pause" };
-        let effect = html! { "Service resumes at the start of the selected day (" (zone()) "). No paid time is used meanwhile." };
-        self.act("license-pause", "license/hold", name, effect, |fields| {
+    fn pause(&self) -> Act {
+        let effect = html! { "Service resumes at the start of the selected day (" (zone()) "). No paid time is used meanwhile, and other pauses stay." };
+        self.act("license-pause", "license/pause", "Pause", effect, |fields| {
             html! {
-                (hidden("name", "pause"))
                 (date(fields, "starts", "From (optional)", false))
                 (date(fields, "until", "Resume on", true))
                 (fields.reason())
@@ -143,31 +142,35 @@ impl LicenseActs<'_> {
     }
 
     fn hold(&self) -> Act {
-        let effect = html! { "Service stops until someone lifts the hold. A payment does not lift it." };
-        risky(self.act("license-hold", "license/hold", "Place a hold", effect, |fields| html! {
-            label.short { "Hold" select name="name" { @for name in ["unpaid", "fraud"] { option value=(name) selected[fields.has("name", name)] { (name) } } } }
+        let effect =
+            html! { "Service stops until someone lifts the suspension. A payment does not lift it." };
+        risky(self.act("license-hold", "license/hold", "Suspend", effect, |fields| html! {
+            label.short { "Cause" select name="name" { @for name in ["unpaid", "fraud"] { option value=(name) selected[fields.has("name", name)] { (name) } } } }
             (date(fields, "starts", "From (optional)", false))
             (fields.reason())
         }))
     }
 
     pub(super) fn resume(&self, license: &LicenseDetails) -> Act {
-        let names: BTreeSet<_> =
-            license.holds.iter().filter(|hold| hold.is_open()).map(|hold| hold.name.as_str()).collect();
-        let action = if names.is_empty() { "license/resume" } else { "license/lift" };
+        let mut holds = Vec::from_iter(license.holds.iter().filter(|hold| hold.is_open()));
+        let is_stopped = matches!(license.term.status.as_str(), "on_hold" | "paused");
+        // Scheduled ones are lifted on the timeline.
+        holds.retain(|hold| !is_stopped || hold.status == "active");
+        let action = if holds.is_empty() { "license/resume" } else { "license/lift" };
         let effect = html! {
-            @match Vec::from_iter(names.iter().copied())[..] {
-                [] | ["suspension"] => "Ends the suspension.",
-                ["pause"] => "Ends the pause now. The customer loses no paid time.",
-                [name] => { "Lifts the " (name) " hold." }
-                _ => "Lifts one hold. Service resumes when none is active.",
+            @match holds[..] {
+                [] => "Ends the suspension.",
+                [hold] => { "Lifts the " (with_days(&hold_text(hold))) "." @if hold.name == "pause" { " The customer loses no paid time." } }
+                _ => "Lifts only the one that you choose. Service resumes when none is active.",
             }
         };
-        let has_started = names.is_empty() || license.holds.iter().any(|hold| hold.status == "active");
-        let name = if has_started { "Resume" } else { "Lift the scheduled hold" };
+        let name = if is_stopped { "Resume" } else { "Lift a suspension or pause" };
         self.act("license-resume", action, name, effect, |fields| html! {
-            @if names.len() > 1 { label.short { "Hold" select name="name" { @for name in names.iter().rev() { option value=(name) { (name) } } } } }
-            @else if let Some(name) = names.first() { (hidden("name", name)) }
+            @match holds[..] {
+                [] => {}
+                [hold] => (hidden("hold", hold.index)),
+                _ => label { "Lift" select name="hold" required { option value="" { "choose" } @for hold in &holds { option value=(hold.index) { (with_days(&hold_text(hold))) } } } },
+            }
             (fields.reason())
         })
     }
@@ -209,17 +212,13 @@ impl LicenseActs<'_> {
         })
     }
 
-    fn undo(&self, license: &LicenseDetails) -> Option<Act> {
-        let change = license.undoable?;
-        let what = change_text(license, change)?;
-        let effect = html! { "Reverts: " strong { (with_days(&what)) } "." };
-        Some(self.act(
-            "license-undo",
-            "license/undo",
-            "Undo the last change",
-            effect,
-            |fields| html! { (hidden("change", change)) (fields.reason()) },
-        ))
+    fn temporary_add_on(&self) -> Act {
+        let effect = html! { "The add-on ends by itself after this day. The plan and other add-ons stay." };
+        self.act("license-add-on", "license/add-ons", "Give an add-on until a date", effect, |fields| html! {
+            label.short { "Add-on" input name="add_ons" value=(fields.value("add_ons", "")) required autocomplete="off"; }
+            (date(fields, "until", "Last day", true))
+            (fields.reason())
+        })
     }
 
     pub(super) fn new_code(&self) -> Act {
@@ -294,20 +293,12 @@ fn risky(act: Act) -> Act {
     Act { is_risky: true, ..act }
 }
 
-fn date(fields: Fields, name: &str, label: &str, is_required: bool) -> Markup {
+pub(super) fn date(fields: Fields, name: &str, label: &str, is_required: bool) -> Markup {
     html! { label.short { (label) input type="date" name=(name) value=(fields.value(name, "")) required[is_required]; } }
 }
 
 fn target(fields: Fields) -> Markup {
     html! { label { "To device" input name="to" value=(fields.value("to", "")) required placeholder="label or ID" autocomplete="off"; } }
-}
-
-fn extent(payment: &PaymentView) -> String {
-    match (payment.credit_seconds, payment.until) {
-        (Some(seconds), _) => credit_text(seconds),
-        (None, Some(until)) => format!("until {:.10}", zone().wall_clock(until).to_string()),
-        (None, None) => "without end".to_owned(),
-    }
 }
 
 /// For a device without a license, such as the replacement of a broken one.
@@ -333,7 +324,7 @@ pub(super) async fn sold_plans(api: &Api) -> Vec<Plan> {
     let query = BatchQuery { descending: Some(true), limit: Some(BATCHES_READ), ..Default::default() };
     let batches = api.get(endpoints::CODES.with(&query)).await.map(|page| page.batches).unwrap_or_default();
     let catalog = api.get(endpoints::LIST_PLANS).await.map(|catalog| catalog.plans).unwrap_or_default();
-    let defined = catalog.into_iter().map(|PlanView { name, entitlements, lease_seconds }| Plan {
+    let defined = catalog.into_iter().map(|PlanView { name, entitlements, lease_seconds, .. }| Plan {
         name,
         entitlements,
         term_seconds: 0,

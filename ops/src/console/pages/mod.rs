@@ -12,6 +12,7 @@ pub(super) mod code;
 pub(super) mod commands;
 mod csv_file;
 pub(super) mod customer;
+pub(super) mod customers;
 pub(super) mod device;
 mod device_acts;
 pub(super) mod devices;
@@ -82,7 +83,7 @@ const SCREENS: [(&str, &str, &str); 8] = [
     ("/rollouts", "Rollouts", "rollouts"),
     ("/report", "Report", "report"),
     ("/changes", "Audit", "changes"),
-    ("/sales", "Sales", "sales"),
+    ("/customers", "Customers", "sales"),
 ];
 
 /// Renders a complete page in the section at `path`.
@@ -144,7 +145,7 @@ fn navigation(path: &str, words: &str) -> Markup {
         form.find method="post" action="/find" role="search" {
             (icon("find"))
             input #words type="search" name="words" value=(words) required maxlength="200" autocomplete="off" accesskey="f"
-                aria-label="Find a device, a license or a case" placeholder="Customer, label, ID, code, case…";
+                aria-label="Find a device, a license or a case" placeholder="Customer, invoice, label, code…";
             button { "Find" }
         }
     }

@@ -160,7 +160,7 @@ pub(super) fn prose(text: &str) -> Markup {
     let button = |command: &str| BUTTONS.iter().find(|(start, ..)| command.starts_with(start));
     let is_step = |part: &str| OperationKind::ALL.iter().any(|step| step.as_str() == part);
     // Change "run" to "press" where a button replaces the command.
-    let text = BUTTONS.iter().fold(text.to_owned(), |text, (command, ..)| {
+    let text = BUTTONS.iter().fold(without_log_indices(text), |text, (command, ..)| {
         text.replace(&format!("run `{command}"), &format!("press `{command}"))
     });
     html! {
@@ -178,6 +178,16 @@ pub(super) fn prose(text: &str) -> Markup {
             @else { code { (part) } }
         }
     }
+}
+
+/// Log indices are of use only with `muster replay`.
+fn without_log_indices(text: &str) -> String {
+    let mut parts = text.split(", evidence at log index ");
+    let first = parts.next().unwrap_or_default().to_owned();
+    parts.fold(first, |text, part| {
+        let list = part.find(|it: char| !it.is_ascii_digit() && !", …".contains(it)).unwrap_or(part.len());
+        text + &part[part[..list].trim_end_matches([',', ' ']).len()..]
+    })
 }
 
 /// Prefixes of history lines that use protocol terms, and their plain-language replacements.

@@ -28,14 +28,16 @@ use serde::Deserialize;
 /// Codes on one page.
 pub(in crate::console) const SHOWN: usize = 200;
 
-/// The action in the API, its display name, and the permission that it needs.
-const ACTIONS: [(&str, &str, Right); 7] = [
-    ("renew", "Renew until a date", endpoints::RENEW_LICENSE.right()),
+/// The action in the API with the hold that it lifts, its display name, and the permission that it needs.
+const ACTIONS: [(&str, &str, Right); 9] = [
+    ("renew", "Record a payment until a date", endpoints::RENEW_LICENSE.right()),
     ("cancel", "Cancel on a date", endpoints::CANCEL_LICENSE.right()),
     ("pause", "Pause until a date", endpoints::PAUSE_LICENSE.right()),
     ("change_plan", "Change to another plan", endpoints::CHANGE_PLAN.right()),
-    ("suspend", "Suspend", endpoints::SUSPEND_LICENSE.right()),
-    ("resume", "Resume", endpoints::RESUME_LICENSE.right()),
+    ("suspend", "Suspend as unpaid", endpoints::SUSPEND_LICENSE.right()),
+    ("resume", "Lift the suspension (unpaid)", endpoints::LIFT_HOLD.right()),
+    ("resume:suspension", "Lift a manual suspension", endpoints::LIFT_HOLD.right()),
+    ("resume:pause", "End the pauses", endpoints::LIFT_HOLD.right()),
     ("void", "Void unused codes", endpoints::VOID_CODES.right()),
 ];
 
@@ -48,8 +50,12 @@ pub(in crate::console) struct PageStart {
 /// A URL identifies an order by the ID of one of its codes, because a reference may be a customer's name.
 pub(in crate::console) async fn reference_of(api: &Api, code: &str) -> Result<(LicenseId, String)> {
     let id: LicenseId = code.parse()?;
-    let found = search(api, &id.to_string()).await?.found;
-    let reference = found.into_iter().find_map(|found| found.license?.reference);
+    let found = search(api, &id.to_string()).await?;
+    let reference = found
+        .found
+        .into_iter()
+        .find_map(|found| found.license?.reference)
+        .or_else(|| found.licenses.into_iter().find_map(|license| license.reference));
     Ok((id, reference.with_context(|| format!("{id} is not part of an order"))?))
 }
 
@@ -76,7 +82,7 @@ pub(in crate::console) async fn order(
             }
         }
     };
-    Ok(page(&console, "/sales", "Order", &main))
+    Ok(page(&console, "/customers", "Order", &main))
 }
 
 pub(in crate::console) async fn batch(
@@ -109,7 +115,7 @@ pub(in crate::console) async fn batch(
             (list(&console, &forms, ("batch", &id.to_string()), &codes, (next, is_whole)).await)
         }
     };
-    Ok(page(&console, "/sales", "Batch", &main))
+    Ok(page(&console, "/customers", "Batch", &main))
 }
 
 /// `kind` is both the first segment of the page's path and the name of the form field that contains `id`.
@@ -164,6 +170,7 @@ fn cells(code: &SoldCode) -> Markup {
         td {
             @match &code.device {
                 Some(device) => (named(device.device, device.label.as_deref())),
+                None if code.redeemed.is_some() => a href={ "/license/" (code.license) } { "no device" },
                 None => a href={ "/code/" (code.license) } { "code " span.id { (code.license.to_string().get(..12).unwrap_or_default()) "…" } },
             }
         }

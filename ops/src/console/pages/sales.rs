@@ -13,7 +13,7 @@ use control::views::sales::{kind_text, term_text};
 use maud::{Markup, html};
 use nodes_api::{BatchQuery, Cursor, endpoints};
 use projector::names::same;
-use projector::view::{CodeBatchView, ResellerView};
+use projector::view::{CodeBatchView, CodeKind, ResellerView};
 use serde::Deserialize;
 
 const BATCHES_SHOWN: usize = 50;
@@ -36,6 +36,7 @@ impl Selection {
 pub(in crate::console) async fn show(State(console): Shared, Query(selection): Query<Selection>) -> Page {
     let mut resellers = pages::all(&console.api, endpoints::LIST_RESELLERS).await?;
     resellers.retain(|one| selection.reseller.as_ref().is_none_or(|name| same(&one.reseller, name)));
+    resellers.retain(|one| one.batches > 0);
     resellers.sort_by_key(|one| std::cmp::Reverse(one.issued));
     // Each API request scans only some of the batches, so keep paging until the list is full.
     let (mut batches, mut after) = (Vec::new(), selection.after.clone());
@@ -46,7 +47,7 @@ pub(in crate::console) async fn show(State(console): Shared, Query(selection): Q
             ..selection.conditions()
         };
         let found = console.api.get(endpoints::CODES.with(&query)).await?;
-        batches.extend(found.batches);
+        batches.extend(found.batches.into_iter().filter(|batch| batch.kind != CodeKind::Direct));
         after = found.next.map(|Cursor(next)| next);
         if after.is_none() {
             break;
@@ -55,7 +56,8 @@ pub(in crate::console) async fn show(State(console): Shared, Query(selection): Q
     let own = || selection.reseller.as_deref().map(|name| ("reseller", name));
     let main = html! {
         div.title {
-            h1 { @match &selection.reseller { Some(name) => { "Reseller " bdi { (name) } } None => "Sales" } }
+            h1 { @match &selection.reseller { Some(name) => { "Reseller " bdi { (name) } } None => "Codes" } }
+            (super::customers::tabs("/sales"))
             a.aside href=(address("/sales.csv", own())) download { @if own().is_some() { "Batches as CSV" } @else { "Resellers as CSV" } }
         }
         @if resellers.is_empty() {
@@ -73,7 +75,7 @@ pub(in crate::console) async fn show(State(console): Shared, Query(selection): Q
         }
         @if let Some(after) = &after { p.more { a.button.plain href=(address("/sales", own().into_iter().chain([("after", after.as_str())]))) { "Older batches" } } }
     };
-    Ok(page(&console, "/sales", "Sales", &main))
+    Ok(page(&console, "/customers", "Codes", &main))
 }
 
 /// Issued, used, void and unused.

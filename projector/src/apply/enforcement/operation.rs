@@ -10,7 +10,6 @@ use crate::features;
 use crate::state::command::{Command, CommandResult};
 use crate::state::device::{DIRECTIVES_KEPT, OpenDirective};
 use crate::state::device_history::HistoryEvent;
-use crate::state::license::License;
 use crate::state::row::marks;
 use crate::state::timers::Timer;
 use crate::text::clip;
@@ -105,7 +104,7 @@ impl Step<'_> {
                 let bound =
                     matches!(legitimacy, Legitimacy::Suspect | Legitimacy::Restricted | Legitimacy::Revoked);
                 bound
-                    || self.state.license_at(slot).is_some_and(License::is_withheld)
+                    || self.state.is_resumed_by_reinstatement(slot)
                     || self.state.others_are_bound(slot)
                     || self.state.confirmed_owner(slot).is_some()
             }
@@ -246,7 +245,7 @@ impl Step<'_> {
 
     /// Handles an operator's reinstatement: closes all of the device's flags, and starts a cool-down.
     fn reinstate(&mut self, slot: Slot, cause: &Cause) {
-        let is_withheld = |step: &Self| step.state.license_at(slot).is_some_and(License::is_withheld);
+        let is_withheld = |step: &Self| step.state.is_resumed_by_reinstatement(slot);
         // The token of a license that was transferred, paused or canceled must still be deleted.
         self.readmit(slot, cause, is_withheld(self) || !self.state.has_level(features::SUBSCRIPTIONS));
         let license = self.state.records.get(slot).and_then(|record| record.license);

@@ -106,7 +106,7 @@ impl Step<'_> {
         })
     }
 
-    fn issue_code(&mut self, edit: &LicenseEdit<'_>, code: CodeDigest) -> Result<(), Outcome> {
+    pub(super) fn issue_code(&mut self, edit: &LicenseEdit<'_>, code: CodeDigest) -> Result<(), Outcome> {
         // A former owner of the terminal may know a code that was in use before the license was detached.
         let is_stale = self.state.code(&code).is_some()
             && !self.state.is_on_its_device(edit.at)

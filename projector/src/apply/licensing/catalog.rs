@@ -110,12 +110,11 @@ impl Step<'_> {
                 *redefined = Some(Box::new(plan));
             }
         }
-        let previous = self.state.catalog_plan(&plan.name).cloned();
-        self.state
-            .additions
-            .billing
-            .catalog
-            .insert(catalog_key(&plan.name), CatalogPlan { plan, index: self.index, previous });
+        let catalog = &mut self.state.additions.billing.catalog;
+        let key = catalog_key(&plan.name);
+        let (previous, grace) = catalog.remove(&key).map(|known| (known.plan, known.grace)).unzip();
+        catalog
+            .insert(key, CatalogPlan { plan, index: self.index, previous, grace: grace.unwrap_or_default() });
         Outcome::Accepted
     }
 

@@ -6,9 +6,10 @@ use super::codes::NAME_BYTES_MAX;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
+use crate::features;
 use crate::state::billing::catalog_key;
 use crate::state::index::Index;
-use crate::state::ledger::{Ledger, Origin};
+use crate::state::ledger::{Fact, Ledger, Origin};
 use crate::state::license::{Code, CodeBatch, CodeStatus, License, NO_DEVICE, code_of};
 use crate::vocabulary::{CodeKind, LicenseMove, LicenseOperation, LicenseState};
 use events::ids::{CodeBatchId, Slot};
@@ -70,8 +71,17 @@ impl WorkingState {
         if ledger.payment(&reference).is_some() {
             return Ok(None);
         }
-        let period = self.period(&ledger, &reference, None, until)?;
-        self.add_entry(&mut ledger, Origin::Stated, period);
+        let starts = self.period_start(None, until)?;
+        let periods = match self.has_level(features::SINGLE_LEDGER) {
+            true => ledger.uncovered(starts, until),
+            false => vec![(starts, until)],
+        };
+        if periods.is_empty() {
+            return Ok(None);
+        }
+        for (starts, until) in periods {
+            self.add_entry(&mut ledger, Origin::Stated, Fact::period(reference.clone(), starts, until));
+        }
         match existing {
             Some(at) => self.admit_ledger(at, ledger, false).map(Some),
             None => Ok(Some(ledger)),

@@ -4,7 +4,7 @@ use super::license_edit::LicenseEdit;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::state::ledger::{Fact, HoldId, LEDGER_ENTRIES_MAX, Ledger, Origin};
+use crate::state::ledger::{Fact, HoldId, LEDGER_ENTRIES_MAX, Ledger, Origin, PeriodTerms};
 use crate::state::license::{CodeStatus, code_of};
 use crate::text::clip;
 use crate::vocabulary::LicenseOperation;
@@ -12,7 +12,7 @@ use events::ids::LogIndex;
 use events::limits::NAMING_CHARS_MAX;
 use events::time::Timestamp;
 use events::vocabulary::LedgerChanged;
-use events::vocabulary::billing::{Actor, End, HoldName, LedgerChange};
+use events::vocabulary::billing::{Actor, End, HoldName, LedgerChange, ServicePeriod};
 
 const MALFORMED: Outcome = Outcome::Declined(Decline::Malformed);
 
@@ -25,8 +25,9 @@ impl WorkingState {
         self.conceal_reference(at, &mut change);
         let facts = match &change {
             LedgerChange::PayPeriod { reference, starts, until } => {
-                vec![self.period(&ledger, reference, *starts, *until)?]
+                vec![self.period(&ledger, reference, *starts, *until, PeriodTerms::default())?]
             }
+            LedgerChange::RecordPeriod(period) => return self.with_period(at, ledger, period),
             LedgerChange::AddCredit { seconds: 0, .. } => return Err(MALFORMED),
             LedgerChange::AddCredit { reference, seconds } => {
                 let credit =
@@ -41,10 +42,27 @@ impl WorkingState {
             LedgerChange::Refund { reference } => vec![Fact::Refund { reference: checked(reference)? }],
             LedgerChange::PlaceHold { name, reference, starts, until } => {
                 let id = own_hold(&event.actor, *name, reference.as_deref())?;
+                // A customer who changes the dates of a pause may reach another support agent.
+                let is_same_pause = |other: &HoldId| {
+                    other.name == HoldName::Pause
+                        && (other.name, &other.reference) == (id.name, &id.reference)
+                        && other.may_be_lifted_by(&event.actor)
+                };
+                let known = ledger.open_holds(self.stamp).map(|hold| hold.id).find(is_same_pause);
+                let id = known.filter(|_| reference.is_some() && self.maps_to_ledger()).unwrap_or(id);
                 self.hold(&ledger, &event.actor, id, starts.unwrap_or_default().max(self.stamp), *until)?
             }
             LedgerChange::LiftHold { name, reference } => {
                 self.lifts(&ledger, &event.actor, *name, reference.as_deref())?
+            }
+            LedgerChange::LiftOneHold { name, owner, reference } => {
+                let id = HoldId { name: *name, owner: owner.clone(), reference: reference.clone() };
+                if !id.may_be_lifted_by(&event.actor) {
+                    return Err(Outcome::Declined(Decline::HoldNotOwned));
+                }
+                Vec::from_iter(
+                    ledger.open_holds(self.stamp).any(|hold| hold.id == id).then_some(Fact::Lift { id }),
+                )
             }
             LedgerChange::Cancel { ends } => {
                 let ends = ends.unwrap_or_default().max(self.stamp);
@@ -82,25 +100,58 @@ impl WorkingState {
         Ok(ledger)
     }
 
-    pub(super) fn period(
+    /// Repeating a payment may add the plan that it lacked, so that a shop need not hold it back for an unknown plan.
+    fn with_period(&self, at: u32, mut ledger: Ledger, period: &ServicePeriod) -> Result<Ledger, Outcome> {
+        let plan = period
+            .plan
+            .as_ref()
+            .map(|name| self.catalog_plan(name).ok_or(Outcome::Declined(Decline::UnknownPlan)));
+        let new = PeriodTerms {
+            plan: plan.transpose()?.map(|plan| plan.name.clone()),
+            is_goodwill: period.goodwill,
+        };
+        match self.period(&ledger, &period.reference, period.starts, period.until, new.clone()) {
+            Err(Outcome::Duplicate) => {
+                let mut facts = ledger.entries.iter_mut().map(|entry| &mut entry.fact);
+                match facts.find(|fact| fact.payment_reference() == Some(&period.reference)) {
+                    Some(Fact::Period { terms, .. }) if *terms == new => return Err(Outcome::Duplicate),
+                    Some(Fact::Period { terms, .. }) if terms.plan.is_none() => *terms = new,
+                    _ => return Err(Outcome::Declined(Decline::PaymentConflict)),
+                }
+            }
+            fact => self.add_entry(&mut ledger, Origin::Stated, fact?),
+        }
+        self.admit_ledger(at, ledger, false)
+    }
+
+    fn period(
         &self,
         ledger: &Ledger,
         reference: &str,
         starts: Option<Timestamp>,
         until: End,
+        terms: PeriodTerms,
     ) -> Result<Fact, Outcome> {
-        require_new(
-            ledger,
-            reference,
-            |known| matches!(known, Fact::Period { starts: start, until: end, .. } if *end == until && starts.is_none_or(|it| it == *start)),
-        )?;
+        require_new(ledger, reference, |known| {
+            let Fact::Period { starts: start, until: end, terms: known, .. } = known else { return false };
+            *end == until && starts.is_none_or(|it| it == *start) && known.is_goodwill == terms.is_goodwill
+        })?;
+        Ok(Fact::Period {
+            reference: checked(reference)?,
+            starts: self.period_start(starts, until)?,
+            until,
+            terms,
+        })
+    }
+
+    pub(super) fn period_start(&self, starts: Option<Timestamp>, until: End) -> Result<Timestamp, Outcome> {
         // A period that has ended already keeps its last moment, so that its end date is shown.
         let last_moment = until.time().map(|end| Timestamp::from_millis(end.as_millis().saturating_sub(1)));
         let starts = starts.unwrap_or(last_moment.map_or(self.stamp, |last| last.min(self.stamp)));
         if End::At(starts) >= until {
             return Err(MALFORMED);
         }
-        Ok(Fact::Period { reference: checked(reference)?, starts, until })
+        Ok(starts)
     }
 
     fn hold(
@@ -122,7 +173,7 @@ impl WorkingState {
         if until <= End::At(starts) || is_pause && until == End::Never || id.name == HoldName::Suspension {
             return Err(MALFORMED);
         }
-        // A customer who changes the dates of a pause may reach another support agent.
+        // A pause without a reference replaces that of another owner.
         let is_plain_pause = |hold: &HoldId| hold.name == HoldName::Pause && hold.reference.is_none();
         let is_replaced = |other: &HoldId| {
             is_plain_pause(&id) && is_plain_pause(other) && *other != id && other.may_be_lifted_by(actor)
@@ -172,11 +223,9 @@ impl WorkingState {
             });
         }
         let first_effective = ledger.first_effective();
-        let holds = ledger.holds();
-        for (position, entry) in
-            ledger.entries.iter_mut().enumerate().filter(|(_, entry)| entry.index == change)
+        for (position, entry) in ledger.entries.iter().enumerate().filter(|(_, entry)| entry.index == change)
         {
-            match &mut entry.fact {
+            match &entry.fact {
                 Fact::Hold { id, .. } | Fact::Lift { id } if !id.may_be_lifted_by(actor) => {
                     return Err(Outcome::Declined(Decline::HoldNotOwned));
                 }
@@ -185,22 +234,14 @@ impl WorkingState {
                 {
                     return Err(Outcome::Declined(Decline::ChangedSince));
                 }
-                // The time that was spent in a pause stays compensated. Its own reference keeps it from replacing an
-                // earlier pause.
-                Fact::Hold { id, starts, until } if id.name == HoldName::Pause && *starts < self.stamp => {
-                    let effective = holds.iter().find(|hold| hold.position == position);
-                    *until = effective.map_or(*until, |hold| hold.until).min(End::At(self.stamp));
-                    id.reference = Some(format!("undone-{change}"));
-                    entry.origin = Origin::Derived;
-                }
                 _ => {}
             }
         }
-        ledger.entries.retain(|entry| entry.index != change || entry.origin == Origin::Derived);
+        ledger.remove_change(change, self.stamp);
         self.admit_ledger(at, ledger, true)
     }
 
-    /// Whether this log entry has a change that the arithmetic of API version 1 undoes.
+    /// Whether this log entry has a change that is undone by the rules of API version 1.
     pub(crate) fn is_v1_change(&self, at: u32, index: LogIndex) -> bool {
         self.changes_of(at).any(|change| change.index == index && change.has_terms())
             && !self.ledger(at).has_stated(index)
@@ -212,11 +253,15 @@ impl Step<'_> {
         self.edit_any_license((&event.license, &event.by, &event.reason), |step, edit| {
             let operation = match event.change {
                 LedgerChange::Undo { change } => return step.undo(ordinal, edit, event, change),
-                LedgerChange::PayPeriod { .. } | LedgerChange::AddCredit { .. } => LicenseOperation::Paid,
+                LedgerChange::PayPeriod { .. }
+                | LedgerChange::RecordPeriod(_)
+                | LedgerChange::AddCredit { .. } => LicenseOperation::Paid,
                 LedgerChange::RedeemCode { .. } => LicenseOperation::ToppedUp,
                 LedgerChange::Refund { .. } => LicenseOperation::PaymentRefunded,
                 LedgerChange::PlaceHold { .. } => LicenseOperation::HoldPlaced,
-                LedgerChange::LiftHold { .. } => LicenseOperation::HoldLifted,
+                LedgerChange::LiftHold { .. } | LedgerChange::LiftOneHold { .. } => {
+                    LicenseOperation::HoldLifted
+                }
                 LedgerChange::Cancel { .. } => LicenseOperation::Cancelled,
                 LedgerChange::WithdrawCancellation => LicenseOperation::CancellationWithdrawn,
             };
@@ -243,7 +288,7 @@ impl Step<'_> {
         change: LogIndex,
     ) -> Result<(), Outcome> {
         if self.state.is_v1_change(edit.at, change) {
-            return self.translated(edit, |step| step.undo_v1_change(edit, change));
+            return self.undo_v1_change(edit, change);
         }
         let edit = &LicenseEdit { undoes: Some(change), ..*edit };
         let ledger = self.state.ledger_after(edit.at, event)?;

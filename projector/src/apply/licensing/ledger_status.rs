@@ -9,12 +9,23 @@ use crate::state::license::{License, NO_DEVICE};
 use crate::state::subscription::ChangeDetail;
 use crate::state::timers::Timer;
 use crate::vocabulary::{LicenseMove, LicenseOperation, LicenseState};
+use events::ids::Slot;
 use events::time::Timestamp;
 use events::vocabulary::billing::{End, HoldName};
 
 impl WorkingState {
     pub(crate) fn add_entry(&self, ledger: &mut Ledger, origin: Origin, fact: Fact) {
         ledger.entries.push(Entry { index: self.applied, recorded: self.stamp, origin, fact });
+    }
+
+    /// Whether a reinstatement of the device ends the suspension of its license. It ends only what a command has imposed.
+    pub(crate) fn is_resumed_by_reinstatement(&self, slot: Slot) -> bool {
+        let manual = HoldId::without_owner(HoldName::Suspension);
+        let is_manual = |at| {
+            self.maps_to_ledger() && self.ledger(at).open_holds(self.stamp).any(|hold| hold.id == manual)
+        };
+        self.license_at(slot).is_some_and(License::is_withheld)
+            && !self.records.get(slot).and_then(|record| record.license).is_some_and(is_manual)
     }
 
     pub(crate) fn has_active_hold(&self, at: u32, is_meant: impl Fn(&HoldId) -> bool) -> bool {
@@ -28,36 +39,53 @@ impl Step<'_> {
     pub(crate) fn store_ledger(
         &mut self,
         edit: &LicenseEdit<'_>,
-        mut ledger: Ledger,
+        ledger: Ledger,
         operation: Option<LicenseOperation>,
     ) {
-        let Some(&license) = self.state.licenses.get(edit.at) else { return };
-        ledger.merge_old_entries(self.now);
-        let status = ledger.status(self.now);
         let is_invoice = operation == Some(LicenseOperation::Paid)
-            && matches!(ledger.facts().next_back(), Some(Fact::Period { .. }));
-        self.state.change_account(edit.at, |account| account.ledger = ledger.pack());
-        self.set_ledger_timer(edit.at, status.next_change);
-        if status.is_paid && license.has_ended() {
-            match self.state.attached_slot(edit.at) {
-                Some(slot) => self.return_to_device(edit.at, slot),
+            && matches!(ledger.facts().next_back(), Some(Fact::Period { terms, .. }) if !terms.is_goodwill);
+        self.store_ledger_with(edit.at, ledger, |step, license, status| {
+            let hold_starts =
+                license.state == LicenseState::Active && status.is_running && !status.may_play();
+            let operation = operation.or(hold_starts.then_some(LicenseOperation::HoldStarted));
+            step.apply_end(edit, license, status, operation, is_invoice);
+            step.apply_state(edit.at, license, status);
+            if hold_starts {
+                step.recalls.push(edit.at);
+            }
+        });
+    }
+
+    /// `apply` gets the license as it was and its new status. It sets the end and the state, and reports the change.
+    pub(super) fn store_ledger_with(
+        &mut self,
+        at: u32,
+        mut ledger: Ledger,
+        apply: impl FnOnce(&mut Self, &License, &LedgerStatus),
+    ) {
+        let Some(&license) = self.state.licenses.get(at) else { return };
+        ledger.merge_old_entries(self.now);
+        let status = self.state.status_with(at, &ledger);
+        let plan_due = self.state.plan_due(at, &ledger);
+        self.state.change_account(at, |account| account.ledger = ledger.pack());
+        self.set_ledger_timer(at, status.next_change);
+        if status.is_running && license.has_ended() {
+            match self.state.attached_slot(at) {
+                Some(slot) => self.return_to_device(at, slot),
                 // Its former device has another license, and perhaps another owner.
-                None => self.state.licenses.get_mut(edit.at).into_iter().for_each(|it| it.slot = NO_DEVICE),
+                None => self.state.licenses.get_mut(at).into_iter().for_each(|it| it.slot = NO_DEVICE),
             }
         }
-        let hold_starts = license.state == LicenseState::Active && status.is_paid && !status.may_play();
-        self.apply_end(
-            edit,
-            &license,
-            &status,
-            operation.or(hold_starts.then_some(LicenseOperation::HoldStarted)),
-            is_invoice,
-        );
-        self.apply_state(edit.at, &license, &status);
-        if hold_starts {
-            self.recalls.push(edit.at);
+        let grace_until = status.grace_until.unwrap_or_default();
+        if grace_until != license.grace_until {
+            self.state.licenses.get_mut(at).into_iter().for_each(|it| it.grace_until = grace_until);
+            self.refresh_token(at);
         }
-        self.license_changed(edit.at);
+        apply(self, &license, &status);
+        if let Some(due) = plan_due {
+            self.follow_periods(at, due);
+        }
+        self.license_changed(at);
         self.device_changed(license.slot);
     }
 
@@ -67,6 +95,7 @@ impl Step<'_> {
             self.end_pause_when_due(slot);
         }
         self.start_plan_when_due(at);
+        self.end_add_ons_when_due(at);
         let Some(edit) = self.state.edit_by_timer(at, "as scheduled") else { return };
         if let Some(ledger) = self.state.stored_ledger(at) {
             self.store_ledger(&LicenseEdit { before: self.state.terms(at), ..edit }, ledger, None);
@@ -125,9 +154,9 @@ impl Step<'_> {
         self.license_changed(at);
     }
 
-    fn apply_state(&mut self, at: u32, license: &License, status: &LedgerStatus) {
+    pub(super) fn apply_state(&mut self, at: u32, license: &License, status: &LedgerStatus) {
         let v1_hold = status.active_holds.iter().find(|hold| hold.id.is_v1());
-        if !status.is_paid {
+        if !status.is_running {
             if !license.has_ended() {
                 self.end_license(at);
             }

@@ -2,6 +2,7 @@
 //! idempotent by its content, and is recorded with its author and reason.
 
 use super::license_edit::LicenseEdit;
+use super::v1::request::Request;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::sessions::judgement::may_redeem;
 use crate::apply::step::Step;
@@ -10,7 +11,7 @@ use crate::features;
 use crate::rules::signal::{Signal, SignalKind};
 use crate::state::device::Record;
 use crate::state::device_history::HistoryEvent;
-use crate::state::license::{Code, CodeStatus};
+use crate::state::license::{Code, CodeStatus, NO_DEVICE, UNASSIGNED};
 use crate::state::row::marks;
 use crate::state::subscription::ChangeDetail;
 use crate::vocabulary::{LicenseMove, LicenseState};
@@ -25,13 +26,6 @@ use events::vocabulary::{
 type MoveResult = Result<(), Outcome>;
 
 impl WorkingState {
-    /// A suspension by a policy or by an operator's command outlasts the paid time.
-    fn state_when_reopened(&self, at: u32) -> LicenseState {
-        let is_suspended = self.has_level(features::BILLING) && self.is_suspended_by_policy(at)
-            || self.has_active_hold(at, |hold| hold.is_v1() && hold.owner.is_some());
-        if is_suspended { LicenseState::Suspended } else { LicenseState::Active }
-    }
-
     /// Declines a device that is revoked or retired, or that already has another license.
     pub(crate) fn may_take(&self, slot: Slot) -> MoveResult {
         if self.theft(slot).is_some() {
@@ -51,48 +45,34 @@ impl Step<'_> {
     /// The former device keeps its identity and history, but has no license any more.
     pub(crate) fn license_transferred(&mut self, event: &LicenseTransferred) -> Outcome {
         self.edit_license((&event.license, &event.by, &event.reason), |step, edit| {
+            if step.state.maps_to_ledger() && (edit.license.slot == NO_DEVICE || event.from == UNASSIGNED) {
+                return step.transfer_unassigned(edit, event);
+            }
             step.transfer(edit, event)?;
             step.record_plain(edit, LicenseMove::Transferred { from: event.from, to: event.to })
         })
     }
 
     pub(crate) fn license_renewed(&mut self, event: &LicenseRenewed) -> Outcome {
-        self.edit_license((&event.license, &event.by, &event.reason), |step, edit| {
-            step.renew(edit, event.expires)?;
-            step.record_plain(edit, LicenseMove::Renewed { expires: event.expires })
-        })
+        self.request((&event.license, &event.by, &event.reason), Request::Renew(event.expires))
     }
 
     /// A paused license stays suspended, but its paid time starts running again.
     pub(crate) fn license_suspended(&mut self, event: &LicenseSuspended) -> Outcome {
-        self.edit_license((&event.license, &event.by, &event.reason), |step, edit| {
-            match edit.license.is_paused() {
-                true => step.cut_pause(edit),
-                false => step.switch_license(edit, LicenseState::Suspended)?,
-            }
-            step.signal_suspension(&event.license);
-            step.record_plain(edit, LicenseMove::Suspended)
-        })
+        self.request((&event.license, &event.by, &event.reason), Request::Suspend)
     }
 
     pub(crate) fn license_resumed(&mut self, event: &LicenseResumed) -> Outcome {
-        self.edit_license((&event.license, &event.by, &event.reason), |step, edit| {
-            step.switch_license(edit, LicenseState::Active)?;
-            // The end of a pause says nothing about the device, so automation gets no cool-down.
-            if edit.license.is_paused() {
-                step.record_move(edit, LicenseMove::Resumed, None, ChangeDetail::PauseEnd);
-                step.cut_pause(edit);
-                return Ok(());
-            }
-            step.leave_owner_alone(&event.license);
-            step.record_plain(edit, LicenseMove::Resumed)
-        })
+        self.request((&event.license, &event.by, &event.reason), Request::Resume)
     }
 
     pub(crate) fn license_reissued(&mut self, event: &LicenseReissued) -> Outcome {
         self.edit_license((&event.license, &event.by, &event.reason), |step, edit| {
             if edit.license.has_ended() && step.state.code(&event.code).is_none() {
                 return Err(Outcome::Declined(Decline::LicenseEnded));
+            }
+            if edit.license.slot == NO_DEVICE {
+                return step.issue_code(edit, event.code);
             }
             step.reissue(edit, event.code)?;
             step.record_plain(edit, LicenseMove::Reissued { code: event.code })
@@ -127,6 +107,24 @@ impl Step<'_> {
         self.give_license(to, at, HistoryEvent::LicenseCame { license: event.license, from: event.from });
         self.set_license_timers(at);
         self.signal(Signal::of_device(SignalKind::LicenseMoved, event.to));
+        Ok(())
+    }
+
+    /// The caller may name the device from which the license was detached.
+    fn transfer_unassigned(&mut self, edit: &LicenseEdit<'_>, event: &LicenseTransferred) -> MoveResult {
+        let to = self.slot_of_device(&event.to)?;
+        if edit.license.slot == to {
+            return Err(Outcome::Duplicate);
+        }
+        let is_last_device = self.state.devices_of_license(edit.at).last() == Some(event.from);
+        if edit.license.slot != NO_DEVICE || event.from != UNASSIGNED && !is_last_device {
+            return Err(Outcome::Declined(Decline::LicenseElsewhere));
+        }
+        if edit.license.has_ended() {
+            return Err(Outcome::Declined(Decline::LicenseEnded));
+        }
+        self.state.may_attach(to)?;
+        self.attach_first(edit.at, to);
         Ok(())
     }
 
@@ -176,56 +174,10 @@ impl Step<'_> {
     }
 
     /// A provisioned device with a license becomes legitimate.
-    fn admit(&mut self, slot: Slot) {
+    pub(super) fn admit(&mut self, slot: Slot) {
         if self.state.legitimacy_at(slot) == Some(Legitimacy::Provisioned) {
             self.set_legitimacy(slot, Legitimacy::Legitimate);
         }
-    }
-
-    fn renew(&mut self, edit: &LicenseEdit<'_>, expires: Timestamp) -> MoveResult {
-        let license = edit.license;
-        if license.expires == expires && !license.has_ended() && self.state.cancellation(edit.at).is_none() {
-            return Err(Outcome::Duplicate);
-        }
-        let endless = Timestamp::ZERO;
-        if expires != endless && expires <= self.now {
-            return Err(Outcome::Declined(Decline::Malformed));
-        }
-        if expires != endless && (license.expires == endless || expires < license.expires) {
-            return Err(Outcome::Declined(Decline::EndsLater));
-        }
-        self.extend(edit, expires)
-    }
-
-    /// Sets a later end, which the caller records. A license that has ended is active again.
-    pub(crate) fn extend(
-        &mut self,
-        &LicenseEdit { at, id, license, .. }: &LicenseEdit<'_>,
-        expires: Timestamp,
-    ) -> MoveResult {
-        let slot = license.slot;
-        if !self.state.is_on_its_device(at) {
-            self.state.may_take(slot)?;
-        }
-        self.return_to_device(at, slot);
-        if let Some(license) = self.state.licenses.get_mut(at) {
-            (license.expires, license.subscription.is_repaid) = (expires, false);
-        }
-        self.set_license_timers(at);
-        self.add_history(slot, HistoryEvent::LicenseRenewed { license: id, expires });
-        if license.has_ended() {
-            self.set_license_state(at, self.state.state_when_reopened(at));
-        }
-        self.admit(slot);
-        Ok(())
-    }
-
-    /// Makes a license that has ended active again. The caller sets its end.
-    pub(crate) fn reopen(&mut self, at: u32) {
-        let Some(slot) = self.state.licenses.get(at).map(|license| license.slot) else { return };
-        self.return_to_device(at, slot);
-        self.set_license_state(at, self.state.state_when_reopened(at));
-        self.admit(slot);
     }
 
     pub(super) fn return_to_device(&mut self, at: u32, slot: Slot) {
@@ -239,27 +191,6 @@ impl Step<'_> {
         }
         // The device's current token expires at the end of the former term, so it needs a new one.
         self.refresh_token(at);
-    }
-
-    /// Suspends a license, or ends its suspension, however it was suspended.
-    fn switch_license(
-        &mut self,
-        &LicenseEdit { at, license, .. }: &LicenseEdit<'_>,
-        to: LicenseState,
-    ) -> MoveResult {
-        if license.has_ended() {
-            return Err(Outcome::Declined(Decline::LicenseEnded));
-        }
-        if license.v1_state() == to {
-            // An operator takes over a temporary suspension by automation, so that it stays in force.
-            let is_taken_over = to == LicenseState::Suspended && self.let_license_go(license.slot);
-            return is_taken_over.then_some(()).ok_or(Outcome::Duplicate);
-        }
-        match to {
-            LicenseState::Active => self.activate_license(at),
-            LicenseState::Suspended | LicenseState::Expired => self.set_license_state(at, to),
-        }
-        Ok(())
     }
 
     /// Ends a suspension or a pause.
@@ -295,7 +226,7 @@ impl Step<'_> {
         true
     }
 
-    fn signal_suspension(&mut self, license: &LicenseId) {
+    pub(super) fn signal_suspension(&mut self, license: &LicenseId) {
         let license = self.state.license_by_id(license).and_then(|at| self.state.licenses.get(at));
         let record = license.and_then(|license| self.state.records.get(license.slot));
         // A back-test gets this signal from the log instead.

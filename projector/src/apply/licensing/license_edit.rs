@@ -5,7 +5,6 @@ use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
-use crate::state::device_history::HistoryEvent;
 use crate::state::license::{License, LicenseChange, NO_DEVICE};
 use crate::state::subscription::{ChangeDetail, Subscription, Terms};
 use crate::state::timers::Timer;
@@ -82,15 +81,27 @@ impl WorkingState {
 }
 
 impl Step<'_> {
-    /// Runs an operation of API version 1, which knows no license without a device.
+    /// Runs an operation of API version 1 that changes neither paid time nor holds.
     pub(crate) fn edit_license(
         &mut self,
         request: (&LicenseId, &str, &str),
         operation: impl FnOnce(&mut Self, &LicenseEdit<'_>) -> Result<(), Outcome>,
     ) -> Outcome {
+        self.edit_v1_license(request, |step, edit| match step.state.maps_to_ledger() {
+            true => operation(step, edit),
+            false => step.translated(edit, |step| operation(step, edit)),
+        })
+    }
+
+    /// Before feature level 14, API version 1 knows no license without a device.
+    pub(crate) fn edit_v1_license(
+        &mut self,
+        request: (&LicenseId, &str, &str),
+        operation: impl FnOnce(&mut Self, &LicenseEdit<'_>) -> Result<(), Outcome>,
+    ) -> Outcome {
         self.edit_any_license(request, |step, edit| match edit.license.slot {
-            NO_DEVICE => Err(Outcome::Declined(Decline::UnknownLicense)),
-            _ => step.translated(edit, |step| operation(step, edit)),
+            NO_DEVICE if !step.state.maps_to_ledger() => Err(Outcome::Declined(Decline::UnknownLicense)),
+            _ => operation(step, edit),
         })
     }
 
@@ -137,33 +148,6 @@ impl Step<'_> {
             _ => self.changed(Change::LicenseMoved((&change).into())),
         }
         change
-    }
-
-    /// Moves the end time in either direction. The license ends if that time has passed, but an ended license is not
-    /// reopened.
-    pub(crate) fn move_end(
-        &mut self,
-        edit: &LicenseEdit<'_>,
-        (expires, cancelled_from): (Timestamp, Option<Timestamp>),
-        detail: ChangeDetail,
-    ) {
-        let Some(license) = self.state.licenses.get_mut(edit.at) else { return };
-        license.expires = expires;
-        let (slot, has_ended) = (license.slot, license.has_ended());
-        self.refresh_token(edit.at);
-        self.add_history(
-            slot,
-            match cancelled_from {
-                Some(_) => HistoryEvent::LicenseCancelled { license: edit.id, ends: expires },
-                None => HistoryEvent::LicenseRenewed { license: edit.id, expires },
-            },
-        );
-        self.record_move(edit, LicenseMove::Renewed { expires }, cancelled_from, detail);
-        if expires == Timestamp::ZERO || expires > self.now {
-            self.set_license_timers(edit.at);
-        } else if !has_ended {
-            self.end_license(edit.at);
-        }
     }
 
     pub(crate) fn change_subscription(&mut self, at: u32, change: impl FnOnce(&mut Subscription)) {

@@ -6,20 +6,23 @@ use super::license_edit::LicenseEdit;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
+use crate::features;
 use crate::state::billing::catalog_key;
 use crate::state::device_history::HistoryEvent;
 use crate::state::license::License;
-use crate::state::subscription::ChangeDetail;
+use crate::state::subscription::{ChangeDetail, PlanContext};
+use crate::state::timers::Timer;
 use crate::vocabulary::LicenseMove;
 use events::time::Timestamp;
 use events::vocabulary::billing::PlanSelection;
 use events::vocabulary::license::Plan;
 use events::vocabulary::{PlanChanged, PlanSelected};
+use std::collections::BTreeMap;
 
 pub(crate) struct SelectedPlan {
     pub plan: Plan,
-    add_ons: Vec<String>,
-    starts: Timestamp,
+    pub(super) add_ons: Vec<String>,
+    pub(super) starts: Timestamp,
 }
 
 impl WorkingState {
@@ -33,15 +36,7 @@ impl WorkingState {
         let add_ons = self.add_ons_in(license.subscription.plan);
         let scheduled = self.plan_in(license.subscription.next_plan);
         let select = |name: &str, base: &[String], add_ons: &[String], starts| {
-            let plan = fitting(Plan {
-                name: name.to_owned(),
-                entitlements: with_add_ons(base, add_ons),
-                ..*current
-            })?;
-            // Without the catalog, nothing would tell later that such an entitlement is also part of the plan.
-            let is_add_on = |it: &&String| !base.contains(it) || self.followed_plan(&plan, add_ons).is_some();
-            let add_ons = add_ons.iter().filter(is_add_on).cloned().collect();
-            Ok::<_, Outcome>(SelectedPlan { plan, add_ons, starts })
+            self.select_plan(current, name, base, add_ons, starts)
         };
         match selection {
             PlanSelection::Plan { name, .. } if catalog_key(name) == catalog_key(&current.name) => {
@@ -62,22 +57,68 @@ impl WorkingState {
                     Ok(vec![next])
                 }
             }
-            PlanSelection::AddOns { entitlements } => {
-                let now =
-                    select(&current.name, &self.without_add_ons(current, add_ons), entitlements, self.stamp)?;
-                if now.plan == *current && now.add_ons == add_ons {
+            PlanSelection::AddOns { .. } | PlanSelection::TemporaryAddOns { .. } => {
+                let (names, ends) = self.selected_add_ons(license, selection);
+                let now = select(&current.name, &self.without_add_ons(current, add_ons), &names, self.stamp)?;
+                if now.plan == *current
+                    && now.add_ons == add_ons
+                    && ends == self.plan_context(license.subscription.plan).add_on_ends
+                {
                     return Err(Outcome::Duplicate);
                 }
                 let later = scheduled.map(|(plan, starts)| {
                     let base = self.without_add_ons(plan, self.add_ons_in(license.subscription.next_plan));
-                    select(&plan.name, &base, entitlements, starts)
+                    select(&plan.name, &base, &names, starts)
                 });
                 [Ok(now)].into_iter().chain(later).collect()
             }
         }
     }
 
-    fn without_add_ons(&self, plan: &Plan, add_ons: &[String]) -> Vec<String> {
+    pub(super) fn select_plan(
+        &self,
+        current: &Plan,
+        name: &str,
+        base: &[String],
+        add_ons: &[String],
+        starts: Timestamp,
+    ) -> Result<SelectedPlan, Outcome> {
+        let plan =
+            fitting(Plan { name: name.to_owned(), entitlements: with_add_ons(base, add_ons), ..*current })?;
+        // Without the catalog, nothing would tell later that such an entitlement is also part of the plan.
+        let is_add_on = |it: &&String| !base.contains(it) || self.followed_plan(&plan, add_ons).is_some();
+        let add_ons = add_ons.iter().filter(is_add_on).cloned().collect();
+        Ok(SelectedPlan { plan, add_ons, starts })
+    }
+
+    /// All add-ons after a selection, and the ends of the temporary ones. An add-on without an end never gets one.
+    fn selected_add_ons(
+        &self,
+        license: &License,
+        selection: &PlanSelection,
+    ) -> (Vec<String>, BTreeMap<String, Timestamp>) {
+        let mut ends = self.plan_context(license.subscription.plan).add_on_ends;
+        let mut names = self.add_ons_in(license.subscription.plan).to_vec();
+        names.retain(|name| !ends.contains_key(name));
+        match selection {
+            PlanSelection::Plan { .. } => {}
+            PlanSelection::AddOns { entitlements } => names.clone_from(entitlements),
+            PlanSelection::TemporaryAddOns { entitlements, until } => {
+                ends.extend(entitlements.iter().map(|name| (name.clone(), *until)))
+            }
+        }
+        ends.retain(|name, until| *until > self.stamp && !names.contains(name));
+        names.extend(ends.keys().cloned());
+        (names, ends)
+    }
+
+    /// The entitlements after a `PlanChanged` event that names these.
+    pub(crate) fn changed_entitlements(&self, license: &License, named: &[String]) -> Vec<String> {
+        let kept = license.subscription.plan.filter(|_| self.has_level(features::SINGLE_LEDGER));
+        with_add_ons(named, self.add_ons_in(kept))
+    }
+
+    pub(super) fn without_add_ons(&self, plan: &Plan, add_ons: &[String]) -> Vec<String> {
         match self.followed_plan(plan, add_ons) {
             Some(defined) => defined.entitlements.clone(),
             None => plan.entitlements.iter().filter(|it| !add_ons.contains(it)).cloned().collect(),
@@ -90,10 +131,16 @@ impl Step<'_> {
         let PlanChanged { license, name, entitlements, starts, by, reason } = event;
         self.edit_license((&license, &by, &reason), |step, edit| {
             let current = step.state.plan_of(&edit.license).ok_or(Outcome::Declined(Decline::UnknownCode))?;
-            let plan = Plan { name, entitlements, ..*current };
-            if !is_valid_plan(&plan) {
+            let named = Plan { name, entitlements, ..*current };
+            if !is_valid_plan(&named) {
                 return Err(Outcome::Declined(Decline::Malformed));
             }
+            let entitlements = step.state.changed_entitlements(&edit.license, &named.entitlements);
+            let plan = if entitlements == named.entitlements {
+                named
+            } else {
+                fitting(Plan { entitlements, ..named })?
+            };
             if edit.license.has_ended() {
                 return Err(Outcome::Declined(Decline::LicenseEnded));
             }
@@ -109,19 +156,51 @@ impl Step<'_> {
             let mut add_ons = step.state.add_ons_in(edit.license.subscription.plan).to_vec();
             add_ons.retain(|add_on| plan.entitlements.contains(add_on));
             step.set_plan(edit, plan, &add_ons, starts);
+            step.recalculate(edit.at);
             Ok(())
         })
     }
 
     pub(crate) fn plan_selected(&mut self, event: &PlanSelected) -> Outcome {
         self.edit_any_license((&event.license, &event.by, &event.reason), |step, edit| {
-            for SelectedPlan { plan, add_ons, starts } in
-                step.state.selected_plans(&edit.license, &event.selection)?
-            {
-                step.set_plan(edit, plan, &add_ons, starts);
-            }
+            step.apply_selection(edit, &event.selection)?;
+            step.recalculate(edit.at);
             Ok(())
         })
+    }
+
+    pub(super) fn apply_selection(
+        &mut self,
+        edit: &LicenseEdit<'_>,
+        selection: &PlanSelection,
+    ) -> Result<(), Outcome> {
+        let (_, add_on_ends) = self.state.selected_add_ons(&edit.license, selection);
+        let context = PlanContext {
+            add_on_ends,
+            is_automatic: edit.before.is_none(),
+            ..self.state.plan_context(edit.license.subscription.plan)
+        };
+        for SelectedPlan { plan, add_ons, starts } in self.state.selected_plans(&edit.license, selection)? {
+            let change = self.set_plan(edit, plan, &add_ons, starts);
+            if !matches!(selection, PlanSelection::Plan { .. }) {
+                self.set_plan_context(change, context.clone());
+            }
+        }
+        if let PlanSelection::TemporaryAddOns { until, .. } = *selection
+            && until > self.now
+        {
+            self.state.timers.set(until, Timer::LedgerChanges, edit.at);
+        }
+        Ok(())
+    }
+
+    pub(super) fn set_plan_context(&mut self, change: u32, new: PlanContext) {
+        if self.state.has_level(features::SINGLE_LEDGER)
+            && let Some(ChangeDetail::Plan { context, .. }) =
+                self.state.moves.get_mut(change).map(|it| &mut it.detail)
+        {
+            *context = Some(Box::new(new));
+        }
     }
 
     pub(crate) fn start_plan_when_due(&mut self, at: u32) {
@@ -130,17 +209,24 @@ impl Step<'_> {
         if let Some((plan, starts)) = scheduled.filter(|(_, starts)| *starts <= self.now) {
             let add_ons = self.state.add_ons_in(edit.license.subscription.next_plan).to_vec();
             self.set_plan(&edit, plan.clone(), &add_ons, starts);
+            self.recalculate(at);
         }
     }
 
+    /// Records an explicit choice of a plan, and returns the index of the change.
     pub(super) fn set_plan(
         &mut self,
         edit: &LicenseEdit<'_>,
         plan: Plan,
         add_ons: &[String],
         starts: Timestamp,
-    ) {
-        let change = Some(self.record_plan(edit, plan, add_ons, starts));
+    ) -> u32 {
+        let recorded = self.record_plan(edit, plan, add_ons, starts);
+        let change = Some(recorded);
+        let context = self.state.plan_context(edit.license.subscription.plan);
+        if !context.add_on_ends.is_empty() {
+            self.set_plan_context(recorded, PlanContext { choice: change, ..context });
+        }
         if starts > self.now {
             self.change_subscription(edit.at, |subscription| subscription.next_plan = change);
             self.set_license_timers(edit.at);
@@ -150,6 +236,7 @@ impl Step<'_> {
             });
             self.announce_plan(edit);
         }
+        recorded
     }
 
     /// Released clients do not support plan changes. They see a renewal with the same end time, which is still marked
@@ -163,8 +250,13 @@ impl Step<'_> {
     ) -> u32 {
         let (expires, cancelled_from) =
             self.state.terms(edit.at).map(|terms| (terms.expires, terms.cancelled_from)).unwrap_or_default();
-        let detail =
-            ChangeDetail::Plan { plan: Box::new(plan), starts, add_ons: add_ons.into(), redefined: None };
+        let detail = ChangeDetail::Plan {
+            plan: Box::new(plan),
+            starts,
+            add_ons: add_ons.into(),
+            redefined: None,
+            context: None,
+        };
         self.record_move(edit, LicenseMove::Renewed { expires }, cancelled_from, detail)
     }
 

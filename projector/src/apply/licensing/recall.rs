@@ -77,6 +77,6 @@ impl Step<'_> {
             Timestamp::ZERO => latest,
             due => due.plus_millis(lease_millis - lease_millis / RENEWALS_PER_LEASE).min(latest),
         };
-        if license.expires == Timestamp::ZERO { ends } else { ends.min(license.expires) }
+        if license.expires == Timestamp::ZERO { ends } else { ends.min(license.service_ends()) }
     }
 }

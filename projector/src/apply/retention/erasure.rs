@@ -5,7 +5,7 @@ use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::state::audit::AuditRecord;
 use crate::state::index::Index;
-use crate::state::ledger::{Fact, Origin};
+use crate::state::ledger::{Fact, Origin, is_import};
 use crate::state::license::code_of;
 use crate::state::networks::Network;
 use crate::state::service_addresses::ServiceAddresses;
@@ -37,13 +37,17 @@ impl WorkingState {
             .retention
             .reference_key
             .filter(|_| self.account(at).is_some_and(|it| it.is_erased));
-        if let Some(key) = key
-            && let LedgerChange::PayPeriod { reference, .. }
+        let reference = match change {
+            LedgerChange::RecordPeriod(period) => &mut period.reference,
+            LedgerChange::PayPeriod { reference, .. }
             | LedgerChange::AddCredit { reference, .. }
             | LedgerChange::Refund { reference }
             | LedgerChange::PlaceHold { reference: Some(reference), .. }
-            | LedgerChange::LiftHold { reference: Some(reference), .. } = change
-            // The references that the projector made up stay as they are.
+            | LedgerChange::LiftHold { reference: Some(reference), .. } => reference,
+            _ => return,
+        };
+        if let Some(key) = key
+// The references that the projector made up stay as they are.
             && !self.ledger(at).facts().any(|fact| fact.payment_reference() == Some(reference))
         {
             conceal(&key, reference);
@@ -53,8 +57,7 @@ impl WorkingState {
 
 /// The projector finds the payments of codes and imports by their references, which name nobody.
 fn conceal(key: &ReferenceKey, reference: &mut String) {
-    let is_import = reference.strip_prefix("import-").is_some_and(|end| end.parse::<u64>().is_ok());
-    if !is_import && reference.parse::<LicenseId>().is_err() {
+    if !is_import(reference) && reference.parse::<LicenseId>().is_err() {
         key.conceal(reference);
     }
 }
@@ -127,7 +130,7 @@ impl Step<'_> {
             }
         }
         if let Some(mut ledger) = stored.stored_ledger(at) {
-            let derived = ledger.entries.iter().filter(|entry| entry.origin == Origin::Derived);
+            let derived = ledger.entries.iter().filter(|entry| entry.origin != Origin::Stated);
             let own = BTreeSet::from_iter(
                 derived.filter_map(|entry| entry.fact.payment_reference().map(str::to_owned)),
             );
@@ -135,7 +138,9 @@ impl Step<'_> {
                 Fact::Period { reference, .. }
                 | Fact::Credit { reference, .. }
                 | Fact::Refund { reference } => Some(reference),
-                Fact::Hold { id, .. } | Fact::Lift { id } => id.reference.as_mut(),
+                Fact::Hold { id, .. } | Fact::Lift { id } | Fact::HoldShortened { id, .. } => {
+                    id.reference.as_mut()
+                }
                 Fact::EndSet { .. } | Fact::Balance { .. } | Fact::Cancellation { .. } => None,
             });
             references

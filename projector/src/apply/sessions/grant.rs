@@ -23,9 +23,9 @@ impl WorkingState {
             return None;
         }
         let whole = given.plus_millis(u64::from(plan.lease_seconds) * 1000);
-        let lease_expires =
-            if license.expires == Timestamp::ZERO { whole } else { whole.min(license.expires) };
-        let (license, expires) = (license_id(&code.digest), license.expires);
+        let expires = license.service_ends();
+        let lease_expires = if expires == Timestamp::ZERO { whole } else { whole.min(expires) };
+        let license = license_id(&code.digest);
         Some(LicenseGrant { license, plan, expires, lease, lease_expires })
     }
 

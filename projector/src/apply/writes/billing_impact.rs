@@ -7,7 +7,9 @@ use crate::state::bulk_change::Harm;
 use crate::state::license::{License, NO_DEVICE};
 use events::ids::Slot;
 use events::vocabulary::billing::LedgerChange;
-use events::vocabulary::{LedgerChanged, LicenseAssigned, LicenseCreated, PlanDefined, PlanSelected};
+use events::vocabulary::{
+    GracePeriodSet, LedgerChanged, LicenseAssigned, LicenseCreated, PlanDefined, PlanSelected,
+};
 
 impl WorkingState {
     pub(super) fn hit_by_creation(&self, event: &LicenseCreated) -> Option<(Slot, Harm)> {
@@ -26,20 +28,26 @@ impl WorkingState {
         let ledgers = [self.ledger(at), self.ledger_after(at, event).ok()?];
         let [holds_before, holds_after] =
             ledgers.each_ref().map(|ledger| ledger.open_holds(self.stamp).count());
-        let [before, after] = ledgers.map(|ledger| ledger.status(self.stamp));
+        let plan = self.plan_of(self.licenses.get(at)?)?;
+        let by_plan = self.plan_due(at, &ledgers[1]).map(|due| plan_change(plan, &due.plan.entitlements));
+        let [before, after] = ledgers.map(|ledger| self.status_with(at, &ledger));
         let adds_hold = holds_after > holds_before || matches!(event.change, LedgerChange::PlaceHold { .. });
         let harm = if before.may_play() && !after.may_play() {
             Harm::LosesService
+        } else if let Some(harm) = by_plan.filter(|harm| before.is_running && !harm.is_gift()) {
+            harm
         } else if adds_hold {
             Harm::LosesServiceLater
         } else if holds_after < holds_before {
             Harm::Resumed
-        } else if before.is_paid && after.ends < before.ends || after.unused_millis < before.unused_millis {
+        } else if before.is_running && after.service_ends() < before.service_ends()
+            || after.unused_millis < before.unused_millis
+        {
             Harm::LosesServiceLater
         } else if after.ends > before.ends || after.unused_millis > before.unused_millis {
             Harm::Extended
         } else {
-            return None;
+            by_plan?
         };
         Some((self.attached_slot(at).unwrap_or(NO_DEVICE), harm))
     }
@@ -61,6 +69,18 @@ impl WorkingState {
         let selected = self.selected_plans(license, &event.selection).ok()?;
         let harm = plan_change(self.plan_of(license)?, &selected.first()?.plan.entitlements);
         Some((self.attached_slot(at).unwrap_or(NO_DEVICE), harm))
+    }
+
+    /// Reads every license.
+    pub(super) fn hit_by_grace(&self, event: &GracePeriodSet) -> Vec<(Slot, Harm)> {
+        let is_longer = event.grace_seconds > self.grace_seconds(&event.name);
+        let hits =
+            self.changed_by_grace(event).map(|(_, license, status)| match (is_longer, status.is_running) {
+                (true, _) => (license.slot, Harm::Extended),
+                (false, true) => (license.slot, Harm::LosesServiceLater),
+                (false, false) => (license.slot, Harm::LosesService),
+            });
+        hits.collect()
     }
 
     /// Reads every license.

@@ -85,6 +85,7 @@ fn subject_and_terms(event: &Event, asked: Timestamp) -> ((u16, Vec<u8>), Terms)
         Guarded::PlanDefined(event) => {
             (event.name.to_ascii_lowercase(), Terms::of(&(&event.entitlements, event.lease_seconds)))
         }
+        Guarded::GracePeriodSet(event) => (event.name.to_ascii_lowercase(), Terms::of(&event.grace_seconds)),
         Guarded::PlanSelected(event) => (event.license.to_string(), Terms::of(&event.selection)),
         Guarded::LedgerChanged(event) => match &event.change {
             LedgerChange::Cancel { ends } => (event.license.to_string(), lasting(ends.unwrap_or_default())),
@@ -97,6 +98,8 @@ fn subject_and_terms(event: &Event, asked: Timestamp) -> ((u16, Vec<u8>), Terms)
             | LedgerChange::RedeemCode { .. }
             | LedgerChange::Refund { .. }
             | LedgerChange::LiftHold { .. }
+            | LedgerChange::LiftOneHold { .. }
+            | LedgerChange::RecordPeriod(_)
             | LedgerChange::WithdrawCancellation
             | LedgerChange::Undo { .. } => return whole(),
         },

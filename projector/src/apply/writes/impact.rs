@@ -197,6 +197,7 @@ impl WorkingState {
             Guarded::PlanSelected(event) => add_if_supported(self.hit_by_selection(event)),
             Guarded::LicenseAssigned(event) => add_if_supported(self.hit_by_assignment(event)),
             Guarded::PlanDefined(event) => targets.terminals.extend(self.hit_by_definition(event)),
+            Guarded::GracePeriodSet(event) => targets.terminals.extend(self.hit_by_grace(event)),
             // The node that proposes rules evaluates them, and logs the count as `hit_by_rules`.
             Guarded::ScenariosAdopted(_) | Guarded::PoliciesAdopted(_) => {}
         }
@@ -205,8 +206,9 @@ impl WorkingState {
     fn hit_by_plan(&self, event: &PlanChanged) -> Option<(Slot, Harm)> {
         let license = self.licenses.get(self.license_by_id(&event.license)?).filter(|it| !it.has_ended())?;
         let plan = self.plan_of(license)?;
-        let differs = (&plan.name, &plan.entitlements) != (&event.name, &event.entitlements);
-        differs.then(|| (license.slot, plan_change(plan, &event.entitlements)))
+        let entitlements = self.changed_entitlements(license, &event.entitlements);
+        let differs = (&plan.name, &plan.entitlements) != (&event.name, &entitlements);
+        differs.then(|| (license.slot, plan_change(plan, &entitlements)))
     }
 
     pub(super) fn hit_by_undo(&self, license: &LicenseId, change: LogIndex) -> Option<(Slot, Harm)> {
@@ -267,7 +269,7 @@ impl WorkingState {
     fn hit_by_end(&self, at: u32, ends: Timestamp) -> Option<(Slot, Harm)> {
         let license = self.licenses.get(at).filter(|license| !license.has_ended())?;
         let harm = if ends > self.stamp { Harm::LosesServiceLater } else { Harm::LosesService };
-        (license.expires == Timestamp::ZERO || ends < license.expires).then_some((license.slot, harm))
+        (license.expires == Timestamp::ZERO || ends < license.service_ends()).then_some((license.slot, harm))
     }
 
     /// Whether the device's license is active, paused, or only temporarily suspended by automation.

@@ -61,6 +61,11 @@ impl Ledger {
         let mut holds: Vec<Hold> = Vec::new();
         let mut latest: BTreeMap<&HoldId, usize> = BTreeMap::new();
         for (position, entry) in self.entries.iter().enumerate() {
+            if let Fact::HoldShortened { id, until } = &entry.fact
+                && let Some(hold) = latest.get(id).and_then(|at| holds.get_mut(*at))
+            {
+                hold.until = hold.until.min(End::At(*until));
+            }
             let (Fact::Hold { id, .. } | Fact::Lift { id }) = &entry.fact else { continue };
             if let Some(earlier) = latest.remove(id).and_then(|at| holds.get_mut(at)) {
                 earlier.until = earlier.until.min(End::At(entry.recorded));

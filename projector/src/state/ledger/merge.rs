@@ -26,8 +26,11 @@ impl Ledger {
             self.entries.iter().take(old).rposition(|entry| matches!(entry.fact, Fact::Cancellation { .. }));
         let has_ended =
             |until: End| until.time().is_some_and(|end| end.plus_millis(BRIDGED_MILLIS) < horizon);
+        // Credit and renewals keep the plan of an old period for as long as they last.
+        let plan_starts = self.deciding_period(horizon, |_| 0).map(|period| period.starts);
         let is_needed = |(position, entry): &(usize, Entry)| match entry.fact {
-            Fact::Period { until, .. } => !has_ended(until),
+            Fact::Period { starts, until, .. } => !has_ended(until) || Some(starts) == plan_starts,
+            Fact::HoldShortened { until, .. } => until > horizon,
             Fact::EndSet { .. } => *position == basis.first_effective(),
             Fact::Hold { .. } => open_holds.contains(position),
             Fact::Cancellation { ends } => ends.is_some() && Some(*position) == last_cancellation,

@@ -3,14 +3,16 @@
 
 mod holds;
 mod merge;
+mod periods;
 mod status;
 
 pub(crate) use holds::{Hold, HoldId};
+pub(crate) use periods::{PeriodTerms, RENEWAL_PREFIX, is_import};
 pub(crate) use status::LedgerStatus;
 
 use events::ids::LogIndex;
 use events::time::Timestamp;
-use events::vocabulary::billing::End;
+use events::vocabulary::billing::{End, HoldName};
 use serde::{Deserialize, Serialize};
 
 /// A ledger with this many entries accepts no further payments, holds or cancellations until old ones are merged.
@@ -35,6 +37,9 @@ pub(crate) enum Origin {
     Stated,
     /// The projector derived the fact from an operation of API version 1, or from other entries.
     Derived,
+    /// A request of API version 1 made the entry. An undo removes it, unless a later change depends on it. Since feature
+    /// level 14.
+    Adapted,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +48,9 @@ pub(crate) enum Fact {
         reference: String,
         starts: Timestamp,
         until: End,
+        /// [`Ledger::pack`] stores it after the entries, whose encoding is that of feature level 13.
+        #[serde(skip)]
+        terms: PeriodTerms,
     },
     /// Time that runs down while no period covers the license and it is not paused.
     Credit {
@@ -75,9 +83,18 @@ pub(crate) enum Fact {
     Cancellation {
         ends: Option<Timestamp>,
     },
+    /// Brings the end of a hold forward. Since feature level 14.
+    HoldShortened {
+        id: HoldId,
+        until: Timestamp,
+    },
 }
 
 impl Fact {
+    pub(crate) fn period(reference: String, starts: Timestamp, until: End) -> Self {
+        Fact::Period { reference, starts, until, terms: PeriodTerms::default() }
+    }
+
     pub(crate) fn payment_reference(&self) -> Option<&str> {
         match self {
             Fact::Period { reference, .. } | Fact::Credit { reference, .. } => Some(reference),
@@ -123,14 +140,41 @@ impl Ledger {
         self.entries.iter().rposition(|entry| matches!(entry.fact, Fact::EndSet { .. })).unwrap_or(0)
     }
 
+    /// Removes what one log entry has recorded. The time that was spent in a pause stays compensated.
+    pub(crate) fn remove_change(&mut self, change: LogIndex, now: Timestamp) {
+        for hold in self.holds().into_iter().filter(|it| it.id.name == HoldName::Pause && it.starts < now) {
+            if let Some(entry) = self.entries.get_mut(hold.position).filter(|it| it.index == change) {
+                // Its own reference keeps it from replacing an earlier pause.
+                let id = HoldId { reference: Some(format!("undone-{change}")), ..hold.id };
+                entry.fact = Fact::Hold { id, starts: hold.starts, until: hold.until.min(End::At(now)) };
+                entry.origin = Origin::Derived;
+            }
+        }
+        self.entries.retain(|entry| entry.index != change || entry.origin == Origin::Derived);
+    }
+
     /// Encodes the entries compactly, because ledgers are most of a license's memory.
     pub(crate) fn pack(mut self) -> Box<[u8]> {
         self.recode(|value, previous| value.wrapping_sub(std::mem::replace(previous, value)));
-        postcard::to_stdvec(&self.entries).unwrap_or_default().as_slice().into()
+        let terms = Vec::from_iter(self.periods().map(|period| period.terms));
+        let packed = match terms.iter().all(|terms| **terms == PeriodTerms::default()) {
+            true => postcard::to_stdvec(&self.entries),
+            false => postcard::to_stdvec(&(&self.entries, terms)),
+        };
+        packed.unwrap_or_default().as_slice().into()
     }
 
     pub(crate) fn unpack(bytes: &[u8]) -> Option<Self> {
-        let mut ledger = Ledger { entries: postcard::from_bytes(bytes).ok()? };
+        let (entries, rest) = postcard::take_from_bytes(bytes).ok()?;
+        let mut ledger = Ledger { entries };
+        if !rest.is_empty() {
+            let mut stored = postcard::from_bytes::<Vec<PeriodTerms>>(rest).ok()?.into_iter();
+            for entry in &mut ledger.entries {
+                if let Fact::Period { terms, .. } = &mut entry.fact {
+                    *terms = stored.next()?;
+                }
+            }
+        }
         ledger.recode(|delta, previous| {
             *previous = previous.wrapping_add(delta);
             *previous

@@ -18,8 +18,10 @@ pub(crate) struct LedgerStatus {
     /// Like `paid_until`, but capped by the cancellation.
     pub ends: Option<End>,
     pub cancelled_at: Option<Timestamp>,
-    /// Whether `ends` is in the future.
-    pub is_paid: bool,
+    /// The end of a grace period that follows `ends`, and is not over.
+    pub grace_until: Option<Timestamp>,
+    /// Whether `ends` or `grace_until` is in the future.
+    pub is_running: bool,
     /// The start of a later stretch of paid time.
     pub paid_again_at: Option<Timestamp>,
     pub credit_millis: u64,
@@ -41,8 +43,12 @@ pub(super) struct Coverage {
 }
 
 impl LedgerStatus {
+    pub(crate) fn service_ends(&self) -> Option<End> {
+        self.grace_until.map(End::At).or(self.ends)
+    }
+
     pub(crate) fn may_play(&self) -> bool {
-        self.is_paid && self.active_holds.is_empty()
+        self.is_running && self.active_holds.is_empty()
     }
 }
 
@@ -64,7 +70,12 @@ impl Ledger {
 
         let mut holds: Vec<_> = self.open_holds(now).collect();
         let hold_changes = holds.iter().flat_map(|hold| [Some(hold.starts), hold.until.time()]);
-        let changes = hold_changes.chain([ends.and_then(End::time), next_stretch, cancelled_at]);
+        let changes = hold_changes.chain([
+            ends.and_then(End::time),
+            next_stretch,
+            cancelled_at,
+            self.next_plan_change(now),
+        ]);
         let next_change = changes.flatten().filter(|time| *time > now).min();
         holds.retain(|hold| hold.is_active(now));
         holds.sort_by_key(|hold| hold.id.name);
@@ -72,7 +83,8 @@ impl Ledger {
             paid_until,
             ends,
             cancelled_at,
-            is_paid: ends > Some(End::At(now)),
+            grace_until: None,
+            is_running: ends > Some(End::At(now)),
             paid_again_at,
             credit_millis: past.credit_millis,
             unused_millis: all.unpaused_millis.saturating_sub(past.unpaused_millis),
@@ -103,7 +115,11 @@ impl Ledger {
                     coverage.credit_millis = credit_millis;
                     coverage.stretches.extend(paid_until.map(|end| 0..end.as_millis()));
                 }
-                Fact::Refund { .. } | Fact::Hold { .. } | Fact::Lift { .. } | Fact::Cancellation { .. } => {}
+                Fact::Refund { .. }
+                | Fact::Hold { .. }
+                | Fact::Lift { .. }
+                | Fact::HoldShortened { .. }
+                | Fact::Cancellation { .. } => {}
             }
         }
         let periods = union(periods, BRIDGED_MILLIS);

@@ -10,6 +10,7 @@ use crate::view::explanation::NextActionKind::{
 use crate::view::explanation::UnusedCode;
 use crate::vocabulary::{LicenseMove, LicenseState};
 use events::time::Timestamp;
+use events::vocabulary::billing::HoldName;
 use events::vocabulary::shared::OperationKind;
 
 impl DeviceView<'_> {
@@ -45,7 +46,7 @@ impl DeviceView<'_> {
             Timestamp::ZERO => "sent no heartbeat yet".to_owned(),
             at => format!("was last seen at {at}"),
         };
-        match self.state.license_at(self.slot).map(|license| license.expires) {
+        match self.state.license_at(self.slot).map(|license| license.service_ends()) {
             Some(Timestamp::ZERO) | None => (format!("legitimate, and {heard}"), None),
             Some(until) => (format!("legitimate, licensed until {until}, and {heard}"), None),
         }
@@ -61,8 +62,11 @@ impl DeviceView<'_> {
                 let name = hold.id.name.as_str();
                 let until = hold.until.time().map(|end| format!(" until {end}")).unwrap_or_default();
                 (
-                    format!("its license is on hold ({name}){until}, placed by {}", hold.id.owner?),
-                    format!("`muster license lift {id} {name}` lifts the hold"),
+                    match hold.id.name {
+                        HoldName::Pause => format!("its license is paused{until}, by {}", hold.id.owner?),
+                        _ => format!("its license is suspended ({name}){until}, by {}", hold.id.owner?),
+                    },
+                    format!("`muster license lift {id} {name}` resumes it"),
                     ResumeLicense,
                 )
             }

@@ -125,7 +125,7 @@ struct Obstacle<'a> {
 impl<'a> DeviceView<'a> {
     #[must_use]
     pub fn service(&self) -> Service {
-        let expires = self.state.license_at(self.slot).map(|license| license.expires);
+        let expires = self.state.license_at(self.slot).map(|license| license.service_ends());
         let expires = expires.filter(|end| *end != Timestamp::ZERO);
         let obstacles = self.obstacles();
         let Some(first) = obstacles.first() else {
@@ -200,22 +200,26 @@ impl<'a> DeviceView<'a> {
     }
 
     fn license_obstacles(&self, at: u32) -> Vec<Obstacle<'a>> {
-        let status = self.state.ledger(at).status(self.state.stamp);
+        let status = self.state.status_with(at, &self.state.ledger(at));
         // Without paid time, only the holds that paying would not end matter.
         let matters =
-            |hold: &&Hold| status.is_paid || hold.id.owner.is_some() && hold.id.name < HoldName::Unpaid;
+            |hold: &&Hold| status.is_running || hold.id.owner.is_some() && hold.id.name < HoldName::Unpaid;
         let holds = status.active_holds.iter().filter(matters).map(|hold| Obstacle {
             reason: if hold.id.name == HoldName::Pause {
                 ServiceReason::Paused
             } else {
                 ServiceReason::Suspended
             },
-            until: if Some(hold.until) < status.ends { hold.until.to_expiry() } else { Timestamp::ZERO },
+            until: if Some(hold.until) < status.service_ends() {
+                hold.until.to_expiry()
+            } else {
+                Timestamp::ZERO
+            },
             cause: None,
             is_unpaid: hold.id.name == HoldName::Unpaid,
         });
         let is_cancelled = status.cancelled_at.is_some_and(|end| end <= self.state.stamp);
-        let ended = (!status.is_paid).then(|| Obstacle {
+        let ended = (!status.is_running).then(|| Obstacle {
             reason: if is_cancelled { ServiceReason::Cancelled } else { ServiceReason::Expired },
             until: status.paid_again_at.unwrap_or_default(),
             cause: None,

@@ -16,7 +16,8 @@ use testbed::dev::stage::Stage;
 use testbed::factory::burn_lot;
 use tests::wait::until_true;
 
-pub(crate) const PEOPLE: [(&str, &str); 4] = [
+pub(crate) const PEOPLE: [(&str, &str); 5] = [
+    ("ada", "jobs = [\"admin\"]"),
     super::calls::KIM,
     ("lee", "jobs = [\"billing\"]"),
     ("sam", "jobs = [\"reader\"]"),
@@ -124,6 +125,78 @@ impl Subscriptions {
         self.somebody_saw_my_card(desk, first).await;
         self.one_end_date_for_the_hotel(desk, new).await;
         self.how_many_of_my_cards_were_used(desk, second).await;
+        self.the_shop_missed_me(desk, third).await;
+        self.two_pauses_and_a_fraud_hold(desk, third).await;
+        self.send_me_my_data_and_forget_me(desk).await;
+    }
+
+    async fn the_shop_missed_me(&self, desk: &mut impl Desk, terminal: &Terminal) {
+        self.calls.post("/v2/plans", json!({ "name": "family", "entitlements": ["tv"], "grace_seconds": 604_800, "reason": "new" })).await;
+        desk.log_in("lee");
+        desk.find(&terminal.label());
+        desk.press("Detach the device", &[("next", "none"), REASON]);
+        desk.open("Customers");
+        desk.press(
+            "Create a license",
+            &[
+                ("customer", "K-7"),
+                ("reference", "sub_7"),
+                ("plan", "family"),
+                ("to", &terminal.label()),
+                REASON,
+            ],
+        );
+
+        desk.log_in("kim");
+        assert!(!desk.open("Customers").contains("Create a license"));
+        says(&desk.open("Plans"), "7 days");
+        desk.open("Licenses");
+        desk.open("sub_7");
+        desk.confirm("Allow time to pay", &[("until", &day_in(4).0), REASON]);
+        terminal.says(json!({ "play": true, "plan": "family" })).await;
+        assert_eq!(self.calls.license(terminal.at).await.grace_until, None);
+        desk.confirm("Record a payment", &[("reference", "INV-77"), ("until", &day_in(30).0), REASON]);
+        assert!(self.calls.license(terminal.at).await.expires.to_string().starts_with(&day_in(30).0));
+        says(&desk.find("inv-77"), "K-7");
+        desk.confirm(
+            "Give an add-on until a date",
+            &[("add_ons", "football"), ("until", &day_in(2).0), REASON],
+        );
+        terminal.says(json!({ "entitlements": ["tv", "football"] })).await;
+    }
+
+    async fn two_pauses_and_a_fraud_hold(&self, desk: &mut impl Desk, terminal: &Terminal) {
+        let end = self.calls.license(terminal.at).await.expires;
+        let added_days =
+            async || self.calls.license(terminal.at).await.expires.millis_since(end) / DAY_MILLIS;
+        desk.confirm("Suspend", &[("name", "fraud"), REASON]);
+        for first in [5, 15] {
+            says(
+                &desk
+                    .press("Pause", &[("starts", &day_in(first).0), ("until", &day_in(first + 3).0), REASON]),
+                &day_in(first).0,
+            );
+            desk.press("Confirm", &[]);
+        }
+        assert_eq!(added_days().await, 6);
+        desk.log_in("lee");
+        desk.find("inv-77");
+        desk.confirm("Change the pause", &[("until", &day_in(16).0), REASON]);
+        assert_eq!(added_days().await, 4);
+        desk.confirm("Lift", &[REASON]);
+        assert_eq!((added_days().await, self.calls.may_play(terminal.at).await), (3, false));
+    }
+
+    async fn send_me_my_data_and_forget_me(&self, desk: &mut impl Desk) {
+        assert!(!desk.find("k-7").contains("Erase"));
+        let data: Value = serde_json::from_str(&desk.download("Export")).unwrap();
+        assert_eq!(data["licenses"][0]["payments"][1]["reference"], "INV-77");
+        desk.log_in("ada");
+        desk.find("k-7");
+        says(&desk.press("Erase the customer", &[("customer", "K-8")]), "K-7");
+        desk.press("Erase the customer", &[("customer", "K-7")]);
+        assert!(!desk.open("Customers").contains("K-7"));
+        says(&desk.find("INV-77"), "No match");
     }
 
     async fn upgrade_my_plan(&self, desk: &mut impl Desk, terminal: &Terminal) {
@@ -134,7 +207,8 @@ impl Subscriptions {
         says(&desk.press("Change the plan", &[("plan", "sports"), REASON]), "tv, football");
         terminal.says(json!({ "play": true, "plan": "sports", "entitlements": ["tv", "football"] })).await;
         assert_eq!(self.calls.license(terminal.at).await.expires, end);
-        says(&desk.confirm("Undo the last change", &[REASON]), "The change was undone");
+        desk.open("Payments and changes");
+        says(&desk.confirm("Undo", &[REASON]), "The change was undone");
         terminal.says(json!({ "play": true, "plan": "basic", "entitlements": ["tv"] })).await;
     }
 
@@ -216,17 +290,18 @@ impl Subscriptions {
         let end = self.calls.license(terminal.at).await.expires;
         let (last_day, _) = day_in(500);
         desk.find(&terminal.label());
-        desk.open("Payments and holds");
+        desk.open("Payments and changes");
         says(
             &desk.press("Record a payment", &[("reference", "INV-2"), ("until", &last_day), REASON]),
             &last_day[..4],
         );
         assert_eq!(self.calls.license(terminal.at).await.expires, end, "a preview changes nothing");
         says(&desk.press("Confirm", &[]), "INV-2");
+        says(&desk.press("Refund", &[REASON]), "INV-2");
+        desk.press("Confirm", &[]);
         desk.confirm("Add free days", &[("days", "14"), REASON]);
-        desk.confirm("Refund a payment", &[("reference", "INV-2"), REASON]);
         terminal.says(json!({ "play": true, "license_ends": end.plus_millis(14 * DAY_MILLIS) })).await;
-        desk.confirm("Place a hold", &[("name", "unpaid"), REASON]);
+        desk.confirm("Suspend", &[("name", "unpaid"), REASON]);
         terminal.says(json!({ "play": false, "action": "renew" })).await;
         desk.confirm("Resume", &[REASON]);
         terminal.says(json!({ "play": true })).await;
@@ -282,9 +357,11 @@ impl Subscriptions {
         desk.find("hotel adler");
         says(&desk.press("Apply", &renew(&day)), "28 changed");
         for at in rooms {
+            // This room keeps the credit of its cards.
+            let credit = if at == terminal.at { 20 * HOUR_SECONDS } else { 0 };
             assert_eq!(
                 self.calls.license(at).await.expires.millis_since(begin) / 1_000,
-                DAY_MILLIS / 1_000 - 1
+                DAY_MILLIS / 1_000 - 1 + credit
             );
         }
         assert_eq!(desk.download("Codes as CSV").matches(",active,").count(), 28);
@@ -304,7 +381,8 @@ impl Subscriptions {
         change("reissue").await;
 
         desk.log_in("sam");
-        desk.open("Sales");
+        desk.open("Customers");
+        desk.open("Codes");
         says(&desk.download("Resellers as CSV"), "\n\"'=Süd, Kiosk\",1,3,1,0,2\n");
         desk.open("=Süd, Kiosk");
         let page = desk.open("cba_");

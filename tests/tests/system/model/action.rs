@@ -42,6 +42,17 @@ pub enum Action {
         gap: i64,
         days: Days,
     },
+    /// A period for the other plan, which starts now or else after the paid time.
+    PayOtherPlan {
+        at_once: bool,
+        days: Days,
+    },
+    AllowTime(Days),
+    SetGrace(Days),
+    GiveAddOn(Days),
+    /// A pause with a reference, which replaces no other.
+    AddPause,
+    LiftLatest,
     Credit(Days),
     /// Counts back from the latest payment.
     Refund(usize),
@@ -159,6 +170,10 @@ impl Action {
             Subscribe(_) => Subscribe(days),
             Buy(_) => Buy(pick(chance, &[0, 30, 365])),
             Pay { .. } => Pay { gap: pick(chance, &[-5, 0, 0, 1, 2]), days },
+            PayOtherPlan { .. } => PayOtherPlan { at_once: coin, days },
+            AllowTime(_) => AllowTime(days),
+            SetGrace(_) => SetGrace(pick(chance, &[0, 3, 7, 30])),
+            GiveAddOn(_) => GiveAddOn(days),
             Credit(_) => Credit(days),
             Refund(_) => Refund(pick(chance, &[0, 0, 1, 2])),
             Card(_) => Card(version),

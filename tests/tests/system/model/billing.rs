@@ -5,7 +5,7 @@ use super::action::Version::{self, V1, V2};
 use super::action::{Days, Review};
 use super::client::{ADMINISTER, LICENSE, LICENSE_BY_STAFF, Role, SELL};
 use super::customer::{DAY, License, MINUTE, NEVER};
-use super::known::Defect;
+
 use super::office::{Cluster, Model, items, pending_change, text};
 use super::promise::{Outcome, Promise, Stop, require};
 use events::ids::LicenseId;
@@ -20,6 +20,7 @@ impl<C: Cluster> Model<C> {
         match action {
             Subscribe(days) => self.subscribe(days, now),
             EditPlan => self.define_plans(!self.books.plans_have_news),
+            SetGrace(days) => self.set_grace(days),
             Import(size) => self.import(size, now),
             PayMany(size) => self.pay_many(size, now),
             SuspendMany(size, review) => self.suspend_many(size, review, now),
@@ -46,7 +47,7 @@ impl<C: Cluster> Model<C> {
     pub fn change(&mut self, version: Version, route: &str, body: Value) -> Outcome<Option<(Version, u64)>> {
         let license = self.license()?;
         require(version == V1 || self.books.level >= 13)?;
-        self.avoid(Defect::Version1NeedsDevice, version == V1 && !license.is_attached)?;
+        self.corrected_at_level_14(version == V1 && !license.is_attached)?;
         let path = format!("/v{}/licenses/{}/{route}", if version == V1 { 1 } else { 2 }, license.id);
         let is_for_staff = match route {
             "transfer" => true,
@@ -76,10 +77,7 @@ impl<C: Cluster> Model<C> {
 
     /// A card of API version 1, or one that is typed at the terminal, also withdraws a cancellation.
     pub fn avoid_card_defect(&self, license: &License, now: u64) -> Outcome {
-        self.avoid(
-            Defect::CardEndsLifetimeLicense,
-            license.last_paid(now) == NEVER && license.cancels_at.is_some(),
-        )
+        self.corrected_at_level_14(license.last_paid(now) == NEVER && license.cancels_at.is_some())
     }
 
     fn edit(&mut self, action: Action, license: &mut License, now: u64) -> Outcome<Option<(Version, u64)>> {
@@ -98,6 +96,9 @@ impl<C: Cluster> Model<C> {
                     json!({ "reference": reference, "starts": starts, "until": until }),
                 ))
             }
+            PayOtherPlan { .. } | AllowTime(_) | GiveAddOn(_) | AddPause | LiftLatest => {
+                self.edit_terms(action, license, now)
+            }
             Credit(days) => {
                 license.add_credit(Some(reference.clone()), now, days * DAY);
                 Promise::PaidTime.needs(self.change(
@@ -112,6 +113,7 @@ impl<C: Cluster> Model<C> {
                     all.filter(|(_, it)| it.reference.is_some() && now < it.recorded + 400 * DAY);
                 let (at, _) = refundable.nth(back).ok_or(Stop::Skipped)?;
                 let reference = license.payments.remove(at).reference;
+                license.invoices.iter_mut().for_each(|it| it.is_refunded |= it.reference == reference);
                 Promise::NobodyElsePlays.needs(self.change(V2, "refunds", json!({ "reference": reference })))
             }
             Card(version) => {
@@ -125,23 +127,19 @@ impl<C: Cluster> Model<C> {
             }
             Renew(days) => {
                 let expires = last_paid? + days * DAY;
-                self.avoid(
-                    Defect::ResumeShortensRenewal,
-                    license.open_holds(now).any(|hold| hold.is_v1_pause()),
-                )?;
-                let may_undo = self
-                    .avoid(Defect::UndoneRenewalLosesLaterPeriods, license.paid_again_at(now).is_some())
-                    .is_ok();
+                self.corrected_at_level_14(license.open_holds(now).any(|hold| hold.is_v1_pause()))?;
+                let may_undo = self.corrected_at_level_14(license.paid_again_at(now).is_some()).is_ok();
                 license.restart(now);
                 license.set_end(now, expires);
+                license.add_invoice(None, now, now..expires, self.books.level >= 13);
                 Promise::PaidTime
                     .needs(self.change(V1, "renew", json!({ "expires": expires })))
                     .map(|undo| undo.filter(|_| may_undo))
             }
             VoidOrder => {
-                self.avoid(Defect::Version1NeedsDevice, !license.is_attached)?;
-                require(license.ends(now) > now)?;
-                self.avoid(Defect::VoidKeepsLaterCancellation, license.cancels_at.is_some())?;
+                self.corrected_at_level_14(!license.is_attached)?;
+                require(license.service_ends(now) > now)?;
+                self.corrected_at_level_14(license.cancels_at.is_some())?;
                 let order = license.order.take().ok_or(Stop::Skipped)?;
                 license.set_end(now, now);
                 license.lift(now, |hold| hold.is_v1_pause());
@@ -161,7 +159,9 @@ impl<C: Cluster> Model<C> {
                 } else {
                     now + 3 * DAY..now + 9 * DAY
                 };
-                license.lift(now, |hold| hold.name == "pause" && hold.may_be_lifted_by(caller));
+                license.lift(now, |hold| {
+                    hold.name == "pause" && hold.index.is_none() && hold.may_be_lifted_by(caller)
+                });
                 license.hold("pause", Some(caller), time.clone());
                 if let Pause(V1, _) = action {
                     return self.change(V1, "pause", json!({ "until": time.end })).map(|_| None);
@@ -192,7 +192,7 @@ impl<C: Cluster> Model<C> {
             Cancel(version, days) => {
                 let ends = now + days * DAY;
                 // Version 1 can only shorten a license.
-                require(version == V2 || ends < license.ends(now))?;
+                require(version == V2 || ends < license.service_ends(now))?;
                 license.cancels_at = Some(ends);
                 license.lift(ends, |hold| version == V1 && hold.is_v1_pause());
                 self.change(
@@ -206,10 +206,11 @@ impl<C: Cluster> Model<C> {
                 self.change(V2, "cancellation/withdraw", json!({}))
             }
             ChangePlan(version, days) => {
-                self.avoid(Defect::PlanChangeDropsAddOns, version == V1 && license.has_add_on)?;
-                license.has_sports = license.has_sports_at(now);
-                license.switches_at = Some(now + days * DAY);
-                let (name, entitlements) = self.books.plan(!license.has_sports);
+                self.corrected_at_level_14(version == V1 && license.has_add_on)?;
+                let has_sports = !license.has_sports_at(now);
+                license.choices.retain(|(at, _)| *at <= now);
+                license.choices.push((now + days * DAY, has_sports));
+                let (name, entitlements) = self.books.plan(has_sports);
                 let mut body = match version {
                     V1 => {
                         json!({ "name": name, "entitlements": (self.books.level < 13).then_some(entitlements) })
@@ -221,6 +222,7 @@ impl<C: Cluster> Model<C> {
             }
             ToggleAddOn => {
                 license.has_add_on ^= true;
+                license.add_on_until = 0;
                 self.change(
                     V2,
                     "add-ons",
@@ -246,11 +248,13 @@ impl<C: Cluster> Model<C> {
             }
             ImportAgain => {
                 // A newer export names the end of the last invoice, which adds no time.
-                let last = license.payments.iter().max_by_key(|it| it.period.end).ok_or(Stop::Skipped)?;
+                let invoices = || license.payments.iter().filter(|it| it.is_recurring);
+                let last = invoices().max_by_key(|it| it.period.end).ok_or(Stop::Skipped)?;
+                let billed = License { payments: invoices().cloned().collect(), ..License::default() };
                 require(
-                    license.import.is_some() && license.is_attached && license.paid_again_at(now).is_none(),
+                    license.import.is_some() && license.is_attached && billed.paid_again_at(now).is_none(),
                 )?;
-                self.avoid(Defect::ImportOutlastsRefund, last.reference.is_some())?;
+                self.corrected_at_level_14(last.reference.is_some())?;
                 let row = json!({ "customer": license.name, "reference": license.import, "plan": "basic", "paid_until": last.period.end });
                 self.write(SELL, "/v2/license-imports", json!({ "licenses": [row] })).map(|_| None)
             }

@@ -20,6 +20,7 @@ pub struct Books {
     pub devices: Vec<Device>,
     pub spares: Range<usize>,
     pub plans_have_news: bool,
+    pub grace: u64,
     pub erased: Vec<String>,
     /// When each caller took the service of one customer in a bulk change, without a second approver.
     pub removals: Vec<(Role, u64)>,
@@ -55,10 +56,25 @@ pub struct License {
     pub payments: Vec<Payment>,
     pub holds: Vec<Hold>,
     pub cancels_at: Option<u64>,
+    /// That of its plan.
+    pub grace: u64,
+    /// The plan of the sale.
     pub has_sports: bool,
-    /// When the license switches to the other plan.
-    pub switches_at: Option<u64>,
+    /// When each explicit plan change starts, and whether it is to `sports`.
+    pub choices: Vec<(u64, bool)>,
+    /// All periods that were ever paid for.
+    pub invoices: Vec<Invoice>,
     pub has_add_on: bool,
+    pub add_on_until: u64,
+}
+
+#[derive(Clone, Debug)]
+pub struct Invoice {
+    pub reference: Option<String>,
+    pub period: Range<u64>,
+    pub has_sports: Option<bool>,
+    pub is_recurring: bool,
+    pub is_refunded: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -68,6 +84,8 @@ pub struct Payment {
     pub recorded: u64,
     pub period: Range<u64>,
     pub credit: u64,
+    /// A grace period follows it.
+    pub is_recurring: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -77,6 +95,8 @@ pub struct Hold {
     pub owner: Option<Role>,
     pub time: Range<u64>,
     pub keeps_paid_time: bool,
+    /// The log index of a pause that has a reference.
+    pub index: Option<u64>,
 }
 
 impl Books {
@@ -89,6 +109,7 @@ impl Books {
             devices: vec![Device::default(); TERMINALS],
             spares: CUSTOMERS..TERMINALS,
             plans_have_news: false,
+            grace: 0,
             erased: Vec::new(),
             removals: Vec::new(),
         }
@@ -109,7 +130,9 @@ impl Books {
         if let Some(license) = self.license_on(terminal) {
             let holds = license.holds.iter().map(|hold| hold.time.clone());
             dates.extend(holds.chain(license.paid_time()).flat_map(|it| [it.start, it.end]));
-            dates.extend(license.cancels_at.into_iter().chain(license.switches_at));
+            dates.extend(license.cancels_at.into_iter().chain(license.choices.iter().map(|(at, _)| *at)));
+            dates.extend(license.invoices.iter().flat_map(|it| [it.period.start, it.period.end]));
+            dates.extend([license.add_on_until, license.grace_ends(time.start)]);
         }
         dates.iter().any(|date| time.contains(date))
     }
@@ -119,7 +142,7 @@ impl Books {
         let license =
             self.license_on(terminal).filter(|it| it.plays(now) && self.devices[terminal].is_free(now))?;
         let (_, mut entitlements) = self.plan(license.has_sports_at(now));
-        entitlements.extend(license.has_add_on.then_some("kids"));
+        entitlements.extend(license.has_add_on_at(now).then_some("kids"));
         Some(entitlements)
     }
 }
@@ -147,29 +170,66 @@ impl Hold {
 
 impl License {
     pub fn add_period(&mut self, reference: Option<String>, now: u64, period: Range<u64>) {
-        self.payments.push(Payment { reference, recorded: now, period, credit: 0 });
+        self.add_invoice(reference, now, period, true);
+    }
+
+    pub fn add_prepaid(&mut self, reference: Option<String>, now: u64, period: Range<u64>) {
+        self.add_invoice(reference, now, period, false);
+    }
+
+    pub fn add_invoice(
+        &mut self,
+        reference: Option<String>,
+        now: u64,
+        period: Range<u64>,
+        is_recurring: bool,
+    ) -> &mut Invoice {
+        self.payments.push(Payment {
+            reference: reference.clone(),
+            recorded: now,
+            period: period.clone(),
+            credit: 0,
+            is_recurring,
+        });
+        self.invoices.push_mut(Invoice {
+            reference,
+            period,
+            has_sports: None,
+            is_recurring,
+            is_refunded: false,
+        })
+    }
+
+    pub fn add_goodwill(&mut self, now: u64, period: Range<u64>) {
+        self.payments.push(Payment {
+            reference: None,
+            recorded: now,
+            period,
+            credit: 0,
+            is_recurring: false,
+        });
     }
 
     pub fn add_credit(&mut self, reference: Option<String>, now: u64, credit: u64) {
-        self.payments.push(Payment { reference, recorded: now, period: 0..0, credit });
+        self.payments.push(Payment { reference, recorded: now, period: 0..0, credit, is_recurring: false });
     }
 
     /// Replaces all payments, and the time that pauses have added.
     pub fn set_end(&mut self, now: u64, end: u64) {
         self.payments.clear();
-        self.add_period(None, now, 0..end);
+        self.add_goodwill(now, 0..end);
         self.holds.iter_mut().for_each(|hold| hold.keeps_paid_time = false);
     }
 
     /// A renewal or a top-up of API version 1 withdraws a cancellation, and restarts an ended license without its suspension.
     pub fn restart(&mut self, now: u64) {
-        let has_ended = self.ends(now) == now;
+        let has_ended = self.service_ends(now) == now;
         self.lift(now, |hold| has_ended && hold.name == "suspension");
         self.cancels_at = None;
     }
 
     pub fn hold(&mut self, name: &'static str, owner: Option<Role>, time: Range<u64>) {
-        self.holds.push(Hold { name, owner, time, keeps_paid_time: name == "pause" });
+        self.holds.push(Hold { name, owner, time, keeps_paid_time: name == "pause", index: None });
     }
 
     pub fn lift(&mut self, now: u64, is_meant: impl Fn(&Hold) -> bool) {
@@ -188,11 +248,50 @@ impl License {
     }
 
     pub fn has_sports_at(&self, now: u64) -> bool {
-        self.has_sports != self.switches_at.is_some_and(|at| at <= now)
+        let choice = self.choices.iter().copied().rfind(|(at, _)| *at <= now);
+        let latest = self.paid_plan(now).into_iter().chain(choice).max_by_key(|(starts, _)| *starts);
+        latest.map_or(self.has_sports, |(_, has_sports)| has_sports)
+    }
+
+    /// The plan that the periods name for this time, and since when. Where none does, the plan before continues.
+    fn paid_plan(&self, at: u64) -> Option<(u64, bool)> {
+        let begun = || self.invoices.iter().filter(|it| !it.is_refunded && it.period.start <= at);
+        let covering = || begun().filter(|it| it.period.contains(&at));
+        covering().filter_map(|it| Some((it.period.start, it.has_sports?))).max().or_else(|| {
+            let edge =
+                covering().map(|it| it.period.start).max().or(begun().map(|it| it.period.end).max())?;
+            self.paid_plan(edge - 1)
+        })
+    }
+
+    pub fn has_add_on_at(&self, now: u64) -> bool {
+        self.has_add_on || now < self.add_on_until
+    }
+
+    pub fn service_ends(&self, now: u64) -> u64 {
+        self.ends(now).max(self.grace_ends(now))
+    }
+
+    /// Grace counts from the time at which the next invoice is due, unless that invoice was refunded.
+    fn grace_ends(&self, now: u64) -> u64 {
+        let ends = self.ends(now);
+        let mut billed = self.clone();
+        billed.payments.retain(|it| it.is_recurring);
+        let Some(due) = billed.paid_time().iter().rfind(|it| it.start < ends).map(|it| it.end.min(ends))
+        else {
+            return 0;
+        };
+        let last = billed.payments.iter().map(|it| it.period.start).filter(|start| *start < ends).max();
+        let is_next =
+            |it: &Invoice| it.is_recurring && Some(it.period.start) > last && it.period.end > due + DAY;
+        match self.invoices.iter().any(|it| it.is_refunded && is_next(it)) {
+            true => 0,
+            false => (due + self.grace).min(self.cancels_at.unwrap_or(NEVER)),
+        }
     }
 
     pub fn plays(&self, now: u64) -> bool {
-        self.ends(now) > now && !self.holds.iter().any(|hold| hold.time.contains(&now))
+        self.service_ends(now) > now && !self.holds.iter().any(|hold| hold.time.contains(&now))
     }
 
     pub fn ends(&self, now: u64) -> u64 {

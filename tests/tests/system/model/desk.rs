@@ -4,7 +4,7 @@ use super::action::Action::{self, *};
 use super::action::Version::{V1, V2};
 use super::client::{ASSIST, LICENSE, OPERATE};
 use super::customer::{DAY, License, MINUTE, NEVER};
-use super::known::Defect;
+
 use super::office::{Cluster as _, items};
 use super::promise::{Outcome, Stop, require, was_taken};
 use super::world::World;
@@ -23,7 +23,11 @@ impl World<'_> {
         let now = self.cluster.now();
         match action {
             Buy(days) => {
-                require(self.license().ok().is_none_or(|old| old.last_paid(now) == now))?;
+                require(
+                    self.license()
+                        .ok()
+                        .is_none_or(|old| old.last_paid(now).max(old.service_ends(now)) == now),
+                )?;
                 let has_sports = self.customer == 1;
                 let (code, id) = self.sell(days, has_sports, false)?;
                 let mut license = License {
@@ -34,7 +38,7 @@ impl World<'_> {
                 };
                 let at = self.type_code(terminal, &code);
                 let reference = (self.books.level >= 13).then_some(id);
-                license.add_period(reference, at, at..if days == 0 { NEVER } else { at + days * DAY });
+                license.add_prepaid(reference, at, at..if days == 0 { NEVER } else { at + days * DAY });
                 self.attach(terminal, License { code: Some(code), ..license });
             }
             TypeCard => {
@@ -164,13 +168,15 @@ impl World<'_> {
         self.cluster.terminal(new);
         self.settle(&[new])?;
         let now = self.cluster.now();
-        require(old.open_holds(now).count() == 0 && old.paid_again_at(now).is_none() && !old.has_add_on)?;
+        require(
+            old.open_holds(now).count() == 0 && old.paid_again_at(now).is_none() && !old.has_add_on_at(now),
+        )?;
         let code = self.code(0);
         self.change(V1, "convert-to-code", json!({ "code": code }))?;
         let mut license =
             License { id: self.code_id(&code), has_sports: old.has_sports_at(now), ..License::default() };
         let at = self.type_code(new, &code);
-        license.add_period(None, at, at..NEVER.min(at + old.paid_until(now) - now));
+        license.add_prepaid(None, at, at..NEVER.min(at + old.paid_until(now) - now));
         self.attach(new, License { code: Some(code), ..license });
         Ok(())
     }
@@ -209,8 +215,7 @@ impl World<'_> {
     }
 
     fn avoid_reinstatement_defect(&self, terminal: usize, now: u64) -> Outcome {
-        self.avoid(
-            Defect::ReinstatementLiftsSuspension,
+        self.corrected_at_level_14(
             self.books.license_on(terminal).is_some_and(|it| it.has_hold("suspension", now)),
         )
     }

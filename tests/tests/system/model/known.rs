@@ -13,41 +13,13 @@ const CLONE: Action = CloneTerminal { owner_reboots: false, review: Review::Keep
 
 #[derive(Clone, Copy, Debug, EnumIter)]
 pub enum Defect {
-    Version1NeedsDevice,
-    PlanChangeDropsAddOns,
-    CardEndsLifetimeLicense,
-    ReinstatementLiftsSuspension,
-    ImportOutlastsRefund,
-    UndoneRenewalLosesLaterPeriods,
-    UpgradeTurnsCreditIntoPeriod,
-    ResumeShortensRenewal,
     ClockJumpOutlastsRestore,
     SecondResetWaits,
-    VoidKeepsLaterCancellation,
 }
 
 impl Defect {
     fn example(self) -> (Promise, &'static [Action]) {
         match self {
-            Defect::Version1NeedsDevice => (PaidTime, &[Buy(30), Detach, Renew(30)]),
-            Defect::PlanChangeDropsAddOns => (CustomerPlays, &[Buy(30), ToggleAddOn, ChangePlan(V1, 0)]),
-            Defect::CardEndsLifetimeLicense => (PaidTime, &[Buy(0), Cancel(V1, 10), Card(V1)]),
-            Defect::ReinstatementLiftsSuspension => {
-                (NobodyElsePlays, &[Buy(30), Suspend, Restrict(0), Reinstate])
-            }
-            Defect::ImportOutlastsRefund => {
-                (PaidTime, &[Import(1), Pay { gap: 0, days: 365 }, ImportAgain, Refund(0)])
-            }
-            Defect::UndoneRenewalLosesLaterPeriods => {
-                (PaidTime, &[Subscribe(2), Wait(4), Pay { gap: 1, days: 30 }, Renew(10), Wait(2), Undo])
-            }
-            Defect::UpgradeTurnsCreditIntoPeriod => {
-                (PaidTime, &[StartAtLevel(12), Buy(30), Pause(V1, 10), RaiseLevel, Wait(4), PayMany(1)])
-            }
-            Defect::ResumeShortensRenewal => (PaidTime, &[Buy(30), Pause(V1, 10), Renew(30), Resume]),
-            Defect::VoidKeepsLaterCancellation => {
-                (PaidTime, &[Buy(30), Hold("unpaid"), Cancel(V1, 3), VoidOrder, PayMany(1)])
-            }
             Defect::ClockJumpOutlastsRestore => (AllAgree, &[Buy(30), NodeClocks(365)]),
             Defect::SecondResetWaits => (CustomerPlays, &[Buy(30), Reset, Reset]),
         }
@@ -84,6 +56,15 @@ fn defects_that_the_model_has_found_stay_fixed() {
         &[Subscribe(2), Revoke, Detach, BackUp, CutPower { after_steps: 12 }, Wait(4), Restore, Wait(12)],
         &[Buy(30), Bind, CLONE, Browse, Browse, ResetCopies, Browse, Browse],
         &[Buy(30), Retire, BackUp, Restore, Wait(4)],
+        &[Buy(30), Detach, Renew(30)],
+        &[Buy(30), ToggleAddOn, ChangePlan(V1, 0)],
+        &[Buy(0), Cancel(V1, 10), Card(V1)],
+        &[Buy(30), Suspend, Restrict(0), Reinstate],
+        &[Import(1), Pay { gap: 0, days: 365 }, ImportAgain, Refund(0)],
+        &[Subscribe(2), Wait(4), Pay { gap: 1, days: 30 }, Renew(10), Wait(2), Undo],
+        &[StartAtLevel(12), Buy(30), Pause(V1, 10), RaiseLevel, Wait(4), PayMany(1)],
+        &[Buy(30), Pause(V1, 10), Renew(30), Resume],
+        &[Buy(30), Hold("unpaid"), Cancel(V1, 3), VoidOrder, PayMany(1)],
     ];
     assert_promises_kept(sequences);
 }

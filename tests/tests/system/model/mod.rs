@@ -16,7 +16,9 @@ mod office;
 mod promise;
 mod search;
 mod simulated;
+mod stripe;
 mod sweep;
+mod terms;
 mod world;
 
 pub use billing::RESELLER;

@@ -87,6 +87,11 @@ impl<C: Cluster> Model<C> {
         require(!(is_met && self.avoids_known_defects))
     }
 
+    /// Skips a step whose result was wrong before feature level 14. Released levels cannot change.
+    pub fn corrected_at_level_14(&self, is_met: bool) -> Outcome {
+        require(!is_met || self.books.level >= 14)
+    }
+
     pub fn name(&self, kind: &str) -> String {
         format!("{kind}-{}.", self.number)
     }
@@ -100,7 +105,7 @@ impl<C: Cluster> Model<C> {
     }
 
     pub fn store(&mut self, customer: usize, license: License) {
-        self.books.customers[customer].license = Some(license);
+        self.books.customers[customer].license = Some(License { grace: self.books.grace, ..license });
         self.books.customers[customer].undo = None;
     }
 
@@ -197,7 +202,8 @@ impl<C: Cluster> Model<C> {
         let now = self.cluster.now();
         let time = |value: &Value| value.as_u64().unwrap_or(now).max(now);
         let again = license.paid_again_at(now).filter(|at| *at < license.cancels_at.unwrap_or(NEVER));
-        let owed = [license.ends(now), license.paid_until(now), again.unwrap_or(now)];
+        let owed =
+            [license.ends(now), license.paid_until(now), again.unwrap_or(now), license.service_ends(now)];
         let found = if self.books.level < 13 {
             let expires = &self.get(&format!("/v1/licenses/{}", license.id))["expires"];
             vec![if *expires == 0 { NEVER } else { time(expires) }]
@@ -205,14 +211,19 @@ impl<C: Cluster> Model<C> {
             let term = &self.get(&format!("/v2/licenses/{}", license.id))["term"];
             let is_endless = term["endless"] == true || term["ends"].is_u64() && term["paid_until"].is_null();
             let end = |field| if is_endless && term[field].is_null() { NEVER } else { time(&term[field]) };
-            vec![end("ends"), end("paid_until"), time(&term["paid_again_at"])]
+            vec![
+                end("ends"),
+                end("paid_until"),
+                time(&term["paid_again_at"]),
+                end("ends").max(time(&term["grace_until"])),
+            ]
         };
         let days = |times: &[u64]| Vec::from_iter(times.iter().map(|at| (at - now) as f32 / 86_400_000.0));
         Promise::PaidTime.check(
             owed.iter().zip(&found).all(|(owed, found)| owed.abs_diff(*found) <= C::TOLERANCE),
             || {
                 format!(
-                    "customer {customer}: days until the end, paid, and paid again are {:?} in the cluster, and {:?} in the model",
+                    "customer {customer}: days until the end, paid, paid again, and the end of grace are {:?} in the cluster, and {:?} in the model",
                     days(&found),
                     days(&owed)
                 )

@@ -8,6 +8,7 @@ use super::known::assert_promises_kept;
 const CHANGES: &[Action] = &[
     Pay { gap: 2, days: 30 }, Credit(30), Refund(0), Card(V1), Card(V2), Renew(30), VoidOrder, Pause(V1, 10), Pause(V2, 10),
     PauseLater, Hold("unpaid"), Suspend, Cancel(V1, 10), Cancel(V2, 10), ChangePlan(V1, 3), ChangePlan(V2, 3), ToggleAddOn,
+    PayOtherPlan { at_once: true, days: 10 }, PayOtherPlan { at_once: false, days: 30 }, AllowTime(40), GiveAddOn(10),
 ];
 
 #[test]
@@ -26,4 +27,14 @@ fn each_change_survives_time_an_undo_an_upgrade_and_a_restore() {
 #[test]
 fn credit_survives_the_merging_of_old_entries() {
     assert_promises_kept([[Subscribe(365), Credit(365), Wait(410), Credit(2)]]);
+}
+
+#[test]
+fn each_change_works_in_the_grace_period_and_without_a_device() {
+    assert_promises_kept(CHANGES.iter().flat_map(|&change| {
+        [
+            vec![Subscribe(2), SetGrace(7), Wait(4), change, Watch, Undo, Watch, Wait(12)],
+            vec![Buy(30), Detach, change, Wait(4), Attach { by_code: false }, Watch, Wait(12)],
+        ]
+    }));
 }

@@ -152,8 +152,8 @@ impl World<'_> {
         require(self.books.level < NEWEST_LEVEL)?;
         let mut licenses = self.books.customers.iter().filter_map(|it| it.license.as_ref());
         let has_credit = licenses.any(|it| it.holds.iter().any(|hold| hold.keeps_paid_time));
-        self.avoid(Defect::UpgradeTurnsCreditIntoPeriod, self.books.level == 12 && has_credit)?;
-        self.books.level += 1;
+        // Level 13 turns the time that an earlier pause has added into a period.
+        self.books.level = if has_credit { 14 } else { self.books.level + 1 };
         self.cluster.fleet.commit(&[LevelRaised { level: self.books.level }.into()]);
         self.use_level()
     }

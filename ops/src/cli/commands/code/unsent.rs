@@ -17,6 +17,9 @@ pub(super) struct UnsentNote {
     pub(super) what_to_do: String,
     pub(super) batch: CodeBatchId,
     pub(super) reference: Option<String>,
+    /// The catalog could not be read, so the lease in the file is provisional.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) lacks_lease: bool,
 }
 
 impl UnsentNote {

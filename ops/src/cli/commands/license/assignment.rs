@@ -2,10 +2,13 @@
 
 use super::code_in;
 use super::statement::report;
+use crate::cli::shared::confirmation::ask_if_warned;
+use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::{Context as _, Result};
 use clap::Subcommand;
 use events::ids::{DeviceId, LicenseId};
+use events::time::Timestamp;
 use events::vocabulary::license::Plan;
 use nodes_api::billing::{AssignDevice, CreateLicense, DetachDevice, LicenseChanged, SetAddOns, SetCustomer};
 use nodes_api::{PlainCode, ReissueLicense, endpoints};
@@ -71,6 +74,11 @@ pub(crate) enum AssignmentCommand {
         /// An add-on; can be repeated. Pass "" for none
         #[arg(long, value_name = "NAME", value_delimiter = ',', required = true)]
         entitlement: Vec<String>,
+        /// Give these add-ons until the end of this day, and keep all others
+        #[arg(long, value_name = "TIME", value_parser = super::ledger::end)]
+        until: Option<Timestamp>,
+        #[command(flatten)]
+        _consent: Consent,
         #[command(flatten)]
         signature: Signature,
     },
@@ -115,9 +123,14 @@ pub(super) async fn run(global: &Global, api: &Api, command: AssignmentCommand) 
             license,
             entitlement: mut add_ons,
             signature: Signature { reason, by },
+            until,
+            ..
         } => {
             add_ons.retain(|name| !name.trim().is_empty());
-            api.post(endpoints::SET_ADD_ONS.at(license), &SetAddOns { add_ons, by: Some(by), reason }).await?
+            let request = SetAddOns { add_ons, until, by: Some(by), reason };
+            let send = || api.post(endpoints::SET_ADD_ONS.at(license), &request);
+            ask_if_warned(send()).await?;
+            send().await?
         }
         AssignmentCommand::Customer { license, customer, .. } => {
             api.post(endpoints::SET_CUSTOMER.at(license), &SetCustomer { customer, by: None }).await?

@@ -135,7 +135,8 @@ async fn send(
     let (mut results, by) = (Vec::new(), Some(by).filter(|by| !by.is_empty()));
     let send = async |some: &[NumberedRow]| {
         let changes = some.iter().map(|(_, row)| row.clone()).collect();
-        let request = ChangeLicenses { changes, by: by.clone(), reason: reason.clone() };
+        let request =
+            ChangeLicenses { changes, use_ledger: false, hold: None, by: by.clone(), reason: reason.clone() };
         let done = api.post(endpoints::CHANGE_LICENSES, &request).await?;
         results.extend(some.iter().zip(done.rows).map(|((line, row), done)| LineResult {
             line: *line,

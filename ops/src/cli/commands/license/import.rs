@@ -1,24 +1,29 @@
 //! `muster license import`: creates the licenses of existing subscribers.
 
-use super::date_column::DateOrder;
 use super::import_file::{self, ImportLine};
+use super::import_layout::ImportFormat;
 use crate::cli::shared::lists::{by_reason, fail_if_refused, send_in_parts};
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
 use clap::Args;
+use control::listing::pages;
 use control::output::{counted, thousands};
-use control::times::{Zone, now};
+use control::times::now;
 use nodes_api::billing::{ImportLicenses, ImportedLicense, LicenseResult};
 use nodes_api::{ROWS_MAX, endpoints};
 use nodes_client::Api;
 use nodes_client::confirmation::as_one_list;
 use serde::Serialize;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
+
+const PLANS_NAMED_MAX: usize = 20;
 
 /// Import existing subscribers from a CSV file
 ///
 /// The columns are customer, plan and ends, and optionally device (an ID or a label) and reference (your ID of the
 /// subscription). `ends` is the last paid day, a time, or `never`. An assigned terminal starts to play without a code.
+/// For the export of a billing system, name its columns with --column.
 ///
 /// You can run the command again, after an interruption or with a newer export. It never shortens a license. With
 /// --json, it prints the license ID of each line. `muster bulk-change undo` reverts an import of more than five lines.
@@ -26,12 +31,8 @@ use std::path::PathBuf;
 pub(crate) struct ImportArguments {
     /// The CSV file
     file: PathBuf,
-    /// The order of day and month in dates such as 01/02/2028 [default: the only order that fits all dates]
-    #[arg(long, value_name = "ORDER", ignore_case = true)]
-    date_order: Option<DateOrder>,
-    /// The time zone of the dates, such as Europe/Berlin
-    #[arg(long, value_name = "NAME", default_value_t)]
-    time_zone: Zone,
+    #[command(flatten)]
+    format: ImportFormat,
     /// Who sold the licenses [default: direct]
     #[arg(long, value_name = "NAME")]
     reseller: Option<String>,
@@ -52,15 +53,8 @@ struct LineResult<'a> {
 }
 
 pub(super) async fn run(global: &Global, api: &Api, arguments: ImportArguments) -> Result<()> {
-    let ImportArguments {
-        file,
-        date_order,
-        time_zone,
-        reseller,
-        dry_run,
-        signature: Signature { reason, by },
-    } = arguments;
-    let lines = import_file::read(&file, date_order, &time_zone)?;
+    let ImportArguments { file, format, reseller, dry_run, signature: Signature { reason, by } } = arguments;
+    let lines = import_file::read(&file, &format)?;
     let mut request =
         ImportLicenses { licenses: Vec::new(), reseller, validate_only: dry_run, by: Some(by), reason };
     let mut results = Vec::with_capacity(lines.len());
@@ -71,6 +65,7 @@ pub(super) async fn run(global: &Global, api: &Api, arguments: ImportArguments) 
         Ok(())
     };
     as_one_list(send_in_parts(global, (lines.len(), "line"), lines.chunks(ROWS_MAX), send)).await?;
+    warn_about_plans(api, &lines).await;
     let output = lines.iter().zip(&results).map(|(line, result)| LineResult {
         line: line.line,
         read: &line.license,
@@ -78,6 +73,26 @@ pub(super) async fn run(global: &Global, api: &Api, arguments: ImportArguments) 
     });
     global.print(&Vec::from_iter(output), |_| summary(&lines, &results, dry_run))?;
     fail_if_refused(results.iter().filter(|result| result.refused.is_some()).count(), results.len(), "line")
+}
+
+async fn warn_about_plans(api: &Api, lines: &[ImportLine]) {
+    let Ok(catalog) = api.get(endpoints::LIST_PLANS).await else { return };
+    let names = Vec::from_iter(catalog.plans.iter().map(|plan| plan.name.as_str()));
+    let used =
+        BTreeSet::from_iter(lines.iter().filter(|line| !line.license.endless).map(|line| &line.license.plan));
+    for missing in
+        used.iter().filter_map(|name| projector::names::missing_plan(name, &names)).take(PLANS_NAMED_MAX)
+    {
+        pages::warn(Some(&format!("{missing}; define it, or translate it with --plan VALUE=PLAN")));
+    }
+    for plan in &catalog.plans {
+        if plan.grace_seconds == 0 && used.iter().any(|name| name.eq_ignore_ascii_case(&plan.name)) {
+            pages::warn(Some(&format!(
+                "the plan {} has no grace period, so a late invoice stops the terminal; pass --grace to `muster plan set`",
+                plan.name
+            )));
+        }
+    }
 }
 
 fn summary(lines: &[ImportLine], results: &[LicenseResult], is_dry_run: bool) -> String {

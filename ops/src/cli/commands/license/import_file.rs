@@ -1,10 +1,11 @@
 //! Reads the CSV file of `muster license import`.
 
 use super::date_column::{DateOrder, year_first};
+use super::import_layout::{Field, ImportFormat, Layout, Status};
 use crate::cli::shared::lists::by_reason;
 use anyhow::Result;
 use control::output::counted;
-use control::times::{self, TimeRole, Zone};
+use control::times::{self, TimeRole};
 use events::text::{bare, with_plain_signs};
 use events::time::Timestamp;
 use nodes_api::billing::ImportedLicense;
@@ -12,17 +13,10 @@ use nodes_api::calendar;
 use nodes_client::exit::usage;
 use nodes_client::stderr::say;
 use provisioning::table::{self, Row};
+use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 use std::path::Path;
 
-/// The accepted names of each column, the documented one first. The first three columns are required.
-const COLUMNS: [&[&str]; 5] = [
-    &["customer"],
-    &["plan"],
-    &["ends", "end_date", "end", "expires", "paid_until"],
-    &["device", "label", "device_label"],
-    &["reference", "subscription"],
-];
 /// A file with this many invalid lines is read no further.
 const INVALID_LINES_MAX: usize = 1_000;
 const YEAR_2000: Timestamp = Timestamp::from_millis(946_684_800_000);
@@ -33,50 +27,47 @@ pub(super) struct ImportLine {
 }
 
 /// Fails with all invalid lines, so that nothing is imported from a file that was saved wrongly.
-pub(super) fn read(file: &Path, date_order: Option<DateOrder>, zone: &Zone) -> Result<Vec<ImportLine>> {
+pub(super) fn read(file: &Path, format: &ImportFormat) -> Result<Vec<ImportLine>> {
     let name = file.display();
-    let text = nodes_client::files::read_list(file)?;
-    let found = COLUMNS.map(|names| names.iter().copied().find(|name| table::has_column(&text, name)));
-    // A missing optional column is read as `customer`, and ignored.
-    let columns: [&str; 5] =
-        std::array::from_fn(|at| found[at].unwrap_or(COLUMNS[if at < 3 { at } else { 0 }][0]));
-    let read = if found[..3].contains(&None) { &columns[..3] } else { &columns };
+    let text = nodes_client::files::read_export(file)?;
+    let (layout, notes) = format.layout(&text).map_err(|why| usage(format!("{name}: {why}")))?;
+    notes.iter().for_each(|note| say(&format!("muster: {note}")));
     let mut reader = LineReader {
-        zone,
-        found,
+        format,
+        layout: &layout,
         now: times::now(),
-        devices: HashSet::new(),
         references: HashSet::new(),
         positions: HashMap::new(),
+        notes: Vec::new(),
     };
     let unreadable = |error| usage(format!("{name}: {error}"));
     let mut rows = Vec::new();
     let mut incomplete = 0;
-    for row in table::rows(&text, read).map_err(unreadable)? {
+    for row in table::rows(&text, &layout.names()).map_err(unreadable)? {
         let row = row.map_err(unreadable)?;
-        incomplete += usize::from(!reader.is_complete(&row));
+        incomplete += usize::from(reader.why_skipped(&row).is_none() && !reader.is_complete(&row));
         rows.push(row);
         if incomplete == INVALID_LINES_MAX {
             break;
         }
     }
     let is_cut_short = incomplete == INVALID_LINES_MAX;
-    let ends: Vec<_> = rows.iter().map(|row| (row.line, row.cell(2))).collect();
-    let (ends, order) = year_first(&ends, date_order).map_err(|error| usage(format!("{name}, {error}")))?;
+    let ends: Vec<_> =
+        rows.iter().map(|row| (row.line, layout.cell(row, Field::Ends).unwrap_or_default())).collect();
+    let (ends, order) =
+        year_first(&ends, format.date_order).map_err(|error| usage(format!("{name}, {error}")))?;
     let order = order.map(|order| format!("as {} ", order.in_words())).unwrap_or_default();
-    say(&format!(
-        "muster: reading the columns {}, and dates {order}in {zone}",
-        Vec::from_iter(found.into_iter().flatten()).join(", ")
-    ));
+    say(&format!("muster: reading dates {order}in {}", format.time_zone));
 
     let mut lines = Vec::new();
     let mut invalid = Vec::new();
     for (row, ends) in rows.iter().zip(&ends) {
         match reader.read(row, ends) {
-            Ok(license) => lines.push(ImportLine { line: row.line, license }),
+            Ok(license) => lines.extend(license.map(|license| ImportLine { line: row.line, license })),
             Err(why) => invalid.push((row.line, why)),
         }
     }
+    invalid.extend(reader.settle_shared_devices(&mut lines));
     if is_cut_short || !invalid.is_empty() {
         let at_least = if is_cut_short { "at least " } else { "" };
         let count = counted(invalid.len(), "invalid line");
@@ -85,61 +76,114 @@ pub(super) fn read(file: &Path, date_order: Option<DateOrder>, zone: &Zone) -> R
             by_reason(invalid.into_iter()).join("\n")
         )));
     }
+    by_reason(reader.notes.into_iter()).iter().for_each(|note| say(&format!("muster: {note}")));
     if lines.is_empty() { Err(usage(format!("{name} lists no license"))) } else { Ok(lines) }
 }
 
 struct LineReader<'a> {
-    zone: &'a Zone,
-    found: [Option<&'a str>; 5],
+    format: &'a ImportFormat,
+    layout: &'a Layout,
     now: Timestamp,
-    devices: HashSet<String>,
     references: HashSet<&'a str>,
     /// For each customer, the number of lines without a device and a reference.
     positions: HashMap<&'a str, u32>,
+    /// The lines that are not imported as they stand, and why.
+    notes: Vec<(usize, &'static str)>,
 }
 
 impl<'a> LineReader<'a> {
-    /// Whether the row has a customer, a plan, and an end that is valid in some date order.
-    fn is_complete(&self, row: &Row) -> bool {
-        let has_end = |order| {
-            year_first(&[(row.line, row.cell(2))], Some(order))
-                .is_ok_and(|(ends, _)| self.end(&ends[0]).is_ok())
-        };
-        !row.cell(0).is_empty()
-            && !row.cell(1).is_empty()
-            && (has_end(DateOrder::Dmy) || has_end(DateOrder::Mdy))
+    fn status(&self, row: &Row) -> Option<Status> {
+        match self.layout.has(Field::Status) {
+            true => Status::parse(self.layout.cell(row, Field::Status)?),
+            false => Some(Status::Running),
+        }
     }
 
-    fn read(&mut self, row: &'a Row, ends: &str) -> Result<ImportedLicense, &'static str> {
-        let [customer, plan, _, device, reference] =
-            std::array::from_fn(|at| self.found[at].map(|_| row.cell(at)).filter(|cell| !cell.is_empty()));
+    fn why_skipped(&self, row: &Row) -> Option<&'static str> {
+        if self.status(row) == Some(Status::Ended) {
+            return Some("skipped, because the subscription has ended");
+        }
+        self.format.plan(self.layout.cell(row, Field::Plan)?).is_none().then_some("skipped, as --plan says")
+    }
+
+    /// Whether the row has a customer, a plan, a status, and an end that is valid in some date order.
+    fn is_complete(&self, row: &Row) -> bool {
+        let cell = |field| self.layout.cell(row, field);
+        let has_end = |order| {
+            year_first(&[(row.line, cell(Field::Ends).unwrap_or_default())], Some(order))
+                .is_ok_and(|(ends, _)| self.end(&ends[0]).is_ok())
+        };
+        cell(Field::Customer).and(cell(Field::Plan)).and(self.status(row)).is_some_and(|status| {
+            status == Status::Stopped || has_end(DateOrder::Dmy) || has_end(DateOrder::Mdy)
+        })
+    }
+
+    /// Of several subscriptions on one device, keeps the one that ends last. Returns the others that have not ended, which are
+    /// invalid.
+    fn settle_shared_devices(&mut self, lines: &mut Vec<ImportLine>) -> Vec<(usize, &'static str)> {
+        let device = |line: &ImportLine| line.license.device.as_deref().map(str::to_lowercase);
+        let rank = |line: &ImportLine| (line.license.endless, line.license.paid_until, Reverse(line.line));
+        let mut best = HashMap::new();
+        for line in lines.iter() {
+            let known = best.entry(device(line)).or_insert(rank(line));
+            *known = rank(line).max(*known);
+        }
+        let mut invalid = Vec::new();
+        for loser in
+            lines.extract_if(.., |line| line.license.device.is_some() && best[&device(line)] != rank(line))
+        {
+            match loser.license.endless || loser.license.paid_until > Some(self.now) {
+                true => invalid.push((loser.line, "another line has the same device, and neither has ended")),
+                false => {
+                    self.notes.push((loser.line, "skipped, because a later subscription has the same device"))
+                }
+            }
+        }
+        invalid
+    }
+
+    fn read(&mut self, row: &'a Row, ends: &str) -> Result<Option<ImportedLicense>, &'static str> {
+        let [customer, plan, device, reference] =
+            [Field::Customer, Field::Plan, Field::Device, Field::Reference]
+                .map(|field| self.layout.cell(row, field));
+        // Skipped lines count too, so that the others keep their identity in a later export.
+        let position = customer
+            .filter(|_| device.or(reference).is_none())
+            .map(|customer| *self.positions.entry(customer).and_modify(|last| *last += 1).or_default());
+        if let Some(why) = self.why_skipped(row) {
+            self.notes.push((row.line, why));
+            return Ok(None);
+        }
         if [customer, device, reference].into_iter().flatten().any(is_rounded_number) {
             return Err(
                 "a spreadsheet has rounded a long number (such as 1.23E+15); format the column as text",
             );
         }
         let customer = customer.ok_or("the customer is empty")?;
-        let plan = plan.ok_or("the plan is empty")?;
-        let paid_until = self.end(ends)?;
-        if device.is_some_and(|device| !self.devices.insert(device.to_lowercase())) {
-            return Err("an earlier line has the same device");
+        let plan = plan.and_then(|cell| self.format.plan(cell)).ok_or("the plan is empty")?;
+        let status = self
+            .status(row)
+            .ok_or("the status is unknown; expected one such as active, suspended or canceled")?;
+        let unpaid = status == Status::Stopped;
+        let paid_until = if unpaid { None } else { self.end(ends)? };
+        match status {
+            Status::Stopped => self.notes.push((row.line, "no paid time, because of the status")),
+            Status::Overdue => self.notes.push((row.line, "overdue, but served until the end date")),
+            Status::Running | Status::Ended => {}
         }
         if reference.is_some_and(|reference| !self.references.insert(reference)) {
             return Err("an earlier line has the same reference");
         }
-        let position = device
-            .or(reference)
-            .is_none()
-            .then(|| *self.positions.entry(customer).and_modify(|last| *last += 1).or_default());
-        Ok(ImportedLicense {
+        Ok(Some(ImportedLicense {
             customer: customer.to_owned(),
             plan: plan.to_owned(),
             paid_until,
-            endless: paid_until.is_none(),
+            endless: paid_until.is_none() && !unpaid,
+            unpaid,
             device: device.map(str::to_owned),
             reference: reference.map(str::to_owned),
             position,
-        })
+        }))
     }
 
     /// Relative times are refused, because each run would read them differently.
@@ -153,7 +197,9 @@ impl<'a> LineReader<'a> {
             .iter()
             .find_map(|time| text.strip_suffix(time))
             .unwrap_or(&text);
-        match calendar::read(text).and_then(|_| self.zone.time(text, self.now, TimeRole::End).ok()) {
+        match calendar::read(text)
+            .and_then(|_| self.format.time_zone.time(text, self.now, TimeRole::End).ok())
+        {
             Some(_) if text.starts_with("9999") => Ok(None),
             Some(end) if end >= YEAR_2000 => Ok(Some(end)),
             _ if text.is_empty() => Err("the end date is empty; write `never` for a license without an end"),

@@ -38,6 +38,12 @@ pub(crate) enum LedgerCommand {
         /// Credit instead of a period, such as 14d; a plain number means days
         #[arg(long, value_name = "TIME", value_parser = span(Unit::Days))]
         credit: Option<u64>,
+        /// The plan that the period pays for [default: the license keeps its plan]
+        #[arg(long, value_name = "NAME", conflicts_with = "credit")]
+        plan: Option<String>,
+        /// The period is not paid for, as for a customer who will pay later
+        #[arg(long, conflicts_with_all = ["credit", "plan"])]
+        goodwill: bool,
         #[command(flatten)]
         _consent: Consent,
         #[command(flatten)]
@@ -118,6 +124,8 @@ pub(super) async fn run(global: &Global, api: &Api, command: LedgerCommand) -> R
             until,
             endless,
             credit,
+            plan,
+            goodwill,
             signature: Signature { reason, by },
             ..
         } => {
@@ -127,6 +135,8 @@ pub(super) async fn run(global: &Global, api: &Api, command: LedgerCommand) -> R
                 until,
                 endless,
                 credit_seconds: credit,
+                plan,
+                goodwill,
                 by: Some(by),
                 reason,
             };
@@ -152,8 +162,11 @@ pub(super) async fn run(global: &Global, api: &Api, command: LedgerCommand) -> R
             api.post(endpoints::PLACE_HOLD.at(license), &request).await?
         }
         LedgerCommand::Lift { license, name, reference, signature: Signature { reason, by }, .. } => {
-            api.post(endpoints::LIFT_HOLD.at(license), &LiftHold { name, reference, by: Some(by), reason })
-                .await?
+            api.post(
+                endpoints::LIFT_HOLD.at(license),
+                &LiftHold { name, index: None, reference, by: Some(by), reason },
+            )
+            .await?
         }
         LedgerCommand::Cancellation {
             license, withdraw: true, signature: Signature { reason, by }, ..
@@ -176,7 +189,7 @@ fn start(text: &str) -> Result<Timestamp, TimeError> {
     times::plausible(times::time(text, now(), TimeRole::Start)?, now(), false)
 }
 
-fn end(text: &str) -> Result<Timestamp, TimeError> {
+pub(super) fn end(text: &str) -> Result<Timestamp, TimeError> {
     times::plausible(times::time(text, now(), TimeRole::End)?, now(), false)
 }
 

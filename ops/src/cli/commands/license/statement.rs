@@ -75,9 +75,15 @@ fn summary(license: &LicenseDetails) -> String {
     ];
     let holds =
         license.holds.iter().filter(|hold| hold.is_open()).map(|hold| ("hold", Some(hold_text(hold))));
+    let add_ons =
+        license.temporary_add_ons.iter().map(|(name, end)| ("add-on", Some(format!("{name} until {end}"))));
     let mut text = format!("{} is {}\n", license.license, term_summary(term));
     text.extend(
-        facts.into_iter().chain(holds).filter_map(|(name, value)| Some(format!("{name:<15}{}\n", value?))),
+        facts
+            .into_iter()
+            .chain(add_ons)
+            .chain(holds)
+            .filter_map(|(name, value)| Some(format!("{name:<15}{}\n", value?))),
     );
     text
 }

@@ -2,22 +2,25 @@
 
 use super::{change, report, show};
 use crate::cli::shared::code_input::code_or_id;
+use crate::cli::shared::confirmation::ask_despite;
 use crate::cli::shared::options::{Global, Signature};
 use crate::cli::shared::time_text::when;
 use anyhow::Result;
 use clap::Args;
 use control::times;
 use control::times::now;
+use control::views::ledger::hold_text;
 use control::views::sales::{entitlements_text, license_status};
 use events::ids::{LicenseId, LogIndex};
 use nodes_api::{ChangePlan, PauseLicense, UndoLicenseChange, endpoints};
 use nodes_client::Api;
+use nodes_client::confirmation::Confirmation;
 use nodes_client::exit::{REFUSED, coded, usage};
 use projector::view::LicenseState;
 
 /// Change a license's plan and entitlements, immediately or on a date
 ///
-/// The end date of the license does not change. To cancel a scheduled change, change to the current plan.
+/// The end date and the add-ons stay. To cancel a scheduled change, change to the current plan.
 #[derive(Args)]
 pub(crate) struct PlanArguments {
     /// License ID (lic_…)
@@ -123,6 +126,23 @@ pub(super) async fn pause(global: &Global, api: &Api, arguments: PauseArguments)
         &done,
         &format!("{license} is paused until {until}, and ends {}", when(done.license.expires)),
     )
+}
+
+/// Whoever resumes a license may know only one of its holds.
+pub(super) async fn ask_about_holds(api: &Api, license: LicenseId) -> Result<()> {
+    // Older nodes lack this route.
+    if Confirmation::current() == Confirmation::AtTerminal
+        && let Ok(mut details) = api.get(endpoints::SHOW_LICENSE_DETAILS.at(license)).await
+    {
+        details.holds.retain(|hold| hold.status == "active");
+        if details.holds.len() > 1 || details.holds.iter().any(|hold| hold.name == "fraud") {
+            let holds = Vec::from_iter(details.holds.iter().map(hold_text)).join("; ");
+            ask_despite(&format!(
+                "this lifts each of these that you may lift: {holds}. `muster license lift` lifts only one"
+            ))?;
+        }
+    }
+    Ok(())
 }
 
 pub(super) async fn undo(global: &Global, api: &Api, arguments: UndoArguments) -> Result<()> {

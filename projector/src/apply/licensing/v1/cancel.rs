@@ -3,18 +3,16 @@
 //! A token is valid offline until its lease ends. The next verdict therefore delivers a token that expires with the
 //! license. If an older token may outlive the license, the device is told to delete it when the license ends.
 
-use super::pause::shifted;
-use crate::apply::licensing::license_edit::LicenseEdit;
+use super::request::Request;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
-use crate::state::device_history::HistoryEvent;
 use crate::state::ledger::HoldId;
 use crate::state::license::{CodeStatus, LicenseChange, license_id};
 use crate::state::subscription::{ChangeDetail, ends_before};
 use crate::state::timers::Timer;
-use crate::vocabulary::{CodeKind, DirectiveView, LicenseMove, LicenseState};
+use crate::vocabulary::{CodeKind, DirectiveView, LicenseState};
 use events::ids::{CodeBatchId, LicenseId, Slot};
 use events::limits::{BATCH_EVENTS_MAX, CODES_PER_EVENT_MAX};
 use events::time::Timestamp;
@@ -64,7 +62,8 @@ impl WorkingState {
         let lease_ends = change.stamp.plus_millis(u64::from(batch.plan.lease_seconds) * 1_000);
         let term_ends =
             Some(change.cancelled_from.or_else(shortened_from)?).filter(|end| *end != Timestamp::ZERO);
-        Some(term_ends.map_or(lease_ends, |end| end.min(lease_ends)))
+        let grace_millis = u64::from(self.grace_seconds(&self.plan_of(self.licenses.get(at)?)?.name)) * 1_000;
+        Some(term_ends.map_or(lease_ends, |end| end.plus_millis(grace_millis).min(lease_ends)))
     }
 
     /// The code that has the license's paid time, unless the license was renewed since.
@@ -83,9 +82,7 @@ impl WorkingState {
 
 impl Step<'_> {
     pub(crate) fn license_cancelled(&mut self, event: &LicenseCancelled) -> Outcome {
-        self.edit_license((&event.license, &event.by, &event.reason), |step, edit| {
-            step.cancel(edit, event.ends.max(step.now), ChangeDetail::None)
-        })
+        self.request((&event.license, &event.by, &event.reason), Request::Cancel(event.ends.max(self.now)))
     }
 
     /// The projector checks the current state of each code, so a code that was redeemed a moment ago is included.
@@ -96,15 +93,19 @@ impl Step<'_> {
         let codes: Option<Vec<_>> = event.codes.iter().map(|code| self.state.code_at(code)).collect();
         let Some(codes) = codes else { return Outcome::Declined(Decline::UnknownCode) };
         let mut outcome = Outcome::Duplicate;
-        for code in codes {
+        let refund = if self.state.has_level(features::SUBSCRIPTIONS) {
+            Request::Repay(None)
+        } else {
+            Request::Cancel(self.now)
+        };
+        for (code, digest) in codes.into_iter().zip(&event.codes) {
             let edit = |at| self.state.edit(at, &event.by, &event.reason);
             let is_done = match self.state.codes.get(code).map(|code| code.status) {
                 Some(CodeStatus::Used(at) | CodeStatus::Replaced(at)) => {
-                    edit(at).is_some_and(|edit| self.translated(&edit, |step| step.refund(&edit)).is_ok())
+                    edit(at).is_some_and(|edit| self.run_request(&edit, refund).is_ok())
                 }
                 Some(CodeStatus::ToppedUp(at)) => edit(at)
-                    .map(|edit| self.translated(&edit, |step| step.refund_top_up(&edit, code)))
-                    .is_some(),
+                    .is_some_and(|edit| self.run_request(&edit, Request::RefundTopUp(*digest)).is_ok()),
                 Some(CodeStatus::Unused | CodeStatus::Void) | None => {
                     self.void(code, None, &event.reason) == Outcome::Accepted
                 }
@@ -117,7 +118,7 @@ impl Step<'_> {
     }
 
     pub(crate) fn license_converted(&mut self, event: &LicenseConvertedToCode) -> Outcome {
-        self.edit_license((&event.license, &event.by, &event.reason), |step, edit| {
+        self.edit_v1_license((&event.license, &event.by, &event.reason), |step, edit| {
             let (state, license, detail) =
                 (&*step.state, edit.license, ChangeDetail::ConvertedTo(event.code));
             if state.code(&event.code).is_some() {
@@ -164,67 +165,8 @@ impl Step<'_> {
             if let Some(code) = step.state.code_at(&event.code) {
                 step.refer(code, &reference);
             }
-            step.repay(edit, detail)
+            step.run_request(edit, Request::Repay(Some(event.code)))
         })
-    }
-
-    fn refund(&mut self, edit: &LicenseEdit<'_>) -> Result<(), Outcome> {
-        if !self.state.has_level(features::SUBSCRIPTIONS) {
-            return self.cancel(edit, self.now, ChangeDetail::None);
-        }
-        match ends_before(self.now, self.state.paid_until(edit.at)) {
-            true => self.repay(edit, ChangeDetail::Refund),
-            false => Err(Outcome::Duplicate),
-        }
-    }
-
-    /// Ends a license and marks its remaining paid time as repaid, so that a later renewal does not build on that time.
-    fn repay(&mut self, edit: &LicenseEdit<'_>, detail: ChangeDetail) -> Result<(), Outcome> {
-        match edit.license.has_ended() {
-            true => self.move_end(edit, (edit.license.expires, Some(self.state.paid_until(edit.at))), detail),
-            false => self.cancel(edit, self.now, detail)?,
-        }
-        self.change_subscription(edit.at, |subscription| subscription.is_repaid = true);
-        Ok(())
-    }
-
-    fn cancel(
-        &mut self,
-        edit: &LicenseEdit<'_>,
-        ends: Timestamp,
-        detail: ChangeDetail,
-    ) -> Result<(), Outcome> {
-        let LicenseEdit { at, id, license, .. } = *edit;
-        let cancelled_from = self.state.cancellation(at).and_then(|earlier| earlier.cancelled_from);
-        if license.has_ended() || cancelled_from.is_some() && license.expires == ends {
-            return Err(Outcome::Duplicate);
-        }
-        if license.expires != Timestamp::ZERO && license.expires < ends {
-            return Err(Outcome::Declined(Decline::EndsEarlier));
-        }
-        self.end_at(at, id, ends);
-        let mut paid = cancelled_from.unwrap_or(license.expires);
-        // The unused rest of a pause extended the expiry, but was never paid for.
-        if license.subscription.paused_until > ends {
-            paid = shifted(paid, license.subscription.paused_until, ends);
-            self.change_subscription(at, |subscription| subscription.paused_until = ends);
-        }
-        self.record_move(edit, LicenseMove::Renewed { expires: ends }, Some(paid), detail);
-        match ends > self.now {
-            true => self.set_license_timers(at),
-            false => self.end_license(at),
-        }
-        Ok(())
-    }
-
-    fn end_at(&mut self, at: u32, id: LicenseId, ends: Timestamp) {
-        let Some(license) = self.state.licenses.get_mut(at) else { return };
-        license.expires = ends;
-        let slot = license.slot;
-        if let Some(row) = self.state.rows.get_mut(slot) {
-            row.lease_due = Timestamp::ZERO;
-        }
-        self.add_history(slot, HistoryEvent::LicenseCancelled { license: id, ends });
     }
 
     /// The term of a license is over.

@@ -1,11 +1,15 @@
-//! The operations of API version 1, which calculate with a single end date.
+//! The operations of API version 1, which know a single end date.
 //!
-//! Before feature level 13, that date is all that a license has. From that level on, `translation` records each
-//! operation in the ledger, in such a way that the ledger yields the operation's documented result.
+//! From feature level 14, `adapter` maps each request to ledger entries, and `report` describes the result in the terms of
+//! version 1. `legacy` and `translation` replay older logs. The other modules have what all levels share.
 
+mod adapter;
 mod cancel;
+mod legacy;
 mod opening;
 mod pause;
+mod report;
+pub(crate) mod request;
 mod top_up;
 mod translation;
 pub(crate) mod undo;

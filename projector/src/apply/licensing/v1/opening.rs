@@ -35,7 +35,7 @@ impl WorkingState {
     pub(crate) fn code_payment(&self, code: u32) -> Option<Fact> {
         let reference = license_id(&self.code_digest_at(code)?).to_string();
         Some(match self.term_millis(code) {
-            0 => Fact::Period { reference, starts: self.stamp, until: End::Never },
+            0 => Fact::period(reference, self.stamp, End::Never),
             millis => Fact::Credit { reference, millis },
         })
     }
@@ -45,7 +45,21 @@ impl WorkingState {
         let paid = self.paid_until(at);
         let paused_until = license.subscription.paused_until.max(self.stamp);
         let unpaused = if license.is_paused() { shifted(paid, paused_until, self.stamp) } else { paid };
-        let mut ledger = self.opening_payments(at, license, End::from_expiry(unpaused))?;
+        let until = End::from_expiry(unpaused);
+        let payments = [self.spent_pauses(at), Vec::new()]
+            .into_iter()
+            .find_map(|pauses| self.opening_payments(at, license, until, pauses));
+        let mut ledger = payments.unwrap_or_else(|| {
+            let fact = Fact::period(OPENING_REFERENCE.to_owned(), license.created_at, until);
+            Ledger {
+                entries: vec![Entry {
+                    index: license.created,
+                    recorded: license.created_at,
+                    origin: Origin::Derived,
+                    fact,
+                }],
+            }
+        });
         let mut add = |fact| {
             ledger.entries.push(Entry {
                 index: license.created,
@@ -78,15 +92,45 @@ impl WorkingState {
         Some(ledger)
     }
 
-    /// Top-ups since the last renewal become credit, so that an invoice does not swallow them.
-    fn opening_payments(&self, at: u32, license: &License, paid: End) -> Option<Ledger> {
+    /// The time that was spent in pauses since the last renewal.
+    fn spent_pauses(&self, at: u32) -> Vec<Entry> {
+        let mut pauses = Vec::new();
+        let mut ended = self.stamp;
+        for change in self.changes_of(at).rev().take_while(|it| self.maps_to_ledger() && !it.is_renewal()) {
+            if let ChangeDetail::Pause { until } = change.detail {
+                let fact = Fact::Hold {
+                    id: HoldId::without_owner(HoldName::Pause),
+                    starts: change.stamp,
+                    until: End::At(until.min(ended)),
+                };
+                pauses.push(Entry {
+                    index: change.index,
+                    recorded: change.stamp,
+                    origin: Origin::Derived,
+                    fact,
+                });
+            }
+            match change.what {
+                LicenseMove::Suspended | LicenseMove::Resumed => ended = change.stamp,
+                LicenseMove::Renewed { expires } if change.cancelled_from.is_some() => {
+                    ended = ended.min(expires)
+                }
+                _ => {}
+            }
+        }
+        pauses
+    }
+
+    /// Top-ups since the last renewal and `pauses` become credit, so that an invoice does not swallow them. `None` if that
+    /// does not give exactly the paid end.
+    fn opening_payments(&self, at: u32, license: &License, paid: End, pauses: Vec<Entry>) -> Option<Ledger> {
         let first = |fact| Entry {
             index: license.created,
             recorded: license.created_at,
             origin: Origin::Derived,
             fact,
         };
-        let period = |reference, until| first(Fact::Period { reference, starts: license.created_at, until });
+        let period = |reference, until| first(Fact::period(reference, license.created_at, until));
         let credit = |change: &LicenseChange| {
             let ChangeDetail::TopUp(digest) = &change.detail else { return None };
             self.code(digest).filter(|code| code.status == CodeStatus::ToppedUp(at))?;
@@ -96,8 +140,13 @@ impl WorkingState {
         let mut credits: Vec<_> =
             self.changes_of(at).rev().take_while(|it| !it.is_renewal()).filter_map(credit).collect();
         credits.reverse();
-        let amounts =
-            credits.iter().map(|it| if let Fact::Credit { millis, .. } = it.fact { millis } else { 0 });
+        credits.extend(pauses);
+        credits.sort_by_key(|entry| entry.index);
+        let amounts = credits.iter().map(|entry| match entry.fact {
+            Fact::Credit { millis, .. } => millis,
+            Fact::Hold { starts, until, .. } => until.to_expiry().millis_since(starts),
+            _ => 0,
+        });
         let total = amounts.fold(0, u64::saturating_add);
         let until = paid
             .time()
@@ -112,7 +161,6 @@ impl WorkingState {
         let with_credits =
             |first| Ledger { entries: [first].into_iter().chain(credits.iter().cloned()).collect() };
         let mut candidates = card.map(first).into_iter().chain([period(reference, until)]).map(with_credits);
-        let exact = candidates.find(|ledger| ledger.status(self.stamp).paid_until == Some(paid));
-        Some(exact.unwrap_or_else(|| Ledger { entries: vec![period(OPENING_REFERENCE.to_owned(), paid)] }))
+        candidates.find(|ledger| ledger.status(self.stamp).paid_until == Some(paid))
     }
 }

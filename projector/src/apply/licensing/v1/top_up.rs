@@ -1,13 +1,13 @@
 //! Top-ups: the term of a code is added to a license. The license keeps its plan.
 
-use crate::apply::licensing::license_edit::LicenseEdit;
+use super::request::Request;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
-use crate::state::license::{Code, CodeStatus};
+use crate::state::license::{Code, CodeStatus, License};
 use crate::state::subscription::{ChangeDetail, TYPED_CODE_KEPT_MILLIS};
-use crate::vocabulary::{CodeKind, LicenseMove};
+use crate::vocabulary::CodeKind;
 use events::ids::{BootId, CodeDigest, Slot};
 use events::time::Timestamp;
 use events::vocabulary::{LicenseToppedUp, TopUpCodesIssued};
@@ -34,6 +34,25 @@ impl WorkingState {
     pub(crate) fn term_millis(&self, code: u32) -> u64 {
         let batch = self.codes.get(code).and_then(|code| self.code_batches.get(code.batch));
         batch.map_or(0, |batch| batch.plan.term_seconds.saturating_mul(1_000))
+    }
+
+    /// `end`, less the term of a refunded top-up. A license never ends retroactively.
+    pub(super) fn end_without_top_up(
+        &self,
+        at: u32,
+        license: &License,
+        code: CodeDigest,
+        end: Timestamp,
+    ) -> Timestamp {
+        let earliest = if license.has_ended() { license.expires } else { self.stamp };
+        match (end, self.code_at(&code).map_or(0, |code| self.term_millis(code))) {
+            (_, 0) => {
+                let added = self.changes_of(at).rfind(|change| change.detail == ChangeDetail::TopUp(code));
+                added.and_then(|change| change.before).map_or(end, |before| before.expires.max(earliest))
+            }
+            (Timestamp::ZERO, _) => end,
+            (_, term) => Timestamp::from_millis(end.as_millis().saturating_sub(term)).max(earliest),
+        }
     }
 
     /// The license that this code extends if it is entered at this terminal. A top-up code that has no license to
@@ -81,9 +100,7 @@ impl Step<'_> {
     }
 
     pub(crate) fn license_topped_up(&mut self, event: &LicenseToppedUp) -> Outcome {
-        self.edit_license((&event.license, &event.by, &event.reason), |step, edit| {
-            step.top_up(edit, event.code)
-        })
+        self.request((&event.license, &event.by, &event.reason), Request::TopUp(event.code))
     }
 
     /// Whether the code was a top-up for the device's license.
@@ -91,42 +108,7 @@ impl Step<'_> {
         let at = self.state.extended_by(slot, &code);
         let edit =
             at.and_then(|at| self.state.edit(at, "the customer", "typed a top-up code at the terminal"));
-        edit.is_some_and(|edit| self.translated(&edit, |step| step.top_up(&edit, code)).is_ok())
-    }
-
-    fn top_up(&mut self, edit: &LicenseEdit<'_>, digest: CodeDigest) -> Result<(), Outcome> {
-        let code = self.state.top_up_code(edit.at, &digest)?;
-        let expires = match self.state.term_millis(code) {
-            0 => Timestamp::ZERO,
-            term => self.state.paid_until(edit.at).max(edit.license.expires).max(self.now).plus_millis(term),
-        };
-        self.extend(edit, expires)?;
-        self.set_code_status(code, CodeStatus::ToppedUp(edit.at));
-        self.record_move(edit, LicenseMove::Renewed { expires }, None, ChangeDetail::TopUp(digest));
-        Ok(())
-    }
-
-    /// Removes the time that a refunded code added. The rest of the license's term was paid for separately.
-    pub(crate) fn refund_top_up(&mut self, edit: &LicenseEdit<'_>, code: u32) {
-        let Some(digest) = self.state.code_digest_at(code) else { return };
-        let added =
-            self.state.changes_of(edit.at).rfind(|change| change.detail == ChangeDetail::TopUp(digest));
-        let end_before = added.and_then(|change| change.before).map(|before| before.expires);
-        let earliest = if edit.license.has_ended() { edit.license.expires } else { self.now };
-        let term = self.state.term_millis(code);
-        let shorten = |end: Timestamp| match (end, term) {
-            (_, 0) => end_before.map_or(end, |end| end.max(earliest)),
-            (Timestamp::ZERO, _) => end,
-            _ => Timestamp::from_millis(end.as_millis().saturating_sub(term)).max(earliest),
-        };
-        let ends =
-            match self.state.cancellation(edit.at).and_then(|change| change.cancelled_from).map(shorten) {
-                Some(Timestamp::ZERO) => (edit.license.expires, Some(Timestamp::ZERO)),
-                Some(paid) => (edit.license.expires.min(paid), Some(paid)),
-                None => (shorten(edit.license.expires), None),
-            };
-        self.void_for_good(code, edit.reason);
-        self.move_end(edit, ends, ChangeDetail::TopUpRefund(digest));
+        edit.is_some_and(|edit| self.run_request(&edit, Request::TopUp(code)).is_ok())
     }
 
     /// Remembers a valid code that a licensed terminal refused, so that support can apply it.

@@ -1,11 +1,11 @@
-//! Records the operations of API version 1, and operators' commands, in the ledger.
+//! Infers ledger entries from what `legacy` did, as feature level 13 requires. Also records operators' commands.
 
 use super::pause::shifted;
 use crate::apply::licensing::license_edit::LicenseEdit;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
-use crate::state::ledger::{Fact, HoldId, Ledger, Origin};
+use crate::state::ledger::{Fact, HoldId, Ledger, Origin, RENEWAL_PREFIX};
 use crate::state::license::{License, LicenseChange, license_id};
 use crate::state::subscription::ChangeDetail;
 use crate::vocabulary::LicenseMove;
@@ -43,8 +43,8 @@ impl WorkingState {
                 Some(Fact::EndSet { until: End::At(expires) })
             }
             (LicenseMove::Renewed { expires }, _) if change.is_renewal() => {
-                let reference = format!("renewal-{}", change.index);
-                Some(Fact::Period { reference, starts: self.stamp, until: End::from_expiry(expires) })
+                let reference = format!("{RENEWAL_PREFIX}{}", change.index);
+                Some(Fact::period(reference, self.stamp, End::from_expiry(expires)))
             }
             (LicenseMove::Resumed, _) => {
                 return self.lift_where(ledger, |hold| hold.name == HoldName::Suspension);

@@ -29,13 +29,14 @@ pub(crate) struct Reversal {
     pub from: Terms,
     pub to: Terms,
     /// The indices of the affected codes, each with its new status.
-    codes: Vec<(u32, CodeStatus)>,
+    pub(super) codes: Vec<(u32, CodeStatus)>,
 }
 
 impl LicenseChange {
     fn part(&self) -> Option<LicenseAspect> {
         match (self.what, &self.detail) {
             (_, ChangeDetail::Ledger(_)) => None,
+            (_, ChangeDetail::Plan { context: Some(context), .. }) if context.is_automatic => None,
             (_, ChangeDetail::Plan { .. }) => Some(LicenseAspect::Plan),
             (LicenseMove::Renewed { .. }, _) => Some(LicenseAspect::End),
             (LicenseMove::Suspended | LicenseMove::Resumed, _) => Some(LicenseAspect::Suspension),
@@ -146,7 +147,8 @@ impl WorkingState {
         if parts.contains(&LicenseAspect::Suspension) && !has_ended || hid_suspension {
             (to.state, to.subscription.paused_until) = (before.state, before.subscription.paused_until);
         }
-        if to.expires != Timestamp::ZERO && to.expires <= self.stamp {
+        let stays_in_grace = self.maps_to_ledger() && !has_ended && to.expires == now.expires;
+        if to.expires != Timestamp::ZERO && to.expires <= self.stamp && !stays_in_grace {
             (to.state, to.subscription.paused_until) = (LicenseState::Expired, Timestamp::ZERO);
         } else if is_paused(&to) && to.subscription.paused_until <= self.stamp {
             (to.state, to.subscription.paused_until) = (LicenseState::Active, Timestamp::ZERO);
@@ -176,23 +178,25 @@ impl WorkingState {
 
 impl Step<'_> {
     pub(crate) fn license_change_undone(&mut self, event: &LicenseChangeUndone) -> Outcome {
-        self.edit_license((&event.license, &event.by, &event.reason), |step, edit| {
+        self.edit_v1_license((&event.license, &event.by, &event.reason), |step, edit| {
             step.undo_v1_change(edit, event.change)
         })
     }
 
     pub(crate) fn undo_v1_change(&mut self, edit: &LicenseEdit<'_>, change: LogIndex) -> Result<(), Outcome> {
         let reversal = self.state.reversal(edit.at, change)?;
-        self.reverse_change(&LicenseEdit { undoes: Some(change), ..*edit }, reversal);
+        let undo = LicenseEdit { undoes: Some(change), ..*edit };
+        match self.state.ledger_after_undo(edit.at, change) {
+            Some(ledger) => self.store_undo(&undo, ledger, &reversal),
+            None => self.translated(edit, |step| step.restore_terms(&undo, &reversal)),
+        }
         Ok(())
     }
 
-    fn reverse_change(&mut self, edit: &LicenseEdit<'_>, Reversal { from, to, codes }: Reversal) {
-        let (old, new) = (from.subscription, to.subscription);
-        if from.state == LicenseState::Expired && to.state != from.state {
-            self.reopen(edit.at);
-        }
-        self.change_subscription(edit.at, |subscription| *subscription = new);
+    pub(super) fn restore_plan(&mut self, edit: &LicenseEdit<'_>, reversal: &Reversal) {
+        let old = reversal.from.subscription;
+        let new = reversal.to.subscription;
+        self.change_subscription(edit.at, |it| (it.plan, it.next_plan) = (new.plan, new.next_plan));
         if (old.plan, old.next_plan) != (new.plan, new.next_plan)
             && let Some(plan) = self.state.plan_with(&edit.license, new).cloned()
         {
@@ -200,23 +204,10 @@ impl Step<'_> {
             self.announce_plan(edit);
             self.set_license_timers(edit.at);
         }
-        let end = |terms: Terms| (terms.expires, terms.cancelled_from, terms.subscription.is_repaid);
-        if end(from) != end(to) || !codes.is_empty() {
-            self.move_end(edit, (to.expires, to.cancelled_from), ChangeDetail::None);
-        }
-        match (from.state, to.state) {
-            (_, LicenseState::Suspended)
-                if (from.state, old.paused_until) != (to.state, new.paused_until) =>
-            {
-                self.suspend_until(edit, new.paused_until);
-            }
-            (LicenseState::Suspended, LicenseState::Active) => {
-                self.activate_license(edit.at);
-                self.record_move(edit, LicenseMove::Resumed, None, ChangeDetail::None);
-            }
-            _ => {}
-        }
-        for (code, status) in codes {
+    }
+
+    pub(super) fn restore_codes(&mut self, edit: &LicenseEdit<'_>, codes: &[(u32, CodeStatus)]) {
+        for &(code, status) in codes {
             match status {
                 CodeStatus::Void => self.void_for_good(code, edit.reason),
                 CodeStatus::ToppedUp(_) if self.state.has_level(features::RESTORED_TOP_UPS) => {

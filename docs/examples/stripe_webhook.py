@@ -1,0 +1,258 @@
+#!/usr/bin/env python3
+"""Reports Stripe's payments, refunds and cancellations to muster. See docs/shop.md.
+
+The handler stores nothing. Events may arrive late, twice, or in any order.
+"""
+
+import json
+import logging
+import os
+import ssl
+import sys
+import urllib.error
+import urllib.parse
+import urllib.request
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
+from typing import Any
+
+import stripe  # type: ignore[import-not-found, unused-ignore]
+
+Object = dict[str, Any]
+DAY_MILLIS = 86_400_000
+BODY_BYTES_MAX = 1 << 20
+AUTHOR = "the Stripe handler"
+log = logging.getLogger("muster")
+
+
+def secret(variable: str) -> str:
+    return Path(os.environ[variable]).read_text(encoding="utf-8-sig").strip()
+
+
+def read_plans(text: str) -> dict[str, str]:
+    pairs = [entry.partition("=") for entry in text.replace("\n", ",").split(",") if entry.strip()]
+    if not pairs or not all(sign for _, sign, _ in pairs):
+        sys.exit("STRIPE_PLANS: expected prod_…=PLAN or price_…=PLAN, separated by commas")
+    return {key.strip(): plan.strip() for key, _, plan in pairs}
+
+
+NODES = [url.strip().rstrip("/") for url in os.environ["MUSTER_URLS"].split(",")]
+TLS = ssl.create_default_context(cafile=os.environ["MUSTER_CA_FILE"])
+TOKEN = secret("MUSTER_TOKEN_FILE")
+WEBHOOK_SECRET = secret("STRIPE_WEBHOOK_SECRET_FILE")
+PLANS = read_plans(os.environ["STRIPE_PLANS"])
+STRIPE = stripe.StripeClient(
+    secret("STRIPE_KEY_FILE"),
+    base_addresses={"api": os.environ.get("STRIPE_API_URL", stripe.DEFAULT_API_BASE)},
+    http_client=stripe.RequestsClient(timeout=10),
+).v1
+
+
+def call(path: str, **fields: Any) -> Any:
+    """Posts the fields to muster, or reads if there are none. Every request of this handler is safe to repeat."""
+    headers = {"Authorization": f"Bearer {TOKEN}", "Content-Type": "application/json", "Muster-Read": "current"}
+    body = json.dumps({**fields, "by": AUTHOR}).encode() if fields else None
+    for _ in NODES:
+        request = urllib.request.Request(NODES[0] + path, body, headers)
+        try:
+            with urllib.request.urlopen(request, context=TLS, timeout=20) as response:
+                result = json.load(response)
+        except OSError as error:
+            if isinstance(error, urllib.error.HTTPError) and error.code < 500 and error.code not in (408, 429):
+                raise ValueError(error.read().decode()) from error
+            log.warning("%s: %s", NODES[0], error)
+            NODES.append(NODES.pop(0))
+        else:
+            if "warning" in result:
+                log.warning("%s: %s", path, result["warning"])
+            return result
+    raise ConnectionError("no node accepted the request")
+
+
+def change(known: Object, route: str, reason: str, **fields: Any) -> None:
+    known.update(call(f"/v2/licenses/{known['license']}/{route}", reason=reason, **fields)["license"])
+
+
+def licenses(field: str, value: str) -> list[Object]:
+    found = call("/v2/licenses?" + urllib.parse.urlencode({field: value, "limit": 1000}))["licenses"]
+    return [it for it in found if it[field] == value and not it["successor"]]
+
+
+def pick(value: Object, *paths: str) -> Any:
+    """The first of these dotted paths that has a value. Stripe moved several fields in API version 2025-03-31."""
+    for path in paths:
+        found: Any = value
+        for name in path.split("."):
+            found = found and found.get(name)
+        if found:
+            return found
+    return None
+
+
+def items(page: Any) -> list[Object]:
+    return [item.to_dict() for item in page.auto_paging_iter()]
+
+
+def subscriptions_of(customer: str) -> dict[str, Object]:
+    return {it["id"]: it for it in items(STRIPE.subscriptions.list({"customer": customer, "status": "all", "limit": 100}))}
+
+
+def has_device(known: Object, device: str | None) -> bool:
+    return (device or "").strip().lower() in [name.lower() for name in (known["device"], known["device_label"]) if name]
+
+
+def periods(invoice: Object) -> list[Object]:
+    """The service that an invoice pays for. The invoice's own period is the previous one."""
+    lines = items(STRIPE.invoices.line_items.list(invoice["id"])) if invoice["lines"]["has_more"] else invoice["lines"]["data"]
+    number = invoice["number"] or invoice["id"]
+    found: list[Object] = []
+    for line in lines:
+        details = line["parent"][line["parent"]["type"]] if line.get("parent") else line
+        is_credit = line["amount"] < 0 or pick(details, "proration_details.credited_items")
+        starts, until = line["period"]["start"] * 1000, line["period"]["end"] * 1000
+        if not is_credit and starts < until:
+            price = pick(line, "pricing.price_details.price", "price.id")
+            product = pick(line, "pricing.price_details.product", "price.product")
+            reference = f"{number}/{len(found) + 1}" if found else number
+            found.append({"reference": reference, "starts": starts, "until": until, "plan": PLANS.get(price, PLANS.get(product))})
+    return [period for period in found if period["plan"] != ""]
+
+
+def continued_license(customer: str, subscription: str, device: str | None, payment: str) -> Object | None:
+    """A customer's subscriptions for the same terminal share one license, which has the newest as its reference."""
+    created = {key: it["created"] for key, it in subscriptions_of(customer).items()}
+    candidates = licenses("customer", customer)
+    for other in created.keys() - {subscription} - {it["reference"] for it in candidates}:
+        candidates += licenses("reference", other)
+    for known in candidates:
+        if has_device(known, device) or any(it["reference"] == payment for it in known["payments"]):
+            if created.get(subscription, 0) > created.get(known["reference"], 0):
+                call(f"/v1/licenses/{known['license']}/reference", reference=subscription)
+            return known
+    return None
+
+
+def update_cancellation(known: Object, customer: str, subscription: str, paid_from: int = 0) -> None:
+    """Follows the present state in Stripe, so that the order of the events does not matter."""
+    own = [
+        it
+        for key, it in subscriptions_of(customer).items()
+        if (key in (subscription, known["reference"]) or has_device(known, pick(it, "metadata.device")))
+        and not it["status"].startswith("incomplete")
+    ]
+    cancellation, term = known["cancellation"], known["term"]
+    is_manual = cancellation and not cancellation["by"].endswith(AUTHOR)
+    if any(it["status"] != "canceled" for it in own):
+        # Support's cancellation stays, unless the customer has since paid for the time after it.
+        if cancellation and (not is_manual or paid_from > max(cancellation["stamp"], term["cancels_at"] - DAY_MILLIS)):
+            change(known, "cancellation/withdraw", "the subscription continues")
+    elif own:
+        last = max(own, key=lambda it: it["ended_at"])
+        ends = last["ended_at"] * 1000
+        period_ends = [it.get("current_period_end") or 0 for it in last["items"]["data"]]
+        is_early = last["ended_at"] < max(period_ends, default=0) and not last["cancel_at_period_end"]
+        # Only a cancellation on request in the middle of a period takes away paid time and credit.
+        if not is_early or pick(last, "cancellation_details.reason") in ("payment_failed", "payment_disputed"):
+            if term["endless"]:
+                return
+            ends = max(ends, term["paid_until"] or 0)
+        if not is_manual or ends < term["cancels_at"]:
+            change(known, "cancellation", "the subscription ended", ends=ends)
+
+
+def record(invoice: Object, is_refunded: bool = False) -> None:
+    subscription = pick(invoice, "parent.subscription_details.subscription", "subscription")
+    if not subscription or not (paid := periods(invoice)):
+        return
+    customer = invoice["customer"]
+    device = pick(invoice, "parent.subscription_details.metadata.device", "subscription_details.metadata.device")
+    grace = {it["name"].lower(): it.get("grace_seconds") for it in call("/v2/plans")["plans"]}
+    for period in paid:
+        if (period["plan"] or "").lower() not in grace:
+            period["plan"] = None
+        elif not grace[period["plan"].lower()]:
+            log.warning("the plan %s has no grace period, so service stops at each renewal; pass --grace to `muster plan set`", period["plan"])
+    plans = [period["plan"] for period in paid if period["plan"]]
+    unknown_plan = ValueError(f"{invoice['id']}: a price or product is not in STRIPE_PLANS, or its plan is not in the catalog")
+
+    by_reference = next(iter(licenses("reference", subscription)), None)
+    known = by_reference or continued_license(customer, subscription, device, paid[0]["reference"])
+    if not known:
+        if not plans:
+            raise unknown_plan
+        known = call("/v2/licenses", reference=subscription, customer=customer, plan=plans[0], reason="a new subscription")["license"]
+    for period in paid:
+        if is_refunded:
+            change(known, "refunds", "refunded in Stripe", reference=period["reference"])
+        if not any(it["reference"] == period["reference"] and it.get("plan") for it in known["payments"]):
+            change(known, "payments", "paid in Stripe", **period)
+
+    # The rest comes last, so that a mistake in it loses no payment.
+    if known["cancellation"] or not by_reference or len(known["payments"]) <= len(paid):
+        update_cancellation(known, customer, subscription, 0 if is_refunded else max(it["starts"] for it in paid))
+    if not known["device"] and known["customer"]:
+        if device:
+            # This assigns only a first device, and never one that was detached.
+            call("/v2/licenses", device=device, reason="paid in Stripe", **{it: known[it] for it in ("reference", "customer", "plan")})
+        else:
+            log.warning("%s has no device; assign one, or send the customer a code", known["license"])
+    if len(plans) < len(paid):
+        raise unknown_plan
+
+
+def refund(payment_intent: str | None, amount: int) -> None:
+    """Removes the time of an invoice if all of its money has gone back."""
+    if payment_intent:
+        for payment in items(STRIPE.invoice_payments.list({"payment": {"type": "payment_intent", "payment_intent": payment_intent}})):
+            invoice = STRIPE.invoices.retrieve(payment["invoice"]).to_dict()
+            if payment["status"] == "paid" and amount >= invoice["amount_paid"]:
+                record(invoice, is_refunded=True)
+
+
+def handle(kind: str, subject: Object) -> None:
+    if kind == "invoice.paid":
+        record(subject)
+    elif kind == "charge.refunded" and subject["refunded"]:
+        refund(subject["payment_intent"], subject["amount_refunded"])
+    elif kind == "charge.dispute.closed" and subject["status"] == "lost":
+        refund(subject["payment_intent"], subject["amount"])
+    elif kind == "customer.subscription.deleted":
+        found = licenses("reference", subject["id"])
+        known = found[0] if found else continued_license(subject["customer"], "", pick(subject, "metadata.device"), "")
+        if known and (found or known["reference"] in subscriptions_of(subject["customer"])):
+            update_cancellation(known, subject["customer"], subject["id"])
+
+
+class Handler(BaseHTTPRequestHandler):
+    timeout = 10
+
+    def do_POST(self) -> None:
+        self.send_response(self.process())
+        self.end_headers()
+
+    def process(self) -> int:
+        try:
+            length = int(self.headers.get("Content-Length", 0))
+            if not 0 <= length <= BODY_BYTES_MAX:
+                return 413
+            event = stripe.Webhook.construct_event(self.rfile.read(length), self.headers.get("Stripe-Signature"), WEBHOOK_SECRET).to_dict()
+            handle(event["type"], event["data"]["object"])
+        except stripe.SignatureVerificationError:
+            return 401
+        except (ConnectionError, stripe.StripeError) as error:
+            log.error("try again later: %s", error)
+            return 503
+        except (KeyError, TypeError, ValueError) as error:
+            log.error("rejected: %r", error)
+            return 422
+        return 204
+
+
+class Server(HTTPServer):
+    """Handles one event at a time, so that two events of one customer cannot race."""
+
+    request_queue_size = 1024
+
+
+if __name__ == "__main__":
+    Server(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()

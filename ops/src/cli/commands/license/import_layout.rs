@@ -1,0 +1,203 @@
+//! Which columns `muster license import` reads, and what the values of a billing system mean.
+
+use super::date_column::DateOrder;
+use clap::{Args, ValueEnum};
+use control::output::joined;
+use control::times::Zone;
+use provisioning::table::{self, Row, name_of};
+
+#[derive(Args)]
+pub(super) struct ImportFormat {
+    /// Read a field (customer, plan, ends, device, reference or status) from this column; can be repeated. Of several columns
+    /// for one field, the first with a value applies
+    #[arg(long = "column", value_name = "FIELD=NAME", value_parser = parse_column)]
+    columns: Vec<(Field, String)>,
+    /// The plan for a value in the plan column, such as a price ID; can be repeated. Without PLAN, skip these lines
+    #[arg(long = "plan", value_name = "VALUE=PLAN", value_parser = parse_plan)]
+    plans: Vec<(String, String)>,
+    /// The order of day and month in dates such as 01/02/2028 [default: the only order that fits all dates]
+    #[arg(long, value_name = "ORDER", ignore_case = true)]
+    pub(super) date_order: Option<DateOrder>,
+    /// The time zone of the dates, such as Europe/Berlin
+    #[arg(long, value_name = "NAME", default_value_t)]
+    pub(super) time_zone: Zone,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(super) enum Field {
+    Customer,
+    Plan,
+    Ends,
+    Device,
+    Reference,
+    Status,
+}
+
+impl Field {
+    fn name(self) -> &'static str {
+        self.usual_columns().first().unwrap_or(&"status")
+    }
+
+    /// These must never grow: a license is identified by the columns that were read, so importing an old file again would
+    /// create its licenses twice.
+    const fn usual_columns(self) -> &'static [&'static str] {
+        match self {
+            Field::Customer => &["customer"],
+            Field::Plan => &["plan"],
+            Field::Ends => &["ends", "end_date", "end", "expires", "paid_until"],
+            Field::Device => &["device", "label", "device_label"],
+            Field::Reference => &["reference", "subscription"],
+            Field::Status => &[],
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Status {
+    Running,
+    /// It has service while the billing system retries its payment.
+    Overdue,
+    /// It has no service, but may be paid later.
+    Stopped,
+    Ended,
+}
+
+impl Status {
+    /// Reads the statuses of Stripe, WooCommerce Subscriptions, WHMCS and Chargebee.
+    pub(super) fn parse(cell: &str) -> Option<Status> {
+        Some(match name_of(cell).trim_start_matches("wc_") {
+            "active"
+            | "trialing"
+            | "in_trial"
+            | "non_renewing"
+            | "pending_cancel"
+            | "pending_cancellation" => Status::Running,
+            "past_due" => Status::Overdue,
+            "unpaid" | "paused" | "on_hold" | "suspended" | "pending" | "incomplete" | "future" => {
+                Status::Stopped
+            }
+            "canceled" | "cancelled" | "expired" | "incomplete_expired" | "terminated" | "completed"
+            | "fraud" | "switched" | "transferred" | "trash" => Status::Ended,
+            _ => return None,
+        })
+    }
+}
+
+/// The columns that are read, with normalized names.
+pub(super) struct Layout(Vec<(Field, String)>);
+
+impl Layout {
+    pub(super) fn names(&self) -> Vec<&str> {
+        self.0.iter().map(|(_, name)| name.as_str()).collect()
+    }
+
+    pub(super) fn has(&self, field: Field) -> bool {
+        self.0.iter().any(|(known, _)| *known == field)
+    }
+
+    /// Billing systems write a missing date as `0` or `0000-00-00`.
+    pub(super) fn cell<'a>(&self, row: &'a Row, field: Field) -> Option<&'a str> {
+        let is_missing = |cell: &str| {
+            cell.is_empty() || field == Field::Ends && cell.chars().all(|it| "0-/.: ".contains(it))
+        };
+        let columns = self.0.iter().enumerate().filter(|(_, (known, _))| *known == field);
+        columns.map(|(at, _)| row.cell(at)).find(|cell| !is_missing(cell))
+    }
+}
+
+impl ImportFormat {
+    /// Also returns the lines that tell the user which columns are read, and which are not.
+    pub(super) fn layout(&self, text: &str) -> Result<(Layout, Vec<String>), String> {
+        let mut layout = Layout(Vec::new());
+        for (field, name) in &self.columns {
+            if !table::has_column(text, &name_of(name)) {
+                return Err(format!("--column: the header has no column `{name}`"));
+            }
+            layout.0.push((*field, name_of(name)));
+        }
+        let is_end_given = layout.has(Field::Ends);
+        for field in Field::value_variants() {
+            if !layout.has(*field)
+                && let Some(name) = field.usual_columns().iter().find(|name| table::has_column(text, name))
+            {
+                layout.0.push((*field, (*name).to_owned()));
+            }
+        }
+        let missing = Vec::from_iter(
+            [Field::Customer, Field::Plan, Field::Ends]
+                .into_iter()
+                .filter(|it| !layout.has(*it))
+                .map(Field::name),
+        );
+        if let Some(first) = missing.first() {
+            return Err(format!(
+                "the header has no column `{}`; name each, as in --column {first}=NAME",
+                missing.join("` or `")
+            ));
+        }
+
+        let header = table::header(text, &layout.names()).map_err(|error| error.to_string())?;
+        let ignored = Vec::from_iter(
+            header.iter().filter(|(name, is_read)| !is_read && !name.is_empty()).map(|(name, _)| name),
+        );
+        let read = layout.0.iter().map(|(field, name)| {
+            let column = header.iter().find(|(cell, is_read)| {
+                *is_read && [name.clone(), format!("{name}_id")].contains(&name_of(cell))
+            });
+            format!("{} from `{}`", field.name(), column.map_or(name, |(cell, _)| cell))
+        });
+        let mut notes = vec![format!("reading {}", joined(read, ", "))];
+        if !ignored.is_empty() {
+            notes.push(format!(
+                "ignoring the columns `{}`; to read one, pass --column FIELD=NAME",
+                joined(&ignored, "`, `")
+            ));
+        }
+        let ignored_like = |parts: &[&str]| {
+            ignored.iter().find(|name| parts.iter().any(|part| name_of(name).contains(part)))
+        };
+        if let Some(name) = ignored_like(&["status"]).filter(|_| !layout.has(Field::Status)) {
+            notes.push(format!("warning: canceled subscriptions get their time too, unless you read `{name}` with --column status=NAME"));
+        }
+        if let Some(name) =
+            ignored_like(&["next_payment", "next_due", "next_billing"]).filter(|_| !is_end_given)
+        {
+            let doubt = format!(
+                "the end date may be that of the contract, and `{name}` that of the paid time; choose with --column ends=NAME"
+            );
+            // Released versions import such a file.
+            if !self.columns.is_empty() {
+                return Err(doubt);
+            }
+            notes.push(format!("warning: {doubt}"));
+        }
+        Ok((layout, notes))
+    }
+
+    /// `None` if lines with this value are skipped. WooCommerce lists products as `product_id:12|name:…;product_id:…`.
+    pub(super) fn plan<'a>(&'a self, cell: &'a str) -> Option<&'a str> {
+        let parts = || cell.split(['|', ';']).chain([cell]);
+        let matching = self
+            .plans
+            .iter()
+            .filter(|(value, _)| parts().any(|part| part.trim().eq_ignore_ascii_case(value)));
+        match matching.min_by_key(|(_, plan)| plan.is_empty()) {
+            Some((_, plan)) => Some(plan.as_str()).filter(|plan| !plan.is_empty()),
+            None => parts().find(|part| part.starts_with("product_id:")).or(Some(cell)),
+        }
+    }
+}
+
+fn parse_column(text: &str) -> Result<(Field, String), &'static str> {
+    let column = text
+        .split_once('=')
+        .and_then(|(field, name)| Some((Field::from_str(field.trim(), true).ok()?, name.trim().to_owned())));
+    column
+        .filter(|(_, name)| !name.is_empty())
+        .ok_or("expected FIELD=NAME, where FIELD is customer, plan, ends, device, reference or status")
+}
+
+fn parse_plan(text: &str) -> Result<(String, String), &'static str> {
+    let (value, plan) = text.rsplit_once('=').ok_or("expected VALUE=PLAN")?;
+    Ok((value.trim().to_owned(), plan.trim().to_owned()))
+}

@@ -1,0 +1,156 @@
+//! What follows from a ledger's periods apart from paid time: the plan, the grace period, and the gaps between them.
+
+use super::status::BRIDGED_MILLIS;
+use super::{Fact, Ledger, LedgerStatus, Origin};
+use events::time::Timestamp;
+use events::vocabulary::billing::End;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// The reference of a renewal is this prefix and its log index.
+pub(crate) const RENEWAL_PREFIX: &str = "renewal-";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PeriodTerms {
+    /// As the catalog spells it.
+    pub plan: Option<String>,
+    pub is_goodwill: bool,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Period<'a> {
+    pub position: usize,
+    pub starts: Timestamp,
+    pub until: End,
+    pub terms: &'a PeriodTerms,
+    pub is_refunded: bool,
+    /// An invoice, an import or a renewal, after which another one is expected. A code or goodwill is not.
+    is_recurring: bool,
+}
+
+impl Ledger {
+    pub(crate) fn periods(&self) -> impl Iterator<Item = Period<'_>> {
+        let refunded: BTreeSet<_> = self.facts().filter_map(Fact::refund_reference).collect();
+        self.entries.iter().enumerate().filter_map(move |(position, entry)| {
+            let Fact::Period { reference, starts, until, terms } = &entry.fact else { return None };
+            let is_billed = entry.origin == Origin::Stated || reference.starts_with(RENEWAL_PREFIX);
+            Some(Period {
+                position,
+                starts: *starts,
+                until: *until,
+                terms,
+                is_refunded: refunded.contains(reference.as_str()),
+                is_recurring: is_billed && !terms.is_goodwill,
+            })
+        })
+    }
+
+    /// The period whose plan applies: of those that cover the present and name a plan, the one that started last. Time
+    /// without such a period continues the plan before it. `rank` orders the plans of periods that start together.
+    pub(crate) fn deciding_period(&self, now: Timestamp, rank: impl Fn(&str) -> usize) -> Option<Period<'_>> {
+        self.periods().find(|it| it.terms.plan.is_some())?;
+        let mut begun = Vec::from_iter(self.periods().filter(|it| !it.is_refunded && !it.terms.is_goodwill));
+        let mut before = now.plus_millis(1);
+        loop {
+            begun.retain(|it| it.starts < before);
+            let covered_until = begun.iter().map(|it| it.until).max()?.min(End::At(before));
+            let covering = begun.iter().filter(|it| it.until >= covered_until);
+            let named = covering.clone().filter_map(|it| Some((it, it.terms.plan.as_deref()?)));
+            if let Some((period, _)) = named.max_by_key(|(it, plan)| (it.starts, rank(plan), *plan)) {
+                return Some(*period);
+            }
+            before = covering.map(|it| it.starts).max()?;
+        }
+    }
+
+    /// The next time at which another period may decide the plan.
+    pub(super) fn next_plan_change(&self, now: Timestamp) -> Option<Timestamp> {
+        self.periods().find(|it| it.terms.plan.is_some())?;
+        self.periods()
+            .flat_map(|it| [Some(it.starts), it.until.time()])
+            .flatten()
+            .filter(|it| *it > now)
+            .min()
+    }
+
+    /// Like [`Ledger::status`], for a plan with a grace period.
+    pub(crate) fn status_with_grace(&self, now: Timestamp, grace_seconds: u32) -> LedgerStatus {
+        let mut status = self.status(now);
+        if grace_seconds > 0
+            && let Some(End::At(ends)) = status.ends
+            && let Some(due) = self.payment_due(ends)
+        {
+            let until = due.plus_millis(u64::from(grace_seconds) * 1_000);
+            let until = status.cancelled_at.map_or(until, |cap| cap.min(until));
+            if until > ends.max(now) {
+                status.grace_until = Some(until);
+                status.is_running = true;
+                status.next_change = Some(status.next_change.map_or(until, |next| next.min(until)));
+            }
+        }
+        status
+    }
+
+    /// When the recurring periods before `ends` run out, pauses included. `None` if the period after them was refunded.
+    fn payment_due(&self, ends: Timestamp) -> Option<Timestamp> {
+        let paid = Vec::from_iter(self.periods().filter(|it| it.is_recurring && !it.is_refunded));
+        let last_start = paid.iter().map(|it| it.starts).filter(|start| *start < ends).max()?;
+        let is_paid = |position: usize| paid.binary_search_by_key(&position, |it| it.position).is_ok();
+        let mut recurring = Ledger::default();
+        for (position, entry) in self.entries.iter().enumerate() {
+            let is_renewal = || paid.iter().any(|it| self.entries[it.position].index == entry.index);
+            match entry.fact {
+                Fact::Credit { .. } | Fact::Balance { .. } => {}
+                Fact::Period { .. } if !is_paid(position) => {}
+                Fact::EndSet { .. } if !is_renewal() => recurring.entries.clear(),
+                _ => recurring.entries.push(entry.clone()),
+            }
+        }
+        let due = Timestamp::from_millis(recurring.coverage(ends.as_millis()).stretches.last()?.end);
+        let is_refunded = self.periods().any(|it| {
+            it.is_recurring
+                && it.is_refunded
+                && it.starts > last_start
+                && it.until > End::At(due.plus_millis(BRIDGED_MILLIS))
+        });
+        (!is_refunded).then_some(due)
+    }
+
+    /// The parts of an imported period that no payment covers. An export rounds the end of an invoice up to a whole day,
+    /// and still has that end after a refund.
+    pub(crate) fn uncovered(&self, mut starts: Timestamp, until: End) -> Vec<(Timestamp, End)> {
+        let is_exported = |period: &Period<'_>| {
+            let rounded =
+                period.until.time().map_or(End::Never, |end| End::At(end.plus_millis(BRIDGED_MILLIS)));
+            (period.until..=rounded).contains(&until)
+        };
+        let first = self.first_effective();
+        let is_import = |period: &Period<'_>| {
+            self.entries[period.position].fact.payment_reference().is_some_and(is_import)
+        };
+        let mut payments = Vec::from_iter(self.periods().filter(|it| {
+            it.position >= first
+                && !it.terms.is_goodwill
+                && !is_import(it)
+                && (!it.is_refunded || is_exported(it))
+        }));
+        payments.sort_by_key(|it| it.starts);
+        let mut gaps = Vec::new();
+        for payment in payments.iter().filter(|it| End::At(it.starts) < until) {
+            if starts < payment.starts {
+                gaps.push((starts, End::At(payment.starts)));
+            }
+            match payment.until {
+                End::At(end) if payment.until < until && !is_exported(payment) => starts = starts.max(end),
+                _ => return gaps,
+            }
+        }
+        gaps.push((starts, until));
+        gaps
+    }
+}
+
+/// Whether the projector made up this reference for an imported period.
+pub(crate) fn is_import(reference: &str) -> bool {
+    reference.strip_prefix("import-").is_some_and(|end| end.parse::<u64>().is_ok())
+}
