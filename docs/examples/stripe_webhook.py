@@ -97,8 +97,23 @@ def subscriptions_of(customer: str) -> dict[str, Object]:
     return {it["id"]: it for it in items(STRIPE.subscriptions.list({"customer": customer, "status": "all", "limit": 100}))}
 
 
-def has_device(known: Object, device: str | None) -> bool:
-    return (device or "").strip().lower() in [name.lower() for name in (known["device"], known["device_label"]) if name]
+def device_of(subscription: Object) -> str:
+    paths = ("metadata.device", "parent.subscription_details.metadata.device", "subscription_details.metadata.device")
+    return str(pick(subscription, *paths) or "").strip().lower()
+
+
+def plan_of(price: str, product: str) -> str | None:
+    return PLANS.get(price, PLANS.get(product))
+
+
+def was_undone(known: Object, reason: str) -> bool:
+    """A repeated event must not override what support has decided since."""
+    undone = {it.get("undoes") for it in known["changes"]}
+    return any(it["reason"] == reason and it["index"] in undone for it in known["changes"])
+
+
+def has_device(known: Object, device: str) -> bool:
+    return device in [name.lower() for name in (known["device"], known["device_label"]) if name]
 
 
 def periods(invoice: Object) -> list[Object]:
@@ -114,32 +129,55 @@ def periods(invoice: Object) -> list[Object]:
             price = pick(line, "pricing.price_details.price", "price.id")
             product = pick(line, "pricing.price_details.product", "price.product")
             reference = f"{number}/{len(found) + 1}" if found else number
-            found.append({"reference": reference, "starts": starts, "until": until, "plan": PLANS.get(price, PLANS.get(product))})
+            found.append({"reference": reference, "starts": starts, "until": until, "plan": plan_of(price, product)})
     return [period for period in found if period["plan"] != ""]
 
 
-def continued_license(customer: str, subscription: str, device: str | None, payment: str) -> Object | None:
+def continued_license(customer: str, subscription: str, device: str, payment: str) -> Object | None:
     """A customer's subscriptions for the same terminal share one license, which has the newest as its reference."""
-    created = {key: it["created"] for key, it in subscriptions_of(customer).items()}
+    subscriptions = subscriptions_of(customer)
+    created = subscriptions.get(subscription, {}).get("created", 0)
     candidates = licenses("customer", customer)
-    for other in created.keys() - {subscription} - {it["reference"] for it in candidates}:
+    for other in subscriptions.keys() - {subscription} - {it["reference"] for it in candidates}:
         candidates += licenses("reference", other)
-    for known in candidates:
-        if has_device(known, device) or any(it["reference"] == payment for it in known["payments"]):
-            if created.get(subscription, 0) > created.get(known["reference"], 0):
-                call(f"/v1/licenses/{known['license']}/reference", reference=subscription)
-            return known
-    return None
+
+    def was_moved_away(known: Object) -> bool:
+        moves = [it for it in known["changes"] if "transferred" in json.dumps(it["what"]) and it["stamp"] > created * 1000]
+        return bool(device and moves) and device_of(subscriptions.get(known["reference"], {})) == device
+
+    paid = [known for known in candidates if any(it["reference"] == payment for it in known["payments"])]
+    found = next(iter(paid + [it for it in candidates if was_moved_away(it)] + [it for it in candidates if has_device(it, device)]), None)
+    if found and payment and created > subscriptions.get(found["reference"], {}).get("created", 0):
+        call(f"/v1/licenses/{found['license']}/reference", reference=subscription)
+    return found
+
+
+def end_of_service(known: Object, subscription: Object) -> int | None:
+    """When a license ends after its last subscription, or None if it should simply run out. Time from other sources stays."""
+    term, ended = known["term"], subscription["ended_at"] * 1000
+    if term["paid_until"] is None or term["credit_seconds"]:
+        return None
+    period_end = max((it.get("current_period_end", 0) * 1000 for it in subscription["items"]["data"]), default=0)
+    is_unpaid = pick(subscription, "cancellation_details.reason") in ("payment_failed", "payment_disputed")
+    ends = [it["until"] for it in known["payments"] if it["until"] and not it["refunded"]]
+    if ended < period_end and not is_unpaid and not subscription["cancel_at_period_end"]:
+        return int(max([ended] + [end for end in ends if abs(end - period_end) > DAY_MILLIS]))
+    return int(max(ended, term["paid_until"], *ends))
 
 
 def update_cancellation(known: Object, customer: str, subscription: str, paid_from: int = 0) -> None:
     """Follows the present state in Stripe, so that the order of the events does not matter."""
-    own = [
-        it
-        for key, it in subscriptions_of(customer).items()
-        if (key in (subscription, known["reference"]) or has_device(known, pick(it, "metadata.device")))
-        and not it["status"].startswith("incomplete")
-    ]
+    subscriptions = {key: it for key, it in subscriptions_of(customer).items() if not it["status"].startswith("incomplete")}
+    named = [it for key, it in subscriptions.items() if key in (subscription, known["reference"])]
+
+    def may_pay_for_license(it: Object) -> bool:
+        device = device_of(it)
+        is_for_terminal = has_device(known, device) or device in map(device_of, named) if device else it["status"] != "canceled"
+        prices = [item.get("price", {}) for item in it["items"]["data"]]
+        is_ignored = all(plan_of(price.get("id"), price.get("product")) == "" for price in prices)
+        return is_for_terminal and not is_ignored and not licenses("reference", it["id"])
+
+    own = [it for it in subscriptions.values() if it in named or may_pay_for_license(it)]
     cancellation, term = known["cancellation"], known["term"]
     is_manual = cancellation and not cancellation["by"].endswith(AUTHOR)
     if any(it["status"] != "canceled" for it in own):
@@ -148,16 +186,14 @@ def update_cancellation(known: Object, customer: str, subscription: str, paid_fr
             change(known, "cancellation/withdraw", "the subscription continues")
     elif own:
         last = max(own, key=lambda it: it["ended_at"])
-        ends = last["ended_at"] * 1000
-        period_ends = [it.get("current_period_end") or 0 for it in last["items"]["data"]]
-        is_early = last["ended_at"] < max(period_ends, default=0) and not last["cancel_at_period_end"]
-        # Only a cancellation on request in the middle of a period takes away paid time and credit.
-        if not is_early or pick(last, "cancellation_details.reason") in ("payment_failed", "payment_disputed"):
-            if term["endless"]:
-                return
-            ends = max(ends, term["paid_until"] or 0)
-        if not is_manual or ends < term["cancels_at"]:
-            change(known, "cancellation", "the subscription ended", ends=ends)
+        ends = end_of_service(known, last)
+        manual = [it for it in known["changes"] if not it["by"].endswith(AUTHOR) and it["stamp"] > last["ended_at"] * 1000]
+        if was_undone(known, f"{last['id']} ended") or any(it.get("operation") in ("cancelled", "cancellation_withdrawn") for it in manual):
+            return
+        if ends and (not is_manual or ends < term["cancels_at"]):
+            change(known, "cancellation", f"{last['id']} ended", ends=ends)
+        elif cancellation and not is_manual:
+            change(known, "cancellation/withdraw", "credit is left")
 
 
 def record(invoice: Object, is_refunded: bool = False) -> None:
@@ -165,7 +201,7 @@ def record(invoice: Object, is_refunded: bool = False) -> None:
     if not subscription or not (paid := periods(invoice)):
         return
     customer = invoice["customer"]
-    device = pick(invoice, "parent.subscription_details.metadata.device", "subscription_details.metadata.device")
+    device = device_of(invoice)
     grace = {it["name"].lower(): it.get("grace_seconds") for it in call("/v2/plans")["plans"]}
     for period in paid:
         if (period["plan"] or "").lower() not in grace:
@@ -181,9 +217,12 @@ def record(invoice: Object, is_refunded: bool = False) -> None:
         if not plans:
             raise unknown_plan
         known = call("/v2/licenses", reference=subscription, customer=customer, plan=plans[0], reason="a new subscription")["license"]
+    number = invoice["number"] or invoice["id"]
+    if is_refunded and not was_undone(known, f"{number} was refunded"):
+        references = {it["reference"] or "" for it in paid + known["payments"]}
+        for reference in sorted(it for it in references if f"{it}/".startswith(f"{number}/")):
+            change(known, "refunds", f"{number} was refunded", reference=reference)
     for period in paid:
-        if is_refunded:
-            change(known, "refunds", "refunded in Stripe", reference=period["reference"])
         if not any(it["reference"] == period["reference"] and it.get("plan") for it in known["payments"]):
             change(known, "payments", "paid in Stripe", **period)
 
@@ -191,7 +230,8 @@ def record(invoice: Object, is_refunded: bool = False) -> None:
     if known["cancellation"] or not by_reference or len(known["payments"]) <= len(paid):
         update_cancellation(known, customer, subscription, 0 if is_refunded else max(it["starts"] for it in paid))
     if not known["device"] and known["customer"]:
-        if device:
+        # The metadata may have been corrected since the invoice.
+        if device := device_of(subscriptions_of(customer).get(subscription, {})) or device:
             # This assigns only a first device, and never one that was detached.
             call("/v2/licenses", device=device, reason="paid in Stripe", **{it: known[it] for it in ("reference", "customer", "plan")})
         else:
@@ -218,7 +258,7 @@ def handle(kind: str, subject: Object) -> None:
         refund(subject["payment_intent"], subject["amount"])
     elif kind == "customer.subscription.deleted":
         found = licenses("reference", subject["id"])
-        known = found[0] if found else continued_license(subject["customer"], "", pick(subject, "metadata.device"), "")
+        known = found[0] if found else continued_license(subject["customer"], subject["id"], device_of(subject), "")
         if known and (found or known["reference"] in subscriptions_of(subject["customer"])):
             update_cancellation(known, subject["customer"], subject["id"])
 

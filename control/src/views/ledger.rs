@@ -32,7 +32,7 @@ pub fn term_summary(term: &LicenseTerm) -> String {
     match term.ends {
         Some(end) if has_ended(term) => format!("{status} since {end}"),
         Some(end) if let Some(until) = term.grace_until => {
-            format!("{status}; it is paid until {end}, and its grace period ends {until}")
+            format!("{status}; its end date is {end}, and its grace period lasts until {until}")
         }
         Some(end) => format!("{status}, and ends {end}"),
         None if term.endless => format!("{status}, and has no end date"),

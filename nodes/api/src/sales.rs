@@ -80,6 +80,9 @@ pub struct VoidSale {
     /// The complete reference. Case-insensitive.
     #[schema(min_length = 1, max_length = 64)]
     pub reference: String,
+    /// A license that has other payments is not ended, and only its code's payment is refunded.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub use_ledger: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 200)]
     pub by: Option<String>,

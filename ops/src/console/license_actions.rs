@@ -1,4 +1,4 @@
-//! Handles the forms about one license. A change that can move the end date is previewed before it is made.
+//! Handles the forms about one license. A change of its time or entitlements is previewed before it is made.
 
 use super::actions::signature;
 use super::device_actions::meant;
@@ -26,9 +26,9 @@ use nodes_client::confirmation::{Confirmation, Stop};
 use projector::view::{HoldView, LicenseDetails};
 
 pub(super) const NEW_CODE: &str = "Read or send the new code to the customer. It is shown only once";
-const PREVIEWED: [&str; 12] = [
-    "pay", "extend", "pause", "add-ons", "credit", "top-up", "refund", "hold", "lift", "cancel", "withdraw",
-    "undo",
+const PREVIEWED: [&str; 13] = [
+    "pay", "extend", "pause", "add-ons", "plan", "credit", "top-up", "refund", "hold", "lift", "cancel",
+    "withdraw", "undo",
 ];
 
 pub(super) async fn submit(State(console): Shared, Path(action): Path<String>, body: Bytes) -> Response {

@@ -3,19 +3,22 @@
 use super::actions::signature;
 use super::form::Form;
 use super::license_actions::NEW_CODE;
+use super::pages::customer::customer_of;
 use super::pages::sale::{SHOWN, reference_of};
 use super::time_zone::future_date;
 use super::{Console, Notice};
 use anyhow::{Context as _, Result, bail, ensure};
+use control::listing::pages;
 use control::output::counted;
 use control::times::{self, TimeRole};
+use control::views::ledger::has_ended;
 use control::views::sales::{Sale, is_included, left_out};
 use events::ids::LicenseId;
+use nodes_api::billing::LicenseDetailsQuery;
 use nodes_api::{
     ChangeLicenses, LicenseAction, LicenseRow, ROWS_MAX, ReplaceCode, RowDone, UseCode, VoidSale, endpoints,
 };
 use nodes_client::confirmation::{Confirmation, Stop, as_one_list, note};
-use projector::bulk_change::FEW;
 use projector::view::Impact;
 use std::collections::BTreeMap;
 
@@ -56,7 +59,13 @@ pub(super) async fn restore_code(console: &Console, form: &Form) -> Result<Notic
 
 pub(super) async fn void_order(console: &Console, form: &Form) -> Result<Notice> {
     let (by, reason) = signature(console, form);
-    let body = VoidSale { reference: form.get("reference").to_owned(), by, reason };
+    let body = VoidSale { reference: form.get("reference").to_owned(), use_ledger: true, by, reason };
+    if let (_, Some(Stop::DryRun(impact))) =
+        Confirmation::DryRun.during(console.api.post(endpoints::VOID_SALE, &body)).await
+        && impact.warning.is_some()
+    {
+        require_confirmed(impact)?;
+    }
     let done = console.api.post(endpoints::VOID_SALE, &body).await?;
     let (codes, licenses) = (counted(done.codes, "code"), counted(done.licenses, "license"));
     let text = format!("The order was voided, which ended {codes} and {licenses}.");
@@ -119,6 +128,18 @@ async fn selected(console: &Console, form: &Form, action: LicenseAction) -> Resu
         ensure!(!ticked.is_empty(), "select at least one row, or “All”");
         return Ok((ticked, 0));
     }
+    if !form.get("customer_of").is_empty() {
+        let (_, customer) = customer_of(&console.api, form.get("customer_of")).await?;
+        let query = LicenseDetailsQuery { customer: Some(customer), ..Default::default() };
+        let all = pages::all(&console.api, endpoints::LIST_LICENSE_DETAILS.with(&query)).await?;
+        let included = all.iter().filter(|it| match action {
+            LicenseAction::Renew => it.cancellation.is_none(),
+            _ => !has_ended(&it.term),
+        });
+        let licenses = Vec::from_iter(included.map(|it| it.license));
+        let others = all.len() - licenses.len();
+        return Ok((licenses, others));
+    }
     let sale = match form.get("batch") {
         "" => Sale::Order(reference_of(&console.api, form.get("sale")).await?.1),
         batch => Sale::Batch(batch.parse()?),
@@ -135,20 +156,27 @@ async fn selected(console: &Console, form: &Form, action: LicenseAction) -> Resu
     Ok((licenses, others))
 }
 
+/// Shows what a change takes away before it is made, however few it affects.
+fn require_confirmed(impact: Impact) -> Result<()> {
+    if impact.count > 0
+        && !matches!(Confirmation::current(), Confirmation::Covers(covered) if covered >= impact.count)
+    {
+        note(Stop::NeedsNumber(impact));
+        bail!("the number of affected items was not confirmed");
+    }
+    Ok(())
+}
+
 /// The user confirms the total count of all parts. Parts that wait for a second approver do not block the others.
 async fn post_in_parts(console: &Console, form: &Form, rows: &[LicenseRow]) -> Result<Vec<RowDone>> {
     let (confirmation, mut impact) = (Confirmation::current(), Impact::none());
-    for part in rows.chunks(ROWS_MAX).filter(|_| rows.len() > ROWS_MAX) {
+    for part in rows.chunks(ROWS_MAX) {
         match Confirmation::DryRun.during(post(console, form, part)).await {
             (_, Some(Stop::DryRun(of_part))) => impact.add(of_part),
             (posted, _) => drop(posted?),
         }
     }
-    if impact.count > FEW && !matches!(confirmation, Confirmation::Covers(covered) if covered >= impact.count)
-    {
-        note(Stop::NeedsNumber(impact));
-        bail!("the number of affected items was not confirmed");
-    }
+    require_confirmed(impact)?;
     let (mut done, mut waiting) = (Vec::new(), None);
     let send = async {
         for part in rows.chunks(ROWS_MAX) {

@@ -4,10 +4,10 @@ use crate::apply::licensing::v1::request::Request;
 use crate::apply::projector::Projector;
 use crate::features;
 use crate::state::billing::catalog_key;
-use crate::state::ledger::{Fact, Hold, Ledger};
+use crate::state::ledger::{Fact, Hold, Ledger, LedgerStatus};
 use crate::state::license::{CodeStatus, LicenseChange, license_id};
 use crate::state::subscription::{ChangeDetail, ends_before};
-use events::ids::CodeDigest;
+use events::ids::{CodeDigest, LicenseId};
 use events::span::in_words;
 use events::time::Timestamp;
 use events::vocabulary::billing::{End, HoldName, LedgerChange, PlanSelection};
@@ -26,10 +26,55 @@ impl Projector {
             Event::PlanSelected(event) => match &event.selection {
                 PlanSelection::AddOns { entitlements }
                 | PlanSelection::TemporaryAddOns { entitlements, .. } => self.unknown_add_ons(entitlements),
-                PlanSelection::Plan { .. } => None,
+                PlanSelection::Plan { name, starts, .. } => {
+                    self.plan_warning(&event.license, name, starts.unwrap_or_default())
+                }
             },
+            Event::PlanChanged(change) => joined([
+                self.v1_warning(event),
+                self.plan_warning(&change.license, &change.name, change.starts),
+            ]),
             _ => joined([self.v1_warning(event), self.request_warning(event)]),
         }
+    }
+
+    /// A period that starts after an explicit plan change replaces it.
+    fn plan_warning(&self, license: &LicenseId, name: &str, starts: Timestamp) -> Option<String> {
+        let ledger = self.state.ledger(self.state.license_by_id(license)?);
+        let named = ledger
+            .periods()
+            .filter(|it| !it.is_refunded)
+            .filter_map(|it| Some((it.starts, it.terms.plan.as_ref()?)));
+        let (later, earlier): (Vec<_>, Vec<_>) =
+            named.partition(|(start, _)| *start > starts.max(self.state.stamp));
+        let is_other = |(_, plan): &&(Timestamp, &String)| catalog_key(plan) != catalog_key(name);
+        match later.iter().filter(is_other).min() {
+            Some((start, plan)) => Some(format!(
+                "the plan becomes {plan} at {start}, when an invoice for that plan starts; change the plan in your shop too"
+            )),
+            None => earlier.iter().chain(&later).max().filter(is_other).map(|(_, plan)| {
+                format!(
+                    "the next invoice for {plan} will change the plan back; change the plan in your shop too"
+                )
+            }),
+        }
+    }
+
+    /// A pause moves paid time, but no dates.
+    fn pause_warning(&self, at: u32, status: &LedgerStatus) -> Option<String> {
+        let cap = status.cancelled_at.filter(|cap| Some(End::At(*cap)) < status.paid_until);
+        let next = self.state.plan_in(self.state.licenses.get(at)?.subscription.next_plan);
+        joined([
+            cap.map(|cap| {
+                format!("the cancellation stays at {cap}; move it to let the customer use the paused time")
+            }),
+            next.map(|(plan, starts)| {
+                format!(
+                    "the change to the plan {} stays at {starts}; schedule it again to move it",
+                    plan.name
+                )
+            }),
+        ])
     }
 
     /// Names what a request of API version 1 takes away although it does not ask for that.
@@ -131,7 +176,10 @@ impl Projector {
                 ])
             }
             LedgerChange::LiftOneHold { .. } => remaining_hold(),
-            LedgerChange::PlaceHold { .. } => named_holds("this replaces", &self.ended_holds(at, &ledger)),
+            LedgerChange::PlaceHold { name, .. } => joined([
+                named_holds("this replaces", &self.ended_holds(at, &ledger)),
+                self.pause_warning(at, &status).filter(|_| *name == HoldName::Pause),
+            ]),
             LedgerChange::Cancel { .. } | LedgerChange::WithdrawCancellation => None,
         }
     }

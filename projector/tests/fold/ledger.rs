@@ -32,7 +32,7 @@ pub(crate) fn subscriber_at(level: u16) -> (World, Terminal) {
     (world, terminal)
 }
 
-fn sale(terminal: &Terminal) -> LicenseCreated {
+pub(crate) fn sale(terminal: &Terminal) -> LicenseCreated {
     signed!(LicenseCreated {
         license: LICENSE,
         reference: "sub-1".into(),

@@ -8,14 +8,14 @@ use crate::world::{DAY, World, code, device_id};
 use events::time::Timestamp;
 use events::vocabulary::billing::{End, HoldName, LedgerChange};
 use events::vocabulary::*;
-use projector::view::ServiceReason;
+use projector::view::{LicenseOperation, ServiceReason};
 use proptest::prelude::*;
 use proptest::test_runner::Config;
 
 const CARDS: u32 = 3;
 
 /// Applies one operation, and describes its result.
-fn take(world: &mut World, (kind, days): (u8, u32), is_exact: bool) -> String {
+fn take(world: &mut World, (kind, days): (u8, u32), released_level: u16, is_exact: bool) -> String {
     let date = world.now().plus_millis(u64::from(days) * DAY);
     let date_or_zero = if days.is_multiple_of(5) { Timestamp::ZERO } else { date };
     let card = code(100 + days % CARDS);
@@ -54,7 +54,12 @@ fn take(world: &mut World, (kind, days): (u8, u32), is_exact: bool) -> String {
         25 => stated(by_shop(LedgerChange::WithdrawCancellation)),
         26 => stated(by_shop(LedgerChange::Undo { change: license(world).undoable.unwrap_or(0) })),
         _ => {
-            world.wait(u64::from(days) * DAY / 3);
+            // A real cluster has log entries between the end of a pause and that of the license.
+            let millis = u64::from(days) * DAY / 3;
+            let paused =
+                license(world).paused_until.map_or(0, |end| end.millis_since(world.now())).min(millis);
+            world.wait(paused);
+            world.wait(millis - paused);
             Tick {}.into()
         }
     };
@@ -65,7 +70,7 @@ fn take(world: &mut World, (kind, days): (u8, u32), is_exact: bool) -> String {
     if view.cancellation.is_some()
         && view.paid_until().is_none()
         && service.reason == Some(ServiceReason::Expired)
-        && !is_exact
+        && released_level == 13
     {
         service.reason = Some(ServiceReason::Cancelled);
     }
@@ -77,13 +82,26 @@ fn take(world: &mut World, (kind, days): (u8, u32), is_exact: bool) -> String {
 }
 
 /// Whether the changelog names a correction for this operation.
-fn is_corrected(world: &World, (kind, _): (u8, u32)) -> bool {
+fn is_corrected(world: &World, (kind, days): (u8, u32)) -> bool {
     let view = license(world);
+    let details = world.fold.license_details(&id()).unwrap();
+    let has_stated_entries = details
+        .changes
+        .iter()
+        .any(|it| it.operation == Some(LicenseOperation::Cancelled))
+        || details.holds.iter().any(|it| it.owner.is_some())
+        || details.payments.iter().any(|it| it.reference.as_ref().is_some_and(|it| it.starts_with("in_")));
     match kind {
         // Ending the pause shortened the renewal.
         0 | 1 => view.paused_until.is_some(),
         // A card ended a cancelled lifetime license.
         7 | 8 => view.paid_until() == Some(Timestamp::ZERO),
+        // The API sends other events in this case.
+        3 | 4 | 6 => world.fold.has_v2_hold(&id()),
+        // A voided order kept a later cancellation date.
+        9 | 11 => (kind == 11 || days.is_multiple_of(4)) && has_stated_entries && view.cancellation.is_some(),
+        // Undoing an earlier change took back the time that an undone pause had added.
+        13 | 14 | 26 => details.holds.iter().any(|it| it.name == "pause" && Some(it.index) > view.undoable),
         _ => false,
     }
 }
@@ -105,8 +123,8 @@ fn compare(level: u16, operations: Vec<(u8, u32)>, raised_at: usize) -> Result<(
         }
         if level == 12 || !is_corrected(&released, operation) {
             prop_assert_eq!(
-                take(&mut released, operation, is_exact),
-                take(&mut upgraded, operation, is_exact),
+                take(&mut released, operation, level, is_exact),
+                take(&mut upgraded, operation, level, is_exact),
                 "step {}",
                 at
             );

@@ -32,6 +32,7 @@ mod large_changes;
 mod last_changes;
 mod ledger;
 mod ledger_properties;
+mod ledger_terms;
 mod ledger_translation;
 mod licenses;
 mod listed_changes;

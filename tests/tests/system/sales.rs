@@ -99,7 +99,7 @@ async fn codes_that_are_registered_late_grant_the_sold_terms_and_licenses_can_be
     let before = desk.done(&["license", "show", id])["expires"].clone();
     let done = desk.license(&["renew", id, "--days", "30"]);
     assert_ne!(done["license"]["expires"], before, "{done}");
-    desk.refused(&["renew", id, "--until", "2027-01-01T00:00:00Z"], "not before the current one");
+    desk.refused(&["renew", id, "--until", "1d"], "not before the current one");
 
     let done = desk.license(&["reissue", id, "--out", "again.csv"]);
     assert_eq!(done["duplicate"], false, "{done}");

@@ -13,7 +13,8 @@ use crate::api::writes::write_guard::amend_impact;
 use axum::Json;
 use events::ids::{CodeDigest, LicenseId};
 use events::limits::{CODES_PER_EVENT_MAX, CODES_PER_ISSUE_MAX};
-use events::vocabulary::{CodeReplaced, Event, SaleVoided};
+use events::vocabulary::billing::LedgerChange;
+use events::vocabulary::{CodeReplaced, Event, LedgerChanged, SaleVoided};
 use nodes_api::{CodeFate, CodeReplacement, ReplaceCode, SaleDone, SalePage, SaleQuery, SoldCode, VoidSale};
 use projector::names::same;
 use projector::view::{CodeBatchView, CodeState, CodeUse, LicenseOperation, LicenseView};
@@ -68,7 +69,25 @@ pub(in crate::api) async fn void(
 ) -> ApiResult<SaleDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     freshness::require_current(&state).await?;
-    let codes = codes_of(&state, &body.reference).await?;
+    let mut codes = codes_of(&state, &body.reference).await?;
+    let is_kept = |code: &mut CodeDigest| {
+        body.use_ledger && state.read(|projector| has_other_payments(projector, code))
+    };
+    let refunds = Vec::from_iter(codes.extract_if(.., is_kept).map(|code| {
+        let license = license_of(&code);
+        let change = LedgerChange::Refund { reference: license.to_string() };
+        Event::from(LedgerChanged {
+            license,
+            change,
+            actor: caller.actor(&state),
+            by: by.clone(),
+            reason: reason.clone(),
+        })
+    }));
+    Refused::unless_at_most("licenses with other payments", refunds.len(), nodes_api::ROWS_MAX)?;
+    let kept = (!refunds.is_empty()).then(|| {
+        format!("licenses with other payments ({}) lose only the time of their code", refunds.len())
+    });
     let event = |some: &[CodeDigest]| {
         SaleVoided { codes: some.to_vec(), by: by.clone(), reason: reason.clone() }.into()
     };
@@ -85,16 +104,18 @@ pub(in crate::api) async fn void(
             }
         });
     }
-    let events: Vec<Event> = codes.chunks(CODES_PER_EVENT_MAX).map(event).collect();
+    let events: Vec<Event> = codes.chunks(CODES_PER_EVENT_MAX).map(event).chain(refunds).collect();
     let lost = events.iter().find_map(|event| state.read(|projector| projector.license_warning(event)));
-    let warning = joined([refund_warning(&foreign, &converted), lost]);
+    let warning = joined([refund_warning(&foreign, &converted), joined([kept, lost])]);
     let proposed = propose(&state, key, events).await;
     // Include the warning in dry runs and confirmation prompts too, before the paid time is lost.
     let (index, outcomes) = proposed
         .map_err(|refused| amend_impact(&state, refused, |impact| impact.warning.clone_from(&warning)))?;
     let mut answer = SaleDone { index, duplicate: true, codes: 0, licenses: 0, top_ups, warning };
-    for (outcome, some) in outcomes.iter().zip(codes.chunks(CODES_PER_EVENT_MAX)) {
+    for outcome in &outcomes {
         answer.duplicate &= done(index, outcome)?.duplicate;
+    }
+    for some in codes.chunks(CODES_PER_EVENT_MAX) {
         state.read(|projector| {
             for code in some {
                 match projector.license(&license_of(code)) {
@@ -105,6 +126,24 @@ pub(in crate::api) async fn void(
         });
     }
     Ok(Json(answer))
+}
+
+/// Whether the code has created a license for which the customer has also paid outside its order.
+fn has_other_payments(projector: &Projector, code: &CodeDigest) -> bool {
+    let id = license_of(code);
+    let Some(license) =
+        projector.license_details(&id).filter(|it| it.cancellation.as_ref().is_none_or(|it| !it.repaid))
+    else {
+        return false;
+    };
+    let is_of_order = |payment: &String| {
+        payment.parse().is_ok_and(|code| projector.reference(&code) == projector.reference(&id))
+    };
+    license.payments.iter().any(|it| it.reference == Some(id.to_string()))
+        && license
+            .payments
+            .iter()
+            .any(|it| !it.refunded && !it.goodwill && !it.reference.as_ref().is_some_and(is_of_order))
 }
 
 /// Builds the warning for a refund. Each item is a (license, code) pair. `foreign` lists top-ups from other orders, and

@@ -5,7 +5,9 @@ use super::customers::create_license;
 use super::forms::{Forms, hidden};
 use super::labels::named;
 use super::license::{end_date, term_badge};
+use super::license_acts::sold_plans;
 use super::parts::{address, brief, since, table};
+use super::sale::action_fields;
 use super::service::device_status;
 use super::{Page, PageError, page};
 use crate::console::Shared;
@@ -17,6 +19,7 @@ use axum::response::{IntoResponse, Response};
 use control::listing::pages;
 use control::output::counted;
 use events::ids::LicenseId;
+use events::vocabulary::license::Plan;
 use maud::{Markup, html};
 use nodes_api::billing::{LicenseDetailsPage, LicenseDetailsQuery};
 use nodes_api::{Cursor, endpoints};
@@ -59,9 +62,11 @@ pub(in crate::console) async fn show(
         devices.extend(details.into_iter().map(|detail| detail.summary));
     }
     let plans = api.get(endpoints::LIST_PLANS).await?.plans;
+    let sold = sold_plans(api).await;
     let forms = Forms::of(&console);
     let acts = create_license(&forms, &plans, Some((id, &customer)))
         .into_iter()
+        .chain((licenses.len() > 1).then(|| change_all(&forms, id, &sold)))
         .chain([erase(&forms, id)])
         .collect();
     let main = html! {
@@ -72,11 +77,23 @@ pub(in crate::console) async fn show(
                 a.aside href={ "/customer/" (id) "/export.json" } download { "Export the customer's data" }
             }
             (license_table(&licenses, Some(&devices)))
-            (action_bar(&forms, acts, 1))
+            (action_bar(&forms, acts, 2))
             @if let Some(next) = next { p.more { a href=(address(&format!("/customer/{id}"), [("after", next.0.as_str())])) { "More licenses" } } }
         }
     };
     Ok(page(&console, "/customers", "Customer", &main))
+}
+
+fn change_all(forms: &Forms, license: LicenseId, plans: &[Plan]) -> Act {
+    Act {
+        id: "selection",
+        action: "selection",
+        name: "Change all licenses",
+        right: endpoints::CHANGE_LICENSES.right(),
+        is_risky: false,
+        effect: html! { "A payment skips canceled licenses, and the other actions skip those that have ended." },
+        fields: html! { (hidden("customer_of", license)) (hidden("every", "yes")) (action_fields(forms, plans, false)) },
+    }
 }
 
 fn erase(forms: &Forms, license: LicenseId) -> Act {

@@ -60,7 +60,7 @@ pub(super) fn license_facts(license: &LicenseDetails) -> Markup {
 fn term_facts(license: &LicenseDetails) -> Markup {
     let term = &license.term;
     html! {
-        dt { @if has_ended(term) && term.ends.is_some() { "Ended" } @else if is_in_grace(term) { "Was paid until" } @else { "Ends" } } dd { strong { (end_date(term)) } }
+        dt { @if has_ended(term) && term.ends.is_some() { "Ended" } @else if is_in_grace(term) { "Ran out" } @else { "Ends" } } dd { strong { (end_date(term)) } }
         @if let Some(paid) = term.paid_until.filter(|paid| Some(*paid) != term.ends) { dt { "Paid until" } dd { (time(paid)) } }
         @if let Some(until) = term.grace_until { dt { "Grace period" } dd { "until " (time(until)) } }
         @if let Some(start) = term.paid_again_at { dt { "Paid again from" } dd { (time(start)) } }

@@ -37,7 +37,7 @@ impl LicenseActs<'_> {
         let acts = [
             is_held.then(|| self.resume(license)),
             license.device.is_none().then(|| self.assign()),
-            term.cancels_at.map(|_| self.withdraw_cancellation()),
+            term.cancels_at.map(|_| self.withdraw_cancellation(license)),
             (!runs).then(|| self.pay()),
             is_unpaid.then(|| self.extend()),
             Some(self.change_plan(plans)),
@@ -73,7 +73,7 @@ impl LicenseActs<'_> {
     pub(super) fn restart(&self, license: &LicenseDetails) -> Act {
         match self.device {
             Some(device) if license.successor.is_some() => move_here(self.forms, device),
-            _ if license.term.status == "cancelled" => self.withdraw_cancellation(),
+            _ if license.term.status == "cancelled" => self.withdraw_cancellation(license),
             _ => self.pay(),
         }
     }
@@ -83,7 +83,7 @@ impl LicenseActs<'_> {
             html! { "Adds a paid period, including both days. Credit, suspensions and a cancellation stay." };
         self.act("license-pay", "license/pay", "Record a payment", effect, |fields| html! {
             label.short { "Invoice number" input name="reference" value=(fields.value("reference", "")) required maxlength="64" autocomplete="off"; }
-            (date(fields, "starts", "From (optional)", false))
+            (date(fields, "starts", "From (default: today)", false))
             (date(fields, "until", "Last paid day", true))
             (fields.reason())
         })
@@ -186,7 +186,19 @@ impl LicenseActs<'_> {
         ))
     }
 
-    fn withdraw_cancellation(&self) -> Act {
+    fn withdraw_cancellation(&self, license: &LicenseDetails) -> Act {
+        // Withdrawing would not bring back the paid time of a voided order.
+        if let Some(void) = license.cancellation.as_ref().filter(|it| it.repaid) {
+            let effect =
+                html! { "The license ended because its order was voided. This restores its paid time." };
+            return self.act(
+                "license-withdraw",
+                "license/undo",
+                "Undo the void",
+                effect,
+                |fields| html! { (hidden("change", void.index)) (fields.reason()) },
+            );
+        }
         let effect = html! { "The license runs until the end of its paid time." };
         self.act("license-withdraw", "license/withdraw", "Withdraw the cancellation", effect, |fields| {
             fields.reason()

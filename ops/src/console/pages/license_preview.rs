@@ -72,6 +72,7 @@ fn subject(license: &LicenseDetails, action: &str, form: &Form) -> Markup {
     let entered = [
         ("Invoice", payment.and_then(|it| it.reference.as_deref()).unwrap_or(form.get("reference"))),
         ("Cause", form.get("name")),
+        ("New plan", form.get("plan")),
         ("Add-ons", form.get("add_ons")),
         ("Days", form.get("days")),
         ("From", form.get("starts")),

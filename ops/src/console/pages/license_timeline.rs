@@ -34,11 +34,13 @@ pub(super) fn timeline(forms: &Forms, license: &LicenseDetails, payment_actions:
     let mut items = Vec::new();
     for payment in &license.payments {
         let counts = !payment.refunded && !payment.superseded;
+        let cause = change_at(payment.index).filter(|_| payment.kind == "end_set");
+        let text = cause.map_or_else(|| payment_text(payment), |change| change.summary());
         // The payment of the first code is not a change that can be undone.
         let is_sale = payment.reference.as_ref().is_none_or(|it| *it == license.license.to_string());
         items.push((payment.index, html! {
             li.paid[counts && !payment.goodwill].void[!counts] {
-                p { (with_days(&payment_text(payment))) @if payment.refunded { span.state { "refunded" } } @else if payment.superseded { span.state { "superseded" } } }
+                p { (with_days(&text)) @if payment.refunded { span.state { "refunded" } } @else if payment.superseded { span.state { "superseded" } } }
                 small { @if let Some(reference) = &payment.reference { bdi { (reference) } ", " } (time(payment.recorded_at)) (author(payment.index)) }
                 div.actions {
                     @if let Some(reference) = payment.reference.as_ref().filter(|_| counts && !payment.goodwill) { (action("refund", "Refund", payment.index, &|_| hidden("reference", reference))) }
@@ -56,7 +58,7 @@ pub(super) fn timeline(forms: &Forms, license: &LicenseDetails, payment_actions:
                 li.held[hold.is_open()].void[!hold.is_open()] {
                     p { (with_days(&hold_text(hold))) span.state.suspect[hold.is_open()] { (hold.status) } }
                     small {
-                        @if let Some(reference) = &hold.reference { bdi { (reference) } ", " }
+                        @if let Some(reference) = hold.reference.as_ref().filter(|_| hold.name != "pause") { bdi { (reference) } ", " }
                         @match change_at(hold.index) {
                             Some(change) => { (time(change.stamp)) (author(hold.index)) }
                             None => { @if let Some(owner) = &hold.owner { "by " bdi { (owner) } } }
@@ -76,14 +78,14 @@ pub(super) fn timeline(forms: &Forms, license: &LicenseDetails, payment_actions:
     let shown: BTreeSet<_> = items.iter().map(|(index, _)| *index).collect();
     for change in license.changes.iter().filter(|change| !shown.contains(&change.index)) {
         if !matches!(change.operation, Some(LicenseOperation::MovedByPause | LicenseOperation::HoldStarted)) {
-            let is_refund = license.payments.iter().any(|it| it.refund_index == Some(change.index));
+            let refunded = license.payments.iter().find(|it| it.refund_index == Some(change.index));
             items.push((
                 change.index,
                 html! {
                     li {
                         p { (with_days(&change.summary())) }
-                        small { (time(change.stamp)) (author(change.index)) }
-                        @if !is_refund { div.actions { (undo_if_latest(change.index)) } }
+                        small { @if let Some(reference) = refunded.and_then(|it| it.reference.as_ref()) { bdi { (reference) } ", " } (time(change.stamp)) (author(change.index)) }
+                        @if refunded.is_none() { div.actions { (undo_if_latest(change.index)) } }
                     }
                 },
             ));

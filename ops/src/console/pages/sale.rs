@@ -18,6 +18,7 @@ use control::views::sales::{Sale, code_status, entitlements_text, kind_text, ter
 use control::views::search::{search, service_text};
 use events::ids::{CodeBatchId, LicenseId};
 use events::time::Timestamp;
+use events::vocabulary::license::Plan;
 use maud::{Markup, html};
 use nodes_api::roles::Right;
 use nodes_api::{BatchPage, CodeFate, Cursor, PageQuery, SalePage, SaleQuery, SoldCode, endpoints};
@@ -142,26 +143,33 @@ async fn list(
         if is_whole { format!("All {}", codes.len()) } else { "All, including other pages".to_owned() };
     html! {
         form.decide.sold method="post" action="/act/selection" aria-label="Change the selection" {
-            (table(&["Select", "Device or code", "Status", "Service", "Plan.minor", "Expires", "Order.minor"], rows))
+            (table(&["Select", "Device or code", "Status", "Service.minor", "Plan.minor", "Expires", "Order.minor"], rows))
             @if may_change {
                 div.bar {
                     (hidden(kind, id))
                     label.check { input type="checkbox" name="every" value="yes" checked[fields.has("every", "yes")]; (every) }
-                    label { "Action"
-                        select name="action" required {
-                            option value="" { "choose" }
-                            @for (action, name, right) in ACTIONS { @if forms.may(right) { option value=(action) selected[fields.has("action", action)] { (name) } } }
-                        }
-                    }
-                    label { "Date" input type="date" name="until" value=(fields.value("until", "")); }
-                    label { "Plan" input name="plan" list="plans" value=(fields.value("plan", "")) maxlength="64" autocomplete="off"; }
-                    (plan_list(&plans))
-                    (fields.reason())
+                    (action_fields(forms, &plans, true))
                     button { "Apply" }
                 }
             }
         }
         @if let Some(Cursor(after)) = next { p.more { a.button.plain href=(address(&format!("/{kind}/{id}"), [("after", after.as_str())])) { "More codes" } } }
+    }
+}
+
+pub(super) fn action_fields(forms: &Forms, plans: &[Plan], has_codes: bool) -> Markup {
+    let fields = forms.fields("selection");
+    html! {
+        label { "Action"
+            select name="action" required {
+                option value="" { "choose" }
+                @for (action, name, right) in ACTIONS { @if forms.may(right) && (has_codes || action != "void") { option value=(action) selected[fields.has("action", action)] { (name) } } }
+            }
+        }
+        label { "Date" input type="date" name="until" value=(fields.value("until", "")); }
+        label { "Plan" input name="plan" list="plans" value=(fields.value("plan", "")) maxlength="64" autocomplete="off"; }
+        (plan_list(plans))
+        (fields.reason())
     }
 }
 
@@ -180,7 +188,7 @@ fn cells(code: &SoldCode) -> Markup {
                 None => span.state.restricted[code.fate == CodeFate::Void] { (code_status(code)) },
             }
         }
-        td { @if let Some(device) = &code.device { (status(device.legitimacy, device.service.as_ref())) } }
+        td.minor { @if let Some(device) = &code.device { (status(device.legitimacy, device.service.as_ref())) } }
         td.minor { bdi { (code.redeemed.as_ref().map_or(&code.plan, |license| &license.plan).name) } }
         td { @if let Some(license) = &code.redeemed { (day(license.expires)) } }
     }
@@ -199,7 +207,7 @@ fn void(forms: &Forms, id: LicenseId, reference: &str, codes: &[SoldCode], is_wh
         right: endpoints::VOID_SALE.right(),
         is_risky: true,
         effect: html! {
-            "This voids " strong { (counted(unused, "unused code")) } ", and ends " strong { (counted(running, "license")) } " now."
+            "This voids " strong { (counted(unused, "unused code")) } ", and ends " strong { (counted(running, "license")) } " now. A license with other payments loses only the time of its code."
             @if top_ups > 0 { " It removes the time added by " strong { (counted(top_ups, "top-up")) } "." }
             @if !is_whole { strong { " This also applies to the order's codes on other pages." } }
         },

@@ -47,7 +47,10 @@ impl WorkingState {
         let slot =
             event.device.map(|device| self.slot_of(&device).ok_or(Outcome::Declined(Decline::UnknownDevice)));
         let attaches = slot.transpose()?.filter(|_| existing.is_none_or(|at| self.awaits_first_device(at)));
-        attaches.map(|slot| self.may_attach(slot)).transpose()?;
+        attaches
+            .filter(|slot| self.lapsed_predecessor(*slot, event).is_none())
+            .map(|slot| self.may_attach(slot))
+            .transpose()?;
         // The device's present customer may only be late with a payment.
         let has_expired = event.paid_until.is_some_and(|end| end <= End::At(self.stamp));
         if has_expired && attaches.is_some_and(|slot| self.license_at(slot).is_some()) {
@@ -60,6 +63,18 @@ impl WorkingState {
         Ok(Creation { existing, plan, ledger, attaches })
     }
 
+    /// The device's license, if only its grace period keeps it from making way for its customer's newly paid subscription.
+    fn lapsed_predecessor(&self, slot: Slot, event: &LicenseCreated) -> Option<u32> {
+        let at = self.records.get(slot)?.license?;
+        let license = self.licenses.get(at).filter(|it| it.state == LicenseState::Active)?;
+        ((license.expires..license.grace_until).contains(&self.stamp)
+            && event.paid_until > Some(End::At(license.grace_until))
+            && self.additions.billing.customers.get(at)?.eq_ignore_ascii_case(&event.customer)
+            && self.may_take(slot) == Err(Outcome::Declined(Decline::DeviceLicensed))
+            && !self.awaits_paid_period(slot))
+        .then_some(at)
+    }
+
     fn opening_payment(
         &self,
         existing: Option<u32>,
@@ -68,7 +83,10 @@ impl WorkingState {
         let Some(until) = event.paid_until else { return Ok(None) };
         let mut ledger = existing.map(|at| self.ledger(at)).unwrap_or_default();
         let reference = format!("import-{}", until.to_expiry().as_millis() / 1_000);
-        if ledger.payment(&reference).is_some() {
+        // Repeating an import closes the gap that undoing an earlier one has left.
+        let may_add = self.has_level(features::SINGLE_LEDGER)
+            && ledger.facts().all(|fact| !matches!(fact, Fact::Refund { .. } | Fact::EndSet { .. }));
+        if ledger.payment(&reference).is_some() && !may_add {
             return Ok(None);
         }
         let starts = self.period_start(None, until)?;
@@ -132,6 +150,11 @@ impl Step<'_> {
                 step.store_ledger(edit, ledger, Some(LicenseOperation::Paid));
             }
             if let Some(slot) = attaches {
+                if let Some(former) =
+                    step.state.lapsed_predecessor(slot, event).and_then(|at| step.state.licenses.get_mut(at))
+                {
+                    former.slot = NO_DEVICE;
+                }
                 step.attach_first(at, slot);
                 step.state.change_account(at, |account| account.attached = step.index);
             }

@@ -10,6 +10,7 @@ use crate::text::clip;
 use crate::vocabulary::LicenseOperation;
 use events::ids::LogIndex;
 use events::limits::NAMING_CHARS_MAX;
+use events::time::DAY_MILLIS;
 use events::time::Timestamp;
 use events::vocabulary::LedgerChanged;
 use events::vocabulary::billing::{Actor, End, HoldName, LedgerChange, ServicePeriod};
@@ -134,7 +135,16 @@ impl WorkingState {
     ) -> Result<Fact, Outcome> {
         require_new(ledger, reference, |known| {
             let Fact::Period { starts: start, until: end, terms: known, .. } = known else { return false };
-            *end == until && starts.is_none_or(|it| it == *start) && known.is_goodwill == terms.is_goodwill
+            // Staff enter whole days, which end a second before midnight in their time zone. The shop may send the exact times later.
+            let is_near =
+                |one: Timestamp, other: Timestamp| one.as_millis().abs_diff(other.as_millis()) < DAY_MILLIS;
+            let is_rounded = self.maps_to_ledger()
+                && end.time().zip(until.time()).is_some_and(|(day, exact)| {
+                    day.as_millis() / 1_000 % 900 == 899 && day != exact && is_near(day, exact)
+                })
+                && starts.is_none_or(|it| is_near(it, *start) || it.max(*start) <= self.stamp);
+            (is_rounded || *end == until && starts.is_none_or(|it| it == *start))
+                && known.is_goodwill == terms.is_goodwill
         })?;
         Ok(Fact::Period {
             reference: checked(reference)?,

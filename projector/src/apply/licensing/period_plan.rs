@@ -18,7 +18,9 @@ impl WorkingState {
         let chosen = self.plan_with(license, Subscription { plan: choice, ..license.subscription })?;
         let chosen_at = self.plan_in(choice).map(|(_, starts)| starts);
         let size = |name: &str| self.catalog_plan(name).map_or(0, |plan| plan.entitlements.len());
-        let period = ledger.deciding_period(self.stamp, size).filter(|it| Some(it.starts) > chosen_at);
+        let period = ledger
+            .deciding_period(self.stamp, size(&chosen.name), size)
+            .filter(|it| Some(it.starts) > chosen_at);
         let due = period.and_then(|it| self.catalog_plan(it.terms.plan.as_ref()?)).unwrap_or(chosen);
         let current = self.plan_of(license).filter(|it| catalog_key(&it.name) != catalog_key(&due.name))?;
         // A special order keeps its own entitlements.

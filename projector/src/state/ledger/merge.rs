@@ -27,7 +27,7 @@ impl Ledger {
         let has_ended =
             |until: End| until.time().is_some_and(|end| end.plus_millis(BRIDGED_MILLIS) < horizon);
         // Credit and renewals keep the plan of an old period for as long as they last.
-        let plan_starts = self.deciding_period(horizon, |_| 0).map(|period| period.starts);
+        let plan_starts = self.deciding_period(horizon, 0, |_| 1).map(|period| period.starts);
         let is_needed = |(position, entry): &(usize, Entry)| match entry.fact {
             Fact::Period { starts, until, .. } => !has_ended(until) || Some(starts) == plan_starts,
             Fact::HoldShortened { until, .. } => until > horizon,

@@ -47,7 +47,14 @@ impl Ledger {
 
     /// The period whose plan applies: of those that cover the present and name a plan, the one that started last. Time
     /// without such a period continues the plan before it. `rank` orders the plans of periods that start together.
-    pub(crate) fn deciding_period(&self, now: Timestamp, rank: impl Fn(&str) -> usize) -> Option<Period<'_>> {
+    /// `None` means the plan of the sale, whose rank is `sold`. A first import names that plan, and ties with all earlier periods,
+    /// because the age of its export is unknown.
+    pub(crate) fn deciding_period(
+        &self,
+        now: Timestamp,
+        sold: usize,
+        rank: impl Fn(&str) -> usize,
+    ) -> Option<Period<'_>> {
         self.periods().find(|it| it.terms.plan.is_some())?;
         let mut begun = Vec::from_iter(self.periods().filter(|it| !it.is_refunded && !it.terms.is_goodwill));
         let mut before = now.plus_millis(1);
@@ -56,8 +63,19 @@ impl Ledger {
             let covered_until = begun.iter().map(|it| it.until).max()?.min(End::At(before));
             let covering = begun.iter().filter(|it| it.until >= covered_until);
             let named = covering.clone().filter_map(|it| Some((it, it.terms.plan.as_deref()?)));
-            if let Some((period, _)) = named.max_by_key(|(it, plan)| (it.starts, rank(plan), *plan)) {
-                return Some(*period);
+            let latest = named.max_by_key(|(it, plan)| (it.starts, rank(plan), *plan));
+            let import = covering.clone().find(|it| {
+                it.position == 0 && self.entries[0].fact.payment_reference().is_some_and(is_import)
+            });
+            match (latest, import) {
+                (Some((period, plan)), Some(import))
+                    if period.starts < import.starts && rank(plan) <= sold =>
+                {
+                    return None;
+                }
+                (None, Some(_)) if covering.clone().count() == 1 => return None,
+                (Some((period, _)), _) => return Some(*period),
+                (None, _) => {}
             }
             before = covering.map(|it| it.starts).max()?;
         }
@@ -119,27 +137,26 @@ impl Ledger {
     /// The parts of an imported period that no payment covers. An export rounds the end of an invoice up to a whole day,
     /// and still has that end after a refund.
     pub(crate) fn uncovered(&self, mut starts: Timestamp, until: End) -> Vec<(Timestamp, End)> {
+        let bridged = |end: End| end.time().map_or(end, |end| End::At(end.plus_millis(BRIDGED_MILLIS)));
         let is_exported = |period: &Period<'_>| {
-            let rounded =
-                period.until.time().map_or(End::Never, |end| End::At(end.plus_millis(BRIDGED_MILLIS)));
-            (period.until..=rounded).contains(&until)
+            !self.entries[period.position].fact.payment_reference().is_some_and(is_import)
+                && (period.until..=bridged(period.until)).contains(&until)
         };
         let first = self.first_effective();
-        let is_import = |period: &Period<'_>| {
-            self.entries[period.position].fact.payment_reference().is_some_and(is_import)
-        };
+        // A renewal's period comes just before the end that it sets.
+        let counts =
+            |position: usize| self.entries[position].index >= self.entries[first].index || position >= first;
         let mut payments = Vec::from_iter(self.periods().filter(|it| {
-            it.position >= first
-                && !it.terms.is_goodwill
-                && !is_import(it)
-                && (!it.is_refunded || is_exported(it))
+            counts(it.position) && !it.terms.is_goodwill && (!it.is_refunded || is_exported(it))
         }));
         payments.sort_by_key(|it| it.starts);
         let mut gaps = Vec::new();
+        let mut covered = End::At(starts);
         for payment in payments.iter().filter(|it| End::At(it.starts) < until) {
-            if starts < payment.starts {
+            if covered < End::At(payment.starts) {
                 gaps.push((starts, End::At(payment.starts)));
             }
+            covered = covered.max(bridged(payment.until));
             match payment.until {
                 End::At(end) if payment.until < until && !is_exported(payment) => starts = starts.max(end),
                 _ => return gaps,

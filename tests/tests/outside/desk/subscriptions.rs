@@ -204,7 +204,7 @@ impl Subscriptions {
         let end = self.calls.license(terminal.at).await.expires;
         let page = finds(desk, &terminal.label(), "may play").await.to_lowercase();
         assert!(!["epoch", "log index", "burned", "orders"].iter().any(|word| page.contains(word)), "{page}");
-        says(&desk.press("Change the plan", &[("plan", "sports"), REASON]), "tv, football");
+        says(&desk.confirm("Change the plan", &[("plan", "sports"), REASON]), "tv, football");
         terminal.says(json!({ "play": true, "plan": "sports", "entitlements": ["tv", "football"] })).await;
         assert_eq!(self.calls.license(terminal.at).await.expires, end);
         desk.open("Payments and changes");
@@ -318,6 +318,12 @@ impl Subscriptions {
         for words in [CUSTOMER, &terminal.label(), &other.label()] {
             says(&page, words);
         }
+        says(&desk.press("Change all licenses", &[("action", "suspend"), REASON]), "Type 2 to continue");
+        assert!(self.calls.may_play(other.at).await);
+        desk.press("Apply the change", &[("number", "2")]);
+        other.says(json!({ "play": false })).await;
+        desk.press("Change all licenses", &[("action", "resume"), REASON]);
+        other.says(json!({ "play": true })).await;
     }
 
     async fn somebody_saw_my_card(&self, desk: &mut impl Desk, terminal: &Terminal) {
@@ -366,6 +372,13 @@ impl Subscriptions {
         }
         assert_eq!(desk.download("Codes as CSV").matches(",active,").count(), 28);
         terminal.plays_for(72).await;
+
+        desk.press("Void the order", &[REASON]);
+        assert_eq!(
+            desk.download("Codes as CSV").matches(",active,").count(),
+            28,
+            "the renewal was paid for separately"
+        );
     }
 
     async fn how_many_of_my_cards_were_used(&self, desk: &mut impl Desk, terminal: &Terminal) {

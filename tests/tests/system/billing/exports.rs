@@ -12,8 +12,8 @@ const EXPORTS: [(&str, &str, &[u8]); 4] = [
         80,wc-cancelled,7,0,2041-01-01 10:00:00,product_id:12|name:TV\n81,wc-active,7,2040-06-25 10:00:00,2042-01-01 10:00:00,product_id:12|name:TV|quantity:1\n\
         82,wc-pending-cancel,ending,0,2039-01-01 10:00:00,product_id:12|name:TV\n83,wc-on-hold,owing,2040-01-01 10:00:00,0,product_id:12|name:TV\n"),
     ("whmcs.csv", "8", b"Services\nID,User ID,Product ID,Next Due Date,Status,Subscription ID\n90,8,3,0000-00-00,Terminated,\n91,8,3,25/06/2040,Active,I-9\n"),
-    ("chargebee.csv", "cb_1", b"subscriptions.id,subscriptions.plan_id,subscriptions.status,subscriptions.current_term_end,customers.id\n\
-        a,basic-monthly,Cancelled,01-Jan-2041 10:00,cb_1\nb,basic-monthly,Non Renewing,25-Jun-2040 10:00,cb_1\n"),
+    ("chargebee.csv", "cb_1", b"subscriptions.id,subscriptions.plan_id,subscriptions.status,subscriptions.current_term_end,customers.id,subscriptions.trial_end\n\
+        a,basic-monthly,Cancelled,01-Jan-2041 10:00,cb_1,\nb,basic-monthly,Non Renewing,25-Jun-2040 10:00,cb_1,\n"),
 ];
 
 #[tokio::test(flavor = "multi_thread")]

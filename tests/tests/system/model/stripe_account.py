@@ -93,7 +93,7 @@ class Subscription:
             "subscription", id=self.id, customer=self.customer, metadata=self.metadata, created=at(self.day),
             status="canceled" if has_ended else "active", ended_at=at(self.ended) if has_ended else None,
             cancel_at_period_end=False, cancellation_details={"reason": self.reason},
-            items=listed([build("subscription_item", current_period_end=at(self.period_end))]),
+            items=listed([build("subscription_item", current_period_end=at(self.period_end), price={"id": "price_1"})]),
         )
 
 
@@ -124,6 +124,12 @@ def imported(customer):
     yearly.invoice(5, 360, "basic", paid=6)
     yearly.invoice(60, 360, "sports", paid=None, replaces="basic")
     yearly.end(80, "payment_failed")
+    # The imported subscription names no device. Ending a second one must stop neither it nor its paid time.
+    yearly.metadata.clear()
+    for day in (2, 100):
+        duplicate = Subscription(customer, day)
+        duplicate.invoice(day, day + 2, "basic", paid=day)
+        duplicate.end(day + 1)
 
 
 class Api(BaseHTTPRequestHandler):

@@ -74,7 +74,8 @@ pub(super) async fn void(global: &Global, reference: String, reason: String, con
         global,
         &format!("{reference} has {codes} and {licenses}. Void the codes, and end the licenses now?"),
     )?;
-    let done = api.post(endpoints::VOID_SALE, &VoidSale { reference, by: None, reason }).await?;
+    let done =
+        api.post(endpoints::VOID_SALE, &VoidSale { use_ledger: false, reference, by: None, reason }).await?;
     pages::warn(done.warning.as_deref());
     global.print(&done, |done| {
         let mut what =

@@ -57,7 +57,7 @@ impl WorkingState {
     }
 
     /// The ledger without a change. `None` if removing entries does not undo it: the change is itself an undo, is older
-    /// than feature level 14, or is overlaid by entries that were derived later.
+    /// than feature level 14, refunded a payment that was merged since, or is overlaid by entries that were derived later.
     pub(crate) fn ledger_after_undo(&self, at: u32, change: LogIndex) -> Option<Ledger> {
         let mut ledger = self.maps_to_ledger().then(|| self.ledger(at))?;
         let mut own = self.changes_of(at).filter(|it| it.index == change && it.has_terms());
@@ -66,6 +66,9 @@ impl WorkingState {
         }
         let first =
             ledger.entries.iter().position(|it| it.index == change && it.origin == Origin::Adapted)?;
+        if let Some(reference) = ledger.entries[first].fact.refund_reference() {
+            ledger.payment(reference)?;
+        }
         let is_spent_pause =
             |entry: &Entry| matches!(&entry.fact, Fact::Hold { id, .. } if id.reference.is_some());
         if ledger.entries[first..].iter().any(|it| it.origin == Origin::Derived && !is_spent_pause(it)) {

@@ -1,0 +1,81 @@
+//! Imports and manual payments, where they meet invoices that name a plan and the grace period.
+
+use crate::ledger::{by_shop, details, may_play, period, sale, subscriber};
+use crate::subscriptions::signed;
+use crate::terminal::Terminal;
+use crate::world::{DAY, HOUR, World};
+use events::ids::LicenseId;
+use events::time::Timestamp;
+use events::vocabulary::billing::{End, LedgerChange, ServicePeriod};
+use events::vocabulary::*;
+use projector::{Decline, Outcome};
+
+fn day(world: &World, offset: i64) -> Timestamp {
+    Timestamp::from_millis(world.now().as_millis().saturating_add_signed(offset * DAY as i64))
+}
+
+/// A subscriber who was imported with `basic` for 30 days.
+fn imported() -> (World, Terminal) {
+    let (mut world, terminal) = subscriber();
+    for (name, entitlements) in [("mini", vec![]), ("sports", vec!["tv".into(), "football".into()])] {
+        world.accept(signed!(PlanDefined { name: name.into(), entitlements, lease_seconds: 259_200 }));
+    }
+    world.accept(signed!(GracePeriodSet { name: "basic".into(), grace_seconds: 7 * 86_400 }));
+    world.accept(LicenseCreated { paid_until: Some(End::At(day(&world, 30))), ..sale(&terminal) });
+    (world, terminal)
+}
+
+fn invoice(plan: &str, starts: Timestamp, until: Timestamp) -> LedgerChanged {
+    let period = ServicePeriod {
+        reference: "in_1".into(),
+        starts: Some(starts),
+        until: End::At(until),
+        plan: Some(plan.into()),
+        goodwill: false,
+    };
+    by_shop(LedgerChange::RecordPeriod(Box::new(period)))
+}
+
+#[test]
+fn an_invoice_from_before_the_import_changes_the_plan_only_as_a_running_upgrade() {
+    for (plan, starts, until, expected) in [
+        ("sports", -60, -30, "basic"),
+        ("mini", -9, 30, "basic"),
+        ("sports", -1, 30, "sports"),
+        ("mini", 0, 30, "mini"),
+    ] {
+        let (mut world, _) = imported();
+        world.wait(HOUR);
+        let event = invoice(plan, day(&world, starts), day(&world, until));
+        assert_eq!(Event::from(event.clone()).level(), 14);
+        world.accept(event);
+        assert_eq!(details(&world).plan, expected, "{plan} from day {starts}");
+    }
+}
+
+#[test]
+fn a_license_in_its_grace_period_makes_way_only_for_its_own_customer() {
+    let (mut world, terminal) = imported();
+    let license = LicenseId::from_bytes([9; 16]);
+    let next = LicenseCreated { license, paid_until: Some(End::At(day(&world, 365))), ..sale(&terminal) };
+    let taken = Outcome::Declined(Decline::DeviceLicensed);
+    assert_eq!(world.tell(next.clone()), taken);
+    world.wait(31 * DAY);
+    assert_eq!(world.tell(LicenseCreated { customer: "K-2".into(), ..next.clone() }), taken);
+    world.accept(next);
+    world.wait(30 * DAY);
+    assert!(may_play(&world, &terminal) && details(&world).device.is_none());
+}
+
+#[test]
+fn a_shop_can_repeat_an_invoice_that_staff_have_entered_in_whole_days() {
+    let (mut world, _) = imported();
+    let midnight = Timestamp::from_millis(day(&world, 30).as_millis() / DAY * DAY - 1_000);
+    world.accept(period("in_1", midnight, 30));
+    let exact =
+        |plan, days| invoice(plan, midnight.plus_millis(HOUR), midnight.plus_millis(days * DAY - HOUR));
+    let conflict = Outcome::Declined(Decline::PaymentConflict);
+    let outcomes = [exact("sports", 60), exact("sports", 30), exact("sports", 30), exact("mini", 30)]
+        .map(|it| world.tell(it));
+    assert_eq!(outcomes, [conflict.clone(), Outcome::Accepted, Outcome::Duplicate, conflict]);
+}
