@@ -133,21 +133,31 @@ def periods(invoice: Object) -> list[Object]:
     return [period for period in found if period["plan"] != ""]
 
 
-def continued_license(customer: str, subscription: str, device: str, payment: str) -> Object | None:
-    """A customer's subscriptions for the same terminal share one license, which has the newest as its reference."""
+def invoice_numbers(subscription: str) -> set[str]:
+    return {it["number"] or it["id"] for it in items(STRIPE.invoices.list({"subscription": subscription, "limit": 100}))}
+
+
+def is_for_invoice(payment: Object, numbers: set[str]) -> bool:
+    return any(f"{payment['reference']}/".startswith(f"{number}/") for number in numbers)
+
+
+def paid_by(subscription: str, candidates: list[Object]) -> list[Object]:
+    numbers = invoice_numbers(subscription) if candidates else set()
+    return [known for known in candidates if any(is_for_invoice(it, numbers) for it in known["payments"])]
+
+
+def continued_license(customer: str, subscription: str, device: str, is_paying: bool) -> Object | None:
+    """A customer's subscriptions for the same terminal share one license. Its reference moves on when a subscription has ended."""
     subscriptions = subscriptions_of(customer)
     created = subscriptions.get(subscription, {}).get("created", 0)
     candidates = licenses("customer", customer)
     for other in subscriptions.keys() - {subscription} - {it["reference"] for it in candidates}:
         candidates += licenses("reference", other)
 
-    def was_moved_away(known: Object) -> bool:
-        moves = [it for it in known["changes"] if "transferred" in json.dumps(it["what"]) and it["stamp"] > created * 1000]
-        return bool(device and moves) and device_of(subscriptions.get(known["reference"], {})) == device
-
-    paid = [known for known in candidates if any(it["reference"] == payment for it in known["payments"])]
-    found = next(iter(paid + [it for it in candidates if was_moved_away(it)] + [it for it in candidates if has_device(it, device)]), None)
-    if found and payment and created > subscriptions.get(found["reference"], {}).get("created", 0):
+    paid = paid_by(subscription, candidates)
+    found = next(iter(paid + [known for known in candidates if has_device(known, device)]), None)
+    former = found and subscriptions.get(found["reference"])
+    if found and is_paying and (not former or former["status"] == "canceled" and former["created"] < created):
         call(f"/v1/licenses/{found['license']}/reference", reference=subscription)
     return found
 
@@ -159,10 +169,16 @@ def end_of_service(known: Object, subscription: Object) -> int | None:
         return None
     period_end = max((it.get("current_period_end", 0) * 1000 for it in subscription["items"]["data"]), default=0)
     is_unpaid = pick(subscription, "cancellation_details.reason") in ("payment_failed", "payment_disputed")
-    ends = [it["until"] for it in known["payments"] if it["until"] and not it["refunded"]]
-    if ended < period_end and not is_unpaid and not subscription["cancel_at_period_end"]:
-        return int(max([ended] + [end for end in ends if abs(end - period_end) > DAY_MILLIS]))
-    return int(max(ended, term["paid_until"], *ends))
+    payments = [it for it in known["payments"] if it["until"] and not it["refunded"]]
+    if ended >= period_end or is_unpaid or subscription["cancel_at_period_end"]:
+        return int(max(ended, term["paid_until"], *(it["until"] for it in payments)))
+
+    def was_imported(it: Object) -> bool:
+        is_same_period = abs(it["until"] - period_end) <= DAY_MILLIS and it["recorded_at"] > subscription["created"] * 1000
+        return bool(is_same_period and str(it["reference"]).startswith("import-"))
+
+    numbers = invoice_numbers(subscription["id"])
+    return int(max([ended] + [it["until"] for it in payments if not is_for_invoice(it, numbers) and not was_imported(it)]))
 
 
 def update_cancellation(known: Object, customer: str, subscription: str, paid_from: int = 0) -> None:
@@ -172,10 +188,10 @@ def update_cancellation(known: Object, customer: str, subscription: str, paid_fr
 
     def may_pay_for_license(it: Object) -> bool:
         device = device_of(it)
-        is_for_terminal = has_device(known, device) or device in map(device_of, named) if device else it["status"] != "canceled"
+        is_for_terminal = has_device(known, device) if device else it["status"] != "canceled"
         prices = [item.get("price", {}) for item in it["items"]["data"]]
         is_ignored = all(plan_of(price.get("id"), price.get("product")) == "" for price in prices)
-        return is_for_terminal and not is_ignored and not licenses("reference", it["id"])
+        return not is_ignored and not licenses("reference", it["id"]) and (is_for_terminal or bool(paid_by(it["id"], [known])))
 
     own = [it for it in subscriptions.values() if it in named or may_pay_for_license(it)]
     cancellation, term = known["cancellation"], known["term"]
@@ -212,22 +228,21 @@ def record(invoice: Object, is_refunded: bool = False) -> None:
     unknown_plan = ValueError(f"{invoice['id']}: a price or product is not in STRIPE_PLANS, or its plan is not in the catalog")
 
     by_reference = next(iter(licenses("reference", subscription)), None)
-    known = by_reference or continued_license(customer, subscription, device, paid[0]["reference"])
+    known = by_reference or continued_license(customer, subscription, device, is_paying=True)
     if not known:
         if not plans:
             raise unknown_plan
         known = call("/v2/licenses", reference=subscription, customer=customer, plan=plans[0], reason="a new subscription")["license"]
     number = invoice["number"] or invoice["id"]
     if is_refunded and not was_undone(known, f"{number} was refunded"):
-        references = {it["reference"] or "" for it in paid + known["payments"]}
-        for reference in sorted(it for it in references if f"{it}/".startswith(f"{number}/")):
+        for reference in sorted({it["reference"] for it in paid + known["payments"] if is_for_invoice(it, {number})}):
             change(known, "refunds", f"{number} was refunded", reference=reference)
     for period in paid:
         if not any(it["reference"] == period["reference"] and it.get("plan") for it in known["payments"]):
             change(known, "payments", "paid in Stripe", **period)
 
     # The rest comes last, so that a mistake in it loses no payment.
-    if known["cancellation"] or not by_reference or len(known["payments"]) <= len(paid):
+    if known["cancellation"] or not by_reference or all(is_for_invoice(it, {number}) for it in known["payments"]):
         update_cancellation(known, customer, subscription, 0 if is_refunded else max(it["starts"] for it in paid))
     if not known["device"] and known["customer"]:
         # The metadata may have been corrected since the invoice.
@@ -258,7 +273,7 @@ def handle(kind: str, subject: Object) -> None:
         refund(subject["payment_intent"], subject["amount"])
     elif kind == "customer.subscription.deleted":
         found = licenses("reference", subject["id"])
-        known = found[0] if found else continued_license(subject["customer"], subject["id"], device_of(subject), "")
+        known = found[0] if found else continued_license(subject["customer"], subject["id"], device_of(subject), is_paying=False)
         if known and (found or known["reference"] in subscriptions_of(subject["customer"])):
             update_cancellation(known, subject["customer"], subject["id"])
 

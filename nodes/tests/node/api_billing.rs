@@ -88,7 +88,7 @@ async fn a_payment_during_a_pause_keeps_its_date() {
     let shop = Shop::open().await;
     shop.v1("pause", json!({ "until": shop.day(60) })).await;
     assert_warns(&shop.v1("renew", json!({ "expires": shop.day(500) })).await);
-    assert_warns(&shop.v1("resume", json!({})).await);
+    assert_eq!(shop.v1("resume", json!({})).await["license"]["expires"], shop.day(500));
 
     shop.v2("holds", json!({ "name": "pause", "until": shop.day(60) })).await;
     shop.pay_until(700).await;

@@ -322,14 +322,7 @@ async fn each_role_keeps_to_its_limit_in_each_bulk_write_with_and_without_device
                     Customers::new(&served, format!("{role}-{}", devices.len()), devices, are_attached).await;
                 let (path, body) = customers.request(write).await;
                 let (status, answer) = post(&served, &token, &path, Some(devices.len() as u32), &body).await;
-                let is_right = match expected {
-                    // Version 1 has no view of a license that never had a device.
-                    Done if !are_attached && path == "/v1/license-changes" => {
-                        answer["rows"][0]["refused"]["reason"] == "unknown_license"
-                    }
-                    _ => expected.matches(status, &answer),
-                };
-                if !is_right {
+                if !expected.matches(status, &answer) {
                     wrong.push(format!(
                         "{write}, {}, attached {are_attached}: not {expected:?}: {:.200}",
                         customers.name,

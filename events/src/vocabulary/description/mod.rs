@@ -3,6 +3,7 @@
 //! Audit records and the impact of bulk changes are replicated state. For a released event, only `action` may change
 //! without a new feature level.
 
+mod ledger;
 mod retention;
 mod table;
 

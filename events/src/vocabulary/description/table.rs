@@ -5,7 +5,6 @@ use super::Subject::{Case, Code, Device, Flag, License, OtpRecord, Recipient, So
 use super::{Audit, Description, Guarded, describe};
 use crate::case_number::CaseNumber;
 use crate::vocabulary::Event;
-use crate::vocabulary::billing::LedgerChange;
 
 impl Event {
     /// What this event concerns, who caused it, and how it is guarded and audited.
@@ -189,30 +188,7 @@ impl Event {
             )
             .by(&event.by, &event.reason)
             .about(event.license),
-            Event::LedgerChanged(event) => {
-                let guarded = Guarded::LedgerChanged(event);
-                let (action, guard) = match event.change {
-                    LedgerChange::RecordPeriod(ref period) if period.goodwill => {
-                        ("extend service without a payment", Grants(guarded))
-                    }
-                    // The period's plan may have fewer entitlements than the present one.
-                    LedgerChange::RecordPeriod(_) => ("record a payment", Removes(guarded)),
-                    LedgerChange::PayPeriod { .. } => ("record a payment", Grants(guarded)),
-                    LedgerChange::AddCredit { .. } => ("add credit", Grants(guarded)),
-                    LedgerChange::RedeemCode { .. } => ("redeem a code as credit", Grants(guarded)),
-                    LedgerChange::Refund { .. } => ("refund a payment", Removes(guarded)),
-                    LedgerChange::PlaceHold { .. } => ("place a hold", Removes(guarded)),
-                    LedgerChange::LiftHold { .. } | LedgerChange::LiftOneHold { .. } => {
-                        ("lift a hold", Grants(guarded))
-                    }
-                    LedgerChange::Cancel { .. } => ("cancel a license", Removes(guarded)),
-                    LedgerChange::WithdrawCancellation => ("withdraw a cancellation", Grants(guarded)),
-                    LedgerChange::Undo { .. } => ("undo a change of a license", Removes(guarded)),
-                };
-                describe(action, [License(event.license)], guard)
-                    .by(&event.by, &event.reason)
-                    .about(format_args!("{}: {action}", event.license))
-            }
+            Event::LedgerChanged(event) => event.description(),
             Event::LicenseAssigned(event) => describe(
                 if event.device.is_some() { "assign a license" } else { "detach a license" },
                 [License(event.license)].into_iter().chain(event.device.map(Recipient)),

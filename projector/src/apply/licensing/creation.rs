@@ -26,6 +26,8 @@ pub(crate) struct Creation {
     /// The ledger, if it gets a payment.
     ledger: Option<Ledger>,
     pub attaches: Option<Slot>,
+    /// The license that loses this device.
+    displaces: Option<u32>,
 }
 
 impl WorkingState {
@@ -47,10 +49,8 @@ impl WorkingState {
         let slot =
             event.device.map(|device| self.slot_of(&device).ok_or(Outcome::Declined(Decline::UnknownDevice)));
         let attaches = slot.transpose()?.filter(|_| existing.is_none_or(|at| self.awaits_first_device(at)));
-        attaches
-            .filter(|slot| self.lapsed_predecessor(*slot, event).is_none())
-            .map(|slot| self.may_attach(slot))
-            .transpose()?;
+        let displaces = attaches.and_then(|slot| self.lapsed_predecessor(slot, event));
+        attaches.filter(|_| displaces.is_none()).map(|slot| self.may_attach(slot)).transpose()?;
         // The device's present customer may only be late with a payment.
         let has_expired = event.paid_until.is_some_and(|end| end <= End::At(self.stamp));
         if has_expired && attaches.is_some_and(|slot| self.license_at(slot).is_some()) {
@@ -60,16 +60,17 @@ impl WorkingState {
         if existing.is_some() && attaches.is_none() && ledger.is_none() {
             return Err(Outcome::Duplicate);
         }
-        Ok(Creation { existing, plan, ledger, attaches })
+        Ok(Creation { existing, plan, ledger, attaches, displaces })
     }
 
-    /// The device's license, if only its grace period keeps it from making way for its customer's newly paid subscription.
+    /// The device's license, if only its grace period keeps it from making way for a paid one.
     fn lapsed_predecessor(&self, slot: Slot, event: &LicenseCreated) -> Option<u32> {
         let at = self.records.get(slot)?.license?;
         let license = self.licenses.get(at).filter(|it| it.state == LicenseState::Active)?;
+        let paid =
+            self.license_by_id(&event.license).and_then(|new| self.ledger(new).status(self.stamp).ends);
         ((license.expires..license.grace_until).contains(&self.stamp)
-            && event.paid_until > Some(End::At(license.grace_until))
-            && self.additions.billing.customers.get(at)?.eq_ignore_ascii_case(&event.customer)
+            && event.paid_until.max(paid) > Some(End::At(license.grace_until))
             && self.may_take(slot) == Err(Outcome::Declined(Decline::DeviceLicensed))
             && !self.awaits_paid_period(slot))
         .then_some(at)
@@ -132,7 +133,7 @@ impl WorkingState {
 
 impl Step<'_> {
     pub(crate) fn license_created(&mut self, event: &LicenseCreated) -> Outcome {
-        let Creation { existing, plan, ledger, attaches } = match self.state.creation(event) {
+        let Creation { existing, plan, ledger, attaches, displaces } = match self.state.creation(event) {
             Ok(creation) => creation,
             Err(outcome) => return outcome,
         };
@@ -150,9 +151,7 @@ impl Step<'_> {
                 step.store_ledger(edit, ledger, Some(LicenseOperation::Paid));
             }
             if let Some(slot) = attaches {
-                if let Some(former) =
-                    step.state.lapsed_predecessor(slot, event).and_then(|at| step.state.licenses.get_mut(at))
-                {
+                if let Some(former) = displaces.and_then(|at| step.state.licenses.get_mut(at)) {
                     former.slot = NO_DEVICE;
                 }
                 step.attach_first(at, slot);

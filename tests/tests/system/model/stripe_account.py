@@ -138,6 +138,8 @@ class Api(BaseHTTPRequestHandler):
         query = dict(urllib.parse.parse_qsl(url.query))
         if url.path == "/v1/subscriptions":
             body = listed([it.on(today) for it in subscriptions if it.customer == query["customer"] and it.day <= today])
+        elif url.path == "/v1/invoices":
+            body = listed([it for key, it in invoices.items() if key.startswith(f"in_{query['subscription']}_")])
         elif url.path == "/v1/invoice_payments":
             body = listed([build("invoice_payment", status="paid", invoice=query["payment[payment_intent]"].removeprefix("pi_"))])
         else:
