@@ -4,11 +4,13 @@
 The handler stores nothing. Events may arrive late, twice, or in any order.
 """
 
+import contextlib
 import json
 import logging
 import os
 import ssl
 import sys
+import time
 import urllib.error
 import urllib.parse
 import urllib.request
@@ -23,6 +25,8 @@ DAY_MILLIS = 86_400_000
 BODY_BYTES_MAX = 1 << 20
 AUTHOR = "the Stripe handler"
 log = logging.getLogger("muster")
+# The terminals that paid licenses wait for, by subscription. It is rebuilt after a restart.
+waiting: dict[str, Object] = {}
 
 
 def secret(variable: str) -> str:
@@ -181,6 +185,14 @@ def end_of_service(known: Object, subscription: Object) -> int | None:
     return int(max([ended] + [it["until"] for it in payments if not is_for_invoice(it, numbers) and not was_imported(it)]))
 
 
+def restore_plan(known: Object, numbers: set[str]) -> None:
+    """If the latest period is that of an ended subscription, the plan of these continuing invoices applies instead."""
+    named = sorted((it for it in known["payments"] if it.get("plan") and not it["refunded"]), key=lambda it: it["starts"])
+    continuing = [it for it in named if is_for_invoice(it, numbers) and it["until"] > named[-1]["starts"]]
+    if continuing and continuing[-1]["plan"] != named[-1]["plan"] == known["plan"]:
+        change(known, "plan", "another subscription ended", plan=continuing[-1]["plan"])
+
+
 def update_cancellation(known: Object, customer: str, subscription: str, paid_from: int = 0) -> None:
     """Follows the present state in Stripe, so that the order of the events does not matter."""
     subscriptions = {key: it for key, it in subscriptions_of(customer).items() if not it["status"].startswith("incomplete")}
@@ -200,6 +212,8 @@ def update_cancellation(known: Object, customer: str, subscription: str, paid_fr
         # Support's cancellation stays, unless the customer has since paid for the time after it.
         if cancellation and (not is_manual or paid_from > max(cancellation["stamp"], term["cancels_at"] - DAY_MILLIS)):
             change(known, "cancellation/withdraw", "the subscription continues")
+        if any(it["status"] == "canceled" for it in own):
+            restore_plan(known, {number for it in own if it["status"] != "canceled" for number in invoice_numbers(it["id"])})
     elif own:
         last = max(own, key=lambda it: it["ended_at"])
         ends = end_of_service(known, last)
@@ -210,6 +224,39 @@ def update_cancellation(known: Object, customer: str, subscription: str, paid_fr
             change(known, "cancellation", f"{last['id']} ended", ends=ends)
         elif cancellation and not is_manual:
             change(known, "cancellation/withdraw", "credit is left")
+
+
+def assign(row: Object) -> Any:
+    """Assigns a first terminal, and never one that was detached. Returns the refusal, if any. An import logs no refused row."""
+    refusal = call("/v2/license-imports", licenses=[{**row, "unpaid": True}], reason="paid in Stripe")["rows"][0]["refused"]
+    waiting.pop(row["reference"], None)
+    if refusal and refusal.get("reason") == "device_licensed":
+        waiting[row["reference"]] = row
+    return refusal
+
+
+def find_waiting() -> None:
+    after = ""
+    while True:
+        page = call("/v2/licenses?has_device=false&limit=1000" + after)
+        for known in page["licenses"]:
+            is_billed = str(known["reference"]).startswith("sub_") and any(it.get("plan") for it in known["payments"])
+            if is_billed and known["customer"] and known["term"]["status"] == "active":
+                with contextlib.suppress(stripe.InvalidRequestError):
+                    if device := device_of(STRIPE.subscriptions.retrieve(known["reference"]).to_dict()):
+                        waiting[known["reference"]] = {"device": device, **{it: known[it] for it in ("reference", "customer", "plan")}}
+        if not page["next"]:
+            return
+        after = "&" + urllib.parse.urlencode({"after": page["next"]})
+
+
+def assign_waiting() -> None:
+    """A terminal's prepaid time can outlast Stripe's retries."""
+    for reference, row in list(waiting.items()):
+        if any(it["term"]["status"] in ("active", "paused") for it in licenses("reference", reference)):
+            assign(row)
+        else:
+            del waiting[reference]
 
 
 def record(invoice: Object, is_refunded: bool = False) -> None:
@@ -247,8 +294,8 @@ def record(invoice: Object, is_refunded: bool = False) -> None:
     if not known["device"] and known["customer"]:
         # The metadata may have been corrected since the invoice.
         if device := device_of(subscriptions_of(customer).get(subscription, {})) or device:
-            # This assigns only a first device, and never one that was detached.
-            call("/v2/licenses", device=device, reason="paid in Stripe", **{it: known[it] for it in ("reference", "customer", "plan")})
+            if refusal := assign({"device": device, **{it: known[it] for it in ("reference", "customer", "plan")}}):
+                raise ValueError(refusal)
         else:
             log.warning("%s has no device; assign one, or send the customer a code", known["license"])
     if len(plans) < len(paid):
@@ -307,6 +354,19 @@ class Server(HTTPServer):
     """Handles one event at a time, so that two events of one customer cannot race."""
 
     request_queue_size = 1024
+    next_retry = 0.0
+    has_searched = False
+
+    def service_actions(self) -> None:
+        if time.monotonic() >= self.next_retry:
+            try:
+                if not self.has_searched:
+                    find_waiting()
+                    self.has_searched = True
+                assign_waiting()
+            except (ConnectionError, ValueError, stripe.StripeError) as error:
+                log.error("assigning terminals: %s", error)
+            self.next_retry = time.monotonic() + 30
 
 
 if __name__ == "__main__":

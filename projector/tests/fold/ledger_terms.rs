@@ -17,7 +17,9 @@ fn day(world: &World, offset: i64) -> Timestamp {
 /// A subscriber who was imported with `basic` for 30 days.
 fn imported() -> (World, Terminal) {
     let (mut world, terminal) = subscriber();
-    for (name, entitlements) in [("mini", vec![]), ("sports", vec!["tv".into(), "football".into()])] {
+    for (name, entitlements) in
+        [("mini", vec![]), ("movies", vec!["films".into()]), ("sports", vec!["tv".into(), "football".into()])]
+    {
         world.accept(signed!(PlanDefined { name: name.into(), entitlements, lease_seconds: 259_200 }));
     }
     world.accept(signed!(GracePeriodSet { name: "basic".into(), grace_seconds: 7 * 86_400 }));
@@ -43,6 +45,7 @@ fn an_invoice_from_before_the_import_changes_the_plan_only_as_a_running_upgrade(
         ("mini", -9, 30, "basic"),
         ("sports", -1, 30, "sports"),
         ("mini", 0, 30, "mini"),
+        ("movies", -1, 30, "movies"),
     ] {
         let (mut world, _) = imported();
         world.wait(HOUR);
@@ -62,6 +65,7 @@ fn a_license_in_its_grace_period_makes_way_only_for_a_paid_one() {
     assert_eq!(world.tell(next.clone()), taken);
     world.wait(31 * DAY);
     assert_eq!(world.tell(LicenseCreated { paid_until: None, ..next.clone() }), taken);
+    assert_eq!(world.tell(LicenseCreated { customer: "K-2".into(), ..next.clone() }), taken);
     world.accept(next);
     world.wait(30 * DAY);
     assert!(may_play(&world, &terminal) && details(&world).device.is_none());
@@ -73,7 +77,7 @@ fn a_shop_can_repeat_an_invoice_that_staff_have_entered_in_whole_days() {
     let midnight = Timestamp::from_millis(day(&world, 30).as_millis() / DAY * DAY - 1_000);
     world.accept(period("in_1", midnight, 30));
     let exact =
-        |plan, days| invoice(plan, midnight.plus_millis(HOUR), midnight.plus_millis(days * DAY - HOUR));
+        |plan, days| invoice(plan, midnight.plus_millis(9 * DAY), midnight.plus_millis(days * DAY - HOUR));
     let conflict = Outcome::Declined(Decline::PaymentConflict);
     let outcomes = [exact("sports", 60), exact("sports", 30), exact("sports", 30), exact("mini", 30)]
         .map(|it| world.tell(it));

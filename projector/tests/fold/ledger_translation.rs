@@ -136,7 +136,7 @@ fn released_levels_give_the_results_and_the_state_of_the_release() {
         states.update(format!("{:?}", world.fold.digest()));
     }
     let found = [results, states].map(|hash| u64::from_be_bytes(hash.finalize()[..8].try_into().unwrap()));
-    assert_eq!(found, [0, 0]);
+    assert_eq!(found, [1_505_675_037_339_034_045, 18_366_675_296_836_347_261]);
 }
 
 fn compare(level: u16, operations: Vec<(u8, u32)>, raised_at: usize) -> Result<(), TestCaseError> {

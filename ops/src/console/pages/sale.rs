@@ -207,7 +207,7 @@ fn void(forms: &Forms, id: LicenseId, reference: &str, codes: &[SoldCode], is_wh
         right: endpoints::VOID_SALE.right(),
         is_risky: true,
         effect: html! {
-            "This voids " strong { (counted(unused, "unused code")) } ", and ends " strong { (counted(running, "license")) } " now. A license with other payments loses only the time of its code."
+            "This voids " strong { (counted(unused, "unused code")) } ", and ends " strong { (counted(running, "license")) } " now, except those with other payments, which lose only the time of their code."
             @if top_ups > 0 { " It removes the time added by " strong { (counted(top_ups, "top-up")) } "." }
             @if !is_whole { strong { " This also applies to the order's codes on other pages." } }
         },

@@ -142,7 +142,7 @@ impl WorkingState {
                 && end.time().zip(until.time()).is_some_and(|(day, exact)| {
                     day.as_millis() / 1_000 % 900 == 899 && day != exact && is_near(day, exact)
                 })
-                && starts.is_none_or(|it| is_near(it, *start) || it.max(*start) <= self.stamp);
+                && starts.is_none_or(|it| is_near(it, *start) || *start <= it.max(self.stamp));
             (is_rounded || *end == until && starts.is_none_or(|it| it == *start))
                 && known.is_goodwill == terms.is_goodwill
         })?;

@@ -69,7 +69,7 @@ impl Ledger {
             });
             match (latest, import) {
                 (Some((period, plan)), Some(import))
-                    if period.starts < import.starts && rank(plan) <= sold =>
+                    if period.starts < import.starts && rank(plan) < sold =>
                 {
                     return None;
                 }

@@ -374,6 +374,8 @@ impl Subscriptions {
         terminal.plays_for(72).await;
 
         desk.press("Void the order", &[REASON]);
+        // One room pays for the time before the renewal with its credit.
+        desk.press("Apply the change", &[("number", "1")]);
         assert_eq!(
             desk.download("Codes as CSV").matches(",active,").count(),
             28,

@@ -34,6 +34,10 @@ const MONTHLY: [(u64, Option<&str>); 14] = [
 /// An imported subscriber pays a year a day late, and never pays for an upgrade.
 const IMPORTED: [(u64, Option<&str>); 2] = [(0, Some("basic")), (360, None)];
 
+/// The terminal has another license for ten days. Later, a cheaper second subscription is canceled after a day.
+const WAITING: [(u64, Option<&str>); 4] =
+    [(0, Some("basic")), (12, Some("sports")), (50, Some("basic")), (51, Some("sports"))];
+
 fn ledger(world: &mut World<'_>, customer: usize) -> Value {
     let licenses = world.get(&format!("/v2/licenses?customer=cus_{customer}"))["licenses"].take();
     assert_eq!(items(&licenses).count(), 1, "{licenses}");
@@ -64,11 +68,12 @@ fn a_year_of_stripe_events_gives_the_right_service_on_each_day_and_one_ledger_in
         Model::new(Simulated::new(&mut rig, projector::SNAPSHOT_VERSION), projector::SNAPSHOT_VERSION);
     world.cluster.pass(30);
     assert!(world.define_plans(false).is_ok());
-    let devices = [0, 1, 2, 3, 4].map(|terminal| world.cluster.fleet.device(terminal).to_string());
+    let devices = [0, 1, 2, 3, 4, 5].map(|terminal| world.cluster.fleet.device(terminal).to_string());
     // Each day is checked at noon.
     let start = world.cluster.now() - DAY / 2;
     let row = json!({ "customer": "another number", "reference": "sub_4_0", "plan": "basic", "device": devices[4], "paid_until": start + 5 * DAY });
-    assert!(world.write(SELL, "/v2/license-imports", json!({ "licenses": [row] })).is_ok());
+    let other = json!({ "customer": "seller", "plan": "basic", "device": devices[5], "paid_until": start + 10 * DAY });
+    assert!(world.write(SELL, "/v2/license-imports", json!({ "licenses": [row, other] })).is_ok());
 
     let secret = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&secret, Role::Shop.token()).unwrap();
@@ -101,7 +106,7 @@ fn a_year_of_stripe_events_gives_the_right_service_on_each_day_and_one_ledger_in
             assert_eq!(reply["warns_of_grace"], true);
             assert!(world.set_grace(7).is_ok() && world.define_plans(true).is_ok());
         }
-        for (terminal, story) in [(0, &MONTHLY[..]), (1, &MONTHLY), (4, &IMPORTED)] {
+        for (terminal, story) in [(0, &MONTHLY[..]), (1, &MONTHLY), (4, &IMPORTED), (5, &WAITING)] {
             let detail: nodes_api::DeviceDetail =
                 serde_json::from_value(world.get(&format!("/v1/devices/{}", devices[terminal]))).unwrap();
             let plan = detail.summary.service.unwrap().may_play.then(|| detail.license.unwrap().plan.name);

@@ -1,6 +1,6 @@
 """Plays a Stripe account for stripe.rs: a mock of the API, and signed events for the example handler.
 
-The arguments are the start time and five devices. For each day on standard input, it delivers the events that are due.
+The arguments are the start time and six devices. For each day on standard input, it delivers the events that are due.
 If STRIPE_FIXTURES names Stripe's published `fixtures3.json`, all objects are built on those, and may have only their fields.
 """
 
@@ -132,12 +132,21 @@ def imported(customer):
         duplicate.end(day + 1)
 
 
+def after_prepaid_time(customer):
+    Subscription(customer, 1).invoice(1, 400, "sports", paid=1)
+    cheaper = Subscription(customer, 50)
+    cheaper.invoice(50, 80, "basic", paid=50)
+    cheaper.end(51)
+
+
 class Api(BaseHTTPRequestHandler):
     def do_GET(self):
         url = urllib.parse.urlparse(self.path)
         query = dict(urllib.parse.parse_qsl(url.query))
         if url.path == "/v1/subscriptions":
             body = listed([it.on(today) for it in subscriptions if it.customer == query["customer"] and it.day <= today])
+        elif url.path.startswith("/v1/subscriptions/"):
+            body = next(it.on(today) for it in subscriptions if url.path.endswith(it.id))
         elif url.path == "/v1/invoices":
             body = listed([it for key, it in invoices.items() if key.startswith(f"in_{query['subscription']}_")])
         elif url.path == "/v1/invoice_payments":
@@ -174,9 +183,16 @@ monthly(1, shape=before_2025)
 monthly(2, deliveries=lambda day: [min(day + chance.randrange(60), 364) for _ in range(2)])
 monthly(3, deliveries=lambda _: [364])
 imported(4)
+after_prepaid_time(5)
 assert [deliver(events[0][1], secret="a guess"), deliver(events[0][1], age=600)] == [401, 401]
 chance.shuffle(events)
 for today in map(int, sys.stdin):
+    if today == 5:
+        # A restart.
+        webhook.waiting.clear()
+        webhook.find_waiting()
+    webhook.assign_waiting()
     for due, event in events:
-        assert due != today or deliver(event) == 204, (today, event, warnings.getvalue()[-500:])
+        expected = 422 if event["data"]["object"].get("id") == "in_sub_5_1_1" else 204
+        assert due != today or deliver(event) == expected, (today, event, warnings.getvalue()[-500:])
     print(json.dumps({"warns_of_grace": "--grace" in warnings.getvalue()}), flush=True)
