@@ -78,6 +78,13 @@ pub fn refusal_of(error: &anyhow::Error) -> Option<RefusalCode> {
     find(error).and_then(|coded| coded.refusal)
 }
 
+/// Whether the request failed because the nodes that answered lack its route or one of its fields.
+#[must_use]
+pub fn is_unsupported(error: &anyhow::Error) -> bool {
+    find(error)
+        .is_some_and(|coded| coded.code == UNREACHABLE && coded.message.contains(crate::answer::OLDER_NODE))
+}
+
 /// The error code for a command's JSON output. A route that no node has yet is reported as unavailable.
 #[must_use]
 pub fn reported_refusal(error: &anyhow::Error) -> Option<RefusalCode> {

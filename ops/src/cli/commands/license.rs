@@ -33,7 +33,7 @@ use nodes_api::{
     TokenLeft, TransferLicense, endpoints,
 };
 use nodes_client::Api;
-use nodes_client::exit::{REFUSED, coded, refusal_of, usage};
+use nodes_client::exit::{REFUSED, coded, is_unsupported, refusal_of, usage};
 use nodes_common::entropy::{EntropyRng, OsEntropy};
 use projector::view::{LicenseMove, LicenseState, LicenseView, PlanChange};
 use provisioning::codes::{IssuedCodes, SaleTerms, read_codes};
@@ -250,7 +250,7 @@ async fn list(global: &Global, api: &Api, arguments: &ListArguments) -> Result<(
     let probe = LicenseQuery { include_unassigned: Some(true), limit: Some(1), ..Default::default() };
     let lists_all = !global.json
         && match api.get(endpoints::LICENSES.with(&probe)).await {
-            Err(error) if refusal_of(&error) == Some(RefusalCode::Malformed) => false,
+            Err(error) if is_unsupported(&error) => false,
             listed => listed.map(|_| true)?,
         };
     let query = LicenseQuery {

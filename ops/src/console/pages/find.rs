@@ -17,10 +17,10 @@ use control::views::search::{found_by, license_text, only_device, search};
 use events::ids::{CodeBatchId, DeviceId, FlagId, LotId, RolloutId};
 use maud::{Markup, html};
 use nodes_api::billing::LicenseDetailsQuery;
+use nodes_api::endpoints;
 use nodes_api::{FoundBy, FoundLicense, SearchAnswer, SearchResult};
-use nodes_api::{RefusalCode, endpoints};
 use nodes_client::Api;
-use nodes_client::exit::refusal_of;
+use nodes_client::exit::is_unsupported;
 use std::time::Duration;
 
 const INVOICES_SHOWN: usize = 50;
@@ -61,8 +61,7 @@ async fn search_with_invoices(api: &Api, words: &str) -> anyhow::Result<SearchAn
                 answer.licenses.extend(licenses);
             }
             // Older nodes lack the parameter or the route.
-            Err(error)
-                if matches!(refusal_of(&error), Some(RefusalCode::Malformed | RefusalCode::NotFound)) => {}
+            Err(error) if is_unsupported(&error) => {}
             Err(error) => return Err(error),
         }
     }
