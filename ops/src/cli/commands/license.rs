@@ -246,15 +246,9 @@ async fn license_of(api: &Api, device: DeviceId) -> Result<LicenseId> {
 }
 
 async fn list(global: &Global, api: &Api, arguments: &ListArguments) -> Result<()> {
-    // Programs expect a device in each license, and older nodes refuse the parameter.
-    let probe = LicenseQuery { include_unassigned: Some(true), limit: Some(1), ..Default::default() };
-    let lists_all = !global.json
-        && match api.get(endpoints::LICENSES.with(&probe)).await {
-            Err(error) if is_unsupported(&error) => false,
-            listed => listed.map(|_| true)?,
-        };
-    let query = LicenseQuery {
-        include_unassigned: lists_all.then_some(true),
+    let mut query = LicenseQuery {
+        // Programs expect a device in each license.
+        include_unassigned: (!global.json).then_some(true),
         state: arguments.state,
         reseller: arguments.reseller.clone(),
         batch: arguments.batch,
@@ -268,8 +262,15 @@ async fn list(global: &Global, api: &Api, arguments: &ListArguments) -> Result<(
         descending: arguments.changed.descending.then_some(true),
         ..Default::default()
     };
-    let listing = Listing::new(global.format(), COLUMNS);
-    listing.print(api, endpoints::LICENSES.with(&query), arguments.limit, "license").await
+    loop {
+        let listing = Listing::new(global.format(), COLUMNS);
+        match listing.print(api, endpoints::LICENSES.with(&query), arguments.limit, "license").await {
+            Err(error) if is_unsupported(&error) && query.include_unassigned.is_some() => {
+                query.include_unassigned = None
+            }
+            printed => return printed,
+        }
+    }
 }
 
 async fn transfer(global: &Global, api: &Api, arguments: TransferArguments) -> Result<()> {

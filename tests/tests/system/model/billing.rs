@@ -87,7 +87,8 @@ impl<C: Cluster> Model<C> {
         let in_days = |days: Days| (days > 0).then_some(now + days * DAY);
         match action {
             Pay { gap, days } => {
-                let starts = last_paid?.saturating_add_signed(gap * DAY as i64);
+                let starts = last_paid?.saturating_add_signed(gap * DAY as i64)
+                    - if gap == 0 { C::OVERLAP } else { 0 };
                 let until = starts + days * DAY;
                 license.add_period(Some(reference.clone()), now, starts..until);
                 Promise::PaidTime.needs(self.change(

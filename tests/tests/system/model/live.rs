@@ -25,6 +25,7 @@ impl LiveCluster {
 
 impl Cluster for LiveCluster {
     const TOLERANCE: u64 = 2 * MINUTE;
+    const OVERLAP: u64 = Self::TOLERANCE;
 
     /// Retries during an election.
     fn send(&mut self, request: &Request) -> (u16, Value) {

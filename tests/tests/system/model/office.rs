@@ -17,6 +17,8 @@ use testbed::Chance;
 pub trait Cluster {
     /// How far the time of a write may be from [`Cluster::now`] before it, summed over a license's writes.
     const TOLERANCE: u64;
+    /// How early a period starts that must follow the paid time without a gap, because the end of credit is not known exactly.
+    const OVERLAP: u64 = 0;
     fn send(&mut self, request: &Request) -> (u16, Value);
     fn keyring(&self) -> Arc<Keyring>;
     /// Log time.

@@ -35,6 +35,7 @@ impl<C: Cluster> Model<C> {
             PayOtherPlan { at_once, days } => {
                 let starts = if at_once { now } else { license.last_paid(now) };
                 require(starts != NEVER)?;
+                let starts = starts - C::OVERLAP;
                 let until = starts + days * DAY;
                 let has_sports = !license.has_sports_at(now);
                 let body = json!({ "reference": reference, "starts": starts, "until": until, "plan": self.books.plan(has_sports).0 });
