@@ -25,8 +25,8 @@ DAY_MILLIS = 86_400_000
 BODY_BYTES_MAX = 1 << 20
 AUTHOR = "the Stripe handler"
 log = logging.getLogger("muster")
-# The terminals that paid licenses wait for, by subscription. It is rebuilt after a restart.
-waiting: dict[str, Object] = {}
+# The terminals that paid licenses wait for, by license. It is rebuilt after a restart.
+waiting: dict[str, str] = {}
 
 
 def secret(variable: str) -> str:
@@ -67,7 +67,7 @@ def call(path: str, **fields: Any) -> Any:
             log.warning("%s: %s", NODES[0], error)
             NODES.append(NODES.pop(0))
         else:
-            if "warning" in result:
+            if result.get("warning"):
                 log.warning("%s: %s", path, result["warning"])
             return result
     raise ConnectionError("no node accepted the request")
@@ -108,6 +108,10 @@ def device_of(subscription: Object) -> str:
 
 def plan_of(price: str, product: str) -> str | None:
     return PLANS.get(price, PLANS.get(product))
+
+
+def plans_of(subscription: Object) -> list[str | None]:
+    return [plan_of(pick(it, "price.id"), pick(it, "price.product")) for it in subscription["items"]["data"]]
 
 
 def was_undone(known: Object, reason: str) -> bool:
@@ -185,12 +189,19 @@ def end_of_service(known: Object, subscription: Object) -> int | None:
     return int(max([ended] + [it["until"] for it in payments if not is_for_invoice(it, numbers) and not was_imported(it)]))
 
 
-def restore_plan(known: Object, numbers: set[str]) -> None:
-    """If the latest period is that of an ended subscription, the plan of these continuing invoices applies instead."""
-    named = sorted((it for it in known["payments"] if it.get("plan") and not it["refunded"]), key=lambda it: it["starts"])
-    continuing = [it for it in named if is_for_invoice(it, numbers) and it["until"] > named[-1]["starts"]]
-    if continuing and continuing[-1]["plan"] != named[-1]["plan"] == known["plan"]:
-        change(known, "plan", "another subscription ended", plan=continuing[-1]["plan"])
+def restore_plan(known: Object, continuing: list[Object]) -> None:
+    """If the latest period is that of an ended subscription, the plan of a continuing one applies instead."""
+    paid = sorted((it for it in known["payments"] if it["starts"] and it["until"] and not it["refunded"]), key=lambda it: it["starts"])
+    latest = next((it for it in reversed(paid) if it.get("plan")), None)
+    if not latest or latest["plan"] != known["plan"]:
+        return
+    running = [it for it in paid if it["until"] > latest["starts"]]
+    numbers = {number for it in continuing for number in invoice_numbers(it["id"])}
+    plans = [it.get("plan") for it in running if is_for_invoice(it, numbers)]
+    if not plans and any(it["reference"].startswith("import-") for it in running):
+        plans = [plan for it in continuing for plan in plans_of(it) if plan]
+    if plans and plans[-1] and plans[-1].lower() != known["plan"].lower():
+        change(known, "plan", "another subscription ended", plan=plans[-1])
 
 
 def update_cancellation(known: Object, customer: str, subscription: str, paid_from: int = 0) -> None:
@@ -201,8 +212,7 @@ def update_cancellation(known: Object, customer: str, subscription: str, paid_fr
     def may_pay_for_license(it: Object) -> bool:
         device = device_of(it)
         is_for_terminal = has_device(known, device) if device else it["status"] != "canceled"
-        prices = [item.get("price", {}) for item in it["items"]["data"]]
-        is_ignored = all(plan_of(price.get("id"), price.get("product")) == "" for price in prices)
+        is_ignored = all(plan == "" for plan in plans_of(it))
         return not is_ignored and not licenses("reference", it["id"]) and (is_for_terminal or bool(paid_by(it["id"], [known])))
 
     own = [it for it in subscriptions.values() if it in named or may_pay_for_license(it)]
@@ -213,7 +223,7 @@ def update_cancellation(known: Object, customer: str, subscription: str, paid_fr
         if cancellation and (not is_manual or paid_from > max(cancellation["stamp"], term["cancels_at"] - DAY_MILLIS)):
             change(known, "cancellation/withdraw", "the subscription continues")
         if any(it["status"] == "canceled" for it in own):
-            restore_plan(known, {number for it in own if it["status"] != "canceled" for number in invoice_numbers(it["id"])})
+            restore_plan(known, [it for it in own if it["status"] != "canceled"])
     elif own:
         last = max(own, key=lambda it: it["ended_at"])
         ends = end_of_service(known, last)
@@ -226,13 +236,14 @@ def update_cancellation(known: Object, customer: str, subscription: str, paid_fr
             change(known, "cancellation/withdraw", "credit is left")
 
 
-def assign(row: Object) -> Any:
-    """Assigns a first terminal, and never one that was detached. Returns the refusal, if any. An import logs no refused row."""
-    refusal = call("/v2/license-imports", licenses=[{**row, "unpaid": True}], reason="paid in Stripe")["rows"][0]["refused"]
-    waiting.pop(row["reference"], None)
-    if refusal and refusal.get("reason") == "device_licensed":
-        waiting[row["reference"]] = row
-    return refusal
+def assign(known: Object, device: str) -> None:
+    """Assigns a first terminal, and never one that was detached. A terminal stays with its license until the grace period ends."""
+    if not known["device"] and not any("transferred" in json.dumps(it["what"]) for it in known["changes"]):
+        waiting[known["license"]] = device
+        # The dry run keeps refused attempts out of the log.
+        call(f"/v2/licenses/{known['license']}/device", device=device, reason="paid in Stripe", dry_run=True)
+        change(known, "device", "paid in Stripe", device=device)
+    waiting.pop(known["license"], None)
 
 
 def find_waiting() -> None:
@@ -244,7 +255,7 @@ def find_waiting() -> None:
             if is_billed and known["customer"] and known["term"]["status"] == "active":
                 with contextlib.suppress(stripe.InvalidRequestError):
                     if device := device_of(STRIPE.subscriptions.retrieve(known["reference"]).to_dict()):
-                        waiting[known["reference"]] = {"device": device, **{it: known[it] for it in ("reference", "customer", "plan")}}
+                        waiting[known["license"]] = device
         if not page["next"]:
             return
         after = "&" + urllib.parse.urlencode({"after": page["next"]})
@@ -252,11 +263,13 @@ def find_waiting() -> None:
 
 def assign_waiting() -> None:
     """A terminal's prepaid time can outlast Stripe's retries."""
-    for reference, row in list(waiting.items()):
-        if any(it["term"]["status"] in ("active", "paused") for it in licenses("reference", reference)):
-            assign(row)
-        else:
-            del waiting[reference]
+    for license_id, device in list(waiting.items()):
+        with contextlib.suppress(ValueError):
+            known = call(f"/v2/licenses/{license_id}")
+            if known["term"]["status"] in ("active", "paused"):
+                assign(known, device)
+            else:
+                del waiting[license_id]
 
 
 def record(invoice: Object, is_refunded: bool = False) -> None:
@@ -294,8 +307,7 @@ def record(invoice: Object, is_refunded: bool = False) -> None:
     if not known["device"] and known["customer"]:
         # The metadata may have been corrected since the invoice.
         if device := device_of(subscriptions_of(customer).get(subscription, {})) or device:
-            if refusal := assign({"device": device, **{it: known[it] for it in ("reference", "customer", "plan")}}):
-                raise ValueError(refusal)
+            assign(known, device)
         else:
             log.warning("%s has no device; assign one, or send the customer a code", known["license"])
     if len(plans) < len(paid):
@@ -360,10 +372,10 @@ class Server(HTTPServer):
     def service_actions(self) -> None:
         if time.monotonic() >= self.next_retry:
             try:
+                assign_waiting()
                 if not self.has_searched:
                     find_waiting()
                     self.has_searched = True
-                assign_waiting()
             except (ConnectionError, ValueError, stripe.StripeError) as error:
                 log.error("assigning terminals: %s", error)
             self.next_retry = time.monotonic() + 30

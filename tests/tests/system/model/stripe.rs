@@ -31,12 +31,13 @@ const MONTHLY: [(u64, Option<&str>); 14] = [
     (340, Some("sports")),
     (350, None),
 ];
-/// An imported subscriber pays a year a day late, and never pays for an upgrade.
-const IMPORTED: [(u64, Option<&str>); 2] = [(0, Some("basic")), (360, None)];
+/// An imported subscriber cancels a second subscription, pays a year a day late, and never pays for an upgrade.
+const IMPORTED: [(u64, Option<&str>); 4] =
+    [(0, Some("basic")), (2, Some("sports")), (3, Some("basic")), (360, None)];
 
-/// The terminal has another license for ten days. Later, a cheaper second subscription is canceled after a day.
+/// The terminal has another license for ten days and its grace period. Later, a cheaper second subscription is canceled after a day.
 const WAITING: [(u64, Option<&str>); 4] =
-    [(0, Some("basic")), (12, Some("sports")), (50, Some("basic")), (51, Some("sports"))];
+    [(0, Some("basic")), (17, Some("sports")), (50, Some("basic")), (51, Some("sports"))];
 
 fn ledger(world: &mut World<'_>, customer: usize) -> Value {
     let licenses = world.get(&format!("/v2/licenses?customer=cus_{customer}"))["licenses"].take();

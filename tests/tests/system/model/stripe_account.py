@@ -54,6 +54,7 @@ class Subscription:
         self.id, self.customer, self.metadata = f"sub_{customer}_{day}", f"cus_{customer}", {"device": DEVICES[customer]}
         self.day, self.deliveries, self.shape = day, deliveries, shape
         self.period_end, self.ended, self.reason = day, 9_999, None
+        self.plan = None
         subscriptions.append(self)
 
     def send(self, day, kind, subject):
@@ -68,6 +69,7 @@ class Subscription:
             )
 
         self.period_end = until
+        self.plan = self.plan or plan
         invoice = invoices[f"in_{self.id}_{starts}"] = build(
             "invoice", id=f"in_{self.id}_{starts}", number=f"TV-{starts}", customer=self.customer, amount_paid=900,
             period_start=at(starts - 30), period_end=at(starts),
@@ -93,7 +95,7 @@ class Subscription:
             "subscription", id=self.id, customer=self.customer, metadata=self.metadata, created=at(self.day),
             status="canceled" if has_ended else "active", ended_at=at(self.ended) if has_ended else None,
             cancel_at_period_end=False, cancellation_details={"reason": self.reason},
-            items=listed([build("subscription_item", current_period_end=at(self.period_end), price={"id": "price_1"})]),
+            items=listed([build("subscription_item", current_period_end=at(self.period_end), price={"id": "price_1", "product": f"prod_{self.plan}"})]),
         )
 
 
@@ -128,7 +130,7 @@ def imported(customer):
     yearly.metadata.clear()
     for day in (2, 100):
         duplicate = Subscription(customer, day)
-        duplicate.invoice(day, day + 2, "basic", paid=day)
+        duplicate.invoice(day, day + 2, "sports" if day == 2 else "basic", paid=day)
         duplicate.end(day + 1)
 
 
