@@ -57,13 +57,13 @@ fn an_invoice_from_before_the_import_changes_the_plan_only_as_a_running_upgrade(
 }
 
 #[test]
-fn a_license_in_its_grace_period_makes_way_only_for_a_paid_one() {
+fn a_license_in_its_grace_period_makes_way_only_for_a_paid_one_of_its_customer() {
     let (mut world, terminal) = imported();
     let license = LicenseId::from_bytes([9; 16]);
     let next = LicenseCreated { license, paid_until: Some(End::At(day(&world, 365))), ..sale(&terminal) };
     let taken = Outcome::Declined(Decline::DeviceLicensed);
     assert_eq!(world.tell(next.clone()), taken);
-    world.wait(31 * DAY);
+    world.wait(36 * DAY);
     assert_eq!(world.tell(LicenseCreated { paid_until: None, ..next.clone() }), taken);
     assert_eq!(world.tell(LicenseCreated { customer: "K-2".into(), ..next.clone() }), taken);
     world.accept(next);

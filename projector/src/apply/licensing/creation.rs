@@ -14,14 +14,10 @@ use crate::state::license::{Code, CodeBatch, CodeStatus, License, NO_DEVICE, cod
 use crate::vocabulary::{CodeKind, LicenseMove, LicenseOperation, LicenseState};
 use events::ids::{CodeBatchId, Slot};
 use events::limits::NAMING_CHARS_MAX;
-use events::time::DAY_MILLIS;
 use events::vocabulary::billing::End;
 use events::vocabulary::license::Plan;
 use events::vocabulary::{CustomerSet, LicenseCreated};
 use sha2::{Digest, Sha256};
-
-/// Most renewals are paid a little late, so other customers cannot get the device this early in the grace period.
-const RESERVED_MILLIS: u64 = 2 * DAY_MILLIS;
 
 /// What a `LicenseCreated` event will do.
 pub(crate) struct Creation {
@@ -67,7 +63,7 @@ impl WorkingState {
         Ok(Creation { existing, plan, ledger, attaches, displaces })
     }
 
-    /// The device's license, if only its grace period keeps it from making way for a paid one.
+    /// The device's license, if only its grace period keeps it from making way for a paid one of the same customer.
     fn lapsed_predecessor(&self, slot: Slot, event: &LicenseCreated) -> Option<u32> {
         let at = self.records.get(slot)?.license?;
         let license = self.licenses.get(at).filter(|it| it.state == LicenseState::Active)?;
@@ -79,8 +75,8 @@ impl WorkingState {
             .customers
             .get(at)
             .is_some_and(|it| it.eq_ignore_ascii_case(&event.customer));
-        let lapses = license.expires.plus_millis(if is_own { 0 } else { RESERVED_MILLIS });
-        ((lapses..license.grace_until).contains(&self.stamp)
+        (is_own
+            && (license.expires..license.grace_until).contains(&self.stamp)
             && event.paid_until.max(paid) > Some(End::At(license.grace_until))
             && self.may_take(slot) == Err(Outcome::Declined(Decline::DeviceLicensed))
             && !self.awaits_paid_period(slot))
