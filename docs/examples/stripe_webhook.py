@@ -171,15 +171,13 @@ def continued_license(customer: str, subscription: str, device: str, is_paying: 
 
 
 def end_of_service(known: Object, subscription: Object) -> int | None:
-    """When a license ends after its last subscription, or None if it should simply run out. Time from other sources stays."""
+    """When a license ends after its last subscription, or None if it ends with its paid time. Time from other sources stays."""
     term, ended = known["term"], subscription["ended_at"] * 1000
-    if term["paid_until"] is None or term["credit_seconds"]:
-        return None
     period_end = max((it.get("current_period_end", 0) * 1000 for it in subscription["items"]["data"]), default=0)
     is_unpaid = pick(subscription, "cancellation_details.reason") in ("payment_failed", "payment_disputed")
     payments = [it for it in known["payments"] if it["until"] and not it["refunded"]]
-    if ended >= period_end or is_unpaid or subscription["cancel_at_period_end"]:
-        return int(max(ended, term["paid_until"], *(it["until"] for it in payments)))
+    if term["credit_seconds"] or ended >= period_end or is_unpaid or subscription["cancel_at_period_end"]:
+        return None
 
     def was_imported(it: Object) -> bool:
         is_same_period = abs(it["until"] - period_end) <= DAY_MILLIS and it["recorded_at"] > subscription["created"] * 1000
@@ -220,11 +218,12 @@ def update_cancellation(known: Object, customer: str, subscription: str, paid_fr
     is_manual = cancellation and not cancellation["by"].endswith(AUTHOR)
     if any(it["status"] != "canceled" for it in own):
         # Support's cancellation stays, unless the customer has since paid for the time after it.
-        if cancellation and (not is_manual or paid_from > max(cancellation["stamp"], term["cancels_at"] - DAY_MILLIS)):
+        last_day = 0 if term.get("cancels_at_period_end") else (term["cancels_at"] or 0) - DAY_MILLIS
+        if cancellation and (not is_manual or paid_from > max(cancellation["stamp"], last_day)):
             change(known, "cancellation/withdraw", "the subscription continues")
         if any(it["status"] == "canceled" for it in own):
             restore_plan(known, [it for it in own if it["status"] != "canceled"])
-    elif own:
+    elif own and term["paid_until"]:
         last = max(own, key=lambda it: it["ended_at"])
         ends = end_of_service(known, last)
         manual = [it for it in known["changes"] if not it["by"].endswith(AUTHOR) and it["stamp"] > last["ended_at"] * 1000]
@@ -232,8 +231,8 @@ def update_cancellation(known: Object, customer: str, subscription: str, paid_fr
             return
         if ends and (not is_manual or ends < term["cancels_at"]):
             change(known, "cancellation", f"{last['id']} ended", ends=ends)
-        elif cancellation and not is_manual:
-            change(known, "cancellation/withdraw", "credit is left")
+        elif not is_manual:
+            change(known, "cancellation", f"{last['id']} ended", at_period_end=True)
 
 
 def assign(known: Object, device: str) -> None:

@@ -150,6 +150,8 @@ pub enum LedgerChange {
         owner: Option<String>,
         reference: Option<String>,
     },
+    /// A cancellation whose date follows the end of the paid time. Since feature level 14.
+    CancelAtPeriodEnd,
 }
 
 /// A period that names its plan, or that was not paid for.

@@ -20,7 +20,10 @@ impl Event {
             Event::DeviceProvisioned(unit) => unit.components.iter().map(|digest| digest.kind).collect(),
             Event::DeviceActivated(activated) => activated.mismatched.clone(),
             Event::LedgerChanged(LedgerChanged {
-                change: LedgerChange::RecordPeriod(_) | LedgerChange::LiftOneHold { .. },
+                change:
+                    LedgerChange::RecordPeriod(_)
+                    | LedgerChange::LiftOneHold { .. }
+                    | LedgerChange::CancelAtPeriodEnd,
                 ..
             })
             | Event::PlanSelected(PlanSelected {

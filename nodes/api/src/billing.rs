@@ -262,6 +262,9 @@ pub struct SetCancellation {
     /// If omitted or in the past, the license ends now.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "moment::plausible")]
     pub ends: Option<Timestamp>,
+    /// Instead of `ends`: the license ends with its paid time, including later pauses and credit, and has no grace period.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub at_period_end: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 200)]
     pub by: Option<String>,

@@ -4,6 +4,7 @@ use super::actions::signature;
 use super::device_actions::meant;
 use super::form::Form;
 use super::pages::license_preview::preview;
+use super::postponement::Postponement;
 use super::time_zone::{future_date, zone};
 use super::{Console, Notice, Shared};
 use anyhow::{Context as _, Result, bail};
@@ -23,7 +24,7 @@ use nodes_api::{
     PlainCode, ReferToLicense, ReissueLicense, SwitchLicense, UndoLicenseChange, UseCode, endpoints,
 };
 use nodes_client::confirmation::{Confirmation, Stop};
-use projector::view::{HoldView, LicenseDetails};
+use projector::view::{HoldView, LicenseDetails, LicenseTerm};
 
 pub(super) const NEW_CODE: &str = "Read or send the new code to the customer. It is shown only once";
 const PREVIEWED: [&str; 13] = [
@@ -62,7 +63,12 @@ impl Change<'_> {
     async fn preview(&self, back: &str) -> Result<Response> {
         let before = self.read().await?;
         match Confirmation::DryRun.during(Box::pin(self.send(before.version))).await {
-            (_, Some(Stop::DryRun(impact))) => {
+            (_, Some(Stop::DryRun(mut impact))) => {
+                if let Some(term) = &mut impact.result
+                    && let Some(postponement) = self.postponement(&before, term)
+                {
+                    impact.warning = Some(postponement.preview(term));
+                }
                 Ok(preview(self.console, &before, &impact, self.action, self.form, back).into_response())
             }
             (answer, _) => answer.and_then(|_| bail!("the cluster returned no preview")),
@@ -70,9 +76,16 @@ impl Change<'_> {
     }
 
     async fn apply(&self) -> Result<Notice> {
-        let Some(changed) = Box::pin(self.send(self.previewed_version().unwrap_or_default())).await? else {
+        let before = self.read().await?;
+        let Some(mut changed) = Box::pin(self.send(self.previewed_version().unwrap_or_default())).await?
+        else {
             return Ok(self.result(&self.read().await?).into());
         };
+        if let Some(postponement) = self.postponement(&before, &changed.license.term) {
+            let applied =
+                postponement.apply(&self.console.api, signature(self.console, self.form), &mut changed);
+            Box::pin(applied).await.context("the pause was recorded, but the later dates did not move")?;
+        }
         let mut text = self.result(&changed.license);
         if changed.duplicate {
             text = format!("Nothing needed to change. {text}");
@@ -82,6 +95,11 @@ impl Change<'_> {
         }
         let page = (self.action == "detach").then(|| format!("/license/{}", self.license));
         Ok(Notice { code: changed.code, warnings: Vec::from_iter(changed.warning), page, ..text.into() })
+    }
+
+    fn postponement<'a>(&self, before: &'a LicenseDetails, after: &LicenseTerm) -> Option<Postponement<'a>> {
+        let starts = zone().time(self.form.get("starts"), times::now(), TimeRole::Start).ok();
+        Postponement::of(before, starts, after).filter(|_| self.action == "pause")
     }
 
     async fn read(&self) -> Result<LicenseDetails> {
@@ -186,7 +204,9 @@ impl Change<'_> {
             }
             "cancel" => {
                 let ends = future("until", TimeRole::End)?;
-                self.post(endpoints::SET_CANCELLATION, SetCancellation { ends, by, reason }).await
+                let at_period_end = given("at_period_end").is_some();
+                self.post(endpoints::SET_CANCELLATION, SetCancellation { ends, at_period_end, by, reason })
+                    .await
             }
             "withdraw" => self.post(endpoints::WITHDRAW_CANCELLATION, SwitchLicense { by, reason }).await,
             "undo" => {

@@ -17,6 +17,7 @@ mod guard;
 mod license_actions;
 mod live;
 mod pages;
+mod postponement;
 mod sale_actions;
 mod start_rollout;
 mod team;

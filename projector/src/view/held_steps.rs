@@ -159,6 +159,7 @@ impl Projector {
                     format!("{action} ({}) {}, {}", name.as_str(), from(*starts), until(end.to_expiry()))
                 }
                 LedgerChange::Cancel { ends } => format!("{action} {}", from(*ends)),
+                LedgerChange::CancelAtPeriodEnd => format!("{action} at the end of its paid time"),
                 LedgerChange::RedeemCode { .. }
                 | LedgerChange::Refund { .. }
                 | LedgerChange::LiftHold { .. }

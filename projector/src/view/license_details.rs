@@ -30,6 +30,9 @@ pub struct LicenseTerm {
     pub credit_seconds: u64,
     /// The date of its cancellation, which may be after `ends`.
     pub cancels_at: Option<Timestamp>,
+    /// `cancels_at` follows the end of the paid time.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub cancels_at_period_end: bool,
     /// Service continues after `ends` until this time, because the plan has a grace period.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grace_until: Option<Timestamp>,
@@ -313,6 +316,7 @@ impl Projector {
             paid_again_at: status.paid_again_at,
             credit_seconds: status.credit_millis / 1_000,
             cancels_at: status.cancelled_at,
+            cancels_at_period_end: ledger.cancels_at_period_end(),
             grace_until: status.grace_until,
         }
     }

@@ -66,7 +66,7 @@ impl Projector {
         let next = self.state.plan_in(self.state.licenses.get(at)?.subscription.next_plan);
         joined([
             cap.map(|cap| {
-                format!("the cancellation stays at {cap}; move it to let the customer use the paused time")
+                format!("the cancellation stays at {cap}; cancel at the period end instead, so that the customer can use the paused time")
             }),
             next.map(|(plan, starts)| {
                 format!(
@@ -180,7 +180,9 @@ impl Projector {
                 named_holds("this replaces", &self.ended_holds(at, &ledger)),
                 self.pause_warning(at, &status).filter(|_| *name == HoldName::Pause),
             ]),
-            LedgerChange::Cancel { .. } | LedgerChange::WithdrawCancellation => None,
+            LedgerChange::Cancel { .. }
+            | LedgerChange::CancelAtPeriodEnd
+            | LedgerChange::WithdrawCancellation => None,
         }
     }
 
@@ -190,7 +192,13 @@ impl Projector {
         let device = self.state.attached_slot(at).and_then(|slot| self.state.device_at(slot));
         let attaches = self.state.creation(event).is_ok_and(|creation| creation.attaches.is_some());
         let paid = self.state.ledger(at).status(self.state.stamp).paid_until;
+        let reference = self.state.references.get(self.state.licenses.get(at)?.code);
         let kept = [
+            reference
+                .filter(|it| {
+                    self.state.maps_to_ledger() && !event.reference.is_empty() && *it != event.reference
+                })
+                .map(|it| format!("keeps the reference {it}")),
             (catalog_key(plan) != catalog_key(&event.plan)).then(|| format!("keeps the plan {plan}")),
             (event.device.is_some() && event.device != device && !attaches)
                 .then(|| "was not moved to this device".to_owned()),

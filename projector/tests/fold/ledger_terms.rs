@@ -83,3 +83,61 @@ fn a_shop_can_repeat_an_invoice_that_staff_have_entered_in_whole_days() {
         .map(|it| world.tell(it));
     assert_eq!(outcomes, [conflict.clone(), Outcome::Accepted, Outcome::Duplicate, conflict]);
 }
+
+#[test]
+fn an_import_continues_a_paid_license_after_a_new_subscription_or_a_changed_customer() {
+    let (mut world, terminal) = imported();
+    let row = |world: &World, days| LicenseCreated {
+        paid_until: Some(End::At(day(world, days))),
+        ..sale(&terminal)
+    };
+    let import = |world: &mut World, row| world.tell(world.fold.continued_import(row));
+    let again = LicenseCreated {
+        license: LicenseId::from_bytes([9; 16]),
+        reference: "sub-2".into(),
+        ..row(&world, 60)
+    };
+    let foreign = LicenseCreated { customer: "K-2".into(), ..again.clone() };
+    assert_eq!(import(&mut world, foreign), Outcome::Declined(Decline::DeviceLicensed));
+    assert_eq!(
+        [again.clone(), again].map(|row| import(&mut world, row)),
+        [Outcome::Accepted, Outcome::Duplicate]
+    );
+
+    world.accept(CustomerSet {
+        license: crate::ledger::LICENSE,
+        customer: "K-3".into(),
+        by: "support".into(),
+    });
+    let later = row(&world, 90);
+    assert_eq!(
+        import(&mut world, LicenseCreated { device: None, ..later.clone() }),
+        Outcome::Declined(Decline::CustomerConflict)
+    );
+    assert_eq!(import(&mut world, later.clone()), Outcome::Accepted);
+    let license = details(&world);
+    assert_eq!(
+        (license.term.ends.map(End::At), license.customer.as_deref()),
+        (later.paid_until, Some("K-3"))
+    );
+}
+
+#[test]
+fn a_paid_license_takes_over_a_device_in_the_last_minutes_of_its_service() {
+    let (mut world, terminal) = imported();
+    let license = LicenseId::from_bytes([9; 16]);
+    world.accept(LicenseCreated {
+        license,
+        device: None,
+        paid_until: Some(End::At(day(&world, 365))),
+        ..sale(&terminal)
+    });
+    let assignment = signed!(LicenseAssigned { license, device: Some(terminal.id), swap: false, code: None });
+    world.wait(37 * DAY - 360_000);
+    assert_eq!(world.tell(assignment.clone()), Outcome::Declined(Decline::DeviceLicensed));
+    world.wait(120_000);
+    world.accept(assignment);
+    world.wait(DAY);
+    assert!(may_play(&world, &terminal));
+    assert_eq!((details(&world).device, details(&world).term.status.as_str()), (None, "expired"));
+}

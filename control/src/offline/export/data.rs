@@ -65,6 +65,7 @@ fn ledger_change(change: &LedgerChange) -> Value {
             value["record_period"]["until"] = json!(period.until.to_expiry())
         }
         LedgerChange::PlaceHold { until, .. } => value["place_hold"]["until"] = json!(until.to_expiry()),
+        LedgerChange::CancelAtPeriodEnd => value = json!({ "cancel_at_period_end": true }),
         LedgerChange::WithdrawCancellation => value = json!({ "withdraw_cancellation": true }),
         _ => {}
     }

@@ -23,7 +23,9 @@ impl LedgerChanged {
             LedgerChange::LiftHold { .. } | LedgerChange::LiftOneHold { .. } => {
                 ("lift a hold", Grants(guarded))
             }
-            LedgerChange::Cancel { .. } => ("cancel a license", Removes(guarded)),
+            LedgerChange::Cancel { .. } | LedgerChange::CancelAtPeriodEnd => {
+                ("cancel a license", Removes(guarded))
+            }
             LedgerChange::WithdrawCancellation => ("withdraw a cancellation", Grants(guarded)),
             LedgerChange::Undo { .. } => ("undo a change of a license", Removes(guarded)),
         };

@@ -47,6 +47,7 @@ pub(in crate::api) async fn import_licenses(
             return Err(Refused::malformed("expected one of `paid_until`, `endless` and `unpaid`"));
         }
         creation(&state, row, body.reseller.as_deref(), signature.clone())
+            .map(|event| state.read(|projector| projector.continued_import(event)))
             .map(|event| (event.license, event.into()))
     };
     commit_list(&state, key, body.licenses.into_iter().map(row).collect(), body.validate_only).await

@@ -125,7 +125,11 @@ pub(in crate::api) async fn set_cancellation(
     target: Target,
     Write { body, caller, key, .. }: Write<SetCancellation>,
 ) -> ApiResult<LicenseChanged> {
-    let change = LedgerChange::Cancel { ends: body.ends };
+    let change = match (body.ends, body.at_period_end) {
+        (Some(_), true) => return Err(Refused::malformed("expected only one of `ends` and `at_period_end`")),
+        (None, true) => LedgerChange::CancelAtPeriodEnd,
+        (ends, false) => LedgerChange::Cancel { ends },
+    };
     target.change_ledger(key, &caller, (body.by, body.reason), change).await
 }
 

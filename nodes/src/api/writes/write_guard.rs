@@ -285,7 +285,7 @@ fn title(event: Guarded<'_>, now: Timestamp) -> String {
             LedgerChange::Refund { .. } => "refund payments",
             LedgerChange::PlaceHold { .. } => "place holds",
             LedgerChange::LiftHold { .. } | LedgerChange::LiftOneHold { .. } => "lift holds",
-            LedgerChange::Cancel { .. } => "cancel licenses",
+            LedgerChange::Cancel { .. } | LedgerChange::CancelAtPeriodEnd => "cancel licenses",
             LedgerChange::WithdrawCancellation => "withdraw cancellations",
             LedgerChange::Undo { .. } => "undo license changes",
         }

@@ -64,6 +64,7 @@ impl LicenseActs<'_> {
             license.device.map(|_| self.transfer()),
             license.device.map(|_| self.detach()),
             Some(self.hold()),
+            (!term.endless && !term.cancels_at_period_end).then(|| self.cancel_at_period_end()),
             Some(self.cancel()),
         ];
         acts.into_iter().flatten().collect()
@@ -173,6 +174,17 @@ impl LicenseActs<'_> {
             }
             (fields.reason())
         })
+    }
+
+    fn cancel_at_period_end(&self) -> Act {
+        let effect = html! { "The customer uses all paid time, including later pauses and credit. No grace period follows." };
+        self.act(
+            "license-cancel-at-end",
+            "license/cancel",
+            "Cancel at the period end",
+            effect,
+            |fields| html! { (hidden("at_period_end", "yes")) (fields.reason()) },
+        )
     }
 
     fn cancel(&self) -> Act {

@@ -11,8 +11,11 @@ use crate::state::license::{CodeStatus, NO_DEVICE};
 use crate::state::subscription::ChangeDetail;
 use crate::vocabulary::{LicenseMove, LicenseOperation, LicenseState};
 use events::ids::{CodeDigest, Slot};
-use events::vocabulary::billing::HoldName;
+use events::vocabulary::billing::{End, HoldName};
 use events::vocabulary::{LicenseAssigned, LicenseCodeIssued, LicenseTokenRecalled};
+
+/// A paid license may take a device this long before the device's license ends, so that service has no gap.
+const HANDOVER_MILLIS: u64 = 300_000;
 
 /// What a `LicenseAssigned` event will do.
 #[derive(Clone, Copy)]
@@ -32,6 +35,18 @@ impl WorkingState {
             .map(|ledger| ledger.status(self.stamp))
             .is_some_and(|status| status.active_holds.iter().any(|hold| hold.id.name == HoldName::Fraud));
         if is_reserved { Err(Outcome::Declined(Decline::DeviceLicensed)) } else { Ok(()) }
+    }
+
+    fn may_take_over(&self, at: u32, slot: Slot) -> bool {
+        let soon = Some(End::At(self.stamp.plus_millis(HANDOVER_MILLIS)));
+        let status = |at| self.status_with(at, &self.ledger(at));
+        let former = self.records.get(slot).and_then(|record| record.license);
+        self.maps_to_ledger()
+            && self.may_take(slot) == Err(Outcome::Declined(Decline::DeviceLicensed))
+            && self.license_at(slot).is_some_and(|it| it.state == LicenseState::Active)
+            && former.map(status).is_some_and(|it| it.service_ends() <= soon && it.paid_again_at.is_none())
+            && status(at).may_play()
+            && status(at).ends > soon
     }
 
     /// Whether the device's license has ended for now, but is paid for a later period.
@@ -69,6 +84,7 @@ impl WorkingState {
                 obstacle.map_or(Ok(Assignment::Swap { from, to, other }), Err)
             }
             (Some(from), None) => self.may_attach(to).map(|()| Assignment::Move { from, to }),
+            (None, _) if self.may_take_over(at, to) => Ok(Assignment::Attach { to }),
             (None, _) => self.may_attach(to).map(|()| Assignment::Attach { to }),
         }
     }
@@ -80,7 +96,10 @@ impl Step<'_> {
             let assignment = step.state.assignment(edit.at, event)?;
             step.store_ledger(edit, step.state.ledger(edit.at), None);
             match assignment {
-                Assignment::Attach { to } => step.attach_first(edit.at, to),
+                Assignment::Attach { to } => {
+                    step.displace_license(to);
+                    step.attach_first(edit.at, to);
+                }
                 Assignment::Detach => {
                     step.detach(ordinal, edit);
                     event.code.map(|code| step.issue_code(edit, code)).transpose()?;
@@ -118,6 +137,16 @@ impl Step<'_> {
         let attaches = !self.state.is_on_its_device(edit.at);
         self.state.change_account(edit.at, |account| account.code_attaches = attaches);
         self.record_plain(edit, LicenseMove::Reissued { code })
+    }
+
+    /// Takes the device from a license that still runs. The terminal plays on its token until it has the next one.
+    pub(super) fn displace_license(&mut self, slot: Slot) {
+        let former = self.state.records.get(slot).and_then(|record| record.license);
+        let edit = former.and_then(|at| self.state.edit_by_timer(at, "another license took the device"));
+        if let Some(edit) = edit.filter(|edit| !edit.license.has_ended()) {
+            self.store_ledger(&edit, self.state.ledger(edit.at), None);
+            self.state.licenses.get_mut(edit.at).into_iter().for_each(|it| it.slot = NO_DEVICE);
+        }
     }
 
     /// Attaches a license that has no device.

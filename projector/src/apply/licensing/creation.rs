@@ -4,6 +4,7 @@
 
 use super::codes::NAME_BYTES_MAX;
 use crate::apply::outcome::{Decline, Outcome};
+use crate::apply::projector::Projector;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
@@ -26,8 +27,6 @@ pub(crate) struct Creation {
     /// The ledger, if it gets a payment.
     ledger: Option<Ledger>,
     pub attaches: Option<Slot>,
-    /// The license that loses this device.
-    displaces: Option<u32>,
 }
 
 impl WorkingState {
@@ -60,7 +59,7 @@ impl WorkingState {
         if existing.is_some() && attaches.is_none() && ledger.is_none() {
             return Err(Outcome::Duplicate);
         }
-        Ok(Creation { existing, plan, ledger, attaches, displaces })
+        Ok(Creation { existing, plan, ledger, attaches })
     }
 
     /// The device's license, if only its grace period keeps it from making way for a paid one of the same customer.
@@ -138,9 +137,38 @@ impl WorkingState {
     }
 }
 
+impl Projector {
+    /// Directs an imported row that would be refused to the license that it continues. Either support has changed that
+    /// license's customer, or the customer has subscribed again while it is still paid.
+    #[must_use]
+    pub fn continued_import(&self, mut row: LicenseCreated) -> LicenseCreated {
+        let state = &self.state;
+        let on_device = row.device.and_then(|device| state.records.get(state.slot_of(&device)?)?.license);
+        let known = state.license_by_id(&row.license);
+        let Some(at) = known.or(on_device).filter(|_| state.maps_to_ledger()) else { return row };
+        let Some(customer) = state.additions.billing.customers.get(at) else { return row };
+        let is_refused = |decline| state.creation(&row).err() == Some(Outcome::Declined(decline));
+        if !customer.eq_ignore_ascii_case(&row.customer) {
+            // Two billing systems may use the same reference.
+            if (row.reference.is_empty() || known == on_device) && is_refused(Decline::CustomerConflict) {
+                row.customer = customer.to_owned();
+            }
+        } else if known.is_none()
+            && row.paid_until > Some(End::At(state.stamp))
+            && is_refused(Decline::DeviceLicensed)
+        {
+            let ledger = state.ledger(at);
+            if ledger.cancellation().is_none() || ledger.cancels_at_period_end() {
+                row.license = state.id_of_license(at).unwrap_or(row.license);
+            }
+        }
+        row
+    }
+}
+
 impl Step<'_> {
     pub(crate) fn license_created(&mut self, event: &LicenseCreated) -> Outcome {
-        let Creation { existing, plan, ledger, attaches, displaces } = match self.state.creation(event) {
+        let Creation { existing, plan, ledger, attaches } = match self.state.creation(event) {
             Ok(creation) => creation,
             Err(outcome) => return outcome,
         };
@@ -158,9 +186,7 @@ impl Step<'_> {
                 step.store_ledger(edit, ledger, Some(LicenseOperation::Paid));
             }
             if let Some(slot) = attaches {
-                if let Some(former) = displaces.and_then(|at| step.state.licenses.get_mut(at)) {
-                    former.slot = NO_DEVICE;
-                }
+                step.displace_license(slot);
                 step.attach_first(at, slot);
                 step.state.change_account(at, |account| account.attached = step.index);
             }

@@ -67,11 +67,14 @@ impl WorkingState {
             }
             LedgerChange::Cancel { ends } => {
                 let ends = ends.unwrap_or_default().max(self.stamp);
-                let is_new = ledger.cancelled_at().is_none_or(|known| known.max(self.stamp) != ends);
+                let is_new = ledger.cancels_at_period_end()
+                    || ledger.cancelled_at().is_none_or(|known| known.max(self.stamp) != ends);
                 Vec::from_iter(is_new.then_some(Fact::Cancellation { ends: Some(ends) }))
             }
+            LedgerChange::CancelAtPeriodEnd if ledger.cancels_at_period_end() => Vec::new(),
+            LedgerChange::CancelAtPeriodEnd => vec![Fact::CancellationAtPeriodEnd],
             LedgerChange::WithdrawCancellation => {
-                Vec::from_iter(ledger.cancelled_at().map(|_| Fact::Cancellation { ends: None }))
+                Vec::from_iter(ledger.cancellation().map(|_| Fact::Cancellation { ends: None }))
             }
             LedgerChange::Undo { change } => return self.undone(at, ledger, &event.actor, *change),
         };
@@ -272,7 +275,7 @@ impl Step<'_> {
                 LedgerChange::LiftHold { .. } | LedgerChange::LiftOneHold { .. } => {
                     LicenseOperation::HoldLifted
                 }
-                LedgerChange::Cancel { .. } => LicenseOperation::Cancelled,
+                LedgerChange::Cancel { .. } | LedgerChange::CancelAtPeriodEnd => LicenseOperation::Cancelled,
                 LedgerChange::WithdrawCancellation => LicenseOperation::CancellationWithdrawn,
             };
             let ledger = step.state.ledger_after(edit.at, event)?;

@@ -141,7 +141,10 @@ impl Step<'_> {
                 Fact::Hold { id, .. } | Fact::Lift { id } | Fact::HoldShortened { id, .. } => {
                     id.reference.as_mut()
                 }
-                Fact::EndSet { .. } | Fact::Balance { .. } | Fact::Cancellation { .. } => None,
+                Fact::EndSet { .. }
+                | Fact::Balance { .. }
+                | Fact::Cancellation { .. }
+                | Fact::CancellationAtPeriodEnd => None,
             });
             references
                 .filter(|reference| !own.contains(*reference))

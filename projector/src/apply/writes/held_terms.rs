@@ -100,6 +100,7 @@ fn subject_and_terms(event: &Event, asked: Timestamp) -> ((u16, Vec<u8>), Terms)
             | LedgerChange::LiftHold { .. }
             | LedgerChange::LiftOneHold { .. }
             | LedgerChange::RecordPeriod(_)
+            | LedgerChange::CancelAtPeriodEnd
             | LedgerChange::WithdrawCancellation
             | LedgerChange::Undo { .. } => return whole(),
         },

@@ -23,7 +23,7 @@ impl Ledger {
 
         let open_holds: BTreeSet<_> = self.open_holds(horizon).map(|hold| hold.position).collect();
         let last_cancellation =
-            self.entries.iter().take(old).rposition(|entry| matches!(entry.fact, Fact::Cancellation { .. }));
+            self.entries.iter().take(old).rposition(|entry| entry.fact.sets_cancellation());
         let has_ended =
             |until: End| until.time().is_some_and(|end| end.plus_millis(BRIDGED_MILLIS) < horizon);
         // Credit and renewals keep the plan of an old period for as long as they last.
@@ -34,6 +34,7 @@ impl Ledger {
             Fact::EndSet { .. } => *position == basis.first_effective(),
             Fact::Hold { .. } => open_holds.contains(position),
             Fact::Cancellation { ends } => ends.is_some() && Some(*position) == last_cancellation,
+            Fact::CancellationAtPeriodEnd => Some(*position) == last_cancellation,
             Fact::Refund { .. } => true,
             Fact::Credit { .. } | Fact::Balance { .. } | Fact::Lift { .. } => false,
         };

@@ -88,11 +88,17 @@ pub(crate) enum Fact {
         id: HoldId,
         until: Timestamp,
     },
+    /// A cancellation whose date follows the end of the paid time. Since feature level 14.
+    CancellationAtPeriodEnd,
 }
 
 impl Fact {
     pub(crate) fn period(reference: String, starts: Timestamp, until: End) -> Self {
         Fact::Period { reference, starts, until, terms: PeriodTerms::default() }
+    }
+
+    fn sets_cancellation(&self) -> bool {
+        matches!(self, Fact::Cancellation { .. } | Fact::CancellationAtPeriodEnd)
     }
 
     pub(crate) fn payment_reference(&self) -> Option<&str> {
@@ -120,10 +126,13 @@ impl Ledger {
         self.facts().any(|fact| fact.refund_reference() == Some(reference))
     }
 
-    pub(crate) fn cancelled_at(&self) -> Option<Timestamp> {
-        self.facts()
-            .rev()
-            .find_map(|fact| if let Fact::Cancellation { ends } = fact { Some(*ends) } else { None })?
+    pub(crate) fn cancellation(&self) -> Option<&Entry> {
+        let last = self.entries.iter().rfind(|entry| entry.fact.sets_cancellation());
+        last.filter(|entry| entry.fact != Fact::Cancellation { ends: None })
+    }
+
+    pub(crate) fn cancels_at_period_end(&self) -> bool {
+        self.cancellation().is_some_and(|entry| entry.fact == Fact::CancellationAtPeriodEnd)
     }
 
     /// The log index of the latest stated fact.

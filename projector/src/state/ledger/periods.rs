@@ -95,6 +95,7 @@ impl Ledger {
     pub(crate) fn status_with_grace(&self, now: Timestamp, grace_seconds: u32) -> LedgerStatus {
         let mut status = self.status(now);
         if grace_seconds > 0
+            && !self.cancels_at_period_end()
             && let Some(End::At(ends)) = status.ends
             && let Some(due) = self.payment_due(ends)
         {

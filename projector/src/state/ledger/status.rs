@@ -93,6 +93,15 @@ impl Ledger {
         }
     }
 
+    pub(crate) fn cancelled_at(&self) -> Option<Timestamp> {
+        let entry = self.cancellation()?;
+        if let Fact::Cancellation { ends } = entry.fact {
+            return ends;
+        }
+        let paid = self.coverage(NEVER).stretches.last().map_or(0, |stretch| stretch.end);
+        (paid != NEVER).then(|| Timestamp::from_millis(paid).max(entry.recorded))
+    }
+
     /// Walks through time up to `stop`.
     pub(super) fn coverage(&self, stop: u64) -> Coverage {
         let first = self.first_effective();
@@ -119,7 +128,8 @@ impl Ledger {
                 | Fact::Hold { .. }
                 | Fact::Lift { .. }
                 | Fact::HoldShortened { .. }
-                | Fact::Cancellation { .. } => {}
+                | Fact::Cancellation { .. }
+                | Fact::CancellationAtPeriodEnd => {}
             }
         }
         let periods = union(periods, BRIDGED_MILLIS);

@@ -240,7 +240,18 @@ impl Subscriptions {
     async fn pause_for_two_months(&self, desk: &mut impl Desk, terminal: &Terminal) {
         let ((day, begin), end) = (day_in(61), self.calls.license(terminal.at).await.expires);
         desk.find(&terminal.label());
+        let path = format!("/v2/licenses/{}", self.calls.license_id(terminal.at).await);
+        self.calls
+            .post("/v2/plans", json!({ "name": "nothing", "entitlements": [], "reason": "a call" }))
+            .await;
+        self.calls
+            .post(&format!("{path}/plan"), json!({ "plan": "nothing", "starts": end, "reason": "a call" }))
+            .await;
+        self.calls.post(&format!("{path}/cancellation"), json!({ "ends": end, "reason": "a call" })).await;
         says(&desk.confirm("Pause", &[("until", &day), REASON]), "The license is paused");
+        let license = self.calls.license(terminal.at).await;
+        assert_eq!(license.next_plan.map(|next| next.starts), Some(license.expires));
+        desk.confirm("Withdraw the cancellation", &[REASON]);
         terminal
             .says(json!({ "play": false, "reason": "paused", "action": "wait", "resumes_at": begin }))
             .await;

@@ -48,6 +48,7 @@ pub enum Action {
         days: Days,
     },
     AllowTime(Days),
+    CancelAtPeriodEnd,
     SetGrace(Days),
     GiveAddOn(Days),
     /// A pause with a reference, which replaces no other.

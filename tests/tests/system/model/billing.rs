@@ -97,7 +97,7 @@ impl<C: Cluster> Model<C> {
                     json!({ "reference": reference, "starts": starts, "until": until }),
                 ))
             }
-            PayOtherPlan { .. } | AllowTime(_) | GiveAddOn(_) | AddPause | LiftLatest => {
+            PayOtherPlan { .. } | AllowTime(_) | CancelAtPeriodEnd | GiveAddOn(_) | AddPause | LiftLatest => {
                 self.edit_terms(action, license, now)
             }
             Credit(days) => {

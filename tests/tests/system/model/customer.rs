@@ -55,6 +55,7 @@ pub struct License {
     pub is_attached: bool,
     pub payments: Vec<Payment>,
     pub holds: Vec<Hold>,
+    /// [`NEVER`] for a cancellation at the period end.
     pub cancels_at: Option<u64>,
     /// That of its plan.
     pub grace: u64,
@@ -284,7 +285,7 @@ impl License {
         let last = billed.payments.iter().map(|it| it.period.start).filter(|start| *start < ends).max();
         let is_next =
             |it: &Invoice| it.is_recurring && Some(it.period.start) > last && it.period.end > due + DAY;
-        match self.invoices.iter().any(|it| it.is_refunded && is_next(it)) {
+        match self.cancels_at == Some(NEVER) || self.invoices.iter().any(|it| it.is_refunded && is_next(it)) {
             true => 0,
             false => (due + self.grace).min(self.cancels_at.unwrap_or(NEVER)),
         }

@@ -48,6 +48,10 @@ impl<C: Cluster> Model<C> {
                 let body = json!({ "reference": reference, "starts": now, "until": until, "goodwill": true });
                 Promise::PaidTime.needs(self.change(V2, "payments", body))
             }
+            CancelAtPeriodEnd => {
+                license.cancels_at = Some(NEVER);
+                self.change(V2, "cancellation", json!({ "at_period_end": true }))
+            }
             GiveAddOn(days) => {
                 license.add_on_until = now + days * DAY;
                 self.change(V2, "add-ons", json!({ "add_ons": ["kids"], "until": license.add_on_until }))

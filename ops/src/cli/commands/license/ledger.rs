@@ -98,13 +98,16 @@ pub(crate) enum LedgerCommand {
         signature: Signature,
     },
     /// Move a cancellation to any date, or withdraw it
-    #[command(group(ArgGroup::new("change").required(true).args(["on", "withdraw"])))]
+    #[command(group(ArgGroup::new("change").required(true).args(["on", "at_period_end", "withdraw"])))]
     Cancellation {
         /// License ID (lic_…)
         license: LicenseId,
         /// Last day of the license, or an exact time
         #[arg(long, value_name = "TIME", value_parser = future_end)]
         on: Option<Timestamp>,
+        /// End the license with its paid time, including later pauses and credit, but without a grace period
+        #[arg(long)]
+        at_period_end: bool,
         /// Let the license run until the end of its paid time
         #[arg(long)]
         withdraw: bool,
@@ -174,10 +177,16 @@ pub(super) async fn run(global: &Global, api: &Api, command: LedgerCommand) -> R
             api.post(endpoints::WITHDRAW_CANCELLATION.at(license), &SwitchLicense { by: Some(by), reason })
                 .await?
         }
-        LedgerCommand::Cancellation { license, on, signature: Signature { reason, by }, .. } => {
+        LedgerCommand::Cancellation {
+            license,
+            on,
+            at_period_end,
+            signature: Signature { reason, by },
+            ..
+        } => {
             api.post(
                 endpoints::SET_CANCELLATION.at(license),
-                &SetCancellation { ends: on, by: Some(by), reason },
+                &SetCancellation { ends: on, at_period_end, by: Some(by), reason },
             )
             .await?
         }

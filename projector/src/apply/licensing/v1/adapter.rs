@@ -105,7 +105,7 @@ impl Draft<'_> {
         if self.license.has_ended() {
             self.lift(|hold| hold.owner.is_none());
         }
-        if self.ledger.cancelled_at().is_some() {
+        if self.ledger.cancellation().is_some() {
             self.add(Fact::Cancellation { ends: None });
         }
     }
