@@ -147,3 +147,5 @@ const _: () = {
     assert!(SPOOLED_BODIES_MAX <= u8::MAX as usize && SPOOLED_BODIES_MAX <= SPOOL_BODIES_MAX);
     assert!(40 + 27 + 2 + 25 * SPOOLED_BODIES_MAX + 16 < MESSAGE_BYTES_MAX);
 };
+/// A working cluster writes an entry every second, so a gap of this length means that it was down.
+pub const LOG_PAUSE_MILLIS: u64 = 3_000;

@@ -15,6 +15,14 @@ pub fn replace(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     NewFile::beside(path, mode)?.with(bytes)?.replace()
 }
 
+/// Like [`replace`], but a power cut may leave the file empty. For files that each start writes again.
+pub fn replace_unsynced(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
+    let mut new = NewFile::beside(path, mode)?.with(bytes)?;
+    fs::rename(&new.temporary, path)?;
+    new.is_renamed = true;
+    Ok(())
+}
+
 /// A temporary file that has not been moved to its final path yet. It is deleted when dropped.
 #[must_use]
 pub struct NewFile {

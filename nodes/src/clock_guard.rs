@@ -3,8 +3,8 @@
 //! - A node timestamps entries only while its clock is within 5 s of a majority's clocks, counting its own.
 //! - A node whose clock disagrees with a majority timestamps nothing, and gives up leadership.
 //! - Log time never goes backward, so a forward jump is accepted only after a majority has kept it for a while. Until
-//!   then, timestamps follow the monotonic clock. A starting node cannot detect a jump, and trusts a majority
-//!   immediately.
+//!   then, timestamps follow the monotonic clock. A starting node detects a jump by a member whose clock has not made it.
+//!   Without such a member, it cannot tell a jump from downtime, and trusts the majority.
 //! - If log time is ahead of the clocks, it advances at three quarters of their speed, so that timers and limits still
 //!   work.
 
@@ -19,9 +19,15 @@ use tokio::sync::watch;
 /// Clocks further apart than this disagree, in milliseconds.
 pub const CLOCK_APART_MILLIS_MAX: u64 = 5_000;
 
+/// The clocks of two leaders may differ by some seconds.
+pub const LOG_AHEAD_MILLIS_MAX: u64 = 30_000;
+
 /// A forward jump is distrusted for its own length, up to this maximum. Machines that were paused see a real jump, and
 /// their log time lags for that long.
 pub const DOUBT_MILLIS_MAX: u64 = 15 * 60_000;
+/// After a gap of this length in the log, a starting node waits for the clocks of all members, for [`MEMBERS_WAIT_MILLIS`].
+const LONG_GAP_MILLIS: u64 = 3_600_000;
+const MEMBERS_WAIT_MILLIS: u64 = 30_000;
 /// While log time is ahead of the clock, it runs slow by one millisecond in this many. Slowing it more would make
 /// legitimate terminals look busy.
 const LOSES_ONE_IN: u64 = 4;
@@ -100,9 +106,29 @@ struct Anchors {
     doubted: Option<Anchor>,
     /// The log time at the moment when it was found to be ahead of the clock.
     ahead: Option<Anchor>,
+    /// When a majority first agreed.
+    started: Option<Anchor>,
 }
 
 impl Anchors {
+    /// Chooses the time from which a starting node measures jumps. Returns false while it waits for more members.
+    fn start(&mut self, now: Anchor, log_time: Timestamp, ahead_millis: &[i64], are_all_heard: bool) -> bool {
+        let clocks = ahead_millis
+            .iter()
+            .map(|ahead| Timestamp::from_millis(now.time.as_millis().saturating_add_signed(*ahead)));
+        // A clock from before the last entry is certainly wrong.
+        let plausible = clocks.filter(|clock| {
+            log_time > Timestamp::ZERO && log_time.millis_since(*clock) <= CLOCK_APART_MILLIS_MAX
+        });
+        let dissent = plausible.filter(|clock| now.time.millis_since(*clock) > CLOCK_APART_MILLIS_MAX).max();
+        self.believed = dissent.map(|time| Anchor { time, ..now });
+        let is_long_gap = log_time > Timestamp::ZERO && now.time.millis_since(log_time) > LONG_GAP_MILLIS;
+        dissent.is_some()
+            || are_all_heard
+            || !is_long_gap
+            || self.started.get_or_insert(now).millis_until(now) >= MEMBERS_WAIT_MILLIS
+    }
+
     fn agree(&mut self, now: Anchor) {
         let jump = self.believed.map_or(0, |believed| now.time.millis_since(believed.at(now)));
         if jump > CLOCK_APART_MILLIS_MAX {
@@ -138,8 +164,8 @@ impl Anchors {
 
 pub struct ClockGuard {
     clock: Arc<dyn Clock>,
-    /// The number of members whose clocks must agree, including this node.
-    majority: AtomicUsize,
+    /// The number of voters, including this node.
+    members: AtomicUsize,
     verdict: watch::Sender<ClockVerdict>,
     anchors: Mutex<Anchors>,
 }
@@ -150,27 +176,33 @@ impl ClockGuard {
     pub fn new(clock: Arc<dyn Clock>, members: usize) -> Self {
         let guard = ClockGuard {
             clock,
-            majority: AtomicUsize::new(majority_of(members)),
+            members: AtomicUsize::new(members),
             verdict: watch::Sender::default(),
             anchors: Mutex::default(),
         };
-        guard.judge(&[]);
+        guard.judge(&[], Timestamp::ZERO);
         guard
     }
 
     /// Updates the number of voters.
     pub fn count_members(&self, members: usize) {
-        self.majority.store(majority_of(members), Ordering::Relaxed);
+        self.members.store(members, Ordering::Relaxed);
     }
 
     /// Evaluates this node's clock, given how far each responding peer's clock is ahead of it, in milliseconds.
-    pub fn judge(&self, ahead_millis: &[i64]) -> ClockVerdict {
-        let majority = self.majority.load(Ordering::Relaxed);
+    pub fn judge(&self, ahead_millis: &[i64], log_time: Timestamp) -> ClockVerdict {
+        let members = self.members.load(Ordering::Relaxed);
+        let majority = members / 2 + 1;
         let near = |ahead: &&i64| ahead.unsigned_abs() <= CLOCK_APART_MILLIS_MAX;
         let agreeing = 1 + ahead_millis.iter().filter(near).count();
         if agreeing >= majority {
-            self.anchors.lock().agree(self.read());
-            self.verdict.send_replace(ClockVerdict::Agrees);
+            let (now, mut anchors) = (self.read(), self.anchors.lock());
+            if anchors.believed.is_some()
+                || anchors.start(now, log_time, ahead_millis, ahead_millis.len() + 1 >= members)
+            {
+                anchors.agree(now);
+                self.verdict.send_replace(ClockVerdict::Agrees);
+            }
         } else if ahead_millis.len() >= majority {
             let mut sorted = ahead_millis.to_vec();
             sorted.sort_unstable();
@@ -234,10 +266,6 @@ impl ClockGuard {
     }
 }
 
-fn majority_of(members: usize) -> usize {
-    members / 2 + 1
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -259,25 +287,25 @@ mod tests {
     fn rule_10_a_node_timestamps_entries_only_once_a_majority_agrees() {
         let (_, guard) = guard(3);
         assert_eq!(guard.stamp(Timestamp::ZERO), Err(NoStamp::Unjudged));
-        assert_eq!(guard.judge(&[-40]), ClockVerdict::Agrees);
+        assert_eq!(guard.judge(&[-40], Timestamp::ZERO), ClockVerdict::Agrees);
         assert_eq!(guard.stamp(Timestamp::ZERO), Ok(Timestamp::from_millis(1_000_000)));
     }
 
     #[test]
     fn rule_10_a_node_off_the_peer_median_does_not_timestamp_until_its_clock_is_corrected() {
         let (_, guard) = guard(3);
-        guard.judge(&[0, 0]);
-        assert_eq!(guard.judge(&[9_000, 7_000]), ClockVerdict::Off { by_millis: 9_000 });
+        guard.judge(&[0, 0], Timestamp::ZERO);
+        assert_eq!(guard.judge(&[9_000, 7_000], Timestamp::ZERO), ClockVerdict::Off { by_millis: 9_000 });
         assert_eq!(guard.stamp(Timestamp::ZERO), Err(NoStamp::Off { by_millis: 9_000 }));
-        assert_eq!(guard.judge(&[100, 200]), ClockVerdict::Agrees);
+        assert_eq!(guard.judge(&[100, 200], Timestamp::ZERO), ClockVerdict::Agrees);
         assert!(guard.stamp(Timestamp::ZERO).is_ok());
     }
 
     #[test]
     fn one_disagreeing_peer_proves_nothing_while_the_third_node_is_down() {
         let (_, guard) = guard(3);
-        guard.judge(&[0, 0]);
-        assert_eq!(guard.judge(&[60_000]), ClockVerdict::Agrees);
+        guard.judge(&[0, 0], Timestamp::ZERO);
+        assert_eq!(guard.judge(&[60_000], Timestamp::ZERO), ClockVerdict::Agrees);
     }
 
     const DAY: u64 = 86_400_000;
@@ -290,18 +318,18 @@ mod tests {
     fn rule_10_a_reverted_jump_of_all_clocks_never_reaches_the_log() {
         for (members, peers) in [(1, &[][..]), (3, &[0, 0])] {
             let (clock, guard) = guard(members);
-            guard.judge(peers);
+            guard.judge(peers, Timestamp::ZERO);
             clock.jump_to(1_000_000 + 2 * DAY);
             assert_eq!(stamp(&guard, 0), 1_000_000, "before the clocks are compared");
             for second in 1..=10 {
                 clock.advance(1_000);
-                guard.judge(peers);
+                guard.judge(peers, Timestamp::ZERO);
                 assert_eq!(stamp(&guard, 0), 1_000_000 + second * 1_000);
             }
             let doubted = ClockJump { by_millis: 2 * DAY, believed_in_millis: DOUBT_MILLIS_MAX - 9_000 };
             assert_eq!(guard.doubted_jump(Timestamp::ZERO), Some(doubted));
             clock.jump_to(1_010_000);
-            guard.judge(peers);
+            guard.judge(peers, Timestamp::ZERO);
             assert_eq!((stamp(&guard, 0), guard.doubted_jump(Timestamp::ZERO)), (1_010_000, None));
         }
     }
@@ -310,14 +338,14 @@ mod tests {
     fn rule_10_a_lasting_clock_jump_is_accepted_after_its_own_length_and_at_most_15_minutes() {
         for (jump, doubted) in [(8_000, 8_000), (2 * DAY, DOUBT_MILLIS_MAX)] {
             let (clock, guard) = guard(3);
-            guard.judge(&[0, 0]);
+            guard.judge(&[0, 0], Timestamp::ZERO);
             clock.jump_to(1_000_000 + jump);
-            guard.judge(&[0, 0]);
+            guard.judge(&[0, 0], Timestamp::ZERO);
             clock.advance(doubted - 1);
-            guard.judge(&[0, 0]);
+            guard.judge(&[0, 0], Timestamp::ZERO);
             assert_eq!(stamp(&guard, 0), 1_000_000 + doubted - 1);
             clock.advance(1);
-            guard.judge(&[0, 0]);
+            guard.judge(&[0, 0], Timestamp::ZERO);
             assert_eq!(stamp(&guard, 0), 1_000_000 + jump + doubted);
         }
     }
@@ -326,10 +354,10 @@ mod tests {
     fn a_second_clock_jump_starts_its_own_waiting_period() {
         let (clock, guard) = guard(1);
         clock.jump_to(1_000_000 + DAY);
-        guard.judge(&[]);
+        guard.judge(&[], Timestamp::ZERO);
         clock.advance(DOUBT_MILLIS_MAX);
         clock.jump_to(365 * DAY);
-        guard.judge(&[]);
+        guard.judge(&[], Timestamp::ZERO);
         assert_eq!(stamp(&guard, 0), 1_000_000 + DOUBT_MILLIS_MAX);
     }
 
@@ -337,7 +365,7 @@ mod tests {
     fn a_clock_jump_already_in_the_log_is_accepted_immediately() {
         let (clock, guard) = guard(1);
         clock.jump_to(2 * DAY);
-        guard.judge(&[]);
+        guard.judge(&[], Timestamp::ZERO);
         assert_eq!(guard.doubted_jump(Timestamp::from_millis(2 * DAY - 900)), None);
         assert_eq!(stamp(&guard, 2 * DAY - 900), 2 * DAY);
     }
@@ -347,8 +375,26 @@ mod tests {
         let (clock, _) = guard(3);
         clock.jump_to(1_000_000 + 2 * DAY);
         let started = ClockGuard::new(clock, 3);
-        started.judge(&[0, 0]);
+        started.judge(&[0, 0], Timestamp::from_millis(1_000_000));
         assert_eq!(stamp(&started, 1_000_000), 1_000_000 + 2 * DAY);
+    }
+
+    #[test]
+    fn a_starting_node_waits_for_the_third_clock_and_believes_it_only_if_it_fits_the_log() {
+        let (log_time, wall) = (Timestamp::from_millis(DAY), 366 * DAY);
+        for (third, expected) in [(Some(2 * DAY), 2 * DAY), (Some(0), wall), (Some(wall), wall), (None, wall)]
+        {
+            let (clock, guard) = guard(3);
+            clock.jump_to(wall - MEMBERS_WAIT_MILLIS);
+            assert_eq!(guard.judge(&[0], log_time), ClockVerdict::Unjudged);
+            clock.advance(MEMBERS_WAIT_MILLIS);
+            let peers = Vec::from_iter(third.map(|time| time as i64 - wall as i64).into_iter().chain([0]));
+            guard.judge(&peers, log_time);
+            assert_eq!(stamp(&guard, DAY), expected);
+            clock.advance(DOUBT_MILLIS_MAX);
+            guard.judge(&peers, log_time);
+            assert_eq!(stamp(&guard, DAY), wall + DOUBT_MILLIS_MAX, "the cluster may really have been off");
+        }
     }
 
     #[test]

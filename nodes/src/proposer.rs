@@ -31,6 +31,7 @@ use crate::telemetry::trace::traceparent_of;
 use bytes::Bytes;
 use events::batch::{self, Batch, BatchId};
 use events::ids::NodeId;
+use events::limits::LOG_PAUSE_MILLIS;
 use events::vocabulary::Event;
 use nodes_common::entropy::Entropy;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -289,7 +290,11 @@ impl Proposer {
         if let Some(why) = self.blocking_fence(batch) {
             return Err(ProposeError::Unavailable { why: why.to_string() });
         }
-        let stamp = deps.clock_guard.stamp(deps.projector.read(|fold| fold.stamp()));
+        let log_time = deps.projector.read(|fold| fold.stamp());
+        // A gap in the log marks the recovery point, and a clock that is behind would leave none.
+        let needs_gap = self.fence().is_restoring() && log_time > deps.clock_guard.now();
+        let stamp =
+            deps.clock_guard.stamp(log_time.plus_millis(if needs_gap { LOG_PAUSE_MILLIS } else { 0 }));
         let stamp = stamp.map_err(|e| ProposeError::Unavailable { why: e.to_string() })?;
         let payload = Payload(Bytes::from(batch::stamped(stamp, batch)));
         let (responder, answer) = ProgressResponder::<TypeConfig, _>::complete_only();

@@ -111,3 +111,5 @@ pub const REJECTED_UNDO: u16 = 14;
 /// Requests of API version 1 map directly to ledger entries. Plans have a grace period, periods name their plan, and add-ons
 /// can end.
 pub const SINGLE_LEDGER: u16 = 14;
+/// A terminal can be reset twice in a row, and can report that its storage has failed.
+pub const TERMINAL_FAULTS: u16 = 14;

@@ -240,3 +240,43 @@ def slow_case_short_idle_timeout():
     time.sleep(300)
     connections = len(terminal.wire.connections)
     throughout(240, "it stays connected", lambda: len(terminal.wire.connections) == connections)
+
+
+def case_inbound_firewall():
+    cluster, terminal = Cluster(), Terminal()
+    shell("nft 'add table inet box; add chain inet box input { type filter hook input priority 0; policy drop; ct state established accept; }'", terminal.wire.enter)
+    terminal.environment = "MUSTER_LOG=info"
+    terminal.activate()
+    assert "NATS_ANSWERED" in terminal.doctor()
+    stop(cluster.nats)
+    until("it is disconnected", lambda: not terminal.state()["connected"])
+    cluster.start_nats()
+    terminal.enter_code()
+    assert "ERROR" not in Path(f"{terminal.name}.log").read_text()
+
+
+def case_tls_handshake_first():
+    cluster, terminal = Cluster(), Terminal()
+    stop(cluster.nats)
+    shell("sed -i '0,/cert_file/s//handshake_first: true, &/' cluster/nats/eu/server.conf")
+    cluster.start_nats()
+    assert "handshake_first" in terminal.doctor()["NATS_UNREACHABLE"]
+    until("the node names the setting", lambda: "handshake_first" in shell("muster cluster status 2>&1 || true"))
+
+
+def slow_case_idle_wake_ups():
+    Cluster()
+    terminal = Terminal()
+    terminal.activate()
+
+    def wake_ups():
+        return sum(map(int, re.findall(r"^voluntary_ctxt_switches:\s*(\d+)", shell(f"cat /proc/{terminal.processes[0].pid}/task/*/status"), re.MULTILINE)))
+
+    # The first heartbeat is saved, and the thread that saves ends ten seconds later.
+    until("the session is confirmed", lambda: '"epoch_proven":true' in terminal.run("status --json").replace(" ", ""))
+    time.sleep(12)
+    before = wake_ups()
+    time.sleep(240)
+    rate = (wake_ups() - before) / 240
+    print(f"{rate:.2f} wake-ups a second")
+    assert 0 < rate <= 0.2

@@ -90,8 +90,8 @@ class Cluster:
         self.nats = start("nats", "env -C cluster/nats/eu nats-server --config own.conf")
         until_listening(443)
 
-    def start_node(self, node: int) -> subprocess.Popen[bytes]:
-        return start(f"node{node}", f"muster node --config cluster/nodes/{node}/node.toml")
+    def start_node(self, node: int, environment: str = "") -> subprocess.Popen[bytes]:
+        return start(f"node{node}", f"env {environment} muster node --config cluster/nodes/{node}/node.toml")
 
     def until_ready(self) -> None:
         until("the cluster is ready", lambda: muster("cluster status"))
@@ -169,7 +169,7 @@ class Terminal:
             stop(self.processes.pop())
 
     def run(self, command: str) -> str:
-        return shell(f"{self.agent} {command}", self.wire.enter)
+        return shell(f"env {self.environment} {self.agent} {command}", self.wire.enter)
 
     def ask(self, **request: str) -> Any:
         with socket.socket(socket.AF_UNIX) as connection:
@@ -179,6 +179,17 @@ class Terminal:
 
     def state(self) -> Any:
         return self.ask(ask="state")
+
+    def until_playing(self, seconds: float = 90) -> float:
+        return until("it plays", lambda: self.state()["play"], seconds)
+
+    def explain(self) -> Any:
+        return muster(f"device show {self.device}")["explanation"]
+
+    def reset(self) -> None:
+        self.stop()
+        shell(f"rm -r {self.name}/state/*")
+        self.start()
 
     def doctor(self) -> dict[str, str]:
         return {it["code"]: json.dumps(it) for it in json.loads(self.run("doctor --json || true"))["findings"]}

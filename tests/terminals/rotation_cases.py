@@ -273,3 +273,29 @@ def case_new_address():
         assert fails("muster keys bundle publish wrong.bundle --reason mistake")
     assert muster("keys bundle show") == muster("keys bundle show trust.bundle")
     muster("keys bundle publish wrong.bundle --new-signers --reason intended")
+
+
+def case_firmware_moves_the_terminal():
+    """A bundle names server B, firmware moves the terminal to C, and another bundle follows."""
+    drill = Drill("new-address.md")
+    terminal = drill.terminal()
+    b, c = f"tls://{HOST}:4222", f"wss://{HOST}"
+    terminal.activate()
+
+    def publish(version, options):
+        muster(f"keys bundle sign --key signer/update.key --cluster cluster/cluster.public.json {options} --out trust.bundle")
+        muster("keys bundle publish trust.bundle --reason test")
+        until("it is in effect", lambda: (it := status(terminal)["trust"])["bundle_version"] == version and not it["endpoints_pending"], PATIENCE)
+        return [url.rstrip("/") for url in status(terminal)["trust"]["urls"]]
+
+    assert publish(1, f"--nats-url {b}") == [b]
+    terminal.stop()
+    timing = "[timing]\nbackoff_max_ms = 3000\nreply_timeout_ms = 2000" if QUICK else ""
+    terminal.configure(urls=[c], tables=f'[trust]\nkeys = ["{drill.signer}"]\n{timing}')
+    terminal.start()
+    assert publish(2, "") == [b]
+    terminal.stop()
+    terminal.wire.open_ports = {443}
+    terminal.start()
+    until("it reaches its firmware's server", lambda: terminal.state()["connected"], PATIENCE)
+    assert publish(3, "--no-endpoints") == [c]

@@ -222,11 +222,15 @@ impl Authorizer {
         let config = self.config();
         let (device, network, issued) = (license.device, Network::of(pending.client), seconds(now));
         let lease = u32::try_from(license.lease_counter).unwrap_or(u32::MAX);
-        let licensed = Licensed { license: license.license, lease, as_of: license.issued_at };
+
         let origin = KeyOrigin { key_set, ticket_key: keys.current().ticket_key };
         let is_exposed = keys.rotation.is_exposed(origin);
         // Read first, so that the token's time is never newer than the state that the decision used.
         let table_as_of = self.devices.as_of();
+        // A restore has undone the jump of log time in which such a token was issued, so it cannot overrule the table.
+        let is_from_future = license.issued_at.millis_since(now.max(table_as_of)) > events::time::DAY_MILLIS;
+        let issued_at = if is_from_future { Timestamp::ZERO } else { license.issued_at };
+        let licensed = Licensed { license: license.license, lease, as_of: issued_at };
         let standing = self.devices.standing(self.devices.shard_of(&device).get(&device), licensed)?;
         if !standing.may_open {
             if !is_exposed {
@@ -234,8 +238,7 @@ impl Authorizer {
             }
             return Err(Refusal::LicenseTokenSuperseded);
         }
-        let as_of =
-            if standing.plan.is_some() { table_as_of.max(license.issued_at) } else { license.issued_at };
+        let as_of = if standing.plan.is_some() { table_as_of.max(issued_at) } else { issued_at };
         let AuthorizedPlan { name: plan, entitlements } = match standing.plan {
             Some(plan) => (*plan).clone(),
             None => AuthorizedPlan { name: license.plan, entitlements: license.entitlements },

@@ -4,8 +4,8 @@ use super::{AccessError, Refusal, Site};
 use crate::license::client::{Client, ClientError};
 use crate::license::wire::{Answer, Nonce, SessionAnswer};
 use crate::net::ProxySetting;
-use crate::platform::certificate_clock::CertificateClock;
 use crate::platform::entropy::Entropy;
+use crate::platform::trusted_clock::TrustedClock;
 use crate::update::HttpClient;
 use events::ids::AppName;
 use events::license::LicenseRefusal;
@@ -75,16 +75,16 @@ impl Exchange {
     }
 
     async fn with_retries(&self, previous: Option<&AccessToken>) -> Result<Grant, AccessError> {
-        let clock = CertificateClock::knowing(Timestamp::ZERO);
+        let clock = TrustedClock::default();
         let proxy = self.current_proxy().await.unwrap_or_default();
         let http = HttpClient::new(self.ca_file.as_deref(), clock.clone()).through(proxy);
         let (mut may_ask_time, mut may_retry_nonce) = (true, true);
         loop {
             match self.attempt(&http, previous).await {
-                // The terminal's clock may be unset. The agent knows the cluster's time.
+                // The terminal's clock may be wrong. The agent knows the cluster's time.
                 Err(error) if may_ask_time && error.is_about_certificate() => {
                     may_ask_time = false;
-                    clock.learn(self.agent_time().await.ok_or(error)?);
+                    clock.set(self.agent_time().await.ok_or(error)?, false);
                 }
                 Err(error) if may_retry_nonce && error.is_about_nonce() => may_retry_nonce = false,
                 result => return result,

@@ -21,7 +21,14 @@ pub fn start() {
     let wanted = EnvFilter::try_from_env("MUSTER_LOG").ok();
     let repeats = wanted.is_none().then(Mutex::default);
     // The agent itself logs why a server cannot be used.
-    let filter = wanted.unwrap_or_else(|| EnvFilter::new("info,async_nats=warn,async_nats::connector=off"));
+    let filter = wanted.unwrap_or_else(|| EnvFilter::new("info,async_nats=warn"));
+    // async-nats logs each ordinary disconnect as an error, because the agent lets it make no second connection.
+    let filter = match "async_nats::connector=off".parse() {
+        Ok(directive) if !filter.to_string().contains("async_nats::connector") => {
+            filter.add_directive(directive)
+        }
+        _ => filter,
+    };
     // Use colors on a TTY, but not in a log file.
     let is_coloured = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
     // Ignore logging errors, because reporting a failed write to stderr on stderr would panic.

@@ -181,9 +181,11 @@ fn agent_failure(error: AgentError) -> Failure {
         AgentError::Boot(_) => exit::USAGE,
         AgentError::Owner(_) => exit::REFUSED,
         AgentError::Lock(LockError::Held(_)) => exit::LOCKED,
-        AgentError::Lock(_) | AgentError::StateFile(_) | AgentError::Bus(_) | AgentError::StateDir { .. } => {
-            exit::FAILED
-        }
+        AgentError::Lock(_)
+        | AgentError::StateFile(_)
+        | AgentError::Bus(_)
+        | AgentError::SaveUnfinished
+        | AgentError::StateDir { .. } => exit::FAILED,
     };
     Failure::new(code, error)
 }

@@ -95,6 +95,9 @@ fn describe(status: &Status) -> String {
     let mut text = format!("agent       {}\n", if status.running { "running" } else { "not running" });
     if let Some(network) = &status.network {
         text += &format!("network     {}\n", describe_network(network));
+        if network.storage_failed {
+            text += "storage     failed: the state cannot be saved, so the lease is not renewed\n";
+        }
     }
     let found = |field| status.boot_check.as_ref()?.get(field)?.as_str();
     if let Some(standing) = found("standing") {
@@ -202,7 +205,12 @@ mod tests {
     #[test]
     fn status_shows_whether_the_terminal_is_connected_and_since_when_it_has_had_no_reply() {
         let said = |connected, answered_seconds_ago| {
-            describe_network(&NetworkState { connected, answered_seconds_ago, waits_seconds: None })
+            describe_network(&NetworkState {
+                connected,
+                answered_seconds_ago,
+                waits_seconds: None,
+                storage_failed: false,
+            })
         };
         assert_eq!(said(true, Some(12)), "connected to NATS, the cluster answered 12 s ago");
         assert!(said(true, None).ends_with("has not answered since the agent started"));

@@ -3,17 +3,14 @@
 use super::exit::{self, Failure};
 use super::output::Output;
 use crate::machine::StateSummary;
-use crate::platform::certificate_clock::CertificateClock;
-use crate::platform::clock::Clock;
 use crate::platform::flash::FolderFlash;
 use crate::platform::state_file::read_only;
+use crate::platform::trusted_clock::TrustedClock;
 use crate::shell::boot;
 use crate::shell::config::Config;
 use crate::shell::lock::{InstanceLock, LockError};
 use crate::shell::owner;
-use crate::update::{
-    OfferTime, Step, UpdateConfig, UpdateEffect, UpdateEvent, UpdateIdentity, Updater, folder, read,
-};
+use crate::update::{Step, UpdateConfig, UpdateEffect, UpdateEvent, UpdateIdentity, Updater, folder, read};
 use events::update::{SignedOffer, UpdateFailure, UpdateRefusal, offer_in_file};
 use serde::Serialize;
 use std::path::Path;
@@ -139,13 +136,11 @@ fn open(config: &Config) -> Result<Updater, Failure> {
         sku: firmware.declaration.sku().to_owned(),
         firmware: config.firmware,
     };
-    // This command has no connection to the cluster.
-    let time = OfferTime { at: Clock::start().now().wall, is_sealed: false };
     // Use only the offer from the file, and not the configured URL.
     let update = UpdateConfig { offer_url: None, ..config.update.clone() };
     let state = FolderFlash::existing(&config.state_dir).ok().and_then(|flash| read_only(&flash).ok());
     let state = state.and_then(|found| StateSummary::parse(found.payload.as_ref()?).ok());
-    let clock = CertificateClock::of_boot(config.files_of_image(), state.as_ref());
-    Updater::open(&update, identity, &config.state_dir, time, clock)
+    let clock = TrustedClock::of_boot(config.files_of_image(), state.as_ref());
+    Updater::open(&update, identity, &config.state_dir, clock)
         .map_err(|error| Failure::new(exit::FAILED, error))
 }

@@ -26,7 +26,7 @@ pub fn verify(
     // The terminal's clock is used only until the first authenticated reply of a boot.
     let has_heard = control::network(&config.state_dir).is_some_and(|now| now.answered_seconds_ago.is_some());
     let sealed = state.time_reached.max(state.time_floor);
-    let at = if has_heard { sealed } else { sealed.max(wall) };
+    let at = if has_heard { sealed } else { state.known_time(wall) };
     let keys =
         [&cluster.license_key].into_iter().chain(&state.previous_license_key).chain(&config.license.keys);
     let mut judged = keys.map(|key| token::verify(key, held, at));

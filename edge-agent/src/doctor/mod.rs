@@ -24,8 +24,8 @@ mod update;
 
 pub use finding::{Finding, FindingCode, Level, Report};
 
-use crate::platform::certificate_clock::CertificateClock;
 use crate::platform::clock::Clock;
+use crate::platform::trusted_clock::TrustedClock;
 use crate::shell::config::Config;
 use finding::FindingCode::{ConfigInvalid, ConfigRead};
 use std::path::Path;
@@ -55,7 +55,7 @@ pub async fn examine(config_file: &Path, newest_cluster: Option<&Path>) -> Repor
     }
     license::socket(&config, &mut report);
     hooks::examine(&config, &mut report);
-    let clock = CertificateClock::of_boot(config.files_of_image(), state.as_ref());
+    let clock = TrustedClock::of_boot(config.files_of_image(), state.as_ref());
     update::examine(&config, &clock, &mut report).await;
     if let Some(store) = &store {
         trust::examine(&config, store, &mut report).await;

@@ -8,9 +8,9 @@ use super::finding::FindingCode::{
 use super::finding::{FindingCode, Level, Report};
 use crate::machine::BootCheck;
 use crate::net::DialError;
-use crate::platform::certificate_clock::CertificateClock;
 use crate::platform::clock::Clock;
 use crate::platform::entropy::Entropy;
+use crate::platform::trusted_clock::TrustedClock;
 use crate::shell::bus::BusError;
 use crate::shell::callout_login::CalloutLogin;
 use crate::shell::config::{Config, NatsConfig};
@@ -35,7 +35,7 @@ pub async fn examine(
     config: &Config,
     endpoints: &[&NatsConfig],
     check: Option<&BootCheck>,
-    clock: &CertificateClock,
+    clock: &TrustedClock,
     report: &mut Report,
 ) {
     let (device, login) =
@@ -49,7 +49,7 @@ pub async fn examine(
             Err(error) => return report.add(NatsPasswordUnreadable, error),
         };
         for server in nats.url.as_slice() {
-            let (code, about) = match connector.connect(server, PathHints::default()).await {
+            let (code, about) = match connector.connect_with_any_clock(server, PathHints::default()).await {
                 Ok(mut connection) => match device {
                     Some(device) => hello(config, device, &mut connection, report).await,
                     None => (
@@ -77,7 +77,7 @@ fn code_of(error: &ConnectError) -> FindingCode {
     match error {
         ConnectError::Dial(DialError::Proxy(_)) => NatsProxy,
         ConnectError::Intercepted(_) => NatsIntercepted,
-        ConnectError::Tls(_) => NatsTls,
+        ConnectError::Tls(_) | ConnectError::CertificateDates(_) | ConnectError::NoTime => NatsTls,
         ConnectError::Limit(_) => NatsLimit,
         ConnectError::NoNode => NatsNoNode,
         ConnectError::Refused => NatsRefused,

@@ -124,7 +124,10 @@ fn place(folder: &Path, report: &mut Report) {
             report.add(StateInImage, &about);
         }
     }
-    if let Some(code) = statvfs(&folder).ok().and_then(|disk| unwritable(&disk)) {
+    let has_failed = control::network(&folder).is_some_and(|agent| agent.storage_failed);
+    if let Some(code) =
+        statvfs(&folder).ok().and_then(|disk| unwritable(&disk)).or(has_failed.then_some(StateReadOnly))
+    {
         report.add(code, format!("`{}`", folder.display()));
     }
     let lasting = mount.is_none_or(|mount| mount.has_lasting_inodes());

@@ -5,7 +5,7 @@ use super::finding::FindingCode::{
 };
 use super::finding::Report;
 use super::hooks::why_unusable;
-use crate::platform::certificate_clock::CertificateClock;
+use crate::platform::trusted_clock::TrustedClock;
 use crate::shell::config::Config;
 use crate::update::{HttpClient, HttpError, UpdateConfig};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use tokio::time::timeout;
 /// The time limit for connecting and for the answer.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-pub async fn examine(config: &Config, clock: &CertificateClock, report: &mut Report) {
+pub async fn examine(config: &Config, clock: &TrustedClock, report: &mut Report) {
     let update = &config.update;
     if !update.is_used() {
         let what = match (update.keys.is_empty(), update.install.is_empty()) {

@@ -51,6 +51,9 @@ pub struct TerminalState {
     /// The key set that signed the license token, while the terminal may play.
     #[serde(default)]
     pub key_set: Option<u32>,
+    /// The terminal cannot save its state. It plays only until its lease ends.
+    #[serde(default)]
+    pub storage_failed: bool,
 }
 
 impl TerminalState {
@@ -75,13 +78,16 @@ impl TerminalState {
             device: machine.boot_check().device(),
             connected: false,
             reason: service.map(|service| service.reason),
-            action: service.map(|service| service.action),
+            action: service
+                .map(|service| service.action)
+                .or((why_not == Some(WhyNot::Storage)).then_some(CustomerAction::ContactSupport)),
             resumes_at: service.and_then(|service| service.resumes_at),
             plan,
             entitlements: entitlements.unwrap_or_default(),
             license_ends: until.and(machine.license_ends()),
             hardware_key_retrying: false,
             key_set: until.and(machine.session_key_set()),
+            storage_failed: machine.has_storage_failed(),
         }
     }
 }

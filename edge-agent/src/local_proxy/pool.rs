@@ -5,11 +5,11 @@ use super::headers::add_token;
 use super::problem::Problem;
 use crate::access::{AccessToken, Exchange};
 use crate::net::{Proxy, ProxySetting};
-use crate::platform::boot_clock::{Instant, StandbyDetector};
-use crate::platform::certificate_clock::CertificateClock;
+use crate::platform::boot_clock::Instant;
+use crate::platform::standby::StandbyDetector;
+use crate::platform::trusted_clock::TrustedClock;
 use crate::update::{HttpClient, HttpError, Transport};
 use bytes::Bytes;
-use events::time::Timestamp;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
@@ -64,7 +64,7 @@ type Idle = Arc<Mutex<Vec<(Connection, Instant)>>>;
 
 pub struct Pool {
     pub http: HttpClient,
-    clock: CertificateClock,
+    clock: TrustedClock,
     exchange: Exchange,
     /// The last known proxy, which stays in use while the agent restarts.
     proxy: Mutex<Option<ProxySetting>>,
@@ -73,7 +73,7 @@ pub struct Pool {
 
 impl Pool {
     pub fn new(exchange: Exchange) -> Self {
-        let clock = CertificateClock::knowing(Timestamp::ZERO);
+        let clock = TrustedClock::default();
         let http = HttpClient::new(exchange.ca_file.as_deref(), clock.clone());
         Pool { http, clock, exchange, proxy: Mutex::default(), idle: Idle::default() }
     }
@@ -135,11 +135,11 @@ impl Pool {
         }
         let http = self.http.clone().through(self.proxy.lock().clone());
         let mut result = http.connect(origin, set_options).await;
-        // The terminal's clock may be unset.
+        // The terminal's clock may be wrong.
         if result.as_ref().is_err_and(HttpError::is_about_certificate)
             && let Some(now) = self.exchange.agent_time().await
         {
-            self.clock.learn(now);
+            self.clock.set(now, false);
             result = http.connect(origin, set_options).await;
         }
         let Transport { stream, proxy } = result.map_err(|error| match error.is_about_certificate() {
@@ -153,7 +153,7 @@ impl Pool {
         let (sender, driver) = handshake.await.map_err(|error| unreachable(origin, error))?;
         // A connection rarely survives standby, and the player would wait for it to time out.
         tokio::spawn(async move {
-            let mut standby = StandbyDetector::start();
+            let standby = StandbyDetector::start();
             tokio::select! {
                 _ = driver.with_upgrades() => {}
                 () = standby.woken() => {}

@@ -49,6 +49,7 @@ impl Activating {
                 .push_back(AgentEvent::CommandRefused { why: "the pinned cluster key is not a P-384 point" });
             return AwaitingCode::start(core, world);
         };
+        core.activation_sealed = Some(world.now.monotonic_millis);
         core.saved.activation = Some(SavedActivation {
             message: prepared.message.clone(),
             exporter: prepared.exporter.as_bytes().to_vec().into(),
@@ -155,6 +156,7 @@ impl Activating {
         };
         let secret = after_activation(&self.exporter, &grant.server_nonce, &binding);
         let origin = if saved.has_code { SessionOrigin::Activation } else { SessionOrigin::Rekey };
+        let has_time = core.correct_time(grant, core.activation_sealed);
         let has_moved = core.enter_key_set(&saved.message);
         session::take_grant(grant, &secret, origin, core, world);
         core.count_obeyed(saved.directive, OperationKind::Rekey);
@@ -165,7 +167,7 @@ impl Activating {
         if saved.has_code {
             core.code_was_taken();
         }
-        if saved.boot != core.boot {
+        if saved.boot != core.boot || !has_time {
             // An earlier boot sealed this activation, and may have sent heartbeats in this epoch before the grant was
             // lost from flash. This boot therefore needs a new epoch (protocol.md rule 8).
             return plan::next(core, 0, world);

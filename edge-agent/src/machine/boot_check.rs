@@ -90,6 +90,11 @@ fn open(
 }
 
 impl BootCheck {
+    /// For the messages that need no session.
+    pub(crate) fn pre_shared_key(&self) -> Option<(DeviceId, &PreSharedKey)> {
+        self.identity.as_ref().map(|identity| (identity.device, &identity.pre_shared_key))
+    }
+
     fn restricted(reason: TamperReason, record: Option<&[u8]>, firmware: &LotFirmware) -> Self {
         BootCheck {
             standing: Standing::Restricted,

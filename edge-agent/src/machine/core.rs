@@ -69,6 +69,9 @@ pub(super) struct Core {
     /// The number of re-keys triggered by status replies since the last grant.
     pub rekeys_after_status: u32,
     pub restore: Option<PendingRestore>,
+    /// When this boot sealed the pending activation, in monotonic milliseconds.
+    pub activation_sealed: Option<u64>,
+    pub has_storage_failed: bool,
     pub proving: Proving,
     pub signing: Signing,
     /// A request that waited for the hardware key, and is sent next.
@@ -178,6 +181,8 @@ impl Core {
             status_interval: None,
             rekeys_after_status: 0,
             restore: None,
+            activation_sealed: None,
+            has_storage_failed: false,
             proving: Proving::default(),
             signing: Signing::default(),
             ready: None,

@@ -122,17 +122,22 @@ impl Core {
     /// Lets a grant under the pinned key set overrule the time and the token of the previous one.
     pub fn finish_key_change(&mut self, stamp: Timestamp) {
         let Some(keys) = self.saved.keys.as_mut().filter(|keys| !keys.needs_rekey()) else { return };
-        if std::mem::take(&mut keys.is_time_suspect) {
-            if self.saved.time_floor > stamp.plus_millis(CLOCK_SLACK_MILLIS) {
-                // These heartbeats report a clock rollback that never happened.
-                self.saved.spool = Default::default();
-            }
-            self.saved.time_floor = stamp;
-            self.time = KnownTime::start(stamp, stamp, self.now);
-        }
+        let is_time_suspect = std::mem::take(&mut keys.is_time_suspect);
         if keys.revoked_through > 0 && keys.previous_license_key.take().is_some() {
             self.saved.license_token = None;
         }
+        if is_time_suspect {
+            self.replace_time(stamp);
+        }
+    }
+
+    pub fn replace_time(&mut self, time: Timestamp) {
+        if self.saved.time_floor > time.plus_millis(CLOCK_SLACK_MILLIS) {
+            // These heartbeats report a clock rollback that never happened.
+            self.saved.spool = Default::default();
+        }
+        self.saved.time_floor = time;
+        self.time = KnownTime::start(time, time, self.now);
     }
 
     /// Handles a final refusal of a re-key. The next boot, or the next token of the old key set, leads to another attempt.
@@ -149,7 +154,7 @@ impl Core {
 
     /// Whether a message that only the pre-shared key authenticates could be a thief's attempt to disturb playback.
     pub fn distrusts_pre_shared_key(&self) -> bool {
-        let is_valid = |token| license::check(token, self.time.for_leases(self.now), self).is_ok();
+        let is_valid = |token| license::check(token, self.time.current(self.now), self).is_ok();
         self.trust.revoked_through > 0 && self.saved.license_token.as_deref().is_some_and(is_valid)
     }
 }

@@ -3,13 +3,24 @@
 //!
 //! Invariants:
 //! - `at_least` never decreases within a boot, and `reached` never decreases across boots. Neither is ahead of the true
-//!   time, unless the cluster's timestamps are.
+//!   time, unless the cluster's timestamps are. After a restore or a key change, a fresh grant corrects them.
 //! - Standby is the exception, because the real-time clock measures it and may be wrong. The next sealed reply can take it
 //!   back, and it is not written to flash before that.
 //! - The terminal's wall clock is used only until the first sealed reply of a boot.
 
 use super::now::Now;
 use events::time::Timestamp;
+
+/// A wall clock that is this far ahead of the stored time is wrong, because no terminal stays switched off for that long.
+const OFF_MILLIS_MAX: u64 = 10 * 365 * 86_400_000;
+/// A clock before 2024-01-01 was never set.
+pub const EARLIEST_SET_CLOCK: Timestamp = Timestamp::from_millis(1_704_067_200_000);
+
+/// The time of a boot that has had no sealed reply yet.
+pub(super) fn estimate(reached: Timestamp, wall: Timestamp) -> Timestamp {
+    let is_absurd = reached >= EARLIEST_SET_CLOCK && wall.millis_since(reached) > OFF_MILLIS_MAX;
+    if is_absurd { reached } else { reached.max(wall) }
+}
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct KnownTime {
@@ -82,11 +93,11 @@ impl KnownTime {
         self.at_least(now).max(self.before.plus_millis(uptime))
     }
 
-    /// The time against which leases are checked. After the first sealed reply, a wrong wall clock has no effect.
+    /// The time against which leases, offers and certificates are checked. After the first sealed reply, a wrong wall clock has no effect.
     /// Before it, setting the clock back cannot move this time below `reached`, even with a reboot.
-    pub fn for_leases(&self, now: Now) -> Timestamp {
+    pub fn current(&self, now: Now) -> Timestamp {
         let reached = self.reached(now);
-        if self.heard { reached } else { reached.max(now.wall) }
+        if self.heard { reached } else { estimate(reached, now.wall) }
     }
 }
 
@@ -106,15 +117,15 @@ mod tests {
     fn the_time_floor_advances_with_uptime_and_ignores_a_clock_rollback() {
         let time = KnownTime::start(at(1_000_000), at(0), now(50, 0));
         assert_eq!(time.at_least(now(50, 0)), at(1_000_000));
-        assert_eq!(time.for_leases(now(4_050, 17)), at(1_004_000));
+        assert_eq!(time.current(now(4_050, 17)), at(1_004_000));
     }
 
     #[test]
     fn leases_use_the_wall_clock_only_until_the_first_sealed_reply() {
         let mut time = KnownTime::start(at(1_000), at(0), now(0, 0));
-        assert_eq!(time.for_leases(now(10, 9_000)), at(9_000));
+        assert_eq!(time.current(now(10, 9_000)), at(9_000));
         time.hear(at(5_000), now(10, 9_000));
-        assert_eq!(time.for_leases(now(20, 9_000)), at(5_010));
+        assert_eq!(time.current(now(20, 9_000)), at(5_010));
     }
 
     #[test]
@@ -130,17 +141,17 @@ mod tests {
         for (stamp, expected) in [(7_000, 7_000), (1, 5_100), (2_000_000, 2_000_000)] {
             let (mut time, woken) = (KnownTime::start(at(5_000), at(5_000), now(0, 0)), now(1_000_100, 0));
             time.add_standby(1_000_000);
-            assert_eq!((time.for_leases(woken), time.confirmed(woken)), (at(1_005_100), at(5_100)));
+            assert_eq!((time.current(woken), time.confirmed(woken)), (at(1_005_100), at(5_100)));
             time.hear(at(stamp), woken);
             time.hear(at(1), woken);
-            assert_eq!([time.for_leases(woken), time.confirmed(woken)], [at(expected); 2]);
+            assert_eq!([time.current(woken), time.confirmed(woken)], [at(expected); 2]);
         }
     }
 
     #[test]
     fn time_reached_in_an_earlier_boot_counts_for_leases_but_does_not_raise_the_time_floor() {
         let time = KnownTime::start(at(1_000), at(8_000), now(50, 0));
-        assert_eq!(time.for_leases(now(150, 17)), at(8_100));
+        assert_eq!(time.current(now(150, 17)), at(8_100));
         assert_eq!(time.at_least(now(150, 17)), at(1_100));
         assert_eq!(time.reached(now(150, 17)), at(8_100), "so the next boot goes on from there");
     }

@@ -108,8 +108,10 @@ impl Machine {
             _ => LicenseRefusal::NoLicense,
         };
         let token = self.core.saved.license_token.as_deref().ok_or(missing)?;
-        check(token, self.core.time.for_leases(now), &self.core).map_err(|refused| match refused {
-            TokenRefusal::Token(TokenError::Expired(_)) if now.monotonic_millis < self.core.renews_until => {
+        check(token, self.core.time.current(now), &self.core).map_err(|refused| match refused {
+            TokenRefusal::Token(TokenError::Expired(_))
+                if now.monotonic_millis < self.core.renews_until || self.core.has_storage_failed =>
+            {
                 LicenseRefusal::Unavailable
             }
             TokenRefusal::Token(TokenError::Expired(_)) => LicenseRefusal::Expired,
@@ -131,7 +133,7 @@ impl Machine {
         let claims = self.license(now)?;
         let held = self.core.check.identity.as_ref().zip(self.core.saved.license_token.as_ref());
         let (identity, token) = held.ok_or(LicenseRefusal::NoLicense)?;
-        let at = self.core.time.for_leases(now);
+        let at = self.core.time.current(now);
         let proof = ProofStatement { app, nonce, at, token }.sign(&identity.key);
         let (token, device_key) = (token.clone(), identity.key.public());
         Ok(HandedLicense { token, device_key, at, expires: claims.expires, proof })

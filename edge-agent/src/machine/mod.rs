@@ -68,6 +68,7 @@ pub use boot_check::{BootCheck, BootCheckReport, boot_check};
 pub use effects::{
     AgentEvent, Command, RequestId, SessionOrigin, Snapshot, Standing, Transmit, TransmitKind,
 };
+pub use known_time::EARLIEST_SET_CLOCK;
 pub use license::HandedLicense;
 pub use login_delay::{SHORT_SPREAD_MILLIS, login_delay, refusal_delay};
 pub use now::Now;
@@ -175,6 +176,8 @@ impl Machine {
         let Command::Activate(code) = command;
         let why = if matches!(self.phase, Phase::Stopped) {
             Some("the agent has not started")
+        } else if self.core.has_storage_failed {
+            Some("this terminal cannot write to its flash")
         } else if !self.core.may_redeem() {
             Some("the terminal is restricted: software update only")
         } else {
@@ -220,6 +223,16 @@ impl Machine {
     /// Confirms that the snapshot with this revision is durable.
     pub fn handle_persisted(&mut self, revision: u64) {
         self.core.handle_persisted(revision);
+    }
+
+    /// Sets whether the shell fails to make the last snapshot durable.
+    pub fn set_storage_failed(&mut self, has_failed: bool) {
+        self.core.has_storage_failed = has_failed;
+    }
+
+    #[must_use]
+    pub fn has_storage_failed(&self) -> bool {
+        self.core.has_storage_failed
     }
 
     /// Prepares for a graceful shutdown. This persists state that was kept only in memory to reduce flash wear.
@@ -273,16 +286,10 @@ impl Machine {
         Some(report.seal(&session.secret()?, self.core.saved.device, session.epoch, nonce))
     }
 
-    /// The time against which leases and offers are checked.
+    /// The time against which leases, offers and certificates are checked.
     #[must_use]
     pub fn known_time(&self, now: Now) -> Timestamp {
-        self.core.time.for_leases(now)
-    }
-
-    /// A lower bound for the current time, from the latest sealed reply and the monotonic time since.
-    #[must_use]
-    pub fn time_reached(&self, now: Now) -> Timestamp {
-        self.core.time.reached(now)
+        self.core.time.current(now)
     }
 
     /// Whether this boot received a sealed time.

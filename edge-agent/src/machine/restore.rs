@@ -7,11 +7,14 @@
 //! ```
 //!
 //! A notice applies only if its generation is above that of the newest session, and only until a sealed reply arrives.
-//! Replaying it therefore causes at most one re-key per real restore.
+//! Replaying it therefore causes at most one re-key per real restore. It proves no freshness, so it never changes the time.
 
 use super::backoff::below;
 use super::core::{Core, World};
 use super::effects::AgentEvent;
+use super::license;
+use super::settings::CLOCK_SLACK_MILLIS;
+use events::envelope::GrantBody;
 use events::envelope::ticket::encode_hello;
 use events::envelope::{Header, MessageKind, RestoreNotice, Ticket};
 use events::ids::Generation;
@@ -69,6 +72,30 @@ impl Core {
         let sessions = u32::from(self.saved.current.is_some()) + u32::from(self.saved.next.is_some());
         let restore = self.restore.filter(|_| self.refusals.count >= sessions && self.may_rekey())?;
         Some(restore.due.saturating_sub(world.now.monotonic_millis))
+    }
+
+    /// A restore can undo a jump of log time. A fresh grant of the restored cluster then replaces the time and the token
+    /// together. Its request was sealed at `sealed`, in monotonic milliseconds. Returns false if a fresher grant is needed.
+    pub fn correct_time(&mut self, grant: &GrantBody, sealed: Option<u64>) -> bool {
+        let is_restored = grant.generation > 1 && Some(grant.generation) >= self.known_generation();
+        if !is_restored || self.time.reached(self.now).millis_since(grant.stamp) <= CLOCK_SLACK_MILLIS {
+            return true;
+        }
+        // The stored token may prove a payment that the restore has lost, so only another one replaces it.
+        let is_valid = |token: &Option<String>, at| {
+            token.as_ref().is_some_and(|it| license::check(it, at, self).is_ok())
+        };
+        if is_valid(&self.saved.license_token, self.time.reached(self.now))
+            && !is_valid(&grant.license_token, grant.stamp)
+        {
+            return true;
+        }
+        let delay = sealed.map(|sealed| self.now.monotonic_millis.saturating_sub(sealed));
+        let Some(delay) = delay.filter(|delay| *delay <= CLOCK_SLACK_MILLIS) else { return false };
+        // Adding the whole delay keeps an attacker from gaining time by holding the grant back.
+        self.replace_time(grant.stamp.plus_millis(delay));
+        self.delete_token();
+        true
     }
 
     /// Marks the pending notice as handled after a sealed reply. Returns whether there was one.

@@ -36,6 +36,8 @@ pub(super) struct Resuming {
     head: ResumeHead,
     from: SavedSession,
     secret: ResumptionSecret,
+    /// In monotonic milliseconds.
+    sealed: u64,
 }
 
 impl Resuming {
@@ -73,7 +75,13 @@ impl Resuming {
         let bytes = seal_resume(&secret, &head, &body);
         let mut exchange = core.exchange(TransmitKind::Resume, bytes, 0, world.now);
         core.transmit(&mut exchange, world);
-        Phase::Resuming(Box::new(Resuming { exchange, head, from, secret }))
+        Phase::Resuming(Box::new(Resuming {
+            exchange,
+            head,
+            from,
+            secret,
+            sealed: world.now.monotonic_millis,
+        }))
     }
 
     pub fn due(&self) -> u64 {
@@ -132,6 +140,7 @@ impl Resuming {
             return plan::after_refused_resume(core, true, 0, world);
         };
         let secret = after_resume(&self.secret, &self.head.client_nonce, &grant.server_nonce, &binding);
+        let has_time = core.correct_time(grant, Some(self.sealed));
         // The sealed answer proves that the cluster knows the epoch that this resumed from, so the agent keeps that
         // one.
         core.saved.keep(self.from);
@@ -140,6 +149,9 @@ impl Resuming {
         // Until an epoch is confirmed, a copy that restarts often can evict it.
         let is_urgent = needs_verdict || grant.legitimacy == Legitimacy::Suspect;
         session::take_grant(grant, &secret, SessionOrigin::Resume, core, world);
+        if !has_time {
+            return plan::next(core, 0, world);
+        }
         let keys = session::keys(&secret, &binding);
         let interval_millis = grant.interval_millis;
         let granted = SessionGrant { epoch: grant.epoch, keys, index, interval_millis };

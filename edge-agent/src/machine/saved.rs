@@ -10,7 +10,7 @@
 //!   `current`.
 //! - `activation` is persisted before its first transmission, and contains no plaintext code (rule 18).
 //! - `obeyed`, `time_floor`, `time_reached` and `epoch_highest` never decrease, unless the flash returns stale data.
-//!   A change of keys resets the first three.
+//!   A change of keys resets the first three, and a restore may reset the times.
 
 use super::saved_keys::SavedKeys;
 use super::service::ShownService;
@@ -29,9 +29,10 @@ use zeroize::Zeroizing;
 
 /// The layout version, which is the first byte of the payload. A layout that only appends fields gets the next number.
 /// If a boot loader falls back to an older agent, that agent reads the fields that it knows.
-const LAYOUT: u8 = 11;
+/// Since layout 12, zeros may follow them.
+const LAYOUT: u8 = 12;
 /// Earlier layouts, and how many fields each lacks at its end.
-const EARLIER_LAYOUTS: [(u8, usize); 6] = [(5, 9), (6, 7), (7, 6), (8, 5), (9, 4), (10, 2)];
+const EARLIER_LAYOUTS: [(u8, usize); 7] = [(5, 9), (6, 7), (7, 6), (8, 5), (9, 4), (10, 2), (11, 0)];
 /// Layouts from this number on must not be read by older agents.
 const LAYOUT_OF_ANOTHER_KIND: u8 = 128;
 
@@ -176,7 +177,11 @@ impl SavedState {
         };
         let (saved, rest) =
             postcard::take_from_bytes::<SavedState>(body).map_err(|_| SavedError::Malformed)?;
-        if rest.is_empty() || *layout > LAYOUT { Ok(saved) } else { Err(SavedError::Malformed) }
+        if rest.iter().all(|byte| *byte == 0) || *layout > LAYOUT {
+            Ok(saved)
+        } else {
+            Err(SavedError::Malformed)
+        }
     }
 
     /// Makes `session` the current one until a successor is confirmed, and resets the previous session's flags.
@@ -268,6 +273,12 @@ pub struct StateSummary {
 }
 
 impl StateSummary {
+    /// The time with which an agent would start from this state.
+    #[must_use]
+    pub fn known_time(&self, wall: Timestamp) -> Timestamp {
+        super::known_time::estimate(self.time_floor.max(self.time_reached), wall)
+    }
+
     /// Reads the payload of a state file.
     pub fn parse(payload: &[u8]) -> Result<Self, SavedError> {
         let saved = SavedState::decode(payload)?;

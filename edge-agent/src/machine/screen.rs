@@ -26,6 +26,8 @@ pub enum WhyNot {
     NotAuthentic,
     /// The device is bound to a hardware key that this terminal cannot sign with.
     HardwareKey,
+    /// The terminal cannot save its state, so it cannot get a license token.
+    Storage,
     /// A reason added by a newer agent. Only clients produce this value, when they parse a response.
     #[serde(other)]
     Other,
@@ -47,6 +49,7 @@ impl Machine {
         let (core, reason) = (&self.core, self.core.saved.service().map(|notice| notice.reason));
         match refused {
             _ if core.check.standing == Standing::Restricted => WhyNot::Hardware,
+            _ if core.has_storage_failed && refused != LicenseRefusal::Restricted => WhyNot::Storage,
             _ if core.lacks_hardware_key() => WhyNot::HardwareKey,
             LicenseRefusal::Restricted if core.saved.legitimacy == Legitimacy::Revoked => WhyNot::Revoked,
             LicenseRefusal::Restricted => WhyNot::Restricted,
@@ -72,6 +75,7 @@ impl Machine {
             (WhyNot::Hardware, None) => {
                 (ServiceReason::HardwareChanged, CustomerAction::ContactSupport, Timestamp::ZERO)
             }
+            (WhyNot::Storage, _) => return None,
             (_, Some(told)) => return Some(told.into()),
             (WhyNot::Revoked, _) => (ServiceReason::Revoked, CustomerAction::ContactSupport, Timestamp::ZERO),
             (WhyNot::Restricted, _) if self.code_asked() => {
@@ -104,7 +108,7 @@ impl Machine {
                 Some(notice) => notice.action == CustomerAction::EnterCode,
                 None => matches!(self.phase, Phase::AwaitingCode(_)) && !self.core.distrusts_pre_shared_key(),
             };
-        is_wanted && self.may_redeem() && self.pending_code().is_none()
+        is_wanted && self.may_redeem() && self.pending_code().is_none() && !self.core.has_storage_failed
     }
 
     /// Whether the machine would accept an activation code now.

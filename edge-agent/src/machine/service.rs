@@ -64,7 +64,7 @@ impl Core {
         let generation = self.saved.newest_session().map_or(0, |session| session.generation);
         let restored = Timestamp::from_millis(u64::from(generation) * 1_000);
         let is_older = |token: &str| {
-            license::check(token, self.time.for_leases(self.now), self)
+            license::check(token, self.time.current(self.now), self)
                 .is_ok_and(|claims| claims.issued_at <= restored)
         };
         matches!(reason, ServiceReason::Expired | ServiceReason::NoLicense)

@@ -1,7 +1,7 @@
 //! The CA certificates used to verify servers. They are reloaded for each connection, so renewing the file needs no
 //! restart.
 
-use super::certificate_clock::CertificateClock;
+use super::trusted_clock::TrustedClock;
 use fileio::text_file::read_pem;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor, verify_server_name};
@@ -15,6 +15,8 @@ use rustls::{
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+
+const CHAIN_LENGTH_MAX: usize = 6;
 
 /// Loads the CA certificates in `file`, or the system's. Certificates that this version cannot use are skipped.
 pub fn read(file: Option<&Path>) -> io::Result<RootCertStore> {
@@ -62,10 +64,25 @@ impl Roots {
 }
 
 /// A TLS configuration that loads `roots` for each connection, and checks validity periods against `clock`.
-pub fn client_config(roots: Roots, clock: &CertificateClock) -> Result<ClientConfig, Error> {
+pub fn client_config(roots: Roots, clock: &TrustedClock) -> Result<ClientConfig, Error> {
+    build_config(roots, clock, Dates::Checked)
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dates {
+    Checked,
+    /// Only for a provisional connection, which carries nothing but a time request.
+    Ignored,
+}
+
+pub fn build_config(roots: Roots, clock: &TrustedClock, dates: Dates) -> Result<ClientConfig, Error> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let verifier =
-        Verifier { roots, clock: clock.clone(), algorithms: provider.signature_verification_algorithms };
+    let verifier = Verifier {
+        roots,
+        dates,
+        clock: clock.clone(),
+        algorithms: provider.signature_verification_algorithms,
+    };
     let mut config = ClientConfig::builder_with_details(provider, Arc::new(clock.clone()))
         .with_safe_default_protocol_versions()?
         .dangerous()
@@ -86,11 +103,24 @@ pub fn is_foreign_certificate(error: &Error) -> bool {
     matches!(error, Error::InvalidCertificate(CertificateError::Other(cause)) if cause.0.is::<UnknownIssuerAndName>())
 }
 
+/// The nearest time at which the certificate is valid, if the error is about its dates.
+#[must_use]
+pub fn valid_time(error: &Error) -> Option<UnixTime> {
+    match error {
+        Error::InvalidCertificate(
+            CertificateError::ExpiredContext { not_after: time, .. }
+            | CertificateError::NotValidYetContext { not_before: time, .. },
+        ) => Some(*time),
+        _ => None,
+    }
+}
+
 /// Wraps the rustls verifier, and reloads the root certificates each time.
 #[derive(Debug)]
 struct Verifier {
     roots: Roots,
-    clock: CertificateClock,
+    clock: TrustedClock,
+    dates: Dates,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
@@ -122,6 +152,11 @@ impl ServerCertVerifier for Verifier {
             )
         };
         let issuer = verify_at(now).or_else(|error| self.clock.alternative().map_or(Err(error), verify_at));
+        // Dates are checked first, and would hide a wrong issuer. Each certificate of the chain can narrow the period.
+        let undated = (0..=intermediates.len().min(CHAIN_LENGTH_MAX)).fold(issuer.clone(), |result, _| {
+            result.or_else(|error| valid_time(&error).map_or(Err(error), verify_at))
+        });
+        let issuer = if self.dates == Dates::Ignored { undated } else { undated.and(issuer) };
         match (issuer, verify_server_name(&certificate, name)) {
             (Err(_), Err(_)) => {
                 Err(CertificateError::Other(OtherError(Arc::new(UnknownIssuerAndName))).into())

@@ -1,15 +1,18 @@
 //! A clock that is shared by all processes, cannot be set, and keeps counting during suspend.
 
-use rustix::time::{ClockId, clock_gettime};
+use rustix::time::{
+    ClockId, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, clock_gettime,
+    timerfd_create, timerfd_settime,
+};
 use std::fs::read_to_string;
 use std::io;
 use std::ops::{Add, Sub};
 use std::time::Duration;
 
+use tokio::net::unix::pipe;
+
 const BOOT_ID_FILE: &str = "/proc/sys/kernel/random/boot_id";
 pub const UPTIME_FILE: &str = "/proc/uptime";
-/// A shorter gap may be a slow flash write, and connections usually survive it.
-const STANDBY_MIN: Duration = Duration::from_secs(10);
 
 /// Two readings are comparable only if they have the same `boot_id`.
 #[derive(Clone, Debug)]
@@ -74,14 +77,26 @@ pub async fn sleep(duration: Duration) {
     sleep_until(Instant::now() + duration).await;
 }
 
-/// If `deadline` passes during standby, this returns within a second after the wake-up.
+/// If `deadline` passes during standby, this returns at the wake-up.
 pub async fn sleep_until(deadline: Instant) {
     while Instant::now() < deadline {
-        // Aligned to whole seconds, so that all timers share one wake-up of the process.
-        let now = Instant::now();
-        let next_second = Instant(Duration::from_secs(now.0.as_secs() + 1));
-        tokio::time::sleep(deadline.min(next_second) - now).await;
+        // The kernel may lack timerfd, or the process a free file descriptor.
+        if wait_for_timer(deadline).await.is_err() {
+            tokio::time::sleep((deadline - Instant::now()).min(Duration::from_secs(1))).await;
+        }
     }
+}
+
+async fn wait_for_timer(deadline: Instant) -> io::Result<()> {
+    let timer = timerfd_create(TimerfdClockId::Boottime, TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK)?;
+    let it_value = deadline.0.try_into().map_err(io::Error::other)?;
+    timerfd_settime(
+        &timer,
+        TimerfdTimerFlags::ABSTIME,
+        &Itimerspec { it_interval: Timespec::default(), it_value },
+    )?;
+    // A timer becomes readable like a pipe.
+    pipe::Receiver::from_owned_fd_unchecked(timer)?.readable().await
 }
 
 /// Like [`sleep_until`], but never returns without a deadline.
@@ -89,35 +104,5 @@ pub async fn sleep_until_some(deadline: Option<Instant>) {
     match deadline {
         Some(deadline) => sleep_until(deadline).await,
         None => std::future::pending().await,
-    }
-}
-
-/// Detects that the system was suspended, or this process frozen, from a gap between two readings of the clock.
-pub struct StandbyDetector {
-    last_reading: Instant,
-}
-
-impl StandbyDetector {
-    #[must_use]
-    pub fn start() -> Self {
-        StandbyDetector { last_reading: Instant::now() }
-    }
-
-    /// The length of the standby since the last call, if there was one.
-    pub fn take(&mut self) -> Option<Duration> {
-        let before = std::mem::replace(&mut self.last_reading, Instant::now());
-        Some(self.last_reading - before).filter(|gap| *gap >= STANDBY_MIN)
-    }
-
-    /// Waits until [`StandbyDetector::take`] has a result. The owner must poll this whenever it is idle. Cancel safe.
-    pub async fn woken(&mut self) {
-        loop {
-            let now = Instant::now();
-            if now - self.last_reading >= STANDBY_MIN {
-                return;
-            }
-            self.last_reading = now;
-            sleep_until(Instant(Duration::from_secs(now.0.as_secs() + 1))).await;
-        }
     }
 }

@@ -19,11 +19,7 @@ impl Clock {
 
     #[must_use]
     pub fn now(&self) -> Now {
-        let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
-        Now {
-            monotonic_millis: self.started.elapsed().as_millis() as u64,
-            wall: Timestamp::from_millis(wall.as_millis() as u64),
-        }
+        Now { monotonic_millis: self.started.elapsed().as_millis() as u64, wall: wall_time() }
     }
 
     /// The instant at which [`Now::monotonic_millis`] will be `millis`.
@@ -31,4 +27,9 @@ impl Clock {
     pub fn instant_at(&self, millis: u64) -> Instant {
         self.started + Duration::from_millis(millis)
     }
+}
+
+#[must_use]
+pub fn wall_time() -> Timestamp {
+    Timestamp::from_millis(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64)
 }

@@ -1,9 +1,13 @@
 //! The storage interface of the state file. It has five operations, so that a test can cut the power between any two.
 
+use rustix::fs::{FallocateFlags, fallocate};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+
+/// Each file gets this much space, so that it can grow in a full partition.
+const ALLOCATED_BYTES: u64 = 16 * 1024;
 
 /// One folder of small files. A change is durable only after the matching `sync_…` returned.
 pub trait Flash {
@@ -71,8 +75,15 @@ impl Flash for FolderFlash {
 
     fn write(&mut self, name: &str, bytes: &[u8]) -> io::Result<()> {
         let mut options = OpenOptions::new();
-        options.write(true).create(true).truncate(true).mode(0o600);
-        options.open(self.folder.join(name))?.write_all(bytes)
+        options.write(true).create(true).truncate(false).mode(0o600);
+        let mut file = options.open(self.folder.join(name))?;
+        file.write_all(bytes)?;
+        // Truncating frees blocks, which another program could take.
+        if file.metadata()?.len() > bytes.len() as u64 {
+            file.set_len(bytes.len() as u64)?;
+        }
+        let _unsupported = fallocate(&file, FallocateFlags::KEEP_SIZE, 0, ALLOCATED_BYTES);
+        Ok(())
     }
 
     fn sync_file(&mut self, name: &str) -> io::Result<()> {

@@ -7,11 +7,13 @@
 //! copy = "MSTA" ‖ format u16 ‖ 0 u16 ‖ revision u64 ‖ length u32 ‖ payload ‖ crc32c u32 (over all before), LE
 //! ```
 //!
-//! After a failed write or fsync the store refuses all further writes: the kernel may have dropped the pages and
-//! marked them clean, so a successful retry would prove nothing. The process ends and starts again from what is
-//! really on flash.
+//! In a full partition, a save overwrites the older copy instead, and pads the payload with zeros to that copy's length.
+//!
+//! After a failed write or fsync, the kernel may have dropped the pages and marked them clean. A retry therefore writes
+//! the whole file again, and replaces the same copy.
 
 use super::flash::Flash;
+use super::reserve::is_full;
 use rustix::io::Errno;
 use std::io;
 use zeroize::Zeroizing;
@@ -29,10 +31,17 @@ const TEMPORARY: &str = "state.tmp";
 pub enum StateFileError {
     #[error("cannot {verb} `{file}` in the state directory: {source}")]
     Io { verb: &'static str, file: &'static str, source: io::Error },
-    #[error("an earlier write to the state file failed; restart the agent")]
-    Poisoned,
+    #[error("the state was replaced while it could not be written; restart the agent")]
+    Replaced,
     #[error("a state of {0} bytes does not fit into the state file")]
     TooLarge(usize),
+}
+
+impl StateFileError {
+    #[must_use]
+    pub fn lacks_space(&self) -> bool {
+        matches!(self, StateFileError::Io { source, .. } if is_full(source))
+    }
 }
 
 /// The state that was read at startup.
@@ -48,39 +57,70 @@ pub struct StateFile<F> {
     revision: u64,
     /// The index in `NAMES` of the copy that the next save replaces.
     older: usize,
-    poisoned: bool,
+    /// Whether the flash is known to have `revision` durably.
+    is_synced: bool,
 }
 
 impl<F: Flash> StateFile<F> {
     /// Reads both copies and makes them durable, so that the next power cut cannot undo what was read.
-    pub fn open(mut flash: F) -> Result<(Self, StoredState), StateFileError> {
-        let Copies { newest, found, readable } = read_copies(&flash)?;
-        for name in readable {
-            flash.sync_file(name).map_err(io_error("fsync", name))?;
-        }
-        flash.sync_names().map_err(io_error("fsync", "."))?;
+    pub fn open(flash: F) -> Result<(Self, StoredState), StateFileError> {
+        let (mut file, found) = StateFile::read(flash)?;
+        file.sync()?;
+        Ok((file, found))
+    }
+
+    /// Like [`StateFile::open`], but leaves the waiting to [`StateFile::sync`] or the first save.
+    pub fn read(flash: F) -> Result<(Self, StoredState), StateFileError> {
+        let Copies { newest, found, .. } = read_copies(&flash)?;
         let (revision, older) = match newest {
             Some((revision, index)) => (revision, 1 - index),
             None => (0, 0),
         };
-        Ok((StateFile { flash, revision, older, poisoned: false }, found))
+        Ok((StateFile { flash, revision, older, is_synced: false }, found))
+    }
+
+    pub fn sync(&mut self) -> Result<(), StateFileError> {
+        if !self.is_synced {
+            let Copies { newest, readable, .. } = read_copies(&self.flash)?;
+            // The data partition may have been mounted only now.
+            if newest.is_some_and(|(revision, _)| revision > self.revision + 1) {
+                return Err(StateFileError::Replaced);
+            }
+            for name in readable {
+                self.flash.sync_file(name).map_err(io_error("fsync", name))?;
+            }
+            self.flash.sync_names().map_err(io_error("fsync", "."))?;
+            self.is_synced = true;
+        }
+        Ok(())
     }
 
     /// Returns when `payload` is durable. The earlier copy stays unchanged until then.
     pub fn save(&mut self, payload: &[u8]) -> Result<(), StateFileError> {
-        if self.poisoned {
-            return Err(StateFileError::Poisoned);
-        }
+        self.sync()?;
         if payload.len() > PAYLOAD_BYTES_MAX {
             return Err(StateFileError::TooLarge(payload.len()));
         }
         let bytes = encode(self.revision + 1, payload);
-        let written = self.replace_older(&bytes);
-        self.poisoned = written.is_err();
+        let written = match self.replace_older(&bytes) {
+            Err(error) if error.lacks_space() => self.overwrite_older(payload),
+            written => written,
+        };
+        self.is_synced = written.is_ok();
         written?;
         self.revision += 1;
         self.older = 1 - self.older;
         Ok(())
+    }
+
+    fn overwrite_older(&mut self, payload: &[u8]) -> Result<(), StateFileError> {
+        let name = NAMES[self.older];
+        let length = self.flash.read(name).ok().flatten().map_or(0, |old| Zeroizing::new(old).len());
+        let padding = vec![0; length.saturating_sub(HEAD_BYTES + payload.len() + SUM_BYTES)];
+        let bytes = encode(self.revision + 1, &Zeroizing::new([payload, &padding].concat()));
+        self.flash.write(name, &bytes).map_err(io_error("write", name))?;
+        self.flash.sync_file(name).map_err(io_error("fsync", name))?;
+        self.flash.sync_names().map_err(io_error("fsync", "."))
     }
 
     fn replace_older(&mut self, bytes: &[u8]) -> Result<(), StateFileError> {

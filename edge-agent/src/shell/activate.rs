@@ -98,6 +98,7 @@ async fn redeem(agent: &mut Agent, code: ActivationCode) -> Result<ActivationOut
             return Ok(outcome);
         }
         agent.wait().await?;
+        agent.require_storage()?;
         told = agent.settle().await?;
     }
 }

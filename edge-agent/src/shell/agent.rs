@@ -5,21 +5,23 @@ use super::bus::{Address, Bus, BusError};
 use super::callout_login::CalloutLogin;
 use super::config::Config;
 use super::control::NetworkState;
-use super::folder_origin::{self, FolderOrigin};
 use super::key_signer::KeySigner;
-use super::lock::{InstanceLock, LockError};
+use super::lock::LockError;
 use super::owner::{self, NotOwner};
+use super::storage::Storage;
+use super::storage_reporter::StorageReporter;
 use super::trust::{BUNDLE_REQUEST, BundleFollower, TrustStore};
 use crate::hardware_key::KeyDevice;
 use crate::hooks::TerminalStanding;
 use crate::machine::{AgentEvent, BootCheck, Command, HandedLicense, Machine, RequestId, StateSummary};
-use crate::platform::boot_clock::{Instant, StandbyDetector, sleep_until_some};
-use crate::platform::certificate_clock::CertificateClock;
+use crate::platform::boot_clock::{Instant, sleep_until_some};
 use crate::platform::clock::Clock;
 use crate::platform::entropy::Entropy;
 use crate::platform::flash::{Flash, FolderFlash};
-use crate::platform::state_file::{self, StateFile, StateFileError, StoredState};
-use crate::update::{OfferTime, UpdateIdentity, free_space_for_state};
+use crate::platform::standby::StandbyDetector;
+use crate::platform::state_file::StateFileError;
+use crate::platform::trusted_clock::TrustedClock;
+use crate::update::UpdateIdentity;
 use bytes::Bytes;
 use events::envelope::UpdateReport;
 use events::ids::AppName;
@@ -51,17 +53,21 @@ pub enum AgentError {
     Bus(#[from] BusError),
     #[error("cannot use the state directory `{}`: {source}", folder.display())]
     StateDir { folder: PathBuf, source: io::Error },
+    #[error("a write to the state directory did not finish")]
+    SaveUnfinished,
 }
 
 pub struct Agent {
     machine: Machine,
-    /// None if the state cannot be written. Nothing is sent then.
-    state: Option<StateFile<Box<dyn Flash + Send>>>,
+    storage: Storage,
+    storage_reporter: StorageReporter,
+    /// The result of a code is not reported yet, because it is not durable.
+    awaits_code_result: bool,
     bus: Bus,
-    /// None without signers, or if the state cannot be written.
+    /// None without signers.
     bundles: Option<Box<BundleFollower>>,
     clock: Clock,
-    certificates: CertificateClock,
+    trusted_clock: TrustedClock,
     /// Answers to update requests, which the machine does not handle.
     update_answers: Vec<Bytes>,
     /// Whether no node was listening when the last update request was sent.
@@ -74,8 +80,6 @@ pub struct Agent {
     hardware_read: Instant,
     signer: KeySigner,
     standby: StandbyDetector,
-    /// Held until the agent ends.
-    _lock: Option<InstanceLock>,
 }
 
 impl Agent {
@@ -90,78 +94,41 @@ impl Agent {
     /// Like `boot`, with a custom flash implementation, for a port or a power-cut test. The state directory must exist,
     /// because the lock and the boot check result are written to it.
     pub async fn boot_on(config: &Config, flash: Box<dyn Flash + Send>) -> Result<Self, AgentError> {
-        let dir_error = |source| AgentError::StateDir { folder: config.state_dir.clone(), source };
         owner::check(&config.state_dir)?;
-        let lock = InstanceLock::acquire(&config.state_dir)?;
-        match free_space_for_state(&config.state_dir) {
-            Ok(false) => {}
-            Ok(true) => tracing::warn!(
-                "the disk is full; removed an update artifact, which will be downloaded again later"
-            ),
-            Err(error) => tracing::warn!(%error, "cannot free disk space for the agent's state"),
-        }
+        let (storage, found) = Storage::open(&config.state_dir, flash)?;
         let check = boot::check(config)?;
         if !check.is_full() {
             let why = check.report().explained;
             tracing::warn!(why, "the boot check restricts this terminal to software updates");
         }
-        boot::publish(&check, &config.state_dir).map_err(dir_error)?;
-        if let FolderOrigin::Moved { born, here } =
-            folder_origin::settle(&config.state_dir).map_err(dir_error)?
-        {
-            tracing::warn!(
-                born,
-                here,
-                "this state was copied here; see STATE_COPIED in `muster-agent doctor`"
-            );
+        if let Err(error) = boot::publish(&check, &config.state_dir) {
+            tracing::warn!(%error, "cannot write the result of the boot check");
         }
-        let (state, found) = StateFile::open(flash)?;
-        Agent::assemble(config, check, found, Some(state), Some(lock)).await
-    }
-
-    /// Boots without writing, see `unwritable.rs`.
-    pub async fn boot_read_only(config: &Config) -> Result<Self, AgentError> {
-        let dir_error = |source| AgentError::StateDir { folder: config.state_dir.clone(), source };
-        let found = state_file::read_only(&FolderFlash::existing(&config.state_dir).map_err(dir_error)?)?;
-        let lock = match InstanceLock::acquire(&config.state_dir) {
-            Err(LockError::Io { .. }) => None,
-            taken => Some(taken?),
-        };
-        Agent::assemble(config, boot::check(config)?, found, None, lock).await
-    }
-
-    async fn assemble(
-        config: &Config,
-        check: BootCheck,
-        found: StoredState,
-        state: Option<StateFile<Box<dyn Flash + Send>>>,
-        lock: Option<InstanceLock>,
-    ) -> Result<Self, AgentError> {
         let address = Address { device: check.device(), lot: check.lot };
         let login = CalloutLogin::of(&check);
-        for file in found.damaged {
-            tracing::warn!(file, "one copy of the state is damaged; using the other copy");
-        }
         let persisted = found.payload.as_ref().map(|payload| payload.as_slice());
         let trust = TrustStore::load(config)?;
         let mut machine = machine_from(config, trust.firmware_keys().clone(), check, persisted);
         let known = persisted.and_then(|state| StateSummary::parse(state).ok());
-        let certificates = CertificateClock::of_boot(config.files_of_image(), known.as_ref());
+        let trusted_clock = TrustedClock::of_boot(config.files_of_image(), known.as_ref());
         // The first `settle` cancels the login delay if this terminal must not wait.
         let spread = known.map_or(0, |known| known.spread_millis);
-        let bus = Bus::open(&config.with_nats(trust.endpoints()), address, &certificates, &login, spread)?;
+        let bus = Bus::open(&config.with_nats(trust.endpoints()), address, &trusted_clock, &login, spread)?;
         let clock = Clock::start();
         machine.handle_trust(trust.keys(), clock.now(), &mut Entropy);
-        let bundles = (config.trust.is_used() && state.is_some())
-            .then(|| Box::new(BundleFollower::new(trust, clock, certificates.clone(), machine.boot_check())));
+        let bundles = config.trust.is_used().then(|| {
+            Box::new(BundleFollower::new(trust, clock, trusted_clock.clone(), machine.boot_check()))
+        });
         let update_answers = Vec::new();
         Ok(Agent {
             machine,
-            state,
+            storage,
+            storage_reporter: StorageReporter::new(),
+            awaits_code_result: false,
             bus,
             bundles,
             clock,
-            certificates,
+            trusted_clock,
             update_answers,
             update_unheard: false,
             update_requests: UPDATE_REQUESTS,
@@ -170,7 +137,6 @@ impl Agent {
             hardware_read: Instant::now(),
             signer: KeySigner::new(config.key_device()),
             standby: StandbyDetector::start(),
-            _lock: lock,
         })
     }
 
@@ -181,9 +147,6 @@ impl Agent {
     }
 
     pub async fn command(&mut self, command: Command) -> Result<Vec<AgentEvent>, AgentError> {
-        if self.is_read_only() {
-            return Ok(vec![AgentEvent::CommandRefused { why: "this terminal cannot write to its flash" }]);
-        }
         if let Some(bundles) = &mut self.bundles {
             bundles.handle_code_entered(&mut self.machine);
         }
@@ -196,6 +159,9 @@ impl Agent {
     /// Waits for the next reply or timeout, and passes it to the machine. Call [`Agent::settle`] afterward. Cancel safe
     /// while it waits.
     pub async fn wait(&mut self) -> Result<(), AgentError> {
+        if self.storage.is_saving() {
+            return self.wait_for_storage().await;
+        }
         let due = self.next_timeout();
         tokio::select! {
             answer = self.bus.next_answer() => {
@@ -213,7 +179,7 @@ impl Agent {
                     return Ok(());
                 }
                 match self.bundles.as_mut().filter(|_| request == BUNDLE_REQUEST) {
-                    Some(bundles) => bundles.handle_reply(&bytes, &mut self.machine, &mut self.bus),
+                    Some(bundles) => bundles.handle_reply(&bytes),
                     None => self.machine.handle_reply(request, &bytes, self.clock.now(), &mut Entropy),
                 }
             }
@@ -228,6 +194,18 @@ impl Agent {
             () = sleep_until_some(due) => self.machine.handle_timeout(self.clock.now(), &mut Entropy),
             () = self.standby.woken() => {}
         }
+        Ok(())
+    }
+
+    /// Replies and timers wait too, so that slow flash uses up none of a request's attempts.
+    async fn wait_for_storage(&mut self) -> Result<(), AgentError> {
+        let has_failed = self.storage.has_failed();
+        tokio::select! {
+            saved = self.storage.saved() => saved?.into_iter().for_each(|revision| self.machine.handle_persisted(revision)),
+            reported = self.storage_reporter.advance(&mut self.bus, self.machine.boot_check()), if has_failed => reported?,
+            () = self.standby.woken() => {}
+        }
+        self.machine.set_storage_failed(self.storage.has_failed());
         Ok(())
     }
 
@@ -256,7 +234,7 @@ impl Agent {
         true
     }
 
-    /// Carries out the machine's requests: first makes the state durable, then sends, then reports events.
+    /// Carries out the machine's requests: starts to save the state, and once that is durable, sends and reports events.
     pub async fn settle(&mut self) -> Result<Vec<AgentEvent>, AgentError> {
         self.detect_standby();
         if self.machine.wants_hardware() {
@@ -273,41 +251,52 @@ impl Agent {
             }
         }
         // The spread depends on the license token, which is too expensive to verify on every heartbeat.
-        let mut events = self.drain_machine(!self.bus.is_connected())?;
-        if let Some(bundles) = &mut self.bundles {
+        let mut events = self.drain_machine(!self.bus.is_connected());
+        if let Some(bundles) = self.bundles.as_mut().filter(|_| !self.storage.is_saving()) {
             bundles.advance(&events, &mut self.machine, &self.bus);
-            events = [std::mem::take(&mut bundles.events), events, self.drain_machine(false)?].concat();
+            events = [std::mem::take(&mut bundles.events), events, self.drain_machine(false)].concat();
         }
         Ok(events)
     }
 
-    fn drain_machine(&mut self, mut needs_spread: bool) -> Result<Vec<AgentEvent>, AgentError> {
-        while let Some(snapshot) = self.machine.poll_persist() {
-            self.state.iter_mut().try_for_each(|state| state.save(&snapshot.bytes))?;
-            self.machine.handle_persisted(snapshot.revision);
+    fn drain_machine(&mut self, mut needs_spread: bool) -> Vec<AgentEvent> {
+        if let Some(snapshot) = self.machine.poll_persist() {
+            self.storage.start_save(snapshot);
             needs_spread = true;
         }
         if needs_spread {
             self.update_spread();
         }
-        self.certificates.set_suspect(self.machine.is_time_suspect());
-        self.certificates.learn(self.machine.time_reached(self.clock.now()));
+        self.trusted_clock.set_suspect(self.machine.is_time_suspect());
+        self.trusted_clock.set(self.known_time(), self.machine.knows_sealed_time());
+        self.awaits_code_result =
+            self.machine.pending_code().is_some() || self.awaits_code_result && self.is_saving();
         while let Some(transmit) = self.machine.poll_transmit() {
-            if !self.is_read_only() {
-                self.bus.publish(transmit);
-            }
+            self.bus.publish(transmit);
         }
         self.bus.set_next_request(self.next_timeout());
         let events: Vec<_> = std::iter::from_fn(|| self.machine.poll_event()).collect();
         if events.iter().any(is_sealed_answer) {
             self.answered = Some(Instant::now());
+            self.trusted_clock.set_fetched(None);
         }
-        Ok(events)
+        events
+    }
+
+    /// Whether a save is in progress, and has not failed.
+    #[must_use]
+    pub fn is_saving(&self) -> bool {
+        self.storage.is_saving() && !self.storage.has_failed()
     }
 
     #[must_use]
-    pub fn is_read_only(&self) -> bool {
-        self.state.is_none()
+    pub fn awaits_code_result(&self) -> bool {
+        self.awaits_code_result
+    }
+
+    /// Fails if the state cannot be saved. The agent is unusable after that.
+    pub fn require_storage(&mut self) -> Result<(), AgentError> {
+        self.storage.require_working()
     }
 
     /// The hardware key, which the license socket shares with the machine.
@@ -334,6 +323,7 @@ impl Agent {
             connected: self.bus.is_connected(),
             answered_seconds_ago: self.answered.map(|at| at.elapsed().as_secs()),
             waits_seconds: self.bus.waits().map(|wait| wait.as_secs()),
+            storage_failed: self.storage.has_failed(),
         }
     }
 
@@ -366,17 +356,14 @@ impl Agent {
         self.machine.tell_update_failure(failure);
     }
 
-    /// The time against which offers are checked. Before [`Agent::start`], it does not include the time floor on flash.
     #[must_use]
-    pub fn offer_time(&self) -> OfferTime {
-        let now = self.clock.now();
-        OfferTime { at: self.machine.known_time(now), is_sealed: self.machine.knows_sealed_time() }
+    pub fn known_time(&self) -> Timestamp {
+        self.machine.known_time(self.clock.now())
     }
 
-    /// The clock against which servers' certificates are checked.
     #[must_use]
-    pub fn certificate_clock(&self) -> &CertificateClock {
-        &self.certificates
+    pub fn trusted_clock(&self) -> &TrustedClock {
+        &self.trusted_clock
     }
 
     /// This terminal's identity for update offers.
@@ -437,6 +424,10 @@ impl Agent {
     pub async fn stop(mut self) -> Result<(), AgentError> {
         self.machine.handle_stopping();
         let _told = self.settle().await?;
+        while self.is_saving() {
+            self.wait().await?;
+            let _told = self.settle().await?;
+        }
         self.bus.close().await;
         Ok(())
     }

@@ -6,7 +6,7 @@ use crate::machine::{AgentEvent, Machine, ShownCase};
 use crate::update::{Updater, offer_variables};
 use events::update::Offer;
 use events::vocabulary::shared::{DirectiveId, OperationKind};
-use fileio::atomic_file::replace;
+use fileio::atomic_file::replace_unsynced;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -94,5 +94,5 @@ impl Announcer {
 fn write(file: &Path, standing: &TerminalStanding) -> io::Result<()> {
     let mut text = serde_json::to_vec_pretty(standing).map_err(io::Error::other)?;
     text.push(b'\n');
-    replace(file, &text, 0o644)
+    replace_unsynced(file, &text, 0o644)
 }

@@ -31,10 +31,13 @@ impl AppAnswers {
     }
 
     pub fn state(&mut self, agent: &Agent) -> TerminalState {
-        let (machine, now) = (agent.machine(), agent.offer_time().at);
+        let (machine, now) = (agent.machine(), agent.known_time());
         let state = TerminalState::of(machine, self.license(agent, now), now);
-        let code_refused = self.code_refused.clone().filter(|_| !state.code_pending);
+        let code_pending = agent.awaits_code_result();
+        let code_refused = self.code_refused.clone().filter(|_| !code_pending);
         TerminalState {
+            code_pending,
+            ask_code: state.ask_code && !code_pending,
             code_refused,
             connected: agent.network().connected,
             hardware_key_retrying: agent.is_retrying_key(),

@@ -6,7 +6,7 @@ use crate::machine::{BootCheck, boot_check};
 use events::identity::lot::LotFirmware;
 use events::json;
 use events::keyring::ClusterPublic;
-use fileio::atomic_file::replace;
+use fileio::atomic_file::replace_unsynced;
 use fileio::text_file::read_text;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -111,5 +111,5 @@ fn refused(file: &Path, error: &dyn std::fmt::Display) -> BootError {
 /// Writes the result to the state directory.
 pub fn publish(check: &BootCheck, state_dir: &Path) -> io::Result<()> {
     let text = serde_json::to_vec_pretty(&check.report()).map_err(io::Error::other)?;
-    replace(&state_dir.join(RESULT), &text, 0o600)
+    replace_unsynced(&state_dir.join(RESULT), &text, 0o600)
 }

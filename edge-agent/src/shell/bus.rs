@@ -15,8 +15,8 @@ use super::traceparent::{self, TraceContext};
 use crate::machine::{RequestId, Transmit, TransmitKind};
 use crate::platform::authorities;
 use crate::platform::boot_clock::Instant;
-use crate::platform::certificate_clock::CertificateClock;
 use crate::platform::entropy::Entropy;
+use crate::platform::trusted_clock::TrustedClock;
 use async_nats::{HeaderMap, StatusCode};
 use bytes::Bytes;
 use events::ids::{DeviceId, LotId};
@@ -71,7 +71,7 @@ impl Bus {
     pub fn open(
         config: &Config,
         address: Address,
-        clock: &CertificateClock,
+        clock: &TrustedClock,
         login: &CalloutLogin,
         spread_millis: u32,
     ) -> Result<Self, BusError> {
@@ -178,8 +178,8 @@ impl Bus {
         self.is_connected().then(|| self.link.signal(Signal::SendOnce(request))).is_some()
     }
 
-    /// Requests the trust bundle as soon as there is a connection.
-    pub(super) fn ask_bundle(&self, request: RequestId, payload: Vec<u8>) {
+    /// Sends a hello once, as soon as there is a connection.
+    pub(super) fn send_hello(&self, request: RequestId, payload: Vec<u8>) {
         self.link.signal(Signal::SendWhenConnected(self.request(
             TransmitKind::Hello.as_str(),
             request,

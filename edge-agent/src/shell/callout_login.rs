@@ -3,7 +3,9 @@
 
 use crate::machine::BootCheck;
 use async_nats::{Auth, AuthError, ConnectOptions};
+use events::identity::key::PreSharedKey;
 use events::identity::nkey::NatsKey;
+use events::ids::DeviceId;
 
 /// The login credentials. The agent keeps them while it runs, because each connection has a new nonce to sign.
 #[derive(Clone, Debug, Default)]
@@ -12,13 +14,19 @@ pub struct CalloutLogin {
     user: String,
     /// `None` if the record cannot be decrypted. Such a terminal may only report the failure and request updates.
     key: Option<NatsKey>,
+    /// Authenticates the time on a provisional connection.
+    pub(super) pre_shared_key: Option<(DeviceId, PreSharedKey)>,
 }
 
 impl CalloutLogin {
     #[must_use]
     pub fn of(check: &BootCheck) -> Self {
         let user = check.device().map_or_else(|| check.lot.to_string(), |device| device.to_string());
-        CalloutLogin { user, key: check.nats_key().cloned() }
+        CalloutLogin {
+            user,
+            key: check.nats_key().cloned(),
+            pre_shared_key: check.pre_shared_key().map(|(device, key)| (device, key.clone())),
+        }
     }
 
     /// Options that log in again for each connection.

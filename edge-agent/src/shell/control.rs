@@ -79,6 +79,9 @@ pub struct NetworkState {
     /// The time until the terminal's turn to log in, if it is waiting to log in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits_seconds: Option<u64>,
+    /// It sends no heartbeats, because it cannot save its state.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub storage_failed: bool,
 }
 
 /// The result of an activation.

@@ -24,7 +24,10 @@ impl InstanceLock {
     pub fn acquire(state_dir: &Path) -> Result<Self, LockError> {
         let file = state_dir.join(NAME);
         let open = || OpenOptions::new().write(true).create(true).truncate(false).open(&file);
-        let opened = open().map_err(|source| LockError::Io { file: file.clone(), source })?;
+        // A file on read-only flash can still be locked.
+        let opened = open()
+            .or_else(|error| File::open(&file).map_err(|_| error))
+            .map_err(|source| LockError::Io { file: file.clone(), source })?;
         match opened.try_lock() {
             Ok(()) => Ok(InstanceLock { _file: opened }),
             Err(TryLockError::WouldBlock) => Err(LockError::Held(state_dir.to_owned())),

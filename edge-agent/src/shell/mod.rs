@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   run.rs, activate.rs ──▶ agent.rs ──┬─▶ machine/    what to do
-//!                                      ├─▶ platform/   state file, clocks, randomness
+//!                                      ├─▶ storage.rs  saves the state
 //!                                      ├─▶ bus.rs ──▶ nats/             NATS
 //!                                      ├─▶ trust/      trust bundles
 //!                                      └─▶ boot.rs ──▶ hardware.rs      OTP and components
@@ -25,8 +25,9 @@ pub(crate) mod nats;
 pub mod owner;
 pub mod run;
 pub mod spans;
+mod storage;
+mod storage_reporter;
 pub mod supervisor;
 pub mod traceparent;
 pub(crate) mod trust;
-mod unwritable;
 mod wildcard;

@@ -5,15 +5,17 @@ use super::announcer::Announcer;
 use super::apps::AppAnswers;
 use super::boot;
 use super::config::Config;
-use super::control::{ActivationOutcome, CodeRequest, ControlError, ControlSocket, LoopRequest};
+use super::control::{self, ActivationOutcome, CodeRequest, ControlError, ControlSocket, LoopRequest};
+use super::lock::LockError;
 use super::supervisor::Supervisor;
-use super::unwritable;
 use crate::license::socket::{LicenseRequest, LicenseSocket};
 use crate::machine::{AgentEvent, Command, SessionOrigin};
+use crate::platform::boot_clock::{Instant, sleep, sleep_until_some};
 use crate::update::{JournalError, UpdateEffect, Updater};
 use events::license::{ActivationCode, LicenseRefusal};
 use fileio::atomic_file::folder_of;
 use std::fs;
+use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -25,8 +27,7 @@ pub enum RunError {
     Agent(#[from] AgentError),
     #[error(transparent)]
     Control(#[from] ControlError),
-    #[error(transparent)]
-    Update(#[from] JournalError),
+
     #[error("cannot listen for signals: {0}")]
     Signals(std::io::Error),
 }
@@ -50,13 +51,15 @@ impl StopSignals {
 /// Why the agent stopped.
 enum StopReason {
     Signal,
-    /// Hardware that the boot check could not read can be read now, or the state can be written again. The agent must start
-    /// again, because only a start runs the boot check and reads the state.
-    Recovered(&'static str),
+    /// Hardware that the boot check could not read can be read now. The agent must start again, because only a start runs
+    /// the boot check.
+    Recovered,
 }
 
 /// The startup time allowed in addition to waiting for hardware.
 const START: Duration = Duration::from_secs(60);
+const LOCK_AGAIN_AFTER: Duration = Duration::from_millis(200);
+const UPDATES_AGAIN_AFTER: Duration = Duration::from_secs(60);
 const LISTEN_AGAIN_AFTER: Duration = Duration::from_secs(2);
 
 /// Runs until SIGTERM or SIGINT, and passes every event to `report`.
@@ -74,8 +77,8 @@ pub async fn run(config: &Config, mut report: impl FnMut(&AgentEvent)) -> Result
         () = boot::await_hardware(config, |timeout| supervisor.extend_start(timeout + START)) => {}
         () = ending.wanted() => return Ok(()),
     }
-    while let StopReason::Recovered(what) = live(config, &mut ending, &mut supervisor, &mut report).await? {
-        tracing::info!("{what}; restarting the agent");
+    while let StopReason::Recovered = live(config, &mut ending, &mut supervisor, &mut report).await? {
+        tracing::info!("previously unreadable hardware is now readable; restarting the agent");
     }
     Ok(())
 }
@@ -87,16 +90,14 @@ async fn live(
     supervisor: &mut Supervisor,
     report: &mut impl FnMut(&AgentEvent),
 ) -> Result<StopReason, RunError> {
-    let (mut agent, mut told) = match start(Agent::boot(config)).await {
-        Err(error) if unwritable::is_cause_of(&error) => {
-            tracing::error!(%error, "cannot write the state; the agent sends nothing until it can");
-            start(Agent::boot_read_only(config)).await?
-        }
-        started => started?,
+    let mut agent = tokio::select! {
+        agent = boot_when_free(config, supervisor) => agent?,
+        () = ending.wanted() => return Ok(StopReason::Signal),
     };
-    let is_read_only = agent.is_read_only();
+    let mut told = agent.start().await?;
     let mut control = match ControlSocket::listen(&config.state_dir) {
-        Err(_) if is_read_only => None,
+        // Unless its path is too long, the flash is the cause.
+        Err(ControlError::Io { source, .. }) if source.kind() != ErrorKind::InvalidInput => None,
         listening => Some(listening?),
     };
     make_folders(config);
@@ -104,12 +105,10 @@ async fn live(
     let mut listen_again = tokio::time::interval(LISTEN_AGAIN_AFTER);
     let mut announcer = Announcer::open(config);
     let hardware = boot::wait_for_hardware(config, agent.boot_check().clone());
-    let writable = unwritable::until_writable(&config.state_dir);
-    tokio::pin!(hardware, writable);
+    tokio::pin!(hardware);
     let (mut waiting, mut apps) = (None, AppAnswers::default());
-    // Open the updater only now that the time floor is known. Any earlier, an offer on flash would be checked against a
-    // clock that may have no battery.
-    let mut updates = open_updates(config, &agent)?;
+    let (mut updates, mut reopen_updates) = open_updates(config, &agent)?;
+    announcer.standing(agent.standing());
     supervisor.ready();
     let over = loop {
         for event in told.drain(..) {
@@ -117,31 +116,39 @@ async fn live(
             answer_waiting(&event, &mut waiting);
             apps.event(&event, agent.machine().license_ends());
             announcer.event(&event, &updates);
-            updates.event(&event, agent.offer_time());
+            updates.event(&event);
         }
         for answer in agent.take_update_answers() {
-            updates.answered(answer, agent.offer_time());
+            updates.answered(answer);
         }
         if agent.take_update_unheard() {
             updates.unheard();
         }
-        updates.time(agent.offer_time());
+
         agent.tell_update_failure(updates.failure());
-        announcer.standing(agent.standing());
-        announcer.screen(agent.machine());
+        // A hook may restart the terminal, so its cause must be durable.
+        if !agent.is_saving() {
+            announcer.standing(agent.standing());
+            announcer.screen(agent.machine());
+        }
+        if control.is_none() && !agent.machine().has_storage_failed() {
+            control = ControlSocket::listen(&config.state_dir).ok();
+        }
         let lacks_socket = licenses.is_none() && config.license.is_used();
         tokio::select! {
             woken = agent.wait() => woken?,
-            wanted = updates.next() => match wanted? {
-                UpdateEffect::Ask(request) => {
+            wanted = updates.next(), if reopen_updates.is_none() => match wanted {
+                Ok(UpdateEffect::Ask(request)) => {
                     if agent.ask_update(request) {
                         updates.question_left();
                     }
                 }
-                UpdateEffect::Report(report) => agent.report_update(&report),
-                UpdateEffect::Described(id, offer) => announcer.offer(id, offer.as_deref()),
-                UpdateEffect::Tell(event) => told.push(AgentEvent::Update(event)),
+                Ok(UpdateEffect::Report(report)) => agent.report_update(&report),
+                Ok(UpdateEffect::Described(id, offer)) => announcer.offer(id, offer.as_deref()),
+                Ok(UpdateEffect::Tell(event)) => told.push(AgentEvent::Update(event)),
+                Err(error) => (updates, reopen_updates) = pause_updates(&error),
             },
+            () = sleep_until_some(reopen_updates) => (updates, reopen_updates) = open_updates(config, &agent)?,
             () = supervisor.due() => supervisor.alive(),
             _ = listen_again.tick(), if lacks_socket => licenses = listen_for_apps(config, &agent),
             Some(asked) = next_question(&mut licenses) => {
@@ -156,7 +163,7 @@ async fn live(
                     }
                     // The client was told that the agent is busy, so its code must have no effect.
                     LicenseRequest::Activate(_, answer) if answer.is_closed() => {}
-                    LicenseRequest::Activate(_, answer) if is_read_only => {
+                    LicenseRequest::Activate(_, answer) if agent.machine().has_storage_failed() => {
                         let _gone = answer.send(Err(LicenseRefusal::Unavailable));
                     }
                     LicenseRequest::Activate(_, answer) if !agent.machine().may_redeem() => {
@@ -182,8 +189,7 @@ async fn live(
                     }
                 }
             },
-            () = &mut hardware => break StopReason::Recovered("previously unreadable hardware is now readable"),
-            () = &mut writable, if is_read_only => break StopReason::Recovered("the state is writable again"),
+            () = &mut hardware => break StopReason::Recovered,
             () = ending.wanted() => break StopReason::Signal,
         }
         told.extend(agent.settle().await?);
@@ -195,12 +201,20 @@ async fn live(
     Ok(over)
 }
 
-async fn start(
-    boot: impl Future<Output = Result<Agent, AgentError>>,
-) -> Result<(Agent, Vec<AgentEvent>), AgentError> {
-    let mut agent = boot.await?;
-    let told = agent.start().await?;
-    Ok((agent, told))
+/// Waits for a command such as `activate` to release the lock, but not for another running agent.
+async fn boot_when_free(config: &Config, supervisor: &Supervisor) -> Result<Agent, AgentError> {
+    loop {
+        match Agent::boot(config).await {
+            Err(error @ AgentError::Lock(LockError::Held(_)))
+                if !control::is_listening(&config.state_dir) =>
+            {
+                tracing::info!(%error, "waiting for the lock");
+                supervisor.extend_start(START);
+                sleep(LOCK_AGAIN_AFTER).await;
+            }
+            booted => return booted,
+        }
+    }
 }
 
 /// Creates the directories for `standing_file` and the socket, such as `/run/muster`, unless a service manager has. If
@@ -221,13 +235,18 @@ fn listen_for_apps(config: &Config, agent: &Agent) -> Option<LicenseSocket> {
         .ok()?
 }
 
-fn open_updates(config: &Config, agent: &Agent) -> Result<Updater, RunError> {
-    if agent.is_read_only() {
-        return Ok(Updater::idle(agent.offer_time()));
-    }
+/// If the journal is unusable, also returns when to try again.
+fn open_updates(config: &Config, agent: &Agent) -> Result<(Updater, Option<Instant>), RunError> {
     let identity = agent.update_identity(config)?;
-    let clock = agent.certificate_clock().clone();
-    Ok(Updater::open(&config.update, identity, &config.state_dir, agent.offer_time(), clock)?)
+    Ok(match Updater::open(&config.update, identity, &config.state_dir, agent.trusted_clock().clone()) {
+        Ok(updates) => (updates, None),
+        Err(error) => pause_updates(&error),
+    })
+}
+
+fn pause_updates(error: &JournalError) -> (Updater, Option<Instant>) {
+    tracing::error!(%error, "software updates are paused for a minute");
+    (Updater::idle(), Some(Instant::now() + UPDATES_AGAIN_AFTER))
 }
 
 async fn next_question(licenses: &mut Option<LicenseSocket>) -> Option<LicenseRequest> {

@@ -2,18 +2,20 @@
 //!
 //! The agent's main loop sends the watchdog messages, so the service manager restarts an agent whose loop hangs.
 
+use crate::platform::boot_clock::{Instant, sleep_until_some};
 use std::env;
 use std::ffi::OsString;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
-use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 /// Without a service manager it does nothing.
 pub struct Supervisor {
     socket: Option<UnixDatagram>,
-    ticks: Option<tokio::time::Interval>,
+    /// Half of the watchdog timeout, as `sd_watchdog_enabled(3)` advises.
+    period: Option<Duration>,
+    last_due: Instant,
 }
 
 impl Supervisor {
@@ -24,7 +26,11 @@ impl Supervisor {
         let number = |name| env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
         let for_us = number("WATCHDOG_PID").is_none_or(|pid| pid == u64::from(std::process::id()));
         let watchdog = number("WATCHDOG_USEC").filter(|_| for_us && socket.is_some());
-        Supervisor { socket, ticks: watchdog.map(ticks) }
+        Supervisor {
+            socket,
+            period: watchdog.map(|micros| Duration::from_micros((micros / 2).max(1_000))),
+            last_due: Instant::now(),
+        }
     }
 
     pub fn ready(&self) {
@@ -47,10 +53,8 @@ impl Supervisor {
 
     /// Returns when a watchdog message is due; never without a watchdog. Safe to cancel.
     pub async fn due(&mut self) {
-        match &mut self.ticks {
-            Some(ticks) => drop(ticks.tick().await),
-            None => std::future::pending().await,
-        }
+        sleep_until_some(self.period.map(|period| self.last_due + period)).await;
+        self.last_due = Instant::now();
     }
 
     pub fn alive(&self) {
@@ -65,14 +69,6 @@ impl Supervisor {
             tracing::debug!(%error, what, "cannot notify the service manager");
         }
     }
-}
-
-/// Ticks twice per watchdog timeout, as `sd_watchdog_enabled(3)` advises.
-fn ticks(watchdog_usec: u64) -> tokio::time::Interval {
-    let period = Duration::from_micros((watchdog_usec / 2).max(1_000));
-    let mut ticks = interval_at(Instant::now() + period, period);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    ticks
 }
 
 /// A name that begins with `@` is an abstract socket address.

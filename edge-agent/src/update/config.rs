@@ -4,7 +4,7 @@ use super::http::{self, HttpClient};
 use crate::hooks::HookCommand;
 use crate::net::{Proxy, ProxySetting};
 use crate::platform::Millis;
-use crate::platform::certificate_clock::CertificateClock;
+use crate::platform::trusted_clock::TrustedClock;
 use events::identity::key::PublicKey;
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -74,7 +74,7 @@ impl UpdateConfig {
 
     /// The client for offers and artifacts. Certificates are checked against `clock`.
     #[must_use]
-    pub fn http(&self, clock: CertificateClock) -> HttpClient {
+    pub fn http(&self, clock: TrustedClock) -> HttpClient {
         let proxy = ProxySetting::of(self.proxy.as_ref(), self.proxy_file.as_deref());
         HttpClient::new(self.ca_file.as_deref(), clock).through(proxy)
     }

@@ -43,8 +43,7 @@ fn free_bytes(folder: &Path) -> io::Result<u64> {
     Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
 }
 
-/// Deletes the artifact if there is not enough space for the agent's state, and returns whether it did. An agent that
-/// cannot write exits, and calls this first on its next start.
+/// Deletes the artifact if there is not enough space for the agent's state, and returns whether it did.
 pub fn free_space_for_state(state_dir: &Path) -> io::Result<bool> {
     give_way_at(state_dir, free_bytes(state_dir)?)
 }

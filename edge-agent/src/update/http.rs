@@ -12,7 +12,7 @@ pub(crate) use transport::Transport;
 use super::redirect::place_beside;
 use crate::net::{self, Proxy, ProxySetting, Reach, refusal};
 use crate::platform::authorities::{self, Roots};
-use crate::platform::certificate_clock::CertificateClock;
+use crate::platform::trusted_clock::TrustedClock;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -83,7 +83,7 @@ impl HttpError {
 pub struct HttpClient {
     ca_file: Option<std::path::PathBuf>,
     verifies_servers: bool,
-    clock: CertificateClock,
+    clock: TrustedClock,
     proxy: Option<ProxySetting>,
 }
 
@@ -123,12 +123,12 @@ impl Drop for Connection {
 impl HttpClient {
     /// Certificates are checked against `clock`.
     #[must_use]
-    pub fn new(ca_file: Option<&Path>, clock: CertificateClock) -> Self {
+    pub fn new(ca_file: Option<&Path>, clock: TrustedClock) -> Self {
         HttpClient { ca_file: ca_file.map(Path::to_owned), verifies_servers: true, clock, proxy: None }
     }
 
     /// A client that accepts every certificate, see [`Roots::Unverified`].
-    pub(crate) fn unverified(clock: CertificateClock) -> Self {
+    pub(crate) fn unverified(clock: TrustedClock) -> Self {
         HttpClient { verifies_servers: false, ..HttpClient::new(None, clock) }
     }
 

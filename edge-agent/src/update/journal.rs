@@ -86,12 +86,17 @@ pub struct Journal<F> {
 impl<F: Flash> Journal<F> {
     /// A journal that cannot be read counts as empty. The floor is then the running version.
     pub fn open(flash: F) -> Result<Self, JournalError> {
-        let (file, found) = StateFile::open(flash)?;
+        let (file, found) = StateFile::read(flash)?;
         for copy in found.damaged {
             tracing::warn!(copy, "one copy of the update journal is damaged; using the other copy");
         }
         let kept = found.payload.as_deref().and_then(|payload| decode(payload)).unwrap_or_default();
         Ok(Journal { file, kept })
+    }
+
+    /// Makes what was read durable.
+    pub fn sync(&mut self) -> Result<(), JournalError> {
+        Ok(self.file.sync()?)
     }
 
     #[must_use]

@@ -31,7 +31,6 @@ mod journal;
 mod judge;
 mod local_time;
 mod mirrors;
-mod offer_time;
 mod pace;
 mod redirect;
 mod sink;
@@ -54,6 +53,5 @@ pub use journal::{
 };
 pub use judge::{Target, judge};
 pub use local_time::time_zone;
-pub use offer_time::OfferTime;
 pub use updater::{UpdateEffect, UpdateIdentity, Updater, folder};
 pub use variables::offer_variables;

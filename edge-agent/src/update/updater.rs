@@ -3,27 +3,24 @@
 
 use super::config::UpdateConfig;
 use super::journal::{Journal, JournalError};
-use super::offer_time::OfferTime;
 use super::worker::{Input, Worker};
 use crate::machine::AgentEvent;
 use crate::machine::UpdateEvent;
-use crate::platform::boot_clock::Instant;
-use crate::platform::certificate_clock::CertificateClock;
 use crate::platform::flash::{Flash, FolderFlash};
+use crate::platform::trusted_clock::TrustedClock;
 use bytes::Bytes;
 use events::envelope::UpdateReport;
 use events::ids::{DeviceId, LotId, RecordDigest};
 use events::update::{Offer, UpdateFailure};
 use events::vocabulary::shared::DirectiveId;
 use std::path::{Path, PathBuf};
-use tokio::sync::{mpsc, watch};
-use tokio::task::JoinHandle;
+use std::thread::JoinHandle;
+use tokio::runtime::Handle;
+use tokio::sync::{mpsc, oneshot, watch};
 
 /// The capacity of the worker's input queue. Further inputs are dropped, which is safe because verdicts repeat an
 /// offer.
 const WAITING_MAX: usize = 64;
-/// Times that differ by at most this much count as equal.
-const TIME_SLACK_MILLIS: u64 = 1_000;
 /// The folder of the journal and the artifact, in the state folder.
 const FOLDER: &str = "update";
 
@@ -56,23 +53,22 @@ pub struct Updater {
     inputs: mpsc::Sender<Input>,
     wanted: mpsc::Receiver<UpdateEffect>,
     failure: watch::Receiver<Option<UpdateFailure>>,
-    worker: JoinHandle<Result<(), JournalError>>,
-    /// The time that was last passed to the worker, and when it was passed.
-    time: (OfferTime, Instant),
+    ended: oneshot::Receiver<Result<(), JournalError>>,
+    /// The worker has its own thread, because it waits for the flash.
+    worker: Option<JoinHandle<()>>,
 }
 
 impl Updater {
-    /// Opens the journal and continues its job. `time` is the time that the agent knows, and certificates are checked
-    /// against `clock`.
+    /// Opens the journal and continues its job. Offers and certificates are checked against `clock`.
     pub fn open(
         config: &UpdateConfig,
         identity: UpdateIdentity,
         state_dir: &Path,
-        time: OfferTime,
-        clock: CertificateClock,
+
+        clock: TrustedClock,
     ) -> Result<Self, JournalError> {
         let flash = FolderFlash::open(&folder(state_dir)).map_err(JournalError::Folder)?;
-        Updater::open_on(config, identity, state_dir, Box::new(flash), time, clock)
+        Updater::open_on(config, identity, state_dir, Box::new(flash), clock)
     }
 
     /// [`Updater::open`] with a journal on any flash.
@@ -81,44 +77,39 @@ impl Updater {
         identity: UpdateIdentity,
         state_dir: &Path,
         flash: Box<dyn Flash + Send>,
-        time: OfferTime,
-        clock: CertificateClock,
+
+        clock: TrustedClock,
     ) -> Result<Self, JournalError> {
         let folder = folder(state_dir);
         let journal = Journal::open(flash)?;
         let (inputs, heard) = mpsc::channel(WAITING_MAX);
         let (wants, wanted) = mpsc::channel(WAITING_MAX);
-        let http = config.http(clock);
-        let (worker, failure) = Worker::new(config.clone(), identity, folder, journal, http, (heard, wants));
-        let worker = tokio::spawn(worker.work(time));
-        Ok(Updater { inputs, wanted, failure, worker, time: (time, Instant::now()) })
+        let (worker, failure) = Worker::new(config.clone(), identity, folder, journal, clock, (heard, wants));
+        let (mut result, ended) = oneshot::channel();
+        let work = Box::pin(async move {
+            tokio::select! {
+                biased;
+                () = result.closed() => {}
+                ended = worker.work() => drop(result.send(ended)),
+            }
+        });
+        let runtime = Handle::current();
+        let worker = std::thread::Builder::new().spawn(move || runtime.block_on(work));
+        let worker = Some(worker.map_err(|error| JournalError::Ended(error.to_string()))?);
+        Ok(Updater { inputs, wanted, failure, ended, worker })
     }
 
     /// An updater that does nothing, for an agent that cannot write a journal.
     #[must_use]
-    pub fn idle(time: OfferTime) -> Self {
+    pub fn idle() -> Self {
         let (inputs, wanted, failure) = (mpsc::channel(1).0, mpsc::channel(1).1, watch::channel(None).1);
-        let worker = tokio::spawn(std::future::pending());
-        Updater { inputs, wanted, failure, worker, time: (time, Instant::now()) }
+        Updater { inputs, wanted, failure, ended: oneshot::channel().1, worker: None }
     }
 
-    /// Updates the known time. The worker is told only if the time has jumped: an authenticated time arrived, or the
-    /// clock of an offline terminal was set.
-    pub fn time(&mut self, time: OfferTime) {
-        let expected = self.time.0.after(self.time.1.elapsed());
-        let apart = time.at.millis_since(expected.at).max(expected.at.millis_since(time.at));
-        if (apart > TIME_SLACK_MILLIS || time.is_sealed != expected.is_sealed)
-            && self.inputs.try_send(Input::Time(time)).is_ok()
-        {
-            self.time = (time, Instant::now());
-        }
-    }
-
-    /// The machine reported an event at `time`.
-    pub fn event(&self, event: &AgentEvent, time: OfferTime) {
+    pub fn event(&self, event: &AgentEvent) {
         let input = match event {
             AgentEvent::UpdateOffered { id } => Input::Named(*id),
-            AgentEvent::Acknowledged { .. } => Input::Acknowledged { time },
+            AgentEvent::Acknowledged { .. } => Input::Acknowledged,
             _ => return,
         };
         let _full = self.inputs.try_send(input);
@@ -131,8 +122,8 @@ impl Updater {
     }
 
     /// Handles the reply to an update request. The bytes are untrusted.
-    pub fn answered(&self, bytes: Bytes, time: OfferTime) {
-        let _full = self.inputs.try_send(Input::Answer { bytes, time });
+    pub fn answered(&self, bytes: Bytes) {
+        let _full = self.inputs.try_send(Input::Answer(bytes));
     }
 
     /// Reports that the last request was sent over a working connection, so a missing reply counts as consent.
@@ -160,13 +151,12 @@ impl Updater {
     /// The next thing to do. Safe to cancel.
     ///
     /// # Errors
-    /// The journal could not be written, so the state of the flash is unknown. The process must end and start again
-    /// from what is there, as for the agent's own state.
+    /// The journal could not be written, so the state of the flash is unknown. Drop the updater, and open it again.
     pub async fn next(&mut self) -> Result<UpdateEffect, JournalError> {
         if let Some(wanted) = self.wanted.recv().await {
             return Ok(wanted);
         }
-        match (&mut self.worker).await {
+        match (&mut self.ended).await {
             Ok(ended) => ended?,
             Err(error) => return Err(JournalError::Ended(error.to_string())),
         }
@@ -176,7 +166,8 @@ impl Updater {
 
 impl Drop for Updater {
     fn drop(&mut self) {
-        self.worker.abort();
+        self.ended.close();
+        let _panicked = self.worker.take().map(JoinHandle::join);
     }
 }
 

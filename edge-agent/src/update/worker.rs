@@ -8,7 +8,6 @@ use super::failure_report::FailureReport;
 use super::http::HttpClient;
 use super::job::{Job, Source, Step};
 use super::journal::{Journal, JournalError};
-use super::offer_time::OfferTime;
 use super::store::discard;
 use super::stream::Digester;
 use super::updater::{UpdateEffect, UpdateIdentity};
@@ -16,12 +15,12 @@ use crate::machine::UpdateEvent;
 use crate::platform::boot_clock::{Instant, sleep_until, sleep_until_some};
 use crate::platform::entropy::jitter;
 use crate::platform::flash::Flash;
+use crate::platform::trusted_clock::{ClockJumps, TrustedClock};
 use bytes::Bytes;
 use describing::Undescribed;
 use download_notes::{DownloadNotes, words_of};
 use events::ids::RolloutId;
 use events::limits::UPDATE_OFFER_BYTES_MAX;
-use events::time::Timestamp;
 use events::update::{
     Offer, REPORT_ACKNOWLEDGEMENT, TerminalPlan, UpdateAnswer, UpdateFailure, UpdateRequest, offer_in_file,
 };
@@ -61,16 +60,9 @@ pub(super) enum Input {
     Named(DirectiveId),
     /// The hook `update` needs the offer of this directive.
     Describe(DirectiveId),
-    Answer {
-        bytes: Bytes,
-        time: OfferTime,
-    },
+    Answer(Bytes),
     /// A valid verdict arrived.
-    Acknowledged {
-        time: OfferTime,
-    },
-    /// A more accurate known time, or a change of the clock.
-    Time(OfferTime),
+    Acknowledged,
     /// A signed offer from a user at the terminal.
     Handed(Vec<u8>),
     /// The last request was sent over a working connection.
@@ -100,8 +92,8 @@ pub(super) struct Worker {
     failure: watch::Sender<Option<UpdateFailure>>,
     named: Option<(DirectiveId, Instant)>,
     ask_at: Instant,
-    /// The last known time, and when it was known.
-    time: (OfferTime, Instant),
+    clock: TrustedClock,
+    clock_jumps: ClockJumps,
     /// Whether the cluster consents to installing the job on flash.
     consent: Consent,
     /// Rollouts that were replaced by another, and when.
@@ -121,7 +113,7 @@ impl Worker {
         identity: UpdateIdentity,
         folder: PathBuf,
         journal: Journal<Box<dyn Flash + Send>>,
-        http: HttpClient,
+        clock: TrustedClock,
         (inputs, wants): (mpsc::Receiver<Input>, mpsc::Sender<UpdateEffect>),
     ) -> (Self, watch::Receiver<Option<UpdateFailure>>) {
         let kept = journal.kept();
@@ -134,7 +126,7 @@ impl Worker {
         let (failure, told) = watch::channel(shown.now());
         let now = Instant::now();
         let first = jitter(config.ask_interval().min(UNANSWERED));
-        let time = (OfferTime { at: Timestamp::ZERO, is_sealed: false }, now);
+        let http = config.http(clock.clone());
         let worker = Worker {
             config,
             identity,
@@ -147,7 +139,8 @@ impl Worker {
             failure,
             named: None,
             ask_at: now + first,
-            time,
+            clock_jumps: clock.jumps(),
+            clock,
             consent,
             left: VecDeque::new(),
             not_before: None,
@@ -163,8 +156,8 @@ impl Worker {
     ///
     /// # Errors
     /// The journal could not be written.
-    pub async fn work(mut self, time: OfferTime) -> Result<(), JournalError> {
-        self.know(time);
+    pub async fn work(mut self) -> Result<(), JournalError> {
+        self.journal.sync()?;
         self.settle_start()?;
         loop {
             let goes_on = match self.next_work() {
@@ -185,10 +178,9 @@ impl Worker {
             return Work::Nothing;
         }
         let Some(offer) = job.offer() else { return Work::GiveUp(UpdateFailure::Storage) };
-        let now = self.now();
-        if now.is_past(offer.not_after) {
+        if self.clock.now() > offer.not_after {
             // A clock without a battery may be wrong by decades, so the decision waits for a sealed time.
-            let is_certain = now.is_sealed || job.source == Source::Hand;
+            let is_certain = self.clock.authenticated() > Some(offer.not_after) || job.source == Source::Hand;
             return if is_certain { Work::GiveUp(UpdateFailure::Expired) } else { Work::Nothing };
         }
         let may_install = job.source != Source::Cluster || self.consent == Consent::Given;
@@ -216,6 +208,7 @@ impl Worker {
             () = sleep_until_some(self.undescribed.map(|wanted| wanted.due)) => self.ask_description(),
             // `next_work` decides what this means for the job.
             () = sleep_until_some(ends) => {}
+            () = self.clock_jumps.next() => {}
             () = sleep_until_some(opens) => {}
         }
         Ok(true)
@@ -238,30 +231,25 @@ impl Worker {
     }
 
     fn is_over(&self, job: &Job) -> bool {
-        job.offer().is_none_or(|offer| self.now().is_past(offer.not_after))
+        job.offer().is_none_or(|offer| self.clock.now() > offer.not_after)
     }
 
     /// When the job's offer expires, or `None` if it already has.
     fn ends(&self) -> Option<Instant> {
         let job =
             self.journal.kept().job.as_ref().filter(|job| !matches!(job.step, Step::Installed { .. }))?;
-        let (end, now) = (job.offer()?.not_after, self.now());
-        let left = Duration::from_millis(end.millis_since(now.at).saturating_add(1));
-        (!now.is_past(end)).then(|| Instant::now() + left.min(DAY))
+        let (end, now) = (job.offer()?.not_after, self.clock.now());
+        let left = Duration::from_millis(end.millis_since(now).saturating_add(1));
+        (now <= end).then(|| Instant::now() + left.min(DAY))
     }
 
     fn hear(&mut self, input: Input) -> Result<(), JournalError> {
         match input {
-            Input::Acknowledged { time } => {
-                self.know(time);
+            Input::Acknowledged => {
                 self.shown.acknowledged();
                 self.show();
                 self.ask_later();
                 self.report_again();
-                Ok(())
-            }
-            Input::Time(time) => {
-                self.know(time);
                 Ok(())
             }
             Input::Named(id) => {
@@ -281,9 +269,8 @@ impl Worker {
                 self.describe(id);
                 Ok(())
             }
-            Input::Answer { bytes, .. } if bytes == REPORT_ACKNOWLEDGEMENT => self.report_heard(),
-            Input::Answer { bytes, time } => {
-                self.know(time);
+            Input::Answer(bytes) if bytes == REPORT_ACKNOWLEDGEMENT => self.report_heard(),
+            Input::Answer(bytes) => {
                 let Ok(answer) = UpdateAnswer::parse(&bytes) else { return Ok(()) };
                 self.ask_later();
                 self.find_description(&answer.offer);
@@ -330,10 +317,6 @@ impl Worker {
         }
     }
 
-    fn know(&mut self, time: OfferTime) {
-        self.time = (time, Instant::now());
-    }
-
     /// Postpones the next poll, because verdicts announce every offer. A poll that is already due stays due.
     fn ask_later(&mut self) {
         if self.ask_at > Instant::now() {
@@ -364,10 +347,6 @@ impl Worker {
             None => UpdateRequest::of_record(record, lot, firmware),
         };
         let _gone = self.wants.try_send(UpdateEffect::Ask(request.encode()));
-    }
-
-    fn now(&self) -> OfferTime {
-        self.time.0.after(self.time.1.elapsed())
     }
 
     /// Downloads, and handles inputs meanwhile, which may end or replace the job. False if the updater is gone.

@@ -1,7 +1,7 @@
 //! Tests artifact downloads over HTTPS. The agent sends no request until the server presents a certificate for its own
 //! name from a configured CA.
 
-use edge_agent::platform::certificate_clock::CertificateClock;
+use edge_agent::platform::trusted_clock::TrustedClock;
 use edge_agent::update::{HttpClient, HttpError};
 use events::time::Timestamp;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
@@ -78,14 +78,14 @@ fn answer(
 struct Terminal {
     _dir: TempDir,
     roots: PathBuf,
-    clock: CertificateClock,
+    clock: TrustedClock,
 }
 
 fn believing(authority: &Authority) -> Terminal {
     let dir = tempfile::tempdir().unwrap();
     let roots = dir.path().join("roots.pem");
     std::fs::write(&roots, authority.pem()).unwrap();
-    Terminal { _dir: dir, roots, clock: CertificateClock::knowing(Timestamp::ZERO) }
+    Terminal { _dir: dir, roots, clock: TrustedClock::default() }
 }
 
 impl Terminal {
@@ -136,7 +136,7 @@ async fn a_terminal_with_a_reset_clock_validates_certificates_against_the_stored
     let mut terminal = believing(&authority);
     let refused = terminal.fetch("localhost", &server, 0).await.unwrap_err();
     assert!(refused.to_string().contains("not valid yet"), "{refused}");
-    terminal.clock = CertificateClock::knowing(Timestamp::from_millis(2_240_611_200_000)); // 2041
+    terminal.clock = TrustedClock::knowing(Timestamp::from_millis(2_240_611_200_000)); // 2041
     assert_eq!(terminal.fetch("localhost", &server, 0).await.unwrap(), artifact());
 }
 

@@ -1,9 +1,8 @@
 //! Downloads through an HTTP proxy. Only the proxy knows where `files.test` is.
 
 use crate::https::{artifact, authority, serve};
-use edge_agent::platform::certificate_clock::CertificateClock;
+use edge_agent::platform::trusted_clock::TrustedClock;
 use edge_agent::update::{HttpClient, HttpError, UpdateConfig};
-use events::time::Timestamp;
 use std::net::SocketAddr;
 use std::path::Path;
 use testkit::http;
@@ -52,8 +51,7 @@ async fn fetch(http: &mut HttpClient, url: &str, from: u64) -> Result<Vec<u8>, H
 fn client(dir: &Path, roots: &str) -> HttpClient {
     std::fs::write(dir.join("roots.pem"), roots).unwrap();
     let (ca_file, proxy_file) = (Some(dir.join("roots.pem")), Some(dir.join("proxy")));
-    UpdateConfig { ca_file, proxy_file, ..UpdateConfig::default() }
-        .http(CertificateClock::knowing(Timestamp::ZERO))
+    UpdateConfig { ca_file, proxy_file, ..UpdateConfig::default() }.http(TrustedClock::default())
 }
 
 #[tokio::test]

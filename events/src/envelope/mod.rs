@@ -24,8 +24,10 @@ pub mod resume;
 pub mod session;
 pub mod signed_request;
 mod status;
+pub mod storage_report;
 pub mod tamper;
 pub mod ticket;
+pub mod time_request;
 mod update_report;
 pub mod verdict;
 

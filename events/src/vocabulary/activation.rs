@@ -39,3 +39,9 @@ pub struct DeviceActivated {
 pub struct ActivationLost {
     pub device: DeviceId,
 }
+
+/// A terminal cannot save its state. It plays until its lease ends, and sends no heartbeats.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct StorageFailed {
+    pub device: DeviceId,
+}

@@ -61,6 +61,10 @@ pub mod extensions {
     pub const READS_LICENSE_END: u32 = 1 << 19;
     /// This hello asks for the trust bundle.
     pub const REQUESTS_BUNDLE: u32 = 1 << 20;
+    /// This hello asks for the authenticated time.
+    pub const REQUESTS_TIME: u32 = 1 << 21;
+    /// This hello reports that the terminal cannot save its state.
+    pub const REPORTS_STORAGE_FAILURE: u32 = 1 << 22;
 
     /// Whether the logged abilities include this extension. The log stores only the first four extensions.
     #[must_use]

@@ -40,7 +40,7 @@ pub mod update;
 pub use access::{
     AccountNamed, ApiTokenCreated, ApiTokenRevoked, LoginRestored, LoginRevoked, WriteAttributed,
 };
-pub use activation::{ActivationLost, DeviceActivated};
+pub use activation::{ActivationLost, DeviceActivated, StorageFailed};
 pub use authorizer::{AuthorizerKeysRotated, ServiceAddressesSeen, UsageReported};
 pub use ban::{SourceBanned, SourceUnbanned};
 pub use billing::{
@@ -294,6 +294,7 @@ vocabulary! {
     170 => ApiTokenRevoked since 13,
     171 => ConnectionsLeaked since 14,
     172 => GracePeriodSet since 14,
+    173 => StorageFailed since 14,
     old:
 }
 

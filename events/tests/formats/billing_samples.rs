@@ -43,6 +43,7 @@ pub(crate) fn samples() -> Vec<Event> {
         .into(),
         PlanSelected { license, selection, by: by(), reason: reason() }.into(),
         GracePeriodSet { name: "basic".into(), grace_seconds: 604_800, by: by(), reason: reason() }.into(),
+        events::vocabulary::StorageFailed { device }.into(),
         OwnerConfirmed { device, epoch: Some(3), by: by(), reason: reason() }.into(),
     ]
 }

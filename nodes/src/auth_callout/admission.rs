@@ -1,7 +1,7 @@
 //! Handles one auth callout request: decrypts it, authenticates the client, and returns an encrypted grant.
 
 use super::accepted_keys::AcceptedKeys;
-use super::callout::{CalloutError, Grant, NONCE_BYTES};
+use super::callout::{CalloutError, Grant, NONCE_BYTES, Request};
 use super::counters::CalloutCounters;
 use super::judge::judge;
 use super::leaks::LoginCounts;
@@ -11,7 +11,7 @@ use crate::shared_projector::SharedProjector;
 use async_nats::{Message, Subject};
 use bytes::Bytes;
 use events::ids::RegionName;
-use nodes_api::health_issues::GATE_FAILS;
+use nodes_api::health_issues::{GATE_FAILS, NATS_CLOCK_OFF};
 use nodes_common::clock::Clock;
 use nodes_common::entropy::Entropy;
 use nodes_common::shared_keyring::SharedKeyring;
@@ -22,8 +22,9 @@ use std::time::Duration;
 
 /// The header with the server's public key, to which the response is encrypted.
 const SERVER_KEY: &str = "Nats-Server-Xkey";
-/// The allowed difference between a server's clock and a node's.
-const CLOCK_SLACK_SECONDS: i64 = 10;
+/// A larger difference between a server's clock and a node's is reported.
+const CLOCK_SLACK_SECONDS: u64 = 10;
+const SKEW_SHOWN_FOR: Duration = Duration::from_secs(3_600);
 
 /// Grants last a day, so that they outlive a loss of quorum. A jitter of 25% either way keeps them from expiring all at
 /// once.
@@ -49,6 +50,8 @@ pub struct Admission {
     pub recent_logins: Arc<RecentLogins>,
     pub login_counts: Arc<Mutex<LoginCounts>>,
     pub password_logins: Arc<Mutex<PasswordLogins>>,
+    /// The server that [`NATS_CLOCK_OFF`] names.
+    pub skewed_server: Mutex<Option<String>>,
 }
 
 impl Admission {
@@ -74,11 +77,8 @@ impl Admission {
         let keys = self.keys();
         let (server, request) =
             keys.open(server_key.ok_or(CalloutError::Unsealed)?.as_str(), &message.payload)?;
-        let now = self.clock.now().as_millis() / 1_000;
-        if request.exp.saturating_add(CLOCK_SLACK_SECONDS) < i64::try_from(now).unwrap_or(i64::MAX) {
-            self.counters.late.inc();
-            return Ok(None);
-        }
+        // The server checks the grant against its own clock.
+        let now = self.server_time(&request);
         match judge(&keys, &request, &self.regions(), &self.projector) {
             Ok(visitor) => {
                 self.counters.admitted.inc();
@@ -109,6 +109,25 @@ impl Admission {
                 Ok(None)
             }
         }
+    }
+
+    /// In Unix seconds. Also reports a clock that differs.
+    fn server_time(&self, request: &Request) -> u64 {
+        let own = self.clock.now().as_millis() / 1_000;
+        let (time, server) = (request.iat.unwrap_or(own), request.server_name());
+        let (issues, mut skewed) = (&self.projector.measures().troubles, self.skewed_server.lock());
+        if time.abs_diff(own) > CLOCK_SLACK_SECONDS {
+            let (by, way) =
+                (events::span::in_words(time.abs_diff(own)), if time < own { "behind" } else { "ahead of" });
+            let what = format!(
+                "at its last login, the clock of the NATS server {server} was {by} {way} this node's"
+            );
+            issues.raise_for(NATS_CLOCK_OFF.because(what), SKEW_SHOWN_FOR);
+            *skewed = Some(server.to_owned());
+        } else if skewed.take_if(|skewed| skewed == server).is_some() {
+            issues.set(&NATS_CLOCK_OFF, None);
+        }
+        time
     }
 
     fn keys(&self) -> Arc<AcceptedKeys> {

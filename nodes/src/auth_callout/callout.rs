@@ -27,7 +27,7 @@ pub const ACCOUNT: &str = "MUSTER";
 pub struct Request {
     /// Unix seconds by the server's clock.
     #[serde(default)]
-    pub exp: i64,
+    pub iat: Option<u64>,
     nats: RequestClaims,
 }
 
@@ -42,6 +42,8 @@ struct RequestClaims {
 #[derive(Debug, Deserialize)]
 struct Server {
     id: String,
+    #[serde(default)]
+    name: String,
     #[serde(default)]
     xkey: String,
 }
@@ -187,6 +189,11 @@ impl Request {
     #[must_use]
     pub fn connection(&self) -> (String, u64) {
         (self.nats.server_id.id.clone(), self.nats.client_info.id)
+    }
+
+    #[must_use]
+    pub fn server_name(&self) -> &str {
+        &self.nats.server_id.name
     }
 
     /// The nonce that the client had to sign.

@@ -172,6 +172,7 @@ async fn run(supervisor: Supervisor, deps: AuthCalloutDeps, counters: Arc<Callou
     };
     let password_logins = Arc::default();
     let admission = Admission {
+        skewed_server: Default::default(),
         keyring: keyring.clone(),
         keys: Mutex::new(Arc::new(AcceptedKeys::of(keyring.current()))),
         projector,

@@ -123,7 +123,7 @@ impl Relay {
                     dial_for_probe(&server, &self.servers.trust, &mut accepted),
                 )
                 .await;
-                let (mut stream, _, certificates) = probed.map_err(|_| io::ErrorKind::TimedOut)??;
+                let (mut stream, _, certificates) = probed.map_err(|_| timed_out())??;
                 // The server logs an error for a connection that is reset.
                 let _ = stream.shutdown().await;
                 let _ =
@@ -216,7 +216,14 @@ type Dialled = (Box<dyn Stream>, BytesMut, Vec<CertificateDer<'static>>);
 
 pub(super) async fn dial(server: &ServerAddr, trust: &Trust) -> io::Result<Dialled> {
     let dialled = timeout(DIAL_WITHIN, dial_without_limit(server, trust)).await;
-    dialled.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+    dialled.unwrap_or_else(|_| Err(timed_out()))
+}
+
+fn timed_out() -> io::Error {
+    io::Error::new(
+        io::ErrorKind::TimedOut,
+        "timed out; if the server is reachable, check that it does not have `handshake_first: true`",
+    )
 }
 
 async fn dial_without_limit(server: &ServerAddr, trust: &Trust) -> io::Result<Dialled> {

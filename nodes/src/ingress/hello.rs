@@ -1,6 +1,7 @@
 //! Hello: answered with a ticket, stateless and unlogged (protocol.md rule 1). A status request also gets the
-//! device's status, and a bundle request gets the trust bundle if it lacks it.
+//! device's status, a time request the time, and a bundle request the trust bundle. Only a storage report is logged.
 
+use super::buckets::{Buckets, Rate};
 use super::context::IngressContext;
 use super::inbound_message::InboundMessage;
 use super::update_budget::UpdateBudget;
@@ -9,11 +10,13 @@ use bytes::Bytes;
 use events::envelope::Header;
 use events::envelope::signed_request::{announce_support, is_support_requested};
 use events::envelope::ticket::parse_hello;
-use events::envelope::{DeviceStatus, RestoreNotice, Ticket};
+use events::envelope::{DeviceStatus, RestoreNotice, Ticket, storage_report, time_request};
+use events::identity::key::PreSharedKey;
 use events::ids::{DeviceId, Generation, LogIndex, Slot};
 use events::time::Timestamp;
 use events::trust_bundle;
-use events::vocabulary::challenge::extensions::REQUESTS_BUNDLE;
+use events::vocabulary::StorageFailed;
+use events::vocabulary::challenge::extensions::{REPORTS_STORAGE_FAILURE, REQUESTS_BUNDLE, REQUESTS_TIME};
 use events::vocabulary::rejection::RejectionReason;
 use nodes_api::health_issues::TERMINALS_PIN_NEWER_KEYS;
 use projector::features;
@@ -23,6 +26,9 @@ use std::time::Duration;
 
 /// This many devices with an unknown key set are a health issue. The owner of a single terminal could fake one.
 const AHEAD_DEVICES_MIN: usize = 3;
+/// The rate at which a storage report is proposed for one device, while the log does not contain it yet.
+const REPORT_RATE: Rate = Rate { burst: 1, every_millis: 60_000 };
+const REPORTING_DEVICES_MAX: usize = 65_536;
 
 /// Issues tickets. A ticket is the same for all senders, so one ticket answers all hellos until the log advances.
 pub(super) struct Hellos {
@@ -33,6 +39,7 @@ pub(super) struct Hellos {
     bundle_budget: UpdateBudget,
     /// Devices that have announced a newer key set than this node has.
     ahead: BTreeSet<Slot>,
+    storage_reports: Buckets<DeviceId>,
 }
 
 type Moment = (Generation, LogIndex, Timestamp);
@@ -45,6 +52,7 @@ impl Hellos {
             notices: BTreeMap::new(),
             bundle_budget: UpdateBudget::new(),
             ahead: BTreeSet::new(),
+            storage_reports: Buckets::new(REPORT_RATE, REPORTING_DEVICES_MAX),
         }
     }
 
@@ -62,8 +70,16 @@ impl Hellos {
         self.context.counters.tickets.add(1);
         let moment = self.context.projector.read(|fold| (fold.generation(), fold.applied(), fold.stamp()));
         let (generation, ticket) = (moment.0, self.ticket(moment));
+        if offered.extensions() & REPORTS_STORAGE_FAILURE != 0 {
+            self.record_storage_failure(&header, moment.2);
+        }
         let answer = if DeviceStatus::is_requested(&header) {
             self.with_status(&ticket, &header.device, &received.payload).unwrap_or(ticket)
+        } else if offered.extensions() & REQUESTS_TIME != 0
+            && let Some(key) = self.key_of(&header.device)
+        {
+            // Log time can be ahead, or stand still.
+            time_request::respond(&key, &received.payload, &ticket, self.context.clock.now()).into()
         } else if RestoreNotice::is_wanted(&header, generation) {
             self.notice(generation, &header).append_to(&ticket).into()
         } else {
@@ -72,6 +88,30 @@ impl Hellos {
         let announces = is_support_requested(&header)
             && self.context.projector.read(|fold| fold.has_level(features::AGENT_EXTENSIONS));
         Some(Outgoing::to(received.inbox, if announces { announce_support(&answer).into() } else { answer }))
+    }
+
+    /// A decoy key for an unknown device.
+    fn key_of(&self, device: &DeviceId) -> Option<PreSharedKey> {
+        let wrapped = self
+            .context
+            .projector
+            .read(|projector| projector.device(projector.slot_of(device)?)?.pre_shared_key());
+        self.context.pre_shared_key(device, wrapped.as_ref()).ok()
+    }
+
+    fn record_storage_failure(&mut self, report: &Header, log_time: Timestamp) {
+        let device = report.device;
+        let is_news = || {
+            self.context.projector.read(|projector| {
+                Some(projector.device(projector.slot_of(&device)?)?.is_storage_failure_news())
+            })
+        };
+        if self.key_of(&device).is_some_and(|key| storage_report::is_valid(&key, report, log_time))
+            && is_news() == Some(true)
+            && self.storage_reports.take(device, self.context.now_millis())
+        {
+            self.context.propose_for_nobody(&StorageFailed { device }.into(), None);
+        }
     }
 
     /// An unknown device gets an answer of the same length under a decoy key (protocol.md rule 16).

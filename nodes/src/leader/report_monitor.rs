@@ -66,7 +66,7 @@ impl ReportMonitor {
             self.clock_guard.count_members(voters.len());
             let votes = reports.iter().filter(|(peer, _)| voters.contains(peer));
             let ahead: Vec<i64> = votes.filter_map(|(_, report)| report.ahead_millis).collect();
-            let verdict = self.clock_guard.judge(&ahead);
+            let verdict = self.clock_guard.judge(&ahead, self.projector.read(projector::Projector::stamp));
             self.act_on_clock(&reports, before, verdict).await;
             self.break_election_deadlock(&reports, &mut waiting_since).await;
             before = verdict;

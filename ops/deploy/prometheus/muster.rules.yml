@@ -188,13 +188,21 @@ groups:
           summary: "CLOCKS_JUMPED at {{ $labels.instance }}: the members' clocks jumped forward, and log time will follow within 15 minutes"
           next_step: "if the new time is wrong, fix time synchronization now, and do not restart any node until then"
           runbook: docs/troubles.md#clocks_jumped
+      - alert: MusterLicensesEndedEarly
+        expr: muster_trouble{code="LICENSES_ENDED_EARLY"} == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "LICENSES_ENDED_EARLY at {{ $labels.instance }}: log time is ahead of the clocks, and has ended paid licenses"
+          next_step: "if the clocks are behind, correct them; otherwise restore a backup from before the jump, or renew those licenses"
+          runbook: docs/troubles.md#licenses_ended_early
       - alert: MusterLogTimeAhead
         expr: muster_trouble{code="LOG_TIME_AHEAD"} == 1
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "LOG_TIME_AHEAD at {{ $labels.instance }}: log time is ahead of the clocks, and runs at three quarters of normal speed until they catch up"
-          next_step: "if the clocks are behind, correct them; if they were ahead, wait, and renew licenses that expired too early"
+          next_step: "if the clocks are behind, correct them; if they were ahead by hours, wait; after a longer jump, restore a backup from before it"
           runbook: docs/troubles.md#log_time_ahead
       - alert: MusterPeerLost
         expr: muster_trouble{code="PEER_LOST"} == 1
@@ -372,6 +380,14 @@ groups:
           summary: "GATE_FAILS at {{ $labels.instance }}: NATS auth callout is failing, so the node cannot authenticate terminals"
           next_step: "configure nats-server with the output of `muster source auth-callout` for this keyring, and restart it"
           runbook: docs/troubles.md#gate_fails
+      - alert: MusterNatsClockOff
+        expr: muster_trouble{code="NATS_CLOCK_OFF"} == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "NATS_CLOCK_OFF at {{ $labels.instance }}: the clock of a NATS server differs from the node's"
+          next_step: "fix time synchronization on both hosts"
+          runbook: docs/troubles.md#nats_clock_off
       - alert: MusterHardwareKeysRefused
         expr: muster_trouble{code="HARDWARE_KEYS_REFUSED"} == 1
         for: 2m

@@ -194,6 +194,7 @@ impl Step<'_> {
             Event::LicenseTokenRecalled(event) => self.license_token_recalled(ordinal, &event),
             Event::ReferenceSet(event) => self.reference_set(&event),
             Event::DeviceActivated(event) => self.device_activated(event),
+            Event::StorageFailed(event) => self.storage_failed(&event),
             Event::ActivationLost(event) => self.activation_lost(&event),
             Event::SessionResumed(event) => self.session_resumed(ordinal, event),
             Event::BundleVersionSeen(event) => self.bundle_version_seen(event),

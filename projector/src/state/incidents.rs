@@ -54,6 +54,12 @@ pub(crate) struct Incidents {
     /// The open flags for which the device is confined.
     #[serde(with = "Since::<14>")]
     pub confined_by: RareList<u32>,
+    /// The re-keys without an external reason since the last whole cooldown.
+    #[serde(with = "Since::<14>")]
+    pub rekey_burst: u8,
+    /// When the terminal last reported that it cannot save its state; zero if it never did.
+    #[serde(with = "Since::<14>")]
+    pub storage_failed_at: Timestamp,
 }
 
 /// A longer heartbeat interval for a while.
@@ -112,6 +118,8 @@ static NONE: Incidents = Incidents {
     forks: 0,
     service_addresses: ServiceAddresses::EMPTY,
     confined_by: RareList::EMPTY,
+    rekey_burst: 0,
+    storage_failed_at: Timestamp::ZERO,
 };
 
 impl EmptyValue for Incidents {

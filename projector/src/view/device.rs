@@ -4,6 +4,7 @@ pub(super) mod authorization;
 mod command_in_force;
 mod explain;
 mod explain_license;
+mod faults;
 mod hardware_key;
 mod holders;
 mod restore;

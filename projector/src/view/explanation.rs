@@ -44,6 +44,12 @@ pub struct Explanation {
     /// The hardware key that it is bound to, or has proven.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hardware_key: Option<HardwareKeyView>,
+    /// When the terminal reported that it cannot save its state, unless it has sent a heartbeat since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub storage_failed_at: Option<Timestamp>,
+    /// Until this time, a terminal that has lost its state gets no session without its code.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rekey_allowed_at: Option<Timestamp>,
 }
 
 /// A P-256 key in a TPM or a secure element.

@@ -4,6 +4,7 @@ use crate::history::frozen::FrozenState;
 use events::ids::Generation;
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// The progress is shown for this long, which is the default lease of a license token.
 pub(crate) const SHOWN_MILLIS: u64 = 72 * 3_600_000;
@@ -25,6 +26,22 @@ pub struct RestoreProgress {
 }
 
 impl FrozenState {
+    /// The licenses that have run out by log time, but would still run at `clock`. Reads every license and change.
+    #[must_use]
+    pub fn licenses_ended_after(&self, clock: Timestamp) -> usize {
+        let state = &self.state;
+        // A license that was created unpaid or canceled at once ends at the time of that change.
+        let changed: BTreeSet<_> =
+            state.moves.iter().map(|it| it.stamp).filter(|stamp| *stamp > clock).collect();
+        state
+            .licenses
+            .iter()
+            .filter(|it| {
+                it.has_ended() && it.expires > clock.max(it.created_at) && !changed.contains(&it.expires)
+            })
+            .count()
+    }
+
     /// None unless the cluster was restored in the last three days. Reads every device.
     #[must_use]
     pub fn restore_progress(&self) -> Option<RestoreProgress> {

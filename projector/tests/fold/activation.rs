@@ -232,9 +232,12 @@ fn rule_6_a_rekey_counts_above_what_the_device_claims_within_a_bounded_jump() {
 }
 
 #[test]
-fn rule_6_a_second_rekey_within_the_hour_is_rate_limited_unless_it_is_a_retry() {
+fn rule_6_a_third_rekey_within_the_hour_is_rate_limited_unless_it_is_a_retry() {
     let mut world = World::new();
     let mut terminal = terminal::alive(&mut world, 1);
+    let earlier = terminal.activation(&world, None);
+    terminal.enter(&granted(world.tell(earlier)));
+    assert_eq!(terminal.beat(&mut world), COMMITTED);
     let first = terminal.activation(&world, None);
     let grant = granted(world.tell(first.clone()));
     terminal.enter(&grant);

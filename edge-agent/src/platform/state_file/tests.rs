@@ -66,12 +66,31 @@ fn a_power_cut_at_any_operation_leaves_the_last_durable_state_or_the_new_one() {
 }
 
 #[test]
-fn a_failed_save_poisons_the_file_for_this_process() {
+fn a_failed_save_can_be_repeated_unless_the_state_was_replaced() {
     let (mut file, _) = opened(MemoryFlash::default());
     file.flash.fail_in(1);
     assert!(matches!(file.save(b"lost"), Err(StateFileError::Io { verb: "fsync", .. })));
-    after_power_cut(&file.flash, true, 0);
-    assert!(matches!(file.save(b"again"), Err(StateFileError::Poisoned)));
+    file.flash = after_power_cut(&file.flash, true, 0);
+    file.save(b"again").unwrap();
+    assert_eq!(opened(after_power_cut(&file.flash, false, 0)).1.as_deref(), Some(b"again".as_slice()));
+
+    file.save(b"newer").unwrap();
+    let (mut blank, _) = StateFile::read(MemoryFlash::default()).unwrap();
+    blank.flash = file.flash;
+    assert!(matches!(blank.save(b"blank"), Err(StateFileError::Replaced)));
+}
+
+#[test]
+fn a_power_cut_while_overwriting_in_place_leaves_the_last_state_or_the_next() {
+    for (step, keeps_names) in (0..4).flat_map(|step| [(step, false), (step, true)]) {
+        let (mut file, _) = opened(MemoryFlash::default());
+        file.save(b"oldest").unwrap();
+        file.save(b"last").unwrap();
+        file.flash.fail_in(step);
+        let is_saved = file.overwrite_older(b"next").is_ok();
+        let found = opened(after_power_cut(&file.flash, keeps_names, 23)).1.unwrap();
+        assert!(found == b"next\0\0" || !is_saved && found == b"last", "step {step}: {found:?}");
+    }
 }
 
 #[test]

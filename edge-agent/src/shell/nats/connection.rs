@@ -1,10 +1,16 @@
 //! One logged-in connection. async-nats cannot use a stream that it did not open, so it connects to a loopback port, and
-//! a bridge copies the bytes. The port accepts one connection, and the bridge adds no credentials.
+//! a bridge copies the bytes. The port accepts one connection, and the bridge adds no credentials. If a firewall blocks
+//! that port, async-nats dials the server itself.
 
 use super::error::ConnectError;
-use super::stream::{BufferedStream, Opened, STEP_TIMEOUT, read_line};
-use async_nats::{Auth, AuthError, Client, ConnectOptions, Event, ServerInfo};
+use super::stream::{BufferedStream, Opened, STEP_TIMEOUT, Transport, read_line};
+use crate::platform::authorities::Roots;
+use crate::platform::entropy::Entropy;
+use async_nats::{Auth, AuthError, Client, ConnectErrorKind, ConnectOptions, Event, ServerAddr, ServerInfo};
+use bytes::Bytes;
+use events::ids::DeviceId;
 use parking_lot::Mutex;
+use rand_core::Rng as _;
 use serde_json::json;
 use std::future::ready;
 use std::io;
@@ -21,7 +27,12 @@ use zeroize::Zeroizing;
 /// A server waits 2 s for a node's auth callout decision. It then rejects the login with the same error as for a node's
 /// immediate refusal, so only the delay distinguishes the two.
 const CALLOUT_TIMEOUT: Duration = Duration::from_millis(1_900);
+const LOOPBACK_TIMEOUT: Duration = Duration::from_secs(1);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub(super) trait Login: FnOnce(&[u8]) -> Auth + Send + 'static {}
+
+impl<F: FnOnce(&[u8]) -> Auth + Send + 'static> Login for F {}
 
 /// Dropping it closes the connection. It never reconnects.
 pub struct Connection {
@@ -33,18 +44,66 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// The client sends a ping after `keepalive` without traffic.
-    pub(super) async fn log_in(
-        opened: Opened,
-        auth: Auth,
+    /// `auth` gets the server's nonce. The client sends a ping after `keepalive` without traffic.
+    pub(super) async fn open(
+        transport: &Transport,
+        server: &ServerAddr,
+        first_address: usize,
+        auth: impl Login,
         keepalive: Duration,
     ) -> Result<Self, ConnectError> {
+        let has_proxy = transport.proxy.as_ref().is_some_and(|proxy| !matches!(proxy.current(), Ok(None)));
+        match probe_loopback().await {
+            Ok(()) => {
+                let opened = transport.open(server, first_address).await?;
+                let auth = auth(opened.info.nonce.as_bytes());
+                Connection::bridged(opened, auth, keepalive).await
+            }
+            Err(error) if has_proxy || server.is_websocket() => Err(ConnectError::Loopback(error)),
+            Err(_) => Box::pin(Connection::direct(transport, server, auth, keepalive)).await,
+        }
+    }
+
+    async fn direct(
+        transport: &Transport,
+        server: &ServerAddr,
+        auth: impl Login,
+        keepalive: Duration,
+    ) -> Result<Self, ConnectError> {
+        let (sender, errors) = mpsc::channel(4);
+        let started = Instant::now();
+        let options = options(auth, sender)
+            .ping_interval(keepalive)
+            .ignore_discovered_servers()
+            .require_tls(transport.roots != Roots::System)
+            .tls_client_config(transport.tls_config()?);
+        let error = match options.connect(server.clone()).await {
+            Ok(client) => {
+                // Its attempt to reconnect must not bypass the login spread.
+                client.set_server_pool("127.0.0.1:0").await.map_err(io::Error::other)?;
+                let server_name = client.server_info().server_name;
+                return Ok(Connection { client, errors, server_name, bridge: JoinSet::new() });
+            }
+            Err(error) => error,
+        };
+        Err(match error.kind() {
+            ConnectErrorKind::AuthorizationViolation if started.elapsed() >= CALLOUT_TIMEOUT => {
+                ConnectError::NoNode
+            }
+            ConnectErrorKind::AuthorizationViolation => ConnectError::Refused,
+            ConnectErrorKind::TimedOut => io::Error::other(error).into(),
+            // The agent's own transport tells the causes apart.
+            _ => transport.open(server, 0).await.err().unwrap_or_else(|| io::Error::other(error).into()),
+        })
+    }
+
+    async fn bridged(opened: Opened, auth: Auth, keepalive: Duration) -> Result<Self, ConnectError> {
         let Opened { mut stream, info, round_trip } = opened;
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.map_err(ConnectError::Loopback)?;
         let address = listener.local_addr()?.to_string();
         let (sender, errors) = mpsc::channel(4);
         let connect = async {
-            let client = options(auth, sender).ping_interval(keepalive).connect(address).await;
+            let client = options(|_: &[u8]| auth, sender).ping_interval(keepalive).connect(address).await;
             client.map_err(|error| ConnectError::Loopback(io::Error::other(error)))
         };
         let relay = async {
@@ -55,6 +114,19 @@ impl Connection {
         let mut bridge = JoinSet::new();
         bridge.spawn(async move { drop(copy_bidirectional(&mut local, &mut stream).await) });
         Ok(Connection { client, errors, server_name: info.server_name, bridge })
+    }
+
+    /// Sends a hello, which adds nothing to the cluster's log, and returns the reply.
+    pub(super) async fn hello(
+        &self,
+        subject_prefix: &str,
+        device: DeviceId,
+        hello: Vec<u8>,
+    ) -> Option<Bytes> {
+        let inbox = format!("_INBOX_{device}.{:016x}.1", Entropy.next_u64());
+        let request =
+            async_nats::Request::new().inbox(inbox).payload(hello.into()).timeout(Some(STEP_TIMEOUT));
+        Some(self.client.send_request(format!("{subject_prefix}{device}.hello"), request).await.ok()?.payload)
     }
 
     pub(super) fn bytes_received(&self) -> u64 {
@@ -83,12 +155,17 @@ impl Connection {
 static CLIENT_NAME: std::sync::LazyLock<String> =
     std::sync::LazyLock::new(|| format!("muster-agent-{:08x}", getrandom::u32().unwrap_or_default()));
 
-fn options(auth: Auth, errors: mpsc::Sender<String>) -> ConnectOptions {
+async fn probe_loopback() -> io::Result<()> {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+    timeout(LOOPBACK_TIMEOUT, TcpStream::connect(listener.local_addr()?)).await?.map(drop)
+}
+
+fn options(auth: impl Login, errors: mpsc::Sender<String>) -> ConnectOptions {
     // The client insists on one attempt to reconnect. Another program may have the port by then, and must not get the login.
     let auth = Mutex::new(Some(auth));
     let errors = Mutex::new(Some(errors));
-    ConnectOptions::with_auth_callback(move |_| {
-        ready(auth.lock().take().ok_or_else(|| AuthError::new("closed")))
+    ConnectOptions::with_auth_callback(move |nonce| {
+        ready(auth.lock().take().map(|auth| auth(&nonce)).ok_or_else(|| AuthError::new("closed")))
     })
     .name(&*CLIENT_NAME)
     .max_reconnects(1)
@@ -162,7 +239,8 @@ mod tests {
         };
         let mut auth = Auth::new();
         auth.password = Some("hunter2".to_owned());
-        let connect = options(auth, mpsc::channel(1).0).connect(listener.local_addr().unwrap().to_string());
+        let connect =
+            options(|_: &[u8]| auth, mpsc::channel(1).0).connect(listener.local_addr().unwrap().to_string());
         let (client, first) = tokio::join!(connect, next_login());
         assert!(client.is_ok() && first.contains("hunter2"));
         assert_eq!(next_login().await, "");

@@ -3,13 +3,18 @@
 use super::connection::Connection;
 use super::error::ConnectError;
 use super::stream::Transport;
-use crate::platform::certificate_clock::CertificateClock;
+use crate::platform::authorities::Dates;
+use crate::platform::boot_clock::Instant;
+use crate::platform::entropy::Entropy;
+use crate::platform::trusted_clock::TrustedClock;
 use crate::shell::bus::BusError;
 use crate::shell::callout_login::CalloutLogin;
 use crate::shell::config::{Config, NatsConfig};
 use async_nats::{Auth, ServerAddr};
+use events::envelope::time_request;
 use events::text::is_blank;
 use fileio::text_file::{read_bytes, read_text};
+use rand_core::Rng as _;
 use std::io;
 use std::time::Duration;
 use zeroize::Zeroizing;
@@ -19,10 +24,15 @@ const KEEPALIVE: Duration = Duration::from_secs(3_600);
 /// Shorter than the idle timeout of any common NAT or load balancer.
 pub(super) const KEEPALIVE_SHORT: Duration = Duration::from_secs(20);
 
+/// Limits the extra logins of a fleet whose server has an expired certificate.
+const FETCH_TIME_EVERY: Duration = Duration::from_secs(120);
+
 pub struct Connector {
     nats: NatsConfig,
     login: CalloutLogin,
     transport: Transport,
+    /// For a login with the device key.
+    subject_prefix: String,
 }
 
 /// What earlier attempts have shown about the path to a server.
@@ -36,7 +46,7 @@ pub struct PathHints {
 
 impl Connector {
     /// Fails if the password cannot be read now, or if the CA file is too large.
-    pub fn new(config: &Config, clock: &CertificateClock, login: &CalloutLogin) -> Result<Self, BusError> {
+    pub fn new(config: &Config, clock: &TrustedClock, login: &CalloutLogin) -> Result<Self, BusError> {
         let nats = config.nats.clone();
         password(&nats)?;
         if let Some(file) = &nats.ca_file
@@ -45,24 +55,67 @@ impl Connector {
         {
             return Err(BusError::Authorities { file: file.clone(), source });
         }
-        let transport =
-            Transport { proxy: config.proxy_setting(), roots: nats.roots(), clock: clock.clone() };
-        Ok(Connector { nats, login: login.clone(), transport })
+        let transport = Transport {
+            proxy: config.proxy_setting(),
+            roots: nats.roots(),
+            clock: clock.clone(),
+            dates: Dates::Checked,
+        };
+        let source = config.source.clone().filter(|_| nats.user.is_none());
+        let subject_prefix = Config { source, ..config.clone() }.subject_prefix();
+        Ok(Connector { nats, login: login.clone(), transport, subject_prefix })
     }
 
     pub async fn connect(&self, server: &ServerAddr, hints: PathHints) -> Result<Connection, ConnectError> {
         let password = password(&self.nats).map_err(io::Error::other)?;
-        let opened = self.transport.open(server, hints.first_address).await?;
-        let auth = match self.uses_own_key() {
-            true => self.login.auth(opened.info.nonce.as_bytes()),
-            false => {
+        let (user, login) = (self.nats.user.clone(), self.login.clone());
+        let auth = move |nonce: &[u8]| match user {
+            None => login.auth(nonce),
+            user => {
                 let mut auth = Auth::new();
-                (auth.username, auth.password) = (self.nats.user.clone(), password.as_deref().cloned());
+                (auth.username, auth.password) = (user, password.as_deref().cloned());
                 auth
             }
         };
-        Connection::log_in(opened, auth, if hints.needs_keepalive { KEEPALIVE_SHORT } else { KEEPALIVE })
-            .await
+        let keepalive = if hints.needs_keepalive { KEEPALIVE_SHORT } else { KEEPALIVE };
+        Connection::open(&self.transport, server, hints.first_address, auth, keepalive).await
+    }
+
+    /// Like [`Connector::connect`]. If only the certificate's dates fail, it fetches the time, and validates again.
+    pub async fn connect_with_any_clock(
+        &self,
+        server: &ServerAddr,
+        hints: PathHints,
+    ) -> Result<Connection, ConnectError> {
+        let may_fetch = self.transport.clock.fetched_ago().is_none_or(|ago| ago >= FETCH_TIME_EVERY);
+        let dates = match Box::pin(self.connect(server, hints)).await {
+            Err(ConnectError::CertificateDates(dates)) if may_fetch => dates,
+            result => return result,
+        };
+        match Box::pin(self.fetch_time(server, hints)).await {
+            Ok(()) => Box::pin(self.connect(server, hints)).await,
+            Err(error @ (ConnectError::NoNode | ConnectError::Limit(_))) => Err(error),
+            Err(error) => {
+                Err(ConnectError::CertificateDates(format!("{dates}; cannot fetch the time: {error}")))
+            }
+        }
+    }
+
+    /// The provisional connection carries no password, and ends with this call.
+    async fn fetch_time(&self, server: &ServerAddr, hints: PathHints) -> Result<(), ConnectError> {
+        let (device, key) = self.login.pre_shared_key.as_ref().ok_or(ConnectError::NoTime)?;
+        let transport = Transport { dates: Dates::Ignored, ..self.transport.clone() };
+        let login = self.login.clone();
+        let auth = move |nonce: &[u8]| login.auth(nonce);
+        let connection = Connection::open(&transport, server, hints.first_address, auth, KEEPALIVE).await?;
+        let (request, sent) = (time_request::encode(*device, Entropy.next_u64()), Instant::now());
+        let response = connection.hello(&self.subject_prefix, *device, request.clone()).await;
+        let time =
+            response.and_then(|it| time_request::verify(key, &request, &it)).ok_or(ConnectError::NoTime)?;
+        // A delayed response must not make an expired certificate valid.
+        transport.clock.set_fetched(Some(time.plus_millis(sent.elapsed().as_millis() as u64)));
+        tracing::info!("fetched the cluster's time to validate the server's certificate");
+        Ok(())
     }
 
     /// Whether the terminal logs in with its factory-provisioned key.

@@ -9,16 +9,22 @@ pub enum ConnectError {
     Dial(#[from] DialError),
     #[error(transparent)]
     Io(#[from] io::Error),
-    #[error("cannot use the loopback interface, which must be up: {0}")]
+    #[error(
+        "cannot use the loopback interface, which must be up and accept connections for a proxy or `wss://`: {0}"
+    )]
     Loopback(io::Error),
     #[error(
-        "the connection was accepted, but no NATS server answered; it may be frozen, or a captive portal may be in the way"
+        "the connection was accepted, but no NATS server answered; it may be frozen, it may have the unsupported setting `handshake_first: true`, or a captive portal may be in the way"
     )]
     Silent,
     #[error("something other than NATS answered, probably a captive portal: {0}")]
     Intercepted(String),
     #[error("TLS failed: {0}")]
     Tls(String),
+    #[error("TLS failed: {0}")]
+    CertificateDates(String),
+    #[error("no node has sent an authenticated time; that needs version 0.4.0")]
+    NoTime,
     #[error("the server has reached its {0}")]
     Limit(&'static str),
     #[error(

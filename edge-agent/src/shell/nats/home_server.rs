@@ -12,13 +12,14 @@ use super::connector::{Connector, PathHints};
 use crate::platform::boot_clock::sleep;
 use crate::platform::entropy::Entropy;
 use crate::shell::config::Config;
-use async_nats::{Request, ServerAddr};
+use async_nats::ServerAddr;
 use events::envelope::ticket::encode_hello;
 use events::ids::{DeviceId, RegionName};
 use rand_core::Rng as _;
+use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::time::Duration;
+use tokio::sync::watch;
 
 /// The longest pause between two probes. The shortest is half of this, so that terminals do not all move at once.
 const LOOK_EVERY_MILLIS: u64 = 120_000;
@@ -36,7 +37,7 @@ pub struct HomeSearch {
     /// Those of the terminal's own region come first.
     pub servers: Vec<ServerAddr>,
     /// The current server last replied that there are no responders, or that it rejects this terminal's requests.
-    pub lacks_node: AtomicBool,
+    pub lacks_node: watch::Sender<bool>,
     pub spread_millis: AtomicU32,
     region: RegionName,
     subject_prefix: String,
@@ -50,7 +51,7 @@ impl HomeSearch {
         HomeSearch {
             connector,
             servers: config.nats.shuffled_servers(),
-            lacks_node: AtomicBool::new(false),
+            lacks_node: watch::Sender::default(),
             spread_millis: spread_millis.into(),
             region: config.region.clone(),
             subject_prefix: config.subject_prefix(),
@@ -74,12 +75,16 @@ impl HomeSearch {
     pub async fn find_better(&self, current: usize, name: String, hints: PathHints) -> (usize, Connection) {
         let (count, mut failures) = (self.servers.len(), 0);
         loop {
+            if current == 0 || !is_abroad(&name, &self.region) {
+                let _unchanged =
+                    self.lacks_node.subscribe().wait_for(|lacks| *lacks && count > 1).await.is_ok();
+            }
             let half = (LOOK_EVERY_MILLIS.min(self.backoff_max_millis) / 2).max(1);
             // Wait at least the login spread, because all terminals of a region may want to switch servers.
             let half = half.max(self.spread_millis.load(Relaxed).into());
             let half = half << (failures / count).min(DOUBLINGS_MAX);
             sleep(Duration::from_millis(half + Entropy.next_u64() % half)).await;
-            let lacks_node = count > 1 && self.lacks_node.load(Relaxed);
+            let lacks_node = count > 1 && *self.lacks_node.borrow();
             let (candidates, why) = if lacks_node {
                 failures += 1;
                 let next = (current + 1 + (failures - 1) % (count - 1)) % count;
@@ -107,15 +112,9 @@ impl HomeSearch {
     /// Logs in and sends a hello, which adds nothing to the cluster's log. None unless a node answers it. A terminal
     /// without a device id only logs in.
     async fn try_server(&self, server: &ServerAddr, hints: PathHints) -> Option<Connection> {
-        let connection = self.connector.connect(server, hints).await.ok()?;
+        let connection = self.connector.connect_with_any_clock(server, hints).await.ok()?;
         if let Some(device) = self.device {
-            let inbox = format!("_INBOX_{device}.{:016x}.1", Entropy.next_u64());
-            let hello = Request::new().inbox(inbox).payload(encode_hello(device).into());
-            connection
-                .client
-                .send_request(format!("{}{device}.hello", self.subject_prefix), hello)
-                .await
-                .ok()?;
+            connection.hello(&self.subject_prefix, device, encode_hello(device)).await?;
         }
         Some(connection)
     }

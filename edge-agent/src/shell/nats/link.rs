@@ -11,7 +11,7 @@ use crate::platform::boot_clock::{Instant, sleep_until, sleep_until_some};
 use crate::platform::entropy::Entropy;
 use async_nats::{HeaderMap, Message, StatusCode};
 use bytes::Bytes;
-use futures::StreamExt;
+use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use rand_core::Rng as _;
 use std::pin::pin;
@@ -108,7 +108,7 @@ impl Link {
 
     /// Whether the server has reported that requests reach no node.
     pub fn lacks_node(&self) -> bool {
-        self.home.lacks_node.load(Relaxed)
+        *self.home.lacks_node.borrow()
     }
 
     /// Sends what is buffered, and closes the connection.
@@ -235,10 +235,15 @@ impl Worker {
 
     async fn connect(&mut self) -> Option<Connection> {
         let home = self.home.clone();
+        let mut failures = 0;
         'attempts: loop {
             self.wait_for_turn().await?;
             let server = &home.servers[self.schedule.current];
-            let mut attempt = Box::pin(home.connector.connect(server, self.schedule.hints));
+            // Every server gets a chance to pass with the present time first.
+            let mut attempt = match failures + 1 < home.servers.len() {
+                true => home.connector.connect(server, self.schedule.hints).boxed(),
+                false => home.connector.connect_with_any_clock(server, self.schedule.hints).boxed(),
+            };
             let error = loop {
                 tokio::select! {
                     biased;
@@ -262,6 +267,7 @@ impl Worker {
             }
             (*self.status.lock(), self.first_request) = (LinkStatus::Disconnected, None);
             self.schedule.failed(&error, self.spread());
+            failures += 1;
         }
     }
 
@@ -303,7 +309,7 @@ impl Worker {
             return Some(Ending::Disconnect(Disconnect::Closed));
         };
         let home = self.home.clone();
-        home.lacks_node.store(false, Relaxed);
+        home.lacks_node.send_replace(false);
         let mut better = pin!(home.find_better(
             self.schedule.current,
             connection.server_name.clone(),
@@ -337,7 +343,7 @@ impl Worker {
                     if says("authentication expired") {
                         break Disconnect::LoginExpired;
                     }
-                    home.lacks_node.fetch_or(says("permissions violation"), Relaxed);
+                    home.lacks_node.send_modify(|lacks| *lacks |= says("permissions violation"));
                 }
                 () = sleep_until_some(deadline) => match silence.filter(|silence| silence.lasts(connection)) {
                     Some(Silence { has_pinged: true, .. }) => break Disconnect::Dead,
@@ -356,7 +362,7 @@ impl Worker {
 
     fn deliver(&mut self, reply: Message) {
         let lacks_node = reply.status == Some(StatusCode::NO_RESPONDERS);
-        if !self.home.lacks_node.swap(lacks_node, Relaxed) && lacks_node {
+        if !self.home.lacks_node.send_replace(lacks_node) && lacks_node {
             tracing::warn!("no node is subscribed on this NATS server");
         }
         self.unanswered.take_if(|request| !lacks_node && request.reply == reply.subject.as_str());

@@ -78,7 +78,7 @@ impl Schedule {
                 self.offline_failures += 1;
                 return self.advance(Delay::Offline);
             }
-            ConnectError::Refused | ConnectError::Tls(_) => {
+            ConnectError::Refused | ConnectError::Tls(_) | ConnectError::CertificateDates(_) => {
                 self.refusals = self.refusals.saturating_add(1);
                 self.advance(Delay::Refused);
             }

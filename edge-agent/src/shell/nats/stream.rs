@@ -2,8 +2,8 @@
 
 use super::error::ConnectError;
 use crate::net::{Dialer, ProxySetting, Reach, Stream, USER_AGENT};
-use crate::platform::authorities::{self, Roots, is_foreign_certificate};
-use crate::platform::certificate_clock::CertificateClock;
+use crate::platform::authorities::{self, Dates, Roots, is_foreign_certificate, valid_time};
+use crate::platform::trusted_clock::TrustedClock;
 use async_nats::{ServerAddr, ServerInfo};
 use bytes::Bytes;
 use futures::{SinkExt, TryStreamExt};
@@ -29,10 +29,12 @@ const ERROR_BYTES_MAX: usize = 128;
 
 pub(super) type BufferedStream = BufReader<Box<dyn Stream>>;
 
+#[derive(Clone)]
 pub(super) struct Transport {
     pub proxy: Option<ProxySetting>,
     pub roots: Roots,
-    pub clock: CertificateClock,
+    pub clock: TrustedClock,
+    pub dates: Dates,
 }
 
 /// A stream on which the server expects the login.
@@ -70,12 +72,16 @@ impl Transport {
         Ok(Opened { stream, info, round_trip })
     }
 
+    pub fn tls_config(&self) -> io::Result<rustls::ClientConfig> {
+        authorities::build_config(self.roots.clone(), &self.clock, self.dates).map_err(io::Error::other)
+    }
+
     async fn encrypt(
         &self,
         stream: Box<dyn Stream>,
         server: &ServerAddr,
     ) -> Result<Box<dyn Stream>, ConnectError> {
-        let config = authorities::client_config(self.roots.clone(), &self.clock).map_err(io::Error::other)?;
+        let config = self.tls_config()?;
         let name = ServerName::try_from(server.host().to_owned()).map_err(io::Error::other)?;
         // A server at one of its limits says so in plain text, instead of starting TLS.
         let first_bytes = Arc::new(Mutex::new(Vec::new()));
@@ -101,6 +107,7 @@ impl Transport {
             Some(_) if first_bytes.starts_with(b"HTTP/") => {
                 ConnectError::Intercepted("it speaks plain HTTP".to_owned())
             }
+            Some(cause) if valid_time(cause).is_some() => ConnectError::CertificateDates(cause.to_string()),
             Some(cause) => ConnectError::Tls(cause.to_string()),
             None => ConnectError::Io(error),
         })

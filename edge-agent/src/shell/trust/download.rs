@@ -1,9 +1,8 @@
 //! Downloads the bundle file. Only its signature is trusted, so a replaced CA or a wrong clock cannot prevent this.
 
 use crate::net::ProxySetting;
-use crate::platform::certificate_clock::CertificateClock;
+use crate::platform::trusted_clock::TrustedClock;
 use crate::update::{HttpClient, HttpError};
-use events::time::Timestamp;
 use events::trust_bundle::BUNDLE_BYTES_MAX;
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(60);
 
 /// Returns `None` if nothing is published at `url`, which is normal before the first bundle.
 pub async fn download(url: String, proxy: Option<ProxySetting>) -> Result<Option<Vec<u8>>, HttpError> {
-    let mut client = HttpClient::unverified(CertificateClock::knowing(Timestamp::ZERO)).through(proxy);
+    let mut client = HttpClient::unverified(TrustedClock::default()).through(proxy);
     let transfer = async {
         let mut response = match client.get(&url, 0).await {
             Err(HttpError::Status(404)) => return Ok(None),

@@ -2,20 +2,20 @@
 
 use super::download::download;
 use super::migration::{Destination, Migration};
-use super::record;
 use super::schedule::{DAY_MILLIS, Schedule};
 use super::store::TrustStore;
+use super::writer::{Job, Source, Stored, Writer};
 use crate::machine::{AgentEvent, BootCheck, Machine, RequestId, Settings, TransmitKind};
 use crate::platform::boot_clock::sleep_until_some;
-use crate::platform::certificate_clock::CertificateClock;
 use crate::platform::clock::Clock;
 use crate::platform::entropy::Entropy;
+use crate::platform::trusted_clock::TrustedClock;
 use crate::shell::bus::Bus;
 use crate::shell::config::NatsConfig;
 use crate::shell::nats::Route;
 use crate::update::HttpError;
 use events::envelope::{Pins, Ticket};
-use events::trust_bundle::{BundleError, SignedBundle, encode_request, parse_response};
+use events::trust_bundle::{SignedBundle, encode_request, parse_response};
 use events::vocabulary::rejection::RejectionReason;
 use futures::future::{BoxFuture, OptionFuture};
 use rand_core::Rng as _;
@@ -29,10 +29,12 @@ pub enum Progress {
     Timeout,
     Downloaded(Downloaded),
     Probed(Option<Destination>),
+    Stored(Box<Stored>),
 }
 
 pub struct BundleFollower {
     store: TrustStore,
+    writer: Writer,
     settings: Settings,
     clock: Clock,
     nats: Schedule,
@@ -53,13 +55,14 @@ pub struct BundleFollower {
 }
 
 impl BundleFollower {
-    pub fn new(store: TrustStore, clock: Clock, certificates: CertificateClock, check: &BootCheck) -> Self {
+    pub fn new(store: TrustStore, clock: Clock, certificates: TrustedClock, check: &BootCheck) -> Self {
         let settings = store.config().settings();
         BundleFollower {
             nats: Schedule::new(settings.reply_timeout, &settings),
             url: Schedule::new(3 * settings.reply_timeout, &settings),
             migration: Migration::new(store.endpoints().clone(), certificates, check),
             store,
+            writer: Writer::default(),
             settings,
             clock,
             awaits_reply: false,
@@ -84,6 +87,7 @@ impl BundleFollower {
                 self.download = None;
                 Progress::Downloaded(result)
             }
+            Some(stored) = self.writer.next(&self.store) => Progress::Stored(stored),
             found = self.migration.probed() => Progress::Probed(found),
             () = sleep_until_some(self.due.map(|due| self.clock.instant_at(due))) => Progress::Timeout,
         }
@@ -92,57 +96,47 @@ impl BundleFollower {
     pub fn handle_progress(&mut self, progress: Progress, machine: &mut Machine, bus: &mut Bus) {
         match progress {
             Progress::Timeout => {}
-            Progress::Downloaded(result) => {
+            Progress::Downloaded(Ok(file)) => self
+                .writer
+                .push(Job::Accept(Source::Url, file.as_deref().map(SignedBundle::from_file).map(Box::new))),
+            Progress::Downloaded(Err(error)) => {
                 self.url.is_unchecked = false;
-                match result {
-                    Ok(file) => {
-                        let bundle = file.as_deref().map(SignedBundle::from_file);
-                        self.url.was_refused = !self.receive("`[trust] url`", bundle, machine, bus);
-                    }
-                    Err(error) => tracing::warn!(%error, "cannot download the trust bundle"),
-                }
+                tracing::warn!(%error, "cannot download the trust bundle");
             }
+            Progress::Stored(stored) => self.handle_stored(*stored, machine, bus),
             Progress::Probed(Some(found)) => self.switch(*found, machine, bus),
             Progress::Probed(None) => self.migration.record_failure(self.now()),
         }
     }
 
     /// Handles a reply to [`BUNDLE_REQUEST`]. A ticket means that there is no newer bundle.
-    pub fn handle_reply(&mut self, reply: &[u8], machine: &mut Machine, bus: &mut Bus) {
+    pub fn handle_reply(&mut self, reply: &[u8]) {
         let bundle = parse_response(reply);
         if self.awaits_reply && (bundle.is_some() || Ticket::parse_answer(reply).is_ok()) {
-            (self.awaits_reply, self.nats.is_unchecked) = (bundle.is_none(), false);
-            self.nats.was_refused = !self.receive("NATS", bundle.map(SignedBundle::parse), machine, bus);
+            self.awaits_reply = bundle.is_none();
+            self.writer.push(Job::Accept(Source::Nats, bundle.map(SignedBundle::parse).map(Box::new)));
         }
     }
 
-    /// Returns false if `source` has a bundle that is refused.
-    fn receive(
-        &mut self,
-        source: &str,
-        bundle: Option<Result<SignedBundle, BundleError>>,
-        machine: &mut Machine,
-        bus: &mut Bus,
-    ) -> bool {
-        let result = bundle.map_or(Ok(false), |bundle| self.store.accept(bundle?));
-        let (folder, origin) = (record::folder(self.store.config()), format!(" (from {source})"));
-        let refusal = match &result {
-            Ok(true) => {
-                self.apply(machine, bus);
-                None
-            }
-            Ok(false) => record::read_refusal(&folder).filter(|why| !why.ends_with(&origin)),
-            Err(error) => {
-                let why = format!("{error}{origin}");
-                tracing::warn!(why, "refused a trust bundle");
-                self.events.push(AgentEvent::BundleRefused { why: why.clone() });
-                Some(why)
-            }
+    fn handle_stored(&mut self, Stored { store, accepted }: Stored, machine: &mut Machine, bus: &mut Bus) {
+        self.store = store;
+        let Some((source, result)) = accepted else {
+            self.migration.restart(self.now());
+            return machine.handle_trust(self.store.keys(), self.clock.now(), &mut Entropy);
         };
-        if let Err(error) = record::write_refusal(&folder, refusal.as_deref()) {
-            tracing::warn!(%error, "cannot record why a trust bundle was refused");
+        let schedule = match source {
+            Source::Nats => &mut self.nats,
+            Source::Url => &mut self.url,
+        };
+        (schedule.is_unchecked, schedule.was_refused) = (false, result.is_err());
+        match result {
+            Ok(true) => self.apply(machine, bus),
+            Ok(false) => {}
+            Err(why) => {
+                tracing::warn!(why, "refused a trust bundle");
+                self.events.push(AgentEvent::BundleRefused { why });
+            }
         }
-        result.is_ok()
     }
 
     fn apply(&mut self, machine: &mut Machine, bus: &mut Bus) {
@@ -192,12 +186,14 @@ impl BundleFollower {
         let is_trial = self.store.fallback().is_some() && self.migration.active == *self.store.endpoints();
         if is_trial && events.iter().any(is_sealed_reply) {
             tracing::info!(servers = %self.migration.active.url, "the new NATS servers and CAs work");
-            self.store.confirm_endpoints();
-            self.migration.restart(self.now());
-            machine.handle_trust(self.store.keys(), self.clock.now(), &mut Entropy);
+            self.writer.push(Job::ConfirmEndpoints { version: self.store.version() });
         }
         if events.iter().any(suggests_old_keys) {
             self.nats.check_within(self.settings.backoff_max / 5);
+        }
+        if self.writer.is_busy() {
+            self.due = None;
+            return;
         }
         let awaits_url = self.url.is_unchecked && self.store.config().trust.url.is_some();
         if self.holds_code && !self.nats.is_unchecked && !awaits_url {
@@ -238,7 +234,7 @@ impl BundleFollower {
         let needed_from = self.missing_version.map(|_| 0).or(needed_from);
         if self.nats.due(needed_from)? <= self.now() {
             let key_set = u16::try_from(self.store.keys().cluster.cluster_key.id).unwrap_or(0);
-            bus.ask_bundle(
+            bus.send_hello(
                 BUNDLE_REQUEST,
                 encode_request(device, Pins { key_set, bundle_version: self.store.version() }),
             );
@@ -261,6 +257,8 @@ impl BundleFollower {
     }
 
     fn probe_when_due(&mut self, bus: &Bus) -> Option<u64> {
+        let patience = 2 * self.settings.backoff_max + u64::from(self.spread_millis);
+        self.migration.observe(&self.store, bus.is_usable(), patience, self.now());
         let due =
             self.migration.due(&self.store, &self.settings, bus.is_usable(), self.spread_millis.into())?;
         if due > self.now() {

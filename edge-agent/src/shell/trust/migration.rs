@@ -10,8 +10,8 @@
 use super::schedule::{longest_pause, pause};
 use super::store::TrustStore;
 use crate::machine::{BootCheck, Settings};
-use crate::platform::certificate_clock::CertificateClock;
 use crate::platform::entropy::Entropy;
+use crate::platform::trusted_clock::TrustedClock;
 use crate::shell::callout_login::CalloutLogin;
 use crate::shell::config::NatsConfig;
 use crate::shell::nats::{Connector, HomeSearch, Route};
@@ -27,7 +27,7 @@ pub type Destination = Box<(NatsConfig, Route)>;
 pub struct Migration {
     /// The endpoints that the bus uses.
     pub active: NatsConfig,
-    clock: CertificateClock,
+    clock: TrustedClock,
     login: CalloutLogin,
     device: Option<DeviceId>,
     probe: Option<BoxFuture<'static, Option<Destination>>>,
@@ -36,11 +36,15 @@ pub struct Migration {
     /// Probes since the last switch.
     probes: u32,
     switches: u32,
+    /// Since when the active endpoints have led to no node.
+    unusable_since: Option<u64>,
+    /// The firmware's servers, once that has lasted for a while.
+    last_resort: Option<NatsConfig>,
     random: u64,
 }
 
 impl Migration {
-    pub fn new(active: NatsConfig, clock: CertificateClock, check: &BootCheck) -> Self {
+    pub fn new(active: NatsConfig, clock: TrustedClock, check: &BootCheck) -> Self {
         let (login, device) = (CalloutLogin::of(check), check.device());
         Migration {
             active,
@@ -51,6 +55,8 @@ impl Migration {
             since: 0,
             probes: 0,
             switches: 0,
+            unusable_since: None,
+            last_resort: None,
             random: Entropy.next_u64(),
         }
     }
@@ -64,9 +70,20 @@ impl Migration {
         (self.probes, self.switches) = (0, 0);
     }
 
+    /// A software update may name a newer address than the bundle does.
+    pub fn observe(&mut self, store: &TrustStore, is_usable: bool, patience: u64, now: u64) {
+        self.unusable_since = self.unusable_since.or(Some(now)).filter(|_| !is_usable);
+        self.last_resort =
+            self.unusable_since.filter(|since| now >= since + patience).and_then(|_| store.last_resort());
+    }
+
     /// The endpoints that could replace the active ones, in order of preference.
     fn candidates<'a>(&'a self, store: &'a TrustStore) -> impl Iterator<Item = &'a NatsConfig> {
-        [store.endpoints()].into_iter().chain(store.fallback()).filter(|nats| **nats != self.active)
+        [store.endpoints()]
+            .into_iter()
+            .chain(store.fallback())
+            .chain(&self.last_resort)
+            .filter(|nats| **nats != self.active)
     }
 
     /// The time of the next probe. `is_usable` says whether the active endpoints seem to lead to a node.

@@ -13,6 +13,7 @@ mod migration;
 mod record;
 mod schedule;
 mod store;
+mod writer;
 
 pub(super) use follower::{BUNDLE_REQUEST, BundleFollower};
 pub use store::{TrustStore, TrustSummary};

@@ -2,6 +2,7 @@
 //! that an older agent leaves them alone.
 
 use crate::platform::flash::FolderFlash;
+use crate::platform::reserve::{is_full, with_reserve};
 use crate::platform::state_file::{self, StateFile};
 use crate::shell::config::Config;
 use events::keyring::ClusterPublic;
@@ -94,11 +95,18 @@ impl Record {
         Ok(found.payload.and_then(|payload| postcard::from_bytes(&payload).ok()).unwrap_or_default())
     }
 
-    pub fn write(&self, folder: &Path) -> io::Result<()> {
+    pub fn write(&self, config: &Config) -> io::Result<()> {
+        with_reserve(&config.state_dir, || self.write_to(&folder(config)), is_full)
+    }
+
+    fn write_to(&self, folder: &Path) -> io::Result<()> {
         let (mut file, _) = StateFile::open(FolderFlash::open(folder)?).map_err(io::Error::other)?;
         sync_folder_of(folder)?;
         let payload = postcard::to_extend(self, Vec::new()).map_err(io::Error::other)?;
-        file.save(&payload).map_err(io::Error::other)?;
+        file.save(&payload).map_err(|error| match error.lacks_space() {
+            true => io::Error::new(io::ErrorKind::StorageFull, error),
+            false => io::Error::other(error),
+        })?;
         // Replace the other copy too, so that one bad sector cannot bring revoked keys back.
         if let Err(error) = file.save(&payload) {
             tracing::warn!(%error, "cannot write the second copy of the trust bundle");

@@ -31,6 +31,7 @@ struct Applied {
     nats: NatsConfig,
 }
 
+#[derive(Clone)]
 pub struct TrustStore {
     config: Config,
     firmware: ClusterPublic,
@@ -140,7 +141,7 @@ impl TrustStore {
             shelved: self.record.shelved.clone(),
             proven: proven.as_ref().map(Applied::to_proven),
         };
-        record.write(&record::folder(&self.config))?;
+        record.write(&self.config)?;
         (self.record, self.current, self.proven) = (record, Some(applied), proven);
         Ok(true)
     }
@@ -149,7 +150,7 @@ impl TrustStore {
     pub(super) fn confirm_endpoints(&mut self) {
         self.proven = self.current.clone();
         self.record.proven = self.proven.as_ref().map(Applied::to_proven);
-        if let Err(error) = self.record.write(&record::folder(&self.config)) {
+        if let Err(error) = self.record.write(&self.config) {
             tracing::warn!(%error, "cannot record that the new NATS servers work; the next start tests them again");
         }
     }
@@ -198,6 +199,13 @@ impl TrustStore {
     pub fn fallback(&self) -> Option<&NatsConfig> {
         let proven = self.proven.as_ref().map_or(&self.config.nats, |proven| &proven.nats);
         (proven != self.endpoints()).then_some(proven)
+    }
+
+    /// The firmware's servers under the CAs that are trusted now, if no other endpoints include them.
+    pub(super) fn last_resort(&self) -> Option<NatsConfig> {
+        let NatsConfig { url, own_servers, .. } = self.config.nats.clone();
+        let nats = NatsConfig { url, own_servers, ..self.endpoints().clone() };
+        (nats.url != self.endpoints().url && Some(&nats) != self.fallback()).then_some(nats)
     }
 
     pub fn summary(&self) -> TrustSummary {

@@ -3,7 +3,7 @@
 use super::super::mirrors::EMPTY_TRIES_MAX;
 use super::super::store::{artifact, is_lost};
 use super::*;
-use crate::platform::certificate_clock::CertificateClock;
+use crate::platform::trusted_clock::TrustedClock;
 use crate::update::HttpClient;
 use ServerAction::{Cut, Firewall, HangsUp, Says, Serve, Status, Whole, WholeCut};
 use events::ids::{LotId, RolloutId};
@@ -83,7 +83,7 @@ fn offer(urls: &[&Server], bytes: &[u8]) -> Offer {
 }
 
 fn http() -> HttpClient {
-    HttpClient::new(None, CertificateClock::knowing(Timestamp::ZERO))
+    HttpClient::new(None, TrustedClock::default())
 }
 
 /// Downloads with very short pauses, and returns the result and the contents of the folder.

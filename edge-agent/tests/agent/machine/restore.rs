@@ -167,3 +167,51 @@ fn without_a_valid_notice_the_terminal_returns_as_slowly_as_earlier_agents() {
     assert_eq!(rekeys(&sim), 0);
     assert_returns(&mut sim, 76 * MINUTE);
 }
+
+fn known_time(sim: &Sim) -> events::time::Timestamp {
+    sim.terminals[0].machine.known_time(sim.now(0))
+}
+
+/// Log time jumps by a year, and a restore undoes that.
+fn after_undone_jump() -> Sim {
+    const YEAR: u64 = 365 * 1_440 * MINUTE;
+    let mut sim = with_terminal(5);
+    sim.cluster.stamp = sim.cluster.stamp.plus_millis(YEAR);
+    sim.power_cycle(0);
+    sim.run_for(5 * MINUTE);
+    sim.cluster.stamp = events::time::Timestamp::from_millis(sim.cluster.stamp.as_millis() - YEAR);
+    sim.cluster.restore();
+    sim
+}
+
+#[test]
+fn a_restore_notice_without_a_grant_never_moves_the_time_back() {
+    let mut sim = after_undone_jump();
+    let before = known_time(&sim);
+    sim.clocks_behind = 1_440 * MINUTE;
+    sim.cluster.injected_notice = Some(sim.cluster.restore_notice());
+    sim.censor =
+        Some(Box::new(|kind| if kind == TransmitKind::Hello { Fate::Pass } else { Fate::LoseAnswer }));
+    sim.run_for(60 * MINUTE);
+    assert!(
+        sim.terminals[0]
+            .events
+            .iter()
+            .any(|it| matches!(it, edge_agent::machine::AgentEvent::ClusterRestored { .. }))
+    );
+    assert!(known_time(&sim) >= before.plus_millis(60 * MINUTE));
+}
+
+#[test]
+fn a_delayed_grant_corrects_the_time_without_gaining_any() {
+    for delay in [0, 4 * MINUTE, 600 * MINUTE] {
+        let mut sim = after_undone_jump();
+        let sent = sim.captured_of(TransmitKind::Activation).count();
+        sim.run_until(10 * MINUTE, |sim| sim.captured_of(TransmitKind::Activation).count() > sent);
+        sim.advance_to(sim.millis + delay);
+        sim.run_until(10 * MINUTE, |sim| known_time(sim) < sim.cluster.stamp.plus_millis(MINUTE));
+        assert!(known_time(&sim) >= sim.cluster.stamp, "after {delay} ms");
+        let claims = sim.terminals[0].machine.license(sim.now(0)).unwrap();
+        assert!(claims.issued_at <= sim.cluster.stamp);
+    }
+}

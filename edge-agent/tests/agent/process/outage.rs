@@ -2,12 +2,11 @@
 
 use super::agent::Terminal;
 use super::bus::Bus;
-use edge_agent::platform::certificate_clock::CertificateClock;
+use edge_agent::platform::trusted_clock::TrustedClock;
 use edge_agent::shell::bus::{Address, Bus as AgentBus};
 use edge_agent::shell::callout_login::CalloutLogin;
 use edge_agent::shell::config::Config;
 use events::ids::LotId;
-use events::time::Timestamp;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -21,7 +20,7 @@ async fn update_requests_during_an_outage_neither_block_the_agent_nor_are_sent_a
     let config = Config::load(&terminal.path("agent.toml")).unwrap();
     bus.stop_server();
     let address = Address { device: Some(terminal.device), lot: LotId::from_bytes([1; 4]) };
-    let clock = CertificateClock::knowing(Timestamp::ZERO);
+    let clock = TrustedClock::default();
     let agent = AgentBus::open(&config, address, &clock, &CalloutLogin::default(), 0).unwrap();
     assert!((0..ASKED_IN_THE_OUTAGE).all(|request| !agent.ask_update(request, vec![0; 64])));
     bus.start_server();

@@ -2,7 +2,7 @@
 
 use super::agent::Terminal;
 use super::bus::{Bus, StrictServer};
-use edge_agent::platform::certificate_clock::CertificateClock;
+use edge_agent::platform::trusted_clock::TrustedClock;
 use edge_agent::shell::bus::{Address, Bus as AgentBus};
 use edge_agent::shell::callout_login::CalloutLogin;
 use edge_agent::shell::config::Config;
@@ -18,7 +18,7 @@ use tokio::time::timeout;
 const YEAR_2041: Timestamp = Timestamp::from_millis(2_240_611_200_000);
 
 /// Whether the agent connects within this time.
-async fn connects(config: &Config, address: Address, clock: &CertificateClock, within: Duration) -> bool {
+async fn connects(config: &Config, address: Address, clock: &TrustedClock, within: Duration) -> bool {
     let agent = AgentBus::open(config, address, clock, &CalloutLogin::default(), 0).unwrap();
     let connected = async {
         while !agent.ask_update(1, vec![0; 64]) {
@@ -56,12 +56,12 @@ async fn a_terminal_with_a_reset_clock_reaches_nats_using_the_stored_time_floor(
 
     let config = Config::load(&terminal.path("agent.toml")).unwrap();
     let address = Address { device: Some(terminal.device), lot: LotId::from_bytes([1; 4]) };
-    let never_heard = CertificateClock::knowing(Timestamp::ZERO);
+    let never_heard = TrustedClock::default();
     assert!(
         !connects(&config, address, &never_heard, Duration::from_secs(1)).await,
         "the test proves nothing"
     );
-    assert!(connects(&config, address, &CertificateClock::knowing(YEAR_2041), Duration::from_secs(20)).await);
+    assert!(connects(&config, address, &TrustedClock::knowing(YEAR_2041), Duration::from_secs(20)).await);
     // The full agent connects too, but no node listens behind that server.
     let report = terminal.command(&["doctor"]).await;
     let report = String::from_utf8_lossy(&report.stdout).into_owned();

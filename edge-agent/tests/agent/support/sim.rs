@@ -261,7 +261,8 @@ impl Sim {
         true
     }
 
-    fn advance_to(&mut self, millis: u64) {
+    /// Time passes, and messages and timers wait.
+    pub fn advance_to(&mut self, millis: u64) {
         let passed = millis.saturating_sub(self.millis);
         self.millis += passed;
         self.cluster.stamp = self.cluster.stamp.plus_millis(passed);

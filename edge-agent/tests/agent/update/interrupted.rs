@@ -21,7 +21,7 @@ async fn with_a_wrong_clock_an_accepted_update_waits_for_a_sealed_time() {
     bench.give(&updater, Offer { urls: vec![silent()], ..bench.offer() });
     assert_eq!(bench.next(&mut updater).await, UpdateEvent::Taken { rollout, firmware: 8 });
     drop(updater);
-    let mut updater = bench.start_at(7, believed(CENTURIES_LATER));
+    let mut updater = bench.start_at(7, CENTURIES_LATER);
     // An offer that has expired by the terminal's clock is refused, and the refusal is not stored.
     let other = RolloutId::from_bytes([10; 16]);
     let offer = Offer { rollout: other, firmware: 9, floor: 8, ..bench.offer() };
@@ -29,7 +29,7 @@ async fn with_a_wrong_clock_an_accepted_update_waits_for_a_sealed_time() {
     assert_eq!(bench.next(&mut updater).await, UpdateEvent::Refused { reason: UpdateRefusal::Expired });
     assert_eq!(updater.failure(), None);
     // The same offer once more, now that the time is known.
-    verdict(&updater, NOW);
+    verdict(&bench, &updater, NOW);
     updater.handed(offer.sign(&bench.key).unwrap().encode());
     assert_eq!(bench.next(&mut updater).await, UpdateEvent::Taken { rollout: other, firmware: 9 });
     assert_eq!(bench.next(&mut updater).await, UpdateEvent::Verified { rollout: other });
@@ -44,8 +44,8 @@ async fn a_job_that_expired_only_by_a_wrong_clock_continues_after_a_verdict() {
     bench.give(&updater, bench.offer());
     assert_eq!(bench.next(&mut updater).await, UpdateEvent::Taken { rollout, firmware: 8 });
     drop(updater);
-    let mut updater = bench.start_at(7, believed(CENTURIES_LATER));
-    verdict(&updater, NOW);
+    let mut updater = bench.start_at(7, CENTURIES_LATER);
+    verdict(&bench, &updater, NOW);
     let mut told = bench.next(&mut updater).await;
     if told == (UpdateEvent::Verified { rollout }) {
         told = bench.next(&mut updater).await;
@@ -60,7 +60,7 @@ async fn an_offer_that_expires_during_download_is_abandoned_without_reporting_a_
     let mut updater = bench.start(7);
     bench.give(&updater, Offer { urls: vec![silent()], ..bench.offer() });
     assert_eq!(bench.next(&mut updater).await, UpdateEvent::Taken { rollout, firmware: 8 });
-    verdict(&updater, NOW.plus_millis(60_001));
+    verdict(&bench, &updater, NOW.plus_millis(60_001));
     let reason = UpdateFailure::Expired;
     assert_eq!(bench.next(&mut updater).await, UpdateEvent::Failed { rollout, reason });
     assert_eq!(updater.failure(), None, "a heartbeat that told it would count against the rollout");
@@ -190,8 +190,8 @@ async fn manually_submitting_a_held_offer_installs_it_without_asking_the_cluster
 #[tokio::test]
 async fn a_clock_that_was_set_while_offline_is_used_from_then_on() {
     let bench = Bench::new(GOOD_HOOK, artifact());
-    let mut updater = bench.start_at(7, believed(Timestamp::ZERO));
-    updater.time(believed(CENTURIES_LATER));
+    let mut updater = bench.start_at(7, Timestamp::ZERO);
+    bench.clock.set(CENTURIES_LATER, false);
     updater.handed(bench.offer().sign(&bench.key).unwrap().encode());
     assert_eq!(bench.next(&mut updater).await, UpdateEvent::Refused { reason: UpdateRefusal::Expired });
 }

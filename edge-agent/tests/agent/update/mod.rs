@@ -4,12 +4,11 @@
 use crate::failing_flash::{FailingFlash, Loss, fail_at};
 use bytes::Bytes;
 use edge_agent::machine::AgentEvent;
-use edge_agent::platform::certificate_clock::CertificateClock;
 use edge_agent::platform::flash::FolderFlash;
 use edge_agent::platform::memory_flash::MemoryFlash;
+use edge_agent::platform::trusted_clock::TrustedClock;
 use edge_agent::update::{
-    OfferTime, Step, UpdateConfig, UpdateEffect, UpdateEvent, UpdateIdentity, UpdateState, Updater, folder,
-    read,
+    Step, UpdateConfig, UpdateEffect, UpdateEvent, UpdateIdentity, UpdateState, Updater, folder, read,
 };
 use events::envelope::HeartbeatStatus;
 use events::identity::key::SigningKey;
@@ -33,24 +32,11 @@ const NOW: Timestamp = Timestamp::from_millis(1_000_000);
 /// A clock without a battery that started in the wrong century.
 const CENTURIES_LATER: Timestamp = Timestamp::from_millis(10_000_000_000_000);
 
-/// A time confirmed by a sealed reply in this boot.
-fn sealed(at: Timestamp) -> OfferTime {
-    OfferTime { at, is_sealed: true }
-}
-
-/// An unconfirmed time, as in a boot that has had no reply yet.
-fn believed(at: Timestamp) -> OfferTime {
-    OfferTime { at, is_sealed: false }
-}
-
-fn clock() -> CertificateClock {
-    CertificateClock::knowing(Timestamp::ZERO)
-}
-
 /// Delivers a valid verdict at this time.
-fn verdict(updater: &Updater, at: Timestamp) {
+fn verdict(bench: &Bench, updater: &Updater, at: Timestamp) {
+    bench.clock.set(at, true);
     let status = HeartbeatStatus::Committed;
-    updater.event(&AgentEvent::Acknowledged { epoch: 1, sequence: 1, index: 1, status }, sealed(at));
+    updater.event(&AgentEvent::Acknowledged { epoch: 1, sequence: 1, index: 1, status });
 }
 
 mod interrupted;
@@ -58,6 +44,7 @@ mod planned;
 mod streamed;
 
 struct Bench {
+    clock: TrustedClock,
     dir: TempDir,
     config: UpdateConfig,
     key: SigningKey,
@@ -95,7 +82,7 @@ impl Bench {
         );
         fs::write(dir.path().join("update.toml"), &text).unwrap();
         let (config, offered) = (toml::from_str(&text).unwrap(), Mutex::default());
-        Bench { config, key, url: serve_file(served), offered, dir }
+        Bench { config, key, url: serve_file(served), offered, dir, clock: TrustedClock::default() }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -118,11 +105,12 @@ impl Bench {
 
     /// Starts the updater with `firmware` as the running version.
     fn start(&self, firmware: u32) -> Updater {
-        self.start_at(firmware, believed(NOW))
+        self.start_at(firmware, NOW)
     }
 
-    fn start_at(&self, firmware: u32, time: OfferTime) -> Updater {
-        Updater::open(&self.config, identity(firmware), self.dir.path(), time, clock()).unwrap()
+    fn start_at(&self, firmware: u32, time: Timestamp) -> Updater {
+        self.clock.set(time, false);
+        Updater::open(&self.config, identity(firmware), self.dir.path(), self.clock.clone()).unwrap()
     }
 
     fn give(&self, updater: &Updater, offer: Offer) {
@@ -141,10 +129,7 @@ impl Bench {
 
     fn answer(&self, updater: &Updater) {
         let offer = self.offered.lock().unwrap().clone();
-        updater.answered(
-            Bytes::from(UpdateAnswer { ask_after_millis: 0, offer, plan: None }.encode()),
-            sealed(NOW),
-        );
+        updater.answered(Bytes::from(UpdateAnswer { ask_after_millis: 0, offer, plan: None }.encode()));
     }
 
     /// Returns the next event, and replies to requests meanwhile.
@@ -182,8 +167,8 @@ async fn an_offer_announced_in_a_verdict_is_requested_at_once() {
     let mut updater = bench.start(7);
     for index in 1..=20 {
         let id = DirectiveId { generation: 1, index, ordinal: 1 };
-        updater.event(&AgentEvent::UpdateOffered { id }, sealed(NOW));
-        verdict(&updater, NOW);
+        updater.event(&AgentEvent::UpdateOffered { id });
+        verdict(&bench, &updater, NOW);
         let wanted = tokio::time::timeout(Duration::from_secs(20), updater.next()).await;
         assert!(matches!(wanted.expect("nothing is asked").unwrap(), UpdateEffect::Ask(_)), "{index}");
     }
@@ -254,18 +239,19 @@ async fn one_life() {
     let config: UpdateConfig = toml::from_str(&fs::read_to_string(dir.join("update.toml")).unwrap()).unwrap();
     let flash = FailingFlash::of_this_life(&folder(&dir));
     let mut updater =
-        Updater::open_on(&config, identity(firmware), &dir, Box::new(flash), believed(NOW), clock()).unwrap();
+        Updater::open_on(&config, identity(firmware), &dir, Box::new(flash), TrustedClock::knowing(NOW))
+            .unwrap();
     let kept = || read(&FolderFlash::existing(&folder(&dir)).unwrap()).unwrap();
     let is_done = || match kept().job {
         Some(job) => matches!(job.step, Step::Installed { .. }) && firmware < 8,
         None => kept().floor == 8,
     };
     let answer = || Bytes::from(fs::read(dir.join("answer")).unwrap());
-    updater.answered(answer(), sealed(NOW));
+    updater.answered(answer());
     while !is_done() {
         match updater.next().await.unwrap() {
             UpdateEffect::Tell(event) => assert!(!matches!(event, UpdateEvent::Failed { .. }), "{event:?}"),
-            UpdateEffect::Ask(_) => updater.answered(answer(), sealed(NOW)),
+            UpdateEffect::Ask(_) => updater.answered(answer()),
             UpdateEffect::Report(_) | UpdateEffect::Described(..) => {}
         }
     }
@@ -390,14 +376,14 @@ async fn a_hook_that_fails_or_hangs_ends_the_update_and_the_rollout_is_not_taken
 }
 
 #[tokio::test]
-async fn a_failed_journal_write_stops_the_agent_instead_of_disabling_updates() {
+async fn a_failed_journal_write_ends_the_worker_with_its_error() {
     let bench = Bench::new(GOOD_HOOK, artifact());
     let dir = bench.dir.path();
     FolderFlash::open(&folder(dir)).unwrap();
     let flash = Box::<MemoryFlash>::default();
     flash.set_worn_out(true);
     let mut updater =
-        Updater::open_on(&bench.config, identity(7), dir, flash, believed(NOW), clock()).unwrap();
+        Updater::open_on(&bench.config, identity(7), dir, flash, TrustedClock::knowing(NOW)).unwrap();
     bench.give(&updater, bench.offer());
     let error = loop {
         match tokio::time::timeout(Duration::from_secs(20), updater.next()).await.expect("nothing is told") {

@@ -12,7 +12,7 @@ impl Bench {
         let offer = self.offer().sign(&self.key).unwrap().encode();
         let plan = Some(TerminalPlan { attempt, windows: windows.to_vec() });
         let answer = UpdateAnswer { ask_after_millis: 0, offer, plan };
-        updater.answered(Bytes::from(answer.encode()), sealed(NOW));
+        updater.answered(Bytes::from(answer.encode()));
     }
 
     /// Returns the next effect for the agent's loop, while the cluster keeps repeating this offer.
@@ -57,16 +57,16 @@ async fn a_failure_is_reported_with_the_last_hook_output_until_acknowledged_even
     }
     drop(updater);
     let mut updater = bench.start(7);
-    verdict(&updater, NOW);
+    verdict(&bench, &updater, NOW);
     assert_eq!(updater.next().await.unwrap(), expected, "nobody acknowledged it");
-    updater.answered(Bytes::from_static(REPORT_ACKNOWLEDGEMENT), sealed(NOW));
+    updater.answered(Bytes::from_static(REPORT_ACKNOWLEDGEMENT));
     while bench.kept().said.report.is_some() {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     drop(updater);
     let mut updater = bench.start(7);
     for _ in 0..5 {
-        verdict(&updater, NOW);
+        verdict(&bench, &updater, NOW);
     }
     let more = tokio::time::timeout(Duration::from_millis(300), updater.next()).await;
     assert!(!matches!(more, Ok(Ok(UpdateEffect::Report(_)))), "{more:?}");
@@ -92,12 +92,12 @@ async fn an_offer_announced_again_after_an_acknowledged_failure_is_requested_at_
     let bench = Bench::new("exit 1", artifact());
     let mut updater = bench.start(7);
     let id = DirectiveId { generation: 1, index: 7, ordinal: 0 };
-    let name = |updater: &Updater| updater.event(&AgentEvent::UpdateOffered { id }, sealed(NOW));
+    let name = |updater: &Updater| updater.event(&AgentEvent::UpdateOffered { id });
     name(&updater);
     let rollout = bench.offer().rollout;
     let failed = UpdateEvent::Failed { rollout, reason: UpdateFailure::HookFailed };
     while bench.told(&mut updater, 1, &[]).await != failed {}
-    updater.answered(Bytes::from_static(REPORT_ACKNOWLEDGEMENT), sealed(NOW));
+    updater.answered(Bytes::from_static(REPORT_ACKNOWLEDGEMENT));
     name(&updater);
     let asked = tokio::time::timeout(Duration::from_secs(20), updater.next()).await;
     assert!(matches!(asked, Ok(Ok(UpdateEffect::Ask(_)))), "{asked:?}");

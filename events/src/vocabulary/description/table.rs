@@ -233,6 +233,9 @@ impl Event {
             Event::DeviceActivated(event) => {
                 describe("activate a device", [Device(event.device)], Unguarded).audit(Audit::Kind)
             }
+            Event::StorageFailed(event) => {
+                describe("record a storage failure", [Device(event.device)], Unguarded).audit(Audit::Kind)
+            }
             Event::ActivationLost(event) => {
                 describe("record a lost activation", [Device(event.device)], Unguarded).audit(Audit::Kind)
             }

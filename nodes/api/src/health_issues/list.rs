@@ -175,11 +175,17 @@ troubles! {
         cause: "the members' clocks jumped forward, and log time will follow within 15 minutes",
         next_step: "if the new time is wrong, fix time synchronization now, and do not restart any node until then",
     }
+    /// Log time is ahead, and has ended licenses that would still run by the clocks.
+    LICENSES_ENDED_EARLY {
+        severity: Failure, alert: critical("MusterLicensesEndedEarly", "1m"),
+        cause: "log time is ahead of the clocks, and has ended paid licenses",
+        next_step: "if the clocks are behind, correct them; otherwise restore a backup from before the jump, or renew those licenses",
+    }
     /// The log's time is more than 30 s ahead of a clock that a majority agrees with.
     LOG_TIME_AHEAD {
         alert: warning("MusterLogTimeAhead", "5m"),
         cause: "log time is ahead of the clocks, and runs at three quarters of normal speed until they catch up",
-        next_step: "if the clocks are behind, correct them; if they were ahead, wait, and renew licenses that expired too early",
+        next_step: "if the clocks are behind, correct them; if they were ahead by hours, wait; after a longer jump, restore a backup from before it",
     }
     /// No member of a region responds, either to this node or to the leader.
     REGION_DARK {

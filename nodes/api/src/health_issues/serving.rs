@@ -60,6 +60,12 @@ troubles! {
         cause: "NATS auth callout is failing, so the node cannot authenticate terminals",
         next_step: "configure nats-server with the output of `muster source auth-callout` for this keyring, and restart it",
     }
+    /// At its last login within an hour, a NATS server's clock was more than 10 s from the node's.
+    NATS_CLOCK_OFF {
+        alert: warning("MusterNatsClockOff", "15m"),
+        cause: "the clock of a NATS server differs from the node's",
+        next_step: "fix time synchronization on both hosts",
+    }
     /// The node refused at least 10 devices within 10 minutes, and none of them sends heartbeats.
     HARDWARE_KEYS_REFUSED {
         is_confidential: true, alert: critical("MusterHardwareKeysRefused", "2m"),

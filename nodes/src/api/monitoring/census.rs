@@ -1,6 +1,7 @@
 //! Cached fleet-wide counts: how many terminals are silent, and which keys wrap their secrets.
 
 use crate::api::ApiState;
+use crate::clock_guard::LOG_AHEAD_MILLIS_MAX;
 use events::ids::SourceId;
 use events::keyring::Keyring;
 use events::keyring::rotation::KeyList;
@@ -52,6 +53,8 @@ pub(in crate::api) struct FleetCounts {
     /// Secrets encrypted with keys that are missing from this node's keyring.
     pub lacking: Vec<KeyUse>,
     pub restore: Option<RestoreProgress>,
+    /// Licenses that have ended only because log time is ahead.
+    pub ended_early: usize,
 }
 
 impl Census {
@@ -68,9 +71,13 @@ impl Census {
         // While a key is missing, recount every time, so that the health issue clears as soon as its cause does.
         let counts_keys = now >= last.keys_until || !last.counts.lacking.is_empty();
         let keyring = state.deps.keyring.current();
+        let clock = &state.deps.clock_guard;
+        let is_ahead = clock.log_ahead_millis(state.read(projector::Projector::stamp)) > LOG_AHEAD_MILLIS_MAX;
+        let lagging_clock = is_ahead.then(|| clock.now());
         let counting = tokio::task::spawn_blocking(move || {
             let lacking = if counts_keys { missing_keys(&frozen, &keyring) } else { Vec::new() };
-            FleetCounts { lacking, ..count_terminals(&frozen, &charts) }
+            let ended_early = lagging_clock.map_or(0, |clock| frozen.licenses_ended_after(clock));
+            FleetCounts { lacking, ended_early, ..count_terminals(&frozen, &charts) }
         });
         last.counts = counting.await.unwrap_or_default();
         last.terminals_until = Some(TERMINALS.until(devices));
@@ -103,6 +110,7 @@ fn count_terminals(frozen: &FrozenState, charts: &Charts) -> FleetCounts {
         banned: frozen.silent_by_ban(),
         restore: frozen.restore_progress(),
         lacking: Vec::new(),
+        ended_early: 0,
     }
 }
 

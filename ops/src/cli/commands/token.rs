@@ -81,6 +81,10 @@ async fn create(global: &Global, arguments: CreateArguments) -> Result<()> {
     let CreateArguments { name, role, job, until, far_off, out, signature: Signature { reason, by } } =
         arguments;
     let (expires, api) = (durations::until(&until, far_off)?, global.api()?);
+    let expires = durations::later_log_time(&api)
+        .await
+        .and_then(|start| durations::until_from(start, &until, true).ok())
+        .unwrap_or(expires);
     let saved = out.as_deref().map(saved_token).transpose()?.flatten();
     let is_new = saved.is_none();
     let secret = saved.unwrap_or_else(|| {

@@ -3,11 +3,24 @@
 use anyhow::Result;
 use control::times::{self, now};
 use events::time::Timestamp;
+use nodes_api::endpoints;
+use nodes_client::Api;
 use nodes_client::exit::usage;
 
 /// Parses the value of `--until`.
 pub(crate) fn until(text: &str, far_off: bool) -> Result<Timestamp> {
-    times::end(text, now(), far_off).map_err(|why| usage(format!("--until: {why}")))
+    until_from(now(), text, far_off)
+}
+
+pub(crate) fn until_from(start: Timestamp, text: &str, far_off: bool) -> Result<Timestamp> {
+    times::end(text, start, far_off).map_err(|why| usage(format!("--until: {why}")))
+}
+
+/// Log time, if it is ahead of this host's clock. Licenses and tokens expire by it, so their durations must start there.
+pub(crate) async fn later_log_time(api: &Api) -> Option<Timestamp> {
+    let status = tokio::time::timeout(std::time::Duration::from_secs(5), api.get(endpoints::STATUS)).await;
+    Some(status.ok()?.ok()?.stamp)
+        .filter(|time| time.millis_since(now()) > nodes::clock_guard::LOG_AHEAD_MILLIS_MAX)
 }
 
 /// Parses a number in `unit`, or a duration with its own unit, into seconds.

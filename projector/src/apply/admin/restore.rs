@@ -7,11 +7,10 @@ use crate::apply::working_state::WorkingState;
 use crate::features;
 use crate::vocabulary::LostPeriod;
 use events::ids::{Epoch, Slot};
+use events::limits::LOG_PAUSE_MILLIS;
 use events::time::Timestamp;
 use events::vocabulary::ActivationLost;
 
-/// A working cluster writes an entry every second, so a gap of this length means that it was down.
-const PAUSE_MILLIS: u64 = 3_000;
 /// A restore is logged within this time after the nodes restart, even if it is logged manually.
 const DECLARED_WITHIN_MILLIS: u64 = 60 * 60_000;
 const PERIODS_KEPT: usize = 4;
@@ -21,7 +20,7 @@ const LEASES_SKIPPED: u32 = 100;
 impl Step<'_> {
     /// `last_entry` is the time of the entry before this one.
     pub(crate) fn note_pause(&mut self, last_entry: Timestamp) {
-        if self.now.millis_since(last_entry) >= PAUSE_MILLIS
+        if self.now.millis_since(last_entry) >= LOG_PAUSE_MILLIS
             && self.state.has_level(features::RESTORE_RECOVERY)
         {
             self.state.additions.restores.last_pause =

@@ -3,4 +3,5 @@
 pub(super) mod factory;
 pub(super) mod hardware_key;
 pub(super) mod naming;
+mod storage;
 pub(super) mod theft;

@@ -15,6 +15,7 @@ use crate::state::session::{Link, Origin};
 use crate::state::timers::Timer;
 use crate::vocabulary::LicenseState;
 use events::ids::{CodeDigest, Epoch, Generation, LicenseId, LogIndex, Slot};
+use events::limits::REKEY_REST_MILLIS;
 use events::time::Timestamp;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
@@ -222,6 +223,7 @@ impl Step<'_> {
             self.signal(signal);
         }
         self.compare_parts(slot, &event, first);
+        let counts_bursts = self.state.has_level(features::TERMINAL_FAULTS);
         let may_be_copy = self.state.has_level(features::LASTING_OWNERS)
             && self.state.restored_at().is_some()
             && self.state.confirmed_owner(slot).is_none();
@@ -235,6 +237,10 @@ impl Step<'_> {
         let is_first_in_generation =
             std::mem::replace(&mut record.incidents.rekeyed_in, generation) != generation;
         if event.code.is_none() && !is_top_up && !is_move {
+            let is_in_burst = self.now < record.incidents.rekeyed_at.plus_millis(REKEY_REST_MILLIS);
+            let burst = if is_in_burst { record.incidents.rekey_burst } else { 0 };
+            record.incidents.rekey_burst =
+                burst.saturating_add(u8::from(counts_bursts && !demanded && !first));
             // The first terminal to return after a restore may be a copy, which must not make the owner wait.
             record.incidents.rekeyed_at =
                 if may_be_copy && is_first_in_generation { Timestamp::ZERO } else { self.now };

@@ -141,7 +141,7 @@ impl WorkingState {
         let is_recent =
             |at: Timestamp| at > Timestamp::ZERO && self.stamp < at.plus_millis(REKEY_REST_MILLIS);
         let rests = match code {
-            None => is_recent(record.incidents.rekeyed_at),
+            None => self.rekey_cooldown_end(slot).is_some(),
             Some(_) => {
                 // Compared by branch, since a resume after a re-key forgets the re-key's epoch but not its branch.
                 let again = |link: &&Link| link.root != 0 && is_recent(link.granted_at);
@@ -150,6 +150,17 @@ impl WorkingState {
             }
         };
         if rests { Err(RejectionReason::RateExceeded) } else { Ok(()) }
+    }
+
+    /// A device that shows no sign of a copy may re-key as often as the session keeps superseded epochs.
+    pub(crate) fn rekey_cooldown_end(&self, slot: Slot) -> Option<Timestamp> {
+        let incidents = &self.records.get(slot)?.incidents;
+        let may_burst = self.has_level(crate::features::TERMINAL_FAULTS)
+            && usize::from(incidents.rekey_burst) < REACTIVATIONS_MAX
+            && self.legitimacy_at(slot) == Some(events::vocabulary::shared::Legitimacy::Legitimate)
+            && incidents.contest.holders.is_empty();
+        let end = incidents.rekeyed_at.plus_millis(REKEY_REST_MILLIS);
+        (incidents.rekeyed_at > Timestamp::ZERO && self.stamp < end && !may_burst).then_some(end)
     }
 
     /// Whether a re-key has a reason external to the device: a redeemed code, an outside request, or an epoch that a

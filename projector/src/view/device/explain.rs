@@ -72,7 +72,7 @@ impl DeviceView<'_> {
             }
             None => (sentence, next_step),
         };
-        let (sentence, next_step) = self.with_key_refusal((sentence, next_step));
+        let (sentence, next_step) = self.with_key_refusal(self.with_faults((sentence, next_step)));
         let (sentence, next_step) = self.with_sharing((sentence, next_step));
         let unused_code = self.unused_code();
         let (sentence, next_step) = match &unused_code {
@@ -111,6 +111,8 @@ impl DeviceView<'_> {
             actions,
             unused_code,
             hardware_key: self.hardware_key(),
+            storage_failed_at: self.state.storage_failure(self.slot),
+            rekey_allowed_at: self.rekey_allowed_at(),
         }
     }
 

@@ -62,7 +62,7 @@ const TOURS: &[&[Action]] = &[
     &[
         BackUp, Buy(30), Restore, Watch, Command("challenge"), Watch, Restrict(0), Browse, Revoke, Browse, Reinstate,
         MarkStolen, Browse, MarkFound, Chore(0), Chore(1), Chore(2), RotateKeys, Offline { minutes: 10 }, Forge,
-        Wait(2), Bind, Bind, Unbind,
+        Wait(2), Bind, Bind, Unbind, FailFlash,
     ],
     &[
         Subscribe(30), ShareToken, CloneTerminal { owner_reboots: true, review: Revert },
@@ -74,7 +74,7 @@ const TOURS: &[&[Action]] = &[
 
 #[test]
 fn every_kind_of_event_is_accepted_or_exempt() {
-    let mut search = Search::new(true);
+    let mut search = Search::new();
     for tour in TOURS.iter().copied().map(steps) {
         search.run(&tour).unwrap_or_else(|failure| panic!("{failure}"));
     }

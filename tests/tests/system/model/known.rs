@@ -1,45 +1,15 @@
-//! Defects that are known and not fixed yet. Random runs skip the steps that trigger them, and each has a shrunk sequence
-//! that must still fail. Whoever fixes a defect removes its variant, which lets random runs cover it.
+//! The shrunk sequences of defects that the model has found.
 
 use super::action::Action::{self, *};
 use super::action::Version::V1;
 use super::action::{Review, Step};
 use super::client::Role;
-use super::promise::Promise::{self, *};
 use super::search::Search;
-use strum::{EnumIter, IntoEnumIterator as _};
 
 const CLONE: Action = CloneTerminal { owner_reboots: false, review: Review::Keep };
 
-#[derive(Clone, Copy, Debug, EnumIter)]
-pub enum Defect {
-    ClockJumpOutlastsRestore,
-    SecondResetWaits,
-}
-
-impl Defect {
-    fn example(self) -> (Promise, &'static [Action]) {
-        match self {
-            Defect::ClockJumpOutlastsRestore => (AllAgree, &[Buy(30), NodeClocks(365)]),
-            Defect::SecondResetWaits => (CustomerPlays, &[Buy(30), Reset, Reset]),
-        }
-    }
-}
-
 pub fn steps(actions: &[Action]) -> Vec<Step> {
     actions.iter().map(|action| Step(0, Role::Usual, *action)).collect()
-}
-
-#[test]
-fn each_known_defect_still_breaks_its_promise() {
-    let mut search = Search::new(false);
-    let wrong = Vec::from_iter(Defect::iter().filter_map(|defect| {
-        let (promise, actions) = defect.example();
-        let failure = search.run(&steps(actions)).err();
-        (failure.as_ref().map(|it| it.promise) != Some(promise))
-            .then(|| format!("{defect:?}: {}", failure.map_or("it is fixed".to_owned(), |it| it.to_string())))
-    }));
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
 #[test]
@@ -57,6 +27,10 @@ fn defects_that_the_model_has_found_stay_fixed() {
         &[Buy(30), Bind, CLONE, Browse, Browse, ResetCopies, Browse, Browse],
         &[Buy(30), Retire, BackUp, Restore, Wait(4)],
         &[Buy(30), Detach, Renew(30)],
+        &[Buy(30), NodeClocks(365)],
+        &[Buy(0), NodeClocks(5), Cancel(V1, 0)],
+        &[Buy(30), Reset, Reset],
+        &[Subscribe(30), Reset, Reset],
         &[Buy(30), ToggleAddOn, ChangePlan(V1, 0)],
         &[Buy(0), Cancel(V1, 10), Card(V1)],
         &[Buy(30), Suspend, Restrict(0), Reinstate],
@@ -70,7 +44,7 @@ fn defects_that_the_model_has_found_stay_fixed() {
 }
 
 pub fn assert_promises_kept(sequences: impl IntoIterator<Item = impl AsRef<[Action]>>) {
-    let mut search = Search::new(true);
+    let mut search = Search::new();
     let failures = sequences.into_iter().filter_map(|it| search.run(&steps(it.as_ref())).err());
     let failures = Vec::from_iter(failures.map(|failure| failure.to_string()));
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));

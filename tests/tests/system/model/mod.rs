@@ -30,7 +30,7 @@ use std::time::{Duration, Instant};
 
 #[test]
 fn fixed_seeds_keep_every_promise() {
-    let mut search = Search::new(true);
+    let mut search = Search::new();
     for seed in 1..=10 {
         search.try_seed(seed).unwrap_or_else(|failure| panic!("{failure}"));
     }
@@ -42,7 +42,7 @@ fn fresh_seeds_keep_every_promise() {
     let first = setting("MUSTER_MODEL_SEED", u64::MAX).unwrap_or_else(|| getrandom::u32().unwrap().into());
     let deadline =
         Instant::now() + Duration::from_secs(setting("MUSTER_MODEL_SECONDS", u32::MAX.into()).unwrap_or(0));
-    let mut search = Search::new(setting("MUSTER_MODEL_KNOWN_DEFECTS", 1) != Some(1));
+    let mut search = Search::new();
     let mut failed = Vec::new();
     for seed in first..=u64::MAX {
         if let Err(failure) = search.try_seed(seed) {

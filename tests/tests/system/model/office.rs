@@ -3,7 +3,6 @@
 use super::action::Step;
 use super::client::{Permission, Request, Role};
 use super::customer::{Books, License, MINUTE, NEVER};
-use super::known::Defect;
 use super::promise::{Outcome, Promise, Stop, require};
 use events::ids::DeviceId;
 use events::keyring::Keyring;
@@ -32,7 +31,6 @@ pub struct Model<C> {
     pub books: Books,
     /// The books at the last backup, and the steps since then that the runbook says to repeat, with their numbers.
     pub backup: Option<(Books, Vec<(usize, Step)>)>,
-    pub avoids_known_defects: bool,
     pub trace: Vec<String>,
     /// The current step. Its number makes its references and codes unique, and the same when it is repeated.
     pub number: usize,
@@ -51,16 +49,7 @@ pub fn items(value: &Value) -> impl Iterator<Item = &Value> {
 impl<C: Cluster> Model<C> {
     pub fn new(cluster: C, level: u16) -> Self {
         let books = Books::new(level);
-        Model {
-            cluster,
-            books,
-            backup: None,
-            avoids_known_defects: true,
-            trace: Vec::new(),
-            number: 0,
-            customer: 0,
-            role: Role::Usual,
-        }
+        Model { cluster, books, backup: None, trace: Vec::new(), number: 0, customer: 0, role: Role::Usual }
     }
 
     pub fn begin(&mut self, number: usize, step: Step) {
@@ -82,11 +71,6 @@ impl<C: Cluster> Model<C> {
         let (books, lost) = self.backup.take().unwrap();
         self.books = books;
         lost
-    }
-
-    /// Skips a step that would run into a known defect.
-    pub fn avoid(&self, _: Defect, is_met: bool) -> Outcome {
-        require(!(is_met && self.avoids_known_defects))
     }
 
     /// Skips a step whose result was wrong before feature level 14. Released levels cannot change.

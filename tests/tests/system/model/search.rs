@@ -14,7 +14,6 @@ const SHRINK_FOR: Duration = Duration::from_secs(60);
 
 pub struct Search {
     pub rig: Rig,
-    avoids_known_defects: bool,
 }
 
 pub struct Failure {
@@ -37,8 +36,8 @@ impl fmt::Display for Failure {
 }
 
 impl Search {
-    pub fn new(avoids_known_defects: bool) -> Self {
-        Search { rig: Rig::new(), avoids_known_defects }
+    pub fn new() -> Self {
+        Search { rig: Rig::new() }
     }
 
     pub fn try_seed(&mut self, seed: u64) -> Result<(), String> {
@@ -56,7 +55,7 @@ impl Search {
             _ => projector::SNAPSHOT_VERSION,
         };
         let mut world = Model::new(Simulated::new(&mut self.rig, level), level);
-        world.avoids_known_defects = self.avoids_known_defects;
+
         let mut taken = Vec::new();
         let outcome =
             catch_unwind(AssertUnwindSafe(|| world.run(steps.iter().inspect(|step| taken.push(**step)))));

@@ -44,6 +44,8 @@ pub struct Simulated<'a> {
     pub heals_by: u64,
     /// Detection and automation pause until this time, after a restore or a decision.
     pub lenient_until: u64,
+    /// The factory resets since the last whole cooldown.
+    pub resets: u8,
     pub refused_report: Option<String>,
     client: Client,
 }
@@ -78,6 +80,7 @@ impl<'a> Simulated<'a> {
             backup: None,
             heals_by: 0,
             lenient_until: 0,
+            resets: 0,
             refused_report: None,
         }
     }

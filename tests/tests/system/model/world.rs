@@ -4,7 +4,6 @@ use super::action::Action::{self, *};
 use super::action::{CUSTOMERS, REGULARS, Step};
 use super::client::{ADMINISTER, ASSIST, Role};
 use super::customer::{DAY, MINUTE};
-use super::known::Defect;
 use super::office::{Cluster as _, Model};
 use super::promise::{Outcome, Promise, Stop, require, was_taken};
 use super::simulated::Simulated;
@@ -115,6 +114,11 @@ impl World<'_> {
                 cluster.fleet.set_flash_worn_out(terminal, true);
                 cluster.reboot(terminal);
                 cluster.pass(70);
+                if self.books.level >= 14 {
+                    // The agent's I/O layer sends this report, which must change nobody's service.
+                    let device = cluster.fleet.device(terminal);
+                    cluster.fleet.commit(&[events::vocabulary::StorageFailed { device }.into()]);
+                }
                 cluster.fleet.set_flash_worn_out(terminal, false);
             }
             TerminalClock { days_ahead } => {
@@ -128,8 +132,17 @@ impl World<'_> {
 
     fn reset(&mut self, terminal: usize) -> Outcome {
         self.watch(false)?;
-        // An assignment, a command or a restore can also start the cooldown for re-keys.
-        if self.avoid(Defect::SecondResetWaits, true).is_err() {
+        let device = self.cluster.fleet.device(terminal);
+        // The manual promises two resets in a row to a device that shows no sign of a copy.
+        let may_burst = self.books.level >= 14
+            && !self
+                .cluster
+                .fleet
+                .projector()
+                .read(|it| it.device(it.slot_of(&device).unwrap()).unwrap().is_contested())
+            && self.cluster.resets < 2;
+        self.cluster.resets = if may_burst { self.cluster.resets + 1 } else { 1 };
+        if !may_burst {
             self.cluster.fleet.sleep(3_600);
         }
         // A terminal that was reset looks like any copy.
@@ -276,7 +289,6 @@ impl World<'_> {
     }
 
     fn jump_node_clocks(&mut self, days: u64) -> Outcome {
-        self.avoid(Defect::ClockJumpOutlastsRestore, true)?;
         self.watch(false)?;
         self.back_up()?;
         self.cluster.fleet.set_node_clocks_ahead((days * DAY) as i64);

@@ -67,7 +67,7 @@ pub(in crate::api) fn all(state: &ApiState, status: &Status, counted: &FleetCoun
     let mut found = readiness::troubles(state);
     found.extend(troubles_in(status));
     found.extend(measured::troubles(state, counted));
-    found.extend(times::others(state));
+    found.extend(times::others(state, counted.ended_early));
     found.extend(keyring::others(state));
     found.extend(state.read(|projector| tokens::expiring(projector.api_tokens(), projector.stamp())));
     found.extend(authorizers::silent(&state.deps.measures.authorizers.list()));

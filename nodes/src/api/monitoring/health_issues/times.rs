@@ -1,16 +1,15 @@
 //! Detects a disk that was rolled back, and clocks that jumped ahead or disagree.
 
 use crate::api::ApiState;
-use crate::clock_guard::{CLOCK_APART_MILLIS_MAX, ClockJump, ClockVerdict, catch_up_millis};
+use crate::clock_guard::{
+    CLOCK_APART_MILLIS_MAX, ClockJump, ClockVerdict, LOG_AHEAD_MILLIS_MAX, catch_up_millis,
+};
 use crate::raft::older_disk::DiskState;
 use events::ids::NodeId;
 use events::span::in_words;
 use nodes_api::health_issues::{self, Finding};
 use projector::Projector;
 use std::collections::BTreeSet;
-
-/// The clocks of two leaders may differ by some seconds.
-const LOG_AHEAD_MILLIS_MAX: u64 = 30_000;
 
 /// Reports why the node's disk keeps it from participating in the cluster.
 pub(super) fn of_disk(state: &ApiState) -> Option<Finding> {
@@ -29,7 +28,7 @@ pub(super) fn of_disk(state: &ApiState) -> Option<Finding> {
     }
 }
 
-pub(super) fn others(state: &ApiState) -> Vec<Finding> {
+pub(super) fn others(state: &ApiState, ended_early: usize) -> Vec<Finding> {
     let (clock, log_time, mut found) = (&state.deps.clock_guard, state.read(Projector::stamp), Vec::new());
     let without = state.deps.disk_guard.went_on_without();
     if !without.is_empty() {
@@ -52,6 +51,11 @@ pub(super) fn others(state: &ApiState) -> Vec<Finding> {
         let what =
             format!("log time is {by} ahead of the clocks; it runs slower until they catch up in {left}");
         found.push(health_issues::LOG_TIME_AHEAD.because(what));
+        if ended_early > 0 {
+            found.push(health_issues::LICENSES_ENDED_EARLY.because(format!(
+                "log time is {by} ahead of the clocks, and has ended paid licenses: {ended_early}"
+            )));
+        }
     }
     if clock.verdict() == ClockVerdict::Unjudged {
         found.extend(unresolved_skew(state));

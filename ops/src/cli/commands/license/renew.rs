@@ -1,7 +1,7 @@
 //! `muster license renew`.
 
 use super::{change, has_moved, report, show};
-use crate::cli::shared::durations::{span, until};
+use crate::cli::shared::durations::{later_log_time, span, until};
 use crate::cli::shared::interrupt::Interrupt;
 use crate::cli::shared::options::{Global, Signature};
 use crate::cli::shared::time_text::when;
@@ -15,7 +15,7 @@ use nodes_api::endpoint::Address;
 use nodes_api::{LicenseDone, MIN_INDEX, RenewLicense, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::{REFUSED, coded, usage};
-use projector::view::{LicenseMove, LicenseView};
+use projector::view::{LicenseMove, LicenseState, LicenseView};
 
 #[derive(Args)]
 pub(crate) struct RenewArguments {
@@ -88,7 +88,8 @@ async fn extend(
             let why = "had no end before its cancellation, so there is nothing to add days to; pass --endless or --until";
             return Err(coded(REFUSED, format!("{license} {why}")));
         }
-        let (since, from) = (last_change(&read), paid.max(read.expires).max(now()));
+        let log_time = if read.state == LicenseState::Expired { later_log_time(api).await } else { None };
+        let (since, from) = (last_change(&read), paid.max(read.expires).max(log_time.unwrap_or_else(now)));
         let request = request_for(from.plus_millis(millis))?;
         let write = async {
             let is_changed = || async { Ok(last_change(&show(api, license).await?) > since) };

@@ -39,6 +39,9 @@ pub(crate) struct SignArguments {
     /// Replace the NATS URLs of all regions; can be repeated, in the order in which terminals try them
     #[arg(long, value_name = "URL", conflicts_with = "nats")]
     nats_url: Vec<String>,
+    /// Leave out the NATS URLs of the last bundle, so that terminals use those of their firmware. The CAs stay
+    #[arg(long, conflicts_with_all = ["nats", "nats_url"])]
+    no_endpoints: bool,
     /// Replace the NATS CAs with the certificates in these PEM files
     #[arg(long, value_name = "FILE", num_args = 1..)]
     ca: Vec<PathBuf>,
@@ -76,6 +79,11 @@ pub(super) fn run(global: &Global, arguments: &SignArguments) -> Result<()> {
                 "there is no earlier key set to revoke; run `muster keys public` after `muster keys promote`",
             )
         })?);
+    }
+    if arguments.no_endpoints && !std::mem::take(&mut bundle.endpoints).is_empty() {
+        say(
+            "muster: warning: the last bundle had NATS URLs; if any firmware still names an older address, sign again with --nats",
+        );
     }
     if !arguments.nats_url.is_empty() {
         bundle.endpoints = vec![RegionEndpoints {

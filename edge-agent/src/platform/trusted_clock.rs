@@ -1,0 +1,136 @@
+//! Shares the machine's known time with TLS clients and the update worker.
+
+use super::boot_clock::Instant;
+use super::clock::wall_time;
+use crate::machine::{EARLIEST_SET_CLOCK, StateSummary};
+use events::time::Timestamp;
+use rustls::pki_types::UnixTime;
+use rustls::time_provider::TimeProvider;
+use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
+use tokio::sync::watch;
+
+/// A smaller correction wakes nobody.
+const JUMP_MILLIS_MIN: u64 = 1_000;
+
+/// A shared handle. Until it is set, it shows the wall clock.
+#[derive(Clone, Debug, Default)]
+pub struct TrustedClock(watch::Sender<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    known: Option<Reading>,
+    is_authenticated: bool,
+    /// The known time comes from replaced keys, whose thief could have advanced it until no certificate is valid.
+    is_suspect: bool,
+    /// The response to a time request. It comes without a license token, so it applies only to certificates.
+    fetched: Option<Reading>,
+    /// When the image was written; zero if unknown.
+    image_written: Timestamp,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Reading(Timestamp, Instant);
+
+impl Reading {
+    fn now(self) -> Timestamp {
+        self.0.plus_millis(self.1.elapsed().as_millis() as u64)
+    }
+}
+
+impl TrustedClock {
+    #[must_use]
+    pub fn knowing(time: Timestamp) -> Self {
+        let clock = TrustedClock::default();
+        clock.set(time, false);
+        clock
+    }
+
+    /// The clock of a boot that has had no reply yet.
+    #[must_use]
+    pub fn of_boot(image: [&Path; 2], state: Option<&StateSummary>) -> Self {
+        let written = image
+            .into_iter()
+            .filter_map(|file| file.metadata().ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok());
+        TrustedClock(watch::Sender::new(State {
+            known: state.map(|state| Reading(state.known_time(wall_time()), Instant::now())),
+            is_suspect: state.is_some_and(|state| state.is_time_suspect),
+            image_written: Timestamp::from_millis(written.max().unwrap_or_default().as_millis() as u64),
+            ..State::default()
+        }))
+    }
+
+    pub fn set(&self, time: Timestamp, is_authenticated: bool) {
+        let has_jumped = self.now().as_millis().abs_diff(time.as_millis()) > JUMP_MILLIS_MIN;
+        self.0.send_if_modified(|state| {
+            state.known = Some(Reading(time, Instant::now()));
+            std::mem::replace(&mut state.is_authenticated, is_authenticated) != is_authenticated || has_jumped
+        });
+    }
+
+    pub fn set_suspect(&self, is_suspect: bool) {
+        self.0.send_if_modified(|state| std::mem::replace(&mut state.is_suspect, is_suspect) != is_suspect);
+    }
+
+    /// Validates certificates against this time from now on, or against the known time again.
+    pub fn set_fetched(&self, time: Option<Timestamp>) {
+        self.0.send_if_modified(|state| {
+            state.fetched = time.map(|time| Reading(time, Instant::now()));
+            false
+        });
+    }
+
+    #[must_use]
+    pub fn fetched_ago(&self) -> Option<Duration> {
+        self.0.borrow().fetched.map(|fetched| fetched.1.elapsed())
+    }
+
+    #[must_use]
+    pub fn now(&self) -> Timestamp {
+        self.0.borrow().known.map_or_else(wall_time, Reading::now)
+    }
+
+    /// The time, if a sealed reply has confirmed it in this boot.
+    #[must_use]
+    pub fn authenticated(&self) -> Option<Timestamp> {
+        let state = self.0.borrow();
+        state.known.filter(|_| state.is_authenticated).map(Reading::now)
+    }
+
+    #[must_use]
+    pub fn jumps(&self) -> ClockJumps {
+        ClockJumps(self.0.subscribe())
+    }
+
+    /// While the known time is suspect, the time that a terminal without a state would use.
+    pub(super) fn alternative(&self) -> Option<UnixTime> {
+        let state = self.0.borrow();
+        state.is_suspect.then(|| state.for_certificates(wall_time()))
+    }
+}
+
+impl State {
+    /// The date of the image helps a terminal whose cluster answers no time request.
+    fn for_certificates(&self, known: Timestamp) -> UnixTime {
+        let known = if known < EARLIEST_SET_CLOCK { known.max(self.image_written) } else { known };
+        UnixTime::since_unix_epoch(Duration::from_millis(
+            self.fetched.map_or(known, Reading::now).as_millis(),
+        ))
+    }
+}
+
+impl TimeProvider for TrustedClock {
+    fn current_time(&self) -> Option<UnixTime> {
+        let now = self.now();
+        Some(self.0.borrow().for_certificates(now))
+    }
+}
+
+pub struct ClockJumps(watch::Receiver<State>);
+
+impl ClockJumps {
+    /// Waits until the time has jumped or was authenticated, or the clock is dropped. Cancel safe.
+    pub async fn next(&mut self) {
+        let _dropped = self.0.changed().await;
+    }
+}

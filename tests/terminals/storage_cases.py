@@ -1,0 +1,148 @@
+"""Full, failed and slow flash, factory resets, and the state's lock: docs/porting.md."""
+
+import os
+import time
+from pathlib import Path
+
+from clock_cases import DAY, OPTIONS, clock
+from fleet import (
+    QUICK,
+    ROOT,
+    Cluster,
+    Terminal,
+    muster,
+    report_time,
+    start,
+    throughout,
+    until,
+)
+from wire import shell
+
+LEASE = 14 if QUICK else 180
+
+
+def on_partition():
+    terminal = Terminal()
+    shell(f"mount -t tmpfs -o size=1m,mode=700 data {terminal.name}/state")
+    return terminal
+
+
+def set_fsync(terminal, seconds):
+    shell(f"[ -e flash.so ] || cc -shared -fPIC -o flash.so '{ROOT}/tests/terminals/flash.c'; echo {seconds} >{terminal.name}/flash")
+    terminal.environment = f"LD_PRELOAD=$PWD/flash.so FLASH_FILE={terminal.name}/flash"
+
+
+def until_renewed(terminal, seconds=3 * LEASE + 60):
+    before = terminal.state()["until"] or 0
+    until("the lease is renewed", lambda: (terminal.state()["until"] or 0) > before, seconds)
+
+
+def case_full_partition():
+    cluster, terminal = Cluster(OPTIONS), on_partition()
+    cluster.set_lease(LEASE)
+    terminal.activate()
+    start("recorder", f"sh -c 'while sleep 0.1; do cat /dev/zero >>{terminal.name}/state/film 2>/dev/null; done'")
+    until("the partition is full", lambda: os.statvfs(f"{terminal.name}/state").f_bavail == 0)
+    until_renewed(terminal)
+    terminal.stop()
+    terminal.start()
+    terminal.enter_code()
+    until_renewed(terminal)
+    assert "cannot write the state" not in Path(f"{terminal.name}.log").read_text()
+    if released := os.environ.get("MUSTER_RELEASED"):
+        terminal.stop()
+        shell(f"mkdir rolled-back; cp -a {terminal.name}/state/state.? rolled-back; umount -l {terminal.name}/state; mv rolled-back/* {terminal.name}/state")
+        terminal.agent = f"{released}/{terminal.agent}"
+        terminal.wire.set_route(False)
+        terminal.start()
+        assert terminal.state()["play"], "the released agent reads the padded state"
+        terminal.wire.set_route(True)
+        until_renewed(terminal)
+        print("the released agent plays after a rollback")
+    cluster.assert_nobody_is_flagged()
+
+
+def case_failed_storage():
+    cluster = Cluster(OPTIONS)
+    cluster.start_site()
+    read_only, worn_out = terminals = [on_partition(), Terminal()]
+    read_only.activate()
+    read_only.stop()
+    shell(f"mount -o remount,ro {read_only.name}/state")
+    read_only.start()
+    read_only.start_local_proxy()
+
+    cluster.set_lease(LEASE)
+    set_fsync(worn_out, 0)
+    worn_out.activate()
+    set_fsync(worn_out, -1)
+    for terminal in terminals:
+        until("the screen and support know", lambda it=terminal: it.state()["storage_failed"] and it.explain().get("storage_failed_at"), 300)
+    until("the lease has ended", lambda: not worn_out.state()["play"], LEASE + 60)
+    assert [worn_out.state()[it] for it in ["why_not", "action", "ask_code"]] == ["STORAGE", "contact_support", False]
+    assert read_only.is_served()
+
+    set_fsync(worn_out, 0)
+    shell(f"mount -o remount,rw {read_only.name}/state")
+    for terminal in terminals:
+        until("it has recovered", lambda it=terminal: it.state()["play"] and not it.explain().get("storage_failed_at"), 200)
+        assert not terminal.state()["storage_failed"]
+    cluster.assert_nobody_is_flagged()
+
+    # Setting the clock back extends no lease.
+    worn_out.wire.set_route(False)
+    left = worn_out.state()["seconds_left"] or 0
+    worn_out.stop()
+    worn_out.environment = clock("terminal", -DAY)
+    worn_out.start()
+    assert (worn_out.state()["seconds_left"] or 0) <= left + 1
+
+
+def case_slow_fsync():
+    cluster, terminal = Cluster(OPTIONS), Terminal()
+    terminal.activate()
+    terminal.stop()
+    epoch = muster(f"device show {terminal.device}")["summary"]["epoch"]
+
+    def has_resumed():
+        assert terminal.state()["play"]
+        return muster(f"device show {terminal.device}")["summary"]["epoch"] > epoch
+
+    set_fsync(terminal, 17)
+    started = time.monotonic()
+    terminal.start()
+    report_time("the socket's first answer", time.monotonic() - started, 3)
+    throughout(20, "it plays, and its messages wait", lambda: not has_resumed())
+    set_fsync(terminal, 0 if QUICK else 17)
+    until("it has resumed", has_resumed, 400)
+    assert "standby" not in Path(f"{terminal.name}.log").read_text()
+    cluster.assert_nobody_is_flagged()
+
+
+def case_factory_resets():
+    cluster, terminal = Cluster(OPTIONS), Terminal()
+    terminal.activate()
+    for _ in range(2):
+        assert "rekey_allowed_at" not in terminal.explain()
+        terminal.reset()
+        report_time("playing after a reset", terminal.until_playing(), 10)
+    terminal.reset()
+    throughout(3, "a third reset waits", lambda: not terminal.state()["play"])
+    assert terminal.explain()["rekey_allowed_at"] > time.time() * 1000
+    muster(f"device rekey {terminal.device} --reason test")
+    terminal.until_playing()
+    cluster.assert_nobody_is_flagged()
+
+
+def case_run_during_activate():
+    Cluster()
+    terminal = Terminal()
+    code = shell("muster code issue --count 1 --out code.csv >&2; tail -n 1 code.csv").split(",")[0]
+    terminal.wire.set_route(False)
+    activate = start("activate", f"{terminal.agent} activate <<<{code}", terminal.wire.enter)
+    until("it has the lock", Path(terminal.name, "state/state.a").exists)
+    run = start("run", f"{terminal.agent} run", terminal.wire.enter)
+    throughout(3, "`run` waits", lambda: run.poll() is None)
+    terminal.wire.set_route(True)
+    assert activate.wait() == 0
+    terminal.until_playing()
