@@ -235,12 +235,24 @@ def update_cancellation(known: Object, customer: str, subscription: str, paid_fr
             change(known, "cancellation", f"{last['id']} ended", at_period_end=True)
 
 
+def is_still_subscribed(holder: Object) -> bool:
+    """After a restore, a license may have run out only because its payments have not been delivered again."""
+    if str(holder["reference"]).startswith("sub_"):
+        with contextlib.suppress(stripe.InvalidRequestError):
+            subscription = STRIPE.subscriptions.retrieve(holder["reference"]).to_dict()
+            is_ending = subscription["cancel_at_period_end"] or holder["cancellation"] or any(it["refunded"] for it in holder["payments"][-1:])
+            return subscription["status"] == "active" and not is_ending
+    return False
+
+
 def assign(known: Object, device: str) -> None:
     """Assigns a first terminal, and never one that was detached. A terminal stays with its license until the grace period ends."""
     if not known["device"] and not any("transferred" in json.dumps(it["what"]) for it in known["changes"]):
         waiting[known["license"]] = device
         # The dry run keeps refused attempts out of the log.
         call(f"/v2/licenses/{known['license']}/device", device=device, reason="paid in Stripe", dry_run=True)
+        if any(map(is_still_subscribed, call("/v2/licenses?" + urllib.parse.urlencode({"device": device}))["licenses"])):
+            raise ValueError(f"{device} has the license of another active subscription")
         change(known, "device", "paid in Stripe", device=device)
     waiting.pop(known["license"], None)
 

@@ -258,7 +258,7 @@ def case_inbound_firewall():
 def case_tls_handshake_first():
     cluster, terminal = Cluster(), Terminal()
     stop(cluster.nats)
-    shell("sed -i '0,/cert_file/s//handshake_first: true, &/' cluster/nats/eu/server.conf")
+    shell("sed -i '0,/cert_file/s//handshake_first: true, &/' cluster/nats/eu/nats.conf")
     cluster.start_nats()
     assert "handshake_first" in terminal.doctor()["NATS_UNREACHABLE"]
     until("the node names the setting", lambda: "handshake_first" in shell("muster cluster status 2>&1 || true"))

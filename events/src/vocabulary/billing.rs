@@ -3,6 +3,7 @@
 use crate::ids::{CodeDigest, DeviceId, Epoch, LicenseId, LogIndex};
 use crate::time::Timestamp;
 use rkyv::{Archive, Deserialize, Serialize};
+use sha2::{Digest, Sha256};
 
 /// The end of paid time. `Never` is later than every time.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -91,6 +92,13 @@ pub struct LicenseCreated {
     pub paid_until: Option<End>,
     pub by: String,
     pub reason: String,
+}
+
+/// The ID depends only on the request, so a repetition gives the same ID even after a restore.
+#[must_use]
+pub fn derived_license_id(identity: &str) -> LicenseId {
+    let digest = Sha256::digest(format!("muster license id v1\n{identity}"));
+    LicenseId::from_bytes(std::array::from_fn(|at| digest[at]))
 }
 
 /// A change of a license's payments, holds or cancellation.

@@ -17,6 +17,8 @@ page_query! {
         /// The complete reference of the license. Case-insensitive.
         reference: String,
         has_device: bool,
+        /// The ID or the label of the device that has the license.
+        device: String,
         /// The complete reference of a payment, such as an invoice number. Case-insensitive. It has no index, so follow `next` even
         /// after an empty page.
         payment: String,

@@ -84,7 +84,7 @@ impl Change<'_> {
         if let Some(postponement) = self.postponement(&before, &changed.license.term) {
             let applied =
                 postponement.apply(&self.console.api, signature(self.console, self.form), &mut changed);
-            Box::pin(applied).await.context("the pause was recorded, but the later dates did not move")?;
+            Box::pin(applied).await.context("the change was recorded, but the later dates did not move")?;
         }
         let mut text = self.result(&changed.license);
         if changed.duplicate {
@@ -99,7 +99,7 @@ impl Change<'_> {
 
     fn postponement<'a>(&self, before: &'a LicenseDetails, after: &LicenseTerm) -> Option<Postponement<'a>> {
         let starts = zone().time(self.form.get("starts"), times::now(), TimeRole::Start).ok();
-        Postponement::of(before, starts, after).filter(|_| self.action == "pause")
+        Postponement::of(before, starts, after).filter(|_| matches!(self.action, "pause" | "lift"))
     }
 
     async fn read(&self) -> Result<LicenseDetails> {

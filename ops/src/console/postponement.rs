@@ -16,14 +16,14 @@ pub(super) struct Postponement<'a> {
 }
 
 impl<'a> Postponement<'a> {
-    /// For a license as it was before a pause that starts at `starts`, and its term afterwards.
+    /// For a license as it was before a pause from `starts` was placed, changed or lifted, and its term afterwards.
     pub(super) fn of(
         license: &'a LicenseDetails,
         starts: Option<Timestamp>,
         after: &LicenseTerm,
     ) -> Option<Self> {
         let paid_until = license.term.paid_until?;
-        let saved = after.paid_until?.millis_since(paid_until);
+        let saved = after.paid_until?.as_millis().checked_signed_diff(paid_until.as_millis())?;
         let downgrade = license
             .next_plan
             .as_ref()
@@ -31,11 +31,20 @@ impl<'a> Postponement<'a> {
                 Some(next.starts) > starts
                     && license.entitlements.iter().any(|it| !next.entitlements.contains(it))
             })
-            .map(|next| (next.name.as_str(), next.starts.plus_millis(saved)));
+            // Only a change at the end of the paid time can move back without taking any away.
+            .filter(|next| {
+                saved > 0 || next.starts.as_millis().abs_diff(paid_until.as_millis()) <= DAY_MILLIS
+            })
+            .map(|next| {
+                (
+                    next.name.as_str(),
+                    Timestamp::from_millis(next.starts.as_millis().saturating_add_signed(saved)),
+                )
+            });
         let moves_cancellation = after
             .cancels_at
             .is_some_and(|end| end.plus_millis(DAY_MILLIS) > paid_until && Some(end) < after.paid_until);
-        (saved > 0 && (downgrade.is_some() || moves_cancellation)).then_some(Postponement {
+        (saved != 0 && (downgrade.is_some() || moves_cancellation)).then_some(Postponement {
             license,
             downgrade,
             moves_cancellation,

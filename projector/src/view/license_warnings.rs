@@ -192,13 +192,12 @@ impl Projector {
         let device = self.state.attached_slot(at).and_then(|slot| self.state.device_at(slot));
         let attaches = self.state.creation(event).is_ok_and(|creation| creation.attaches.is_some());
         let paid = self.state.ledger(at).status(self.state.stamp).paid_until;
-        let reference = self.state.references.get(self.state.licenses.get(at)?.code);
+        if self.state.new_subscription(at, event).is_some() {
+            return Some(
+                "this subscription continues the device's license, which keeps its reference".to_owned(),
+            );
+        }
         let kept = [
-            reference
-                .filter(|it| {
-                    self.state.maps_to_ledger() && !event.reference.is_empty() && *it != event.reference
-                })
-                .map(|it| format!("keeps the reference {it}")),
             (catalog_key(plan) != catalog_key(&event.plan)).then(|| format!("keeps the plan {plan}")),
             (event.device.is_some() && event.device != device && !attaches)
                 .then(|| "was not moved to this device".to_owned()),

@@ -271,6 +271,8 @@ fn rule_6_a_rekey_is_not_rate_limited_if_a_directive_demands_it_or_was_just_exec
     assert!(world.fold.counts().unsettled.is_empty());
     terminal.rekey(&mut world);
     world.wait(HOUR / 3);
+    // Demanded re-keys have used none of the burst.
+    terminal.rekey(&mut world);
     let event = terminal.activation(&world, None);
     assert_eq!(world.tell(event), Outcome::Refused(RejectionReason::RateExceeded));
 }
@@ -281,7 +283,8 @@ fn rule_7_a_restore_lets_every_device_rekey_again_at_once() {
     let mut terminal = terminal::alive(&mut world, 1);
     terminal.rekey(&mut world);
     world.accept(ClusterCreated { cluster: CLUSTER, generation: 2, heartbeat_millis: INTERVAL });
-    // The first to return may be a copy.
+    // The first to return may be a copy, and the owner keeps the whole burst.
+    terminal.rekey(&mut world);
     terminal.rekey(&mut world);
     terminal.rekey(&mut world);
     let event = terminal.activation(&world, None);

@@ -38,7 +38,8 @@ fn copies_that_never_confirm_a_move_get_only_a_few_tokens() {
     let mut world = World::new();
     let mut terminal = terminal::alive(&mut world, 1);
     promote_second_set(&mut world, 1);
-    assert_eq!((0..20).filter(|_| move_to_second_set(&mut world, &mut terminal)).count(), 4);
+    // Three moves, and then the burst of ordinary re-keys.
+    assert_eq!((0..20).filter(|_| move_to_second_set(&mut world, &mut terminal)).count(), 3 + 2);
 }
 
 #[test]

@@ -95,8 +95,10 @@ fn an_import_continues_a_paid_license_after_a_new_subscription_or_a_changed_cust
     let again = LicenseCreated {
         license: LicenseId::from_bytes([9; 16]),
         reference: "sub-2".into(),
+        plan: "sports".into(),
         ..row(&world, 60)
     };
+    world.accept(by_shop(LedgerChange::Cancel { ends: Some(day(&world, 2)) }));
     let foreign = LicenseCreated { customer: "K-2".into(), ..again.clone() };
     assert_eq!(import(&mut world, foreign), Outcome::Declined(Decline::DeviceLicensed));
     assert_eq!(
@@ -104,6 +106,7 @@ fn an_import_continues_a_paid_license_after_a_new_subscription_or_a_changed_cust
         [Outcome::Accepted, Outcome::Duplicate]
     );
 
+    assert_eq!((details(&world).plan.as_str(), details(&world).term.cancels_at), ("sports", None));
     world.accept(CustomerSet {
         license: crate::ledger::LICENSE,
         customer: "K-3".into(),

@@ -108,6 +108,8 @@ pub(in crate::api) async fn publish(
     levels::require(&state, features::KEY_ROTATION, "publishing a trust bundle")?;
     let signed = SignedBundle::parse(&body.bundle.0).map_err(refused)?;
     let ((logged, current), keyring) = (published(&state), state.deps.keyring.current());
+    let drops_urls = signed.contents().endpoints.is_empty()
+        && current.as_ref().is_some_and(|it| !it.contents().endpoints.is_empty());
     if current.as_ref() != Some(&signed) {
         let shares_signer =
             |current: &SignedBundle| current.signers().iter().any(|key| signed.signers().contains(key));
@@ -140,6 +142,12 @@ pub(in crate::api) async fn publish(
         reason,
     };
     let mut done = commit(&state, key, event.into()).await?;
+    if drops_urls {
+        done.warning = Some(
+            "the bundle has no NATS URLs, so terminals return to those of their firmware if they work"
+                .to_owned(),
+        );
+    }
     if !done.duplicate && signed.contents().version <= logged.bundle_version {
         done.warning = Some(format!(
             "terminals that still list the earlier signer will ignore this bundle; to reach them, sign a version above {}",
@@ -185,7 +193,8 @@ fn check_regions(
     in_use: &BTreeMap<String, RegionTerminals>,
 ) -> Result<(), Refused> {
     let is_dropped = |region: &&String| {
-        !region.is_empty()
+        !bundle.endpoints.is_empty()
+            && !region.is_empty()
             && bundle.endpoints_of(region).is_none()
             && current.is_some_and(|it| it.endpoints_of(region).is_some())
     };

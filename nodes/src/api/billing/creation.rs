@@ -10,13 +10,13 @@ use crate::api::licensing::codes::short;
 use crate::api::writes::write::{author, author_and_reason};
 use events::ids::LicenseId;
 use events::vocabulary::billing::End;
+use events::vocabulary::billing::derived_license_id;
 use events::vocabulary::{CustomerSet, LicenseCreated};
 use nodes_api::ROWS_MAX;
 use nodes_api::billing::{
     CreateLicense, ImportLicenses, ImportedLicense, LicenseChanged, LicenseResults, SetCustomer,
 };
 use nodes_api::roles::Right;
-use sha2::{Digest, Sha256};
 
 const DEFAULT_RESELLER: &str = "direct";
 
@@ -76,8 +76,8 @@ fn creation(
     let device = row.device.map(|device| device_named(state, &device)).transpose()?;
     let license = match (&reference, device) {
         (Some(reference), _) => license_with_reference(state, reference)?,
-        (None, Some(device)) => derived_id(&format!("device\n{customer}\n{device}")),
-        (None, None) => derived_id(&format!("position\n{customer}\n{}", row.position.unwrap_or(0))),
+        (None, Some(device)) => derived_license_id(&format!("device\n{customer}\n{device}")),
+        (None, None) => derived_license_id(&format!("position\n{customer}\n{}", row.position.unwrap_or(0))),
     };
     Ok(LicenseCreated {
         license,
@@ -94,7 +94,7 @@ fn creation(
 
 /// A license that a code created can have the reference too.
 fn license_with_reference(state: &ApiState, reference: &str) -> Result<LicenseId, Refused> {
-    let derived = derived_id(&format!("reference\n{reference}"));
+    let derived = derived_license_id(&format!("reference\n{reference}"));
     let known: Vec<_> = state.read(|projector| {
         let is_known = projector.licenses_with_reference(reference).next().is_some();
         let erased = projector.erased_reference(reference).filter(|_| !is_known);
@@ -116,12 +116,6 @@ fn license_with_reference(state: &ApiState, reference: &str) -> Result<LicenseId
             "give each license its own reference",
         )),
     }
-}
-
-/// The ID depends only on the request, so a repetition gives the same ID even after a restore.
-fn derived_id(identity: &str) -> LicenseId {
-    let digest = Sha256::digest(format!("muster license id v1\n{identity}"));
-    LicenseId::from_bytes(std::array::from_fn(|at| digest[at]))
 }
 
 pub(super) fn required(field: &str, text: String) -> Result<String, Refused> {

@@ -29,15 +29,17 @@ pub(in crate::api) async fn list_license_details(
         customer,
         reference,
         has_device,
+        device,
         changed_since,
         payment,
         one_per_customer,
         descending,
     } = query;
+    let device = device.map(|name| super::devices::device_named(&state, &name)).transpose()?;
     let name = format!("license details {customer:?} {reference:?} {has_device:?} {changed_since:?}");
     // Without these filters, cursors stay compatible with older nodes.
-    let name = match (&payment, one_per_customer, descending) {
-        (None, None, None) => name,
+    let name = match (&payment, one_per_customer, descending, device) {
+        (None, None, None, None) => name,
         filters => format!("{name} {filters:?}"),
     };
     let ask = PageRequest::ordered(&state, name, after.as_ref(), limit)?;
@@ -47,7 +49,11 @@ pub(in crate::api) async fn list_license_details(
                 Some(projector.licenses_with_reference(reference).map(|(at, _)| at).collect())
             }
             (None, Some(customer)) => Some(projector.licenses_of_customer(customer).collect()),
-            (None, None) => None,
+            (None, None) => device.map(|device| {
+                let number =
+                    || projector.license_number(&projector.device(projector.slot_of(&device)?)?.license()?);
+                number().into_iter().collect()
+            }),
         };
         Listing {
             ask,
@@ -62,6 +68,7 @@ pub(in crate::api) async fn list_license_details(
     });
     let is_wanted = |license: &LicenseDetails| {
         has_device.is_none_or(|wanted| license.device.is_some() == wanted)
+            && (device.is_none() || license.device == device)
             && customer
                 .as_ref()
                 .is_none_or(|wanted| license.customer.as_ref().is_some_and(|own| same(own, wanted)))

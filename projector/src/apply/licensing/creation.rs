@@ -10,12 +10,12 @@ use crate::apply::working_state::WorkingState;
 use crate::features;
 use crate::state::billing::catalog_key;
 use crate::state::index::Index;
-use crate::state::ledger::{Fact, Ledger, Origin};
+use crate::state::ledger::{Fact, Ledger, Origin, PeriodTerms};
 use crate::state::license::{Code, CodeBatch, CodeStatus, License, NO_DEVICE, code_of};
 use crate::vocabulary::{CodeKind, LicenseMove, LicenseOperation, LicenseState};
 use events::ids::{CodeBatchId, Slot};
 use events::limits::NAMING_CHARS_MAX;
-use events::vocabulary::billing::End;
+use events::vocabulary::billing::{End, derived_license_id};
 use events::vocabulary::license::Plan;
 use events::vocabulary::{CustomerSet, LicenseCreated};
 use sha2::{Digest, Sha256};
@@ -104,13 +104,40 @@ impl WorkingState {
         if periods.is_empty() {
             return Ok(None);
         }
-        for (starts, until) in periods {
-            self.add_entry(&mut ledger, Origin::Stated, Fact::period(reference.clone(), starts, until));
+        match existing.and_then(|at| self.new_subscription(at, event)) {
+            Some((plan, is_upgrade)) => {
+                let starts = if is_upgrade { starts } else { periods[0].0 };
+                let terms = PeriodTerms { plan: Some(plan.name.clone()), is_goodwill: false };
+                self.add_entry(&mut ledger, Origin::Stated, Fact::Period { reference, starts, until, terms });
+                if ledger.cancellation().is_some() {
+                    self.add_entry(&mut ledger, Origin::Stated, Fact::Cancellation { ends: None });
+                }
+            }
+            None => {
+                for (starts, until) in periods {
+                    self.add_entry(
+                        &mut ledger,
+                        Origin::Stated,
+                        Fact::period(reference.clone(), starts, until),
+                    );
+                }
+            }
         }
         match existing {
             Some(at) => self.admit_ledger(at, ledger, false).map(Some),
             None => Ok(Some(ledger)),
         }
+    }
+
+    /// The plan of a row that continues the license of an earlier subscription, and whether it adds entitlements.
+    pub(crate) fn new_subscription(&self, at: u32, event: &LicenseCreated) -> Option<(&Plan, bool)> {
+        let license = self.licenses.get(at).filter(|_| self.maps_to_ledger())?;
+        self.additions.billing.customers.get(at)?;
+        let is_same = event.reference.is_empty()
+            || self.references.get(license.code) == Some(&event.reference)
+            || event.license == derived_license_id(&format!("reference\n{}", event.reference));
+        let (former, plan) = (self.plan_of(license)?, self.catalog_plan(&event.plan)?);
+        (!is_same).then(|| (plan, plan.entitlements.iter().any(|it| !former.entitlements.contains(it))))
     }
 
     /// A repeated event must not reattach a terminal that its customer has sold since.
@@ -154,13 +181,11 @@ impl Projector {
                 row.customer = customer.to_owned();
             }
         } else if known.is_none()
+            && !row.reference.is_empty()
             && row.paid_until > Some(End::At(state.stamp))
             && is_refused(Decline::DeviceLicensed)
         {
-            let ledger = state.ledger(at);
-            if ledger.cancellation().is_none() || ledger.cancels_at_period_end() {
-                row.license = state.id_of_license(at).unwrap_or(row.license);
-            }
+            row.license = state.id_of_license(at).unwrap_or(row.license);
         }
         row
     }

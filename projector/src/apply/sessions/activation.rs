@@ -194,6 +194,8 @@ impl Step<'_> {
     ) -> Outcome {
         let (is_move, pins) = (self.is_own_move(slot, &event), self.pins_after_activation(&event));
         let demanded = is_move || self.state.root_is_demanded(slot, event.code.as_ref(), &event.boot);
+        // After a restore, every re-key counts as demanded until one is confirmed, which must not lift the limit.
+        let is_requested = self.state.rekey_is_demanded(slot) || self.state.is_asked(slot, &event.boot);
         let is_top_up = event.code.take_if(|code| self.top_up_at_terminal(slot, *code)).is_some();
         self.review_confirmation(slot);
         self.prove(slot, &event, seen.is_some_and(|seen| seen.signed_ticket));
@@ -240,7 +242,7 @@ impl Step<'_> {
             let is_in_burst = self.now < record.incidents.rekeyed_at.plus_millis(REKEY_REST_MILLIS);
             let burst = if is_in_burst { record.incidents.rekey_burst } else { 0 };
             record.incidents.rekey_burst =
-                burst.saturating_add(u8::from(counts_bursts && !demanded && !first));
+                burst.saturating_add(u8::from(counts_bursts && !is_requested && !first));
             // The first terminal to return after a restore may be a copy, which must not make the owner wait.
             record.incidents.rekeyed_at =
                 if may_be_copy && is_first_in_generation { Timestamp::ZERO } else { self.now };

@@ -173,7 +173,7 @@ impl WorkingState {
     }
 
     /// Whether the agent with this boot ID must re-key to answer a challenge. It may present the code later.
-    fn is_asked(&self, slot: Slot, boot: &BootId) -> bool {
+    pub(super) fn is_asked(&self, slot: Slot, boot: &BootId) -> bool {
         let Some(record) = self.records.get(slot) else { return false };
         let proof = match self.place_of(slot, boot) {
             HolderPosition::Device => Some(&record.incidents.contest.proof),

@@ -258,6 +258,8 @@ impl Subscriptions {
         assert_eq!(self.calls.license(terminal.at).await.expires.millis_since(end) / DAY_MILLIS, 60);
         assert_eq!(desk.next_buttons(), ["Resume"]);
         desk.confirm("Resume", &[REASON]);
+        let license = self.calls.license(terminal.at).await;
+        assert_eq!(license.next_plan.map(|next| next.starts), Some(license.expires));
         terminal.says(json!({ "play": true, "reason": null })).await;
     }
 

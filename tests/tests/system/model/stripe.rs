@@ -35,9 +35,10 @@ const MONTHLY: [(u64, Option<&str>); 14] = [
 const IMPORTED: [(u64, Option<&str>); 4] =
     [(0, Some("basic")), (2, Some("sports")), (3, Some("basic")), (360, None)];
 
-/// The terminal has another license for ten days and its grace period. Later, a cheaper second subscription is canceled after a day.
-const WAITING: [(u64, Option<&str>); 4] =
-    [(0, Some("basic")), (17, Some("sports")), (50, Some("basic")), (51, Some("sports"))];
+/// The terminal has another license for ten days and its grace period, whose subscription is active until day 19.
+/// Later, a cheaper second subscription is canceled after a day.
+const WAITING: [(u64, Option<&str>); 5] =
+    [(0, Some("basic")), (17, None), (19, Some("sports")), (50, Some("basic")), (51, Some("sports"))];
 
 fn ledger(world: &mut World<'_>, customer: usize) -> Value {
     let licenses = world.get(&format!("/v2/licenses?customer=cus_{customer}"))["licenses"].take();
@@ -73,7 +74,7 @@ fn a_year_of_stripe_events_gives_the_right_service_on_each_day_and_one_ledger_in
     // Each day is checked at noon.
     let start = world.cluster.now() - DAY / 2;
     let row = json!({ "customer": "another number", "reference": "sub_4_0", "plan": "basic", "device": devices[4], "paid_until": start + 5 * DAY });
-    let other = json!({ "customer": "seller", "plan": "basic", "device": devices[5], "paid_until": start + 10 * DAY });
+    let other = json!({ "customer": "seller", "reference": "sub_seller", "plan": "basic", "device": devices[5], "paid_until": start + 10 * DAY });
     assert!(world.write(SELL, "/v2/license-imports", json!({ "licenses": [row, other] })).is_ok());
 
     let secret = tempfile::NamedTempFile::new().unwrap();

@@ -135,6 +135,8 @@ def imported(customer):
 
 
 def after_prepaid_time(customer):
+    seller = Subscription(customer, 0)
+    seller.id, seller.customer, seller.ended = "sub_seller", "seller", 19
     Subscription(customer, 1).invoice(1, 400, "sports", paid=1)
     cheaper = Subscription(customer, 50)
     cheaper.invoice(50, 80, "basic", paid=50)
