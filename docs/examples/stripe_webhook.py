@@ -240,7 +240,9 @@ def is_still_subscribed(holder: Object) -> bool:
     if str(holder["reference"]).startswith("sub_"):
         with contextlib.suppress(stripe.InvalidRequestError):
             subscription = STRIPE.subscriptions.retrieve(holder["reference"]).to_dict()
-            is_ending = subscription["cancel_at_period_end"] or holder["cancellation"] or any(it["refunded"] for it in holder["payments"][-1:])
+            period_end = max((it.get("current_period_end", 0) * 1000 for it in subscription["items"]["data"]), default=0)
+            is_last_period = subscription["cancel_at_period_end"] and period_end <= (holder["term"]["paid_until"] or 0) + DAY_MILLIS
+            is_ending = is_last_period or holder["cancellation"] or any(it["refunded"] for it in holder["payments"][-1:])
             return subscription["status"] == "active" and not is_ending
     return False
 

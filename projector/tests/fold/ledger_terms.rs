@@ -6,7 +6,7 @@ use crate::terminal::Terminal;
 use crate::world::{DAY, HOUR, World};
 use events::ids::LicenseId;
 use events::time::Timestamp;
-use events::vocabulary::billing::{End, LedgerChange, ServicePeriod};
+use events::vocabulary::billing::{End, HoldName, LedgerChange, ServicePeriod};
 use events::vocabulary::*;
 use projector::{Decline, Outcome};
 
@@ -143,4 +143,32 @@ fn a_paid_license_takes_over_a_device_in_the_last_minutes_of_its_service() {
     world.wait(DAY);
     assert!(may_play(&world, &terminal));
     assert_eq!((details(&world).device, details(&world).term.status.as_str()), (None, "expired"));
+}
+
+#[test]
+fn a_new_subscription_that_adds_no_time_still_upgrades_and_continues_the_license() {
+    for (plan, days, expected) in [("sports", 30, "sports"), ("sports", 10, "sports"), ("mini", 30, "basic")] {
+        let (mut world, terminal) = imported();
+        let row = LicenseCreated { license: LicenseId::from_bytes([9; 16]), reference: "sub-2".into(), plan: plan.into(),
+            paid_until: Some(End::At(day(&world, days - 1))), ..sale(&terminal) };
+        world.accept(by_shop(LedgerChange::Cancel { ends: Some(day(&world, 2)) }));
+        for outcome in [Outcome::Accepted, Outcome::Duplicate] {
+            assert_eq!(world.tell(world.fold.continued_import(row.clone())), outcome);
+        }
+        assert_eq!((details(&world).plan.as_str(), details(&world).term.cancels_at), (expected, None));
+    }
+}
+
+#[test]
+fn a_smaller_plan_waits_until_paused_time_is_used() {
+    for (plan, resumes, changes) in [("mini", 25, 35), ("mini", 40, 50), ("sports", 25, 30)] {
+        let (mut world, _) = imported();
+        world.accept(invoice(plan, day(&world, 30), day(&world, 60)));
+        let (starts, until) = (Some(day(&world, 20)), End::At(day(&world, resumes)));
+        world.accept(by_shop(LedgerChange::PlaceHold { name: HoldName::Pause, reference: None, starts, until }));
+        world.wait(changes * DAY - HOUR);
+        assert_eq!(details(&world).plan, "basic");
+        world.wait(2 * HOUR);
+        assert_eq!(details(&world).plan, plan);
+    }
 }

@@ -101,12 +101,16 @@ impl WorkingState {
             true => ledger.uncovered(starts, until),
             false => vec![(starts, until)],
         };
-        if periods.is_empty() {
-            return Ok(None);
-        }
-        match existing.and_then(|at| self.new_subscription(at, event)) {
-            Some((plan, is_upgrade)) => {
-                let starts = if is_upgrade { starts } else { periods[0].0 };
+        let subscription = existing.and_then(|at| self.new_subscription(at, event));
+let is_known = |(_, plan): (_, &Plan)| until <= End::At(self.stamp) || ledger.has_subscription(&plan.name, until);
+if periods.is_empty() && subscription.is_none_or(is_known) { return Ok(None); }
+ match subscription {
+ Some((former, plan)) => {
+ let (plan, starts) = match periods.first() {
+   _ if plan.entitlements.iter().any(|it| !former.entitlements.contains(it)) => (plan, starts),
+   Some((unpaid_from, _)) => (plan, *unpaid_from),
+   None => (former, starts),
+ };
                 let terms = PeriodTerms { plan: Some(plan.name.clone()), is_goodwill: false };
                 self.add_entry(&mut ledger, Origin::Stated, Fact::Period { reference, starts, until, terms });
                 if ledger.cancellation().is_some() {
@@ -129,18 +133,17 @@ impl WorkingState {
         }
     }
 
-    /// The plan of a row that continues the license of an earlier subscription, and whether it adds entitlements.
-    pub(crate) fn new_subscription(&self, at: u32, event: &LicenseCreated) -> Option<(&Plan, bool)> {
+    /// The former plan and the new one, if a row continues the license of an earlier subscription.
+    pub(crate) fn new_subscription(&self, at: u32, event: &LicenseCreated) -> Option<(&Plan, &Plan)> {
         let license = self.licenses.get(at).filter(|_| self.maps_to_ledger())?;
         self.additions.billing.customers.get(at)?;
         let is_same = event.reference.is_empty()
             || self.references.get(license.code) == Some(&event.reference)
             || event.license == derived_license_id(&format!("reference\n{}", event.reference));
-        let (former, plan) = (self.plan_of(license)?, self.catalog_plan(&event.plan)?);
-        (!is_same).then(|| (plan, plan.entitlements.iter().any(|it| !former.entitlements.contains(it))))
-    }
+        self.plan_of(license).zip(self.catalog_plan(&event.plan)).filter(|_| !is_same)
+}
 
-    /// A repeated event must not reattach a terminal that its customer has sold since.
+/// A repeated event must not reattach a terminal that its customer has sold since.
     fn awaits_first_device(&self, at: u32) -> bool {
         let last_move =
             self.changes_of(at).rfind(|change| matches!(change.what, LicenseMove::Transferred { .. }));

@@ -94,7 +94,7 @@ class Subscription:
         return build(
             "subscription", id=self.id, customer=self.customer, metadata=self.metadata, created=at(self.day),
             status="canceled" if has_ended else "active", ended_at=at(self.ended) if has_ended else None,
-            cancel_at_period_end=False, cancellation_details={"reason": self.reason},
+            cancel_at_period_end=self.id == "sub_seller", cancellation_details={"reason": self.reason},
             items=listed([build("subscription_item", current_period_end=at(self.period_end), price={"id": "price_1", "product": f"prod_{self.plan}"})]),
         )
 
@@ -136,7 +136,7 @@ def imported(customer):
 
 def after_prepaid_time(customer):
     seller = Subscription(customer, 0)
-    seller.id, seller.customer, seller.ended = "sub_seller", "seller", 19
+    seller.id, seller.customer, seller.ended, seller.period_end = "sub_seller", "seller", 19, 19
     Subscription(customer, 1).invoice(1, 400, "sports", paid=1)
     cheaper = Subscription(customer, 50)
     cheaper.invoice(50, 80, "basic", paid=50)
