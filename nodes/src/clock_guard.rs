@@ -28,6 +28,7 @@ pub const DOUBT_MILLIS_MAX: u64 = 15 * 60_000;
 /// After a gap of this length in the log, a starting node waits for the clocks of all members, for [`MEMBERS_WAIT_MILLIS`].
 const LONG_GAP_MILLIS: u64 = 3_600_000;
 const MEMBERS_WAIT_MILLIS: u64 = 30_000;
+const TIME_ZONE_MILLIS_MAX: u64 = 14 * 3_600_000;
 /// While log time is ahead of the clock, it runs slow by one millisecond in this many. Slowing it more would make
 /// legitimate terminals look busy.
 const LOSES_ONE_IN: u64 = 4;
@@ -116,13 +117,14 @@ impl Anchors {
         let clocks = ahead_millis
             .iter()
             .map(|ahead| Timestamp::from_millis(now.time.as_millis().saturating_add_signed(*ahead)));
-        // A clock from before the last entry is certainly wrong.
-        let plausible = clocks.filter(|clock| {
-            log_time > Timestamp::ZERO && log_time.millis_since(*clock) <= CLOCK_APART_MILLIS_MAX
-        });
-        let dissent = plausible.filter(|clock| now.time.millis_since(*clock) > CLOCK_APART_MILLIS_MAX).max();
-        self.believed = dissent.map(|time| Anchor { time, ..now });
         let is_long_gap = log_time > Timestamp::ZERO && now.time.millis_since(log_time) > LONG_GAP_MILLIS;
+        // A clock from before the last entry is certainly wrong. One that is only hours off still disproves a long gap.
+        let slack = if is_long_gap { TIME_ZONE_MILLIS_MAX } else { CLOCK_APART_MILLIS_MAX };
+        let plausible =
+            clocks.filter(|clock| log_time > Timestamp::ZERO && log_time.millis_since(*clock) <= slack);
+        let dissent = plausible.filter(|clock| now.time.millis_since(*clock) > CLOCK_APART_MILLIS_MAX).max();
+        self.believed = dissent.map(|time| Anchor { time: time.max(log_time), ..now });
+
         dissent.is_some()
             || are_all_heard
             || !is_long_gap
@@ -382,8 +384,13 @@ mod tests {
     #[test]
     fn a_starting_node_waits_for_the_third_clock_and_believes_it_only_if_it_fits_the_log() {
         let (log_time, wall) = (Timestamp::from_millis(DAY), 366 * DAY);
-        for (third, expected) in [(Some(2 * DAY), 2 * DAY), (Some(0), wall), (Some(wall), wall), (None, wall)]
-        {
+        for (third, expected) in [
+            (Some(2 * DAY), 2 * DAY),
+            (Some(DAY - 60_000), DAY),
+            (Some(0), wall),
+            (Some(wall), wall),
+            (None, wall),
+        ] {
             let (clock, guard) = guard(3);
             clock.jump_to(wall - MEMBERS_WAIT_MILLIS);
             assert_eq!(guard.judge(&[0], log_time), ClockVerdict::Unjudged);

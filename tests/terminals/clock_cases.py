@@ -85,6 +85,8 @@ def case_terminal_clocks():
         seconds = until("it plays online", lambda: (state := terminal.state())["play"] and state["connected"])
         report_time(f"playing with a clock that is {offset // DAY} days ahead", seconds, 45)
         assert terminal.state()["seconds_left"] <= 3 * DAY and "NATS_ANSWERED" in terminal.doctor()
+    cluster.start_site(clock("authorizer", 5 * DAY))
+    terminal.start_local_proxy()
     cluster.assert_nobody_is_flagged()
 
 
@@ -112,6 +114,12 @@ def case_expired_certificate():
         throughout(4 if QUICK else 70, "it stays offline", lambda: not terminal.state()["connected"])
         assert all(".hello " in it for it in received("PUB")) and all("shop" not in it and "nkey" in it for it in received("CONNECT"))
         terminal.stop()
+    # Without a state, it learns of the expiry only from its first grant.
+    terminal.configure()
+    os.truncate("nats.log", 0)
+    terminal.reset()
+    until("it has left", lambda: (state := terminal.state())["play"] and not state["connected"])
+    throughout(4, "it stays offline", lambda: not terminal.state()["connected"])
 
 
 def case_two_nodes_start_a_year_ahead():
@@ -140,6 +148,11 @@ def case_restore_after_jump():
     cluster = Cluster(OPTIONS)
     cluster.start_site()
     ended, rebooted, lasting = terminals = [subscriber(days) for days in [30, 30, 999]]
+    if released := os.environ.get("MUSTER_RELEASED"):
+        terminals.append(updated := subscriber(30))
+        updated.stop()
+        updated.agent = f"{released}/{updated.agent}"
+        updated.start()
     shell("muster cluster backup --config cluster/nodes/1/node.toml --to backups")
     stop(cluster.nodes[0])
     cluster.nodes[0] = cluster.start_node(1, clock("node", 300 * DAY))
@@ -153,9 +166,18 @@ def case_restore_after_jump():
     muster("token create --name shop --role shop --until 90d --reason test")
     assert round((renewed - node_status()["stamp"]) / 1000 / DAY) == 30
 
+    if released:
+        until("the released agent has the wrong time", lambda: updated.state()["reason"] == "expired", 200)
+        os.truncate(f"{updated.name}.log", 0)
     certify(cluster, 0, 90)
     restore(cluster)
     rebooted.start()
+    if released:
+        until("it has a token that it cannot use", lambda: "LicenseRenewed" in Path(f"{updated.name}.log").read_text(), 300)
+        until("the cluster knows that", lambda: json.loads(updated.run("status --json"))["state"]["epoch_proven"])
+        updated.stop()
+        updated.agent = updated.agent.removeprefix(f"{released}/")
+        updated.start()
     for terminal in terminals:
         until("it has a lease of today", lambda it=terminal: 0 < (it.state()["until"] or 0) < (time.time() + 4 * DAY) * 1000, 300)
         terminal.start_local_proxy()

@@ -103,8 +103,8 @@ class Cluster:
         plan = json.dumps({"name": "basic", "entitlements": [], "lease_seconds": seconds, "reason": "test"})
         shell(f"""curl -fsS --cacert cluster/ca.pem --oauth2-bearer "$(cat cluster/operator.token)" --json '{plan}' https://127.0.0.1:7500/v2/plans""")
 
-    def start_site(self) -> None:
-        start("authorizer", "muster authorizer --context edge/context.json --state-dir edge/state")
+    def start_site(self, environment: str = "") -> None:
+        start("authorizer", f"env {environment} muster authorizer --context edge/context.json --state-dir edge/state")
         shell(f"mkdir site; cp '{ROOT}'/ops/deploy/proxies/nginx/muster-*.conf site")
         config = block("authorizer.md", "pid nginx.pid").split("<<'END'")[1].split("\nEND")[0]
         Path("site/nginx.conf").write_text(config.replace("127.0.0.1:8080", "8080"))

@@ -15,6 +15,7 @@ from fleet import (
     Cluster,
     Terminal,
     muster,
+    report_time,
     start,
     stop,
     throughout,
@@ -297,5 +298,5 @@ def case_firmware_moves_the_terminal():
     terminal.stop()
     terminal.wire.open_ports = {443}
     terminal.start()
-    until("it reaches its firmware's server", lambda: terminal.state()["connected"], PATIENCE)
+    report_time("reaching its firmware's server", until("it does", lambda: terminal.state()["connected"], PATIENCE), 120)
     assert publish(3, "--no-endpoints") == [c]

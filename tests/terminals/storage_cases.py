@@ -16,6 +16,7 @@ from fleet import (
     throughout,
     until,
 )
+from rotation_cases import Drill, status
 from wire import shell
 
 LEASE = 14 if QUICK else 180
@@ -60,6 +61,44 @@ def case_full_partition():
         until_renewed(terminal)
         print("the released agent plays after a rollback")
     cluster.assert_nobody_is_flagged()
+
+
+def case_partition_that_was_always_full():
+    drill = Drill("new-address.md")
+    terminal = drill.terminal()
+    state = Path(terminal.name, "state")
+    shell(f"mount -t tmpfs -o size=1m,mode=700 data {state}; ! cat /dev/zero >{state}/film")
+    terminal.activate()
+    shell("""muster keys stage --all; muster keys promote --all
+        muster keys public --keyring cluster/keyring.json --out new.json
+        muster keys bundle sign --key signer/update.key --cluster new.json --no-endpoints --out trust.bundle
+        muster keys bundle publish trust.bundle --reason test""")
+    until("it has the new keys", lambda: terminal.state()["key_set"] == 2, 300)
+    terminal.stop()
+    terminal.start()
+    terminal.until_playing()
+    (state / "film").unlink()
+    until("the bundle is stored", lambda: status(terminal)["trust"]["bundle_version"] == 1)
+    assert muster("flag list --all") == []
+
+
+def slow_case_frozen_or_missing_partition():
+    Cluster(OPTIONS)
+    frozen, missing = Terminal(), Terminal()
+    shell(f"truncate -s 8M disk; mkfs.ext4 -q disk; mount disk {frozen.name}/state")
+    frozen.activate()
+    frozen.stop()
+    shell(f"fsfreeze --freeze {frozen.name}/state")
+    try:
+        frozen.start()
+        assert frozen.state()["play"]
+    finally:
+        shell(f"fsfreeze --unfreeze {frozen.name}/state")
+    frozen.enter_code()
+    shell(f"""mount -t tmpfs -o ro data {missing.name}/state; sed -i 's|"state"|"state/muster"|' {missing.name}/agent.toml""")
+    missing.start()
+    until("the screen knows", lambda: missing.state()["why_not"] == "STORAGE")
+    assert "STATE_READ_ONLY" in missing.doctor()
 
 
 def case_failed_storage():

@@ -89,7 +89,14 @@ impl Follower {
         self.replaced.append(&mut page.replaced_generations);
         page.replaced_generations.clone_from(&self.replaced);
         let (received, is_current) = (self.clock.now(), page.as_of.is_some());
+        let was_ahead = self.authorizer.clock_ahead_millis() > 0;
         self.authorizer.apply(&page, received);
+        if let (false, seconds @ 1..) = (was_ahead, self.authorizer.clock_ahead_millis() / 1_000) {
+            tracing::warn!(
+                seconds,
+                "this host's clock is ahead of log time; check it, and `muster cluster status`"
+            );
+        }
         self.cursor = Some(page.cursor.clone());
         if let Some(cache) = &self.cache {
             cache.store_page(page, received);

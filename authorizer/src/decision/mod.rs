@@ -46,6 +46,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use streams::StreamTable;
 
+const CLOCK_AHEAD_MILLIS_MIN: u64 = 3_600_000;
+
 /// The state of one authorizer, shared by all threads.
 pub struct Authorizer {
     config: RwLock<Arc<Config>>,
@@ -57,6 +59,8 @@ pub struct Authorizer {
     streams: StreamTable,
     /// When the state was last known to be current, by this host's clock, in milliseconds; zero if it never was.
     confirmed_at: AtomicU64,
+    /// See [`Authorizer::clock_ahead_millis`].
+    clock_ahead: AtomicU64,
     used_nonces: UsedNonces,
     attempts: Attempts,
     superseded: SupersededTokens,
@@ -87,6 +91,7 @@ impl Authorizer {
             devices: DeviceTable::default(),
             streams: StreamTable::default(),
             confirmed_at: AtomicU64::new(0),
+            clock_ahead: AtomicU64::new(0),
             used_nonces: UsedNonces::default(),
             superseded: SupersededTokens::default(),
             hasher: RandomState::new(),
@@ -160,9 +165,17 @@ impl Authorizer {
     /// Applies a page of the feed that was received at `received`.
     pub fn apply(&self, page: &AuthorizationPage, received: Timestamp) {
         self.devices.apply(page);
-        if page.as_of.is_some() {
+        if let Some(as_of) = page.as_of {
+            let ahead = Some(received.millis_since(as_of)).filter(|ahead| *ahead > CLOCK_AHEAD_MILLIS_MIN);
+            self.clock_ahead.store(ahead.unwrap_or(0), Ordering::Relaxed);
             self.confirmed_at.store(received.as_millis(), Ordering::Release);
         }
+    }
+
+    /// How far this host's clock is ahead of log time, by which license tokens expire. A small difference counts as 0.
+    #[must_use]
+    pub fn clock_ahead_millis(&self) -> u64 {
+        self.clock_ahead.load(Ordering::Relaxed)
     }
 
     /// Passes the whole state to `write`, as pages that rebuild it. Only the first has `reset`, and none has `as_of`.

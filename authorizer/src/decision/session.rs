@@ -201,9 +201,16 @@ impl Authorizer {
         keys: &KeySet,
         now: Timestamp,
     ) -> Result<(u32, license::Claims), Refusal> {
+        let ahead = self.clock_ahead_millis();
+        let log_time = Timestamp::from_millis(now.as_millis().saturating_sub(ahead));
         for (key_set, key) in &keys.license_keys {
-            match license::token::verify_with(&*self.engine, key, token, now) {
-                Ok(claims) if claims.cluster == keys.cluster => return Ok((*key_set, claims)),
+            match license::token::verify_with(&*self.engine, key, token, log_time) {
+                Ok(claims) if claims.cluster == keys.cluster => {
+                    return Ok((
+                        *key_set,
+                        license::Claims { expires: claims.expires.plus_millis(ahead), ..claims },
+                    ));
+                }
                 Err(TokenError::Expired(_)) => return Err(Refusal::LicenseTokenExpired),
                 Err(TokenError::Signature) => {}
                 Ok(_) | Err(_) => break,

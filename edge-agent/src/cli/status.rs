@@ -6,7 +6,7 @@ use super::output::Output;
 use crate::doctor::license;
 use crate::machine::{ShownService, StateSummary};
 use crate::platform::clock::Clock;
-use crate::platform::flash::FolderFlash;
+use crate::platform::flash::{FolderFlash, is_read_only};
 use crate::platform::state_file::{self, StateFileError};
 use crate::shell::config::Config;
 use crate::shell::control::{self, NetworkState};
@@ -34,10 +34,12 @@ struct Status {
     /// The result of verifying the stored token. `None` if there is no token, or the cluster file cannot be read.
     #[serde(skip)]
     token: Option<Result<Claims, TokenError>>,
+    #[serde(skip)]
+    is_read_only: bool,
 }
 
 pub fn show(config: &Config, wanted: &StatusArgs, output: Output) -> Result<(), Failure> {
-    let mut status = read(config)?;
+    let mut status = read(config, Clock::start().now().wall)?;
     if wanted.running {
         status.running = control::is_alive(&config.state_dir);
     }
@@ -51,12 +53,12 @@ pub fn show(config: &Config, wanted: &StatusArgs, output: Output) -> Result<(), 
     }
 }
 
-/// The license of the valid token on flash.
+/// The license of the token on flash, if that is valid by the cluster's last known time.
 pub fn stored_license(config: &Config) -> Option<LicenseId> {
-    Some(read(config).ok()?.token?.ok()?.license)
+    Some(read(config, Timestamp::ZERO).ok()?.token?.ok()?.license)
 }
 
-fn read(config: &Config) -> Result<Status, Failure> {
+fn read(config: &Config, wall: Timestamp) -> Result<Status, Failure> {
     let dir = &config.state_dir;
     let boot_check = std::fs::read(dir.join("boot-check.json")).ok();
     let boot_check = boot_check.and_then(|bytes| serde_json::from_slice(&bytes).ok());
@@ -70,11 +72,13 @@ fn read(config: &Config) -> Result<Status, Failure> {
         }
     };
     let trust = TrustStore::load(config).ok();
-    let token = state.as_ref().zip(trust.as_ref()).and_then(|(state, trust)| {
-        Some(license::verify(config, &trust.keys().cluster, state, Clock::start().now().wall)?.0)
-    });
+    let token = state
+        .as_ref()
+        .zip(trust.as_ref())
+        .and_then(|(state, trust)| Some(license::verify(config, &trust.keys().cluster, state, wall)?.0));
     Ok(Status {
-        running: control::is_listening(dir),
+        running: control::is_running(dir),
+        is_read_only: is_read_only(dir),
         boot_check,
         state,
         trust: trust.map(|trust| trust.summary()),
@@ -95,9 +99,9 @@ fn describe(status: &Status) -> String {
     let mut text = format!("agent       {}\n", if status.running { "running" } else { "not running" });
     if let Some(network) = &status.network {
         text += &format!("network     {}\n", describe_network(network));
-        if network.storage_failed {
-            text += "storage     failed: the state cannot be saved, so the lease is not renewed\n";
-        }
+    }
+    if status.is_read_only || status.network.is_some_and(|it| it.storage_failed) {
+        text += "storage     failed: the state cannot be saved, so the lease is not renewed\n";
     }
     let found = |field| status.boot_check.as_ref()?.get(field)?.as_str();
     if let Some(standing) = found("standing") {

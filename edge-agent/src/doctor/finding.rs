@@ -77,8 +77,8 @@ findings! {
     StateNone = "STATE_NONE", Fine, "";
     StateUnreadable = "STATE_UNREADABLE", Problem, "put the state directory on a writable file system, and make the agent's user its owner (mode 0700)";
     StateOtherOwner = "STATE_OTHER_OWNER", Problem, "another user ran the agent; make the agent's user the owner of the whole state directory (chown -R muster: /var/lib/muster), and run commands as that user (sudo -u muster)";
-    StateReadOnly = "STATE_READ_ONLY", Problem, "the agent renews no lease while it cannot write its state; mount the file system read-write. If the kernel remounted it read-only after an error, check the kernel log and run fsck";
-    StateFull = "STATE_FULL", Problem, "the agent saves its state in reserved space, but cannot download updates; delete or move other files on this file system";
+    StateReadOnly = "STATE_READ_ONLY", Problem, "the agent renews no lease while it cannot write its state; check the directory's mode and attributes, and mount its file system read-write. After an I/O error, check the kernel log and run fsck";
+    StateFull = "STATE_FULL", Problem, "the agent keeps its state in reserved space or in memory, but cannot download updates; delete or move other files on this file system";
     StateDamaged = "STATE_DAMAGED", Warning, "one copy of the state is incomplete or unreadable; the agent uses the other copy and replaces the damaged one on its next write. If this happens again, check the flash";
     StateLost = "STATE_LOST", Problem, "both copies of the state are damaged; start the agent, and a licensed device re-keys automatically. Check the flash (kernel log, fsck)";
     StateOtherDevice = "STATE_OTHER_DEVICE", Problem, "this state came from another terminal, through an image or a restored backup; stop the agent, empty the state directory, and remove the state from the image";

@@ -9,7 +9,7 @@ use super::finding::FindingCode::{
 use super::finding::{FindingCode, Report};
 use super::mounts::{Mount, is_slot_name};
 use crate::machine::StateSummary;
-use crate::platform::flash::FolderFlash;
+use crate::platform::flash::{FolderFlash, is_read_only};
 use crate::platform::state_file;
 use crate::shell::config::Config;
 use crate::shell::control;
@@ -26,7 +26,7 @@ const WRITTEN_FILES: u64 = 2;
 
 pub fn examine(config: &Config, device: Option<DeviceId>, report: &mut Report) -> Option<StateSummary> {
     let folder = &config.state_dir;
-    match control::is_listening(folder) {
+    match control::is_running(folder) {
         true => report.add(AgentRunning, format!("on `{}`", folder.display())),
         false => report.add(AgentNotRunning, format!("on `{}`", folder.display())),
     }
@@ -103,6 +103,13 @@ fn tell(state: &StateSummary, report: &mut Report) {
 
 /// Checks the file system of the folder, and whether its files were created there.
 fn place(folder: &Path, report: &mut Report) {
+    let has_failed =
+        control::network(folder).is_some_and(|agent| agent.storage_failed) || is_read_only(folder);
+    if let Some(code) =
+        statvfs(folder).ok().and_then(|disk| unwritable(&disk)).or(has_failed.then_some(StateReadOnly))
+    {
+        report.add(code, format!("`{}`", folder.display()));
+    }
     let Ok(folder) = fs::canonicalize(folder) else { return };
     let mountinfo = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     let mount = Mount::of(&folder, &mountinfo);
@@ -123,12 +130,6 @@ fn place(folder: &Path, report: &mut Report) {
         } else if mount.is_image() {
             report.add(StateInImage, &about);
         }
-    }
-    let has_failed = control::network(&folder).is_some_and(|agent| agent.storage_failed);
-    if let Some(code) =
-        statvfs(&folder).ok().and_then(|disk| unwritable(&disk)).or(has_failed.then_some(StateReadOnly))
-    {
-        report.add(code, format!("`{}`", folder.display()));
     }
     let lasting = mount.is_none_or(|mount| mount.has_lasting_inodes());
     if let FolderOrigin::Moved { born, here } = folder_origin::look(&folder)

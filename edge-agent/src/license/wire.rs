@@ -186,7 +186,7 @@ pub fn explain(refused: LicenseRefusal) -> &'static str {
             "the token does not verify under the pinned keys; see `muster-agent doctor`"
         }
         LicenseRefusal::Unavailable => {
-            "the agent is busy, starting, stopping, or renewing its lease after standby; ask again later"
+            "the agent is busy, starting, stopping, renewing its lease after standby, or unable to save its state; ask again later"
         }
     }
 }

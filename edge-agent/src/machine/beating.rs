@@ -251,7 +251,8 @@ impl Beating {
         core.learn_service(service);
         let lease = verdict.lease;
         let has_new_lease = lease > 0 && lease != core.saved.lease && lease != core.lease_asked;
-        let lacks_token = had_notice && service.is_none() && core.saved.license_token.is_none();
+        let lacks_token = service.is_none()
+            && (had_notice && core.saved.license_token.is_none() || super::license::has_missed_renewal(core));
         match consequence {
             Consequence::Rekey => self.leave(Purpose::Rekey, "a directive demands a new key", core, world),
             Consequence::None if has_new_lease || lacks_token => {

@@ -82,6 +82,8 @@ pub(super) struct Core {
     pub heartbeats: u32,
     /// The lease for which this boot has already requested a token with a resume.
     pub lease_asked: u32,
+    /// When a verdict must check that the stored token is still valid. `None` once it has failed that check.
+    pub token_check_at: Option<Timestamp>,
     /// Until when an expired lease counts as being renewed after standby, in monotonic milliseconds.
     pub renews_until: u64,
     /// Why the last update failed, for heartbeats.
@@ -189,6 +191,7 @@ impl Core {
             short_lived_epochs: 0,
             heartbeats: 0,
             lease_asked: 0,
+            token_check_at: Some(Timestamp::ZERO),
             renews_until: 0,
             update_failure: None,
             spooling: SpoolTimers::default(),

@@ -36,7 +36,8 @@ pub(super) enum TokenRefusal {
 pub(super) fn receive(token: &str, grant: &GrantBody, core: &mut Core) {
     let old_session = core.saved.keys.filter(|keys| keys.needs_rekey() && !keys.is_revoked(keys.session_set));
     match check_with(old_session.and_then(|keys| keys.previous_license_key), token, grant.stamp, core) {
-        Ok(_claims) => {
+        Ok(claims) => {
+            core.token_check_at = Some(claims.expires);
             match &mut core.saved.keys {
                 Some(keys) if !keys.needs_rekey() => keys.previous_license_key = None,
                 // The re-key may have been refused because there was no license.
@@ -57,6 +58,16 @@ pub(super) fn receive(token: &str, grant: &GrantBody, core: &mut Core) {
             core.events.push_back(AgentEvent::LicenseTokenRefused { why: refused.to_string() });
         }
     }
+}
+
+/// True once for each token that has expired. Only one verdict announces its successor, and that verdict can be lost.
+pub(super) fn has_missed_renewal(core: &mut Core) -> bool {
+    let now = core.time.current(core.now);
+    let is_due = core.token_check_at.is_some_and(|at| at <= now) && core.standing() != Standing::Restricted;
+    let Some(token) = core.saved.license_token.as_ref().filter(|_| is_due) else { return false };
+    let checked = check(token, now, core);
+    core.token_check_at = checked.as_ref().ok().map(|claims| claims.expires);
+    matches!(checked, Err(TokenRefusal::Token(TokenError::Expired(_))))
 }
 
 /// The claims of `token`, if one of the pinned license keys signed them for this cluster and this terminal, and the

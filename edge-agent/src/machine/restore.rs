@@ -18,6 +18,7 @@ use events::envelope::GrantBody;
 use events::envelope::ticket::encode_hello;
 use events::envelope::{Header, MessageKind, RestoreNotice, Ticket};
 use events::ids::Generation;
+use events::time::Timestamp;
 use events::vocabulary::challenge::extensions::{HAS_HARDWARE_KEY, READS_RESTORE_NOTICES};
 
 /// A verified restore notice, which is pending until the next sealed reply.
@@ -94,7 +95,13 @@ impl Core {
         let Some(delay) = delay.filter(|delay| *delay <= CLOCK_SLACK_MILLIS) else { return false };
         // Adding the whole delay keeps an attacker from gaining time by holding the grant back.
         self.replace_time(grant.stamp.plus_millis(delay));
-        self.delete_token();
+        // An older agent may have stored the restored cluster's token, which that cluster does not send again.
+        let since_restore = Timestamp::from_millis(u64::from(grant.generation - 1) * 1_000)..=grant.stamp;
+        let stored =
+            self.saved.license_token.as_ref().and_then(|it| license::check(it, grant.stamp, self).ok());
+        if !stored.is_some_and(|claims| since_restore.contains(&claims.issued_at)) {
+            self.delete_token();
+        }
         true
     }
 

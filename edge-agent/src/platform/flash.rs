@@ -1,6 +1,7 @@
 //! The storage interface of the state file. It has five operations, so that a test can cut the power between any two.
 
-use rustix::fs::{FallocateFlags, fallocate};
+use rustix::fs::{Access, FallocateFlags, access, fallocate};
+use rustix::io::Errno;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
@@ -53,15 +54,30 @@ pub struct FolderFlash {
 impl FolderFlash {
     /// Opens the folder and creates it if it is not there.
     pub fn open(folder: &Path) -> io::Result<Self> {
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
-        Ok(FolderFlash { folder: folder.to_owned() })
+        // Even a needless attempt blocks in a frozen file system.
+        if !folder.is_dir() {
+            fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+        }
+        Ok(FolderFlash::at(folder))
+    }
+
+    /// The folder need not exist yet.
+    pub(crate) fn at(folder: &Path) -> Self {
+        FolderFlash { folder: folder.to_owned() }
     }
 
     /// Opens a folder that must exist already; creates nothing.
     pub fn existing(folder: &Path) -> io::Result<Self> {
         fs::metadata(folder)?;
-        Ok(FolderFlash { folder: folder.to_owned() })
+        Ok(FolderFlash::at(folder))
     }
+}
+
+/// Whether the file system, or the folder's own mode or attributes, forbid its owner to write.
+pub(crate) fn is_read_only(folder: &Path) -> bool {
+    let existing = folder.ancestors().find(|it| it.exists()).unwrap_or(folder);
+    matches!(access(existing, Access::WRITE_OK), Err(Errno::ROFS | Errno::PERM))
+        || folder.metadata().is_ok_and(|it| it.permissions().readonly())
 }
 
 impl Flash for FolderFlash {

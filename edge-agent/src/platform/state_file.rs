@@ -79,6 +79,11 @@ impl<F: Flash> StateFile<F> {
         Ok((StateFile { flash, revision, older, is_synced: false }, found))
     }
 
+    /// Whether the flash has no intact copy, not even from a save that has failed.
+    pub(crate) fn is_empty(&self) -> bool {
+        read_copies(&self.flash).is_ok_and(|copies| copies.newest.is_none())
+    }
+
     pub fn sync(&mut self) -> Result<(), StateFileError> {
         if !self.is_synced {
             let Copies { newest, readable, .. } = read_copies(&self.flash)?;

@@ -68,6 +68,12 @@ impl TrustedClock {
         });
     }
 
+    /// Whether certificates were validated against a guess that was more than a day before the true `time`.
+    pub(crate) fn was_behind(&self, time: Timestamp) -> bool {
+        let guess = self.current_time().filter(|_| self.authenticated().is_none());
+        guess.is_some_and(|guess| time.as_millis() > guess.as_secs() * 1_000 + events::time::DAY_MILLIS)
+    }
+
     pub fn set_suspect(&self, is_suspect: bool) {
         self.0.send_if_modified(|state| std::mem::replace(&mut state.is_suspect, is_suspect) != is_suspect);
     }

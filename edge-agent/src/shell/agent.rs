@@ -18,6 +18,7 @@ use crate::platform::boot_clock::{Instant, sleep_until_some};
 use crate::platform::clock::Clock;
 use crate::platform::entropy::Entropy;
 use crate::platform::flash::{Flash, FolderFlash};
+use crate::platform::reserve::is_full;
 use crate::platform::standby::StandbyDetector;
 use crate::platform::state_file::StateFileError;
 use crate::platform::trusted_clock::TrustedClock;
@@ -86,8 +87,14 @@ impl Agent {
     /// Boots: checks the owner, takes the lock, runs the boot check, reads the state and connects. It sends nothing
     /// yet.
     pub async fn boot(config: &Config) -> Result<Self, AgentError> {
-        let dir_error = |source| AgentError::StateDir { folder: config.state_dir.clone(), source };
-        let flash = FolderFlash::open(&config.state_dir).map_err(dir_error)?;
+        let flash = match FolderFlash::open(&config.state_dir) {
+            Err(error) if is_full(&error) || error.kind() == io::ErrorKind::ReadOnlyFilesystem => {
+                FolderFlash::at(&config.state_dir)
+            }
+            opened => {
+                opened.map_err(|source| AgentError::StateDir { folder: config.state_dir.clone(), source })?
+            }
+        };
         Agent::boot_on(config, Box::new(flash)).await
     }
 
@@ -95,15 +102,13 @@ impl Agent {
     /// because the lock and the boot check result are written to it.
     pub async fn boot_on(config: &Config, flash: Box<dyn Flash + Send>) -> Result<Self, AgentError> {
         owner::check(&config.state_dir)?;
-        let (storage, found) = Storage::open(&config.state_dir, flash)?;
+        let (mut storage, found) = Storage::open(&config.state_dir, flash)?;
         let check = boot::check(config)?;
         if !check.is_full() {
             let why = check.report().explained;
             tracing::warn!(why, "the boot check restricts this terminal to software updates");
         }
-        if let Err(error) = boot::publish(&check, &config.state_dir) {
-            tracing::warn!(%error, "cannot write the result of the boot check");
-        }
+        storage.publish(check.clone()).await;
         let address = Address { device: check.device(), lot: check.lot };
         let login = CalloutLogin::of(&check);
         let persisted = found.payload.as_ref().map(|payload| payload.as_slice());
@@ -138,6 +143,10 @@ impl Agent {
             signer: KeySigner::new(config.key_device()),
             standby: StandbyDetector::start(),
         })
+    }
+
+    pub(super) fn is_storage_frozen(&self) -> bool {
+        self.storage.is_frozen()
     }
 
     /// Starts the machine. Every start of the process is a boot.
@@ -227,7 +236,7 @@ impl Agent {
         tracing::info!(seconds = standby.as_secs(), "woke from standby");
         self.machine.handle_standby(standby.as_millis() as u64, self.clock.now(), &mut Entropy);
         self.update_spread();
-        self.bus.handle_standby();
+        self.bus.reconnect();
         if let Some(bundles) = &mut self.bundles {
             bundles.handle_standby();
         }
@@ -268,6 +277,10 @@ impl Agent {
             self.update_spread();
         }
         self.trusted_clock.set_suspect(self.machine.is_time_suspect());
+        if self.machine.knows_sealed_time() && self.trusted_clock.was_behind(self.known_time()) {
+            // The server's certificate may have expired.
+            self.bus.reconnect();
+        }
         self.trusted_clock.set(self.known_time(), self.machine.knows_sealed_time());
         self.awaits_code_result =
             self.machine.pending_code().is_some() || self.awaits_code_result && self.is_saving();

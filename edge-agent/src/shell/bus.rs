@@ -131,8 +131,8 @@ impl Bus {
         self.link.signal(Signal::CodeEntered);
     }
 
-    /// Reconnects, and discards replies from before the standby, whose timestamps are stale.
-    pub fn handle_standby(&mut self) {
+    /// Reconnects, and discards waiting replies, whose timestamps are stale after a standby.
+    pub fn reconnect(&mut self) {
         self.link.signal(Signal::Woke);
         while self.link.replies.try_recv().is_ok() {}
     }

@@ -13,6 +13,8 @@
 //! The agent's main loop answers every request, because the kernel accepts connections even for a hung process. The
 //! socket is in the state directory, which only the agent's user can access.
 
+use super::lock::InstanceLock;
+use crate::platform::flash::is_read_only;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::io;
@@ -104,6 +106,12 @@ pub enum LoopRequest {
     /// Asks whether the loop still runs.
     Alive(oneshot::Sender<()>),
     Network(oneshot::Sender<NetworkState>),
+}
+
+/// An agent has no socket while it cannot write to its directory.
+#[must_use]
+pub fn is_running(state_dir: &Path) -> bool {
+    is_listening(state_dir) || is_read_only(state_dir) && InstanceLock::is_held(state_dir)
 }
 
 /// The running agent's socket.

@@ -22,12 +22,21 @@ pub struct InstanceLock {
 
 impl InstanceLock {
     pub fn acquire(state_dir: &Path) -> Result<Self, LockError> {
+        // A file that is open for writing cannot be on read-only or frozen flash, and prevents a read-only remount.
+        match InstanceLock::open(state_dir, OpenOptions::new().read(true)) {
+            Err(LockError::Io { .. }) => {}
+            taken => return taken,
+        }
+        let create =
+            || InstanceLock::open(state_dir, OpenOptions::new().write(true).create(true).truncate(false));
+        drop(create()?);
+        // NFS locks only files that are open for writing.
+        InstanceLock::open(state_dir, OpenOptions::new().read(true)).or_else(|_| create())
+    }
+
+    fn open(state_dir: &Path, options: &OpenOptions) -> Result<Self, LockError> {
         let file = state_dir.join(NAME);
-        let open = || OpenOptions::new().write(true).create(true).truncate(false).open(&file);
-        // A file on read-only flash can still be locked.
-        let opened = open()
-            .or_else(|error| File::open(&file).map_err(|_| error))
-            .map_err(|source| LockError::Io { file: file.clone(), source })?;
+        let opened = options.open(&file).map_err(|source| LockError::Io { file: file.clone(), source })?;
         match opened.try_lock() {
             Ok(()) => Ok(InstanceLock { _file: opened }),
             Err(TryLockError::WouldBlock) => Err(LockError::Held(state_dir.to_owned())),

@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, thiserror::Error)]
-#[error("`{}` belongs to {owner}: run this as {owner} (sudo -u {owner} muster-agent ...){or}", folder.display())]
+#[error("`{}` belongs to {owner}: run this as {owner} (sudo -u {} muster-agent ...){or}", folder.display(), owner.replace('#', "\\#"))]
 pub struct NotOwner {
     folder: PathBuf,
     owner: String,
@@ -21,6 +21,7 @@ pub fn check(state_dir: &Path) -> Result<(), NotOwner> {
         Ok(found) if found.uid() != geteuid().as_raw() => {
             // Somebody ran the agent as root before the service's first start.
             let user = name_of(geteuid().as_raw());
+            let user = user.trim_start_matches('#');
             let give =
                 || format!(", or make the agent's user its owner: chown -R {user}: {}", state_dir.display());
             let or = if found.uid() == 0 { give() } else { String::new() };

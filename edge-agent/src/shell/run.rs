@@ -95,10 +95,11 @@ async fn live(
         () = ending.wanted() => return Ok(StopReason::Signal),
     };
     let mut told = agent.start().await?;
-    let mut control = match ControlSocket::listen(&config.state_dir) {
+    let listening = (!agent.is_storage_frozen()).then(|| ControlSocket::listen(&config.state_dir));
+    let mut control = match listening {
         // Unless its path is too long, the flash is the cause.
-        Err(ControlError::Io { source, .. }) if source.kind() != ErrorKind::InvalidInput => None,
-        listening => Some(listening?),
+        Some(Err(ControlError::Io { source, .. })) if source.kind() != ErrorKind::InvalidInput => None,
+        listening => listening.transpose()?,
     };
     make_folders(config);
     let mut licenses = listen_for_apps(config, &agent);
@@ -131,7 +132,7 @@ async fn live(
             announcer.standing(agent.standing());
             announcer.screen(agent.machine());
         }
-        if control.is_none() && !agent.machine().has_storage_failed() {
+        if control.is_none() && !agent.is_storage_frozen() && !agent.machine().has_storage_failed() {
             control = ControlSocket::listen(&config.state_dir).ok();
         }
         let lacks_socket = licenses.is_none() && config.license.is_used();
@@ -237,6 +238,9 @@ fn listen_for_apps(config: &Config, agent: &Agent) -> Option<LicenseSocket> {
 
 /// If the journal is unusable, also returns when to try again.
 fn open_updates(config: &Config, agent: &Agent) -> Result<(Updater, Option<Instant>), RunError> {
+    if agent.is_storage_frozen() {
+        return Ok((Updater::idle(), Some(Instant::now() + LISTEN_AGAIN_AFTER)));
+    }
     let identity = agent.update_identity(config)?;
     Ok(match Updater::open(&config.update, identity, &config.state_dir, agent.trusted_clock().clone()) {
         Ok(updates) => (updates, None),

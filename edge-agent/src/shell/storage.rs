@@ -2,12 +2,13 @@
 //! lease ends. The machine sends nothing, because a terminal that forgets what it has sent looks like a clone.
 
 use super::agent::AgentError;
+use super::boot;
 use super::folder_origin::{self, FolderOrigin};
 use super::lock::{InstanceLock, LockError};
-use crate::machine::Snapshot;
+use crate::machine::{BootCheck, Snapshot};
 use crate::platform::boot_clock::{Instant, sleep_until};
-use crate::platform::flash::Flash;
-use crate::platform::reserve::with_reserve;
+use crate::platform::flash::{Flash, FolderFlash};
+use crate::platform::reserve::{is_full, with_reserve};
 use crate::platform::state_file::{StateFile, StateFileError, StoredState};
 use crate::update::free_space_for_state;
 use futures::future::BoxFuture;
@@ -15,14 +16,17 @@ use parking_lot::Mutex;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::task::JoinHandle;
 
 const RETRY_AFTER: Duration = Duration::from_secs(15);
 /// A save that takes longer counts as failed until it ends.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(180);
+const FIRST_WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct Storage {
     directory: Arc<Mutex<StateDirectory>>,
     save: Option<Save>,
+    first_write: Option<JoinHandle<()>>,
 }
 
 struct Save {
@@ -37,6 +41,8 @@ struct StateDirectory {
     file: StateFile<Box<dyn Flash + Send>>,
     /// `None` until its file can be created.
     lock: Option<InstanceLock>,
+    /// The flash has no state, as after a factory reset.
+    is_empty: bool,
 }
 
 impl Storage {
@@ -58,8 +64,29 @@ impl Storage {
         for file in &found.damaged {
             tracing::warn!(file, "one copy of the state is damaged; using the other copy");
         }
-        let directory = Arc::new(Mutex::new(StateDirectory { path: path.to_owned(), file, lock }));
-        Ok((Storage { directory, save: None }, found))
+        let directory = Arc::new(Mutex::new(StateDirectory {
+            path: path.to_owned(),
+            file,
+            lock,
+            is_empty: found.payload.is_none(),
+        }));
+        Ok((Storage { directory, save: None, first_write: None }, found))
+    }
+
+    /// Writes the result of the boot check.
+    pub async fn publish(&mut self, check: BootCheck) {
+        let path = self.directory.lock().path.clone();
+        let write = self.first_write.insert(tokio::task::spawn_blocking(move || {
+            if let Err(error) = boot::publish(&check, &path) {
+                tracing::warn!(%error, "cannot write the result of the boot check");
+            }
+        }));
+        let _frozen = tokio::time::timeout(FIRST_WRITE_TIMEOUT, write).await;
+    }
+
+    /// Whether the first write since the start still blocks. Any other would block its thread too.
+    pub fn is_frozen(&self) -> bool {
+        self.first_write.as_ref().is_some_and(|write| !write.is_finished())
     }
 
     pub fn start_save(&mut self, snapshot: Snapshot) {
@@ -128,8 +155,28 @@ fn attempt(
 }
 
 impl StateDirectory {
+    /// While there is no space for a first state, it stays in memory. The next start then looks like a factory reset, not like a clone.
     fn save(&mut self, payload: &[u8]) -> Result<(), AgentError> {
+        let written = self.write(payload);
+        let lacks_space = match &written {
+            Err(AgentError::StateFile(error)) => error.lacks_space(),
+            Err(AgentError::StateDir { source, .. } | AgentError::Lock(LockError::Io { source, .. })) => {
+                is_full(source)
+            }
+            _ => false,
+        };
+        self.is_empty &= lacks_space && self.file.is_empty();
+        if self.is_empty {
+            tracing::warn!("the state stays in memory until there is space for it");
+            return Ok(());
+        }
+        written
+    }
+
+    fn write(&mut self, payload: &[u8]) -> Result<(), AgentError> {
         if self.lock.is_none() {
+            FolderFlash::open(&self.path)
+                .map_err(|source| AgentError::StateDir { folder: self.path.clone(), source })?;
             self.lock = Some(InstanceLock::acquire(&self.path)?);
         }
         let saved = with_reserve(&self.path, || self.file.save(payload), StateFileError::lacks_space);

@@ -119,10 +119,14 @@ impl BundleFollower {
     }
 
     fn handle_stored(&mut self, Stored { store, accepted }: Stored, machine: &mut Machine, bus: &mut Bus) {
+        let has_confirmed = self.store.fallback().is_some() && store.fallback().is_none();
         self.store = store;
         let Some((source, result)) = accepted else {
-            self.migration.restart(self.now());
-            return machine.handle_trust(self.store.keys(), self.clock.now(), &mut Entropy);
+            if has_confirmed {
+                self.migration.restart(self.now());
+                machine.handle_trust(self.store.keys(), self.clock.now(), &mut Entropy);
+            }
+            return;
         };
         let schedule = match source {
             Source::Nats => &mut self.nats,
@@ -257,12 +261,11 @@ impl BundleFollower {
     }
 
     fn probe_when_due(&mut self, bus: &Bus) -> Option<u64> {
-        let patience = 2 * self.settings.backoff_max + u64::from(self.spread_millis);
-        self.migration.observe(&self.store, bus.is_usable(), patience, self.now());
-        let due =
-            self.migration.due(&self.store, &self.settings, bus.is_usable(), self.spread_millis.into())?;
-        if due > self.now() {
-            return Some(due);
+        let patience = self.settings.backoff_max / 5 + u64::from(self.spread_millis);
+        let widens_at = self.migration.observe(&self.store, bus.is_usable(), patience, self.now());
+        let due = self.migration.due(&self.store, &self.settings, bus.is_usable(), self.spread_millis.into());
+        if due.is_none_or(|due| due > self.now()) {
+            return due.into_iter().chain(widens_at).min();
         }
         self.migration.start_probe(&self.store, self.spread_millis);
         None

@@ -70,11 +70,12 @@ impl Migration {
         (self.probes, self.switches) = (0, 0);
     }
 
-    /// A software update may name a newer address than the bundle does.
-    pub fn observe(&mut self, store: &TrustStore, is_usable: bool, patience: u64, now: u64) {
+    /// A software update may name a newer address than the bundle does. Returns when that will become a candidate.
+    pub fn observe(&mut self, store: &TrustStore, is_usable: bool, patience: u64, now: u64) -> Option<u64> {
         self.unusable_since = self.unusable_since.or(Some(now)).filter(|_| !is_usable);
-        self.last_resort =
-            self.unusable_since.filter(|since| now >= since + patience).and_then(|_| store.last_resort());
+        let from = self.unusable_since.map(|since| since + patience);
+        self.last_resort = from.filter(|from| now >= *from).and_then(|_| store.last_resort());
+        from.filter(|from| now < *from)
     }
 
     /// The endpoints that could replace the active ones, in order of preference.

@@ -3,6 +3,7 @@
 use super::record::{self, Accepted, FirmwareDigests, Overrides, Proven, Record};
 use crate::machine::TrustedKeys;
 use crate::platform::authorities;
+use crate::platform::reserve::is_full;
 use crate::shell::boot::{self, BootError};
 use crate::shell::config::{Config, NatsConfig, NatsServers};
 use events::keyring::ClusterPublic;
@@ -38,6 +39,8 @@ pub struct TrustStore {
     record: Record,
     current: Option<Applied>,
     proven: Option<Applied>,
+    /// Whether the flash has `record`. An empty one is saved too, which reserves the space for a bundle.
+    pub(super) is_saved: bool,
 }
 
 /// What `status` and `doctor` show.
@@ -64,6 +67,7 @@ impl TrustStore {
             record: Record::default(),
             current: None,
             proven: None,
+            is_saved: folder.exists(),
         };
         if config.trust.is_used() {
             let mut record =
@@ -131,6 +135,7 @@ impl TrustStore {
     }
 
     /// Makes `signed` durable, and then puts it into effect. Returns false if it already is.
+    /// In a full partition it takes effect anyway, because the old keys may stop working.
     pub(super) fn accept(&mut self, signed: SignedBundle) -> Result<bool, BundleRefusal> {
         let Some(applied) = self.examine(signed)? else { return Ok(false) };
         let is_proven = applied.nats == *self.fallback().unwrap_or(self.endpoints());
@@ -141,7 +146,13 @@ impl TrustStore {
             shelved: self.record.shelved.clone(),
             proven: proven.as_ref().map(Applied::to_proven),
         };
-        record.write(&self.config)?;
+        self.is_saved = match record.write(&self.config) {
+            Err(error) if is_full(&error) => {
+                tracing::warn!(%error, "the trust bundle stays in memory until there is space for it");
+                false
+            }
+            written => written.map(|()| true)?,
+        };
         (self.record, self.current, self.proven) = (record, Some(applied), proven);
         Ok(true)
     }
@@ -153,6 +164,10 @@ impl TrustStore {
         if let Err(error) = self.record.write(&self.config) {
             tracing::warn!(%error, "cannot record that the new NATS servers work; the next start tests them again");
         }
+    }
+
+    pub(super) fn save(&mut self) {
+        self.is_saved = self.record.write(&self.config).is_ok();
     }
 
     pub(super) fn config(&self) -> &Config {

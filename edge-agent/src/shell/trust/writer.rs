@@ -4,10 +4,13 @@ use super::record;
 use super::store::TrustStore;
 use events::trust_bundle::{BundleError, SignedBundle};
 use std::collections::VecDeque;
+use std::time::Duration;
 use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::time::{Instant, sleep_until};
 
 /// Further jobs are dropped. Their causes repeat.
 const JOBS_MAX: usize = 8;
+const SAVE_AGAIN_AFTER: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Copy)]
 pub enum Source {
@@ -21,6 +24,7 @@ pub enum Job {
     ConfirmEndpoints {
         version: u16,
     },
+    Save,
 }
 
 pub struct Stored {
@@ -33,6 +37,7 @@ pub struct Stored {
 pub struct Writer {
     jobs: VecDeque<Job>,
     running: Option<JoinHandle<Box<Stored>>>,
+    save_at: Option<Instant>,
 }
 
 impl Writer {
@@ -48,6 +53,11 @@ impl Writer {
 
     /// Runs the next job on a copy of `store`. Cancel safe.
     pub async fn next(&mut self, store: &TrustStore) -> Option<Box<Stored>> {
+        if !self.is_busy() && !store.is_saved {
+            sleep_until(*self.save_at.get_or_insert_with(|| Instant::now() + SAVE_AGAIN_AFTER)).await;
+            self.save_at = None;
+            self.push(Job::Save);
+        }
         if self.running.is_none() {
             let (job, store) = (self.jobs.pop_front()?, store.clone());
             self.running = Some(spawn_blocking(move || Box::new(run(job, store))));
@@ -61,6 +71,10 @@ impl Writer {
 fn run(job: Job, mut store: TrustStore) -> Stored {
     let (source, bundle) = match job {
         Job::Accept(source, bundle) => (source, bundle),
+        Job::Save => {
+            store.save();
+            return Stored { store, accepted: None };
+        }
         Job::ConfirmEndpoints { version } => {
             if version == store.version() && store.fallback().is_some() {
                 store.confirm_endpoints();

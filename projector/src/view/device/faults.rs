@@ -32,7 +32,9 @@ impl DeviceView<'_> {
                 self.id()
             );
             (
-                format!("after another factory reset, it gets no session before {at}"),
+                format!(
+                    "if it is reset again, it gets no session before {at}, or before `muster device rekey`"
+                ),
                 self.is_silent().then(|| NextStep::new(text, &[])),
             )
         } else {
