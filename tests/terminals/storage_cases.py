@@ -79,6 +79,18 @@ def case_partition_that_was_always_full():
     terminal.until_playing()
     (state / "film").unlink()
     until("the bundle is stored", lambda: status(terminal)["trust"]["bundle_version"] == 1)
+
+    # An agent that has had space keeps some for its first bundle.
+    prepared = drill.terminal()
+    shell(f"mount -t tmpfs -o size=1m,mode=700 data {prepared.name}/state")
+    prepared.wire.set_route(False)
+    prepared.start()
+    until("it has reserved the space", Path(prepared.name, "state/trust/state.b").exists)
+    prepared.stop()
+    shell(f"rm {prepared.name}/state/reserve; ! cat /dev/zero >{prepared.name}/state/film")
+    prepared.wire.set_route(True)
+    prepared.start()
+    until("it has stored the bundle", lambda: status(prepared)["trust"]["bundle_version"] == 1)
     assert muster("flag list --all") == []
 
 

@@ -123,7 +123,7 @@ impl Default for Config {
 
 impl Default for RequestLimit {
     fn default() -> Self {
-        RequestLimit { per_second: 20, burst: 200, mode: Mode::Enforce }
+        RequestLimit { per_second: 50, burst: 200, mode: Mode::Enforce }
     }
 }
 

@@ -24,6 +24,8 @@ use tokio::sync::SetOnce;
 
 /// Entering the activation code also supersedes the owner's license token. The owner's player has this long to renew.
 const SUPERSEDED_GRACE_SECONDS: u32 = 10;
+/// The most responses of one session that do not count as streams yet.
+const UNCOUNTED_MAX: usize = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StreamKind {
@@ -64,6 +66,8 @@ pub(super) struct StreamTable(Mutex<HashMap<DeviceId, Vec<Tracked>>>);
 struct Tracked {
     handle: Weak<Stream>,
     kind: StreamKind,
+    /// The session that opened it, until it counts toward the stream limit.
+    uncounted: Option<Session>,
     session: SessionId,
     network: Network,
     /// The stream may continue if the device is confined.
@@ -89,8 +93,21 @@ impl Tracked {
 }
 
 impl Authorizer {
-    /// Decides on a request like [`Authorizer::check`], applies the stream limit, and tracks the response.
+    /// [`Authorizer::open_response`] for a response that is known to be long.
     pub fn open_stream(
+        &self,
+        kind: StreamKind,
+        access_token: Option<&str>,
+        entitlements: &[String],
+        client: IpAddr,
+        now: Timestamp,
+    ) -> Result<(Allowed, Arc<Stream>), Refusal> {
+        self.open_response(kind, access_token, entitlements, client, now)
+            .inspect(|(allowed, stream)| self.count_stream(allowed.device, stream))
+    }
+
+    /// Decides on a request like [`Authorizer::check`], and tracks the response. It may be short, so it replaces no stream yet.
+    pub fn open_response(
         &self,
         kind: StreamKind,
         access_token: Option<&str>,
@@ -107,17 +124,15 @@ impl Authorizer {
         let mut table = self.streams.0.lock();
         let streams = table.entry(allowed.device).or_default();
         streams.retain(|stream| stream.handle.strong_count() > 0);
-        if streams.len() >= limit.per_device as usize {
-            self.counters.stream_violations.fetch_add(1, Ordering::Relaxed);
-            if let Err(refusal) = enforce(limit.mode, Refusal::TooManyStreams) {
-                let at = replaceable(streams, kind, &session, &self.rotation());
-                let replaced = streams.remove(at.ok_or(refusal)?);
-                replaced.end(refusal);
-                let mut shard = self.devices.shard_of(&allowed.device);
-                if let Some(activity) = shard.get_mut(&allowed.device).and_then(|it| it.activity.as_mut()) {
-                    activity.networks.interrupt(replaced.network);
-                }
-            }
+        let is_full = streams.len() >= limit.per_device as usize
+            && replaceable(&Vec::from_iter(&*streams), kind, &session, &self.rotation()).is_none();
+        if is_full
+            || streams.iter().filter(|it| it.session == session.id && it.uncounted.is_some()).count()
+                >= UNCOUNTED_MAX
+        {
+            enforce(limit.mode, Refusal::TooManyStreams).inspect_err(|_| {
+                self.counters.stream_violations.fetch_add(1, Ordering::Relaxed);
+            })?;
         }
         streams.push(Tracked {
             handle: Arc::downgrade(&handle),
@@ -132,8 +147,36 @@ impl Authorizer {
             origin: session.origin,
             superseded_since: None,
             key_revocations,
+            uncounted: Some(session),
         });
         Ok((allowed, handle))
+    }
+
+    /// Applies the stream limit to a response that has turned out to be long.
+    pub fn count_stream(&self, device: DeviceId, handle: &Arc<Stream>) {
+        let (limit, mut table) = (self.config().limits.streams, self.streams.0.lock());
+        let Some(streams) = table.get_mut(&device) else { return };
+        streams.retain(|stream| stream.handle.strong_count() > 0);
+        let Some(new) = streams.iter().position(|it| it.handle.as_ptr() == Arc::as_ptr(handle)) else {
+            return;
+        };
+        let counted = Vec::from_iter((0..streams.len()).filter(|at| streams[*at].uncounted.is_none()));
+        let Some(session) =
+            streams[new].uncounted.take().filter(|_| counted.len() >= limit.per_device as usize)
+        else {
+            return;
+        };
+        self.counters.stream_violations.fetch_add(1, Ordering::Relaxed);
+        if let Err(refusal) = enforce(limit.mode, Refusal::TooManyStreams) {
+            let others = Vec::from_iter(counted.iter().map(|at| &streams[*at]));
+            let at = replaceable(&others, streams[new].kind, &session, &self.rotation());
+            let replaced = streams.remove(at.map_or(new, |at| counted[at]));
+            replaced.end(refusal);
+            let mut shard = self.devices.shard_of(&device);
+            if let Some(activity) = shard.get_mut(&device).and_then(|it| it.activity.as_mut()) {
+                activity.networks.interrupt(replaced.network);
+            }
+        }
     }
 
     /// Ends the streams that may not continue, and records the others as activity. Call it several times a second.
@@ -257,7 +300,7 @@ impl Authorizer {
 /// channels does not close the app's WebSocket. A restarted player's session has none. It replaces a stream with an older
 /// license token, or one of a session that has several. Exposed streams give way to others, and never the reverse.
 fn replaceable(
-    streams: &[Tracked],
+    streams: &[&Tracked],
     kind: StreamKind,
     session: &Session,
     rotation: &Rotation,

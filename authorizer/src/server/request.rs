@@ -13,6 +13,7 @@ const ORIGINAL_URI: [HeaderName; 2] =
     [HeaderName::from_static("x-original-uri"), HeaderName::from_static("x-forwarded-uri")];
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const TOKEN: HeaderName = HeaderName::from_static("muster-token");
+const TOKEN_COOKIE: &[u8] = b"muster_token=";
 const REQUIRE: HeaderName = HeaderName::from_static("muster-require");
 
 /// Looks for a token in the `Muster-Token` and `Authorization` headers, the URL and the cookie, in that order. The service may
@@ -28,12 +29,22 @@ pub(super) fn access_token<'a>(
     let in_url = values_of(b"access_token=", b'&', own_query.map(str::as_bytes).into_iter().chain(queries))
         .map(|token| percent_decode(token).decode_utf8_lossy());
     let cookies = headers.get_all(COOKIE).into_iter().map(HeaderValue::as_bytes);
-    let in_cookie = values_of(b"muster_token=", b';', cookies).map(|token| {
+    let in_cookie = values_of(TOKEN_COOKIE, b';', cookies).map(|token| {
         text(token.strip_prefix(b"\"").and_then(|token| token.strip_suffix(b"\"")).unwrap_or(token))
     });
     let mut tokens = in_header.into_iter().chain(bearer_token(headers)).chain(in_url).chain(in_cookie);
     let first = tokens.next()?;
     if is_ours(&first) { Some(first) } else { tokens.find(|token| is_ours(token)).or(Some(first)) }
+}
+
+/// The `Cookie` header for the service, which does not get the token.
+pub(super) fn other_cookies(headers: &HeaderMap) -> Option<HeaderValue> {
+    let cookies =
+        headers.get_all(COOKIE).into_iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+    let others = Vec::from_iter(
+        cookies.map(<[u8]>::trim_ascii).filter(|it| !it.is_empty() && !it.starts_with(TOKEN_COOKIE)),
+    );
+    HeaderValue::from_bytes(&others.join(&b"; "[..])).ok().filter(|line| !line.is_empty())
 }
 
 /// The entitlements that the reverse proxy requires for a relayed request. If a proxy appends to a client's header instead of

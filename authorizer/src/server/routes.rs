@@ -1,7 +1,7 @@
 //! The authorizer's routes.
 
 use super::Shared;
-use super::request::{access_token, bearer_token, client_address};
+use super::request::{access_token, bearer_token, client_address, other_cookies};
 use super::response::{self, Response};
 use crate::config::AuthorizerMode;
 use crate::decision::{NONCE_RANDOM_BYTES, NONCE_SECONDS, RENEWALS_BYTES_MAX, Refusal, SESSION_BYTES_MAX};
@@ -31,7 +31,15 @@ pub(super) async fn answer(shared: &Shared, peer: IpAddr, request: Request<Incom
         let checked =
             shared.authorizer.check(token.as_deref(), entitlement.as_deref(), client, shared.clock.now());
         return match shared.apply_mode(checked, token.as_deref()) {
-            Ok(identity) => response::allowed(identity),
+            Ok(mut identity) => {
+                // Traefik cannot remove one cookie, but it can replace the header.
+                if request.uri().query() == Some("cookies") {
+                    identity.extend(
+                        other_cookies(request.headers()).map(|cookies| (hyper::header::COOKIE, cookies)),
+                    );
+                }
+                response::allowed(identity)
+            }
             Err(refusal) if route == "check" => response::refused(refusal),
             Err(refusal) => response::refused_for_nginx(refusal),
         };

@@ -17,7 +17,7 @@ fn the_burst_and_rate_limits_of_a_device_apply_across_all_its_sessions() {
     assert_eq!(world.check(&authorizer, &second), Err(Refusal::RateLimited));
     assert_eq!(world.allowed(&authorizer, &of_neighbor, 200), 200);
     world.wait(1_000);
-    assert_eq!(world.allowed(&authorizer, &second, 1_000), 20);
+    assert_eq!(world.allowed(&authorizer, &second, 1_000), 50);
     world.wait(-60_000);
     assert!(world.check(&authorizer, &first).is_ok(), "a clock that is set back locks nobody out");
 }

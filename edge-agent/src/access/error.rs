@@ -2,6 +2,7 @@
 
 use crate::license::client::ClientError;
 use crate::update::HttpError;
+use events::license::LicenseRefusal;
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::PathBuf;
@@ -38,6 +39,20 @@ pub struct Refusal {
 }
 
 impl AccessError {
+    /// Whether the cause is an outage, and not a decision about this terminal.
+    pub(crate) fn is_transient(&self) -> bool {
+        match self {
+            AccessError::Refused(refusal) => matches!(refusal.status, 429 | 500..) || self.is_about_nonce(),
+            AccessError::Agent(ClientError::Refused { refused, .. }) => {
+                matches!(refused, LicenseRefusal::RateExceeded | LicenseRefusal::Unavailable)
+            }
+            AccessError::Agent(_) | AccessError::Http { .. } | AccessError::Timeout(_) => {
+                !self.is_about_certificate()
+            }
+            AccessError::BadResponse { .. } | AccessError::File { .. } => false,
+        }
+    }
+
     /// Whether a retry with a new nonce may succeed.
     pub(crate) fn is_about_nonce(&self) -> bool {
         matches!(self, AccessError::Refused(refusal)

@@ -1,6 +1,7 @@
 //! Exchanges the license token and a proof of the device key for an access token.
 
 use super::{AccessError, Refusal, Site};
+use crate::license::TerminalState;
 use crate::license::client::{Client, ClientError};
 use crate::license::wire::{Answer, Nonce, SessionAnswer};
 use crate::net::ProxySetting;
@@ -30,6 +31,7 @@ const AGENT_RATE_INTERVAL: Duration = Duration::from_secs(1);
 const AGENT_BUSY_WAIT: Duration = Duration::from_secs(4);
 /// The time limit for requests that the agent answers from memory.
 const AGENT_QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+const AGENT_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A token that is safe to put into an HTTP header or a URL. `Debug` does not show it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,13 +72,20 @@ pub struct Exchange {
 impl Exchange {
     /// Renews the session of `previous`, which may have expired, or opens a new one.
     pub async fn run(&self, previous: Option<&AccessToken>) -> Result<Grant, AccessError> {
-        let result = tokio::time::timeout(self.time_limit, self.with_retries(previous)).await;
+        let attempt = async {
+            self.with_proxy(self.current_proxy().await.ok(), |proxy| self.with_retries(proxy, previous)).await
+        };
+        let result = tokio::time::timeout(self.time_limit, attempt).await;
         result.unwrap_or(Err(AccessError::Timeout(self.time_limit)))
     }
 
-    async fn with_retries(&self, previous: Option<&AccessToken>) -> Result<Grant, AccessError> {
+    async fn with_retries(
+        &self,
+        proxy: Option<ProxySetting>,
+        previous: Option<&AccessToken>,
+    ) -> Result<Grant, AccessError> {
         let clock = TrustedClock::default();
-        let proxy = self.current_proxy().await.unwrap_or_default();
+
         let http = HttpClient::new(self.ca_file.as_deref(), clock.clone()).through(proxy);
         let (mut may_ask_time, mut may_retry_nonce) = (true, true);
         loop {
@@ -92,11 +101,41 @@ impl Exchange {
         }
     }
 
-    pub(crate) async fn current_proxy(&self) -> Result<Option<ProxySetting>, ClientError> {
-        if self.proxy.is_some() {
-            return Ok(self.proxy.clone());
+    /// Runs `attempt` with the `known` setting. Without one, it tries directly, and starts over if the agent names a proxy meanwhile.
+    pub(crate) async fn with_proxy<F: Future>(
+        &self,
+        known: Option<Option<ProxySetting>>,
+        attempt: impl Fn(Option<ProxySetting>) -> F,
+    ) -> F::Output {
+        let named = async {
+            loop {
+                tokio::time::sleep(AGENT_POLL_INTERVAL).await;
+                if let Ok(proxy) = self.current_proxy().await {
+                    return proxy;
+                }
+            }
+        };
+        let is_known = known.is_some();
+        tokio::select! {
+            result = Box::pin(attempt(known.flatten())) => result,
+            Some(proxy) = named, if !is_known => Box::pin(attempt(Some(proxy))).await,
         }
-        Ok(self.with_agent(AGENT_QUERY_TIMEOUT, |agent| agent.proxy()).await?.map(ProxySetting::Fixed))
+    }
+
+    /// `None` if the agent is down, or too old to report its state.
+    pub(crate) async fn terminal_state(&self) -> Option<TerminalState> {
+        let time_limit = AGENT_QUERY_TIMEOUT / 2;
+        tokio::time::timeout(time_limit, self.with_agent(time_limit, |agent| agent.state())).await.ok()?.ok()
+    }
+
+    pub(crate) async fn current_proxy(&self) -> Result<Option<ProxySetting>, ClientError> {
+        let exceptions = match &self.proxy {
+            None => None,
+            Some(ProxySetting::Except(None, hosts)) => Some(hosts),
+            Some(own) => return Ok(Some(own.clone())),
+        };
+        let proxy = self.with_agent(AGENT_QUERY_TIMEOUT, |agent| agent.proxy()).await?;
+        Ok(proxy.and_then(|proxy| ProxySetting::of(Some(&proxy), None, exceptions)))
     }
 
     /// The cluster's time, if the agent runs and has a license.

@@ -50,6 +50,10 @@ impl TokenFile {
         &self.path
     }
 
+    pub(crate) fn exchange(&self) -> &Exchange {
+        &self.exchange
+    }
+
     /// Returns the stored token, and renews it first if that is due. If the renewal fails, a token that is still valid
     /// is returned, unless the authorizer answered 403. `is_rejected` says that the service answered 401.
     pub async fn get(&self, is_rejected: bool) -> Result<Current, AccessError> {

@@ -5,23 +5,18 @@ use super::exit::{FAILED, Failure, REFUSED, UNREACHABLE, USAGE};
 use super::license::exit_code;
 use super::output::Output;
 use super::site;
-use crate::access::{AccessError, Current, Grant, TokenFile};
-use crate::license::client::Client;
+use crate::access::{AccessError, AccessToken, Current, Demand, Grant, TokenConsumer, TokenFile, keep_fresh};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::time::Duration;
 
-/// Timers stop during suspend, so `--watch` checks the boot clock at least this often.
-const WATCH_INTERVAL_MAX: Duration = Duration::from_secs(2);
-const WATCH_INTERVAL_MIN: Duration = Duration::from_millis(100);
-
 pub fn run(wanted: &AccessTokenArgs, config_file: &Path, output: Output) -> Result<(), Failure> {
     let exchange = site::exchange(&wanted.site, config_file, Duration::from_secs(wanted.timeout))?;
-    let socket = exchange.socket.clone();
+
     let file = TokenFile::new(exchange, wanted.file.clone())?;
     site::block_on(async {
         match wanted.watch {
-            true => site::until_stopped(watch(&file, &socket, wanted.renew, output)).await,
+            true => site::until_stopped(watch(&file, wanted.renew, output)).await,
             false => print(&file, wanted.renew, output).await,
         }
     })
@@ -38,39 +33,44 @@ async fn print(file: &TokenFile, renew: bool, output: Output) -> Result<(), Fail
     Ok(())
 }
 
-/// Returns only if the files cannot be used. It prints no token, because a service's output goes to a log.
-async fn watch(file: &TokenFile, socket: &Path, mut renew: bool, output: Output) -> Result<(), Failure> {
-    // This value changes with the license token. It is `None` if the agent is down, or too old to report its state.
-    let license = || {
-        let state = Client { socket, time_limit: WATCH_INTERVAL_MAX }.state().ok();
-        state.filter(|state| state.play).map(|state| (state.until, state.ask_code, state.key_set))
-    };
-    let (mut announced, mut known) = (None, license());
-    loop {
-        match file.get(std::mem::take(&mut renew)).await {
-            Err(error @ AccessError::File { .. }) => return Err(error.into()),
-            Err(error) | Ok(Current { renewal_error: Some(error), .. }) => {
-                tracing::warn!("cannot get a new access token, will retry: {error}");
-            }
-            Ok(Current { grant, .. }) if announced.as_ref() != Some(&grant.access_token) => {
-                output.answer(&describe(&grant, file), || {
-                    format!("{}: access token valid for {} s", file.path().display(), grant.expires_in)
+/// Returns only if the files cannot be used.
+async fn watch(file: &TokenFile, renew: bool, output: Output) -> Result<(), Failure> {
+    let demand = if renew { Demand::Replacement } else { Demand::Token };
+    match keep_fresh(file, Watcher { file, output, demand, announced: None }).await? {}
+}
+
+/// It prints no token, because a service's output goes to a log.
+struct Watcher<'a> {
+    file: &'a TokenFile,
+    output: Output,
+    demand: Demand,
+    announced: Option<AccessToken>,
+}
+
+impl TokenConsumer for Watcher<'_> {
+    type Error = AccessError;
+
+    async fn wait(&mut self, pause: Duration) -> Demand {
+        if self.demand == Demand::None {
+            tokio::time::sleep(pause).await;
+        }
+        std::mem::take(&mut self.demand)
+    }
+
+    async fn receive(&mut self, result: Result<Current, AccessError>) -> Result<(), AccessError> {
+        match result {
+            Err(error @ AccessError::File { .. }) => return Err(error),
+            Ok(Current { grant, renewal_error: None })
+                if self.announced.as_ref() != Some(&grant.access_token) =>
+            {
+                self.output.answer(&describe(&grant, self.file), || {
+                    format!("{}: access token valid for {} s", self.file.path().display(), grant.expires_in)
                 });
-                announced = Some(grant.access_token);
+                self.announced = Some(grant.access_token);
             }
-            Ok(_) => {}
+            _ => {}
         }
-        loop {
-            tokio::time::sleep(file.due_in()?.clamp(WATCH_INTERVAL_MIN, WATCH_INTERVAL_MAX)).await;
-            // Renew when the license token changes. Entering the activation code ends the sessions of the old token,
-            // and this process never sees the resulting 401.
-            if license().is_some_and(|now| known.replace(now) != Some(now)) {
-                file.make_due()?;
-            }
-            if file.due_in()?.is_zero() {
-                break;
-            }
-        }
+        Ok(())
     }
 }
 

@@ -2,7 +2,8 @@
 
 use crate::access::Site;
 use crate::license::wire::Nonce;
-use crate::local_proxy::Origin;
+use crate::local_proxy::{Origin, WildcardOrigin};
+use crate::net::NoProxy;
 use clap::{Parser, Subcommand};
 use events::ids::AppName;
 use events::span::{self, Unit};
@@ -214,6 +215,10 @@ pub struct SiteArgs {
     /// agent's proxy]
     #[arg(long)]
     pub proxy_file: Option<PathBuf>,
+    /// Domains, addresses and networks that bypass the HTTP proxy, such as `tv.lan,10.0.0.0/8` [default: the agent's
+    /// `no_proxy`, unless --proxy-file is given]
+    #[arg(long, value_name = "LIST")]
+    pub no_proxy: Option<NoProxy>,
 }
 
 #[derive(Debug, clap::Args)]
@@ -224,6 +229,9 @@ pub struct ProxyArgs {
     /// access token. Can be repeated.
     #[arg(long, value_name = "URL")]
     pub origin: Vec<Origin>,
+    /// Like --origin, for all HTTPS hosts that are one label below a domain of yours, such as `https://*.cdn.example`.
+    #[arg(long, value_name = "PATTERN")]
+    pub wildcard_origin: Vec<WildcardOrigin>,
     /// The loopback address to listen on. Port 0 selects a free port.
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:7610", value_parser = loopback)]
     pub listen: SocketAddr,
@@ -231,10 +239,11 @@ pub struct ProxyArgs {
     /// [default: in a private directory below $XDG_RUNTIME_DIR or /tmp].
     #[arg(long, value_name = "FILE")]
     pub url_file: Option<PathBuf>,
-    /// How long to retry a request while the site is unavailable, in seconds or as a duration such as 2min.
-    #[arg(long, value_name = "SPAN", default_value_t = 30, value_parser = timeout)]
-    pub retry_for: u64,
-    /// The size limit of a playlist or channel list, in MiB. Playlists can occupy six times as much memory.
+    /// How long to retry a request while the site is unavailable, in seconds or as a duration such as 2min [default: 30
+    /// seconds, and only while the authorizer or the agent is the cause].
+    #[arg(long, value_name = "SPAN", value_parser = timeout)]
+    pub retry_for: Option<u64>,
+    /// The size limit of a playlist, manifest or channel list after decompression, in MiB.
     #[arg(long, value_name = "MIB", default_value_t = 4, value_parser = clap::value_parser!(u8).range(1..=64))]
     pub max_playlist_mib: u8,
 }

@@ -14,12 +14,20 @@ use std::time::Duration;
 const RENEWAL_TIME_LIMIT: Duration = Duration::from_secs(25);
 
 pub fn run(wanted: &ProxyArgs, config_file: &Path, output: Output) -> Result<(), Failure> {
+    for origin in wanted.origin.iter().map(ToString::to_string) {
+        if origin.contains('*') {
+            tracing::warn!("--origin {origin} matches no host; use --wildcard-origin");
+        } else if origin.starts_with("http:") && wanted.site.url.to_string().starts_with("https:") {
+            tracing::warn!("--origin {origin} receives the token in plain text; use https://");
+        }
+    }
     let settings = Settings {
         exchange: site::exchange(&wanted.site, config_file, RENEWAL_TIME_LIMIT)?,
         origins: wanted.origin.clone(),
+        wildcards: wanted.wildcard_origin.clone(),
         listen: wanted.listen,
         url_file: wanted.url_file.clone(),
-        retry_for: Duration::from_secs(wanted.retry_for),
+        retry_for: wanted.retry_for.map(Duration::from_secs),
         playlist_bytes_max: usize::from(wanted.max_playlist_mib) << 20,
     };
     site::block_on(site::until_stopped(async {

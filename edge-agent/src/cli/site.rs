@@ -21,7 +21,7 @@ pub fn exchange(wanted: &SiteArgs, config_file: &Path, time_limit: Duration) -> 
         app: wanted.app.clone(),
         socket: wanted.socket.clone().unwrap_or_else(|| socket_of(config_file)),
         ca_file: wanted.ca_file.clone(),
-        proxy: wanted.proxy_file.clone().map(ProxySetting::File),
+        proxy: ProxySetting::of(None, wanted.proxy_file.as_deref(), wanted.no_proxy.as_ref()),
         time_limit,
     })
 }

@@ -91,8 +91,13 @@ impl<'a> Client<'a> {
     /// The HTTP proxy in the agent's configuration.
     pub fn proxy(&self) -> Result<Option<Proxy>, ClientError> {
         match self.exchange(&ProxyQuestion::Proxy {})? {
-            ProxyReply { proxy, refused: None | Some(LicenseRefusal::Malformed) } => proxy
-                .map(Proxy::try_from)
+            ProxyReply { proxy, no_proxy, refused: None | Some(LicenseRefusal::Malformed) } => proxy
+                .map(|url| {
+                    Proxy::try_from(url).map(|mut proxy| {
+                        proxy.no_proxy = no_proxy;
+                        proxy
+                    })
+                })
                 .transpose()
                 .map_err(|_| ClientError::Answer(self.socket.to_owned())),
             ProxyReply { refused: Some(refused), .. } => {

@@ -185,8 +185,10 @@ impl ConnectionHandler {
     fn proxy(&self, uid: u32) -> Result<ProxyReply, LicenseRefusal> {
         locked(&self.gate).has_app(uid).then_some(()).ok_or(LicenseRefusal::NotAllowed)?;
         let proxy = self.proxy.as_ref().map_or(Ok(None), ProxySetting::current);
+        let proxy = proxy.map_err(|_| LicenseRefusal::Unavailable)?;
         Ok(ProxyReply {
-            proxy: proxy.map_err(|_| LicenseRefusal::Unavailable)?.map(|proxy| proxy.url),
+            no_proxy: proxy.as_ref().and_then(|proxy| proxy.no_proxy.clone()),
+            proxy: proxy.map(|proxy| proxy.url),
             refused: None,
         })
     }

@@ -2,6 +2,7 @@
 
 use super::TerminalState;
 use crate::machine::HandedLicense;
+use crate::net::NoProxy;
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use events::identity::key::{PublicKey, Signature};
 use events::ids::AppName;
@@ -61,6 +62,8 @@ pub(super) enum ProxyQuestion {
 pub(super) struct ProxyReply {
     /// The URL, with its credentials.
     pub proxy: Option<Zeroizing<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub no_proxy: Option<NoProxy>,
     #[serde(skip_serializing)]
     pub refused: Option<LicenseRefusal>,
 }

@@ -21,8 +21,22 @@ pub fn full(bytes: Bytes) -> Body {
 }
 
 /// An error in `rest` aborts the message, so that the receiver does not take it for complete.
-pub fn streamed(start: Bytes, rest: impl Stream<Item = Result<Bytes, Problem>> + Send + 'static) -> Body {
+fn streamed(start: Bytes, rest: impl Stream<Item = Result<Bytes, Problem>> + Send + 'static) -> Body {
     StreamBody::new(stream::iter([Ok(start)]).chain(rest).map_ok(Frame::data)).boxed_unsync()
+}
+
+/// A response body that calls `next` only as fast as the player reads.
+pub fn for_player<S: Send + 'static, F>(start: Bytes, state: S, next: fn(S) -> F) -> Body
+where
+    F: Future<Output = Result<Option<(Bytes, S)>, Problem>> + Send + 'static,
+{
+    let rest = stream::try_unfold(state, next).or_else(|problem| async {
+        tracing::warn!("a response ended early: {problem}");
+        // hyper discards its write buffer after an error, so let it flush first.
+        tokio::task::yield_now().await;
+        Err(problem)
+    });
+    streamed(start, rest)
 }
 
 /// The body of a player's request.

@@ -8,7 +8,6 @@ use super::problem::Problem;
 use super::retry::Upstream;
 use super::tokens::Activity;
 use bytes::Bytes;
-use futures::stream;
 use hyper::header::{CONTENT_LENGTH, CONTENT_RANGE, DATE, ETAG, HeaderMap, IF_RANGE, LAST_MODIFIED, RANGE};
 use hyper::http::response::Parts;
 use hyper::{Method, StatusCode};
@@ -109,19 +108,15 @@ impl Download {
         (Span::of(&head) == Some(*span) && validator(&head.headers) == Some(expected)).then_some(body)
     }
 
-    /// Reads from the site only as fast as the player reads. `start` has been read already.
+    /// Abandons the response.
+    pub fn into_request(self) -> Outgoing {
+        self.request
+    }
+
+    /// `start` has been read already.
     pub fn into_body(self, start: Bytes) -> Body {
-        let rest = stream::try_unfold(Box::new(self), |mut download| async {
-            match download.next().await {
-                Ok(chunk) => Ok(chunk.map(|chunk| (chunk, download))),
-                Err(problem) => {
-                    tracing::warn!("a response ended early: {problem}");
-                    // hyper discards its write buffer after an error, so let it flush first.
-                    tokio::task::yield_now().await;
-                    Err(problem)
-                }
-            }
-        });
-        body::streamed(start, rest)
+        body::for_player(start, Box::new(self), |mut download| async {
+            Ok(download.next().await?.map(|chunk| (chunk, download)))
+        })
     }
 }

@@ -6,7 +6,7 @@ use hyper::header::{self, AsHeaderName, HeaderMap, HeaderName, HeaderValue};
 use url::Position;
 
 const MUSTER_TOKEN: HeaderName = HeaderName::from_static("muster-token");
-const TOKEN_COOKIE: &str = "muster_token=";
+pub const TOKEN_COOKIE: &str = "muster_token";
 const HOP_BY_HOP: [&str; 9] = [
     "connection",
     "keep-alive",
@@ -61,56 +61,53 @@ pub fn for_site(headers: &mut HeaderMap, links: &Links) {
     }
     set(headers, header::HOST, &links.base[Position::BeforeHost..Position::AfterPort]);
     // Any response may turn out to be a playlist, which the proxy has to read.
-    set(headers, header::ACCEPT_ENCODING, "identity");
+    set_accepts_gzip(headers, accepts_gzip(headers));
+}
+
+pub fn accepts_gzip(headers: &HeaderMap) -> bool {
+    text(headers, header::ACCEPT_ENCODING).unwrap_or_default().split(',').any(|item| {
+        let (coding, weight) = item.split_once(';').unwrap_or((item, ""));
+        let is_refused =
+            weight.split_once('=').is_some_and(|(_, value)| value.trim_matches(['0', '.', ' ']).is_empty());
+        coding.trim().eq_ignore_ascii_case("gzip") && !is_refused
+    })
+}
+
+pub fn set_accepts_gzip(headers: &mut HeaderMap, accepts: bool) {
+    set(headers, header::ACCEPT_ENCODING, if accepts { "gzip" } else { "identity" });
 }
 
 /// `Authorization` belongs to the player. The cookie is for authorizers and reverse proxy configurations of 0.2.0,
 /// which do not know `Muster-Token`.
 pub fn add_token(headers: &mut HeaderMap, token: &AccessToken) {
-    let own = [TOKEN_COOKIE, token.as_str()].concat();
-    let lines = headers.get_all(header::COOKIE).iter();
-    let cookies = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b';')).map(<[u8]>::trim_ascii);
-    let others = cookies.filter(|cookie| !cookie.is_empty() && !cookie.starts_with(TOKEN_COOKIE.as_bytes()));
-    let line = others.chain([own.as_bytes()]).collect::<Vec<_>>().join(&b"; "[..]);
-    set(headers, header::COOKIE, line);
+    replace_cookies(headers, &[(TOKEN_COOKIE, token.as_str())]);
     set(headers, MUSTER_TOKEN, token.as_str());
 }
 
-pub fn for_player(headers: &mut HeaderMap, links: &Links, is_browser: bool) {
+/// Adds cookies to a request, in place of those with the same names.
+pub fn replace_cookies(headers: &mut HeaderMap, new: &[(&str, &str)]) {
+    let is_replaced = |cookie: &[u8]| {
+        new.iter().any(|(name, _)| cookie.split(|byte| *byte == b'=').next() == Some(name.as_bytes()))
+    };
+    let lines = headers.get_all(header::COOKIE).iter();
+    let cookies = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b';')).map(<[u8]>::trim_ascii);
+    let others = cookies.filter(|cookie| !cookie.is_empty() && !is_replaced(cookie));
+    let pairs = Vec::from_iter(new.iter().map(|(name, value)| [name, "=", value].concat()));
+    let line = others.chain(pairs.iter().map(String::as_bytes)).collect::<Vec<_>>().join(&b"; "[..]);
+    set(headers, header::COOKIE, line);
+}
+
+pub fn for_player(headers: &mut HeaderMap, links: &Links) {
     remove_hop_by_hop(headers);
     for name in [MUSTER_TOKEN, header::ALT_SVC, header::STRICT_TRANSPORT_SECURITY] {
         headers.remove(name);
     }
-    for name in [header::LOCATION, header::CONTENT_LOCATION] {
-        let reference = headers.get(&name).and_then(|value| str::from_utf8(value.as_bytes()).ok());
-        if let Some(local) = reference.and_then(|reference| links.rewrite(reference)) {
-            set(headers, name, local);
-        }
-    }
-    let cookies = headers.get_all(header::SET_COOKIE).iter();
-    let cookies: Vec<_> = cookies.filter_map(|cookie| local_cookie(cookie, links, is_browser)).collect();
-    headers.remove(header::SET_COOKIE);
-    for cookie in cookies {
-        headers.append(header::SET_COOKIE, cookie);
+    if let Some(local) =
+        text(headers, header::CONTENT_LOCATION).and_then(|reference| links.rewrite(reference))
+    {
+        set(headers, header::CONTENT_LOCATION, local);
     }
     set(headers, header::REFERRER_POLICY, "no-referrer");
-}
-
-/// Confines a cookie to the local path of its origin.
-fn local_cookie(cookie: &HeaderValue, links: &Links, is_browser: bool) -> Option<HeaderValue> {
-    let mut parts = str::from_utf8(cookie.as_bytes()).ok()?.split(';').map(str::trim);
-    let mut kept = vec![parts.next().filter(|pair| !pair.starts_with(TOKEN_COOKIE))?.to_owned()];
-    for attribute in parts {
-        let (name, value) = attribute.split_once('=').unwrap_or((attribute, ""));
-        match name.trim().to_ascii_lowercase().as_str() {
-            "domain" => {}
-            // Only browsers treat plain HTTP on loopback as secure.
-            "secure" if !is_browser => {}
-            "path" => kept.extend(links.cookie_path(value.trim()).map(|path| format!("Path={path}"))),
-            _ => kept.push(attribute.to_owned()),
-        }
-    }
-    HeaderValue::from_bytes(kept.join("; ").as_bytes()).ok()
 }
 
 /// The response headers for an OPTIONS request, if it is a CORS preflight.

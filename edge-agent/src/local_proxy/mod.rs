@@ -4,21 +4,26 @@
 //! ```text
 //!   server.rs ──▶ forward.rs ──▶ download.rs ──▶ retry.rs ──▶ pool.rs ──▶ the site
 //!   (admission)    │              (resume)        ├─ tokens.rs ◀── renewal.rs
-//!                  └─ headers.rs, playlist.rs     └─ throttle.rs
+//!                  ├─ playlist/                   └─ throttle.rs
+//!                  └─ headers.rs, cookies.rs, redirects.rs
 //! ```
 //!
 //! Invariants:
 //! - The token goes only to the origins in `routes.rs`. Neither the token nor the secret is logged.
 //! - A request with an unsafe method is repeated only if it cannot have reached the service.
+//! - What the proxy does not understand passes unchanged.
 //! - The site decides who may play: a request is sent even if there is no token.
 
 mod body;
+mod cookies;
 mod download;
 mod forward;
 mod headers;
+mod origins;
 mod playlist;
 mod pool;
 mod problem;
+mod redirects;
 mod renewal;
 mod retry;
 mod routes;
@@ -27,11 +32,11 @@ mod throttle;
 mod tokens;
 mod url_file;
 
-pub use routes::Origin;
+pub use origins::{Origin, WildcardOrigin};
 
-use crate::access::{AccessError, Exchange, TokenFile};
+use crate::access::{AccessError, Exchange, TokenFile, keep_fresh};
 use forward::Forwarder;
-use renewal::Renewer;
+use renewal::Requests;
 use retry::Upstream;
 use routes::Routes;
 use std::convert::Infallible;
@@ -48,12 +53,13 @@ pub struct Settings {
     pub exchange: Exchange,
     /// The origins besides the site's own.
     pub origins: Vec<Origin>,
+    pub wildcards: Vec<WildcardOrigin>,
     /// Must be a loopback address.
     pub listen: SocketAddr,
     /// Without it, the proxy shares the default directory and the session of `access-token`.
     pub url_file: Option<PathBuf>,
-    /// How long a request is retried.
-    pub retry_for: Duration,
+    /// How long a request is retried. Without it, the failures of an origin are left to the player.
+    pub retry_for: Option<Duration>,
     pub playlist_bytes_max: usize,
 }
 
@@ -74,26 +80,26 @@ pub struct LocalProxy {
     listener: TcpListener,
     address: SocketAddr,
     forwarder: Arc<Forwarder>,
-    renewer: Renewer,
+    token_file: TokenFile,
 }
 
 impl LocalProxy {
     /// Listens, and writes the URL file. Neither the agent nor the site has to be reachable.
     pub fn bind(settings: Settings) -> Result<Self, StartError> {
-        let Settings { exchange, origins, listen, url_file, retry_for, playlist_bytes_max } = settings;
+        let Settings { exchange, origins, wildcards, listen, url_file, retry_for, playlist_bytes_max } =
+            settings;
         let token_path = url_file.as_ref().map(|path| path.with_added_extension("token"));
         let token_file = TokenFile::new(exchange.clone(), token_path)?;
         let url_file =
             UrlFile::open(url_file.unwrap_or_else(|| token_file.path().with_added_extension("url")))?;
-        let routes = Routes::new(&exchange.site, &origins, url_file.secret())?;
+        let routes = Routes::new(&exchange.site, &origins, &wildcards, url_file.secret())?;
         let (listener, address) = server::listen(listen, url_file.previous_port())
             .map_err(|source| StartError::Listen { address: listen, source })?;
         url_file.publish(address)?;
         let tokens = Arc::new(Tokens::default());
-        let renewer = Renewer::new(tokens.clone(), token_file, exchange.socket.clone());
         let forwarder =
             Arc::new(Forwarder::new(routes, Upstream::new(exchange, tokens, retry_for), playlist_bytes_max));
-        Ok(LocalProxy { url_file, listener, address, forwarder, renewer })
+        Ok(LocalProxy { url_file, listener, address, forwarder, token_file })
     }
 
     #[must_use]
@@ -108,9 +114,10 @@ impl LocalProxy {
 
     /// Dropping the future removes the URL file.
     pub async fn serve(self) -> Infallible {
+        let requests = Requests { tokens: &self.forwarder.upstream.tokens, file: &self.token_file };
         tokio::select! {
             never = server::accept(&self.listener, &self.forwarder) => never,
-            never = self.renewer.run() => never,
+            never = keep_fresh(&self.token_file, requests) => match never {},
             never = self.forwarder.upstream.pool.close_idle() => never,
         }
     }

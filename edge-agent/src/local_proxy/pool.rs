@@ -1,14 +1,14 @@
 //! Sends one request to an origin, over a connection that is kept for later requests.
 
 use super::body::{Body, Upload};
-use super::headers::add_token;
+use super::headers::{add_token, is_websocket};
 use super::problem::Problem;
 use crate::access::{AccessToken, Exchange};
 use crate::net::{Proxy, ProxySetting};
 use crate::platform::boot_clock::Instant;
 use crate::platform::standby::StandbyDetector;
 use crate::platform::trusted_clock::TrustedClock;
-use crate::update::{HttpClient, HttpError, Transport};
+use crate::update::{ConnectOptions, HttpClient, HttpError, Transport};
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
@@ -25,7 +25,11 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The player's own limit cannot apply, because it is connected to the proxy. This is that of ffmpeg.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Includes name resolution, an HTTP proxy and TLS.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
+const AGENT_START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Leaves time for long polls and blocking playlist reloads.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 /// A connection fails if its peer has acknowledged nothing for this long.
@@ -66,8 +70,9 @@ pub struct Pool {
     pub http: HttpClient,
     clock: TrustedClock,
     exchange: Exchange,
-    /// The last known proxy, which stays in use while the agent restarts.
-    proxy: Mutex<Option<ProxySetting>>,
+    /// The last known setting, which stays in use while the agent restarts.
+    proxy: Mutex<Option<Option<ProxySetting>>>,
+    started: Instant,
     idle: Idle,
 }
 
@@ -75,7 +80,19 @@ impl Pool {
     pub fn new(exchange: Exchange) -> Self {
         let clock = TrustedClock::default();
         let http = HttpClient::new(exchange.ca_file.as_deref(), clock.clone());
-        Pool { http, clock, exchange, proxy: Mutex::default(), idle: Idle::default() }
+        Pool {
+            http,
+            clock,
+            exchange,
+            proxy: Mutex::default(),
+            started: Instant::now(),
+            idle: Idle::default(),
+        }
+    }
+
+    /// Whether connections may fail only because the agent has not named its HTTP proxy yet.
+    pub fn awaits_agent(&self) -> bool {
+        self.proxy.lock().is_none() && self.started.elapsed() < AGENT_START_TIMEOUT
     }
 
     pub async fn send(
@@ -83,13 +100,33 @@ impl Pool {
         outgoing: &mut Outgoing,
         token: Option<&AccessToken>,
     ) -> Result<Response<SiteBody>, Problem> {
-        let mut connection = match self.take_idle(outgoing) {
-            Some(connection) => connection,
-            None => {
-                let connected = timeout(CONNECT_TIMEOUT, Box::pin(self.connect(&outgoing.origin))).await;
-                connected.map_err(|_| unreachable(&outgoing.origin, "the connection timed out"))??
+        let is_websocket = is_websocket(&outgoing.headers);
+        if !is_websocket && let Some(connection) = self.take_idle(outgoing) {
+            // The server may have closed it just now.
+            match self.send_over(connection, outgoing, token).await {
+                Err(problem) if problem.is_interruption() && outgoing.is_safe_to_repeat() => {}
+                Err(problem) if problem.is_transient() && !matches!(outgoing.body, Upload::Spent) => {}
+                result => return result,
             }
-        };
+        }
+        if let Ok(current) = self.exchange.current_proxy().await {
+            *self.proxy.lock() = Some(current);
+        }
+        let (known, origin) = (self.proxy.lock().clone(), &outgoing.origin);
+        let connecting =
+            Box::pin(self.exchange.with_proxy(known, |proxy| self.connect(origin, proxy, is_websocket)));
+        let connection = timeout(CONNECT_TIMEOUT, connecting)
+            .await
+            .map_err(|_| unreachable(origin, "the connection timed out"))??;
+        self.send_over(connection, outgoing, token).await
+    }
+
+    async fn send_over(
+        &self,
+        mut connection: Connection,
+        outgoing: &mut Outgoing,
+        token: Option<&AccessToken>,
+    ) -> Result<Response<SiteBody>, Problem> {
         let (body, upload_ended) = outgoing.body.take();
         let request = build(outgoing, body, token, connection.proxy.as_ref()).map_err(Problem::malformed)?;
         let timed_out = async {
@@ -129,18 +166,26 @@ impl Pool {
         }
     }
 
-    async fn connect(&self, origin: &str) -> Result<Connection, Problem> {
-        if let Ok(current) = self.exchange.current_proxy().await {
-            *self.proxy.lock() = current;
+    async fn connect(
+        &self,
+        origin: &str,
+        proxy: Option<ProxySetting>,
+        tunnels: bool,
+    ) -> Result<Connection, Problem> {
+        let time_limit = if proxy.is_some() { 2 * DIAL_TIMEOUT } else { DIAL_TIMEOUT };
+        let (http, options) =
+            (self.http.clone().through(proxy), ConnectOptions { time_limit, tunnels, set_options });
+        let mut result = http.connect(origin, options).await;
+        // A proxy that allows tunnels only for HTTPS may pass the upgrade on.
+        if tunnels && origin.starts_with("http:") && matches!(result, Err(HttpError::Proxy(_))) {
+            result = http.connect(origin, ConnectOptions { tunnels: false, ..options }).await;
         }
-        let http = self.http.clone().through(self.proxy.lock().clone());
-        let mut result = http.connect(origin, set_options).await;
         // The terminal's clock may be wrong.
         if result.as_ref().is_err_and(HttpError::is_about_certificate)
             && let Some(now) = self.exchange.agent_time().await
         {
             self.clock.set(now, false);
-            result = http.connect(origin, set_options).await;
+            result = http.connect(origin, options).await;
         }
         let Transport { stream, proxy } = result.map_err(|error| match error.is_about_certificate() {
             true => Problem::bad_gateway("invalid_certificate", format!("{origin}: {error}")),

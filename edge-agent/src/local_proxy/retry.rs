@@ -8,11 +8,13 @@ use super::throttle::Throttle;
 use super::tokens::Tokens;
 use crate::access::Exchange;
 use crate::platform::entropy::jitter;
+use hyper::header::{HeaderMap, WWW_AUTHENTICATE};
 use hyper::{Response, StatusCode};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
+const RETRY_FOR_DEFAULT: Duration = Duration::from_secs(30);
 const BACKOFF_FIRST: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
 /// During a key rotation, one authorizer may reject the token that another has just issued.
@@ -22,25 +24,27 @@ pub struct Upstream {
     pub pool: Pool,
     pub tokens: Arc<Tokens>,
     throttle: Throttle,
-    retry_for: Duration,
+    retry_for: Option<Duration>,
 }
 
 enum Next {
     Finish,
     RenewToken,
+    /// The refusal names no reason. It may come from a CDN that verifies the token.
+    DoubtToken,
     /// The device has reached a limit, so all requests wait.
     Throttle,
     Wait,
 }
 
 impl Upstream {
-    pub fn new(exchange: Exchange, tokens: Arc<Tokens>, retry_for: Duration) -> Self {
+    pub fn new(exchange: Exchange, tokens: Arc<Tokens>, retry_for: Option<Duration>) -> Self {
         Upstream { pool: Pool::new(exchange), tokens, throttle: Throttle::default(), retry_for }
     }
 
     /// Returns the first final result, or the last one when the time for retries is over.
     pub async fn send(&self, request: &mut Outgoing) -> Result<Response<SiteBody>, Problem> {
-        let deadline = Instant::now() + self.retry_for;
+        let deadline = Instant::now() + self.retry_for.unwrap_or(RETRY_FOR_DEFAULT);
         let (mut backoff, mut renewals) = (BACKOFF_FIRST, 0);
         loop {
             timeout_at(deadline, self.throttle.wait()).await.map_err(|_| {
@@ -51,7 +55,10 @@ impl Upstream {
             let is_spent = matches!(request.body, Upload::Spent);
             let retry_after =
                 result.as_ref().ok().and_then(|response| self.pool.http.retry_after(response.headers()));
-            match next(&result, request.is_safe_to_repeat(), token.is_some()) {
+            if result.as_ref().is_ok_and(|response| response.status().is_success()) {
+                self.tokens.record_success(&request.origin);
+            }
+            match self.next(&result, request.is_safe_to_repeat(), token.is_some()) {
                 Next::RenewToken if renewals < RENEWALS_MAX => {
                     renewals += 1;
                     self.tokens.replace(token.as_ref(), deadline).await?;
@@ -60,7 +67,16 @@ impl Upstream {
                     }
                     continue;
                 }
-                Next::Finish | Next::RenewToken => return result,
+                Next::DoubtToken if renewals == 0 => {
+                    renewals += 1;
+                    if self.tokens.refresh(token.as_ref(), &request.origin).await
+                        && request.is_safe_to_repeat()
+                    {
+                        continue;
+                    }
+                    return result;
+                }
+                Next::Finish | Next::RenewToken | Next::DoubtToken => return result,
                 Next::Throttle => self.throttle.refused(retry_after),
                 Next::Wait => {}
             }
@@ -73,21 +89,33 @@ impl Upstream {
             backoff = (backoff * 2).min(BACKOFF_MAX);
         }
     }
+
+    /// A 401, 429 or 503 with `Muster-Reason` did not reach the service. Any other response may have.
+    fn next(&self, result: &Result<Response<SiteBody>, Problem>, is_safe: bool, has_token: bool) -> Next {
+        // Players have their own retries and failover for the failures of an origin.
+        let retries_origins = self.retry_for.is_some();
+        match result {
+            Err(problem) if problem.is_transient() && (retries_origins || self.pool.awaits_agent()) => {
+                Next::Wait
+            }
+            Err(problem) if problem.is_interruption() && is_safe && retries_origins => Next::Wait,
+            Err(_) => Next::Finish,
+            Ok(response) => match (response.status().as_u16(), text(response.headers(), MUSTER_REASON)) {
+                // Something removes the token on its way, so a new one would not help.
+                (401, Some("no_token")) if has_token => Next::Finish,
+                (401, Some(_)) => Next::RenewToken,
+                (401 | 403, None) if !asks_for_password(response.headers()) => Next::DoubtToken,
+                (429, Some("rate_limited" | "too_many_sessions")) => Next::Throttle,
+                (429 | 503, Some(_)) => Next::Wait,
+                (429 | 502..=504, _) if is_safe && retries_origins => Next::Wait,
+                _ => Next::Finish,
+            },
+        }
+    }
 }
 
-/// A 401, 429 or 503 with `Muster-Reason` did not reach the service. Any other response may have.
-fn next(result: &Result<Response<SiteBody>, Problem>, is_safe: bool, has_token: bool) -> Next {
-    match result {
-        Err(problem) if problem.is_transient() || (is_safe && problem.is_interruption()) => Next::Wait,
-        Err(_) => Next::Finish,
-        Ok(response) => match (response.status().as_u16(), text(response.headers(), MUSTER_REASON)) {
-            // Something removes the token on its way, so a new one would not help.
-            (401, Some("no_token")) if has_token => Next::Finish,
-            (401, Some(_)) => Next::RenewToken,
-            (429, Some("rate_limited" | "too_many_sessions")) => Next::Throttle,
-            (429 | 503, Some(_)) => Next::Wait,
-            (429 | 502..=504, _) if is_safe => Next::Wait,
-            _ => Next::Finish,
-        },
-    }
+fn asks_for_password(headers: &HeaderMap) -> bool {
+    text(headers, WWW_AUTHENTICATE)
+        .map(str::to_ascii_lowercase)
+        .is_some_and(|it| it.starts_with("basic") || it.starts_with("digest"))
 }

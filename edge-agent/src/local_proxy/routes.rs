@@ -1,44 +1,40 @@
 //! Translates between local URLs and those of the configured origins. Pure.
 //!
 //! `/SECRET/…` is the site's URL, which may have a path. `/SECRET-0/…` is the root of the site's origin, and
-//! `/SECRET-N/…` is the root of the Nth other origin.
+//! `/SECRET-N/…` is the root of the Nth other origin. `/SECRET-N-LABEL/…` is that of a host that matches the Nth wildcard.
 
+use super::origins::{Origin, WildcardOrigin, origin_of};
 use crate::access::Site;
-use std::str::FromStr;
+use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
+use std::sync::Arc;
 use subtle::ConstantTimeEq;
 use url::{Position, Url};
-
-/// A scheme, a host and a port.
-#[derive(Clone, Debug)]
-pub struct Origin(String);
-
-impl FromStr for Origin {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let url = Url::parse(text).ok().filter(|url| url.path() == "/" && text.parse::<Site>().is_ok());
-        let url = url.ok_or("expected an origin such as https://cdn.example, without a login or a path")?;
-        Ok(Origin(origin_of(&url).to_owned()))
-    }
-}
-
-pub fn origin_of(url: &Url) -> &str {
-    &url[..Position::BeforePath]
-}
 
 pub struct Routes {
     secret: String,
     /// Pairs of what follows the secret in the first path segment, and the URL that the segment stands for.
     mounts: Vec<(String, String)>,
+    /// Each with the text between the secret and its label.
+    wildcards: Vec<(String, WildcardOrigin)>,
 }
 
 impl Routes {
-    pub fn new(site: &Site, origins: &[Origin], secret: &str) -> Result<Self, url::ParseError> {
+    pub fn new(
+        site: &Site,
+        origins: &[Origin],
+        wildcards: &[WildcardOrigin],
+        secret: &str,
+    ) -> Result<Self, url::ParseError> {
         let site = Url::parse(&site.to_string())?;
-        let roots = [origin_of(&site)].into_iter().chain(origins.iter().map(|origin| origin.0.as_str()));
+        let roots = [origin_of(&site).to_owned()].into_iter().chain(origins.iter().map(Origin::to_string));
         let mut mounts = vec![(String::new(), site.as_str().trim_end_matches('/').to_owned())];
-        mounts.extend(roots.enumerate().map(|(number, root)| (format!("-{number}"), root.to_owned())));
-        Ok(Routes { secret: secret.to_owned(), mounts })
+        mounts.extend(roots.enumerate().map(|(number, root)| (format!("-{number}"), root)));
+        let wildcards = wildcards
+            .iter()
+            .zip(1..)
+            .map(|(wildcard, number)| (format!("-{number}-"), wildcard.clone()))
+            .collect();
+        Ok(Routes { secret: secret.to_owned(), mounts, wildcards })
     }
 
     /// The URL that a local path stands for, or `None` without the secret.
@@ -48,48 +44,90 @@ impl Routes {
             return None;
         }
         let (name, rest) = rest.split_once('/').unwrap_or((rest, ""));
-        let (_, base) = self.mounts.iter().find(|(mount, _)| mount == name)?;
+        let base = match self.mounts.iter().find(|(mount, _)| mount == name) {
+            Some((_, base)) => base,
+            None => &self
+                .wildcards
+                .iter()
+                .find_map(|(prefix, wildcard)| wildcard.with_label(name.strip_prefix(prefix)?))?,
+        };
         Url::parse(&format!("{base}/{rest}")).ok()
     }
 
-    fn local_path(&self, url: &Url) -> Option<String> {
-        self.mounts.iter().find_map(|(name, base)| {
+    pub fn is_site(&self, url: &Url) -> bool {
+        origin_of(url) == self.mounts[1].1
+    }
+
+    /// What follows the secret in the first segment of the URL's local path, and the rest of that path.
+    pub fn mount_of<'a>(&self, url: &'a Url) -> Option<(String, &'a str)> {
+        let fixed = self.mounts.iter().find_map(|(name, base)| {
             let rest = url.as_str().strip_prefix(base).filter(|rest| rest.starts_with('/'))?;
-            Some(format!("/{}{name}{rest}", self.secret))
+            Some((name.clone(), rest))
+        });
+        fixed.or_else(|| {
+            self.wildcards.iter().find_map(|(prefix, wildcard)| {
+                Some(([prefix, wildcard.label_of(url)?].concat(), &url[Position::BeforePath..]))
+            })
         })
+    }
+
+    fn local_path(&self, url: &Url) -> Option<String> {
+        self.mount_of(url).map(|(name, rest)| format!("/{}{name}{rest}", self.secret))
+    }
+
+    /// The URL that the proxy requests for a link. It has no login, and uses HTTPS unless its plain origin is configured.
+    pub fn target(&self, mut link: Url) -> Option<Url> {
+        link.set_password(None).and_then(|()| link.set_username("")).ok()?;
+        if link.scheme() == "http" && self.mount_of(&link).is_none() {
+            link.set_scheme("https").ok()?;
+        }
+        Some(link)
     }
 }
 
 /// Translates the URLs in one response.
-pub struct Links<'a> {
-    pub routes: &'a Routes,
+#[derive(Clone)]
+pub struct Links {
+    pub routes: Arc<Routes>,
     /// The URL of the response, without its query.
     pub base: Url,
     /// The host and port under which the player reached the proxy.
     pub host: String,
 }
 
-impl Links<'_> {
+impl Links {
     /// Returns `None` if `reference` works unchanged.
     pub fn rewrite(&self, reference: &str) -> Option<String> {
-        // The query may be signed, so it is not normalized.
-        let (path, query) = reference.split_at(reference.find(['?', '#']).unwrap_or(reference.len()));
-        if !path.starts_with('/') && !path.contains(':') && !path.contains("..") {
+        self.rewrite_at(&self.base, reference)
+    }
+
+    /// Like [`Links::rewrite`], for a reference that is relative to `base`.
+    pub fn rewrite_at(&self, base: &Url, reference: &str) -> Option<String> {
+        // The query may be signed, so it is not normalized. Kodi's options follow a `|`.
+        let (path, query) = reference.split_at(reference.find(['?', '#', '|']).unwrap_or(reference.len()));
+        if !path.starts_with('/') && !path.contains(':') && !self.may_leave_mount(base, path) {
             return None;
         }
-        let Some(mut local) = self.routes.local_path(&self.base.join(path).ok()?) else {
-            return path.starts_with("//").then(|| format!("{}:{reference}", self.base.scheme()));
+        let link = base.join(path).ok()?;
+        let login = link[Position::BeforeUsername..Position::BeforeHost].to_owned();
+        let Some(mut local) = self.routes.local_path(&self.routes.target(link)?) else {
+            return path.starts_with("//").then(|| format!("{}:{reference}", base.scheme()));
         };
         // The player substitutes HLS variables, and the placeholders of catch-up URLs.
         if path.contains('{') {
             local = local.replace("%7B", "{").replace("%7D", "}");
         }
-        Some(format!("http://{}{local}{query}", self.host))
+        Some(format!("http://{login}{}{local}{query}", self.host))
+    }
+
+    fn may_leave_mount(&self, base: &Url, relative: &str) -> bool {
+        let up = relative.split('/').filter(|segment| *segment == "..").count();
+        up > 0 && self.routes.mount_of(base).is_none_or(|(_, rest)| up >= rest.matches('/').count())
     }
 
     /// The local form of a cookie's `Path`.
     pub fn cookie_path(&self, path: &str) -> Option<String> {
-        let url = format!("{}{}", origin_of(&self.base), path.starts_with('/').then_some(path)?);
+        let url = format!("{}{path}", origin_of(&self.base));
         let site = format!("{}/", self.routes.mounts[0].1);
         let covers_site = site.starts_with(&format!("{}/", url.trim_end_matches('/')));
         let url = if covers_site && self.base.as_str().starts_with(&site) { site } else { url };
@@ -101,13 +139,27 @@ impl Links<'_> {
     }
 }
 
+/// Older channel lists are not UTF-8. Percent-encoding gives the site the same bytes.
+pub fn url_text(url: &[u8]) -> String {
+    let mut text = String::new();
+    for chunk in url.utf8_chunks() {
+        text.push_str(chunk.valid());
+        text.extend(percent_encode(chunk.invalid(), NON_ALPHANUMERIC));
+    }
+    text
+}
+
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
 
-    fn routes() -> Routes {
-        let origins = ["https://CDN.example:443/".parse().unwrap()];
-        Routes::new(&"https://tv.example/app".parse().unwrap(), &origins, "S").unwrap()
+    /// For a response at this local path.
+    pub fn links(path: &str) -> Links {
+        let (origins, wildcards) =
+            (["https://CDN.example:443/".parse().unwrap()], ["https://*.edges.tv.example".parse().unwrap()]);
+        let routes =
+            Routes::new(&"https://tv.example/app".parse().unwrap(), &origins, &wildcards, "S").unwrap();
+        Links { base: routes.resolve(path).unwrap(), routes: routes.into(), host: "h".into() }
     }
 
     #[test]
@@ -119,18 +171,20 @@ mod tests {
             ("/S-1//other.example/", Some("https://cdn.example//other.example/")),
             ("/S-1@other.example/", None),
             ("/S-2/a", None),
+            ("/S-1-e7/a", Some("https://e7.edges.tv.example/a")),
+            ("/S-1-a.b/", None),
+            ("/S-1-other\\/", None),
+            ("/S-1-/", None),
             ("/T/a", None),
             ("/", None),
         ] {
-            assert_eq!(routes().resolve(path).as_ref().map(Url::as_str), expected, "{path}");
+            assert_eq!(links("/S").routes.resolve(path).as_ref().map(Url::as_str), expected, "{path}");
         }
     }
 
     #[test]
     fn only_links_to_configured_origins_lead_to_the_proxy() {
-        let routes = routes();
-        let links =
-            Links { base: routes.resolve("/S/film/a.m3u8").unwrap(), routes: &routes, host: "h".into() };
+        let links = links("/S/film/a.m3u8");
         for (reference, expected) in [
             ("1.ts?from=http://a/", None),
             ("/app/{$name}.ts?sig='x'", Some("http://h/S/{$name}.ts?sig='x'")),
@@ -139,7 +193,18 @@ mod tests {
             ("HTTPS://TV.example:443/app/1.ts", Some("http://h/S/1.ts")),
             ("//cdn.example/1.ts", Some("http://h/S-1/1.ts")),
             ("//ads.example/1.ts", Some("https://ads.example/1.ts")),
-            ("http://cdn.example/1.ts", None),
+            ("http://cdn.example/1.ts", Some("http://h/S-1/1.ts")),
+            ("http://cdn.example:8080/1.ts", None),
+            (
+                "https://u:p%40@cdn.example/1.ts|User-Agent=a b",
+                Some("http://u:p%40@h/S-1/1.ts|User-Agent=a b"),
+            ),
+            ("../1.ts", None),
+            ("../../1.ts", Some("http://h/S-0/1.ts")),
+            ("https://E7.edges.tv.example/1.ts", Some("http://h/S-1-e7/1.ts")),
+            ("https://a.e7.edges.tv.example/", None),
+            ("https://e7.edges.tv.example:8443/", None),
+            ("https://edges.tv.example/", None),
             ("https://cdn.example.net/1.ts", None),
             ("https://cdn.example@ads.example/1.ts", None),
             ("skd://key", None),

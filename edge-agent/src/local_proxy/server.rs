@@ -135,7 +135,7 @@ impl Client {
         })
     }
 
-    fn admit(&self, request: &Request<Incoming>) -> Result<Links<'_>, Problem> {
+    fn admit(&self, request: &Request<Incoming>) -> Result<Links, Problem> {
         // The response to TRACE would contain the token.
         if matches!(*request.method(), Method::CONNECT | Method::TRACE) {
             let message = "the proxy does not support CONNECT or TRACE";
@@ -149,7 +149,7 @@ impl Client {
                 "the request must name the proxy's own address",
             )
         })?;
-        let routes = &self.forwarder.routes;
+        let routes = self.forwarder.routes.clone();
         let base = routes.resolve(request.uri().path()).ok_or_else(|| {
             Problem::new(
                 StatusCode::FORBIDDEN,

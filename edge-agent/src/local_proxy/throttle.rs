@@ -8,7 +8,7 @@ use std::time::Duration;
 
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// Matches the authorizer's default limit of 20 requests per second.
+/// Is within the default request limit of every version of the authorizer.
 const INTERVAL_FIRST: Duration = Duration::from_millis(50);
 const INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// Pacing ends below this interval, or after `IDLE_RESET` without a request.

@@ -1,7 +1,7 @@
 //! The access token in memory, shared between the requests and the task that renews it (`renewal.rs`).
 
 use super::problem::Problem;
-use crate::access::AccessToken;
+use crate::access::{AccessToken, Demand};
 use crate::platform::boot_clock;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -15,6 +15,11 @@ const WAKE_UP_WAIT: Duration = Duration::from_secs(1);
 const IDLE_AFTER: Duration = Duration::from_secs(60);
 /// A refusal to renew is reused for this long, because the authorizer limits failed attempts.
 const REFUSAL_LIFETIME: Duration = Duration::from_secs(2);
+/// A refusal without a reason leads to a renewal at most this often.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
+/// Applies instead while the origin refuses everything, so that a CDN's failure does not overload the authorizers.
+const FUTILE_REFRESH_INTERVAL: Duration = Duration::from_secs(60);
+const REFRESH_WAIT: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub struct Tokens {
@@ -31,6 +36,11 @@ struct State {
     token: Option<AccessToken>,
     /// Whether a request is waiting for another token.
     is_rejected: bool,
+    /// Like `is_rejected`, but the token stays in use if there is no other.
+    is_doubted: bool,
+    refreshed_at: Option<boot_clock::Instant>,
+    /// The origin that caused the last refresh, until it accepts a request.
+    refusing_origin: Option<String>,
     /// Why and when the last attempt failed.
     failure: Option<(Problem, boot_clock::Instant)>,
     /// When an idle period ended, until the first attempt after it.
@@ -96,6 +106,42 @@ impl Tokens {
         }
     }
 
+    /// Tries briefly to get a token other than `refused`, which may not be the cause. Returns whether there is one.
+    pub async fn refresh(&self, refused: Option<&AccessToken>, origin: &str) -> bool {
+        let (attempted, deadline) = (self.attempted.notified(), Instant::now() + REFRESH_WAIT);
+        {
+            let mut state = self.state.lock();
+            let interval = if state.refusing_origin.as_deref() == Some(origin) {
+                FUTILE_REFRESH_INTERVAL
+            } else {
+                REFRESH_INTERVAL
+            };
+            if state.token.as_ref() != refused {
+                return true;
+            }
+            if state.refreshed_at.is_none_or(|at| at.elapsed() >= interval) {
+                (state.is_doubted, state.refreshed_at, state.refusing_origin) =
+                    (true, Some(boot_clock::Instant::now()), Some(origin.to_owned()));
+                self.wanted.notify_one();
+            }
+            if !(state.is_doubted || refused.is_none())
+                || state.refreshed_at.is_none_or(|at| at.elapsed() >= REFRESH_WAIT)
+            {
+                return false;
+            }
+        }
+        if refused.is_none() {
+            // The agent may still be starting.
+            return self.replace(None, deadline).await.is_ok();
+        }
+        let _ = timeout_at(deadline, attempted).await;
+        self.state.lock().token.as_ref() != refused
+    }
+
+    pub fn record_success(&self, origin: &str) {
+        self.state.lock().refusing_origin.take_if(|it| it == origin);
+    }
+
     /// Whether the session should be kept alive. After `false`, the next request notifies `wanted`.
     pub fn keep_renewing(&self) -> bool {
         let mut state = self.state.lock();
@@ -104,16 +150,14 @@ impl Tokens {
         state.is_renewing
     }
 
-    /// Whether requests are waiting for an attempt.
-    pub fn is_awaited(&self) -> bool {
-        let state = self.state.lock();
-        state.is_rejected || state.woken_at.is_some()
-    }
-
-    /// Whether the site has rejected the current token.
-    pub fn is_rejected(&self) -> bool {
-        let state = self.state.lock();
-        state.is_rejected && state.token.is_some()
+    /// What the waiting requests need.
+    pub fn demand(&self) -> Demand {
+        match *self.state.lock() {
+            State { is_rejected: true, token: Some(_), .. } => Demand::Replacement,
+            State { is_doubted: true, .. } => Demand::Renewal,
+            State { is_rejected: true, .. } | State { woken_at: Some(_), .. } => Demand::Token,
+            _ => Demand::None,
+        }
     }
 
     /// Uses a token that this process did not request.
@@ -128,7 +172,7 @@ impl Tokens {
         let mut state = self.state.lock();
         state.token = token.or(state.token.take());
         state.failure = problem.map(|problem| (problem, boot_clock::Instant::now()));
-        (state.is_rejected, state.woken_at) = (false, None);
+        (state.is_rejected, state.is_doubted, state.woken_at) = (false, false, None);
         self.attempted.notify_waiters();
     }
 }

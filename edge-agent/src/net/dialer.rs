@@ -6,6 +6,7 @@ use futures::future::select_ok;
 use parking_lot::Mutex;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
@@ -14,10 +15,13 @@ use tokio::time::{sleep, timeout};
 /// Web application firewalls reject requests without a `User-Agent`.
 pub const USER_AGENT: &str = concat!("muster-agent/", env!("CARGO_PKG_VERSION"));
 /// Each address of a name is tried this long after the one before it.
-const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
+const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(200);
 /// A resolver waits 5 s for each dead name server.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(30);
 const LOOKUP_LIFETIME: Duration = Duration::from_secs(5);
+
+/// Whether IPv4 won the last race between both families.
+static PREFERS_IPV4: AtomicBool = AtomicBool::new(false);
 
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
@@ -63,7 +67,7 @@ impl Dialer<'_> {
     pub async fn dial(&self, host: &str, port: u16) -> Result<Dialed, DialError> {
         let reach = Reach::of_name(host);
         // A proxy cannot reach a server on this terminal.
-        let proxy = self.proxy.filter(|_| reach != Reach::Link).map_or(Ok(None), ProxySetting::current);
+        let proxy = self.proxy.filter(|_| reach != Reach::Link).map_or(Ok(None), |it| it.for_host(host));
         match proxy.map_err(|why| DialError::Proxy(io::Error::other(why)))? {
             None => self.dial_directly(host, port).await,
             Some(_) if reach > self.reach => Err(DialError::OutOfReach),
@@ -81,6 +85,7 @@ impl Dialer<'_> {
         addresses.retain(|address| Reach::of(address.ip()) <= self.reach);
         let first = self.first_address.checked_rem(addresses.len()).ok_or(DialError::OutOfReach)?;
         addresses.rotate_left(first);
+        let addresses = alternate_families(addresses, self.first_address > 0);
         let stream = connect_to_any(addresses, self.time_limit).await.map_err(DialError::Direct)?;
         let reach = Reach::of(stream.peer_addr().map_err(DialError::Direct)?.ip());
         Ok(Dialed { stream, proxy: None, reach })
@@ -88,7 +93,8 @@ impl Dialer<'_> {
 
     /// The proxy resolves the server's name.
     async fn dial_through(&self, proxy: &Proxy, host: &str, port: u16) -> io::Result<TcpStream> {
-        let mut stream = connect_to_any(resolve(&proxy.host, proxy.port).await?, self.time_limit).await?;
+        let addresses = alternate_families(resolve(&proxy.host, proxy.port).await?, false);
+        let mut stream = connect_to_any(addresses, self.time_limit).await?;
         if self.tunnels {
             let target =
                 if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
@@ -114,20 +120,33 @@ async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     Ok(addresses)
 }
 
+/// Orders addresses as in RFC 8305, so that a broken family costs one attempt, and only once.
+fn alternate_families(addresses: Vec<SocketAddr>, keeps_first: bool) -> Vec<SocketAddr> {
+    let starts_with_ipv4 = addresses.first().is_some_and(SocketAddr::is_ipv4)
+        || !keeps_first && PREFERS_IPV4.load(Ordering::Relaxed);
+    let (first, second): (Vec<_>, Vec<_>) =
+        addresses.iter().copied().partition(|it| it.is_ipv4() == starts_with_ipv4);
+    (0..addresses.len()).flat_map(|at| [first.get(at), second.get(at)]).flatten().copied().collect()
+}
+
 /// Returns the first successful connection to one of the addresses. Attempts overlap, so that a dead address does not
 /// delay the others.
 async fn connect_to_any(addresses: Vec<SocketAddr>, time_limit: Duration) -> io::Result<TcpStream> {
     if addresses.is_empty() {
         return Err(io::ErrorKind::AddrNotAvailable.into());
     }
+    let has_both = addresses.iter().any(|it| it.is_ipv4() != addresses[0].is_ipv4());
     let attempts = addresses.into_iter().zip(0_u32..).map(|(address, earlier)| {
         Box::pin(async move {
             sleep(NEXT_ADDRESS_AFTER * earlier).await;
             TcpStream::connect(address).await
         })
     });
-    let attempts = select_ok(attempts);
-    Ok(timeout(time_limit, attempts).await??.0)
+    let (stream, _) = timeout(time_limit, select_ok(attempts)).await??;
+    if has_both {
+        PREFERS_IPV4.store(stream.local_addr()?.is_ipv4(), Ordering::Relaxed);
+    }
+    Ok(stream)
 }
 
 #[cfg(test)]

@@ -1,8 +1,10 @@
 //! HTTP proxy support, for networks that allow no direct connections.
 
+use super::NoProxy;
 use data_encoding::BASE64;
 use events::text::is_blank;
 use hyper::Uri;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 use serde::Deserialize;
 use std::fmt;
 use std::io;
@@ -26,6 +28,7 @@ pub struct Proxy {
     pub(crate) login: Option<Zeroizing<String>>,
     /// The proxy URL including its credentials, for a hook that downloads the artifact itself.
     pub(crate) url: Zeroizing<String>,
+    pub(crate) no_proxy: Option<NoProxy>,
 }
 
 /// Where the proxy is configured.
@@ -34,12 +37,24 @@ pub enum ProxySetting {
     Fixed(Proxy),
     /// The terminal's network settings write this file, so it is read for each request.
     File(PathBuf),
+    /// `None` stands for the agent's proxy, in a command that asks the agent for it.
+    Except(Option<Box<ProxySetting>>, NoProxy),
 }
 
 impl ProxySetting {
-    /// Combines the settings `proxy` and `proxy_file`.
-    pub(crate) fn of(proxy: Option<&Proxy>, file: Option<&Path>) -> Option<Self> {
-        proxy.cloned().map(ProxySetting::Fixed).or_else(|| Some(ProxySetting::File(file?.to_owned())))
+    /// Combines the settings `proxy`, `proxy_file` and `no_proxy`.
+    pub(crate) fn of(proxy: Option<&Proxy>, file: Option<&Path>, no_proxy: Option<&NoProxy>) -> Option<Self> {
+        let setting =
+            proxy.cloned().map(ProxySetting::Fixed).or_else(|| Some(ProxySetting::File(file?.to_owned())));
+        match no_proxy {
+            Some(hosts) => Some(ProxySetting::Except(setting.map(Box::new), hosts.clone())),
+            None => setting,
+        }
+    }
+
+    /// The current proxy, unless `host` bypasses it.
+    pub(super) fn for_host(&self, host: &str) -> Result<Option<Proxy>, String> {
+        Ok(self.current()?.filter(|proxy| proxy.no_proxy.as_ref().is_none_or(|hosts| !hosts.contains(host))))
     }
 
     /// The current proxy.
@@ -47,6 +62,10 @@ impl ProxySetting {
         match self {
             ProxySetting::Fixed(proxy) => Ok(Some(proxy.clone())),
             ProxySetting::File(file) => read(file).map_err(|why| format!("`{}`: {why}", file.display())),
+            ProxySetting::Except(None, _) => Ok(None),
+            ProxySetting::Except(Some(setting), hosts) => {
+                Ok(setting.current()?.map(|proxy| Proxy { no_proxy: Some(hosts.clone()), ..proxy }))
+            }
         }
     }
 }
@@ -86,6 +105,7 @@ impl TryFrom<Zeroizing<String>> for Proxy {
             host: host.to_owned(),
             port,
             login: login.map(basic),
+            no_proxy: None,
             url: login
                 .map_or_else(
                     || format!("http://{address}"),
@@ -96,30 +116,26 @@ impl TryFrom<Zeroizing<String>> for Proxy {
     }
 }
 
-/// Percent-encodes the credentials for a URL. Existing escapes are left unchanged.
+/// Percent-encodes the credentials for a URL. Existing escapes keep their meaning.
 fn escaped(login: &str) -> Zeroizing<String> {
-    let (mut text, colon) = (Zeroizing::new(String::with_capacity(3 * login.len())), login.find(':'));
-    for (at, byte) in login.bytes().enumerate() {
-        let is_escape = byte == b'%'
-            && login.as_bytes().get(at + 1..at + 3).is_some_and(|hex| hex.iter().all(u8::is_ascii_hexdigit));
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) || is_escape || Some(at) == colon {
-            text.push(byte.into());
-        } else {
-            text.push('%');
-            data_encoding::HEXUPPER.encode_append(&[byte], &mut text);
-        }
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    let mut text = Zeroizing::new(String::with_capacity(3 * login.len()));
+    for (separator, part) in ["", ":"].into_iter().zip(login.splitn(2, ':')) {
+        text.push_str(separator);
+        text.extend(percent_encode(&decoded(part), RESERVED));
     }
     text
 }
 
+/// It has room for a colon, because a vector that grows leaves a copy in memory.
+fn decoded(text: &str) -> Zeroizing<Vec<u8>> {
+    let mut plain = Zeroizing::new(Vec::with_capacity(text.len() + 1));
+    plain.extend(percent_decode_str(text));
+    plain
+}
+
 fn basic(login: &str) -> Zeroizing<String> {
-    let (mut plain, mut rest) = (Zeroizing::new(Vec::with_capacity(login.len() + 1)), login.as_bytes());
-    while let Some((&first, after)) = rest.split_first() {
-        let digits = after.get(..2).filter(|_| first == b'%');
-        let escaped = digits.and_then(|digits| data_encoding::HEXLOWER_PERMISSIVE.decode(digits).ok());
-        plain.push(escaped.as_ref().map_or(first, |byte| byte[0]));
-        rest = if escaped.is_some() { &after[2..] } else { after };
-    }
+    let mut plain = decoded(login);
     if !login.contains(':') {
         plain.push(b':');
     }

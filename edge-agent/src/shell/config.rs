@@ -15,7 +15,7 @@ use crate::hardware_key::{HardwareKeyConfig, KeyDevice};
 use crate::hooks::HooksConfig;
 use crate::license::LicenseConfig;
 use crate::machine::Settings;
-use crate::net::{Proxy, ProxySetting};
+use crate::net::{NoProxy, Proxy, ProxySetting};
 use crate::platform::Millis;
 use crate::update::UpdateConfig;
 use events::envelope::SuiteSet;
@@ -69,6 +69,8 @@ pub struct Config {
     pub proxy: Option<Proxy>,
     /// A file that contains the proxy URL, as an alternative to `proxy`.
     pub proxy_file: Option<PathBuf>,
+    /// The hosts that bypass the proxy.
+    pub no_proxy: Option<NoProxy>,
     pub nats: NatsConfig,
     pub otp: OtpConfig,
     /// Kind of component → file that holds its value.
@@ -159,6 +161,7 @@ impl Config {
         }
         let mut config: Config = toml_text::parse(text).map_err(|error| error.to_string())?;
         config.check().map_err(str::to_owned)?;
+        config.update.no_proxy.clone_from(&config.no_proxy);
         if config.update.proxy.is_none() && config.update.proxy_file.is_none() {
             (config.update.proxy, config.update.proxy_file) =
                 (config.proxy.clone(), config.proxy_file.clone());
@@ -233,7 +236,7 @@ impl Config {
 
     #[must_use]
     pub fn proxy_setting(&self) -> Option<ProxySetting> {
-        ProxySetting::of(self.proxy.as_ref(), self.proxy_file.as_deref())
+        ProxySetting::of(self.proxy.as_ref(), self.proxy_file.as_deref(), self.no_proxy.as_ref())
     }
 
     /// The subject of this terminal's requests, up to the device ID.

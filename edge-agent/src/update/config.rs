@@ -2,7 +2,7 @@
 
 use super::http::{self, HttpClient};
 use crate::hooks::HookCommand;
-use crate::net::{Proxy, ProxySetting};
+use crate::net::{NoProxy, Proxy, ProxySetting};
 use crate::platform::Millis;
 use crate::platform::trusted_clock::TrustedClock;
 use events::identity::key::PublicKey;
@@ -38,6 +38,9 @@ pub struct UpdateConfig {
     pub proxy: Option<Proxy>,
     /// A file that contains the proxy URL, as an alternative to `proxy`.
     pub proxy_file: Option<PathBuf>,
+    /// A copy of the top-level setting.
+    #[serde(skip)]
+    pub no_proxy: Option<NoProxy>,
 }
 
 /// How the vendor's program gets an artifact.
@@ -75,7 +78,7 @@ impl UpdateConfig {
     /// The client for offers and artifacts. Certificates are checked against `clock`.
     #[must_use]
     pub fn http(&self, clock: TrustedClock) -> HttpClient {
-        let proxy = ProxySetting::of(self.proxy.as_ref(), self.proxy_file.as_deref());
+        let proxy = ProxySetting::of(self.proxy.as_ref(), self.proxy_file.as_deref(), self.no_proxy.as_ref());
         HttpClient::new(self.ca_file.as_deref(), clock).through(proxy)
     }
 

@@ -7,7 +7,7 @@ mod post;
 mod transport;
 
 pub use post::PostResponse;
-pub(crate) use transport::Transport;
+pub(crate) use transport::{ConnectOptions, Transport};
 
 use super::redirect::place_beside;
 use crate::net::{self, Proxy, ProxySetting, Reach, refusal};
@@ -172,7 +172,8 @@ impl HttpClient {
         request: Builder,
         body: Bytes,
     ) -> Result<(Sent, Reach), HttpError> {
-        let (transport, reached) = self.open(place, reach, |_| Ok(())).await?;
+        let options = ConnectOptions { time_limit: TIMEOUT, tunnels: false, set_options: |_| Ok(()) };
+        let (transport, reached) = self.open(place, reach, options).await?;
         Ok((exchange(transport, &place.uri, request, body).await?, reached))
     }
 

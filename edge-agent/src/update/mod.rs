@@ -45,8 +45,8 @@ pub use crate::net::{Proxy, ProxySetting};
 pub use config::{Delivery, OfferUrl, UpdateConfig};
 pub use download::{Download, DownloadOutcome};
 pub use free_space::free_space_for_state;
+pub(crate) use http::{ConnectOptions, Transport, can_fetch};
 pub use http::{HttpClient, HttpError, PostResponse};
-pub(crate) use http::{Transport, can_fetch};
 pub use job::{Job, Source, StartOutcome, Step};
 pub use journal::{
     InstalledVersion, Journal, JournalError, ReportState, UnsettledVersion, UpdateState, read,

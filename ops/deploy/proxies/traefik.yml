@@ -33,16 +33,17 @@ http:
   middlewares:
     # The expression removes every matching header of the client, and then copies those of the authorizer.
     # It includes Muster_Device and Muster.Device, which CGI-style services read as Muster-Device.
+    # With `?cookies`, an authorizer of 0.4.0 or later returns the client's cookies without the token.
     muster:
       forwardAuth:
-        address: http://127.0.0.1:7600/check
-        authResponseHeadersRegex: (?i)^Muster[^a-z0-9]
+        address: http://127.0.0.1:7600/check?cookies
+        authResponseHeadersRegex: (?i)^(Muster[^a-z0-9]|Cookie$)
         trustForwardHeader: false
         maxResponseBodySize: 4096
     muster-sports:
       forwardAuth:
-        address: http://127.0.0.1:7600/check/sports
-        authResponseHeadersRegex: (?i)^Muster[^a-z0-9]
+        address: http://127.0.0.1:7600/check/sports?cookies
+        authResponseHeadersRegex: (?i)^(Muster[^a-z0-9]|Cookie$)
         trustForwardHeader: false
         maxResponseBodySize: 4096
     # Tries another relay if one refuses the connection.

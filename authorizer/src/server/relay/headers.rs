@@ -1,8 +1,11 @@
 //! The changes that the relay makes to the headers that it passes on.
 
 use crate::config::HttpServer;
+use crate::server::request::other_cookies;
 use crate::server::response::{DEVICE, SHADOW_REASON};
-use hyper::header::{CONNECTION, CONTENT_LENGTH, HOST, HeaderName, HeaderValue, TRANSFER_ENCODING, UPGRADE};
+use hyper::header::{
+    CONNECTION, CONTENT_LENGTH, COOKIE, HOST, HeaderName, HeaderValue, TRANSFER_ENCODING, UPGRADE,
+};
 use hyper::{HeaderMap, Method, Request, Response, StatusCode, Version};
 
 /// These apply to one connection only (RFC 9110, section 7.6.1).
@@ -20,6 +23,10 @@ pub(super) fn prepare_request<B>(request: &mut Request<B>, server: &HttpServer, 
     *request.version_mut() = Version::HTTP_11;
     let headers = request.headers_mut();
     prepare(headers, is_websocket);
+    match other_cookies(headers) {
+        Some(cookies) => headers.insert(COOKIE, cookies),
+        None => headers.remove(COOKIE),
+    };
     if let Ok(host) = server.host_and_port().try_into() {
         headers.entry(HOST).or_insert(host);
     }

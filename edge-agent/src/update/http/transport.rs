@@ -1,11 +1,18 @@
 //! Opens a connection to a server: directly or through the proxy, and with TLS if the URL requires it.
 
-use super::{Endpoint, HttpClient, HttpError, TIMEOUT, place_of, within};
+use super::{Endpoint, HttpClient, HttpError, place_of, within};
 use crate::net::{DialError, Dialed, Dialer, Proxy, Reach, Stream};
 use std::io;
+use std::time::Duration;
 use tokio::net::TcpStream;
 
-type SetOptions = fn(&TcpStream) -> io::Result<()>;
+#[derive(Clone, Copy)]
+pub(crate) struct ConnectOptions {
+    pub time_limit: Duration,
+    /// Asks the proxy for a tunnel even without TLS.
+    pub tunnels: bool,
+    pub set_options: fn(&TcpStream) -> io::Result<()>,
+}
 
 pub(crate) struct Transport {
     pub stream: Box<dyn Stream>,
@@ -15,22 +22,23 @@ pub(crate) struct Transport {
 
 impl HttpClient {
     /// Connects to the server of `url`, for a caller that sends its own requests.
-    pub(crate) async fn connect(&self, url: &str, set_options: SetOptions) -> Result<Transport, HttpError> {
+    pub(crate) async fn connect(&self, url: &str, options: ConnectOptions) -> Result<Transport, HttpError> {
         let place = place_of(url).ok_or_else(|| HttpError::Url(url.to_owned()))?;
-        Ok(self.open(&place, None, set_options).await?.0)
+        Ok(self.open(&place, None, options).await?.0)
     }
 
     pub(super) async fn open(
         &self,
         place: &Endpoint,
         reach: Option<Reach>,
-        set_options: SetOptions,
+        options: ConnectOptions,
     ) -> Result<(Transport, Reach), HttpError> {
+        let ConnectOptions { time_limit, tunnels, set_options } = options;
         let dialer = Dialer {
             proxy: self.proxy.as_ref(),
-            tunnels: place.tls.is_some(),
+            tunnels: tunnels || place.tls.is_some(),
             reach: reach.unwrap_or(Reach::Link),
-            time_limit: TIMEOUT,
+            time_limit,
             first_address: 0,
         };
         let Dialed { stream, proxy, reach: reached } =
@@ -43,7 +51,7 @@ impl HttpClient {
             tracing::debug!(%error, "cannot set socket options");
         }
         let Some(name) = place.tls.clone() else {
-            return Ok((Transport { stream: Box::new(stream), proxy }, reached));
+            return Ok((Transport { stream: Box::new(stream), proxy: proxy.filter(|_| !tunnels) }, reached));
         };
         let stream = within(self.connector()?.connect(name, stream)).await?.map_err(HttpError::Connect)?;
         Ok((Transport { stream: Box::new(stream), proxy: None }, reached))

@@ -166,6 +166,7 @@ impl Worker {
             Prepared::Url => {
                 if let Ok(Some(proxy)) = self.http.proxy() {
                     variables.extend(["http_proxy", "https_proxy"].map(|name| (name, proxy.url.to_string())));
+                    variables.extend(proxy.no_proxy.map(|hosts| ("no_proxy", hosts.as_str().to_owned())));
                 }
             }
         }

@@ -157,3 +157,13 @@ fn a_suspension_drops_the_token_at_once_and_the_token_is_requested_again_when_it
     // The model sends the same lease in every verdict, as if the license were restored immediately.
     sim.run_until(600_000, |sim| sim.terminals[terminal].saw(|event| *event == AgentEvent::LicenseRenewed));
 }
+
+#[test]
+fn an_expired_token_is_replaced_even_if_no_verdict_announces_its_successor() {
+    let mut sim = Sim::new(41);
+    let terminal = sim.add_beating_terminal();
+    sim.cluster.stamp = sim.cluster.stamp.plus_millis(100 * HOUR);
+    sim.run_for(300_000);
+    let claims = sim.terminals[terminal].machine.license(sim.now(terminal)).unwrap();
+    assert!(claims.expires > sim.cluster.stamp);
+}

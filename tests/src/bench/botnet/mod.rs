@@ -78,7 +78,7 @@ impl BotnetPlan {
             paying: 1_000,
             carrier: 300,
             zombies: 200,
-            // `service-flood` needs more than 25 requests a second.
+            // `service-flood` needs more than 5 requests a second above the limit.
             rates: ZombieRates {
                 requests_per_second: 28,
                 connections_per_second: 3,
@@ -87,7 +87,7 @@ impl BotnetPlan {
             },
             smoke: false,
             nodes: 3,
-            authorizer_settings: "",
+            authorizer_settings: "limits.requests.per_second = 20",
             segment: Duration::from_secs(6),
             calm: Duration::from_secs(40),
             attack: Duration::from_secs(180),

@@ -2,7 +2,7 @@
 
 use super::rig::Rig;
 use super::{ok, refused, response};
-use std::io::{self, ErrorKind, Read};
+use std::io::{self, ErrorKind, Read, Write};
 use std::time::{Duration, Instant};
 use testkit::http::head;
 
@@ -32,7 +32,7 @@ fn bad_requests_are_refused_and_idle_connections_do_not_lock_out_the_player() {
 
 #[test]
 fn a_post_is_repeated_only_if_it_did_not_reach_the_service() {
-    let rig = Rig::without_agent();
+    let rig = Rig::without_agent_with(&["--retry-for=30"]);
     for (first, expected) in [
         (response(401, "", ""), (401, "")),
         (response(429, "", ""), (429, "")),
@@ -58,7 +58,7 @@ fn a_post_is_repeated_only_if_it_did_not_reach_the_service() {
 
 #[test]
 fn a_get_reuses_a_connection_and_survives_its_loss() {
-    let rig = Rig::without_agent();
+    let rig = Rig::without_agent_with(&["--retry-for=30"]);
     let mut player = rig.get("/1.ts");
     let mut service = rig.accept().0.send(&(head(200, "Content-Length: 3\r\n") + "one"));
     assert_eq!(player.message().body, "one");
@@ -132,7 +132,8 @@ fn playlists_are_rewritten_whatever_their_name_and_range() {
     };
     let original = format!("\u{feff}{}", playlist("", &rig.origin));
     for length in [original.len(), 20] {
-        let mut player = rig.request("GET", "/play?id=1", "Range: bytes=0-\r\nAccept-Encoding: gzip\r\n");
+        let mut player =
+            rig.request("GET", "/play?id=1", "Range: bytes=0-\r\nAccept-Encoding: br, gzip;q=0\r\n");
         let range = format!("Content-Range: bytes 0-{}/{}\r\n", length - 1, original.len());
         assert_eq!(
             rig.serve(&response(206, &range, &original[..length])).header("Accept-Encoding"),
@@ -148,18 +149,54 @@ fn playlists_are_rewritten_whatever_their_name_and_range() {
 }
 
 #[test]
-fn malformed_and_oversized_playlists_are_refused() {
+fn by_default_only_a_restart_of_the_authorizer_and_a_stale_connection_are_retried() {
     let rig = Rig::without_agent();
-    for (sent, reason) in [
-        (ok("<html>"), "invalid_playlist"),
-        (ok("#EXTM3U\n\0"), "invalid_playlist"),
-        (ok("#EXTM3U\n#EXT-X-MAP:URI=\"/a"), "invalid_playlist"),
-        (head(200, "Content-Length: 5000000\r\n") + "#EXTM3U\n", "playlist_too_large"),
-        (head(200, "") + "#EXTM3U\n" + &"1.ts\n".repeat(1_000_000), "playlist_too_large"),
-    ] {
-        let mut player = rig.get("/a.m3u8");
+    for (sent, status) in
+        [429, 502, 503, 504].map(|it| (response(it, "", ""), it)).into_iter().chain([(String::new(), 502)])
+    {
+        let mut player = rig.get("/1.ts");
         rig.serve(&sent);
-        assert_eq!(player.message().outcome(), (502, reason));
+        assert_eq!(player.message().outcome().0, status);
+    }
+    let mut player = rig.get("/1.ts");
+    rig.serve(&refused(503, "unavailable"));
+    let mut service = rig.accept().0.send(&(head(200, "Content-Length: 3\r\n") + "one"));
+    assert_eq!(player.message().body, "one");
+    let mut player = rig.get("/2.ts");
+    service.message();
+    drop(service);
+    rig.serve(&ok("two"));
+    assert_eq!(player.message().body, "two");
+}
+
+#[test]
+fn what_is_not_understood_or_needs_no_rewriting_passes_unchanged() {
+    let rig = Rig::without_agent();
+    let large = format!("<MPD>{}</MPD>", "<SegmentURL media='1.m4s'/>".repeat(200_000));
+    for body in ["", "<html>\n/a", "#EXTM3U\n\0", "#EXTM3U\n#EXT-X-MAP:URI=\"/a", "G\x01#EXT\n/a", &large] {
+        let mut player = rig.get("/a.m3u8");
+        rig.serve(&ok(body));
+        let answer = player.message();
+        assert!(answer.outcome() == (200, "") && answer.body == body, "{body:.30}");
+    }
+}
+
+#[test]
+fn oversized_playlists_are_refused_before_their_end_also_when_compressed() {
+    let rig = Rig::without_agent();
+    let mut responses = vec![(head(200, "Content-Length: 5000000\r\n") + "#EXTM3U\n").into_bytes()];
+    for start in ["#EXTM3U\n", "<MPD><BaseURL>/</BaseURL>"] {
+        let text = start.to_owned() + &"segment-1.ts\n".repeat(400_000);
+        let mut compressed = head(200, "Content-Encoding: gzip\r\n").into_bytes();
+        flate2::read::GzEncoder::new(text.as_bytes(), flate2::Compression::fast())
+            .read_to_end(&mut compressed)
+            .unwrap();
+        responses.extend([(head(200, "") + &text).into_bytes(), compressed]);
+    }
+    for sent in responses {
+        let (mut player, (mut service, _)) = (rig.get("/a.m3u8"), rig.accept());
+        let _closed = service.0.get_mut().write_all(&sent);
+        assert_eq!(player.message().outcome(), (502, "playlist_too_large"));
     }
 }
 

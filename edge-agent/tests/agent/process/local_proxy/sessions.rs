@@ -91,3 +91,18 @@ fn without_a_token_the_site_decides() {
         });
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_refusal_without_a_reason_is_retried_once_and_renews_at_a_bounded_rate() {
+    let setup = Setup::new(Kind::Command, 553).await.unwrap();
+    let rig = Rig::start(&setup.socket, Authorizer::start(None), &[]);
+    let (first, plain) = (token(&rig), super::response(403, "", "by the CDN"));
+    let mut player = rig.get("/1.ts");
+    rig.serve(&plain);
+    let second = rig.serve(&plain).header("Muster-Token").to_owned();
+    assert!(second != first && player.message().body == "by the CDN");
+    for _ in 0..20 {
+        let mut player = rig.get("/1.ts");
+        assert_eq!((rig.serve(&plain).header("Muster-Token"), player.message().outcome().0), (&*second, 403));
+    }
+}
