@@ -63,7 +63,8 @@ class Rig:
     def __init__(self, seconds=2 * origin.LIVE_SEGMENTS):
         self.cluster, self.worse, self.proxy = Cluster(), [], None
         stop(self.cluster.nats)
-        self.cluster.start_nats(Path("cluster/nats/eu/server.conf").read_text().replace("0.0.0.0:443", f"{HOST}:443"))
+        shell(f"sed -i s/0.0.0.0:443/{HOST}:443/ cluster/nats/eu/*.conf")
+        self.cluster.start_nats()
         self.set_up_names()
         source = "ffmpeg -nostdin -v error -f lavfi -i testsrc=s=32x32:r=5 -g 10 -sc_threshold 0 -bf 0"
         shell(f"""mkdir site media; cp '{ROOT}'/ops/deploy/proxies/nginx/muster-*.conf site; cd media

@@ -126,7 +126,8 @@ def case_cdn_edge():
 
     until("the proxy has a token", lambda: shell(f"curl -fs {rig.local}/edge/v.m3u8"))
     first = token_file.read_text()
-    assert [status(it) for it in [first, "", first[:-8] + "A" * 8, first.rpartition(".")[0] + "."]] == [200, 401, 401, 401]
+    statuses = [status(it) for it in [first, "", first[:-8] + "A" * 8, first.rpartition(".")[0] + "."]]
+    assert statuses == [200, 401, 401, 401], statuses
     assert [status(first, it) for it in ["sports/0.ts", "/%73ports/0.ts", "edge/../sports/0.ts"]] == [403, 403, 400]
     with ThreadPoolExecutor() as pool:
         films = pool.map(lambda name: rig.compare(f"edge/{name}", lambda url: ffmpeg(url, "-re")), ["long.m3u8", "v.mpd"])

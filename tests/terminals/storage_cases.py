@@ -69,10 +69,11 @@ def case_partition_that_was_always_full():
     state = Path(terminal.name, "state")
     shell(f"mount -t tmpfs -o size=1m,mode=700 data {state}; ! cat /dev/zero >{state}/film")
     terminal.activate()
-    shell("""muster keys stage --all; muster keys promote --all
-        muster keys public --keyring cluster/keyring.json --out new.json
-        muster keys bundle sign --key signer/update.key --cluster new.json --no-endpoints --out trust.bundle
-        muster keys bundle publish trust.bundle --reason test""")
+    shell("muster keys stage --all")
+    until("the nodes have the new keys", lambda: shell("muster keys promote --all"))
+    shell("""muster keys public --keyring cluster/keyring.json --out new.json
+        muster keys bundle sign --key signer/update.key --cluster new.json --no-endpoints --out trust.bundle""")
+    until("the bundle is published", lambda: muster("keys bundle publish trust.bundle --reason test"))
     until("it has the new keys", lambda: terminal.state()["key_set"] == 2, 300)
     terminal.stop()
     terminal.start()

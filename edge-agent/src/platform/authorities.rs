@@ -157,6 +157,16 @@ impl ServerCertVerifier for Verifier {
             result.or_else(|error| valid_time(&error).map_or(Err(error), verify_at))
         });
         let issuer = if self.dates == Dates::Ignored { undated } else { undated.and(issuer) };
+        if issuer.is_ok()
+            && self.dates == Dates::Checked
+            && self.clock.authenticated().is_none()
+            && let Some(end) = verify_at(UnixTime::since_unix_epoch(std::time::Duration::MAX))
+                .err()
+                .as_ref()
+                .and_then(valid_time)
+        {
+            self.clock.accepted_until(end);
+        }
         match (issuer, verify_server_name(&certificate, name)) {
             (Err(_), Err(_)) => {
                 Err(CertificateError::Other(OtherError(Arc::new(UnknownIssuerAndName))).into())

@@ -25,6 +25,7 @@ struct State {
     is_suspect: bool,
     /// The response to a time request. It comes without a license token, so it applies only to certificates.
     fetched: Option<Reading>,
+    accepted_until: Option<UnixTime>,
     /// When the image was written; zero if unknown.
     image_written: Timestamp,
 }
@@ -68,10 +69,19 @@ impl TrustedClock {
         });
     }
 
-    /// Whether certificates were validated against a guess that was more than a day before the true `time`.
-    pub(crate) fn was_behind(&self, time: Timestamp) -> bool {
-        let guess = self.current_time().filter(|_| self.authenticated().is_none());
-        guess.is_some_and(|guess| time.as_millis() > guess.as_secs() * 1_000 + events::time::DAY_MILLIS)
+    /// Notes the end of a certificate that was accepted before the time was authenticated.
+    pub(super) fn accepted_until(&self, end: UnixTime) {
+        self.0.send_if_modified(|state| {
+            state.accepted_until = state.accepted_until.into_iter().chain([end]).min();
+            false
+        });
+    }
+
+    /// Whether the first authenticated `time` shows that an accepted certificate has expired.
+    pub(crate) fn has_accepted_expired(&self, time: Timestamp) -> bool {
+        let state = self.0.borrow();
+        !state.is_authenticated
+            && state.accepted_until.is_some_and(|end| end.as_secs() < time.as_millis() / 1_000)
     }
 
     pub fn set_suspect(&self, is_suspect: bool) {

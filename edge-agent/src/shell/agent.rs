@@ -277,8 +277,8 @@ impl Agent {
             self.update_spread();
         }
         self.trusted_clock.set_suspect(self.machine.is_time_suspect());
-        if self.machine.knows_sealed_time() && self.trusted_clock.was_behind(self.known_time()) {
-            // The server's certificate may have expired.
+        if self.machine.knows_sealed_time() && self.trusted_clock.has_accepted_expired(self.known_time()) {
+            tracing::warn!("reconnecting, because a server's certificate has expired by the cluster's time");
             self.bus.reconnect();
         }
         self.trusted_clock.set(self.known_time(), self.machine.knows_sealed_time());

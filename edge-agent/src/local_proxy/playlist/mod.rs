@@ -81,9 +81,11 @@ pub async fn inspect(
         Format::Hls => {
             budget.check_size(span.map_or(0, |span| span.end))?;
             let rewriter = Some(hls::Rewriter::new(links.clone()));
-            Box::new(Remainder { source: Source::new(start), rewriter, budget: budget.clone() })
-                .hold(download)
-                .await
+            let all = Box::new(Remainder { source: Source::new(start), rewriter, budget: budget.clone() });
+            match span.is_some_and(|span| span.end > HELD_BYTES_MAX as u64) {
+                true => Ok(Content::Rewritten(Buffer::new(budget), Some(all))),
+                false => all.hold(download).await,
+            }
         }
     }
 }
