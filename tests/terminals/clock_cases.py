@@ -144,11 +144,11 @@ def case_two_nodes_start_a_year_ahead():
     until("a cluster that was off has returned", lambda: days_ahead() == 29)
 
 
-def case_restore_after_jump():
+def case_restore_after_jump(released=None):
     cluster = Cluster(OPTIONS)
     cluster.start_site()
     ended, rebooted, lasting = terminals = [subscriber(days) for days in [30, 30, 999]]
-    if released := os.environ.get("MUSTER_RELEASED"):
+    if released:
         terminals.append(updated := subscriber(30))
         updated.stop()
         updated.agent = f"{released}/{updated.agent}"
@@ -169,7 +169,7 @@ def case_restore_after_jump():
     if released:
         until("the released agent has the wrong time", lambda: updated.state()["reason"] == "expired", 200)
         os.truncate(f"{updated.name}.log", 0)
-    certify(cluster, 0, 90)
+    certify(cluster, 0, 400 if released else 90)
     restore(cluster)
     rebooted.start()
     if released:
@@ -182,6 +182,13 @@ def case_restore_after_jump():
         until("it has a lease of today", lambda it=terminal: 0 < (it.state()["until"] or 0) < (time.time() + 4 * DAY) * 1000, 300)
         terminal.start_local_proxy()
     cluster.assert_nobody_is_flagged()
+
+
+def slow_case_update_after_jump():
+    if released := os.environ.get("MUSTER_RELEASED"):
+        case_restore_after_jump(released)
+    else:
+        print("SKIPPED: MUSTER_RELEASED is not set")
 
 
 def case_restore_with_clock_behind():

@@ -120,11 +120,15 @@ class Origin(http.server.BaseHTTPRequestHandler):
                 for number in range(SEGMENTS):
                     self.wfile.write(media(f"{number}.ts"))
                     time.sleep(1)
+            case "relayed", "endless.ts":
+                self.reply(bytes(2 << 20), Content_Length=None)
+                time.sleep(3600)
             case "relayed", "socket":
                 self.reply(status=101 if self.headers["Upgrade"] else 426, Upgrade="websocket", Connection="Upgrade")
             case "relayed", _:
-                time.sleep(0.5)
-                self.reply(bytes(2000), Content_Length=None if self.name < "4" else 2000)
+                self.reply(Content_Length=None if self.name < "4" else 2000)
+                time.sleep(1.5)
+                self.wfile.write(bytes(2000))
             case _ if not Path("media", self.name).exists():
                 self.reply(status=404)
             case _:

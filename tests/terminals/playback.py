@@ -10,7 +10,17 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import origin
-from fleet import HOST, QUICK, ROOT, Cluster, Terminal, start, stop, until, until_listening
+from fleet import (
+    HOST,
+    QUICK,
+    ROOT,
+    Cluster,
+    Terminal,
+    start,
+    stop,
+    until,
+    until_listening,
+)
 from wire import shell
 
 FREE, PAID, EDGE, CLOSED, SILENT = (f"198.51.100.{number}" for number in range(2, 7))

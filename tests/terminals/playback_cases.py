@@ -10,7 +10,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 import origin
-from fleet import QUICK, muster, report_time, stop, until
+from fleet import QUICK, muster, report_time, start, stop, until
 from playback import Played, Rig, ffmpeg, run_player
 from wire import shell
 
@@ -32,7 +32,7 @@ def with_previews(url):
     with ThreadPoolExecutor() as pool:
         channel = pool.submit(ffmpeg, url)
         time.sleep(2)
-        shell(f"curl -fs --parallel --parallel-immediate '{url.replace('channel.ts', '[0-7].jpg')}'")
+        shell(f"curl -fs --parallel --parallel-immediate '{url.replace('channel.ts', '[10-49].jpg')}'")
         return channel.result()
 
 
@@ -68,6 +68,9 @@ def case_playback():
     rig.compare("long-window/v.m3u8", lambda url: run_player(f"curl -fs --compressed {url}", "http"))
     assert origin.sizes["paid.example", "long-window"] < 1.1 * origin.sizes["free.example", "long-window"]
     rig.compare("relayed/channel.ts", with_previews)
+    streams = [start("stream", f"{STATUS} {rig.local}/relayed/endless.ts") for _ in range(6)]
+    until("real streams are still limited", lambda: sum(it.poll() is None for it in streams) == 4)
+    list(map(stop, streams))
     rig.compare("low-latency/", low_latency)
 
     def restart():
@@ -144,4 +147,9 @@ def case_cdn_edge():
     # Only the edge sees these requests, so the site does not prompt the renewal.
     rig.direct, rig.local = "https://edge.free.example", f"{rig.local}-2"
     rig.compare("after-revocation/v.m3u8")
+    # This time, the proxy gets the new key before the edge does.
+    rig.direct, rig.local = "https://tv.free.example", rig.local.removesuffix("-2")
+    muster("authorizer rotate-keys --revoke-previous --reason again")
+    until("the site refuses the token", lambda: shell(f"{STATUS} --oauth2-bearer {token_file.read_text()} https://tv.paid.example/edge/0.ts").startswith("401"))
+    rig.compare("edge/v.m3u8")
     rig.assert_never_worse()

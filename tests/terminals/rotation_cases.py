@@ -285,7 +285,7 @@ def case_firmware_moves_the_terminal():
 
     def publish(version, options):
         muster(f"keys bundle sign --key signer/update.key --cluster cluster/cluster.public.json {options} --out trust.bundle")
-        muster("keys bundle publish trust.bundle --reason test")
+        muster("keys bundle publish trust.bundle --no-endpoints --reason test")
         until("it is in effect", lambda: (it := status(terminal)["trust"])["bundle_version"] == version and not it["endpoints_pending"], PATIENCE)
         return [url.rstrip("/") for url in status(terminal)["trust"]["urls"]]
 

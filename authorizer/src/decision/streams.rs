@@ -18,14 +18,14 @@ use nodes_api::StreamKeys;
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use tokio::sync::SetOnce;
 
 /// Entering the activation code also supersedes the owner's license token. The owner's player has this long to renew.
 const SUPERSEDED_GRACE_SECONDS: u32 = 10;
-/// The most responses of one session that do not count as streams yet.
-const UNCOUNTED_MAX: usize = 32;
+/// The most responses of one session that do not count as streams yet. The local proxy has as many connections.
+const UNCOUNTED_MAX: usize = 128;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StreamKind {
@@ -37,6 +37,7 @@ pub enum StreamKind {
 #[derive(Debug, Default)]
 pub struct Stream {
     has_traffic: AtomicBool,
+    bytes: AtomicUsize,
     end: SetOnce<Refusal>,
 }
 
@@ -44,6 +45,16 @@ impl Stream {
     /// A stream without traffic may belong to a terminal that has gone, so it does not count as use of a network or session.
     pub fn record_traffic(&self) {
         self.has_traffic.store(true, Ordering::Relaxed);
+    }
+
+    pub fn record_bytes(&self, bytes: usize) {
+        self.record_traffic();
+        self.bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.bytes.load(Ordering::Relaxed)
     }
 
     /// Why the stream must end, if it must.
@@ -170,7 +181,10 @@ impl Authorizer {
         if let Err(refusal) = enforce(limit.mode, Refusal::TooManyStreams) {
             let others = Vec::from_iter(counted.iter().map(|at| &streams[*at]));
             let at = replaceable(&others, streams[new].kind, &session, &self.rotation());
-            let replaced = streams.remove(at.map_or(new, |at| counted[at]));
+            // A channel that the viewer has left may be counted after its successor.
+            let is_successor = |at: &usize| *at > new && streams[*at].session == session.id;
+            let replaced =
+                streams.remove(at.map(|at| counted[at]).filter(|at| !is_successor(at)).unwrap_or(new));
             replaced.end(refusal);
             let mut shard = self.devices.shard_of(&device);
             if let Some(activity) = shard.get_mut(&device).and_then(|it| it.activity.as_mut()) {

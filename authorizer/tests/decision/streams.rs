@@ -221,3 +221,24 @@ fn only_streams_with_traffic_count_as_networks_in_use() {
     viewer.wait(30);
     assert_eq!(viewer.reported_networks(), Some(6));
 }
+
+#[test]
+fn a_response_replaces_a_stream_only_once_it_counts_and_never_its_successor() {
+    let viewer = Viewer::new(Config::default());
+    let open = || {
+        viewer.relay.open_response(
+            StreamKind::Response,
+            Some(&viewer.token),
+            &[],
+            network(0),
+            viewer.world.now(),
+        )
+    };
+    let ((allowed, abandoned), channels) = (open().unwrap(), [0; 4].map(|home| viewer.stream(home)));
+    let previews = Vec::from_iter(std::iter::from_fn(|| open().ok()));
+    assert_eq!(previews.len(), 127);
+    viewer.relay.count_stream(allowed.device, &abandoned);
+    assert_eq!([abandoned.end_reason(), channels[0].end_reason()], [Some(Refusal::TooManyStreams), None]);
+    viewer.relay.count_stream(allowed.device, &previews[0].1);
+    assert_eq!([channels[0].end_reason(), channels[1].end_reason()], [Some(Refusal::TooManyStreams), None]);
+}

@@ -9,7 +9,7 @@ use std::str::FromStr;
 pub struct Site(String);
 
 impl Site {
-    pub(super) fn route(&self, name: &str) -> String {
+    pub(crate) fn route(&self, name: &str) -> String {
         format!("{}/muster/{name}", self.0)
     }
 }

@@ -54,6 +54,11 @@ pub fn for_site(headers: &mut HeaderMap, links: &Links) {
     remove_hop_by_hop(headers);
     headers.remove(header::EXPECT);
     headers.remove(MUSTER_TOKEN);
+    // GStreamer returns a cookie together with its `Path`.
+    if headers.get_all(header::COOKIE).iter().any(|line| links.contains_secret(line.as_bytes())) {
+        let line = Vec::from_iter(cookies(headers).filter(|it| !links.contains_secret(it))).join(&b"; "[..]);
+        set(headers, header::COOKIE, line);
+    }
     // The secret is usually in `Referer`.
     let leaks = headers.iter().filter(|(_, value)| links.contains_secret(value.as_bytes()));
     for name in leaks.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
@@ -84,14 +89,20 @@ pub fn add_token(headers: &mut HeaderMap, token: &AccessToken) {
     set(headers, MUSTER_TOKEN, token.as_str());
 }
 
+fn cookies(request: &HeaderMap) -> impl Iterator<Item = &[u8]> {
+    let lines = request.get_all(header::COOKIE).into_iter();
+    lines
+        .flat_map(|line| line.as_bytes().split(|byte| *byte == b';'))
+        .map(<[u8]>::trim_ascii)
+        .filter(|it| !it.is_empty())
+}
+
 /// Adds cookies to a request, in place of those with the same names.
 pub fn replace_cookies(headers: &mut HeaderMap, new: &[(&str, &str)]) {
     let is_replaced = |cookie: &[u8]| {
         new.iter().any(|(name, _)| cookie.split(|byte| *byte == b'=').next() == Some(name.as_bytes()))
     };
-    let lines = headers.get_all(header::COOKIE).iter();
-    let cookies = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b';')).map(<[u8]>::trim_ascii);
-    let others = cookies.filter(|cookie| !cookie.is_empty() && !is_replaced(cookie));
+    let others = cookies(headers).filter(|cookie| !is_replaced(cookie));
     let pairs = Vec::from_iter(new.iter().map(|(name, value)| [name, "=", value].concat()));
     let line = others.chain(pairs.iter().map(String::as_bytes)).collect::<Vec<_>>().join(&b"; "[..]);
     set(headers, header::COOKIE, line);

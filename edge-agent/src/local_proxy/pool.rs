@@ -2,6 +2,7 @@
 
 use super::body::{Body, Upload};
 use super::headers::{add_token, is_websocket};
+use super::origins::origin_of;
 use super::problem::Problem;
 use crate::access::{AccessToken, Exchange};
 use crate::net::{Proxy, ProxySetting};
@@ -13,7 +14,7 @@ use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
-use hyper::header::{HeaderMap, PROXY_AUTHORIZATION};
+use hyper::header::{HOST, HeaderMap, PROXY_AUTHORIZATION, USER_AGENT};
 use hyper::{Method, Request, Response, Uri};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
@@ -24,6 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
+use url::Url;
 
 /// The player's own limit cannot apply, because it is connected to the proxy. This is that of ffmpeg.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -51,6 +53,20 @@ pub struct Outgoing {
 }
 
 impl Outgoing {
+    pub fn get(url: &Url) -> Option<Self> {
+        let headers = HeaderMap::from_iter([
+            (HOST, url.authority().parse().ok()?),
+            (USER_AGENT, crate::net::USER_AGENT.parse().ok()?),
+        ]);
+        Some(Outgoing {
+            method: Method::GET,
+            origin: origin_of(url).to_owned(),
+            target: url.path().parse().ok()?,
+            headers,
+            body: Upload::Buffered(Bytes::new()),
+        })
+    }
+
     /// Whether the request may be repeated even if the service has received it.
     pub fn is_safe_to_repeat(&self) -> bool {
         self.method.is_safe() && matches!(self.body, Upload::Buffered(_))

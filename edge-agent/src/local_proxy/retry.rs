@@ -2,28 +2,34 @@
 
 use super::body::Upload;
 use super::headers::text;
+use super::origins::origin_of;
 use super::pool::{Outgoing, Pool, SiteBody};
 use super::problem::{MUSTER_REASON, Problem};
 use super::throttle::Throttle;
 use super::tokens::Tokens;
-use crate::access::Exchange;
+use crate::access::{Exchange, Site};
 use crate::platform::entropy::jitter;
-use hyper::header::{HeaderMap, WWW_AUTHENTICATE};
+use hyper::header::{HeaderMap, SERVER, WWW_AUTHENTICATE};
 use hyper::{Response, StatusCode};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+use url::Url;
 
 const RETRY_FOR_DEFAULT: Duration = Duration::from_secs(30);
 const BACKOFF_FIRST: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
 /// During a key rotation, one authorizer may reject the token that another has just issued.
 const RENEWALS_MAX: usize = 2;
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// A reverse proxy's health checks may take this long to notice that the relay is back.
+const RECOVERY_TIME: Duration = Duration::from_secs(5);
 
 pub struct Upstream {
     pub pool: Pool,
     pub tokens: Arc<Tokens>,
     throttle: Throttle,
+    site: Site,
     retry_for: Option<Duration>,
 }
 
@@ -39,13 +45,20 @@ enum Next {
 
 impl Upstream {
     pub fn new(exchange: Exchange, tokens: Arc<Tokens>, retry_for: Option<Duration>) -> Self {
-        Upstream { pool: Pool::new(exchange), tokens, throttle: Throttle::default(), retry_for }
+        Upstream {
+            site: exchange.site.clone(),
+            pool: Pool::new(exchange),
+            tokens,
+            throttle: Throttle::default(),
+            retry_for,
+        }
     }
 
     /// Returns the first final result, or the last one when the time for retries is over.
     pub async fn send(&self, request: &mut Outgoing) -> Result<Response<SiteBody>, Problem> {
         let deadline = Instant::now() + self.retry_for.unwrap_or(RETRY_FOR_DEFAULT);
         let (mut backoff, mut renewals) = (BACKOFF_FIRST, 0);
+        let mut last_down = None;
         loop {
             timeout_at(deadline, self.throttle.wait()).await.map_err(|_| {
                 Problem::new(StatusCode::TOO_MANY_REQUESTS, "rate_limited", "the device has reached a limit")
@@ -66,6 +79,16 @@ impl Upstream {
                         return result;
                     }
                     continue;
+                }
+                // The edge may not have fetched the new key yet.
+                Next::DoubtToken if self.tokens.has_new_key() && request.is_safe_to_repeat() => {}
+                Next::Finish if request.is_safe_to_repeat() && result.as_ref().is_ok_and(is_bare_error) => {
+                    if Box::pin(self.is_authorizer_down(&request.origin)).await {
+                        last_down = Some(Instant::now());
+                    }
+                    if last_down.is_none_or(|at| at.elapsed() > RECOVERY_TIME) {
+                        return result;
+                    }
                 }
                 Next::DoubtToken if renewals == 0 => {
                     renewals += 1;
@@ -90,6 +113,12 @@ impl Upstream {
         }
     }
 
+    async fn is_authorizer_down(&self, origin: &str) -> bool {
+        let url = Url::parse(&self.site.route("jwks.json")).ok().filter(|url| origin_of(url) == origin);
+        let Some(mut probe) = url.as_ref().and_then(Outgoing::get) else { return false };
+        matches!(timeout(PROBE_TIMEOUT, self.pool.send(&mut probe, None)).await, Ok(Ok(response)) if response.status().is_server_error())
+    }
+
     /// A 401, 429 or 503 with `Muster-Reason` did not reach the service. Any other response may have.
     fn next(&self, result: &Result<Response<SiteBody>, Problem>, is_safe: bool, has_token: bool) -> Next {
         // Players have their own retries and failover for the failures of an origin.
@@ -112,6 +141,12 @@ impl Upstream {
             },
         }
     }
+}
+
+/// Traefik answers like this while the authorizer restarts, but also for the service.
+fn is_bare_error(response: &Response<SiteBody>) -> bool {
+    matches!(response.status().as_u16(), 500 | 502 | 503)
+        && ![SERVER, MUSTER_REASON].iter().any(|name| response.headers().contains_key(name))
 }
 
 fn asks_for_password(headers: &HeaderMap) -> bool {

@@ -111,7 +111,8 @@ impl Links {
         let link = base.join(path).ok()?;
         let login = link[Position::BeforeUsername..Position::BeforeHost].to_owned();
         let Some(mut local) = self.routes.local_path(&self.routes.target(link)?) else {
-            return path.starts_with("//").then(|| format!("{}:{reference}", base.scheme()));
+            return (path.starts_with("//") && base.scheme() != "http")
+                .then(|| format!("{}:{reference}", base.scheme()));
         };
         // The player substitutes HLS variables, and the placeholders of catch-up URLs.
         if path.contains('{') {
@@ -137,6 +138,10 @@ impl Links {
     pub fn contains_secret(&self, text: &[u8]) -> bool {
         String::from_utf8_lossy(text).contains(&self.routes.secret)
     }
+}
+
+pub fn is_absolute(text: &[u8]) -> bool {
+    text.trim_ascii_start().get(..4).is_some_and(|start| start.eq_ignore_ascii_case(b"http"))
 }
 
 /// Older channel lists are not UTF-8. Percent-encoding gives the site the same bytes.

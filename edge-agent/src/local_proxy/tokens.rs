@@ -20,6 +20,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 /// Applies instead while the origin refuses everything, so that a CDN's failure does not overload the authorizers.
 const FUTILE_REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 const REFRESH_WAIT: Duration = Duration::from_secs(5);
+const KEY_IS_NEW_FOR: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub struct Tokens {
@@ -39,6 +40,7 @@ struct State {
     /// Like `is_rejected`, but the token stays in use if there is no other.
     is_doubted: bool,
     refreshed_at: Option<boot_clock::Instant>,
+    key_changed_at: Option<Instant>,
     /// The origin that caused the last refresh, until it accepts a request.
     refusing_origin: Option<String>,
     /// Why and when the last attempt failed.
@@ -138,6 +140,11 @@ impl Tokens {
         self.state.lock().token.as_ref() != refused
     }
 
+    /// Whether the signing key of the tokens has just changed.
+    pub fn has_new_key(&self) -> bool {
+        self.state.lock().key_changed_at.is_some_and(|at| at.elapsed() < KEY_IS_NEW_FOR)
+    }
+
     pub fn record_success(&self, origin: &str) {
         self.state.lock().refusing_origin.take_if(|it| it == origin);
     }
@@ -170,6 +177,13 @@ impl Tokens {
     /// Records the result of an attempt. A failed renewal can leave a token that is still valid.
     pub fn publish(&self, token: Option<AccessToken>, problem: Option<Problem>) {
         let mut state = self.state.lock();
+        // The header of a JWT names its key.
+        if let [Some(old), Some(new)] =
+            [&state.token, &token].map(|it| it.as_ref()?.as_str().split('.').next())
+            && old != new
+        {
+            state.key_changed_at = Some(Instant::now());
+        }
         state.token = token.or(state.token.take());
         state.failure = problem.map(|problem| (problem, boot_clock::Instant::now()));
         (state.is_rejected, state.is_doubted, state.woken_at) = (false, false, None);

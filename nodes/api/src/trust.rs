@@ -55,6 +55,9 @@ pub struct PublishBundle {
     /// Accept a bundle that lacks a signer of the published one. If it shares none, it may have a lower version.
     #[serde(default)]
     pub new_signers: bool,
+    /// Accept a bundle without NATS URLs after one that had some. Terminals then return to those of their firmware.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_endpoints: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 200)]
     pub by: Option<String>,

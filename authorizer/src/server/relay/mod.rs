@@ -16,7 +16,7 @@ use bytes::Bytes;
 use events::ids::DeviceId;
 use http_body_util::{Either, Full};
 use hyper::body::Incoming;
-use hyper::header::{CONNECTION, CONTENT_LENGTH, HeaderValue};
+use hyper::header::{CONNECTION, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::upgrade::Upgraded;
@@ -39,11 +39,9 @@ const HEADER_BYTES_MAX: usize = 32 * 1024;
 /// No service has this path, because the reverse proxy sends `/muster/` to the authorizer.
 const HEALTH_ROUTE: &str = "/muster/health";
 const HEADERS_WITHIN: Duration = Duration::from_secs(10);
-/// A response counts toward the stream limit once its body has lasted this long, so that previews replace no stream.
-const STREAM_AFTER: Duration = Duration::from_secs(1);
-/// Applies instead, from the request on, to a response that has not begun or has at most [`SHORT_BYTES_MAX`].
+/// A response counts toward the stream limit only past one of these, so that previews replace no stream.
 const SHORT_WITHIN: Duration = Duration::from_secs(10);
-const SHORT_BYTES_MAX: u64 = 1 << 20;
+const SHORT_BYTES_MAX: usize = 1 << 20;
 const REVIEW_EVERY: Duration = Duration::from_millis(250);
 /// Connections beyond `max_streams`, so that further requests are refused instead of waiting.
 const SPARE_CONNECTIONS: usize = 1_024;
@@ -72,13 +70,7 @@ pub(super) async fn run(shared: Arc<Shared>, listener: TcpListener) {
 }
 
 async fn serve(shared: Arc<Shared>, mut socket: TcpStream, peer: IpAddr) {
-    let exchange = Exchange {
-        shared,
-        peer,
-        admitted: SetOnce::new(),
-        may_be_long: SetOnce::new(),
-        websocket: Mutex::new(None),
-    };
+    let exchange = Exchange { shared, peer, admitted: SetOnce::new(), websocket: Mutex::new(None) };
     // An incomplete response needs no signal of its own: its last chunk or part of its length is missing.
     let must_end = tokio::select! {
         _ = exchange.run(&mut socket) => false,
@@ -95,7 +87,7 @@ struct Exchange {
     shared: Arc<Shared>,
     peer: IpAddr,
     admitted: SetOnce<Admitted>,
-    may_be_long: SetOnce<()>,
+
     /// The connection to the upstream, once it has accepted a WebSocket.
     websocket: Mutex<Option<Upgraded>>,
 }
@@ -197,11 +189,6 @@ impl Exchange {
             }
         })?;
         headers::prepare_response(&mut response, &identity);
-        let length =
-            response.headers().get(CONTENT_LENGTH).and_then(|it| it.to_str().ok()?.parse::<u64>().ok());
-        if length.is_none_or(|length| length > SHORT_BYTES_MAX) {
-            let _ = self.may_be_long.set(());
-        }
         Ok(response)
     }
 
@@ -214,8 +201,13 @@ impl Exchange {
         let token = access_token(headers, request.uri().query(), |token| authorizer.recognizes(token));
         let client = client_address(headers, self.peer, &config.trusted_proxies);
         let kind = if headers::is_websocket(request) { StreamKind::WebSocket } else { StreamKind::Response };
-        let open =
-            if kind == StreamKind::WebSocket { Authorizer::open_stream } else { Authorizer::open_response };
+        // Responses that do not count must not let a few devices fill the relay.
+        let is_crowded = metrics.open_streams.get() > i64::from(config.relay.max_streams) * 9 / 10;
+        let open = if kind == StreamKind::WebSocket || is_crowded {
+            Authorizer::open_stream
+        } else {
+            Authorizer::open_response
+        };
         let opened = required_entitlements(headers)
             .and_then(|needed| open(authorizer, kind, token.as_deref(), &needed, client, clock.now()));
         let stream = opened.as_ref().ok().map(|(allowed, stream)| (allowed.device, stream.clone()));
@@ -230,8 +222,9 @@ impl Exchange {
         let mode = || self.shared.authorizer.config().mode;
         if let Some((device, stream)) = &self.admitted.wait().await.stream {
             let is_long = async {
-                self.may_be_long.wait().await;
-                sleep(STREAM_AFTER).await;
+                while stream.bytes() <= SHORT_BYTES_MAX {
+                    sleep(REVIEW_EVERY).await;
+                }
             };
             tokio::select! {
                 _ = tokio::time::timeout(SHORT_WITHIN, is_long) => self.shared.authorizer.count_stream(*device, stream),

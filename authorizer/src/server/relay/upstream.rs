@@ -96,7 +96,8 @@ impl Body for UpstreamBody {
         let UpstreamBody { body, connection, stream, in_flight } = self.get_mut();
         let _permit = ready!(in_flight.poll_acquire(context));
         let frame = ready!(connection.drive(context, |context| Pin::new(&mut *body).poll_frame(context)));
-        stream.iter().for_each(|stream| stream.record_traffic());
+        let bytes = frame.iter().flatten().filter_map(Frame::data_ref).map(Bytes::len).sum();
+        stream.iter().for_each(|stream| stream.record_bytes(bytes));
         Poll::Ready(frame.map(|frame| Ok(frame?.map_data(|data| Bytes::from_owner(Chunk { data, _permit })))))
     }
 

@@ -1,6 +1,6 @@
 //! Rewrites the URLs of a DASH manifest, and keeps every other byte. Pure.
 
-use crate::local_proxy::routes::{Links, url_text};
+use crate::local_proxy::routes::{Links, is_absolute, url_text};
 use quick_xml::Reader;
 use quick_xml::escape::{escape, unescape};
 use quick_xml::events::{BytesStart, Event};
@@ -15,6 +15,8 @@ const URL_ELEMENTS: [&str; 8] =
 const SEGMENT_ATTRIBUTES: [&str; 5] = ["media", "initialization", "index", "bitstreamSwitching", "sourceURL"];
 const URL_ATTRIBUTES: [&str; 7] =
     ["href", "url", "uri", "licenseUrl", "serverUrl", "reportingUrl", "proxyServerURL"];
+/// Their `value` can list time servers or further manifests.
+const DESCRIPTORS: [&str; 3] = ["UTCTiming", "EssentialProperty", "SupplementalProperty"];
 /// These bound the work for a hostile manifest.
 const BASES_MAX: usize = 8;
 const BASE_BYTES_MAX: usize = 4096;
@@ -63,9 +65,11 @@ impl Scanner<'_> {
             Event::Start(tag) => {
                 self.read_attributes(&tag);
                 let name = tag.local_name().into_inner();
+                // Only a callback event contains a URL.
+                let is_callback = name == "Event" && is_absolute(reader.get_ref());
                 if name == "BaseURL" {
                     self.read_base(&reader.read_text(tag.name()).ok()?.into_inner());
-                } else if URL_ELEMENTS.iter().any(|it| it.eq_ignore_ascii_case(name)) {
+                } else if is_callback || URL_ELEMENTS.iter().any(|it| it.eq_ignore_ascii_case(name)) {
                     self.read_url(&reader.read_text(tag.name()).ok()?.into_inner(), 0);
                 } else {
                     self.depth += 1;
@@ -88,9 +92,9 @@ impl Scanner<'_> {
                 self.read_url(&attribute.value, self.bases.len());
             } else if URL_ATTRIBUTES.contains(&name) {
                 self.read_url(&attribute.value, 0);
-            } else if (tag.local_name().into_inner(), name) == ("UTCTiming", "value") {
-                for server in attribute.value.split_ascii_whitespace() {
-                    self.read_url(server, 0);
+            } else if name == "value" && DESCRIPTORS.contains(&tag.local_name().into_inner()) {
+                for word in attribute.value.split_ascii_whitespace() {
+                    self.read_url(word, 0);
                 }
             }
         }
@@ -137,6 +141,7 @@ mod tests {
 <Location>{<![CDATA[/app/a?b&c]]>|http://h/S/a?b&amp;c}</Location>
 <Period><BaseURL>https://ads.example/</BaseURL><SegmentTemplate media="/1.m4s"/></Period>
 <Period><SegmentTemplate media='{|http://h/S-1}/$Number%05d$.m4s?a&amp;b' initialization="../init.mp4"/></Period>
+<Event>{https://cdn.example|http://h/S-1}/beacon</Event><Event>/DAlAAAA</Event>
 <UTCTiming value="https://time.example {https://cdn.example|http://h/S-1}/time"/><Title>https://cdn.example/</Title><broken"#;
 
     #[test]

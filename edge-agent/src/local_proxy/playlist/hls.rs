@@ -1,7 +1,7 @@
 //! Rewrites the URLs of an HLS playlist or an IPTV channel list, line by line. Pure.
 
 use super::format::without_preamble;
-use crate::local_proxy::routes::{Links, url_text};
+use crate::local_proxy::routes::{Links, is_absolute, url_text};
 use std::collections::HashMap;
 
 /// A longer line passes unchanged.
@@ -70,25 +70,23 @@ impl Rewriter {
         self.line.clear();
     }
 
-    /// A quoted string has no escapes, so every second part between quotes is the value of an attribute.
+    /// A quoted string has no escapes, so the value of an attribute ends at the next quote.
     fn push_tag(&self, tag: &[u8], is_standard: bool, output: &mut Vec<u8>) {
         let mut parts = tag.split_inclusive(|byte| *byte == b'"');
         while let Some(before) = parts.next() {
             output.extend(before);
+            let Some(before) = before.strip_suffix(b"=\"") else { continue };
             let rest = parts.next().unwrap_or_default();
             let Some(value) = rest.strip_suffix(b"\"") else { return output.extend(rest) };
-            let name = before
-                .strip_suffix(b"=\"")
-                .and_then(|it| it.rsplit(|byte| b" \t,:".contains(byte)).next())
-                .unwrap_or_default()
-                .to_ascii_lowercase();
+            let name =
+                before.rsplit(|byte| b" \t,:".contains(byte)).next().unwrap_or_default().to_ascii_lowercase();
             match &name[..] {
                 _ if is_standard && (name.ends_with(b"uri") || name == b"x-asset-list") => {
                     self.push_url(value, output)
                 }
                 b"x-tvg-url" | b"url-tvg" | b"tvg-url" => self.push_urls(value, b", ", output),
                 // Channel lists have no standard for other names, such as `tvg-logo`. Some give headers for another server.
-                _ if !is_standard
+                _ if (!is_standard || name.ends_with(b"url"))
                     && is_absolute(value)
                     && !contains(&name, b"refer")
                     && !contains(&name, b"origin") =>
@@ -146,10 +144,6 @@ fn definition(tag: &[u8]) -> Option<(String, String)> {
     quoted_after("NAME=\"").zip(quoted_after("VALUE=\""))
 }
 
-fn is_absolute(text: &[u8]) -> bool {
-    text.trim_ascii_start().get(..4).is_some_and(|start| start.eq_ignore_ascii_case(b"http"))
-}
-
 fn contains(text: &[u8], word: &[u8]) -> bool {
     text.windows(word.len()).any(|it| it == word)
 }
@@ -166,6 +160,8 @@ mod tests {
 #EXTINF:-1 http-referrer="https://cdn.example/" tvg-logo="https://other.example/w=1,https://cdn.example/a",b
 #KODIPROP:inputstream.adaptive.license_key=ROOT/key|Referer=https://cdn.example/|R{SSM}|
 #KODIPROP:inputstream.adaptive.drm={"com.widevine.alpha":{"license":{"server_url":"ROOT/key"}}}
+#EXT-X-KEY:IV=0",URI="ROOT/key"
+#EXT-X-DATERANGE:CLASS="https://cdn.example/",X-AD-URL="ROOT/beacon"
 #EXTVLCOPT:http-referrer=https://cdn.example/
   #EXT-X-MAP:URI="/unclosed
 https://other.example/?from={$cdn}

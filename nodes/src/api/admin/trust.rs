@@ -108,8 +108,6 @@ pub(in crate::api) async fn publish(
     levels::require(&state, features::KEY_ROTATION, "publishing a trust bundle")?;
     let signed = SignedBundle::parse(&body.bundle.0).map_err(refused)?;
     let ((logged, current), keyring) = (published(&state), state.deps.keyring.current());
-    let drops_urls = signed.contents().endpoints.is_empty()
-        && current.as_ref().is_some_and(|it| !it.contents().endpoints.is_empty());
     if current.as_ref() != Some(&signed) {
         let shares_signer =
             |current: &SignedBundle| current.signers().iter().any(|key| signed.signers().contains(key));
@@ -130,7 +128,10 @@ pub(in crate::api) async fn publish(
         }
         check_regions(
             bundle,
-            current.as_ref().map(SignedBundle::contents),
+            current
+                .as_ref()
+                .map(SignedBundle::contents)
+                .filter(|_| !(body.no_endpoints && bundle.endpoints.is_empty())),
             &count(&state, FrozenState::terminals_by_region).await?,
         )?;
     }
@@ -142,12 +143,6 @@ pub(in crate::api) async fn publish(
         reason,
     };
     let mut done = commit(&state, key, event.into()).await?;
-    if drops_urls {
-        done.warning = Some(
-            "the bundle has no NATS URLs, so terminals return to those of their firmware if they work"
-                .to_owned(),
-        );
-    }
     if !done.duplicate && signed.contents().version <= logged.bundle_version {
         done.warning = Some(format!(
             "terminals that still list the earlier signer will ignore this bundle; to reach them, sign a version above {}",
@@ -193,8 +188,7 @@ fn check_regions(
     in_use: &BTreeMap<String, RegionTerminals>,
 ) -> Result<(), Refused> {
     let is_dropped = |region: &&String| {
-        !bundle.endpoints.is_empty()
-            && !region.is_empty()
+        !region.is_empty()
             && bundle.endpoints_of(region).is_none()
             && current.is_some_and(|it| it.endpoints_of(region).is_some())
     };
@@ -202,7 +196,10 @@ fn check_regions(
         let cause = format!(
             "the bundle has no URLs for region `{region}`, whose terminals would return to those of their firmware"
         );
-        return Err(mistake(cause, "sign it with the terminals.toml of every region"));
+        return Err(mistake(
+            cause,
+            "sign it with the terminals.toml of every region; if all firmware has working URLs, pass --no-endpoints to both `sign` and `publish`",
+        ));
     }
     let unused = bundle.endpoints.iter().find(|it| !in_use.contains_key(&it.region));
     match unused.zip(in_use.keys().find(|region| !region.is_empty() && bundle.endpoints_of(region).is_none()))

@@ -78,6 +78,7 @@ fn serve(stream: impl Read + Write, state: &Mutex<State>) -> io::Result<()> {
         .first()
         .ok_or(io::ErrorKind::UnexpectedEof)?
         .trim_start_matches("POST /muster/")
+        .trim_start_matches("GET /muster/")
         .trim_end_matches(" HTTP/1.1");
     let bearer = header("authorization").and_then(|value| value.strip_prefix("Bearer "));
     let response = state.lock().unwrap().respond(route, bearer, &body);

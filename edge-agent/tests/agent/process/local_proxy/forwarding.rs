@@ -216,15 +216,33 @@ fn redirects_cookies_and_cors_work_and_the_site_never_sees_the_secret() {
     assert_eq!((answer.outcome().0, answer.header("Access-Control-Allow-Methods")), (204, "PUT"));
     let foreign = "https://ads.example/b";
     for (location, expected) in [("/b", &*format!("{}/b", rig.local())), (foreign, foreign)] {
-        let mut player = rig.request("GET", "/a", &format!("Origin: null\r\nReferer: {}/\r\n", rig.local()));
+        let mut player = rig.request(
+            "GET",
+            "/a",
+            &format!("Origin: null\r\nReferer: {0}/\r\nCookie: a=1; Path={0}\r\n", rig.local()),
+        );
         let cookies = "Set-Cookie: muster_token=t\r\nSet-Cookie: a=1; Domain=tv.example; Path=/; Secure\r\n";
         let request = rig.serve(&response(302, &format!("Location: {location}\r\n{cookies}"), ""));
         assert!(!request.head.concat().contains(&rig.secret));
+        assert_eq!(request.header("Cookie"), "a=1");
         let answer = player.message();
         assert_eq!(
             (answer.header("Location"), answer.header("Access-Control-Allow-Origin")),
             (expected, "null")
         );
         assert_eq!(answer.header("Set-Cookie"), format!("a=1; Path=/{}-1/", rig.secret));
+    }
+}
+
+#[test]
+fn a_bare_error_of_the_site_is_retried_only_if_the_authorizer_is_down_too() {
+    for (probed, expected) in [(502, 200), (200, 500)] {
+        let rig = Rig::without_agent();
+        for (route, status) in [("film", 500), ("jwks.json", probed), ("film", 200)] {
+            rig.authorizer.script(route, response(status, "", ""));
+        }
+        let mut player =
+            rig.raw(&format!("GET /{}/muster/film HTTP/1.1\r\nHost: localhost\r\n\r\n", rig.secret));
+        assert_eq!(player.message().outcome().0, expected);
     }
 }

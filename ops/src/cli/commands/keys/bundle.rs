@@ -33,6 +33,9 @@ pub(crate) enum BundleCommand {
         /// Accept a bundle that lacks a signer of the published one. If it shares none, it may have a lower version
         #[arg(long)]
         new_signers: bool,
+        /// Accept a bundle without NATS URLs after one that had some
+        #[arg(long)]
+        no_endpoints: bool,
         #[command(flatten)]
         signature: Signature,
     },
@@ -54,11 +57,12 @@ pub(super) async fn run(global: &Global, command: BundleCommand) -> Result<()> {
             out.map_or(Ok(()), |out| write(&out, &signed))?;
             print(global, &signed)
         }
-        BundleCommand::Publish { file, new_signers, signature: Signature { reason, by } } => {
+        BundleCommand::Publish { file, new_signers, no_endpoints, signature: Signature { reason, by } } => {
             let signed = read(&file)?;
             let request = PublishBundle {
                 bundle: Base64(signed.as_bytes().to_vec()),
                 new_signers,
+                no_endpoints,
                 by: Some(by),
                 reason,
             };
