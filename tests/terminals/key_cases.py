@@ -192,11 +192,11 @@ def case_replaced_chip():
     time.sleep(8 if QUICK else 300)
     replace_key()
 
-    # After another restore, both terminals need a re-key, and the copy uses up the two that are allowed.
+    # After another restore, both terminals need a re-key, and the copy uses up the three that are allowed.
     owner.stop()
     copy.stop()
     restore()
-    for is_running in [False, True]:
+    for is_running in [False, True, True]:
         if is_running:
             copy.stop()
         shell(f"rm -r {copy.name}/state/*; : >{owner.name}.log")

@@ -247,6 +247,12 @@ impl Machine {
         }
     }
 
+    /// Like [`Machine::handle_stopping`], and also stores the time since the last event, so that a restart extends no lease.
+    pub fn handle_stopping_at(&mut self, now: Now) {
+        self.core.now = now;
+        self.handle_stopping();
+    }
+
     /// The snapshot that must be durable before the machine produces other output.
     pub fn poll_persist(&mut self) -> Option<Snapshot> {
         self.core.poll_persist()

@@ -435,7 +435,8 @@ impl Agent {
 
     /// Shuts down gracefully.
     pub async fn stop(mut self) -> Result<(), AgentError> {
-        self.machine.handle_stopping();
+        self.detect_standby();
+        self.machine.handle_stopping_at(self.clock.now());
         let _told = self.settle().await?;
         while self.is_saving() {
             self.wait().await?;
