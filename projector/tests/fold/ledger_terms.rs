@@ -147,10 +147,16 @@ fn a_paid_license_takes_over_a_device_in_the_last_minutes_of_its_service() {
 
 #[test]
 fn a_new_subscription_that_adds_no_time_still_upgrades_and_continues_the_license() {
-    for (plan, days, expected) in [("sports", 30, "sports"), ("sports", 10, "sports"), ("mini", 30, "basic")] {
+    for (plan, days, expected) in [("sports", 30, "sports"), ("sports", 10, "sports"), ("mini", 30, "basic")]
+    {
         let (mut world, terminal) = imported();
-        let row = LicenseCreated { license: LicenseId::from_bytes([9; 16]), reference: "sub-2".into(), plan: plan.into(),
-            paid_until: Some(End::At(day(&world, days - 1))), ..sale(&terminal) };
+        let row = LicenseCreated {
+            license: LicenseId::from_bytes([9; 16]),
+            reference: "sub-2".into(),
+            plan: plan.into(),
+            paid_until: Some(End::At(day(&world, days - 1))),
+            ..sale(&terminal)
+        };
         world.accept(by_shop(LedgerChange::Cancel { ends: Some(day(&world, 2)) }));
         for outcome in [Outcome::Accepted, Outcome::Duplicate] {
             assert_eq!(world.tell(world.fold.continued_import(row.clone())), outcome);
@@ -165,7 +171,12 @@ fn a_smaller_plan_waits_until_paused_time_is_used() {
         let (mut world, _) = imported();
         world.accept(invoice(plan, day(&world, 30), day(&world, 60)));
         let (starts, until) = (Some(day(&world, 20)), End::At(day(&world, resumes)));
-        world.accept(by_shop(LedgerChange::PlaceHold { name: HoldName::Pause, reference: None, starts, until }));
+        world.accept(by_shop(LedgerChange::PlaceHold {
+            name: HoldName::Pause,
+            reference: None,
+            starts,
+            until,
+        }));
         world.wait(changes * DAY - HOUR);
         assert_eq!(details(&world).plan, "basic");
         world.wait(2 * HOUR);

@@ -102,15 +102,21 @@ impl WorkingState {
             false => vec![(starts, until)],
         };
         let subscription = existing.and_then(|at| self.new_subscription(at, event));
-let is_known = |(_, plan): (_, &Plan)| until <= End::At(self.stamp) || ledger.has_subscription(&plan.name, until);
-if periods.is_empty() && subscription.is_none_or(is_known) { return Ok(None); }
- match subscription {
- Some((former, plan)) => {
- let (plan, starts) = match periods.first() {
-   _ if plan.entitlements.iter().any(|it| !former.entitlements.contains(it)) => (plan, starts),
-   Some((unpaid_from, _)) => (plan, *unpaid_from),
-   None => (former, starts),
- };
+        let is_known = |(_, plan): (_, &Plan)| {
+            until <= End::At(self.stamp) || ledger.has_subscription(&plan.name, until)
+        };
+        if periods.is_empty() && subscription.is_none_or(is_known) {
+            return Ok(None);
+        }
+        match subscription {
+            Some((former, plan)) => {
+                let (plan, starts) = match periods.first() {
+                    _ if plan.entitlements.iter().any(|it| !former.entitlements.contains(it)) => {
+                        (plan, starts)
+                    }
+                    Some((unpaid_from, _)) => (plan, *unpaid_from),
+                    None => (former, starts),
+                };
                 let terms = PeriodTerms { plan: Some(plan.name.clone()), is_goodwill: false };
                 self.add_entry(&mut ledger, Origin::Stated, Fact::Period { reference, starts, until, terms });
                 if ledger.cancellation().is_some() {
@@ -141,9 +147,9 @@ if periods.is_empty() && subscription.is_none_or(is_known) { return Ok(None); }
             || self.references.get(license.code) == Some(&event.reference)
             || event.license == derived_license_id(&format!("reference\n{}", event.reference));
         self.plan_of(license).zip(self.catalog_plan(&event.plan)).filter(|_| !is_same)
-}
+    }
 
-/// A repeated event must not reattach a terminal that its customer has sold since.
+    /// A repeated event must not reattach a terminal that its customer has sold since.
     fn awaits_first_device(&self, at: u32) -> bool {
         let last_move =
             self.changes_of(at).rfind(|change| matches!(change.what, LicenseMove::Transferred { .. }));

@@ -46,36 +46,46 @@ impl Ledger {
     }
 
     /// The period whose plan applies. A smaller plan waits until the time that pauses have saved of the period before it is used.
-pub(crate) fn deciding_period(&self, now: Timestamp, sold: usize, rank: impl Fn(&str) -> usize) -> Option<Period<'_>> {
-    let latest = self.latest_period(now, sold, &rank)?;
-    if now >= self.after_saved_time(latest.starts) { return Some(latest); }
-    let earlier = self.latest_period(Timestamp::from_millis(latest.starts.as_millis().saturating_sub(1)), sold, &rank);
-    let size = |period: Option<Period<'_>>| period.and_then(|it| it.terms.plan.as_deref()).map_or(sold, &rank);
-    if size(earlier) > size(Some(latest)) { earlier } else { Some(latest) }
-}
-
-/// When the time that was paused in the period before `starts` is used up, if it is used from `starts` on.
-fn after_saved_time(&self, starts: Timestamp) -> Timestamp {
-    let pauses = self.pauses();
-    let before = pauses.first().and_then(|_| self.periods().map(|it| it.starts).filter(|it| *it < starts).max());
-    let mut end = starts.as_millis();
-    for pause in pauses {
-        let from = pause.start.max(before.unwrap_or(starts).as_millis());
-        if from < end { end = end.saturating_add(pause.end.saturating_sub(from)); }
-    }
-    Timestamp::from_millis(end)
-}
-
-/// Of the periods that cover the present and name a plan, the one that started last. Time
-    /// without such a period continues the plan before it. `rank` orders the plans of periods that start together.
-    /// `None` means the plan of the sale, whose rank is `sold`. A first import names that plan, and ties with all earlier periods,
-    /// because the age of its export is unknown.
-fn latest_period(
+    pub(crate) fn deciding_period(
         &self,
         now: Timestamp,
         sold: usize,
         rank: impl Fn(&str) -> usize,
     ) -> Option<Period<'_>> {
+        let latest = self.latest_period(now, sold, &rank)?;
+        if now >= self.after_saved_time(latest.starts) {
+            return Some(latest);
+        }
+        let earlier = self.latest_period(
+            Timestamp::from_millis(latest.starts.as_millis().saturating_sub(1)),
+            sold,
+            &rank,
+        );
+        let size =
+            |period: Option<Period<'_>>| period.and_then(|it| it.terms.plan.as_deref()).map_or(sold, &rank);
+        if size(earlier) > size(Some(latest)) { earlier } else { Some(latest) }
+    }
+
+    /// When the time that was paused in the period before `starts` is used up, if it is used from `starts` on.
+    fn after_saved_time(&self, starts: Timestamp) -> Timestamp {
+        let pauses = self.pauses();
+        let before =
+            pauses.first().and_then(|_| self.periods().map(|it| it.starts).filter(|it| *it < starts).max());
+        let mut end = starts.as_millis();
+        for pause in pauses {
+            let from = pause.start.max(before.unwrap_or(starts).as_millis());
+            if from < end {
+                end = end.saturating_add(pause.end.saturating_sub(from));
+            }
+        }
+        Timestamp::from_millis(end)
+    }
+
+    /// Of the periods that cover the present and name a plan, the one that started last. Time
+    /// without such a period continues the plan before it. `rank` orders the plans of periods that start together.
+    /// `None` means the plan of the sale, whose rank is `sold`. A first import names that plan, and ties with all earlier periods,
+    /// because the age of its export is unknown.
+    fn latest_period(&self, now: Timestamp, sold: usize, rank: impl Fn(&str) -> usize) -> Option<Period<'_>> {
         self.periods().find(|it| it.terms.plan.is_some())?;
         let mut begun = Vec::from_iter(self.periods().filter(|it| !it.is_refunded && !it.terms.is_goodwill));
         let mut before = now.plus_millis(1);
@@ -105,10 +115,15 @@ fn latest_period(
     /// The next time at which another period may decide the plan.
     pub(super) fn next_plan_change(&self, now: Timestamp) -> Option<Timestamp> {
         self.periods().find(|it| it.terms.plan.is_some())?;
-let begun = self.periods().filter(|it| it.terms.plan.is_some() && !it.is_refunded && it.starts <= now).map(|it| it.starts).max();
+        let begun = self
+            .periods()
+            .filter(|it| it.terms.plan.is_some() && !it.is_refunded && it.starts <= now)
+            .map(|it| it.starts)
+            .max();
         self.periods()
             .flat_map(|it| [Some(it.starts), it.until.time()])
-            .flatten().chain(begun.map(|starts| self.after_saved_time(starts)))
+            .flatten()
+            .chain(begun.map(|starts| self.after_saved_time(starts)))
             .filter(|it| *it > now)
             .min()
     }
@@ -158,17 +173,16 @@ let begun = self.periods().filter(|it| it.terms.plan.is_some() && !it.is_refunde
     }
 
     /// Whether an invoice or an earlier import has recorded this row of a later subscription.
-pub(crate) fn has_subscription(&self, plan: &str, until: End) -> bool {
-    self.periods().filter(|it| bridged(it.until) >= until).any(|it| {
-        let is_imported = || self.entries[it.position].fact.payment_reference().is_some_and(is_import);
-        it.terms.plan.as_ref().is_some_and(|named| named == plan || is_imported())
-    })
-}
+    pub(crate) fn has_subscription(&self, plan: &str, until: End) -> bool {
+        self.periods().filter(|it| bridged(it.until) >= until).any(|it| {
+            let is_imported = || self.entries[it.position].fact.payment_reference().is_some_and(is_import);
+            it.terms.plan.as_ref().is_some_and(|named| named == plan || is_imported())
+        })
+    }
 
-/// The parts of an imported period that no payment covers. An export rounds the end of an invoice up to a whole day,
+    /// The parts of an imported period that no payment covers. An export rounds the end of an invoice up to a whole day,
     /// and still has that end after a refund.
     pub(crate) fn uncovered(&self, mut starts: Timestamp, until: End) -> Vec<(Timestamp, End)> {
-        
         let is_exported = |period: &Period<'_>| {
             !self.entries[period.position].fact.payment_reference().is_some_and(is_import)
                 && (period.until..=bridged(period.until)).contains(&until)
@@ -198,7 +212,9 @@ pub(crate) fn has_subscription(&self, plan: &str, until: End) -> bool {
     }
 }
 
-fn bridged(end: End) -> End { end.time().map_or(end, |end| End::At(end.plus_millis(BRIDGED_MILLIS))) }
+fn bridged(end: End) -> End {
+    end.time().map_or(end, |end| End::At(end.plus_millis(BRIDGED_MILLIS)))
+}
 
 /// Whether the projector made up this reference for an imported period.
 pub(crate) fn is_import(reference: &str) -> bool {

@@ -103,13 +103,14 @@ impl Ledger {
     }
 
     /// Ascending, and without overlaps.
-pub(super) fn pauses(&self) -> Vec<Range<u64>> {
-let first = self.first_effective();
-let pauses = self.holds().into_iter().filter(|it| it.id.name == HoldName::Pause && it.position >= first);
-union(pauses.map(|it| it.starts.as_millis()..millis(it.until)).collect(), 0)
-}
+    pub(super) fn pauses(&self) -> Vec<Range<u64>> {
+        let first = self.first_effective();
+        let pauses =
+            self.holds().into_iter().filter(|it| it.id.name == HoldName::Pause && it.position >= first);
+        union(pauses.map(|it| it.starts.as_millis()..millis(it.until)).collect(), 0)
+    }
 
-/// Walks through time up to `stop`.
+    /// Walks through time up to `stop`.
     pub(super) fn coverage(&self, stop: u64) -> Coverage {
         let first = self.first_effective();
         let refunded: BTreeSet<_> = self.facts().filter_map(Fact::refund_reference).collect();
@@ -142,7 +143,7 @@ union(pauses.map(|it| it.starts.as_millis()..millis(it.until)).collect(), 0)
         let periods = union(periods, BRIDGED_MILLIS);
         let pauses = self.pauses();
 
-let edges = periods.iter().chain(&pauses).flat_map(|range| [range.start, range.end]);
+        let edges = periods.iter().chain(&pauses).flat_map(|range| [range.start, range.end]);
         let edges: BTreeSet<_> = edges.chain(credits.keys().copied()).chain([stop]).collect();
         for &end in edges.range(start.min(stop)..=stop) {
             coverage.advance(start..end, covers(&periods, start), covers(&pauses, start));
