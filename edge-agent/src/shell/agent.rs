@@ -156,6 +156,10 @@ impl Agent {
     }
 
     pub async fn command(&mut self, command: Command) -> Result<Vec<AgentEvent>, AgentError> {
+        // The machine's own events wait for the save.
+        if self.storage.has_failed() {
+            return Ok(vec![AgentEvent::CommandRefused { why: "this terminal cannot write to its flash" }]);
+        }
         if let Some(bundles) = &mut self.bundles {
             bundles.handle_code_entered(&mut self.machine);
         }
