@@ -176,8 +176,6 @@ impl Machine {
         let Command::Activate(code) = command;
         let why = if matches!(self.phase, Phase::Stopped) {
             Some("the agent has not started")
-        } else if self.core.has_storage_failed {
-            Some("this terminal cannot write to its flash")
         } else if !self.core.may_redeem() {
             Some("the terminal is restricted: software update only")
         } else {

@@ -84,7 +84,8 @@ async fn tokens_follow_the_terminals_key_set_and_moving_has_no_cooldown() {
     let mut world = World::new().await;
     let (terminal, mut live) = active(&mut world).await;
     world.change_keyring(rotate);
-    for public in [world.public.clone(), world.keyring.public()] {
+    // The first two use up the burst.
+    for public in [world.public.clone(), world.public.clone(), world.keyring.public()] {
         world.public = public;
         let grant = rekey(&world, &terminal, &mut live).await;
         token::verify(&world.public.license_key, &grant.license_token.unwrap(), START).unwrap();
