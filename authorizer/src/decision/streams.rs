@@ -135,11 +135,10 @@ impl Authorizer {
         let mut table = self.streams.0.lock();
         let streams = table.entry(allowed.device).or_default();
         streams.retain(|stream| stream.handle.strong_count() > 0);
-        let is_full = streams.len() >= limit.per_device as usize
-            && replaceable(&Vec::from_iter(&*streams), kind, &session, &self.rotation()).is_none();
-        if is_full
-            || streams.iter().filter(|it| it.session == session.id && it.uncounted.is_some()).count()
-                >= UNCOUNTED_MAX
+        let uncounted = streams.iter().filter(|it| it.session == session.id && it.uncounted.is_some());
+        if streams.len() >= limit.per_device as usize
+            && (uncounted.count() >= UNCOUNTED_MAX
+                || replaceable(&Vec::from_iter(&*streams), kind, &session, &self.rotation()).is_none())
         {
             enforce(limit.mode, Refusal::TooManyStreams).inspect_err(|_| {
                 self.counters.stream_violations.fetch_add(1, Ordering::Relaxed);

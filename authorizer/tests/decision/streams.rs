@@ -242,3 +242,12 @@ fn a_response_replaces_a_stream_only_once_it_counts_and_never_its_successor() {
     viewer.relay.count_stream(allowed.device, &previews[0].1);
     assert_eq!([channels[0].end_reason(), channels[1].end_reason()], [Some(Refusal::TooManyStreams), None]);
 }
+
+#[test]
+fn a_high_stream_limit_can_be_used_at_once() {
+    let mut config = Config::default();
+    config.limits.streams.per_device = 150;
+    let Viewer { relay, token, world, .. } = Viewer::new(config);
+    let open = || relay.open_response(StreamKind::Response, Some(&token), &[], network(0), world.now()).ok();
+    assert_eq!(Vec::from_iter(std::iter::from_fn(open)).len(), 150);
+}
