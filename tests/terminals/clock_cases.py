@@ -85,6 +85,11 @@ def case_terminal_clocks():
         seconds = until("it plays online", lambda: (state := terminal.state())["play"] and state["connected"])
         report_time(f"playing with a clock that is {offset // DAY} days ahead", seconds, 45)
         assert terminal.state()["seconds_left"] <= 3 * DAY and "NATS_ANSWERED" in terminal.doctor()
+        terminal.stop()
+        terminal.wire.set_route(False)
+        terminal.start()
+        assert terminal.state()["play"], "it keeps its lease offline with that clock"
+        terminal.wire.set_route(True)
     cluster.start_site(clock("authorizer", 5 * DAY))
     terminal.start_local_proxy()
     cluster.assert_nobody_is_flagged()
@@ -100,8 +105,12 @@ def case_expired_certificate():
     certify(cluster, -100, 90)
     terminal.configure(top='source = "shop"', nats='user = "shop"\npassword = "open-sesame"')
     code = shell("muster code issue --count 1 --top-up --out card.csv >&2; tail -n 1 card.csv").split(",")[0]
-    # With the last offset, the certificate is valid by the terminal's own clock.
-    for offset in [0, 101 * DAY, -50 * DAY]:
+    # With the last offsets, the certificate is valid by the terminal's own clock. Without a state, nothing contradicts that.
+    for offset in [0, 101 * DAY, -50 * DAY, -51 * DAY, -52 * DAY]:
+        if offset < -50 * DAY:
+            shell(f"rm {terminal.name}/state/state.?")
+        if offset < -51 * DAY:
+            terminal.configure()
         os.truncate("nats.log", 0)
         terminal.environment = clock("terminal", offset)
         terminal.start()
@@ -114,12 +123,6 @@ def case_expired_certificate():
         throughout(4 if QUICK else 70, "it stays offline", lambda: not terminal.state()["connected"])
         assert all(".hello " in it for it in received("PUB")) and all("shop" not in it and "nkey" in it for it in received("CONNECT"))
         terminal.stop()
-    # Without a state, it learns of the expiry only from its first grant.
-    terminal.configure()
-    os.truncate("nats.log", 0)
-    terminal.reset()
-    until("it has left", lambda: (state := terminal.state())["play"] and not state["connected"])
-    throughout(4, "it stays offline", lambda: not terminal.state()["connected"])
 
 
 def case_two_nodes_start_a_year_ahead():

@@ -63,6 +63,29 @@ def case_full_partition():
     cluster.assert_nobody_is_flagged()
 
 
+def case_no_space_for_two_copies():
+    cluster, terminal = Cluster(OPTIONS), on_partition()
+    state = f"{terminal.name}/state"
+    cluster.set_lease(LEASE)
+    terminal.activate()
+    terminal.stop()
+    # As an older agent leaves it: no reserve, and no space behind the state.
+    shell(f"""cp "$(ls -t {state}/state.[ab] | head -n 1)" newest; rm {state}/state.? {state}/reserve
+        cp newest {state}/state.a; ! cat /dev/zero >{state}/film""")
+    for _ in range(2):
+        terminal.start()
+        until_renewed(terminal)
+        terminal.stop()
+    cluster.set_lease(DAY)
+    shell(f"rm -f {state}/state.* {state}/reserve; ! cat /dev/zero >>{state}/film")
+    terminal.start()
+    terminal.until_playing()
+    throughout(5, "the state is in memory", lambda: not status(terminal)["state"])
+    os.remove(f"{state}/film")
+    until("the state is stored", lambda: status(terminal)["state"], 100)
+    cluster.assert_nobody_is_flagged()
+
+
 def case_partition_that_was_always_full():
     drill = Drill("new-address.md")
     terminal = drill.terminal()

@@ -4,7 +4,7 @@ use super::backoff::full_jitter;
 use super::boot_check::BootCheck;
 use super::effects::{AgentEvent, RequestId, Snapshot, Standing, Transmit, TransmitKind};
 use super::exchange::Exchange;
-use super::known_time::KnownTime;
+use super::known_time::{DRIFT_MILLIS_MAX, KnownTime};
 use super::now::Now;
 use super::proving::Proving;
 use super::restore::PendingRestore;
@@ -269,6 +269,11 @@ impl Core {
     /// triggers a write.
     pub fn raise_time_floor(&mut self, stamp: Timestamp, now: Now) {
         self.time.hear(stamp, now);
+        let wall_ahead_millis = now.wall.millis_since(self.time.current(now));
+        if wall_ahead_millis.abs_diff(self.saved.wall_ahead_millis) > DRIFT_MILLIS_MAX {
+            self.saved.wall_ahead_millis = wall_ahead_millis;
+            self.must_persist();
+        }
         self.saved.time_floor = self.saved.time_floor.max(stamp);
         if now.monotonic_millis.saturating_sub(self.time_floor_written) >= self.settings.time_floor_interval {
             self.time_floor_written = now.monotonic_millis;

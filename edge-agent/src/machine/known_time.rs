@@ -13,11 +13,16 @@ use events::time::Timestamp;
 
 /// A wall clock that is this far ahead of the stored time is wrong, because no terminal stays switched off for that long.
 const OFF_MILLIS_MAX: u64 = 10 * 365 * 86_400_000;
+/// A smaller error of the wall clock is not worth a write to flash.
+pub(super) const DRIFT_MILLIS_MAX: u64 = 3_600_000;
 /// A clock before 2024-01-01 was never set.
 pub const EARLIEST_SET_CLOCK: Timestamp = Timestamp::from_millis(1_704_067_200_000);
 
 /// The time of a boot that has had no sealed reply yet.
-pub(super) fn estimate(reached: Timestamp, wall: Timestamp) -> Timestamp {
+pub(super) fn estimate(reached: Timestamp, wall: Timestamp, wall_ahead_millis: u64) -> Timestamp {
+    // A clock that has lost its known error was corrected meanwhile.
+    let corrected = Timestamp::from_millis(wall.as_millis().saturating_sub(wall_ahead_millis));
+    let wall = if corrected.plus_millis(DRIFT_MILLIS_MAX) >= reached { corrected } else { wall };
     let is_absurd = reached >= EARLIEST_SET_CLOCK && wall.millis_since(reached) > OFF_MILLIS_MAX;
     if is_absurd { reached } else { reached.max(wall) }
 }
@@ -36,6 +41,8 @@ pub(super) struct KnownTime {
     started_millis: u64,
     /// The time in standby since the last sealed reply.
     standby_millis: u64,
+    /// The wall clock's error in the previous boot.
+    pub wall_ahead_millis: u64,
 }
 
 impl KnownTime {
@@ -49,6 +56,7 @@ impl KnownTime {
             before: reached,
             started_millis,
             standby_millis: 0,
+            wall_ahead_millis: 0,
         }
     }
 
@@ -97,7 +105,7 @@ impl KnownTime {
     /// Before it, setting the clock back cannot move this time below `reached`, even with a reboot.
     pub fn current(&self, now: Now) -> Timestamp {
         let reached = self.reached(now);
-        if self.heard { reached } else { estimate(reached, now.wall) }
+        if self.heard { reached } else { estimate(reached, now.wall, self.wall_ahead_millis) }
     }
 }
 
@@ -126,6 +134,14 @@ mod tests {
         assert_eq!(time.current(now(10, 9_000)), at(9_000));
         time.hear(at(5_000), now(10, 9_000));
         assert_eq!(time.current(now(20, 9_000)), at(5_010));
+    }
+
+    #[test]
+    fn a_known_error_of_the_wall_clock_applies_until_the_clock_is_corrected() {
+        const DAY: u64 = 86_400_000;
+        for (wall, expected) in [(301, 200), (305, 204), (204, 204), (0, 200)] {
+            assert_eq!(estimate(at(200 * DAY), at(wall * DAY), 101 * DAY), at(expected * DAY));
+        }
     }
 
     #[test]

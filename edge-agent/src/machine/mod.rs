@@ -140,6 +140,7 @@ impl Machine {
         core.spooling = SpoolTimers::start(now);
         core.now = now;
         core.time = KnownTime::start(core.saved.time_floor, core.saved.time_reached, now);
+        core.time.wall_ahead_millis = core.saved.wall_ahead_millis;
         core.trust.wake(now);
         core.adopt_keys();
         core.schedule_key_change(0);

@@ -30,9 +30,10 @@ use zeroize::Zeroizing;
 /// The layout version, which is the first byte of the payload. A layout that only appends fields gets the next number.
 /// If a boot loader falls back to an older agent, that agent reads the fields that it knows.
 /// Since layout 12, zeros may follow them.
-const LAYOUT: u8 = 12;
+const LAYOUT: u8 = 13;
 /// Earlier layouts, and how many fields each lacks at its end.
-const EARLIER_LAYOUTS: [(u8, usize); 7] = [(5, 9), (6, 7), (7, 6), (8, 5), (9, 4), (10, 2), (11, 0)];
+const EARLIER_LAYOUTS: [(u8, usize); 8] =
+    [(5, 10), (6, 8), (7, 7), (8, 6), (9, 5), (10, 3), (11, 1), (12, 1)];
 /// Layouts from this number on must not be read by older agents.
 const LAYOUT_OF_ANOTHER_KIND: u8 = 128;
 
@@ -117,6 +118,8 @@ pub(super) struct SavedState {
     pub license_end: Option<Timestamp>,
     /// `None` until the first start, and after an agent up to 0.2.0 has written the state.
     pub keys: Option<SavedKeys>,
+    /// How far the wall clock was ahead at the last sealed reply.
+    pub wall_ahead_millis: u64,
 }
 
 impl SavedState {
@@ -149,6 +152,7 @@ impl SavedState {
             service: None,
             license_end: None,
             keys: None,
+            wall_ahead_millis: 0,
         }
     }
 
@@ -267,6 +271,8 @@ pub struct StateSummary {
     /// For `doctor`, which checks the lease against it.
     #[serde(skip)]
     pub time_reached: Timestamp,
+    #[serde(skip)]
+    pub wall_ahead_millis: u64,
     /// For `doctor`, which checks it; never shown.
     #[serde(skip)]
     pub license_token: Option<String>,
@@ -276,7 +282,7 @@ impl StateSummary {
     /// The time with which an agent would start from this state.
     #[must_use]
     pub fn known_time(&self, wall: Timestamp) -> Timestamp {
-        super::known_time::estimate(self.time_floor.max(self.time_reached), wall)
+        super::known_time::estimate(self.time_floor.max(self.time_reached), wall, self.wall_ahead_millis)
     }
 
     /// Reads the payload of a state file.
@@ -304,6 +310,7 @@ impl StateSummary {
             previous_license_key: saved.keys.and_then(|keys| keys.previous_license_key),
             is_time_suspect: saved.keys.is_some_and(|keys| keys.is_time_suspect),
             time_reached: saved.time_reached,
+            wall_ahead_millis: saved.wall_ahead_millis,
             licensed: saved.license_token.is_some(),
             spooled: saved.spool.len(),
             license_token: saved.license_token,

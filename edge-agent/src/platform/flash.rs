@@ -94,6 +94,9 @@ impl Flash for FolderFlash {
         options.write(true).create(true).truncate(false).mode(0o600);
         let mut file = options.open(self.folder.join(name))?;
         file.write_all(bytes)?;
+        if bytes.is_empty() {
+            return file.set_len(0);
+        }
         // Truncating frees blocks, which another program could take.
         if file.metadata()?.len() > bytes.len() as u64 {
             file.set_len(bytes.len() as u64)?;

@@ -84,6 +84,17 @@ impl<F: Flash> StateFile<F> {
         read_copies(&self.flash).is_ok_and(|copies| copies.newest.is_none())
     }
 
+    /// Frees the space of all copies. The newer one goes last, so that a power cut cannot bring back an older state.
+    pub(crate) fn erase(&mut self) -> Result<(), StateFileError> {
+        for name in [TEMPORARY, NAMES[self.older], NAMES[1 - self.older]] {
+            if self.flash.read(name).map_err(io_error("read", name))?.is_some() {
+                self.flash.write(name, &[]).map_err(io_error("write", name))?;
+                self.flash.sync_file(name).map_err(io_error("fsync", name))?;
+            }
+        }
+        Ok(())
+    }
+
     pub fn sync(&mut self) -> Result<(), StateFileError> {
         if !self.is_synced {
             let Copies { newest, readable, .. } = read_copies(&self.flash)?;

@@ -296,6 +296,7 @@ impl Agent {
         if events.iter().any(is_sealed_answer) {
             self.answered = Some(Instant::now());
             self.trusted_clock.set_fetched(None);
+            self.storage.retry_in_background();
         }
         events
     }

@@ -41,8 +41,8 @@ struct StateDirectory {
     file: StateFile<Box<dyn Flash + Send>>,
     /// `None` until its file can be created.
     lock: Option<InstanceLock>,
-    /// The flash has no state, as after a factory reset.
-    is_empty: bool,
+    /// The state, while the flash has no space for it.
+    in_memory: Option<Arc<Snapshot>>,
 }
 
 impl Storage {
@@ -64,12 +64,8 @@ impl Storage {
         for file in &found.damaged {
             tracing::warn!(file, "one copy of the state is damaged; using the other copy");
         }
-        let directory = Arc::new(Mutex::new(StateDirectory {
-            path: path.to_owned(),
-            file,
-            lock,
-            is_empty: found.payload.is_none(),
-        }));
+        let directory =
+            Arc::new(Mutex::new(StateDirectory { path: path.to_owned(), file, lock, in_memory: None }));
         Ok((Storage { directory, save: None, first_write: None }, found))
     }
 
@@ -98,6 +94,19 @@ impl Storage {
             deadline: tokio::time::Instant::now() + SAVE_TIMEOUT,
             error: None,
         });
+    }
+
+    /// Tries again to store a state that is only in memory.
+    pub fn retry_in_background(&self) {
+        if self.directory.try_lock().is_some_and(|directory| directory.in_memory.is_some()) {
+            let directory = self.directory.clone();
+            tokio::task::spawn_blocking(move || {
+                let mut directory = directory.lock();
+                if directory.in_memory.clone().is_some_and(|state| directory.write(&state.bytes).is_ok()) {
+                    directory.in_memory = None;
+                }
+            });
+        }
     }
 
     pub fn is_saving(&self) -> bool {
@@ -149,25 +158,28 @@ fn attempt(
 ) -> BoxFuture<'static, Result<(), AgentError>> {
     Box::pin(async move {
         sleep_until(at).await;
-        let saved = tokio::task::spawn_blocking(move || directory.lock().save(&snapshot.bytes));
+        let saved = tokio::task::spawn_blocking(move || directory.lock().save(snapshot));
         saved.await.unwrap_or(Err(AgentError::SaveUnfinished))
     })
 }
 
 impl StateDirectory {
-    /// While there is no space for a first state, it stays in memory. The next start then looks like a factory reset, not like a clone.
-    fn save(&mut self, payload: &[u8]) -> Result<(), AgentError> {
-        let written = self.write(payload);
-        let lacks_space = match &written {
-            Err(AgentError::StateFile(error)) => error.lacks_space(),
-            Err(AgentError::StateDir { source, .. } | AgentError::Lock(LockError::Io { source, .. })) => {
-                is_full(source)
-            }
-            _ => false,
+    /// As the last resort, the state takes the space of both copies, or stays in memory. The next start then looks like a
+    /// factory reset, not like a clone.
+    fn save(&mut self, state: Arc<Snapshot>) -> Result<(), AgentError> {
+        self.in_memory = None;
+        // A failed write deletes update artifacts, which may be enough.
+        let mut written = match self.write(&state.bytes) {
+            Err(error) if lacks_space(&error) => self.write(&state.bytes),
+            written => written,
         };
-        self.is_empty &= lacks_space && self.file.is_empty();
-        if self.is_empty {
+        if written.as_ref().is_err_and(lacks_space) && self.lock.is_some() {
+            self.file.erase()?;
+            written = self.write(&state.bytes);
+        }
+        if written.as_ref().is_err_and(lacks_space) && self.file.is_empty() {
             tracing::warn!("the state stays in memory until there is space for it");
+            self.in_memory = Some(state);
             return Ok(());
         }
         written
@@ -185,6 +197,16 @@ impl StateDirectory {
             tracing::warn!(%error, "cannot record where the state was created");
         }
         Ok(())
+    }
+}
+
+fn lacks_space(error: &AgentError) -> bool {
+    match error {
+        AgentError::StateFile(error) => error.lacks_space(),
+        AgentError::StateDir { source, .. } | AgentError::Lock(LockError::Io { source, .. }) => {
+            is_full(source)
+        }
+        _ => false,
     }
 }
 

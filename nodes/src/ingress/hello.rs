@@ -29,6 +29,8 @@ const AHEAD_DEVICES_MIN: usize = 3;
 /// The rate at which a storage report is proposed for one device, while the log does not contain it yet.
 const REPORT_RATE: Rate = Rate { burst: 1, every_millis: 60_000 };
 const REPORTING_DEVICES_MAX: usize = 65_536;
+/// Log time stands still while there is no majority.
+const LOG_TIME_LAG_MILLIS_MAX: u64 = 3_600_000;
 
 /// Issues tickets. A ticket is the same for all senders, so one ticket answers all hellos until the log advances.
 pub(super) struct Hellos {
@@ -78,8 +80,9 @@ impl Hellos {
         } else if offered.extensions() & REQUESTS_TIME != 0
             && let Some(key) = self.key_of(&header.device)
         {
-            // Log time can be ahead, or stand still.
-            time_request::respond(&key, &received.payload, &ticket, self.context.clock.now()).into()
+            // Either time can have jumped ahead, and would make valid certificates look expired.
+            let time = self.context.clock.now().min(moment.2.plus_millis(LOG_TIME_LAG_MILLIS_MAX));
+            time_request::respond(&key, &received.payload, &ticket, time).into()
         } else if RestoreNotice::is_wanted(&header, generation) {
             self.notice(generation, &header).append_to(&ticket).into()
         } else {

@@ -3,7 +3,7 @@
 use super::connection::Connection;
 use super::error::ConnectError;
 use super::stream::Transport;
-use crate::platform::authorities::Dates;
+use crate::platform::authorities::{Dates, Roots};
 use crate::platform::boot_clock::Instant;
 use crate::platform::entropy::Entropy;
 use crate::platform::trusted_clock::TrustedClock;
@@ -13,6 +13,7 @@ use crate::shell::config::{Config, NatsConfig};
 use async_nats::{Auth, ServerAddr};
 use events::envelope::time_request;
 use events::text::is_blank;
+use events::time::Timestamp;
 use fileio::text_file::{read_bytes, read_text};
 use rand_core::Rng as _;
 use std::io;
@@ -66,7 +67,33 @@ impl Connector {
         Ok(Connector { nats, login: login.clone(), transport, subject_prefix })
     }
 
+    /// A clock that is behind accepts an expired certificate, so the first connection of a boot starts with a time request.
+    /// It goes on without a response, because older nodes and servers without the auth callout send none.
     pub async fn connect(&self, server: &ServerAddr, hints: PathHints) -> Result<Connection, ConnectError> {
+        let clock = &self.transport.clock;
+        let uses_tls = self.transport.roots != Roots::System || matches!(server.scheme(), "tls" | "wss");
+        if !uses_tls || clock.authenticated().is_some() || clock.fetched_ago().is_some() {
+            return self.log_in(server, hints).await;
+        }
+        let connection = match self.uses_own_key() {
+            true => self.log_in(server, hints).await?,
+            false => match self.log_in_with_key(&self.transport, server, hints).await {
+                Err(ConnectError::Refused | ConnectError::NoNode | ConnectError::Server(_)) => {
+                    return self.log_in(server, hints).await;
+                }
+                connection => connection?,
+            },
+        };
+        match self.request_time(&connection).await.filter(|time| clock.has_accepted_expired(*time)) {
+            None if self.uses_own_key() => return Ok(connection),
+            None => {}
+            time => clock.set_fetched(time),
+        }
+        drop(connection);
+        self.log_in(server, hints).await
+    }
+
+    async fn log_in(&self, server: &ServerAddr, hints: PathHints) -> Result<Connection, ConnectError> {
         let password = password(&self.nats).map_err(io::Error::other)?;
         let (user, login) = (self.nats.user.clone(), self.login.clone());
         let auth = move |nonce: &[u8]| match user {
@@ -87,9 +114,9 @@ impl Connector {
         server: &ServerAddr,
         hints: PathHints,
     ) -> Result<Connection, ConnectError> {
-        let may_fetch = self.transport.clock.fetched_ago().is_none_or(|ago| ago >= FETCH_TIME_EVERY);
+        let may_fetch = || self.transport.clock.fetched_ago().is_none_or(|ago| ago >= FETCH_TIME_EVERY);
         let dates = match Box::pin(self.connect(server, hints)).await {
-            Err(ConnectError::CertificateDates(dates)) if may_fetch => dates,
+            Err(ConnectError::CertificateDates(dates)) if may_fetch() => dates,
             result => return result,
         };
         match Box::pin(self.fetch_time(server, hints)).await {
@@ -103,19 +130,31 @@ impl Connector {
 
     /// The provisional connection carries no password, and ends with this call.
     async fn fetch_time(&self, server: &ServerAddr, hints: PathHints) -> Result<(), ConnectError> {
-        let (device, key) = self.login.pre_shared_key.as_ref().ok_or(ConnectError::NoTime)?;
+        self.login.pre_shared_key.as_ref().ok_or(ConnectError::NoTime)?;
         let transport = Transport { dates: Dates::Ignored, ..self.transport.clone() };
-        let login = self.login.clone();
-        let auth = move |nonce: &[u8]| login.auth(nonce);
-        let connection = Connection::open(&transport, server, hints.first_address, auth, KEEPALIVE).await?;
-        let (request, sent) = (time_request::encode(*device, Entropy.next_u64()), Instant::now());
-        let response = connection.hello(&self.subject_prefix, *device, request.clone()).await;
-        let time =
-            response.and_then(|it| time_request::verify(key, &request, &it)).ok_or(ConnectError::NoTime)?;
-        // A delayed response must not make an expired certificate valid.
-        transport.clock.set_fetched(Some(time.plus_millis(sent.elapsed().as_millis() as u64)));
+        let connection = self.log_in_with_key(&transport, server, hints).await?;
+        transport.clock.set_fetched(Some(self.request_time(&connection).await.ok_or(ConnectError::NoTime)?));
         tracing::info!("fetched the cluster's time to validate the server's certificate");
         Ok(())
+    }
+
+    async fn log_in_with_key(
+        &self,
+        transport: &Transport,
+        server: &ServerAddr,
+        hints: PathHints,
+    ) -> Result<Connection, ConnectError> {
+        let login = self.login.clone();
+        let auth = move |nonce: &[u8]| login.auth(nonce);
+        Connection::open(transport, server, hints.first_address, auth, KEEPALIVE).await
+    }
+
+    async fn request_time(&self, connection: &Connection) -> Option<Timestamp> {
+        let (device, key) = self.login.pre_shared_key.as_ref()?;
+        let (request, sent) = (time_request::encode(*device, Entropy.next_u64()), Instant::now());
+        let response = connection.hello(&self.subject_prefix, *device, request.clone()).await?;
+        // A delayed response must not make an expired certificate valid.
+        Some(time_request::verify(key, &request, &response)?.plus_millis(sent.elapsed().as_millis() as u64))
     }
 
     /// Whether the terminal logs in with its factory-provisioned key.

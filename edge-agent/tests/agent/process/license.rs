@@ -127,7 +127,7 @@ async fn a_missing_socket_directory_does_not_stop_heartbeats_and_the_socket_is_c
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn on_a_full_disk_without_reserved_space_hooks_run_and_apps_get_the_token_and_nothing_is_sent() {
+async fn on_a_read_only_disk_hooks_run_and_apps_get_the_token_and_nothing_is_sent() {
     struct Mounted(PathBuf);
     impl Drop for Mounted {
         fn drop(&mut self) {
@@ -146,10 +146,14 @@ async fn on_a_full_disk_without_reserved_space_hooks_run_and_apps_get_the_token_
     }
     let _mounted = Mounted(state);
     terminal.activate(&bus).await;
-    for name in ["state/reserve", "state/state.a"] {
-        std::fs::remove_file(terminal.path(name)).unwrap();
-    }
-    std::fs::write(terminal.path("state/ballast"), vec![1; 256 << 10]).unwrap_err();
+    assert!(
+        Command::new("mount")
+            .args(["-o", "remount,ro"])
+            .arg(terminal.path("state"))
+            .status()
+            .unwrap()
+            .success()
+    );
 
     let running = terminal.run_logging(&[]);
     terminal.logged("hook finished").await;
