@@ -266,11 +266,13 @@ impl Proposer {
         if traceparent_of(&Span::current()).is_none() {
             return self.stamp_and_write_plain(batch).await;
         }
-        let span = tracing::info_span!("commit", bytes = batch.len());
+        let span = tracing::info_span!("commit", bytes = batch.len(), outcome = tracing::field::Empty);
         let _traced = batch::access(batch)
             .ok()
             .map(|found| self.0.deps.projector.traced().follow(found.batch_id(), span.clone()));
-        self.stamp_and_write_plain(batch).instrument(span).await
+        let result = self.stamp_and_write_plain(batch).instrument(span.clone()).await;
+        span.record("outcome", result.as_ref().map_or_else(ToString::to_string, |_| "committed".to_owned()));
+        result
     }
 
     async fn stamp_and_write_plain(&self, batch: &[u8]) -> Result<Bytes, ProposeError> {

@@ -10,8 +10,8 @@ from pathlib import Path
 
 from rig import ROOT, run, until
 
-PACKAGES = "adduser,ca-certificates,curl,dbus,nftables,nginx-light,openssh-client,openssh-server,sudo,systemd-sysv"
-BASE_IMAGE = "muster-test-debian:2"
+PACKAGES = "adduser,age,ca-certificates,curl,dbus,nftables,nginx-light,openssh-client,openssh-server,rclone,sudo,systemd-sysv"
+BASE_IMAGE = "muster-test-debian:3"
 DOCKERFILE = f"""
 FROM {BASE_IMAGE}
 COPY . /packages
@@ -49,8 +49,7 @@ class Hosts:
 
     def create(self, host: str, *aliases: str) -> None:
         """Replaces an existing host of that name."""
-        if host in self.containers:
-            run("docker", "rm", "--force", self.containers.pop(host))
+        self.destroy(host)
         self.containers[host] = run(
             "docker", "run", "--detach", "--hostname", host, "--network", self.name,
             *(f"--network-alias={name}" for name in (host, *aliases)),
@@ -58,6 +57,10 @@ class Hosts:
             "--tmpfs", "/run", "--env", "container=docker", self.name, "sh", "-c", BOOT,
         )
         self.wait(host, "systemctl is-active multi-user.target")
+
+    def destroy(self, host: str) -> None:
+        if host in self.containers:
+            run("docker", "rm", "--force", self.containers.pop(host))
 
     def attempt(self, host: str, script: str, user: str = "root") -> subprocess.CompletedProcess[str]:
         command = ["docker", "exec", "--user", user, self.containers[host], "bash", "-euo", "pipefail", "-c", f"cd\n{script}"]

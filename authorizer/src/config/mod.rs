@@ -32,6 +32,14 @@ pub struct Config {
     pub report_interval: u32,
     pub limits: Limits,
     pub relay: RelayConfig,
+    pub telemetry: Telemetry,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Telemetry {
+    pub otlp_endpoint: Option<String>,
+    pub ca_file: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -117,6 +125,7 @@ impl Default for Config {
             report_interval: 30,
             limits: Limits::default(),
             relay: RelayConfig::default(),
+            telemetry: Telemetry::default(),
         }
     }
 }
@@ -178,6 +187,7 @@ impl Config {
         }
         let folder = path.parent().unwrap_or(Path::new(""));
         config.context = config.context.map(|context| folder.join(context));
+        config.telemetry.ca_file = config.telemetry.ca_file.map(|file| folder.join(file));
         config.state_dir = folder.join(&config.state_dir);
         Ok(config)
     }
@@ -188,9 +198,12 @@ impl Config {
             std::mem::replace(new, running.clone()) != *running
         }
         let switches_relay = self.relay.address().is_some() != running.relay.address().is_some();
+        let widens_listener =
+            self.listen.ip().is_unspecified() && self.listen.port() == running.listen.port();
         let differences = [
             ("context", keep(&mut self.context, &running.context)),
-            ("listen", keep(&mut self.listen, &running.listen)),
+            ("telemetry", keep(&mut self.telemetry, &running.telemetry)),
+            ("listen", !widens_listener && keep(&mut self.listen, &running.listen)),
             ("state_dir", keep(&mut self.state_dir, &running.state_dir)),
             ("audience", keep(&mut self.audience, &running.audience)),
             ("relay", switches_relay && keep(&mut self.relay, &running.relay)),
@@ -208,6 +221,14 @@ impl Config {
                 "relay.routes",
                 format!("a table of paths that start with a slash; got {prefix:?}"),
             ));
+        }
+        if self
+            .telemetry
+            .otlp_endpoint
+            .as_ref()
+            .is_some_and(|url| !url.starts_with("http://") && !url.starts_with("https://"))
+        {
+            return Err(("telemetry.otlp_endpoint", "a URL such as http://127.0.0.1:4317".to_owned()));
         }
         let own = relay.listen.to_string();
         if relay.routes.values().chain(&relay.upstream).any(|server| server.host_and_port() == own) {

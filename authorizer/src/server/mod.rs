@@ -7,6 +7,7 @@ mod request;
 mod response;
 mod routes;
 mod status;
+mod trace;
 mod verifiers;
 
 use crate::cluster::{Cache, Follower, ProcessIdentity, send_report};
@@ -21,6 +22,7 @@ use metrics::Metrics;
 use nodes_client::Api;
 use nodes_client::context::Context;
 use nodes_common::clock::Clock;
+use nodes_common::span_limiter::SpanLimiter;
 use parking_lot::Mutex;
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
@@ -47,6 +49,7 @@ const RETRY_MAX: Duration = Duration::from_secs(2);
 pub struct Server {
     shared: Arc<Shared>,
     tasks: JoinSet<()>,
+    api: Api,
 }
 
 /// The state shared by all requests and tasks.
@@ -56,6 +59,8 @@ struct Shared {
     clock: Arc<dyn Clock>,
     verifiers: Verifiers,
     metrics: Metrics,
+    /// `None` without a collector.
+    spans: Option<SpanLimiter>,
     /// Why the last request for the feed failed; none if it succeeded.
     problem: Mutex<Option<String>>,
     /// Changes whenever the settings do.
@@ -83,6 +88,7 @@ impl Server {
             address,
             reloads: watch::Sender::new(()),
             draining: CancellationToken::new(),
+            spans: authorizer.config().telemetry.otlp_endpoint.is_some().then(SpanLimiter::default),
             verifiers: Verifiers::start(&authorizer, &clock)?,
             metrics: Metrics::new(cache.failures()),
             problem: Mutex::new(Some("the cluster has not answered yet".to_owned())),
@@ -95,18 +101,23 @@ impl Server {
         let (stopping, mut tasks) = (CancellationToken::new(), JoinSet::new());
         tasks.spawn(follow(shared.clone(), follower, stopping.clone()));
         tasks.spawn(report(shared.clone(), api.clone(), identity.instance.clone(), stopping.clone()));
-        tasks.spawn(status::report(shared.clone(), api, identity, stopping.clone()));
+        tasks.spawn(status::report(shared.clone(), api.clone(), identity, stopping.clone()));
         tasks.spawn(accept(shared.clone(), listener, stopping.clone()));
         if let Some(relay) = &relay {
             tracing::info!(address = %relay.local_addr()?, "the relay is listening");
         }
         tasks.spawn(relay_then_stop(shared.clone(), relay, stopping));
-        Ok(Server { shared, tasks })
+        Ok(Server { shared, tasks, api })
     }
 
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.shared.address
+    }
+
+    /// Uses the nodes at these URLs from now on.
+    pub fn set_nodes(&self, urls: Vec<String>) {
+        self.api.set_urls(urls);
     }
 
     /// Applies settings that were read again. If they are invalid, the running ones stay.
@@ -149,7 +160,7 @@ impl Shared {
         decision: Result<Allowed, Refusal>,
         token: Option<&str>,
     ) -> Result<HeaderMap, Refusal> {
-        let identity = match decision {
+        let identity = match decision.inspect_err(|refusal| self.trace_request(token, *refusal)) {
             Ok(allowed) => response::identity(&allowed),
             Err(refusal) if self.authorizer.config().mode == AuthorizerMode::Shadow => {
                 self.metrics.count_shadow_refusal(refusal);
@@ -241,10 +252,31 @@ async fn report(shared: Arc<Shared>, api: Api, instance: String, stopping: Cance
     }
 }
 
-async fn accept(shared: Arc<Shared>, listener: TcpListener, stopping: CancellationToken) {
+/// A second authorizer makes the first one listen on all addresses, which must close no stream.
+async fn accept(shared: Arc<Shared>, mut listener: TcpListener, stopping: CancellationToken) {
     let serve = |stream, peer| serve(shared.clone(), stream, peer, stopping.child_token());
-    listener::drain(listener::accept(listener, &stopping, || CONNECTIONS_MAX, serve).await, DRAIN_WITHIN)
-        .await;
+    let mut reloads = shared.reloads.subscribe();
+    let mut connections = Vec::new();
+    loop {
+        let listen = shared.authorizer.config().listen;
+        let closing = stopping.child_token();
+        let changed = async {
+            closing
+                .run_until_cancelled(reloads.wait_for(|()| shared.authorizer.config().listen != listen))
+                .await;
+            closing.cancel();
+        };
+        connections
+            .push(tokio::join!(listener::accept(listener, &closing, || CONNECTIONS_MAX, &serve), changed).0);
+        if stopping.is_cancelled() {
+            break;
+        }
+        let wider = SocketAddr::new(shared.authorizer.config().listen.ip(), shared.address.port());
+        let bound = listener::bind(wider).inspect_err(|error| tracing::error!("{error:#}"));
+        let Ok(bound) = bound.or_else(|_| listener::bind(shared.address)) else { break };
+        listener = bound;
+    }
+    futures::future::join_all(connections.into_iter().map(|open| listener::drain(open, DRAIN_WITHIN))).await;
 }
 
 async fn serve(shared: Arc<Shared>, stream: TcpStream, peer: IpAddr, stopping: CancellationToken) {

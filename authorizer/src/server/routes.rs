@@ -70,13 +70,16 @@ fn nonce(shared: &Shared, request: &Request<Incoming>) -> Result<Response, Refus
 }
 
 async fn session(shared: &Shared, client: IpAddr, body: Incoming) -> Result<Response, Refusal> {
+    let body = read_body(body, SESSION_BYTES_MAX).await;
     let granted = async {
-        let body = read_body(body, SESSION_BYTES_MAX).await?;
-        let pending = shared.authorizer.begin_session(&body, client, shared.clock.now())?;
+        let pending = shared.authorizer.begin_session(&body.clone()?, client, shared.clock.now())?;
         let result = if pending.is_renewal() { "renewed" } else { "opened" };
         Ok::<_, Refusal>((result, shared.verifiers.finish(pending).await?))
     };
     let granted = granted.await;
+    if !matches!(granted, Ok(("renewed", _))) {
+        shared.trace_session(&body.unwrap_or_default(), granted.as_ref().err().copied());
+    }
     shared
         .metrics
         .count_session(granted.as_ref().map_or_else(|refusal| refusal.reason(), |(result, _)| result));

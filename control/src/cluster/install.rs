@@ -1,7 +1,7 @@
 //! Tells the operator which changed files to copy where.
 
 use serde::Serialize;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 pub(super) const RESTART: &str = "restart the servers one at a time";
 pub(super) const RELOAD: &str = "reload the servers one at a time";
@@ -29,13 +29,31 @@ impl Install {
     }
 }
 
-/// Formats numbered instructions, one per line.
+/// For a cluster that uses bundles, the command that installs the changed files.
 #[must_use]
-pub fn instructions(steps: &[Install]) -> String {
+pub fn deploy_hint(dir: &Path) -> Option<String> {
+    let hint = format!(
+        "Update the hosts:\n  muster cluster bundle --dir {} --deploy\n",
+        crate::output::shell_word(dir)
+    );
+    dir.join(super::bundle::BUNDLES_FOLDER).exists().then_some(hint)
+}
+
+/// Formats numbered instructions, one per line. With bundles, only the files of other clients are left to copy.
+#[must_use]
+pub fn instructions(dir: &Path, steps: &[Install]) -> String {
     let line = |(number, Install { files, on, then }): (usize, &Install)| {
         let files = crate::output::joined(files.iter().map(|file| file.display()), " and ");
         let then = then.map_or_else(|| "; no restart is needed".to_owned(), |then| format!(", then {then}"));
         format!("{number}. Install {files} on {on}{then}\n")
     };
-    (1..).zip(steps).map(line).collect()
+    let hint = deploy_hint(dir);
+    let by_hand = steps.iter().filter(|step| hint.is_none() || step.on.contains("client"));
+    let lines: String = (1..).zip(by_hand).map(line).collect();
+    let lines = if hint.is_some() && !lines.is_empty() {
+        format!("For hosts without a bundle:\n{lines}")
+    } else {
+        lines
+    };
+    hint.unwrap_or_default() + &lines
 }

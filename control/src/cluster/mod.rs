@@ -10,6 +10,7 @@
 //!     cluster.toml        regions, round trips and nats-servers, from the plan
 //!     nats/<region>/      its nats-servers, if they are part of the plan (nats_servers.rs); nats-ca.key  0600, signs them
 //!     authorizers/<host>/, consoles/<host>/   the settings of these services, for bundles
+//!     backup.env, bundle-serial.json          the variables of the backup job, and the last serial number
 //!     bundles/<host>.bundle                   0600, everything that one host needs
 //! ```
 //!
@@ -30,6 +31,7 @@ mod node_files;
 pub mod regions;
 mod replace;
 mod replace_ca;
+mod replace_host;
 mod replace_token;
 mod rotate_nats;
 
@@ -38,9 +40,10 @@ pub use certify::{CertificateRequest, enrol, renew_authorities, renew_certificat
 pub use description::{RegionAdditions, node_configs};
 pub use extend::{Extension, ExtensionFiles, extend};
 pub use init::{ClusterFiles, ClusterPlan, NatsAccess, NodePlan, init};
-pub use install::{Install, instructions};
+pub use install::{Install, deploy_hint, instructions};
 pub use move_nats::{MovedNats, NatsMove};
 pub use replace::{Replacement, ReplacementNode, replace};
-pub use replace_ca::{AuthorityKind, AuthorityReplacement};
+pub use replace_ca::{AuthorityKind, AuthorityReplacement, renew_all};
+pub use replace_host::HostReplacement;
 pub use replace_token::{ReplacedToken, replace_token};
 pub use rotate_nats::{RotatedNats, rotate_nats};

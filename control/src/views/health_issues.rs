@@ -65,8 +65,15 @@ pub struct Survey {
 }
 
 impl Survey {
+    /// Leaves out removed nodes, whose state is stale.
     pub async fn of(api: &Api) -> Self {
-        Survey { answers: api.get_from_each(endpoints::STATUS).await }
+        let mut survey = Survey { answers: api.get_from_each(endpoints::STATUS).await };
+        if let Some(newest) = survey.newest().cloned() {
+            survey
+                .answers
+                .retain(|(_, answer)| !answer.as_ref().is_ok_and(|status| was_removed(status, &newest)));
+        }
+        survey
     }
 
     #[must_use]
@@ -217,6 +224,15 @@ impl Survey {
         }
         alike.values().map(|names| names.join(", ")).collect()
     }
+}
+
+/// A new node has no log yet, and a node of another history knows none of the members.
+fn was_removed(node: &Status, newest: &Status) -> bool {
+    let is_member = |id| newest.members.iter().any(|member| member.id == id);
+    node.last_log.is_some()
+        && node.node != newest.node
+        && !is_member(node.node)
+        && node.members.iter().any(|member| is_member(member.id))
 }
 
 fn reported_by(status: &Status) -> Vec<HealthIssueView> {

@@ -47,11 +47,13 @@ use nodes_api::endpoint::{Address, NoBody};
 use nodes_api::{Person, READ_HEADER, RefusalCode, STATE_AGE_HEADER, UNCHANGED_SINCE_HEADER};
 use nodes_common::entropy::OsEntropy;
 use nodes_common::reloadable::Reloadable;
+use parking_lot::RwLock;
 use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::Once;
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -90,7 +92,8 @@ struct Timeouts {
 #[derive(Clone)]
 pub struct Api {
     transport: Reloadable<Transport>,
-    urls: Vec<String>,
+    /// Shared by all clones.
+    urls: Arc<RwLock<Vec<String>>>,
     /// Overrides the token of the context.
     token: Option<Zeroizing<String>>,
     /// The user on whose behalf a console sends requests.
@@ -118,7 +121,7 @@ impl Api {
         let (silent, freshness) = (AvoidedNodes::default(), Freshness::default());
         Api {
             transport,
-            urls,
+            urls: Arc::new(RwLock::new(urls)),
             token: None,
             person: None,
             timeouts: DEFAULT_TIMEOUTS,
@@ -126,6 +129,11 @@ impl Api {
             freshness,
             is_for_pages: false,
         }
+    }
+
+    /// Replaces the nodes' URLs, for all clones.
+    pub fn set_urls(&self, urls: Vec<String>) {
+        *self.urls.write() = urls;
     }
 
     /// Returns a client with long timeouts, for requests that may take minutes.
@@ -143,7 +151,7 @@ impl Api {
     /// The URLs of nodes that recently failed to respond.
     #[must_use]
     pub fn silent_nodes(&self) -> Vec<String> {
-        self.urls.iter().filter(|url| self.silent.has(url)).cloned().collect()
+        self.urls.read().iter().filter(|url| self.silent.has(url)).cloned().collect()
     }
 
     /// If the last read used stale state, describes where that state came from.
@@ -228,7 +236,7 @@ impl Api {
 
     /// Opens an event stream on the first node that accepts the request. The stream continues indefinitely.
     pub async fn follow<T>(&self, to: impl Address<NoBody, T>) -> Result<reqwest::Response> {
-        for url in self.best_first() {
+        for url in &self.best_first() {
             let request = self.request(Method::GET, url, &to.path());
             if let Ok(Ok(response)) = timeout(self.timeouts.next_node, request.send()).await
                 && response.status().is_success()
@@ -258,21 +266,23 @@ impl Api {
         let path = &to.path();
         let send = |url: &String| self.request(Method::POST, url, path).json(body).timeout(within).send();
         let read = async |response: reqwest::Result<reqwest::Response>| response?.bytes().await;
+        let urls = self.urls.read().clone();
         // Reading the body keeps the connection reusable.
-        futures::future::join_all(self.urls.iter().map(|url| send(url).then(read))).await;
+        futures::future::join_all(urls.iter().map(|url| send(url).then(read))).await;
     }
 
     async fn ask_each(&self, path: &str) -> Vec<(String, Result<Bytes>)> {
         let wanted = &ApiRequest { path, body: None, kind: RequestKind::OfEachNode };
         let were_silent = self.silent_nodes();
-        let asks = self.urls.iter().enumerate().map(|(at, url)| async move {
+        let urls = self.urls.read().clone();
+        let asks = urls.iter().enumerate().map(|(at, url)| async move {
             (at, self.ask(url, wanted).await.and_then(NodeResponse::into_result))
         });
         let mut asked: FuturesUnordered<_> = asks.collect();
         let (mut answers, mut first) = (BTreeMap::<usize, Result<Bytes>>::new(), None::<Instant>);
         loop {
-            let mut missing = (0..self.urls.len()).filter(|at| !answers.contains_key(at));
-            let is_known = missing.all(|at| were_silent.contains(&self.urls[at]));
+            let mut missing = (0..urls.len()).filter(|at| !answers.contains_key(at));
+            let is_known = missing.all(|at| were_silent.contains(&urls[at]));
             let rest = if is_known { SILENT_WITHIN } else { self.timeouts.next_node };
             let answer = match first {
                 None => asked.next().await,
@@ -282,7 +292,7 @@ impl Api {
             first = first.or_else(|| answer.is_ok().then(Instant::now));
             answers.insert(at, answer);
         }
-        let answers = self.urls.iter().enumerate().map(|(at, url)| {
+        let answers = urls.iter().enumerate().map(|(at, url)| {
             let answer = answers.remove(&at).unwrap_or_else(|| {
                 self.silent.note(url, true);
                 Err(refused(UNREACHABLE, None, "it is slow or unresponsive"))
@@ -293,8 +303,8 @@ impl Api {
     }
 
     /// The nodes in context order, except that stale nodes come later and unresponsive nodes last.
-    fn best_first(&self) -> Vec<&str> {
-        let mut urls: Vec<&str> = self.urls.iter().map(String::as_str).collect();
+    fn best_first(&self) -> Vec<String> {
+        let mut urls = self.urls.read().clone();
         urls.sort_by_cached_key(|url| (self.silent.has(url), self.freshness.behind.has(url)));
         urls
     }
@@ -311,7 +321,8 @@ impl Api {
     /// Tries the nodes in turn, moving on to the next one if there is no response for a while. `read` receives each
     /// body that is better than the previous ones. If it fails, that node is treated as unresponsive.
     async fn ask_any(&self, wanted: &ApiRequest<'_>, read: &mut ReadBody<'_>) -> Result<()> {
-        let mut left = self.best_first().into_iter().peekable();
+        let urls = self.best_first();
+        let mut left = urls.iter().map(String::as_str).peekable();
         let (mut asked, mut failures, mut last_code) = (FuturesUnordered::new(), Vec::new(), None);
         // The most recent of the stale responses.
         let mut old: Option<(OldState, Box<NodeResponse>)> = None;

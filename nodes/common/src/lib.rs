@@ -10,6 +10,7 @@ pub mod key_fingerprints;
 pub mod keyring_store;
 pub mod reloadable;
 pub mod shared_keyring;
+pub mod span_limiter;
 pub mod ticks;
 
 /// What `muster` and its nodes send as `User-Agent`.

@@ -10,11 +10,13 @@ use super::rotation::PasswordLogins;
 use crate::shared_projector::SharedProjector;
 use async_nats::{Message, Subject};
 use bytes::Bytes;
+use events::ids::DeviceId;
 use events::ids::RegionName;
 use nodes_api::health_issues::{GATE_FAILS, NATS_CLOCK_OFF};
 use nodes_common::clock::Clock;
 use nodes_common::entropy::Entropy;
 use nodes_common::shared_keyring::SharedKeyring;
+use nodes_common::span_limiter::SpanLimiter;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -48,6 +50,7 @@ pub struct Admission {
     pub counters: Arc<CalloutCounters>,
     pub network_key: Arc<NetworkKey>,
     pub recent_logins: Arc<RecentLogins>,
+    pub spans: SpanLimiter,
     pub login_counts: Arc<Mutex<LoginCounts>>,
     pub password_logins: Arc<Mutex<PasswordLogins>>,
     /// The server that [`NATS_CLOCK_OFF`] names.
@@ -106,6 +109,12 @@ impl Admission {
             }
             Err(outside) => {
                 self.counters.refuse(outside);
+                if crate::telemetry::is_exporting()
+                    && let Ok(device) = request.login().user.parse::<DeviceId>()
+                    && self.spans.allows(device, self.clock.now())
+                {
+                    tracing::info_span!("login", %device, outcome = "refused", reason = outside.as_str(), otel.status_code = "error").in_scope(|| ());
+                }
                 Ok(None)
             }
         }

@@ -47,7 +47,7 @@ pub use callout::ACCOUNT;
 
 /// The subject on which nodes share from which networks terminals connect. No source may publish on it.
 pub const NETWORKS: &str = "muster.v1.networks";
-pub use connz::WHO_IS_CONNECTED;
+pub use connz::{ConnzResponse, WHO_IS_CONNECTED};
 pub use counters::CalloutCounters;
 pub use keys::{CalloutKeys, CalloutPublicKeys};
 pub(crate) use lost_nodes::connection_prefix;
@@ -172,6 +172,7 @@ async fn run(supervisor: Supervisor, deps: AuthCalloutDeps, counters: Arc<Callou
     };
     let password_logins = Arc::default();
     let admission = Admission {
+        spans: Default::default(),
         skewed_server: Default::default(),
         keyring: keyring.clone(),
         keys: Mutex::new(Arc::new(AcceptedKeys::of(keyring.current()))),

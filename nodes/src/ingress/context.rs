@@ -45,8 +45,13 @@ use projector::{Projector, features};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 use tokio::sync::watch;
 use zeroize::Zeroizing;
+
+/// With this many P-384 jobs waiting, events wait up to `BACKLOG_BUDGET` for a larger batch.
+const BACKLOG_JOBS: usize = 4;
+const BACKLOG_BUDGET: Duration = Duration::from_millis(60);
 
 /// Suites that this version allows, the preferred one first.
 pub(super) const SUITES_ALLOWED: &[Suite] = &[Suite::Aes256Gcm, Suite::ChaCha20Poly1305];
@@ -262,7 +267,10 @@ impl IngressContext {
         tag: Option<MessageTag>,
         waiter: EventWaiter,
     ) -> Vec<Outgoing> {
+        // While activations wait for the CPU, small entries only take it from them.
+        let budget = if self.pool.load().1 >= BACKLOG_JOBS { BACKLOG_BUDGET } else { Duration::ZERO };
         let placed = self.batcher.fill(self.applied(), |queue| {
+            queue.set_event_budget(budget);
             let is_new = tag.is_none_or(|tag| !queue.is_under_way(&tag));
             for first in first.iter().filter(|_| is_new) {
                 if queue.event(first, Priority::Normal, None, EventWaiter::Nobody).is_err() {

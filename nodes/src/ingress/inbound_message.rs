@@ -98,7 +98,10 @@ impl InboundMessage {
         // A span costs more than the message, and anybody may write a trace header, so traces are limited by source.
         let (region, source) = subject.ranges();
         let whose = region.start..terminal.as_ref().map_or(source.end, |terminal| terminal.end);
-        let trace = message.trace.as_deref().filter(|_| traced(&message.subject[whose.clone()]));
+        let is_wanted =
+            message.trace.is_some() || subject.kind == UpKind::Activation && crate::telemetry::is_exporting();
+        let trace = (is_wanted && traced(&message.subject[whose]))
+            .then(|| Trace::begin(message.trace.as_deref(), subject.kind, &subject.sender));
         let may_be_signed = matches!(subject.kind, UpKind::Activation | UpKind::Resume);
         let (payload, signed) = match may_be_signed.then(|| SignedRequest::parse(&message.payload)).flatten()
         {
@@ -112,7 +115,7 @@ impl InboundMessage {
             kind: subject.kind,
             sender: subject.sender,
             inbox,
-            trace: Trace::begin(trace, subject.kind, &subject.sender),
+            trace,
             arrived_millis,
             region,
             source,
@@ -173,7 +176,10 @@ impl InboundMessage {
     }
 
     #[must_use]
-    pub fn refused(self, reason: RejectionReason) -> MessageRefusal {
+    pub fn refused(mut self, reason: RejectionReason) -> MessageRefusal {
+        if let Some(trace) = &mut self.trace {
+            trace.refused(reason);
+        }
         let source = Some(self.charged_id());
         let about = Some(RefusedMessage { kind: self.kind, sender: self.sender, payload: self.payload });
         MessageRefusal { reason, source, inbox: Some(self.inbox), about }

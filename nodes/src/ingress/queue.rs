@@ -10,6 +10,7 @@
 //! that duplicates cannot grow the log; once the queue is half full, only priority messages (`Priority::High`) are
 //! added, so that a flood of others cannot displace them.
 
+use super::dispatcher::LARGE_BATCH_EVENTS;
 use events::batch::{Batch, BatchId, EncodedEvent, HeartbeatRow};
 use events::ids::{LogIndex, Sequence, Slot};
 use events::limits::{BATCH_BYTES_MAX, BATCH_EVENTS_MAX, BATCH_HEARTBEATS_MAX};
@@ -116,6 +117,8 @@ struct OpenBatch<R, E> {
     events: Vec<E>,
     /// The smallest latency budget of its messages.
     budget: Duration,
+    /// How long its events may wait for others.
+    event_budget: Duration,
 }
 
 #[derive(Clone, Copy)]
@@ -163,8 +166,18 @@ impl<R, E> Queue<R, E> {
     /// How long the next batch may wait for more messages. It is zero if somebody waits for one of them, or the queue is filling up.
     #[must_use]
     pub fn budget(&self) -> Duration {
-        let OpenBatch { rows, events, budget, .. } = &self.filling;
-        if events.is_empty() && rows.len() < self.limits.rows_max / 4 { *budget } else { Duration::ZERO }
+        let OpenBatch { rows, events, budget, event_budget, .. } = &self.filling;
+        match events.len() {
+            _ if rows.len() >= self.limits.rows_max / 4 => Duration::ZERO,
+            0 => *budget,
+            ..LARGE_BATCH_EVENTS => *budget.min(event_budget),
+            _ => Duration::ZERO,
+        }
+    }
+
+    /// Lets the events of the next batch wait for others that are known to follow.
+    pub fn set_event_budget(&mut self, budget: Duration) {
+        self.filling.event_budget = budget;
     }
 
     /// Lowers the budget of the next batch to that of a heartbeat in it.
@@ -354,6 +367,7 @@ impl<R, E> OpenBatch<R, E> {
             events_bytes: 0,
             rows: Vec::new(),
             events: Vec::new(),
+            event_budget: Duration::ZERO,
             budget: Duration::MAX,
         }
     }

@@ -103,7 +103,7 @@ impl VerifiedHeartbeat {
         verdict: &VerdictBody,
         trailer: &VerdictTrailer,
     ) -> Outgoing {
-        let span = self.received.trace.as_mut().map(|trace| trace.verdict());
+        let span = self.received.trace.as_mut().map(|trace| trace.verdict(verdict.status.as_str()));
         let _entered = span.as_ref().map(tracing::Span::enter);
         let sealed = sealer.verdict_with(&self.session.keys, &self.request, verdict, trailer);
         Outgoing::to(self.received.inbox, sealed)

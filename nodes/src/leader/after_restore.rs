@@ -180,7 +180,7 @@ impl PeerLogs {
                 )
             }
             (mismatched, _) => format!(
-                "node {} was not restored with the same `--until`, `--rehearsal` and `[[members]]`; restore it that way, and pass its old data \
+                "node {} was not restored with the same `--until`, `--repeat`, `--rehearsal` and `[[members]]`; restore it that way, and pass its old data \
                  directory as `--also`",
                 list(mismatched)
             ),

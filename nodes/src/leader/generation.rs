@@ -9,7 +9,7 @@ use crate::shared_projector::SharedProjector;
 use events::ids::{Generation, LogIndex, NodeId};
 use events::log::takeover::{Branch, Takeover};
 use events::vocabulary::{ClusterCreated, Event, MemberRemoved};
-use nodes_storage::backup::{LineageScan, RESTORED_FILE, RestoreNote, generation_at};
+use nodes_storage::backup::{LineageScan, RESTORED_FILE, RestoreNote, UndoneChange, generation_at};
 use nodes_storage::disk::Disk;
 use nodes_storage::json_file;
 use nodes_storage::node_history::NodeHistory;
@@ -52,15 +52,16 @@ impl Generations {
         generation_at(self.clock_guard.now()).max(highest.saturating_add(1))
     }
 
-    /// The batch that starts `generation`. In a rebuilt cluster, it first removes the former members.
+    /// The batch that starts `generation`. In a rebuilt cluster, it first repeats the selected changes, and removes the former members.
     #[must_use]
     pub fn events(&self, generation: Generation, note: &RestoreNote) -> Vec<Event> {
-        let (mut events, voters) = (Vec::new(), self.roster.voters());
+        let mut events = Vec::from_iter(note.repeat.iter().filter_map(UndoneChange::event));
+        let members = self.roster.members().iter().map(|member| member.id).collect();
         self.projector.read(|fold| {
             if note.rebuilt_in_term.is_some() {
                 let added = fold.members().filter(|(_, place)| place.is_some()).map(|(node, _)| node);
                 let former: BTreeSet<_> = added.chain(note.former_members.iter().copied()).collect();
-                events.extend(former.difference(&voters).map(|&node| {
+                events.extend(former.difference(&members).map(|&node| {
                     let (by, reason) =
                         ("restore".to_owned(), "not a member of the restored cluster".to_owned());
                     Event::from(MemberRemoved { node, by, reason })

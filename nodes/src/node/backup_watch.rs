@@ -4,7 +4,7 @@ use super::blocking::blocking;
 use crate::config::NodeConfig;
 use crate::telemetry::measures::Measures;
 use events::span::in_words;
-use nodes_api::health_issues::BACKUP_OLD;
+use nodes_api::health_issues::{BACKUP_OLD, UPLOADS_STOPPED};
 use nodes_common::clock::Clock;
 use nodes_storage::backup::LastBackup;
 use nodes_storage::disk::Disk;
@@ -21,6 +21,15 @@ pub(super) async fn run(
 ) {
     let mut last = None;
     loop {
+        let (data, upload_disk) = (config.data_directory.clone(), disk.clone());
+        if let Ok(upload) = blocking(move || LastBackup::read_upload(&*upload_disk, &data)).await {
+            let overdue =
+                upload.filter(|it| clock.now().millis_since(it.taken_at) / 1_000 > it.max_age_seconds);
+            measures.troubles.set(
+                &UPLOADS_STOPPED,
+                overdue.map(|it| format!("it has uploaded no backup since {}", it.taken_at)),
+            );
+        }
         let (data, disk) = (config.data_directory.clone(), disk.clone());
         // If the file cannot be read, keep reporting the age of the last known backup.
         last = blocking(move || LastBackup::read(&*disk, &data)).await.unwrap_or(last);

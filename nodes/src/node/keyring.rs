@@ -4,8 +4,10 @@ mod reload;
 mod successor;
 mod theft;
 
+pub use successor::check_successor;
+
 pub(super) use reload::Reloader;
-pub(super) use theft::{record_theft, refuse_stolen};
+pub(super) use theft::{record_theft, refuse_stolen, report_stolen};
 
 use super::NodeError;
 use crate::config::NodeConfig;

@@ -42,6 +42,7 @@ mod replay;
 mod replay_snapshots;
 mod restore_check;
 mod restore_keys;
+mod restore_outlook;
 pub mod retention;
 mod running;
 mod scrubbing;
@@ -53,12 +54,13 @@ mod tree_indexer;
 pub use certificate_watch::expiring_certificates;
 pub use check::check;
 pub use error::NodeError;
-pub use keyring::{LoadedKeyring, load_keys};
+pub use keyring::{LoadedKeyring, check_successor, load_keys};
 pub use restore_check::{
-    RunningLeader, check_before_restore, configured_membership, members_of, recorded_members, roster_of,
-    running_leader,
+    RebuiltMembers, RunningLeader, check_before_restore, members_of, other_voters, recorded_members,
+    roster_of, running_leader,
 };
 pub use restore_keys::{MissingKeys, missing_keys};
+pub use restore_outlook::RestoreOutlook;
 pub use running::{Node, NodeDeps};
 
 use crate::config::NodeConfig;

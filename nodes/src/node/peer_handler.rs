@@ -149,7 +149,10 @@ impl PeerHandler {
     }
 
     async fn take_forwarded(&self, forwarded: ForwardedBatch) -> Result<Bytes, ProposeError> {
-        let span = tracing::info_span!("propose_forwarded", bytes = forwarded.batch.len());
+        let span = match forwarded.trace {
+            Some(_) => tracing::info_span!("propose_forwarded", bytes = forwarded.batch.len()),
+            None => tracing::Span::none(),
+        };
         continue_from(&span, forwarded.trace.as_deref());
         self.proposer.propose_here(forwarded.batch).instrument(span).await
     }

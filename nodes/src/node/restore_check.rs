@@ -7,14 +7,16 @@ use crate::config::NodeConfig;
 use crate::fence::Announcement;
 use crate::peers::roster::Member;
 use crate::peers::tls::{PeerTls, check_member};
-use crate::peers::{Roster, TonicTransport};
+use crate::peers::{PeerReply, PeerRequest, PeerTransport as _, Roster, TonicTransport};
 use crate::raft::log_store::{decode_membership, encode_membership};
 use crate::raft::snapshot::Snapshot;
 use crate::raft_types::{Membership, PeerNode};
 use events::ids::NodeId;
+use events::vocabulary::MemberPlace;
 use nodes_storage::backup::{Backup, NewMembership};
 use nodes_storage::disk::OsDisk;
 use nodes_storage::history_record::RecordedMember;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -70,14 +72,68 @@ pub fn roster_of(backup: &Backup, config: &NodeConfig) -> Roster {
     Roster::open(&NodeConfig { data_directory: backup.data_directory(), ..config.clone() }, Arc::new(OsDisk))
 }
 
-/// The members of a rebuilt cluster: those of the configuration, all as voters.
-pub fn configured_membership(config: &NodeConfig) -> Result<NewMembership, NodeError> {
-    let nodes = PeerNode::configured(config);
-    let membership = Membership::new(vec![nodes.keys().copied().collect()], nodes);
-    let membership = membership.map_err(|error| NodeError::Failed(error.to_string()))?;
-    encode_membership(&membership)
-        .map(|body| NewMembership { body, snapshot_of: crate::raft::snapshot::of_state })
-        .map_err(NodeError::io)
+/// The members of a rebuilt cluster.
+pub struct RebuiltMembers(Membership);
+
+impl RebuiltMembers {
+    /// `[[members]]` lacks later changes, so a member of the old cluster follows `logged`. New nodes follow their configuration.
+    pub fn new(
+        config: &NodeConfig,
+        logged: &BTreeMap<NodeId, Option<MemberPlace>>,
+    ) -> Result<Self, NodeError> {
+        let mut nodes = PeerNode::configured(config);
+        let mut learners = BTreeSet::new();
+        for (&id, member) in logged {
+            match member.clone() {
+                Some(MemberPlace { name, region, address, votes }) => {
+                    let peers_address =
+                        nodes.remove(&id).map_or(address, |configured| configured.peers_address);
+                    nodes.insert(id, PeerNode { peers_address, name, region: region.to_string() });
+                    learners.extend((!votes).then_some(id));
+                }
+                None if id == config.node => {}
+                None => drop(nodes.remove(&id)),
+            }
+        }
+        let voters = nodes.keys().copied().filter(|id| !learners.contains(id)).collect();
+        Membership::new(vec![voters], nodes)
+            .map(RebuiltMembers)
+            .map_err(|error| NodeError::Failed(error.to_string()))
+    }
+
+    #[must_use]
+    pub fn voters(&self) -> BTreeSet<NodeId> {
+        self.0.voter_ids().collect()
+    }
+
+    pub fn encode(&self) -> Result<NewMembership, NodeError> {
+        encode_membership(&self.0)
+            .map(|body| NewMembership { body, snapshot_of: crate::raft::snapshot::of_state })
+            .map_err(NodeError::io)
+    }
+
+    /// Lets the node know its peers before it has read its log.
+    pub fn store(&self, config: &NodeConfig) {
+        Roster::open(config, Arc::new(OsDisk)).follow(&self.0, BTreeSet::new());
+    }
+}
+
+/// The number of other voters that accept this node's certificate and follow a leader, and the size of a majority.
+pub async fn other_voters(config: &NodeConfig) -> Result<(usize, usize), NodeError> {
+    let tls = PeerTls::load(&config.peers)?;
+    let transport = TonicTransport::new(config.cluster, config.node, tls.client, ANSWER_WITHIN);
+    let roster = Roster::open(config, Arc::new(OsDisk));
+    let voters = roster.voters();
+    let peers = roster.peers();
+    let asks = peers
+        .iter()
+        .filter(|peer| voters.contains(&peer.node))
+        .map(|peer| transport.call(peer, PeerRequest::Status, ANSWER_WITHIN));
+    let replies = futures::future::join_all(asks).await;
+    let following = replies
+        .iter()
+        .filter(|reply| matches!(reply, Ok(PeerReply::Status(status)) if status.leader.is_some()));
+    Ok((following.count(), voters.len() / 2 + 1))
 }
 
 /// Asks the members of one cluster. A fenced leader does not count, unless the restored node would join it.

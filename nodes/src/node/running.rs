@@ -334,6 +334,13 @@ fn watch_keyring(core: &Core, deps: CoreDeps, files: Option<[u8; 32]>) -> Arc<No
         let task = keyring::record_theft(disk.clone(), dir, keyring.clone(), projector.clone());
         core.add_task("theft record", Box::pin(task));
     }
+    let task = keyring::report_stolen(
+        disk.clone(),
+        config.data_directory.clone(),
+        keyring.clone(),
+        projector.clone(),
+    );
+    core.add_task("stolen keyring", Box::pin(task));
     let reloader = keyring::Reloader { config, keyring, projector, measures, requests: requests.clone() };
     core.add_task("keyring reload", Box::pin(reloader.run(files)));
     requests

@@ -21,6 +21,7 @@ use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::trace::SdkTracerProvider;
 use sampler::RatioSampler;
 use std::io::IsTerminal;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tonic::transport::ClientTlsConfig;
 use tracing_subscriber::filter::filter_fn;
@@ -30,6 +31,14 @@ use tracing_subscriber::{EnvFilter, Layer, Registry};
 
 /// At the end of the process, remaining spans are sent within this time.
 const FLUSH_WITHIN: Duration = Duration::from_secs(3);
+
+static IS_EXPORTING: AtomicBool = AtomicBool::new(false);
+
+/// Whether this process sends its traces anywhere.
+#[must_use]
+pub fn is_exporting() -> bool {
+    IS_EXPORTING.load(Ordering::Relaxed)
+}
 
 /// Why telemetry could not be set up.
 #[derive(Debug, thiserror::Error)]
@@ -62,6 +71,7 @@ impl Telemetry {
         let mut layers = vec![lines(config.format, filter)];
         if let Some(provider) = &traces {
             layers.push(spans(provider));
+            IS_EXPORTING.store(true, Ordering::Relaxed);
         }
         tracing_subscriber::registry().with(layers).try_init().map_err(|_| TelemetryError::SetTwice)?;
         Ok(Telemetry { traces })

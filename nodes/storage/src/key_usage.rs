@@ -41,6 +41,11 @@ pub fn file_needing(dir: &Path, key: u32) -> Result<Option<PathBuf>, StorageErro
     Ok(None)
 }
 
+/// Whether there is any segment below `dir`, as in every backup.
+pub fn has_segments(dir: &Path) -> Result<bool, StorageError> {
+    Ok(files_below(dir)?.into_iter().any(|(path, _)| segment_number_of(&path).is_some()))
+}
+
 /// Like [`file_needing`], for a node's data directory and archive.
 pub fn node_file_needing(config: &StorageConfig, key: u32) -> Result<Option<PathBuf>, StorageError> {
     match (file_needing(&config.data_directory, key)?, ArchiveIdentity::of(config, Arc::new(OsDisk))) {

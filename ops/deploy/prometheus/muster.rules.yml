@@ -164,6 +164,14 @@ groups:
           summary: "BACKUP_OLD at {{ $labels.instance }}: the node's last successful backup is too old"
           next_step: "check the output of the backup job: `journalctl -u muster-backup`"
           runbook: docs/troubles.md#backup_old
+      - alert: MusterUploadsStopped
+        expr: muster_trouble{code="UPLOADS_STOPPED"} == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "UPLOADS_STOPPED at {{ $labels.instance }}: the node's backups no longer reach the off-site storage"
+          next_step: "check `journalctl -u muster-backup`, and `backup.env` in the cluster directory"
+          runbook: docs/troubles.md#uploads_stopped
       - alert: MusterNoBackup
         expr: max(muster_backup_age_seconds) < 0
         for: 6h
@@ -396,6 +404,14 @@ groups:
           summary: "HARDWARE_KEYS_REFUSED at {{ $labels.instance }}: many devices get no session because they cannot sign with their hardware keys"
           next_step: "run `muster device list --hardware-key refused`; if they share a firmware version, pause its rollout"
           runbook: docs/troubles.md#hardware_keys_refused
+      - alert: MusterRestoredWithStolenKeys
+        expr: muster_trouble{code="RESTORED_WITH_STOLEN_KEYS"} == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "RESTORED_WITH_STOLEN_KEYS at {{ $labels.instance }}: the cluster was restored with the stolen keyring, so terminals that have the newer keys refuse it"
+          next_step: "install the keyring that replaced it; waiting does not help"
+          runbook: docs/troubles.md#restored_with_stolen_keys
       - alert: MusterTerminalsPinNewerKeys
         expr: muster_trouble{code="TERMINALS_PIN_NEWER_KEYS"} == 1
         for: 1m

@@ -145,7 +145,7 @@ enum Command {
     Manual(manual::ManualArguments),
 }
 
-pub use commands::node::HEALTH_WITHIN;
+pub use crate::host::node_health::HEALTH_WITHIN;
 
 /// How long the process waits at exit for unfinished tasks, such as a node that is still reading its log.
 const ABANDONED_WITHIN: Duration = Duration::from_secs(2);

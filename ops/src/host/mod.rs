@@ -1,11 +1,17 @@
-//! Installs a [bundle](control::cluster::bundle) on a host.
+//! Installs a [bundle](control::cluster::bundle) on a host, or updates the host with a newer one.
 //!
-//! `layout` says what the host needs, `plan` compares that with what it has, and `step` makes the changes. Nothing is
-//! changed until the whole plan is known to be valid, and no step replaces or deletes a file's contents.
+//! `layout` says what the host needs, `plan` compares that with what it has, and `step` adds what is missing. Nothing is
+//! changed until the whole plan is known to be valid. Only `update` replaces or deletes files.
 
 mod layout;
+pub(crate) mod node_health;
 mod plan;
+mod service;
+mod state;
 mod step;
+mod update;
 
-pub(crate) use layout::{NODE_DIR, plan_for};
+pub(crate) use layout::{NODE_DIR, installed_node_config, plan_for};
+pub(crate) use state::HostState;
 pub(crate) use step::Step;
+pub(crate) use update::{Update, UpdateOptions};

@@ -1,43 +1,55 @@
 //! Compares what a host needs with what it has, and lists the steps in between.
 
-use super::step::{NFT, Owner, Step, check_nftables, systemctl};
+use super::service::Service;
+use super::step::{FileVersion, NFT, Owner, Step, check_nftables, systemctl};
 use anyhow::{Context as _, Result};
 use control::cluster::bundle::Files;
 use nodes_client::exit::usage;
 use nodes_client::files::{read_bytes, read_text};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::Metadata;
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+/// A file as the bundle wants it.
+pub(super) struct ManagedFile {
+    pub service: Service,
+    pub version: FileVersion,
+    /// It is the host's own file with the bundle's variables, so an edit is no conflict.
+    pub is_merged: bool,
+}
+
 pub(crate) struct Plan {
-    root: Option<PathBuf>,
-    steps: Vec<Step>,
+    pub(super) root: Option<PathBuf>,
+    /// The update writes the files, so they need no steps.
+    pub(super) is_update: bool,
+    /// The service to which the next files belong.
+    pub(super) service: Service,
+    pub(super) files: BTreeMap<PathBuf, ManagedFile>,
+    /// The keyring, after the encrypted file that it names.
+    pub(super) keyring_files: Vec<PathBuf>,
+    pub(super) steps: Vec<Step>,
     /// Units start after all files are in place.
-    units: Vec<Step>,
+    pub(super) units: Vec<Step>,
     /// Existing files that differ from the bundle's.
     pub(crate) kept: Vec<PathBuf>,
     pub(crate) warnings: Vec<String>,
 }
 
 impl Plan {
-    pub(super) fn new(root: Option<&Path>) -> Result<Self> {
-        if root.is_none() && !rustix::process::geteuid().is_root() {
-            return Err(usage("only root can read and write the services' files; use sudo"));
-        }
-        if root.is_none() && !Path::new("/run/systemd/system").is_dir() {
-            return Err(usage(
-                "systemd is not running; to install into a system that has not booted, pass --root DIR",
-            ));
-        }
-        Ok(Plan {
+    pub(super) fn new(root: Option<&Path>, is_update: bool) -> Self {
+        Plan {
+            is_update,
+            service: Service::Node,
+            files: BTreeMap::new(),
+            keyring_files: Vec::new(),
             root: root.map(Path::to_owned),
             steps: Vec::new(),
             units: Vec::new(),
             kept: Vec::new(),
             warnings: Vec::new(),
-        })
+        }
     }
 
     pub(crate) fn steps(&self) -> Vec<&Step> {
@@ -96,15 +108,24 @@ impl Plan {
         self.directory(path, &owner)
     }
 
-    /// Adds a variable to a unit's environment file. Another value would start another node or server, so it is an error.
+    /// Adds a variable to a unit's environment file. Another value would start another node or server, so only an update replaces it.
     pub(super) fn variable(&mut self, file: &str, name: &str, value: &str) -> Result<()> {
         let path = self.on_disk(file);
         let text = inspect(&path)?.map(|_| read_text(&path)).transpose()?.unwrap_or_default();
-        let set = text
-            .lines()
-            .rev()
-            .find_map(|line| line.trim().strip_prefix(name)?.trim_start().strip_prefix('='));
-        match set.map(|set| set.trim().trim_matches(['"', '\''])) {
+        match variable_in(&text, name) {
+            set if self.is_update && set != Some(value) => {
+                let planned = self.files.remove(&path).map(|file| file.version);
+                let mut version =
+                    planned.or(FileVersion::read(&path)?).unwrap_or_else(|| FileVersion::new(b"", None));
+                let text = String::from_utf8_lossy(&version.contents.0);
+                let others: String = text
+                    .lines()
+                    .filter(|line| variable_in(line, name).is_none())
+                    .flat_map(|line| [line, "\n"])
+                    .collect();
+                version.contents.0 = format!("{others}{name}={value}\n").into_bytes();
+                self.files.insert(path, ManagedFile { service: self.service, version, is_merged: true });
+            }
             None => self.steps.push(Step::AddVariable { path, line: format!("{name}={value}") }),
             Some(set) if set == value => {}
             Some(set) => {
@@ -164,14 +185,28 @@ impl Plan {
         Ok(())
     }
 
-    fn file(&mut self, path: PathBuf, contents: &[u8], owner: Option<&Owner>) -> Result<()> {
+    pub(super) fn file(&mut self, path: PathBuf, contents: &[u8], owner: Option<&Owner>) -> Result<()> {
+        self.files.insert(
+            path.clone(),
+            ManagedFile {
+                service: self.service,
+                version: FileVersion::new(contents, owner),
+                is_merged: false,
+            },
+        );
         // Another program, such as an ACME client, manages the target of a link.
         let found = if path.is_symlink() { path.symlink_metadata().ok() } else { inspect(&path)? };
         let Some(found) = found else {
-            self.steps.push(Step::CreateFile { path, owner: owner.cloned(), contents: contents.to_vec() });
+            if !self.is_update {
+                self.steps.push(Step::CreateFile {
+                    path,
+                    owner: owner.cloned(),
+                    contents: contents.to_vec(),
+                });
+            }
             return Ok(());
         };
-        if !found.is_file() || *read_bytes(&path)? != contents {
+        if !self.is_update && (!found.is_file() || *read_bytes(&path)? != contents) {
             self.kept.push(path.clone());
         }
         if let Some(owner) =
@@ -192,8 +227,14 @@ impl Plan {
     }
 }
 
+pub(super) fn variable_in<'a>(text: &'a str, name: &str) -> Option<&'a str> {
+    let set =
+        text.lines().rev().find_map(|line| line.trim().strip_prefix(name)?.trim_start().strip_prefix('='));
+    set.map(|set| set.trim().trim_matches(['"', '\'']))
+}
+
 /// Follows only root's own links, because a compromised service could otherwise direct root to another directory.
-fn inspect(path: &Path) -> Result<Option<Metadata>> {
+pub(super) fn inspect(path: &Path) -> Result<Option<Metadata>> {
     match path.symlink_metadata() {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Ok(link) if link.is_symlink() && link.uid() != 0 => {

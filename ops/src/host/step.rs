@@ -2,7 +2,8 @@
 
 use anyhow::{Context as _, Result, ensure};
 use fileio::atomic_file::{NewFile, folder_of, replace};
-use serde::Serialize;
+use nodes_api::Base64;
+use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::fs::{DirBuilder, Metadata};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, fchown, lchown};
@@ -23,8 +24,50 @@ pub(crate) struct Owner {
 }
 
 impl Owner {
+    pub(super) fn root() -> Self {
+        Owner {
+            name: "root".to_owned(),
+            uid: rustix::process::geteuid().as_raw(),
+            gid: rustix::process::getegid().as_raw(),
+        }
+    }
+
     pub(super) fn can_read(&self, file: &Metadata) -> bool {
         file.uid() == self.uid || file.mode() & if file.gid() == self.gid { 0o040 } else { 0o004 } != 0
+    }
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct FileVersion {
+    pub contents: Base64,
+    pub uid: u32,
+    pub gid: u32,
+    pub mode: u32,
+}
+
+impl FileVersion {
+    /// Everybody may read a file without an owner.
+    pub(super) fn new(contents: &[u8], owner: Option<&Owner>) -> Self {
+        let Owner { uid, gid, .. } = owner.cloned().unwrap_or_else(Owner::root);
+        FileVersion {
+            contents: Base64(contents.to_vec()),
+            uid,
+            gid,
+            mode: if owner.is_some() { 0o600 } else { 0o644 },
+        }
+    }
+
+    pub(super) fn read(path: &Path) -> Result<Option<Self>> {
+        let Ok(found) = path.metadata() else { return Ok(None) };
+        let contents = Base64(nodes_client::files::read_bytes(path)?.to_vec());
+        Ok(Some(FileVersion { contents, uid: found.uid(), gid: found.gid(), mode: found.mode() & 0o777 }))
+    }
+
+    pub(super) fn stage(&self, path: &Path) -> Result<NewFile> {
+        std::fs::create_dir_all(folder_of(path))?;
+        let new = NewFile::beside(path, self.mode)?;
+        fchown(new.file(), Some(self.uid), Some(self.gid))?;
+        Ok(new.with(&self.contents.0)?)
     }
 }
 
@@ -94,10 +137,7 @@ impl Step {
                 lchown(path, Some(owner.uid), Some(owner.gid))?;
             }
             Step::CreateFile { path, owner, contents } => {
-                std::fs::create_dir_all(folder_of(path))?;
-                let new = NewFile::beside(path, if owner.is_some() { 0o600 } else { 0o644 })?;
-                owner.iter().try_for_each(|owner| fchown(new.file(), Some(owner.uid), Some(owner.gid)))?;
-                new.with(contents)?.create()?;
+                FileVersion::new(contents, owner.as_ref()).stage(path)?.create()?;
             }
             Step::SetOwner { path, owner } => lchown(path, Some(owner.uid), Some(owner.gid))?,
             Step::AddVariable { path, line } => {
@@ -158,7 +198,7 @@ pub(super) fn check_nftables(rules: &str) -> Result<()> {
     output_of(Command::new(NFT).args(["--check", "--", rules])).map(drop)
 }
 
-fn output_of(command: &mut Command) -> Result<String> {
+pub(super) fn output_of(command: &mut Command) -> Result<String> {
     let output = command.output().with_context(|| format!("running {}", command.get_program().display()))?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())

@@ -17,6 +17,7 @@
 //!   processes.rs   CPU and memory by process      log_bytes.rs   log size on disk
 //!   open_files.rs  the connection limit set by file descriptors
 //!   report.rs      JSON or table output; goals.rs: performance goals; machine.rs: hardware description
+//!   cost.rs        nats-server and the nodes at the real heartbeat rate: `muster-bench cost`
 //!   alone.rs       only (c), for profiling: `muster-bench alone`
 //!   detection.rs   (c) with all rules and without any: `muster-bench detection`
 //!   back_test.rs   a back-test on one month of a million terminals: `muster-bench back-test`
@@ -42,6 +43,7 @@ mod baseline;
 pub mod botnet;
 mod changes;
 mod connected;
+pub mod cost;
 pub mod detection;
 mod echo;
 mod engines;

@@ -16,7 +16,7 @@ use tests::bench::logins::{self, LoginsPlan};
 use tests::bench::replay::{ReplayPlan, fold};
 use tests::bench::restart::{self, RestartPlan};
 use tests::bench::{
-    Part, Plan, alone, back_test, check_connections, detection, judge, licenses, replay, respond, run,
+    Part, Plan, alone, back_test, check_connections, cost, detection, judge, licenses, replay, respond, run,
 };
 
 /// Compare muster with a NATS echo and JetStream R3, on this machine, in one interleaved run.
@@ -53,7 +53,7 @@ struct Arguments {
     /// The nodes' `limits.sessions_kept` in the part `fleet`
     #[arg(long, value_name = "N")]
     sessions_kept: Option<u32>,
-    /// Also measure the fleets and the failover with this `muster` program, such as that of the last release
+    /// Also measure the fleets, the failover and `cost` with this `muster` program, such as that of the last release
     #[arg(long, value_name = "FILE")]
     baseline: Option<PathBuf>,
     /// Only these parts
@@ -128,6 +128,8 @@ enum Command {
     /// Measure what paying terminals notice of zombies that flood the service, reconnect in a loop and leak connections;
     /// runs in its own network namespace, needs root, nginx, nftables and iproute2, and takes six minutes or more
     Botnet(Botnet),
+    /// Measure the memory and CPU time of nats-server and the nodes, and activations, beside --baseline; takes ten minutes
+    Cost,
     /// Measure `license import`, and the memory of licenses with twelve payments each
     Licenses {
         /// The sizes of the imports; memory is measured for the last one
@@ -314,6 +316,9 @@ async fn main() -> Result<()> {
             show(json, &licenses::run(&plan_of(&arguments)?, rows, nodes, &say).await?, |report| {
                 report.text()
             })
+        }
+        Some(Command::Cost) => {
+            show(json, &cost::run(&plan_of(&arguments)?, &say).await?, |report| report.text())
         }
         Some(Command::Alone { gate: false }) => alone::run(&plan_of(&arguments)?, &say).await,
         Some(Command::Alone { gate: true }) => {

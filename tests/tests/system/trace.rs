@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
+use testbed::service::{AuthorizerProcess, Identity, Site};
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Request, Response, Status};
@@ -56,6 +57,61 @@ fn one_heartbeat_is_one_trace_from_the_agent_to_its_verdict() {
     let (agent, verdict) = (&whole["heartbeat"].span, &whole["verdict"].span);
     assert!(agent.start_time_unix_nano <= whole["message"].span.start_time_unix_nano);
     assert!(verdict.start_time_unix_nano <= agent.end_time_unix_nano, "the answer ends the agent's span");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_activation_and_session_name_their_causes_and_every_trace_names_a_device() {
+    let collector = tokio::task::block_in_place(Collector::start);
+    let telemetry = format!("\n[telemetry]\notlp_endpoint = {:?}\n", collector.endpoint);
+    let mut staged = tests::staged_with(&tests::programs(), 4).await;
+    let (dir, stage) = (staged.dir.path(), &mut staged.stage);
+    for node in 1..=3 {
+        stage.cluster.kill(node).unwrap();
+        let file = dir.join(format!("cluster/nodes/{node}/node.toml"));
+        std::fs::write(&file, std::fs::read_to_string(&file).unwrap() + &telemetry).unwrap();
+    }
+    stage.cluster.launch().await.unwrap();
+    let settings = format!("apps = ['other']{telemetry}");
+    let authorizer = AuthorizerProcess::start(
+        &tests::muster(),
+        &stage.cluster.authorizer_context(),
+        &dir.join("edge"),
+        &settings,
+    )
+    .await
+    .unwrap();
+    let mut player = Site::new(&authorizer.url())
+        .unwrap()
+        .player(Identity::Simulated(stage.crowd.socket(0)), [198, 18, 0, 1].into());
+    assert!(!player.renew().await.unwrap().is_ok());
+    let home = &stage.agents[0].0;
+    home.activate(&stage.codes[1]).await.unwrap_err();
+
+    let mut missing = vec![
+        vec![("device", home.device.to_string()), ("outcome", "refused".into()), ("code", "used".into())],
+        vec![("device", stage.devices().last().unwrap().to_string()), ("reason", "app_not_allowed".into())],
+    ];
+    tokio::task::block_in_place(move || {
+        let deadline = Instant::now() + PATIENCE;
+        while !missing.is_empty() {
+            let spans = collector
+                .received
+                .recv_timeout(deadline - Instant::now())
+                .unwrap_or_else(|_| panic!("{missing:?}"));
+            for ServiceSpan { span, .. } in told(spans) {
+                let value = |key: &str| {
+                    span.attributes.iter().find(|it| it.key == key).map(|it| text(it.value.as_ref()))
+                };
+                assert!(
+                    !span.parent_span_id.is_empty() || value("device").and(value("outcome")).is_some(),
+                    "{}",
+                    span.name
+                );
+                missing.retain(|wanted| wanted.iter().any(|(key, text)| value(key).as_ref() != Some(text)));
+            }
+        }
+        drop(collector);
+    });
 }
 
 /// A span and the service that emitted it.

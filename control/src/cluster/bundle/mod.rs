@@ -3,22 +3,32 @@
 //! It has no CA key, no operator token and no bootstrap file, so installing it cannot found a cluster.
 
 mod pack;
+mod relay_peers;
+mod serial;
 mod services;
 
 pub use pack::{WrittenBundle, write_bundles};
-pub(super) use services::{AUTHORIZERS_FOLDER, CONSOLES_FOLDER};
+pub(super) use services::{
+    AUTHORIZERS_FOLDER, CONSOLES_FOLDER, authorizer_logins, forget_certificates, move_services,
+};
 pub use services::{AuthorizerPlan, add_authorizers, add_console, trust_client_certificates};
 
 use anyhow::{Result, ensure};
 use events::ids::{ClusterId, NodeId};
 use nodes_api::Base64;
 use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
 
 const FORMAT: u32 = 1;
 /// In the cluster's directory.
 pub const BUNDLES_FOLDER: &str = "bundles";
+
+/// The variables of the backup job, in the cluster's directory and among a node's files.
+pub const BACKUP_VARIABLES_FILE: &str = "backup.env";
+/// The serial number travels as a file of each service, because version 0.3.0 rejects unknown fields.
+const SERIAL_FILE: &str = ".bundle-serial";
 
 /// Contents by path, relative to a service's directory.
 pub type Files = BTreeMap<PathBuf, Base64>;
@@ -27,6 +37,9 @@ pub type Files = BTreeMap<PathBuf, Base64>;
 #[serde(deny_unknown_fields)]
 pub struct Bundle {
     muster_bundle: u32,
+    /// Rises whenever any bundle of the cluster changes. It is 0 before version 0.4.0.
+    #[serde(skip)]
+    pub serial: u64,
     pub cluster: ClusterId,
     pub host: String,
     pub node: Option<NodePart>,
@@ -56,6 +69,7 @@ impl Bundle {
     fn empty(cluster: ClusterId, host: &str) -> Self {
         Bundle {
             muster_bundle: FORMAT,
+            serial: 0,
             cluster,
             host: host.to_owned(),
             node: None,
@@ -77,7 +91,10 @@ impl Bundle {
             muster_bundle == FORMAT,
             "it has format {muster_bundle}, which needs a newer version of muster"
         );
-        let bundle: Bundle = events::json::read(text).map_err(invalid)?;
+        let mut bundle: Bundle = events::json::read(text).map_err(invalid)?;
+        let serials =
+            Vec::from_iter(bundle.files_mut().filter_map(|files| files.remove(Path::new(SERIAL_FILE))));
+        bundle.serial = serials.first().map_or(Ok(0), |it| String::from_utf8_lossy(&it.0).parse())?;
         bundle.check_paths()?;
         Ok(bundle)
     }
@@ -91,6 +108,18 @@ impl Bundle {
             ("console", self.console.as_ref()),
         ];
         parts.into_iter().filter_map(|(name, files)| Some((name, files?)))
+    }
+
+    fn files_mut(&mut self) -> impl Iterator<Item = &mut Files> {
+        let nats = self.nats.iter_mut().map(|nats| &mut nats.files);
+        nats.chain(self.node.iter_mut().map(|node| &mut node.files))
+            .chain(&mut self.authorizer)
+            .chain(&mut self.console)
+    }
+
+    /// Identifies the contents, without the serial number.
+    pub fn digest(&self) -> Result<String> {
+        Ok(digest(&zeroize::Zeroizing::new(serde_json::to_vec(self)?)))
     }
 
     /// Root writes to these paths, and puts some of them into systemd's configuration.
@@ -107,12 +136,21 @@ impl Bundle {
     }
 }
 
+#[must_use]
+pub fn digest(contents: &[u8]) -> String {
+    data_encoding::HEXLOWER.encode(&Sha256::digest(contents))
+}
+
 const PLAIN_CHARACTERS: &str = "letters, digits, `-`, `_` and `.`";
 
 pub fn check_archive(archive: &Path) -> Result<()> {
     ensure!(
         archive.strip_prefix("/").is_ok_and(is_plain),
         "the archive {archive:?} must be an absolute path with only {PLAIN_CHARACTERS}"
+    );
+    ensure!(
+        !["/dev", "/proc", "/sys"].iter().any(|dir| archive.starts_with(dir)),
+        "the archive {archive:?} is not on a disk"
     );
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! Collects the files of each host from the cluster's directory.
 
 use super::services::{AUTHORIZERS_FOLDER, CONSOLES_FOLDER, complete_authorizer, complete_console};
-use super::{Bundle, Files, NatsPart, NodePart, is_plain};
+use super::{BACKUP_VARIABLES_FILE, Bundle, Files, NatsPart, NodePart, SERIAL_FILE, is_plain};
 use crate::cluster::extend::named_files;
 use crate::cluster::nats_servers::{file_name, region_dir};
 use crate::cluster::node_files::{NodeFile, member_hosts};
@@ -13,8 +13,8 @@ use events::ids::{ClusterId, NodeId};
 use nodes_api::Base64;
 use nodes_client::context::Context;
 use nodes_client::exit::usage;
-use nodes_client::files::{read_bytes, write_secret};
-use nodes_common::keyring_store::KeyringStore;
+use nodes_client::files::{read_bytes, read_text, write_secret};
+use nodes_common::keyring_store::Descriptor;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -29,6 +29,7 @@ const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 pub struct WrittenBundle {
     pub host: String,
     pub file: PathBuf,
+    pub serial: u64,
     pub node: Option<NodeId>,
     pub services: Vec<&'static str>,
 }
@@ -43,6 +44,7 @@ impl Bundles {
 
 /// Replaces the contents of `dir/bundles`. Of several nodes on one host, the newest is taken to replace the others.
 pub fn write_bundles(dir: &Path, this_year: i32) -> Result<Vec<WrittenBundle>> {
+    let _lock = provisioning::files::lock_folder(dir)?;
     let mut bundles = Bundles(Context::load(Some(&dir.join("context.json")))?.cluster, BTreeMap::new());
     for file in NodeFile::all(dir)? {
         let host = member_hosts(std::slice::from_ref(&file))?.remove(&file.node);
@@ -58,7 +60,9 @@ pub fn write_bundles(dir: &Path, this_year: i32) -> Result<Vec<WrittenBundle>> {
     for (host, own) in entries(&dir.join(CONSOLES_FOLDER), Path::is_dir)? {
         bundles.of(&host).console = Some(complete_console(files_in(&own)?, dir, &host, this_year)?);
     }
+    super::relay_peers::connect(dir, &mut bundles.1)?;
     bundles.1.values().try_for_each(|bundle| check(dir, bundle))?;
+    let serial = super::serial::assign(dir, bundles.1.values())?;
 
     let out = dir.join(super::BUNDLES_FOLDER);
     create_dir(&out)?;
@@ -67,11 +71,14 @@ pub fn write_bundles(dir: &Path, this_year: i32) -> Result<Vec<WrittenBundle>> {
     for (_, old) in entries(&out, |file| file.extension().is_some_and(|it| it == "bundle"))? {
         std::fs::remove_file(&old).with_context(|| format!("deleting {}", old.display()))?;
     }
-    let write = |(host, bundle): (String, Bundle)| {
+    let write = |(host, mut bundle): (String, Bundle)| {
+        for files in bundle.files_mut() {
+            files.insert(SERIAL_FILE.into(), Base64(serial.to_string().into_bytes()));
+        }
         let file = out.join(format!("{}.bundle", host.trim_matches(['[', ']'])));
         write_secret(&file, &Zeroizing::new(serde_json::to_vec_pretty(&bundle)?))?;
         let services = bundle.services().map(|(name, _)| name).collect();
-        Ok(WrittenBundle { host, file, node: bundle.node.map(|node| node.id), services })
+        Ok(WrittenBundle { host, file, serial, node: bundle.node.map(|node| node.id), services })
     };
     bundles.1.into_iter().map(write).collect()
 }
@@ -99,17 +106,55 @@ fn node_part(dir: &Path, file: &NodeFile) -> Result<NodePart> {
     // A keyring descriptor names the encrypted file.
     let keyring =
         file.document.get("keyring").and_then(|keyring| keyring.as_str()).map(|named| in_dir(named.as_ref()));
-    if let Some(keyring) = keyring.filter(|keyring| is_plain(keyring)).map(|keyring| dir.join(keyring)) {
-        let store = KeyringStore::open(&keyring)
-            .map_err(|error| usage(format!("reading {}: {error}", keyring.display())))?;
-        paths.extend(store.file().strip_prefix(dir).map(Path::to_owned));
+    if let Some(keyring) = keyring.filter(|keyring| is_plain(keyring)) {
+        let descriptor = Descriptor::of(&read_bytes(&dir.join(&keyring))?)
+            .map_err(|error| usage(format!("reading {}: {error}", dir.join(&keyring).display())))?;
+        let encrypted = descriptor.and_then(|it| it.file).map(|file| dir.join(&keyring).with_file_name(file));
+        paths.extend(
+            encrypted.and_then(|file| Some(file.strip_prefix(dir).ok()?.components().collect::<PathBuf>())),
+        );
     }
     paths.retain(|path| path.is_relative());
-    let files =
+    let mut files: Files =
         paths.into_iter().map(|path| Ok((path.clone(), read(&dir.join(path))?))).collect::<Result<_>>()?;
+    if let Some(variables) = [dir.join(&own), dir.to_owned()]
+        .map(|dir| dir.join(BACKUP_VARIABLES_FILE))
+        .iter()
+        .find(|file| file.exists())
+    {
+        files.insert(BACKUP_VARIABLES_FILE.into(), Base64(read_variables(variables)?.into_bytes()));
+    }
     let archive =
         file.document.get("retention").and_then(|retention| retention.get("archive_directory")?.as_str());
     Ok(NodePart { id: file.node, archive: archive.map(PathBuf::from), files })
+}
+
+/// systemd silently ignores a line that it does not understand, such as one with `export`.
+fn read_variables(file: &Path) -> Result<String> {
+    let mut text = String::new();
+    for (number, line) in (1..)
+        .zip(read_text(file)?.replace("\r\n", "\n").replace("\\\n", "").split(['\n', '\r']).map(str::trim))
+    {
+        let is_name =
+            |name: &str| !name.is_empty() && name.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'_');
+        match line.strip_prefix("export ").unwrap_or(line).split_once('=') {
+            _ if line.is_empty() || line.starts_with(['#', ';']) => {}
+            Some((name, value)) if is_name(name.trim()) => {
+                text += &format!("{}={}\n", name.trim(), value.trim())
+            }
+            _ => return Err(usage(format!("{}, line {number}: expected NAME=VALUE", file.display()))),
+        }
+    }
+    if text.contains("MUSTER_BACKUP_REMOTE=")
+        && !text.contains("MUSTER_BACKUP_UPLOAD=")
+        && !text.contains("--upload")
+    {
+        return Err(usage(format!(
+            "{} lacks MUSTER_BACKUP_UPLOAD, so nothing would be uploaded",
+            file.display()
+        )));
+    }
+    Ok(text)
 }
 
 fn add_nats_servers(dir: &Path, bundles: &mut Bundles) -> Result<()> {

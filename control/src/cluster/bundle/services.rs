@@ -1,9 +1,9 @@
 //! The authorizers and consoles of a cluster's directory. Each has a subdirectory with its settings. Its credentials
-//! are issued for each bundle, so that they always match the current CA and nodes.
+//! are issued with the bundles, and again whenever the CA has a new key.
 
 use super::Files;
 use super::pack::entries;
-use crate::cluster::certificates::CertificateWithKey;
+use crate::cluster::certificates::{Authority, CertificateWithKey};
 use crate::cluster::certify::{OF_MEMBERS, authority_in};
 use crate::cluster::node_files::NodeFile;
 use crate::dirs::create_dir;
@@ -12,15 +12,17 @@ use nodes_api::Base64;
 use nodes_api::roles::AccessRole;
 use nodes_client::context::{ClientCertificate, Context};
 use nodes_client::exit::usage;
-use nodes_client::files::{read_text, write_public};
-use std::fmt::Write as _;
+use nodes_client::files::{read_text, write_public, write_secret};
+
 use std::path::Path;
 
 pub(in crate::cluster) const AUTHORIZERS_FOLDER: &str = "authorizers";
 pub(in crate::cluster) const CONSOLES_FOLDER: &str = "consoles";
-const AUTHORIZER_FILE: &str = "authorizer.toml";
-const AUTHORIZER_PORT: u16 = 7600;
+pub(super) const AUTHORIZER_FILE: &str = "authorizer.toml";
+pub(super) const AUTHORIZER_PORT: u16 = 7600;
 const CONSOLE_PORT: u16 = 8443;
+/// In a service's directory: the certificate and key of the last bundle.
+const ISSUED_FILE: &str = ".issued.json";
 
 pub struct AuthorizerPlan<'a> {
     pub hosts: &'a [String],
@@ -30,20 +32,13 @@ pub struct AuthorizerPlan<'a> {
 }
 
 impl AuthorizerPlan<'_> {
-    /// The text of `authorizer.toml` on `host`.
-    fn settings(&self, host: &str) -> String {
+    /// The text of `authorizer.toml`.
+    fn settings(&self) -> String {
         let mode = if self.is_shadow { "shadow" } else { "enforce" };
-        let mut text =
+        let text =
             format!("# See docs/authorizer-reference.md.\ncontext = \"context.json\"\nmode = \"{mode}\"\n");
         let Some(upstream) = self.upstream.map(toml::Value::from) else { return text };
-        let mut relay = format!("\n[relay]\nupstream = {upstream}\n");
-        if self.hosts.len() > 1 {
-            let peers =
-                Vec::from_iter(self.hosts.iter().map(|host| format!("http://{host}:{AUTHORIZER_PORT}")));
-            let _ = writeln!(text, "listen = \"{}:{AUTHORIZER_PORT}\"", any_address(host));
-            let _ = writeln!(relay, "peers = {}", toml::Value::from(peers));
-        }
-        text + &relay
+        format!("{text}\n[relay]\nupstream = {upstream}\n")
     }
 }
 
@@ -72,25 +67,14 @@ pub fn add_authorizers(dir: &Path, plan: &AuthorizerPlan<'_>) -> Result<Vec<Stri
                 own.display()
             )));
         }
-        let (file, mut text) = (own.join(AUTHORIZER_FILE), plan.settings(host));
-        if let Some((other, its)) = existing.as_ref().filter(|_| !file.exists()) {
-            if !has_settings {
-                text = read_text(&its.join(AUTHORIZER_FILE))?;
-                warnings.push(format!(
-                    "{} is a copy of the settings for {other}; check its `mode`",
-                    file.display()
-                ));
-            }
-            warnings.extend(text.contains("[relay]").then(|| format!(
-                "if {host} and {other} serve the same site, each needs a `listen` address that the other can reach, \
-                     and both in `relay.peers`. Otherwise their streams end after a few minutes (docs/stream-relay.md)"
-            )));
+        let (file, mut text) = (own.join(AUTHORIZER_FILE), plan.settings());
+        if let Some((other, its)) = existing.as_ref().filter(|_| !file.exists() && !has_settings) {
+            text = read_text(&its.join(AUTHORIZER_FILE))?;
+            warnings
+                .push(format!("{} is a copy of the settings for {other}; check its `mode`", file.display()));
         }
         if !add_settings(&own, AUTHORIZER_FILE, &text)? && has_settings {
-            warnings.push(format!(
-                "{} keeps its earlier settings; edit it and its copy on the host",
-                file.display()
-            ));
+            warnings.push(format!("{} keeps its earlier settings; edit it instead", file.display()));
         }
     }
     Ok(warnings)
@@ -105,7 +89,7 @@ pub fn add_console(dir: &Path, host: &str) -> Result<()> {
     add_settings(&dir.join(CONSOLES_FOLDER).join(host), "console.toml", &text).map(drop)
 }
 
-fn any_address(host: &str) -> &'static str {
+pub(super) fn any_address(host: &str) -> &'static str {
     if host.starts_with('[') { "[::]" } else { "0.0.0.0" }
 }
 
@@ -123,14 +107,14 @@ pub(super) fn complete_authorizer(mut files: Files, dir: &Path, host: &str, this
     let mut client = None;
     if !files.contains_key(Path::new("context.json")) {
         let (context, authority) = authority_in(dir, OF_MEMBERS, this_year)?;
-        let mut name = host.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
-        name.truncate(63);
-        let issued = authority.certify_operator(
-            context.cluster,
-            AccessRole::Authorizer,
-            name.trim_matches('-'),
-            authority.last_day(),
-        )?;
+        let issued = issue_once(&dir.join(AUTHORIZERS_FOLDER).join(host), &authority, || {
+            authority.certify_operator(
+                context.cluster,
+                AccessRole::Authorizer,
+                &login_of(host),
+                authority.last_day(),
+            )
+        })?;
         client = Some(add_certificate(&mut files, "operator", &issued));
     }
     with_context(files, dir, client)
@@ -140,11 +124,82 @@ pub(super) fn complete_authorizer(mut files: Files, dir: &Path, host: &str, this
 pub(super) fn complete_console(mut files: Files, dir: &Path, host: &str, this_year: i32) -> Result<Files> {
     if !files.contains_key(Path::new("tls.pem")) {
         let (_, authority) = authority_in(dir, OF_MEMBERS, this_year)?;
-        let issued = authority
-            .certify_host("muster console".to_owned(), vec![host.trim_matches(['[', ']']).to_owned()])?;
+        let issued = issue_once(&dir.join(CONSOLES_FOLDER).join(host), &authority, || {
+            authority
+                .certify_host("muster console".to_owned(), vec![host.trim_matches(['[', ']']).to_owned()])
+        })?;
         add_certificate(&mut files, "tls", &issued);
     }
     with_context(files, dir, None)
+}
+
+fn login_of(host: &str) -> String {
+    let mut name = host.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
+    name.truncate(63);
+    name.trim_matches('-').to_owned()
+}
+
+pub(in crate::cluster) fn authorizer_logins(dir: &Path) -> Vec<String> {
+    entries(&dir.join(AUTHORIZERS_FOLDER), Path::is_dir)
+        .iter()
+        .flatten()
+        .map(|(host, _)| login_of(host))
+        .collect()
+}
+
+/// Reuses the last certificate for the same host, CA key and expiry date, so that an update has nothing to replace.
+fn issue_once(
+    own: &Path,
+    authority: &Authority,
+    issue: impl FnOnce() -> Result<CertificateWithKey>,
+) -> Result<CertificateWithKey> {
+    let file = own.join(ISSUED_FILE);
+    let terms = format!(
+        "{} {} {}",
+        own.file_name().unwrap_or_default().display(),
+        authority.last_day().0,
+        super::digest(authority.own().key.as_bytes())
+    );
+    let last = read_text(&file).ok().and_then(|text| serde_json::from_str::<[String; 3]>(&text).ok());
+    if let Some([_, certificate, key]) = last.filter(|last| last[0] == terms) {
+        return Ok(CertificateWithKey { certificate, key: key.into() });
+    }
+    let issued = issue()?;
+    write_secret(&file, &serde_json::to_vec(&[&terms, &issued.certificate, &*issued.key])?)?;
+    Ok(issued)
+}
+
+/// The next bundles get new certificates.
+pub(in crate::cluster) fn forget_certificates(dir: &Path) -> Result<()> {
+    for folder in [AUTHORIZERS_FOLDER, CONSOLES_FOLDER] {
+        for (_, own) in entries(&dir.join(folder), |own| own.join(ISSUED_FILE).exists())? {
+            std::fs::remove_file(own.join(ISSUED_FILE))?;
+        }
+    }
+    Ok(())
+}
+
+/// Moves a host's authorizer and console to another host, and corrects the URLs that name it.
+pub(in crate::cluster) fn move_services(dir: &Path, from: &str, to: &str) -> Result<()> {
+    for (folder, name, port) in [
+        (AUTHORIZERS_FOLDER, AUTHORIZER_FILE, AUTHORIZER_PORT),
+        (CONSOLES_FOLDER, "console.toml", CONSOLE_PORT),
+    ] {
+        let folder = dir.join(folder);
+        if folder.join(from).exists() {
+            let target = if folder.join(to).exists() { format!(".{from}.replaced") } else { to.to_owned() };
+            std::fs::rename(folder.join(from), folder.join(target))?;
+        }
+        for file in
+            entries(&folder, Path::is_dir)?.iter().map(|(_, own)| own.join(name)).filter(|file| file.exists())
+        {
+            write_secret(
+                &file,
+                read_text(&file)?.replace(&format!("//{from}:{port}"), &format!("//{to}:{port}")).as_bytes(),
+            )?;
+        }
+    }
+    Ok(())
 }
 
 fn add_certificate(files: &mut Files, name: &str, issued: &CertificateWithKey) -> ClientCertificate {

@@ -20,6 +20,16 @@ impl AuthorityReplacement {
                 Err(error) => pending.extend([format!("cannot ask {url}: {error:#}")]),
             }
         }
+        let bundled = crate::cluster::bundle::authorizer_logins(&self.dir);
+        for login in bundled.iter().filter(|_| self.kind == AuthorityKind::Members) {
+            let reports =
+                statuses.iter().flat_map(|status| &status.authorizers).filter(|it| it.credential == *login);
+            if reports.map(|it| it.silent).min() == Some(true) {
+                pending.insert(format!(
+                    "the authorizer {login} is silent, and may lack the new files; deploy the bundles"
+                ));
+            }
+        }
         let members = statuses.iter().flat_map(|status| &status.members);
         let unasked = members.filter(|member| statuses.iter().all(|status| status.node != member.id));
         pending

@@ -49,17 +49,19 @@ impl Leaf {
 
     /// Keeps a certificate that `authority` has already issued.
     pub fn reissue(self, authority: &Authority) -> Result<Install> {
-        if !self.is_from(authority) {
-            let new = match self.client_until {
-                Some(until) => authority.certify_client(self.subject, self.names, first_day_after(until)?)?,
-                None => authority.certify_host(self.subject, self.names)?,
-            };
-            let (certificate, key) = (&self.install.files[0], &self.install.files[1]);
-            certificate.parent().map_or(Ok(()), create_dir)?;
-            // The key is written first, so that a new certificate implies a complete pair.
-            write_secret(key, new.key.as_bytes())?;
-            write_public(certificate, new.certificate.as_bytes())?;
-        }
+        if self.is_from(authority) { Ok(self.install) } else { self.renew(authority) }
+    }
+
+    pub fn renew(self, authority: &Authority) -> Result<Install> {
+        let new = match self.client_until {
+            Some(until) => authority.certify_client(self.subject, self.names, first_day_after(until)?)?,
+            None => authority.certify_host(self.subject, self.names)?,
+        };
+        let (certificate, key) = (&self.install.files[0], &self.install.files[1]);
+        certificate.parent().map_or(Ok(()), create_dir)?;
+        // The key is written first, so that a new certificate implies a complete pair.
+        write_secret(key, new.key.as_bytes())?;
+        write_public(certificate, new.certificate.as_bytes())?;
         Ok(self.install)
     }
 }

@@ -10,6 +10,9 @@
 
 mod check;
 mod leaf;
+mod renew;
+
+pub use renew::renew_all;
 
 use super::certificates::{Authority, CertificateWithKey, holds, members_name, nats_name, node_name};
 use super::certify::{OF_MEMBERS, OF_NATS};

@@ -156,6 +156,12 @@ troubles! {
         cause: "the node's last successful backup is too old",
         next_step: "check the output of the backup job: `journalctl -u muster-backup`",
     }
+    /// The node, or the one from whose backup it was restored, has used `--upload`, but not within `--max-age`.
+    UPLOADS_STOPPED {
+        alert: critical("MusterUploadsStopped", "1m"),
+        cause: "the node's backups no longer reach the off-site storage",
+        next_step: "check `journalctl -u muster-backup`, and `backup.env` in the cluster directory",
+    }
     /// No node has recorded a backup.
     NO_BACKUP {
         seen: FromOutside, alert: warning("MusterNoBackup", "6h"), expression: Some("max(muster_backup_age_seconds) < 0"),

@@ -3,6 +3,7 @@
 use events::limits::FILE_BYTES_MAX;
 use events::text::read_whole;
 use std::io::{Error, ErrorKind, Result, Write as _};
+use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -15,6 +16,8 @@ pub(super) struct KeyCommand {
     pub arguments: Vec<String>,
     pub dir: PathBuf,
     pub timeout: Duration,
+    /// The user and group to which root switches.
+    pub run_as: Option<(u32, u32)>,
 }
 
 impl KeyCommand {
@@ -22,6 +25,11 @@ impl KeyCommand {
     pub fn run(&self, input: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
         let failed = |error| Error::other(format!("the command `{}` failed: {error}", self.program));
         let mut command = Command::new(&self.program);
+        if let Some((user, group)) = self.run_as {
+            // In a session of its own, the command cannot type into root's terminal.
+            command = Command::new("setsid");
+            command.arg("--").arg(&self.program).uid(user).gid(group);
+        }
         command.args(&self.arguments).current_dir(&self.dir).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().map_err(failed)?;
         let output = self.exchange(&mut child, Zeroizing::new(input.to_vec()));

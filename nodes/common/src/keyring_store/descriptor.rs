@@ -10,16 +10,27 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const DEFAULT_TIMEOUT_SECONDS: u16 = 30;
+const NO_GROUP: u32 = 65_534;
+/// Where systemd keeps encrypted credentials.
+pub const CREDENTIAL_STORE: &str = "/etc/credstore.encrypted";
 
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Descriptor {
-    credential: Option<String>,
+pub struct Descriptor {
+    pub credential: Option<String>,
     command: Option<Vec<String>>,
-    file: Option<PathBuf>,
+    pub file: Option<PathBuf>,
     decrypt: Option<Vec<String>>,
     encrypt: Option<Vec<String>>,
     timeout_seconds: Option<u16>,
+}
+
+impl Descriptor {
+    /// `None` for a plain keyring.
+    pub fn of(contents: &[u8]) -> Result<Option<Self>> {
+        let text = fileio::text_file::read_from(contents)?;
+        is_descriptor(&text).then(|| events::json::read(&text).map_err(invalid)).transpose()
+    }
 }
 
 /// Does not parse the text, so that a syntax error is reported for the right kind of file.
@@ -34,6 +45,8 @@ pub(super) fn parse(text: &str, path: &Path, metadata: &Metadata) -> Result<Sour
         events::json::read(text).map_err(invalid)?;
     let dir = folder_of(path);
     let timeout = Duration::from_secs(timeout_seconds.unwrap_or(DEFAULT_TIMEOUT_SECONDS).into());
+    let is_root = rustix::process::geteuid().is_root();
+    let run_as = (is_root && metadata.uid() != 0).then(|| (metadata.uid(), group_of(metadata.uid())));
     let runnable = |words: Vec<String>| {
         check_trusted(metadata)?;
         match words.split_first() {
@@ -43,6 +56,7 @@ pub(super) fn parse(text: &str, path: &Path, metadata: &Metadata) -> Result<Sour
                     arguments: arguments.to_vec(),
                     dir: dir.into(),
                     timeout,
+                    run_as,
                 })
             }
             _ => Err(invalid(
@@ -51,7 +65,19 @@ pub(super) fn parse(text: &str, path: &Path, metadata: &Metadata) -> Result<Sour
         }
     };
     match (credential, command, file, decrypt, encrypt) {
-        (Some(name), None, None, None, None) => credential_path(&name).map(Source::Credential),
+        (Some(name), None, None, None, None) => match credential_path(&name) {
+            Err(_) if is_root && !name.contains('/') && Path::new(CREDENTIAL_STORE).join(&name).is_file() => {
+                let arguments = vec!["decrypt".into(), format!("{CREDENTIAL_STORE}/{name}"), "-".into()];
+                Ok(Source::Command(KeyCommand {
+                    program: "systemd-creds".into(),
+                    arguments,
+                    dir: "/".into(),
+                    timeout,
+                    run_as: None,
+                }))
+            }
+            path => path.map(Source::Credential),
+        },
         (None, Some(command), None, None, None) => runnable(command).map(Source::Command),
         (None, None, Some(file), Some(decrypt), encrypt) => Ok(Source::Encrypted {
             file: dir.join(file),
@@ -68,9 +94,19 @@ fn invalid(why: impl std::fmt::Display) -> Error {
     Error::other(format!("invalid keyring descriptor: {why} (docs/keys.md#the-keyring-at-rest)"))
 }
 
-/// Whoever can write the descriptor can run commands as this user.
+fn group_of(user: u32) -> u32 {
+    let users = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
+    let group = users.lines().find_map(|line| {
+        let mut ids = line.split(':').skip(2).map_while(|id| id.parse().ok());
+        (ids.next()? == user).then(|| ids.next())?
+    });
+    group.unwrap_or(NO_GROUP)
+}
+
+/// Whoever can write the descriptor can run commands as this user. Root runs them as the descriptor's owner.
 fn check_trusted(metadata: &Metadata) -> Result<()> {
-    let requirement = if ![0, rustix::process::geteuid().as_raw()].contains(&metadata.uid()) {
+    let user = rustix::process::geteuid();
+    let requirement = if !user.is_root() && ![0, user.as_raw()].contains(&metadata.uid()) {
         format!("belong to root or to the current user, but its owner is user {}", metadata.uid())
     } else if metadata.mode() & 0o022 != 0 {
         "be writable only by its owner; run `chmod go-w` on it".to_owned()

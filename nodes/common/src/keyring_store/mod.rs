@@ -3,7 +3,10 @@
 mod command;
 mod descriptor;
 
+pub use descriptor::{CREDENTIAL_STORE, Descriptor};
+
 use command::KeyCommand;
+
 use events::keyring::{Keyring, KeyringError};
 use fileio::atomic_file;
 use fileio::text_file::{read_bytes, read_from};
@@ -41,6 +44,28 @@ enum Source {
 
 pub fn read(path: &Path) -> Result<Keyring, ReadError> {
     KeyringStore::open(path)?.read()
+}
+
+/// Reads the keyring as it would be if `replaced` gave the contents of its files.
+pub fn read_replacement<'a>(
+    path: &Path,
+    replaced: impl Fn(&Path) -> Option<&'a [u8]>,
+) -> Result<Keyring, ReadError> {
+    let source = match replaced(path).map(read_from).transpose()? {
+        Some(text) if descriptor::is_descriptor(&text) => descriptor::parse(
+            &text,
+            path,
+            &path.metadata().or_else(|_| atomic_file::folder_of(path).metadata())?,
+        )?,
+        Some(text) => Source::Plain(text),
+        None => KeyringStore::open(path)?.source,
+    };
+    if let Source::Encrypted { file, decrypt, .. } = &source
+        && let Some(encrypted) = replaced(file)
+    {
+        return parse(&decrypt.run(encrypted)?);
+    }
+    KeyringStore { path: path.to_owned(), source }.read()
 }
 
 /// A digest of the files behind `path`, which changes when they do. It runs no command, and reads no pipe.
@@ -90,12 +115,21 @@ impl KeyringStore {
             Source::Plain(text) | Source::Pipe(text) => Ok(Keyring::from_json(text)?),
             Source::Credential(file) => parse(&contents(file)?),
             Source::Command(command) => parse(&command.run(&[])?),
+            Source::Encrypted { file, decrypt: decrypt @ KeyCommand { run_as: Some(_), .. }, .. } => {
+                // Root must not hand the descriptor's owner a file that this user cannot read.
+                let arguments = vec![std::path::absolute(file)?.to_string_lossy().into_owned()];
+                let read = KeyCommand { program: "cat".into(), arguments, dir: "/".into(), ..*decrypt };
+                parse(&decrypt.run(&read.run(&[])?)?)
+            }
             Source::Encrypted { file, decrypt, .. } => parse(&decrypt.run(&contents(file)?)?),
         }
     }
 
     pub fn check_writable(&self) -> io::Result<()> {
         let why = match self.source {
+            Source::Encrypted { decrypt: KeyCommand { run_as: Some(_), .. }, .. } => {
+                "its descriptor belongs to another user"
+            }
             Source::Plain(_) | Source::Encrypted { encrypt: Some(_), .. } => return Ok(()),
             Source::Encrypted { .. } => "its descriptor has no `encrypt` command",
             Source::Pipe(_) => "it comes from a pipe",

@@ -172,16 +172,28 @@ impl Caller {
         }
     }
 
-    /// The login records for the caller's names and for its console.
-    fn logins(&self, state: &ApiState) -> Vec<LoginView> {
+    /// The names whose revocation locks the caller out: its own and its console's.
+    fn login_names(&self, state: &ApiState) -> Vec<String> {
         let mut names = self.names(state);
-        state.read(|projector| {
-            // A revoked admin must not keep control through a token. Other tokens stay valid, since services depend on them.
-            if let Some((creator, _)) = self.creator.as_ref().filter(|_| self.may(Right::Administer)) {
-                names.extend(projector.names_of_person(creator));
-            }
-            names.iter().chain(&self.console).filter_map(|name| projector.login(name)).collect()
-        })
+        // A revoked admin must not keep control through a token. Other tokens stay valid, since services depend on them.
+        if let Some((creator, _)) = self.creator.as_ref().filter(|_| self.may(Right::Administer)) {
+            names.extend(state.read(|projector| projector.names_of_person(creator)));
+        }
+        names.extend(self.console.clone());
+        names
+    }
+
+    fn logins(&self, state: &ApiState) -> Vec<LoginView> {
+        let names = self.login_names(state);
+        state.read(|projector| names.iter().filter_map(|name| projector.login(name)).collect())
+    }
+
+    /// Whether an unfinished restore is about to revoke one of its names, or a token with such a name.
+    fn awaits_revocation(&self, state: &ApiState) -> bool {
+        let generations = &state.deps.generations;
+        let note = generations.fence.is_restoring().then(|| generations.restore_note()).flatten();
+        let mut revoked = note.into_iter().flat_map(|note| note.repeat).filter_map(|change| change.name);
+        revoked.any(|revoked| self.login_names(state).iter().any(|name| name.eq_ignore_ascii_case(&revoked)))
     }
 
     pub(super) fn revoked_login(&self, state: &ApiState) -> Option<LoginView> {
@@ -242,6 +254,11 @@ pub(in crate::api) async fn identify(state: ApiState, mut request: Request, next
         Ok(caller) => caller,
         Err(refused) => return refused.into_response(),
     };
+    if caller.awaits_revocation(&state) {
+        let why = "a restore is about to repeat the revocation of a credential with this name";
+        return Refused::new(RefusalCode::Unavailable, why, "wait until the restore is complete")
+            .into_response();
+    }
     state.counters.requests.fetch_add(1, Ordering::Relaxed);
     request.extensions_mut().insert(caller);
     next.run(request).await

@@ -215,7 +215,7 @@ impl ActivationWaiter {
     /// Seals the grant. It needs P-384 operations, so it runs on their threads.
     fn seal_grant(mut self, context: &IngressContext, moment: Moment, grant: &Grant) -> Vec<Outgoing> {
         context.counters.activations.add(1);
-        let span = self.received.trace.as_mut().map(|trace| trace.verdict());
+        let span = self.received.trace.as_mut().map(|trace| trace.verdict("granted"));
         let _entered = span.as_ref().map(tracing::Span::enter);
         let spread = context.spread_for(self.verified.offered, &self.received.source_id());
         let answer = Answer::Granted(grant_body(
@@ -237,7 +237,13 @@ impl ActivationWaiter {
 
     /// Rejects with an encrypted reply. This counts against both source and device, since the device signed the
     /// request.
-    fn refuse(self, context: &IngressContext, reason: RejectionReason) -> Vec<Outgoing> {
+    fn refuse(mut self, context: &IngressContext, reason: RejectionReason) -> Vec<Outgoing> {
+        if let Some(trace) = &mut self.received.trace {
+            trace.refused(reason);
+            if let Some(code) = &self.code {
+                trace.refused_code(context.projector.read(|projector| projector.code(code)));
+            }
+        }
         // The transcript identifies an activation (rule 17), so a repetition, by the agent or by an attacker who
         // captured it, does not count as another guess. A guess that had to wait first still counts once.
         let refusal = [&self.verified.transcript[..], &[reason as u8]].concat();

@@ -152,7 +152,10 @@ impl ResumeWaiter {
 
     /// Seals the answer to the request.
     fn seal(mut self, context: &IngressContext, index: LogIndex, answer: &Answer) -> (InboundMessage, Bytes) {
-        let span = self.received.trace.as_mut().map(|trace| trace.verdict());
+        let span = self.received.trace.as_mut().map(|trace| trace.verdict("granted"));
+        if let (Some(trace), Answer::Refused(reason)) = (&mut self.received.trace, answer) {
+            trace.refused(*reason);
+        }
         let _entered = span.as_ref().map(tracing::Span::enter);
         let head = &self.verified.head;
         let request = &self.received.payload;

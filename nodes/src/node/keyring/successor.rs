@@ -15,12 +15,8 @@ pub(super) fn check(
     projector: &SharedProjector,
     storage: &StorageConfig,
 ) -> Result<(), String> {
-    let network_key = |keyring: &Keyring| keyring.gate_secret(CalloutSecret::Networks);
-    if old.code_key.as_bytes() != new.code_key.as_bytes() || network_key(old) != network_key(new) {
-        return Err("it has another key for code or network digests, which never rotate".to_owned());
-    }
+    check_successor(old, new)?;
     for list in KeyList::ALL {
-        check_list(old, new, list)?;
         let kept = new.key_numbers(list).0;
         let mut removed = old.key_numbers(list).0.into_iter().filter(|key| !kept.contains(key));
         if let Some(key) = removed.find(|key| is_needed(list, *key, new, projector, storage)) {
@@ -28,6 +24,15 @@ pub(super) fn check(
         }
     }
     Ok(())
+}
+
+/// Fails if `new` would undo a step of a key rotation.
+pub fn check_successor(old: &Keyring, new: &Keyring) -> Result<(), String> {
+    let network_key = |keyring: &Keyring| keyring.gate_secret(CalloutSecret::Networks);
+    if old.code_key.as_bytes() != new.code_key.as_bytes() || network_key(old) != network_key(new) {
+        return Err("it has another key for code or network digests, which never rotate".to_owned());
+    }
+    KeyList::ALL.into_iter().try_for_each(|list| check_list(old, new, list))
 }
 
 fn check_list(old: &Keyring, new: &Keyring, list: KeyList) -> Result<(), String> {

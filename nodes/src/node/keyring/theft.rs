@@ -6,6 +6,7 @@ use crate::node::blocking::blocking;
 use crate::shared_projector::SharedProjector;
 use events::keyring::Keyring;
 use events::keyring::rotation::KeyList;
+use nodes_api::health_issues::RESTORED_WITH_STOLEN_KEYS;
 use nodes_common::shared_keyring::SharedKeyring;
 use nodes_common::ticks;
 use nodes_storage::disk::Disk;
@@ -30,6 +31,27 @@ pub(in crate::node) fn refuse_stolen(
         }
         _ => Ok(()),
     }
+}
+
+/// Reports a keyring that predates the theft which a restore has recorded, until it is replaced.
+pub(in crate::node) async fn report_stolen(
+    disk: Arc<dyn Disk>,
+    data: PathBuf,
+    keyring: SharedKeyring,
+    projector: SharedProjector,
+) {
+    let cluster = keyring.current().cluster;
+    let record =
+        tokio::task::spawn_blocking(move || TheftRecord::read(&*disk, &data, cluster)).await.ok().flatten();
+    let issues = &projector.measures().troubles;
+    while record
+        .is_some_and(|record| record.stolen_through > keyring.current().stolen_through(KeyList::Cluster))
+    {
+        issues.set(&RESTORED_WITH_STOLEN_KEYS, Some(RESTORED_WITH_STOLEN_KEYS.cause.to_owned()));
+        ticks::next(CHECK_EVERY).await;
+    }
+    issues.set(&RESTORED_WITH_STOLEN_KEYS, None);
+    std::future::pending().await
 }
 
 /// Keeps the record in `dir` up to date.

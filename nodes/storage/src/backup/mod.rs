@@ -36,12 +36,13 @@ mod sources;
 mod store;
 mod take;
 mod theft;
+mod undone;
 
 pub use error::BackupError;
 pub use find::BackupCatalog;
 pub use identity::HistoryIdentity;
 pub use lineage::LineageScan;
-pub use plan::{LeftOut, RestorePlan, RestoreRequest, RestoreTarget, name_of_change};
+pub use plan::{LeftOut, RestorePlan, RestoreRequest, RestoreTarget, events_of, name_of_change};
 pub use rebuild::{NewMembership, REBUILD_TERMS, rebuild};
 pub use restore::{
     RESTORED_FILE, RESTORING_FILE, RestoreNote, RestoreOutcome, generation_at, restore, update_note,
@@ -49,6 +50,7 @@ pub use restore::{
 pub use store::{BackupStore, KeepPolicy};
 pub use take::{LastBackup, NewBackup, TakeOptions, check_active, take};
 pub use theft::{TheftEvidence, find_theft};
+pub use undone::{UndoneChange, UndoneKind};
 
 use super::disk::OsDisk;
 use super::error::StorageError;

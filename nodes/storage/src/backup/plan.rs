@@ -19,6 +19,7 @@ use events::time::Timestamp;
 use events::vocabulary::Event;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
 /// Bytes of entries that are read at once.
@@ -171,9 +172,21 @@ impl<'a> RestorePlan<'a> {
 
     /// The restored entries, starting at `from`.
     pub fn entries(&self, from: LogIndex) -> impl Iterator<Item = Result<LogEntry, BackupError>> + use<> {
+        self.entries_in(from..=self.last.index)
+    }
+
+    /// The entries after the recovery point.
+    pub fn entries_left_out(&self) -> impl Iterator<Item = Result<LogEntry, BackupError>> + use<> {
+        self.entries_in(self.last.index + 1..=self.left_out.as_ref().map_or(0, |it| it.last_index))
+    }
+
+    fn entries_in(
+        &self,
+        range: RangeInclusive<LogIndex>,
+    ) -> impl Iterator<Item = Result<LogEntry, BackupError>> + use<> {
         let parts: Vec<_> = self.parts.iter().map(|(source, last)| (source.history(), *last)).collect();
         let mut buffered = Vec::new().into_iter();
-        (from..=self.last.index).map(move |index| {
+        range.map(move |index| {
             if buffered.len() == 0
                 && let Some((history, last)) = parts.iter().find(|(_, last)| index <= *last)
             {
@@ -362,7 +375,8 @@ pub fn name_of_change(event: &Event) -> Option<String> {
     }
 }
 
-pub(super) fn events_of(entry: &LogEntry) -> Vec<Event> {
+#[must_use]
+pub fn events_of(entry: &LogEntry) -> Vec<Event> {
     let EntryBody::Batch(payload) = &entry.body else { return Vec::new() };
     let batch = split_stamp(payload).and_then(|(_, batch)| access(batch));
     batch.map(|batch| batch.decode_events().flatten().collect()).unwrap_or_default()

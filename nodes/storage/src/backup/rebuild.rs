@@ -5,7 +5,7 @@
 //! lengths, the longest log wins the first election, and replaces that entry in the others.
 //!
 //! That entry has a term far above all earlier ones, so that no member of the old cluster can be elected. Its term also
-//! depends on the members, `--until` and `--rehearsal`, so that nodes which disagree about them notice it.
+//! depends on the members, `--until`, `--repeat` and `--rehearsal`, so that nodes which disagree about them notice it.
 
 use super::plan::{READ_BYTES, RestorePlan, RestoreTarget};
 use super::restore::{RestoreNote, RestoreOutcome, Restoring};
@@ -48,15 +48,19 @@ pub struct NewMembership {
 type SnapshotEncoder = fn(&[u8], (LogPosition, Frontier, Vec<u8>)) -> std::io::Result<StoredSnapshot>;
 
 impl NewMembership {
-    fn term_after(&self, plan: &RestorePlan<'_>, is_rehearsal: bool) -> u64 {
+    fn term_after(&self, plan: &RestorePlan<'_>, note: &RestoreNote) -> u64 {
         let (kind, value) = match plan.target {
             RestoreTarget::BackupFiles | RestoreTarget::Latest => (0, 0),
             RestoreTarget::Index(index) => (1, index),
             RestoreTarget::Time(time) => (2, time.as_millis()),
         };
-        let kind = kind | u8::from(is_rehearsal) << 7;
-        let (digest, last) =
-            (Sha256::digest([&[kind][..], &value.to_le_bytes(), &self.body].concat()), plan.last);
+        let kind = kind | u8::from(note.rehearsal) << 7;
+        let repeated: String =
+            note.repeat.iter().map(|change| format!("{:?} {}\n", change.kind, change.id)).collect();
+        let (digest, last) = (
+            Sha256::digest([&[kind][..], &value.to_le_bytes(), &self.body, repeated.as_bytes()].concat()),
+            plan.last,
+        );
         let digest = u64::from_le_bytes(std::array::from_fn(|at| digest[at]));
         (last.term / TERMS_APART + 1) * TERMS_APART + digest % REBUILD_TERMS
     }
@@ -98,7 +102,7 @@ pub fn rebuild(
     let archive = config.retention.as_ref().map(|retention| retention.archive_of(config.node));
     plan.backup.copy_derived(&(plan.first_index()..=plan.last.index), data, archive.as_deref())?;
 
-    let at = LogPosition { term: membership.term_after(plan, note.rehearsal), index: plan.last.index + 1 };
+    let at = LogPosition { term: membership.term_after(plan, &note), index: plan.last.index + 1 };
     // The term includes the time, so two rebuilds from one backup never elect leaders in the same term.
     let vote = VoteRecord {
         term: at.term + REBUILD_TERMS + u64::from(note.generation),

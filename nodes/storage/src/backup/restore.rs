@@ -57,6 +57,9 @@ pub struct RestoreNote {
     /// Every generation that the restore found. The new one is higher, and replaces them.
     #[serde(default)]
     pub seen: BTreeSet<Generation>,
+    /// Logged again in the entry that starts the generation.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub repeat: Vec<super::UndoneChange>,
     /// The next two outlive the note, so they are stored in other files.
     #[serde(skip)]
     pub predecessors: Vec<Vec<RecordedMember>>,

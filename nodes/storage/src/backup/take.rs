@@ -32,6 +32,8 @@ use std::sync::Arc;
 
 /// The file's name within the data directory.
 pub(super) const LAST_BACKUP_FILE: &str = "last-backup.json";
+/// Backups include it, so that a restored node knows that uploads are expected.
+const LAST_UPLOAD_FILE: &str = "last-upload.json";
 
 /// The record of a node's last good backup, from which the node reports its age.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -42,6 +44,15 @@ pub struct LastBackup {
 }
 
 impl LastBackup {
+    /// The last upload, or else the time since which one is expected.
+    pub fn read_upload(disk: &dyn Disk, data: &Path) -> Result<Option<Self>, StorageError> {
+        json_file::read(disk, &data.join(LAST_UPLOAD_FILE))
+    }
+
+    pub fn write_upload(&self, data: &Path) -> Result<(), StorageError> {
+        json_file::persist(&OsDisk, &data.join(LAST_UPLOAD_FILE), self)
+    }
+
     pub fn read(disk: &dyn Disk, data: &Path) -> Result<Option<Self>, StorageError> {
         json_file::read(disk, &data.join(LAST_BACKUP_FILE))
     }

@@ -75,7 +75,11 @@ pub(crate) async fn run(global: &Global, arguments: AuthorizerArguments) -> Resu
     };
     let mut hangup = signal(SignalKind::hangup())?;
     let config = load()?;
-    let context = Context::load(context_file(global, &config))?;
+    let context_file = context_file(global, &config).map(PathBuf::from);
+    let context = Context::load(context_file.as_deref())?;
+    let authorizer::config::Telemetry { otlp_endpoint, ca_file } = config.telemetry.clone();
+    let telemetry = TelemetryConfig { otlp_endpoint, ca_file, ..TelemetryConfig::default() };
+    nodes::telemetry::check(&telemetry).map_err(usage)?;
     context.client.iter().for_each(options::warn_before_end);
     if check {
         if let Some(file) =
@@ -90,7 +94,11 @@ pub(crate) async fn run(global: &Global, arguments: AuthorizerArguments) -> Resu
         let text = format!("the settings are valid, and cluster {} accepts the login", context.cluster);
         return global.answer(fields! { ok: true, cluster: context.cluster }, &text);
     }
-    let _telemetry = Telemetry::start(&TelemetryConfig::default(), "muster-authorizer", "")?;
+    let _telemetry = Telemetry::start(
+        &telemetry,
+        "muster-authorizer",
+        std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim(),
+    )?;
     let (mut terminate, interrupted) = (signal(SignalKind::terminate())?, control::stop::asked()?);
     let mut server = Server::start(config, &context, Arc::new(SystemClock::new())).await?;
     let mut interrupted = std::pin::pin!(interrupted);
@@ -98,7 +106,13 @@ pub(crate) async fn run(global: &Global, arguments: AuthorizerArguments) -> Resu
         tokio::select! {
             _ = terminate.recv() => break,
             () = &mut interrupted => break,
-            _ = hangup.recv() => server.reload(load()),
+            _ = hangup.recv() => {
+                match Context::load(context_file.as_deref()) {
+                    Ok(new) if new.cluster == context.cluster => server.set_nodes(new.apis),
+                    _ => nodes_client::stderr::say("muster: cannot use the changed context; keeping the previous nodes"),
+                }
+                server.reload(load());
+            }
             error = server.failed() => return Err(error),
         }
     }

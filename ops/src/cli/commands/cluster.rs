@@ -4,7 +4,9 @@ mod backup;
 mod bootstrap;
 mod bundle;
 mod certify;
+mod deploy;
 pub(super) mod enrol;
+mod extend;
 mod fence;
 mod heartbeat_interval;
 mod install;
@@ -15,6 +17,7 @@ mod replace_token;
 mod restore;
 mod restore_preview;
 mod restore_theft;
+mod restore_undone;
 mod status;
 mod transfer;
 
@@ -24,11 +27,8 @@ use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use control::cluster::regions::{NatsHost, Regions, round_trip};
-use control::cluster::{
-    ClusterFiles, ClusterPlan, Extension, ExtensionFiles, NatsAccess, NodePlan, RegionAdditions, extend,
-    init, node_configs,
-};
-use control::output::{joined, shell_word};
+use control::cluster::{ClusterFiles, ClusterPlan, NatsAccess, NodePlan, init, node_configs};
+use control::output::shell_word;
 use control::times::this_year;
 use events::ids::RegionName;
 use nodes_api::{DeclareRestore, TakeOver, endpoints};
@@ -36,7 +36,6 @@ use nodes_client::exit::usage;
 use nodes_common::entropy::OsEntropy;
 use std::net::Ipv6Addr;
 use std::path::{Path, PathBuf};
-use std::str::FromStr as _;
 
 /// The default port of a nats-server.
 const NATS_PORT: u16 = 4222;
@@ -47,7 +46,7 @@ pub(crate) enum ClusterCommand {
     Bundle(bundle::BundleArguments),
     Install(install::InstallArguments),
     Bootstrap(bootstrap::BootstrapArguments),
-    Extend(ExtendArguments),
+    Extend(extend::ExtendArguments),
     Backup(backup::BackupArguments),
     Restore(restore::RestoreArguments),
     Replace(replace::ReplaceArguments),
@@ -87,45 +86,6 @@ pub(crate) enum ClusterCommand {
     Status,
     TransferLeader(transfer::TransferArguments),
     SetHeartbeat(heartbeat_interval::SetHeartbeatArguments),
-}
-
-/// Create the files for an additional node, to add a region or replace a lost node
-///
-/// The command creates a certificate, a bootstrap file, and a configuration based on that of an existing
-/// node. It requires `ca.key`, which must not be stored on any node.
-///
-/// Copy `nodes/<n>` and the shared files to the new host, start the node there, and add it to the cluster
-/// with `muster member add nodes/<n>/node.toml --reason …`. The other nodes need no change and no restart.
-#[derive(Args)]
-pub(crate) struct ExtendArguments {
-    /// Directory with the `ca.key`, `ca.pem` and `context.json` from `muster cluster init`
-    #[arg(long, value_name = "DIR")]
-    dir: PathBuf,
-    /// Host at which peers and operators reach the node, and its region: HOST or HOST@REGION
-    #[arg(long, value_name = "HOST[@REGION]")]
-    host: String,
-    /// Configuration file to use as a template [default: that of the first node in DIR/nodes]
-    #[arg(long, value_name = "FILE")]
-    like: Option<PathBuf>,
-    /// ID of the new member, which must never have been used before [default: the next one]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
-    node: Option<u64>,
-    /// Peer port [default: same as the other nodes, incremented for nodes on the same host]
-    #[arg(long, value_name = "PORT")]
-    peers_port: Option<u16>,
-    /// API port [default: same as the other nodes, incremented for nodes on the same host]
-    #[arg(long, value_name = "PORT")]
-    api_port: Option<u16>,
-    /// Also create the files for a nats-server in a new region: HOST or HOST@REGION; can be repeated
-    #[arg(long, value_name = "HOST[@REGION]")]
-    nats_host: Vec<String>,
-    /// Round-trip time in milliseconds between a new region and another: REGION:REGION=MS; can be repeated
-    #[arg(long, value_name = "A:B=MS", value_delimiter = ',')]
-    round_trip: Vec<String>,
-    /// Create a non-voting node (`member add --learner`), so that the timeouts of the other nodes do not
-    /// change
-    #[arg(long)]
-    learner: bool,
 }
 
 /// Create the keys, certificates and node configuration files for a new cluster
@@ -213,9 +173,9 @@ pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<()> 
     match command {
         ClusterCommand::Init(arguments) => run_init(global, &arguments),
         ClusterCommand::Bundle(arguments) => bundle::run(global, &arguments),
-        ClusterCommand::Install(arguments) => install::run(global, arguments),
+        ClusterCommand::Install(arguments) => install::run(global, arguments).await,
         ClusterCommand::Bootstrap(arguments) => bootstrap::run(global, arguments).await,
-        ClusterCommand::Extend(arguments) => run_extend(global, &arguments),
+        ClusterCommand::Extend(arguments) => extend::run(global, &arguments),
         ClusterCommand::Backup(arguments) => backup::run_backup(global, &arguments),
         ClusterCommand::Restore(arguments) => restore::run(global, arguments).await,
         ClusterCommand::Replace(arguments) => replace::run(global, &arguments),
@@ -324,54 +284,6 @@ fn model_node(dir: &Path, like: Option<&Path>) -> Result<PathBuf> {
         ))
     };
     like.map(Path::to_owned).or_else(first).ok_or_else(none)
-}
-
-fn run_extend(global: &Global, arguments: &ExtendArguments) -> Result<()> {
-    let (host, region) = host_and_region(&arguments.host)?;
-    let like = model_node(&arguments.dir, arguments.like.as_deref())?;
-    let home = region.clone().map_or_else(|| RegionName::from_str("home"), Ok);
-    let home = home.map_err(|error| usage(format!("--host: {error}")))?;
-    let nats_servers = arguments
-        .nats_host
-        .iter()
-        .map(|text| nats_host("--nats-host", text, &home))
-        .collect::<Result<_>>()?;
-    let wanted = Extension {
-        dir: &arguments.dir,
-        like: &like,
-        node: arguments.node,
-        host: &host,
-        region,
-        peers_port: arguments.peers_port,
-        api_port: arguments.api_port,
-        places: RegionAdditions { nats_servers, round_trips: arguments.round_trip.clone() },
-        learner: arguments.learner,
-    };
-    let ExtensionFiles { config, nats_configs, changed, assumed_ms } =
-        extend(&wanted, &OsEntropy, this_year())?;
-    let step = |what: &str, files: &[PathBuf]| match files {
-        [] => String::new(),
-        _ => format!("{what}:\n  {}\n", joined(files.iter().map(|file| file.display()), "\n  ")),
-    };
-    let assumed =
-        |ms| format!("No --round-trip was given for some pairs of regions: the timeouts assume {ms} ms\n");
-    let (file, learner) = (shell_word(&config), if arguments.learner { " --learner" } else { "" });
-    let text = [
-        assumed_ms.map(assumed).unwrap_or_default(),
-        step("First install the new configuration on these nodes, and restart them one at a time", &changed),
-        step("Start its NATS servers, each in its own directory (nats-server --config …)", &nats_configs),
-        match bundle::install_hint(&arguments.dir, &arguments.dir) {
-            Some(hint) => format!(
-                "{hint}\nStart it:\n  muster cluster bootstrap --dir {}\n",
-                shell_word(&arguments.dir)
-            ),
-            None => format!("Start it:\n  muster node --config {file}\n"),
-        },
-        format!("Add it:\n  muster member add {file}{learner} --reason …"),
-    ];
-    let (nats_servers, changed) = (if_any(&nats_configs), if_any(&changed));
-    global
-        .answer(fields! { config, nats_servers, changed, assumed_round_trip_ms: assumed_ms }, &text.concat())
 }
 
 impl InitArguments {

@@ -216,14 +216,14 @@ impl Drill {
     /// Returns the last index that the restore promised to keep.
     fn follow_runbook(&mut self) -> u64 {
         let ports = testbed::ports::free(2).unwrap();
-        self.shell.run(&format!(
-            "remote=$MUSTER_BACKUP_REMOTE factory_key=recent/factory/factory.pub
-            hosts='--host 127.0.0.4 --host 127.0.0.5 --host 127.0.0.6 --peers-port {} --api-port {}'",
-            ports[0].port(),
-            ports[1].port()
-        ));
+        self.shell.run(
+"remote=$MUSTER_BACKUP_REMOTE factory_key=recent/factory/factory.pub hosts='127.0.0.4 127.0.0.5 127.0.0.6'
+            export MUSTER_CONTEXT=$PWD/cluster/context.json; mkdir stored; mv cluster stored");
+        let replace =
+            format!("cluster replace --peers-port {} --api-port {}", ports[0].port(), ports[1].port());
         let mut output = String::new();
-        for block in &blocks(RUNBOOK, "sh")[1..] {
+        for line in blocks(RUNBOOK, "sh")[1..].iter().flat_map(|block| block.lines()) {
+            let block = &without_bundles(line).replace("cluster replace", &replace);
             let began = Instant::now();
             output += &self.shell.run(block);
             eprintln!("drill: {:?} for `{}` …", began.elapsed(), block.lines().next().unwrap());
@@ -234,6 +234,21 @@ impl Drill {
 
     fn json(&mut self, command: &str) -> Value {
         serde_json::from_str(&self.shell.run(&format!("muster {command} --json"))).unwrap()
+    }
+}
+
+/// `tests/outside/production` runs the commands that need other hosts.
+fn without_bundles(line: &str) -> &str {
+    if line.contains("sudo muster cluster restore") {
+        r#"for config in cluster/nodes/*/node.toml; do muster cluster restore --config $config --from backups --until latest; done
+        for config in cluster/nodes/*/node.toml; do muster node --config $config >>${config%.toml}.log 2>&1 & done
+        jq --slurpfile new $MUSTER_CONTEXT '.apis = $new[0].apis' edge/context.json >edge/new.json; mv edge/{new,context}.json"#
+    } else if line.contains("muster-backup") {
+        "muster cluster backup --config cluster/nodes/4/node.toml --to new-backups"
+    } else if ["vault:", "--deploy", "scp "].iter().any(|word| line.contains(word)) {
+        ":"
+    } else {
+        line
     }
 }
 
@@ -300,7 +315,7 @@ async fn the_runbook_brings_back_the_data_and_the_fleet_from_one_off_site_copy()
     let began = Instant::now();
     let kept = drill.follow_runbook();
     drill.authorizer.restart().await.unwrap();
-    let new = drill.cluster.dir().join("new-cluster");
+    let new = drill.cluster.dir().join("cluster");
     let api = Api::of(&Context::load(Some(&new.join("context.json"))).unwrap()).unwrap();
     // The revoked terminal is not expected back.
     wait_for_fleet(&api, [fleet - 1, 0, 2]).await;
@@ -353,7 +368,5 @@ async fn the_runbook_brings_back_the_data_and_the_fleet_from_one_off_site_copy()
             .iter()
             .all(|log| log.committed_twice == 0 && log.digest_at_end == logs.logs[0].digest_at_end)
     );
-    drill
-        .shell
-        .run("muster log verify --data new-cluster/nodes/5/data --data new-cluster/nodes/5/archive/node-5");
+    drill.shell.run("muster log verify --data cluster/nodes/5/data --data cluster/nodes/5/archive/node-5");
 }

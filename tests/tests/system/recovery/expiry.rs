@@ -264,6 +264,8 @@ async fn erased_text_leaves_every_file_although_nodes_are_killed_or_away() {
     assert!(!pinned.exists());
 
     assert_eq!(site.run(&format!("{retire} backups old-backups")).code, 5);
+    std::fs::create_dir(site.path("unmounted")).unwrap();
+    assert_eq!(site.run(&format!("{retire} backups unmounted")).code, 5);
     site.json(&format!("{retire} backups"));
     site.cut_power();
     site.start().await;

@@ -93,11 +93,6 @@ async fn pipes_credentials_and_commands_are_read_and_bad_descriptors_are_refused
     fs::set_permissions(&keyring, fs::Permissions::from_mode(0o664)).unwrap();
     assert_refused(&site, &check, 2, "chmod");
     fs::set_permissions(&keyring, fs::Permissions::from_mode(0o644)).unwrap();
-    if rustix::process::geteuid().is_root() {
-        shell(dir, "chown 1 keyring.json");
-        assert_refused(&site, &check, 2, "its owner is user 1");
-        shell(dir, "chown 0 keyring.json");
-    }
     assert!(!dir.join("ran").exists());
     site.json(&check);
     assert_refused(&site, "keys stage --purpose device", 2, "read-only");
@@ -111,4 +106,27 @@ async fn pipes_credentials_and_commands_are_read_and_bad_descriptors_are_refused
     site.restore("--from backups");
     write_once();
     site.start().await;
+}
+
+#[test]
+fn root_reads_the_descriptor_of_another_user_with_only_that_users_rights() {
+    if !rustix::process::geteuid().is_root() {
+        return eprintln!("SKIPPED: changing the user needs root");
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let descriptor = json!({"file": "plain", "decrypt": ["sh", "-c", "id -u >ran; cat"], "encrypt": ["cat"]});
+    fs::write(dir.join("keyring.json"), descriptor.to_string()).unwrap();
+    shell(
+        dir,
+        r#""$MUSTER" cluster init --dir c --nats-host localhost; cp c/keyring.json plain; chmod 600 plain keyring.json; chown 1 . keyring.json"#,
+    );
+    let code = |line: &str| {
+        crate::support::muster(dir, &Vec::from_iter(line.split(' ').chain(["--keyring", "keyring.json"])))
+            .code
+    };
+    assert_eq!((code("keys public --out public"), dir.join("ran").exists()), (2, false));
+    shell(dir, "chown 1 plain");
+    assert_eq!([code("keys public --out public"), code("keys stage --purpose device")], [0, 2]);
+    assert_eq!(fs::read_to_string(dir.join("ran")).unwrap(), "1\n");
 }

@@ -31,9 +31,10 @@ use super::status;
 use crate::api::ApiState;
 use nodes_api::Status;
 use nodes_api::health_issues::{
-    ARCHIVE_FAILS, ARCHIVE_MISSING, DEVICES_SILENT, DISK_LOW, Finding, GATE_FAILS, HEARTBEATS_FELL,
-    HealthIssue, LAGGING, LOG_STANDS_STILL, NATS_FULL, NATS_SERVER_FAILS, NO_LEADER, NO_QUORUM, NO_ROOM,
-    NotReadyCode, RESTORE_WAITS, Severity, TERMINALS_REFUSED, TERMINALS_SILENT, position,
+    ARCHIVE_FAILS, ARCHIVE_MISSING, BACKUP_OLD, DEVICES_SILENT, DISK_LOW, Finding, GATE_FAILS,
+    HEARTBEATS_FELL, HealthIssue, LAGGING, LOG_STANDS_STILL, NATS_FULL, NATS_SERVER_FAILS, NO_LEADER,
+    NO_QUORUM, NO_ROOM, NotReadyCode, RESTORE_WAITS, Severity, TERMINALS_REFUSED, TERMINALS_SILENT,
+    UPLOADS_STOPPED, position,
 };
 use nodes_common::ticks;
 use std::collections::BTreeMap;
@@ -47,7 +48,8 @@ const LOGGED_AT_LOOK: u32 = 3;
 const LOOKS_PER_LINE: u32 = 60;
 
 /// In each pair, the first issue makes the second redundant.
-static INCLUDES: [(&HealthIssue, &HealthIssue); 12] = [
+static INCLUDES: [(&HealthIssue, &HealthIssue); 13] = [
+    (&BACKUP_OLD, &UPLOADS_STOPPED),
     (&ARCHIVE_MISSING, &ARCHIVE_FAILS),
     (&NATS_FULL, &NATS_SERVER_FAILS),
     (&RESTORE_WAITS, &NO_LEADER),

@@ -3,7 +3,8 @@
 use nodes_api::Status;
 use nodes_api::health_issues::{
     BACKUP_OLD, DEVICES_SILENT, FENCED, FLEET_RETURNING, Finding, HEARTBEATS_FELL, LAGGING, LOG_STANDS_STILL,
-    NO_QUORUM, PREDECESSOR_RUNNING, REHEARSAL, RESTORE_WAITS, TERMINALS_REFUSED, TERMINALS_SILENT,
+    NO_QUORUM, PREDECESSOR_RUNNING, REHEARSAL, RESTORE_WAITS, RESTORED_WITH_STOLEN_KEYS, TERMINALS_REFUSED,
+    TERMINALS_SILENT, UPLOADS_STOPPED,
 };
 use projector::view::RestoreProgress;
 
@@ -17,7 +18,8 @@ pub(super) fn explain_silence(found: &mut Vec<Finding>, status: &Status) {
     let has = |trouble| found.iter().any(|finding| finding.trouble == trouble);
     let is_stopped = has(&FENCED) || has(&PREDECESSOR_RUNNING);
     let is_waiting = is_stopped || has(&RESTORE_WAITS) || has(&REHEARSAL);
-    let effects = [&RESTORE_WAITS, &NO_QUORUM, &LAGGING, &LOG_STANDS_STILL, &BACKUP_OLD];
+    let has_stolen_keys = has(&RESTORED_WITH_STOLEN_KEYS);
+    let effects = [&RESTORE_WAITS, &NO_QUORUM, &LAGGING, &LOG_STANDS_STILL, &BACKUP_OLD, &UPLOADS_STOPPED];
     found.retain(|finding| !(is_stopped && effects.contains(&finding.trouble)));
     let returning = status.restore.as_ref().filter(|_| !is_waiting).and_then(|restore| {
         let RestoreProgress { restored_at, returned, not_returned, awaiting_code, .. } = restore;
@@ -35,5 +37,6 @@ pub(super) fn explain_silence(found: &mut Vec<Finding>, status: &Status) {
         !(is_one_of([&TERMINALS_SILENT, &TERMINALS_REFUSED]) && since < ALL_SILENT_MILLIS
             || is_one_of([&DEVICES_SILENT, &HEARTBEATS_FELL]) && since < SOME_SILENT_MILLIS)
     });
-    found.extend(returning.map(|(_, what)| FLEET_RETURNING.because(what)));
+    found.retain(|finding| finding.trouble != &RESTORED_WITH_STOLEN_KEYS || returning.is_some());
+    found.extend(returning.filter(|_| !has_stolen_keys).map(|(_, what)| FLEET_RETURNING.because(what)));
 }

@@ -116,6 +116,12 @@ pub(super) fn run_backup(global: &Global, arguments: &BackupArguments) -> Result
     let members = &recorded_members(&Roster::open(&config, Arc::new(OsDisk)));
     let store = BackupStore::open(&config.storage(), &to).map_err(with_code)?;
     let now = SystemClock::new().now();
+    let last = LastBackup { taken_at: now, max_age_seconds: arguments.max_age.as_secs() };
+    let program = arguments.upload.as_deref().filter(|_| !is_rehearsal);
+    let record_upload = || program.map_or(Ok(()), |_| last.write_upload(&config.data_directory));
+    if !matches!(LastBackup::read_upload(&OsDisk, &config.data_directory), Ok(Some(_))) {
+        let _reported_below = record_upload();
+    }
     let options = TakeOptions {
         config: &config.storage(),
         keyring: &keyring,
@@ -125,7 +131,7 @@ pub(super) fn run_backup(global: &Global, arguments: &BackupArguments) -> Result
         now,
     };
     let new = with_progress(global, |progress| backup::take(&store, &options, progress))?;
-    let program = arguments.upload.as_deref().filter(|_| !is_rehearsal);
+
     let upload = program.map_or(Ok(()), |program| upload(program, &new.backup.dir));
     // Prune even after a failed upload, so that an outage of the remote store does not fill the disk.
     let pruned = match (arguments.keep_last, arguments.keep_daily) {
@@ -135,8 +141,8 @@ pub(super) fn run_backup(global: &Global, arguments: &BackupArguments) -> Result
         }
     };
     upload?;
-    let last = LastBackup { taken_at: now, max_age_seconds: arguments.max_age.as_secs() };
-    if let Err(error) = last.write(&config.data_directory) {
+
+    if let Err(error) = last.write(&config.data_directory).and_then(|()| record_upload()) {
         say(&format!("The node cannot report the age of this backup: {error}"));
     }
     let report = NewBackupReport {

@@ -19,8 +19,8 @@ use std::path::{Path, PathBuf};
 /// Write one bundle for each host, from the cluster directory's current files
 ///
 /// A bundle has the files of the host's node, nats-server, authorizer and console, including the node's
-/// keyring. It has no CA key and no bootstrap file. Run this command before you add or rebuild a host, and
-/// then `muster cluster install` on that host.
+/// keyring. It has no CA key and no bootstrap file. Run this command with --deploy after every change
+/// to the directory. See docs/production.md.
 #[derive(Args)]
 pub(crate) struct BundleArguments {
     /// Directory from `muster cluster init`; the bundles are written to DIR/bundles
@@ -28,6 +28,8 @@ pub(crate) struct BundleArguments {
     dir: PathBuf,
     #[command(flatten)]
     services: ServiceArguments,
+    #[command(flatten)]
+    deploy: super::deploy::DeployArguments,
 }
 
 #[derive(Args)]
@@ -46,7 +48,7 @@ pub(super) struct ServiceArguments {
     console: Vec<String>,
 }
 
-fn host(text: &str) -> Result<String, String> {
+pub(super) fn host(text: &str) -> Result<String, String> {
     let is_valid = |host: &String| {
         !host.starts_with('.')
             && reqwest::Url::parse(&format!("https://{host}")).is_ok_and(|url| url.host_str() == Some(host))
@@ -60,9 +62,23 @@ fn upstream(text: &str) -> Result<String, &'static str> {
     authorizer::config::HttpServer::try_from(text.to_owned()).map(|_| text.to_owned())
 }
 
-pub(crate) fn run(global: &Global, BundleArguments { dir, services }: &BundleArguments) -> Result<()> {
+pub(crate) fn run(
+    global: &Global,
+    BundleArguments { dir, services, deploy }: &BundleArguments,
+) -> Result<()> {
     Context::load(Some(&dir.join("context.json")))?;
     let bundles = services.write(dir)?;
+    if deploy.deploy {
+        let deployed = deploy.run(&bundles)?;
+        return global.answer(
+            fields! { bundles, deployed },
+            &format!(
+                "Finished on {}. Keep the off-site copy of {} current",
+                deployed.join(", "),
+                dir.display()
+            ),
+        );
+    }
     global.answer(fields! { bundles }, &instructions(&bundles))
 }
 
@@ -100,7 +116,7 @@ pub(super) fn check(plan: &ClusterPlan) -> Result<()> {
 }
 
 pub(super) fn instructions(bundles: &[WrittenBundle]) -> String {
-    let line = |WrittenBundle { host, file, node, services }: &WrittenBundle| {
+    let line = |WrittenBundle { host, file, node, services, .. }: &WrittenBundle| {
         let services = services.join(", ").replace("node", &format!("node {}", node.unwrap_or_default()));
         format!(
             "  ssh {} sudo muster cluster install - < {}    # {services}",
@@ -108,13 +124,16 @@ pub(super) fn instructions(bundles: &[WrittenBundle]) -> String {
             shell_word(file)
         )
     };
-    format!("Install each bundle on its host:\n{}", joined(bundles.iter().map(line), "\n"))
+    format!(
+        "Install each bundle on its host, with --update if it has an earlier one:\n{}",
+        joined(bundles.iter().map(line), "\n")
+    )
 }
 
 /// For a cluster in `dir` that uses bundles, how to install the new nodes in `new_dir`.
 pub(super) fn install_hint(dir: &Path, new_dir: &Path) -> Option<String> {
     let hint = format!(
-        "Write the bundles, and install them on the new hosts:\n  muster cluster bundle --dir {}",
+        "Write the bundles, and install them on the new hosts:\n  muster cluster bundle --dir {} --deploy",
         shell_word(new_dir)
     );
     dir.join(BUNDLES_FOLDER).exists().then_some(hint)

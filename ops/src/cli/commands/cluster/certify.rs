@@ -4,7 +4,9 @@ use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::{ArgGroup, Args};
-use control::cluster::{renew_authorities, renew_certificate, renew_nats_certificate};
+use control::cluster::{
+    instructions, renew_all, renew_authorities, renew_certificate, renew_nats_certificate,
+};
 use control::output::joined;
 use control::times::this_year;
 use events::ids::RegionName;
@@ -16,11 +18,14 @@ use std::path::PathBuf;
 /// `nats-ca.key`, which must not be stored on any node. In a member's certificate, peers verify the name
 /// `node-<n>.<cluster>.muster`, and operators verify the host.
 #[derive(Args)]
-#[command(group(ArgGroup::new("whose").required(true).args(["node", "nats", "authorities"])))]
+#[command(group(ArgGroup::new("whose").required(true).args(["node", "nats", "authorities", "all"])))]
 pub(crate) struct CertifyArguments {
     /// Directory with the `ca.key`, `ca.pem` and `context.json` from `muster cluster init`
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
+    /// Renew the CAs and the certificates of all nodes, nats-servers, and bundled authorizers and consoles, in DIR
+    #[arg(long, conflicts_with_all = ["host", "out"])]
+    all: bool,
     /// ID of the member; writes `node.pem` and `node.key`
     #[arg(long, value_name = "N", requires = "host", value_parser = clap::value_parser!(u64).range(1..))]
     node: Option<u64>,
@@ -35,12 +40,19 @@ pub(crate) struct CertifyArguments {
     #[arg(long)]
     authorities: bool,
     /// Directory for the new files; existing files are renamed to `.old`
-    #[arg(long, value_name = "DIR")]
-    out: PathBuf,
+    #[arg(long, value_name = "DIR", required_unless_present = "all")]
+    out: Option<PathBuf>,
 }
 
 pub(super) fn run(global: &Global, arguments: &CertifyArguments) -> Result<()> {
     let CertifyArguments { dir, out, .. } = arguments;
+    let Some(out) = out else {
+        let install = renew_all(dir, this_year())?;
+        return global.answer(
+            fields! { install },
+            format!("The certificates are renewed\n{}", instructions(dir, &install)).trim_end(),
+        );
+    };
     if let (Some(node), Some(host)) = (arguments.node, &arguments.host) {
         let (certificate, key) = renew_certificate(dir, node, host, out, this_year())?;
         let next = "Replace the node's old files with these two. The node uses them for each new connection";

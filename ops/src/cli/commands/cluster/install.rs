@@ -2,7 +2,7 @@
 
 use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
-use crate::host::{Step, plan_for};
+use crate::host::{HostState, Step, Update, UpdateOptions, plan_for};
 use anyhow::{Context as _, Result};
 use clap::Args;
 use control::cluster::bundle::Bundle;
@@ -17,10 +17,22 @@ use std::path::PathBuf;
 /// Run it as root, after installing the package. It downloads nats-server if the host needs it. You can run it
 /// again at any time: it adds what is missing, and never overwrites a file or restarts a service. A new node
 /// then waits for `muster cluster bootstrap`. See docs/production.md.
+///
+/// With --update, it exits with status 4 if it needs your consent or would undo a key rotation, and with status 5
+/// after it has put the previous files back.
 #[derive(Args)]
 pub(crate) struct InstallArguments {
     /// Bundle from `muster cluster init --bundles` or `muster cluster bundle`; `-` for standard input
-    bundle: PathBuf,
+    #[arg(required_unless_present = "recover")]
+    bundle: Option<PathBuf>,
+    /// Apply a newer bundle: replace files, reload or restart what needs it, and roll back if the host is not healthy
+    #[arg(long)]
+    update: bool,
+    #[command(flatten)]
+    options: UpdateOptions,
+    /// Undo an interrupted update; the systemd units run this
+    #[arg(long, hide = true, conflicts_with_all = ["bundle", "dry_run"])]
+    recover: bool,
     /// Print the steps, and change nothing
     #[arg(long)]
     dry_run: bool,
@@ -32,10 +44,10 @@ pub(crate) struct InstallArguments {
     root: Option<PathBuf>,
 }
 
-pub(crate) fn run(
-    global: &Global,
-    InstallArguments { bundle: file, dry_run, skip_host_check, root }: InstallArguments,
-) -> Result<()> {
+pub(crate) async fn run(global: &Global, arguments: InstallArguments) -> Result<()> {
+    let InstallArguments { bundle: file, dry_run, skip_host_check, root, update, options, recover: _ } =
+        arguments;
+    let Some(file) = file else { return HostState::recover(root.as_deref()) };
     let (name, text) = match file.to_str() {
         Some("-") if stdin().is_terminal() => return Err(usage("expected a bundle on standard input")),
         Some("-") => ("standard input".to_owned(), fileio::text_file::read_from(stdin())),
@@ -43,20 +55,39 @@ pub(crate) fn run(
     };
     let bundle = text.map_err(anyhow::Error::from).and_then(|text| Bundle::parse(&text));
     let bundle = bundle.map_err(|why| usage(format!("{name}: {why}")))?;
-    let Bundle { cluster, host, .. } = &bundle;
+    let Bundle { cluster, host, serial, .. } = &bundle;
     if root.is_none() && !skip_host_check && UdpSocket::bind(format!("{host}:0")).is_err() {
         return Err(usage(format!(
             "nothing was installed: the bundle is for {host}, which does not resolve to an address of this host. \
              If the host is behind NAT, pass --skip-host-check"
         )));
     }
-    let plan = plan_for(&bundle, root.as_deref()).context("nothing was installed")?;
+    let mut state = HostState::open(root.as_deref(), dry_run)?;
+    let plan = plan_for(&bundle, root.as_deref(), update).context("nothing was installed")?;
     let (steps, kept) = (plan.steps(), &plan.kept);
-    if !dry_run {
-        Step::apply_all(&steps)?;
-    }
     let warnings = &plan.warnings;
     warnings.iter().for_each(|warning| control::listing::pages::warn(Some(warning)));
+    if update {
+        let mut update = Update::new(&bundle, &plan, state, &options)?;
+        update.describe().iter().for_each(|line| nodes_client::stderr::say(line));
+        update.check().await?;
+        if !dry_run {
+            update.apply().await?;
+        }
+        let result = match (update.is_empty(), dry_run) {
+            (true, _) => "changes nothing",
+            (false, true) => "would make these changes",
+            (false, false) => "is installed",
+        };
+        return global.answer(
+            fields! { cluster, host, serial, dry_run, steps, update, warnings },
+            &format!("Bundle {serial} {result} on {host}"),
+        );
+    }
+    if !dry_run {
+        state.record(&bundle, &plan)?;
+        Step::apply_all(&steps)?;
+    }
     let result = match (steps.is_empty(), dry_run) {
         (true, _) => "is already installed; nothing was changed",
         (false, true) => "needs these steps; nothing was changed",
@@ -68,5 +99,5 @@ pub(crate) fn run(
         .map(ToString::to_string)
         .chain(differing)
         .chain([format!("The bundle of {host} {result}")]);
-    global.answer(fields! { cluster, host, dry_run, steps, kept, warnings }, &joined(lines, "\n"))
+    global.answer(fields! { cluster, host, serial, dry_run, steps, kept, warnings }, &joined(lines, "\n"))
 }

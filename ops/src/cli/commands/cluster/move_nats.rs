@@ -48,11 +48,11 @@ pub(super) fn run(global: &Global, arguments: MoveNatsArguments) -> Result<()> {
     let change = NatsMove { dir: &dir, from: &from, region: region.as_ref(), this_year: this_year() };
     let Some(to) = to else {
         let install = change.drop_old_name()?;
-        return global.answer(fields! { dropped: from, install }, &instructions(&install));
+        return global.answer(fields! { dropped: from, install }, &instructions(&dir, &install));
     };
     let MovedNats { install, terminals, absent } = change.rename(&to)?;
     let mut text =
-        format!("Make {to} resolve to the servers, and keep {from} in DNS\n{}", instructions(&install));
+        format!("Make {to} resolve to the servers, and keep {from} in DNS\n{}", instructions(&dir, &install));
     for node in &absent {
         text += &format!(
             "The node.toml of node {node} is not here. If it is still a member, change its NATS URLs there\n"

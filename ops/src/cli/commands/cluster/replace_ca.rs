@@ -72,7 +72,7 @@ pub(super) async fn run(global: &Global, arguments: ReplaceCaArguments) -> Resul
         }
         (AuthorityKind::Members, Step::Trust) => "Then run the steps `check` and `issue`",
         (AuthorityKind::Members, Step::Issue) => {
-            "Then run the steps `check` and `drop`. An enrolled client that is not listed here loses access at \
+            "Then run the steps `check` and `drop`. An enrolled client without a bundle loses access at \
              `drop`: pass its directory with --client, or enrol it again"
         }
         (AuthorityKind::Members, _) => {
@@ -86,7 +86,7 @@ pub(super) async fn run(global: &Global, arguments: ReplaceCaArguments) -> Resul
             "Then run the step `check`. Terminals trust the old CA until you publish a bundle with the new nats-ca.pem"
         }
     };
-    global.answer(fields! { ca, step, install }, &(instructions(&install) + next))
+    global.answer(fields! { ca, step, install }, &(instructions(&dir, &install) + next))
 }
 
 async fn check(global: &Global, replacement: &AuthorityReplacement) -> Result<()> {

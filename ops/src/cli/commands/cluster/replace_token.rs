@@ -39,7 +39,7 @@ pub(super) fn run(
     let mut text = format!(
         "The new token is in {}. Do not store it on a node\n{}",
         token_file.display(),
-        instructions(&install)
+        instructions(&dir, &install)
     );
     for node in &absent {
         text += &format!(

@@ -4,6 +4,7 @@
 use super::backup::{BackupReport, load, with_code, with_progress};
 use super::restore_preview::{Preview, key_warnings, missing_device_keys};
 use super::restore_theft::{self, TheftReport};
+use super::restore_undone::UndoneArguments;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
@@ -13,15 +14,15 @@ use events::ids::{Generation, NodeId};
 use events::keyring::Keyring;
 use nodes::config::{MemberConfig, NodeConfig};
 use nodes::node::{
-    MissingKeys, RunningLeader, check_before_restore, configured_membership, expiring_certificates,
+    MissingKeys, RebuiltMembers, RestoreOutlook, RunningLeader, check_before_restore, expiring_certificates,
     members_of, missing_keys, recorded_members, rehearsal, roster_of, running_leader,
 };
 use nodes::peers::Roster;
 use nodes_client::exit::{REFUSED, coded, usage};
 use nodes_client::stderr::say;
 use nodes_storage::backup::{
-    self, Backup, BackupCatalog, RestoreNote, RestoreOutcome, RestorePlan, RestoreRequest, RestoreTarget,
-    generation_at,
+    self, Backup, BackupCatalog, LastBackup, RestoreNote, RestoreOutcome, RestorePlan, RestoreRequest,
+    RestoreTarget, generation_at,
 };
 use nodes_storage::disk::OsDisk;
 use nodes_storage::history_record::RecordedMember;
@@ -29,11 +30,12 @@ use nodes_storage::theft_record::TheftRecord;
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 /// Restore a node from a backup, for disaster or point-in-time recovery, or verify a backup
 ///
 /// With --until, one backup of any node is enough: run the same command for every node of the new cluster,
-/// whose members are those listed in the configuration. Without --until, restore each lost node from its own
+/// or for every present member if you restore in place. Without --until, restore each lost node from its own
 /// backup; the surviving nodes keep their data. Then start all nodes in any order.
 ///
 /// The command first prints what will be kept and what will be lost. It never overwrites data. See
@@ -47,9 +49,9 @@ use std::path::PathBuf;
 /// Exit status 5: the backup is truncated or damaged.
 #[derive(Args)]
 pub(crate) struct RestoreArguments {
-    /// Node configuration file (TOML)
+    /// Node configuration file (TOML) [default: that of the node that `muster cluster install` installed]
     #[arg(long, value_name = "FILE", env = "MUSTER_NODE_CONFIG")]
-    config: PathBuf,
+    config: Option<PathBuf>,
     /// A backup directory. If it contains several backups, the longest of the current history is used
     #[arg(long, value_name = "DIR")]
     from: PathBuf,
@@ -83,6 +85,8 @@ pub(crate) struct RestoreArguments {
     /// Only verify the whole backup, and that the keyring has its keys; the node can be running
     #[arg(long, conflicts_with_all = ["without", "dry_run", "also"])]
     check: bool,
+    #[command(flatten)]
+    undone: UndoneArguments,
 }
 
 #[derive(Serialize)]
@@ -110,7 +114,9 @@ struct Restore<'a> {
 }
 
 pub(super) async fn run(global: &Global, arguments: RestoreArguments) -> Result<()> {
-    let (config, keyring, keys) = load(&arguments.config)?;
+    let file = arguments.config.clone().or_else(crate::host::installed_node_config);
+    let (config, keyring, keys) =
+        load(&file.ok_or_else(|| usage("no node is installed on this host; pass --config FILE"))?)?;
     let evidence = backup::find_theft(&config.storage(), arguments.also.iter().chain([&arguments.from]));
     let theft = restore_theft::check(&keyring, evidence, arguments.allow_stolen_keys)?;
     let target = arguments.until.as_deref().map_or(Ok(RestoreTarget::BackupFiles), read_target)?;
@@ -214,17 +220,12 @@ impl Restore<'_> {
         let roster = roster_of(backup, config);
         let waiting =
             RestoreNote::waiting_in(&config.data_directory).filter(|_| !arguments.without.is_empty());
-        let has_new_members =
-            waiting.as_ref().map_or(self.is_rebuild(), |note| note.rebuilt_in_term.is_some());
-        let voters = if has_new_members {
-            config.members.iter().map(|member| member.id).collect()
-        } else {
-            roster.voters()
-        };
-        for node in arguments.without.iter().filter(|node| !voters.contains(node)) {
-            say(&format!("warning: `--without {node}` has no effect, because node {node} is not a voter"));
+        if let Some(note) = &waiting {
+            let voters = Roster::open(config, Arc::new(OsDisk)).voters();
+            check_majority(&voters, &arguments.without, note.rebuilt_in_term.is_some())?;
+        } else if !self.is_rebuild() {
+            check_majority(&roster.voters(), &arguments.without, false)?;
         }
-        check_majority(&voters, &arguments.without, has_new_members)?;
         let predecessors: Vec<_> = self.catalog.histories().map(members_of).collect();
         let obstacle = match arguments.rehearsal {
             true => refuse_old_addresses(config, &predecessors),
@@ -249,11 +250,27 @@ impl Restore<'_> {
         }
 
         let (plan, missing) = self.plan(self.target)?;
+        let outlook = self.outlook(&plan, &roster);
+        let members = RebuiltMembers::new(config, &outlook.members)?;
+        let voters = if self.is_rebuild() { members.voters() } else { roster.voters() };
         if self.is_rebuild() {
+            check_majority(&voters, &arguments.without, true)?;
             refuse_removed_ids(&voters, &roster, &plan)?;
         }
-        let note = self.note(&plan, &voters, predecessors);
-        let preview = Preview::of(&plan, self.target, voters, (&self.keyring, self.notes.clone()));
+        let note = RestoreNote {
+            repeat: arguments.undone.select(&outlook.undone)?,
+            ..self.note(&plan, &voters, predecessors)
+        };
+        arguments.undone.export(&outlook.undone)?;
+        let mut notes = self.notes.clone();
+        notes.extend(
+            outlook
+                .incomplete
+                .map(|why| format!("the members and the undone changes may be incomplete: {why}")),
+        );
+        let mut preview = Preview::of(&plan, self.target, voters, (&self.keyring, notes));
+        preview.undone = outlook.undone;
+        preview.repeated = note.repeat.iter().map(|change| change.id.clone()).collect();
         if arguments.dry_run {
             let obstacle = obstacle
                 .map(|why| format!("\nA real restore would be refused now: {why}"))
@@ -262,11 +279,17 @@ impl Restore<'_> {
             return self.print(Some(preview), missing, &text);
         }
         say(&preview.to_string());
-        let membership = configured_membership(config)?;
+        let membership = members.encode()?;
         let outcome = with_progress(global, |progress| match self.is_rebuild() {
             true => backup::rebuild(&plan, &written.storage(), (membership, note), progress),
             false => backup::restore(backup, &written.storage(), &note, progress),
         })?;
+        if self.is_rebuild() {
+            members.store(&written);
+        }
+        if let Some(max_age_seconds) = self.upload_interval().filter(|_| !arguments.rehearsal) {
+            LastBackup { taken_at: now(), max_age_seconds }.write_upload(&written.data_directory)?;
+        }
         if let Some(record) = self.theft {
             record.write(&OsDisk, &written.data_directory)?;
         }
@@ -284,6 +307,33 @@ impl Restore<'_> {
         self.print(Some(preview), missing, &format!("node {} is restored{detail}. {next}", config.node))
     }
 
+    /// Replays the log only if the result can matter.
+    fn outlook(&self, plan: &RestorePlan<'_>, roster: &Roster) -> RestoreOutlook {
+        let known = roster.members();
+        let configured = || self.config.members.iter().map(|member| member.id);
+        let is_old =
+            |id| roster.was_removed(id) || members_of(self.backup).iter().any(|member| member.id == id);
+        let is_in_place = self.is_rebuild() && !self.arguments.rehearsal && configured().any(is_old);
+        let may_differ = !plan.continued_by.is_empty()
+            || !plan.removed_members.is_empty()
+            || !known.iter().map(|it| (it.id, it.votes)).eq(configured().map(|id| (id, true)));
+        let undoes_changes = plan.left_out.as_ref().is_some_and(|it| !it.changes.is_empty());
+        if !(is_in_place && may_differ || self.is_rebuild() && undoes_changes) {
+            return RestoreOutlook::default();
+        }
+        let mut outlook = RestoreOutlook::of(plan);
+        outlook.members.retain(|_, _| is_in_place);
+        outlook
+    }
+
+    /// The seconds within which the old node was expected to upload a backup. Before 0.4.0, only the name shows an upload.
+    fn upload_interval(&self) -> Option<u64> {
+        const ASSUMED_SECONDS: u64 = 3_600;
+        let recorded = LastBackup::read_upload(&OsDisk, &self.backup.data_directory()).ok().flatten();
+        let is_off_site = matches!(self.backup.dir.file_name()?.to_str()?.split('-').next(), Some("a" | "b"));
+        recorded.map(|it| it.max_age_seconds).or(is_off_site.then_some(ASSUMED_SECONDS))
+    }
+
     fn note(
         &self,
         plan: &RestorePlan<'_>,
@@ -296,6 +346,7 @@ impl Restore<'_> {
             generation: generation_at(now()).max(seen.last().map_or(0, |highest| highest.saturating_add(1))),
             without: self.arguments.without.clone(),
             rebuilt_in_term: None,
+            repeat: Vec::new(),
             former_members: former.filter(|id| self.is_rebuild() && !voters.contains(id)).collect(),
             restored: Some((plan.lineage.clone(), plan.last_index())),
             seen,
@@ -317,6 +368,9 @@ fn read_target(text: &str) -> Result<RestoreTarget> {
 }
 
 fn check_majority(voters: &BTreeSet<NodeId>, without: &[NodeId], has_new_members: bool) -> Result<()> {
+    for node in without.iter().filter(|node| !voters.contains(node)) {
+        say(&format!("warning: `--without {node}` has no effect, because node {node} is not a voter"));
+    }
     let left = voters.iter().filter(|voter| !without.contains(voter)).count();
     if 2 * left > voters.len() {
         return Ok(());

@@ -7,7 +7,7 @@ use events::keyring::Keyring;
 use events::span::in_words;
 use events::time::Timestamp;
 use nodes::node::MissingKeys;
-use nodes_storage::backup::{LeftOut, RestorePlan, RestoreTarget};
+use nodes_storage::backup::{LeftOut, RestorePlan, RestoreTarget, UndoneChange};
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -27,6 +27,9 @@ pub(super) struct Preview {
     /// Later entries that still exist.
     left_out: Option<LeftOut>,
     pub voters: BTreeSet<NodeId>,
+    pub undone: Vec<UndoneChange>,
+    /// The IDs of those that are logged again.
+    pub repeated: Vec<String>,
     notes: Vec<String>,
 }
 
@@ -100,13 +103,24 @@ impl Preview {
             left_out: plan.left_out.clone(),
             voters,
             notes,
+            undone: Vec::new(),
+            repeated: Vec::new(),
         }
     }
 }
 
 impl std::fmt::Display for Preview {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Preview { kept_from_index, kept_through_index, recovery_point, left_out, voters, notes } = self;
+        let Preview {
+            kept_from_index,
+            kept_through_index,
+            recovery_point,
+            left_out,
+            voters,
+            notes,
+            undone,
+            repeated,
+        } = self;
         writeln!(
             f,
             "kept:    entries {kept_from_index} to {kept_through_index}; the recovery point is {recovery_point}"
@@ -119,6 +133,9 @@ impl std::fmt::Display for Preview {
                 kept_through_index + 1
             )?;
             changes.iter().try_for_each(|(name, count)| write!(f, "\n{count:>16} {name}"))?;
+        }
+        if !undone.is_empty() {
+            write!(f, "\nundone:  {}", super::restore_undone::describe(undone, repeated))?;
         }
         write!(f, "\nmembers: node IDs {}", joined(voters, ", "))?;
         notes.iter().try_for_each(|note| write!(f, "\nnote:    {note}"))

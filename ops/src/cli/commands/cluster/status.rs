@@ -92,7 +92,7 @@ fn level_agrees(nodes: &[&Status]) -> bool {
 fn human_status(cluster: &ClusterStatus) -> String {
     let troubles: String = cluster.troubles.iter().map(|trouble| format!("{trouble}\n")).collect();
     let reached: Vec<&Status> = cluster.nodes.iter().filter_map(|node| node.status.as_ref()).collect();
-    let Some(first) = reached.first() else { return troubles };
+    let Some(first) = reached.iter().max_by_key(|status| status.applied) else { return troubles };
     let head = match first.stamp {
         Timestamp::ZERO => format!("cluster {}, its log is empty\n", first.cluster),
         stamp => format!("cluster {}, log time {stamp}\n", first.cluster),

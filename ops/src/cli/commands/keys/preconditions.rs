@@ -12,12 +12,13 @@ use nodes_client::Api;
 use nodes_client::exit::{CHECK_FAILED, UNREACHABLE, coded, usage};
 use nodes_client::stderr::say;
 use nodes_common::key_fingerprints::fingerprints;
-use nodes_storage::key_usage::file_needing;
+use nodes_storage::key_usage::{file_needing, has_segments};
 use projector::features::KEY_ROTATION;
 use projector::view::TrustCount;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+pub(super) const UNCHANGED: &str = "the keyring was not changed: ";
 /// How long to wait for nodes to load a keyring that was just installed.
 const RELOAD_WITHIN: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -59,9 +60,7 @@ pub(super) async fn stage(global: &Global, keyring: &Keyring) -> Result<()> {
 
 pub(super) async fn promote(global: &Global, keyring: &Keyring, lists: &[KeyList]) -> Result<()> {
     let (api, status) = connect(global, keyring).await?;
-    let has_staged = |node: &Status| {
-        lists.iter().all(|list| loaded(node, keyring, *list, keyring.progress(*list).active).is_some())
-    };
+    let has_staged = |node: &Status| has_active_keys(node, keyring, lists);
     let started = Instant::now();
     loop {
         let survey = on_every_member(&api, &status, "the staged keys are not loaded", has_staged).await?;
@@ -86,6 +85,37 @@ pub(super) async fn promote(global: &Global, keyring: &Keyring, lists: &[KeyList
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Encryption keys can be promoted offline, so only a node that is known to lack one is an obstacle.
+pub(super) async fn promote_encryption_keys(
+    api: Result<Api>,
+    keyring: &Keyring,
+    lists: &[KeyList],
+) -> Result<()> {
+    let started = Instant::now();
+    while let Ok(api) = &api {
+        let survey = Survey::of(api).await;
+        let mut nodes = survey.answered();
+        nodes.retain(|node| node.cluster == keyring.cluster && !node.keys.is_empty());
+        match nodes.iter().find(|node| !has_active_keys(node, keyring, lists)) {
+            None if nodes.first().is_some_and(|node| node.members.len() <= nodes.len()) => return Ok(()),
+            None => break,
+            Some(node) if started.elapsed() > RELOAD_WITHIN => {
+                return Err(refusal(format!(
+                    "the staged keys are not loaded on {}. Install this keyring there",
+                    node.name
+                )));
+            }
+            Some(_) => tokio::time::sleep(POLL_INTERVAL).await,
+        }
+    }
+    say("muster: warning: not every node could be asked whether it has the staged keys");
+    Ok(())
+}
+
+fn has_active_keys(node: &Status, keyring: &Keyring, lists: &[KeyList]) -> bool {
+    lists.iter().all(|list| loaded(node, keyring, *list, keyring.progress(*list).active).is_some())
 }
 
 /// Version 0.2.0 reports no keys. It follows ticket keys, but accepts only one license key.
@@ -146,6 +176,12 @@ pub(super) async fn retire_segment_key(
         if !dir.is_dir() {
             return Err(usage(format!("--backups: {} is not a directory", dir.display())));
         }
+        if !has_segments(dir)? {
+            return Err(refusal(format!(
+                "{} contains no backup, so it proves nothing. Is the storage mounted?",
+                dir.display()
+            )));
+        }
         if let Some(file) = file_needing(dir, key)? {
             return Err(refusal(format!("a backup needs segment key {key} for {}", file.display())));
         }
@@ -170,7 +206,7 @@ fn check_streams(survey: &Survey, list: KeyList, key: u32) -> Result<()> {
 }
 
 fn refusal(why: String) -> anyhow::Error {
-    coded(CHECK_FAILED, format!("the keyring was not changed: {why}"))
+    coded(CHECK_FAILED, format!("{UNCHANGED}{why}"))
 }
 
 async fn connect(global: &Global, keyring: &Keyring) -> Result<(Api, Status)> {
@@ -206,7 +242,7 @@ async fn on_every_member(
             return Err(coded(
                 UNREACHABLE,
                 format!(
-                    "the keyring was not changed: {} does not respond or is not in the context, so its keys are unknown. \
+                    "{UNCHANGED}{} does not respond or is not in the context, so its keys are unknown. \
                  If it will get the keyring before it serves again, pass --danger-unasked",
                     absent.name
                 ),

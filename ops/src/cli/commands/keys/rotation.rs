@@ -4,12 +4,15 @@ use super::preconditions;
 use crate::cli::shared::options::{self, Global};
 use anyhow::{Context as _, Result};
 use clap::{ArgGroup, Args, ValueEnum};
+use control::cluster::deploy_hint;
 use control::offline::open_keyring;
 use control::output::joined;
 use events::keyring::Keyring;
 use events::keyring::rotation::{KeyList, RotationError};
 use fileio::atomic_file::folder_of;
-use nodes_client::exit::usage;
+use nodes_client::Api;
+use nodes_client::context::Context;
+use nodes_client::exit::{CHECK_FAILED, answered, usage};
 use nodes_client::stderr::say;
 use nodes_common::entropy::{EntropyRng, OsEntropy};
 use nodes_common::keyring_store::KeyringStore;
@@ -82,11 +85,15 @@ pub(crate) struct RetireArguments {
     #[arg(long, value_name = "FILE")]
     keyring: Option<PathBuf>,
     /// Purpose of the key
-    #[arg(long, value_enum)]
-    purpose: Purpose,
+    #[arg(long, value_enum, required_unless_present = "all")]
+    purpose: Option<Purpose>,
     /// Number of the key
-    #[arg(long, value_name = "NUMBER")]
-    key: u32,
+    #[arg(long, value_name = "NUMBER", required_unless_present = "all")]
+    key: Option<u32>,
+    /// Retire every old key that passes its checks, and exit with status 5 if one does not. Segment keys are included
+    /// only with --backups, and stolen keys that only decrypt are kept
+    #[arg(long, conflicts_with_all = ["purpose", "key", "danger_unasked"])]
+    all: bool,
     /// For a segment key: the directories of all backups that you keep. They and every node are searched for files that
     /// need the key
     #[arg(long, value_name = "DIR", num_args = 1.., conflicts_with = "danger_unasked")]
@@ -161,8 +168,9 @@ impl LockedStore {
     }
 
     fn change(&self, list: KeyList, key: u32, then: &str) -> KeyChange {
-        let next =
-            format!("Install this file on every node, which reloads it (restart nodes before 0.3.0). {then}");
+        let by_hand =
+            || "Install this file on every node, which reloads it (restart nodes before 0.3.0). ".to_owned();
+        let next = deploy_hint(folder_of(self.store.file())).unwrap_or_else(by_hand) + then;
         KeyChange { purpose: list.as_str(), key, keyring: self.store.file().to_owned(), next }
     }
 }
@@ -182,7 +190,7 @@ pub(super) async fn stage(global: &Global, arguments: &StageArguments) -> Result
         };
         let named = lists.iter().map(|list| format!(" --purpose {}", list.as_str()));
         let options = if rotate.purpose.is_empty() { " --all".to_owned() } else { named.collect() };
-        changes.push(store.change(list, key, &format!("Then run: muster keys promote{options}")));
+        changes.push(store.change(list, key, &format!("Store a copy off site now, because later backups need the new keys. Then run: muster keys promote{options}")));
     }
     if rotate.asks_cluster(&lists) {
         preconditions::stage(global, &keyring).await?;
@@ -225,13 +233,19 @@ pub(super) async fn promote(global: &Global, arguments: &RotateArguments) -> Res
         }
         KeyList::Device | KeyList::Session | KeyList::Segment => None,
     });
-    let then = steps.collect::<String>() + "Later, run: muster keys retire";
+    let then = format!(
+        "First make sure that your off-site copy has the new keys, because the next backups need them. {}Later, run: muster keys retire",
+        steps.collect::<String>()
+    );
     let mut changes = Vec::new();
     for &list in &lists {
         changes.push(store.change(list, keyring.promote(list).map_err(|error| refused(list, error))?, &then));
     }
     if arguments.asks_cluster(&lists) {
         preconditions::promote(global, &keyring, &lists).await?;
+    } else if !arguments.danger_unasked {
+        let beside = || Api::of(&Context::load(Some(&store.store.file().with_file_name("context.json")))?);
+        preconditions::promote_encryption_keys(global.api().or_else(|_| beside()), &keyring, &lists).await?;
     }
     store.write(&keyring)?;
     print(global, &changes)
@@ -250,31 +264,10 @@ fn refused(list: KeyList, error: RotationError) -> anyhow::Error {
 
 pub(super) async fn retire(global: &Global, arguments: &RetireArguments) -> Result<()> {
     let (store, mut keyring) = LockedStore::open(global, arguments.keyring.clone())?;
-    let (list, key) = (arguments.purpose.list(), arguments.key);
-    match keyring.retire(list, key) {
-        Err(error @ RotationError::History(_)) if arguments.backups.is_empty() => {
-            return Err(usage(format!(
-                "segment keys: {error}. If that history has expired, pass --backups DIR"
-            )));
-        }
-        Err(RotationError::History(_)) => {
-            preconditions::retire_segment_key(global, &keyring, key, &arguments.backups).await?;
-            keyring.retire_expired_segment_key(key)?;
-        }
-        retired => retired.map_err(|error| refused(list, error))?,
-    }
-    // The log records only the oldest accepted key.
-    let numbers = keyring.progress(list);
-    if matches!(list, KeyList::Cluster | KeyList::Ticket) && (numbers.oldest..numbers.active).contains(&key) {
-        return Err(usage(format!(
-            "retire {} key {} first, because it is older",
-            list.as_str(),
-            numbers.oldest
-        )));
-    }
-    if !arguments.danger_unasked {
-        preconditions::retire(global, &keyring, list, key).await?;
-    }
+    let Some((list, key)) = arguments.purpose.map(Purpose::list).zip(arguments.key) else {
+        return retire_all(global, arguments, &store, keyring).await;
+    };
+    remove_key(global, arguments, &mut keyring, list, key).await?;
     store.write(&keyring)?;
     if list == KeyList::Device && key <= keyring.stolen_through(list) {
         say(&format!(
@@ -292,4 +285,86 @@ pub(super) async fn retire(global: &Global, arguments: &RetireArguments) -> Resu
     global.print(&store.change(list, key, then), |KeyChange { purpose, key, keyring, next }| {
         format!("{purpose} key {key} is no longer in {}\n{next}", keyring.display())
     })
+}
+
+async fn retire_all(
+    global: &Global,
+    arguments: &RetireArguments,
+    store: &LockedStore,
+    mut keyring: Keyring,
+) -> Result<()> {
+    let mut changes = Vec::new();
+    let mut kept = Vec::new();
+    for list in
+        KeyList::ALL.into_iter().filter(|list| *list != KeyList::Segment || !arguments.backups.is_empty())
+    {
+        let numbers = keyring.progress(list);
+        let only_decrypts = !matches!(list, KeyList::Cluster | KeyList::Ticket);
+        let mut old = keyring.key_numbers(list).0;
+        old.retain(|key| *key < numbers.active && !(only_decrypts && *key <= numbers.stolen_through));
+        old.sort_unstable();
+        for key in old {
+            let mut without = Keyring::from_json(&keyring.to_json())?;
+            if let Err(error) = remove_key(global, arguments, &mut without, list, key).await {
+                kept.push(format!(
+                    "{} key {key} is kept: {}",
+                    list.as_str(),
+                    format!("{error:#}").trim_start_matches(preconditions::UNCHANGED)
+                ));
+                break;
+            }
+            keyring = without;
+            changes.push(store.change(
+                list,
+                key,
+                "Keep the previous off-site copy until all earlier backups have expired",
+            ));
+        }
+    }
+    if changes.is_empty() {
+        global.print(&changes, |_| "no key was retired".to_owned())?;
+    } else {
+        store.write(&keyring)?;
+        print(global, &changes)?;
+    }
+    kept.iter().for_each(|why| say(why));
+    if kept.is_empty() {
+        Ok(())
+    } else {
+        Err(answered(CHECK_FAILED, "some old keys are still needed; repeat this command later"))
+    }
+}
+
+async fn remove_key(
+    global: &Global,
+    arguments: &RetireArguments,
+    keyring: &mut Keyring,
+    list: KeyList,
+    key: u32,
+) -> Result<()> {
+    match keyring.retire(list, key) {
+        Err(error @ RotationError::History(_)) if arguments.backups.is_empty() => {
+            return Err(usage(format!(
+                "segment keys: {error}. If that history has expired, pass --backups DIR"
+            )));
+        }
+        Err(RotationError::History(_)) => {
+            preconditions::retire_segment_key(global, keyring, key, &arguments.backups).await?;
+            keyring.retire_expired_segment_key(key)?;
+        }
+        retired => retired.map_err(|error| refused(list, error))?,
+    }
+    // The log records only the oldest accepted key.
+    let numbers = keyring.progress(list);
+    if matches!(list, KeyList::Cluster | KeyList::Ticket) && (numbers.oldest..numbers.active).contains(&key) {
+        return Err(usage(format!(
+            "retire {} key {} first, because it is older",
+            list.as_str(),
+            numbers.oldest
+        )));
+    }
+    if !arguments.danger_unasked {
+        preconditions::retire(global, keyring, list, key).await?;
+    }
+    Ok(())
 }

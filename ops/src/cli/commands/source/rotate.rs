@@ -38,7 +38,7 @@ pub(super) fn run(global: &Global, arguments: RotateArguments) -> Result<()> {
         read_keyring(&keyring_path(global, keyring.or_else(|| context?.keyring.clone()))?)
     };
     global.print(&rotate_nats(&dir, keyring, static_users, &OsEntropy)?, |RotatedNats { ticket_key, install, kept }| {
-        let mut text = instructions(install);
+        let mut text = instructions(&dir, install);
         if let Some(key) = ticket_key {
             text += &format!("The configuration uses ticket key {key}. Passwords from an older ticket key work until you retire that key\n");
         }

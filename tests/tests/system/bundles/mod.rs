@@ -1,5 +1,7 @@
 //! Bundles, installed into directories that stand for hosts. `tests/outside/production` covers systemd.
 
+mod update;
+
 use crate::support::{CommandOutput, muster, muster_json, ports_of_a_small_cluster, ran};
 use control::dirs::copy_dir;
 use serde_json::{Value, json};

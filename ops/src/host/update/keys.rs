@@ -1,0 +1,65 @@
+//! Refuses an update that would undo a key rotation. No option overrides this.
+
+use super::changes::Change;
+use super::diff::lines;
+use crate::host::layout::installed_node_config;
+use crate::host::plan::Plan;
+use events::keyring::Keyring;
+use events::keyring::rotation::KeyList;
+use nodes::config::NodeConfig;
+use nodes_common::keyring_store::{read, read_replacement};
+use nodes_storage::key_usage::node_file_needing;
+
+/// `is_successor`: the bundle is newer than the one that installed the host's keyring. That must suffice for a keyring
+/// which only the unit can decrypt.
+pub(super) fn check_keyring(plan: &Plan, changes: &[Change], is_successor: bool) -> Result<(), String> {
+    let replaced = |file: &std::path::Path| {
+        changes.iter().find(|change| change.path == file).map(|change| change.contents()[1])
+    };
+    let is_changed = plan.keyring_files.iter().any(|file| replaced(file).is_some());
+    let Some(path) = plan.keyring_files.last().filter(|_| is_changed) else { return Ok(()) };
+    let config =
+        installed_node_config().filter(|_| plan.root.is_none()).and_then(|file| NodeConfig::load(&file).ok());
+    // The new configuration may name another file.
+    let present = config.as_ref().map_or(path, |config| &config.keyring);
+    if !present.exists() {
+        return Ok(());
+    }
+    let is_in_use = |key| {
+        config.as_ref().is_some_and(|config| !matches!(node_file_needing(&config.storage(), key), Ok(None)))
+    };
+    let old = match read(present) {
+        Err(_) if is_successor => return Ok(()),
+        old => old.map_err(|error| {
+            format!(
+                "it cannot be compared with {}; if that is damaged, move it away: {error}",
+                present.display()
+            )
+        })?,
+    };
+    let new =
+        read_replacement(path, replaced).map_err(|error| format!("this host cannot read it: {error}"))?;
+    nodes::node::check_successor(&old, &new)?;
+    for list in KeyList::ALL {
+        let kept = new.key_numbers(list).0;
+        for key in old.key_numbers(list).0.into_iter().filter(|key| !kept.contains(key)) {
+            if !may_remove(&new, list, key, is_successor) || list == KeyList::Segment && is_in_use(key) {
+                return Err(format!("it lacks {} key {key}", list.as_str()));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// A key that is only staged here may be active on other nodes.
+fn may_remove(new: &Keyring, list: KeyList, key: u32, is_successor: bool) -> bool {
+    key < new.progress(list).active || is_successor && !matches!(list, KeyList::Cluster | KeyList::Ticket)
+}
+
+/// The auth callout's public key before and after, if it changes. A host without a node knows the ticket key only by that.
+pub(super) fn changed_issuer(changes: &[Change]) -> Option<[String; 2]> {
+    let config = changes.iter().find(|change| change.path.ends_with("nats.conf"))?;
+    let [old, new] =
+        config.contents().map(|text| lines(text).into_iter().find(|line| line.starts_with("issuer:")));
+    Some([old?, new?]).filter(|[old, new]| old != new)
+}

@@ -1,0 +1,113 @@
+//! What a restore in place keeps: the members, and the security changes that the operator selects.
+
+use super::site::{Shared, Site};
+use nodes_api::MembershipStatus;
+use serde_json::{Value, json};
+use std::fs;
+use tests::wait::until;
+
+impl Site {
+    pub(super) fn lose_data(&mut self) {
+        self.cut_power();
+        self.data().split(' ').for_each(|data| fs::remove_dir_all(self.path(data)).unwrap());
+    }
+
+    fn roll_back(&self, node: u64, options: &str) -> String {
+        format!("cluster restore --config {} --from backups {options}", self.config(node))
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_grown_cluster_keeps_its_members_and_status_ignores_a_removed_one() {
+    let (_shared, mut site) = Shared::start(1, &tests::programs()).await;
+    let alone = site.applied().await;
+    for _ in 0..2 {
+        site.add_member().await;
+    }
+    site.json(&site.backup("backups"));
+    site.lose_data();
+    for node in 1..=3 {
+        for options in [format!("--until {alone} --dry-run"), "--until latest".to_owned()] {
+            assert_eq!(site.json(&site.roll_back(node, &options))["voters"], json!([1, 2, 3]));
+        }
+    }
+    site.start().await;
+    site.sell("restored").await;
+    for status in site.until("it responds", |_| true).await {
+        assert_eq!(
+            Vec::from_iter(status.members.iter().map(|it| it.standing)),
+            [Some(MembershipStatus::Voter); 3]
+        );
+    }
+
+    site.json("member remove 1 --reason test");
+    let shown = || {
+        let status: Value = serde_json::from_str(&site.run("cluster status --json").stdout).unwrap();
+        Vec::from_iter(status["nodes"].as_array().unwrap().iter().map(|it| it["status"]["node"].as_u64()))
+    };
+    until("status leaves it out", || (shown() == [Some(2), Some(3)]).then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_lists_net_effects_and_repeats_only_the_selected_ones() {
+    let (shared, mut site) = Shared::start(3, &tests::programs()).await;
+    let devices = Vec::from_iter(shared.staged.stage.devices().map(|it| it.to_string()));
+    let [leaked, innocent] = ["leaked", "innocent"].map(|name| {
+        let token = site
+            .json(&format!("token create --name {name} --role admin --until 9d --reason test --out {name}"));
+        token["id"].as_str().unwrap().to_owned()
+    });
+    let point = site.json(&format!("device revoke {} --yes --reason test", devices[2]))["index"].take();
+    site.json(&format!("device label {} K-1", devices[3]));
+    site.json("customer erase K-1 --yes");
+    for line in [
+        format!("token revoke {innocent} --context leaked/context.json"),
+        format!("token revoke {leaked}"),
+        format!("device revoke {} --yes", devices[0]),
+        format!("device revoke {} --yes", devices[1]),
+        format!("device reinstate {} --yes", devices[1]),
+        format!("device reinstate {} --yes", devices[2]),
+        "retention hold court".to_owned(),
+        "retention hold brief".to_owned(),
+        "retention release brief --yes".to_owned(),
+    ] {
+        site.json(&format!("{line} --reason test"));
+    }
+    let last = site.applied().await;
+    site.until("the log has recorded their commit", |all| all[0].applied > last + 1).await;
+    site.json(&site.backup("backups"));
+    site.lose_data();
+
+    let report = site.json(&site.roll_back(1, &format!("--until {point} --dry-run --export undone")));
+    let author =
+        |id: &str| report["undone"].as_array().unwrap().iter().find(|it| it["id"] == id)?["author"].as_str();
+    assert_eq!(
+        [&innocent, &leaked, "court", "brief"].map(author),
+        [Some("leaked"), Some("operator"), Some("operator"), None]
+    );
+    let [revoke, reinstate, erase] = ["revoke", "reinstate", "erase"]
+        .map(|name| fs::read_to_string(site.path(&format!("undone/{name}.txt"))).unwrap());
+    assert_eq!([revoke.trim(), reinstate.trim()], [&devices[0], &devices[2]]);
+    assert_eq!(site.run(&site.roll_back(1, &format!("--until {point} --repeat brief"))).code, 2);
+    for node in 1..=3 {
+        site.json(&site.roll_back(node, &format!("--until {point} --repeat {leaked},court")));
+    }
+
+    let is_accepted = |site: &Site, name| {
+        site.run(&format!("cluster status --json --context {name}/context.json"))
+            .stdout
+            .contains("\"applied\"")
+    };
+    site.boot_node(1);
+    until("a waiting node serves reads", || is_accepted(&site, "innocent").then_some(())).await;
+    assert!(!is_accepted(&site, "leaked"));
+    site.start().await;
+    assert_eq!(["leaked", "innocent"].map(|name| is_accepted(&site, name)), [false, true]);
+    assert!(site.json("retention status")["holds"]["court"].is_object());
+    site.json("device revoke --list undone/revoke.txt --yes --reason again");
+    site.json(&format!("customer erase {} --yes", erase.lines().next().unwrap()));
+    site.json("retention release court --yes --reason closed");
+    site.cut_power();
+    site.start().await;
+    assert_eq!(site.json("retention status")["holds"], json!({}), "it is logged only once");
+}

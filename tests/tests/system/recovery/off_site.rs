@@ -1,0 +1,60 @@
+//! Off-site copies, and the keyrings that they need.
+
+use super::site::{Shared, reports};
+use nodes_api::health_issues::{FLEET_RETURNING, RESTORED_WITH_STOLEN_KEYS, UPLOADS_STOPPED};
+use std::fs;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn uploads_that_never_worked_or_that_end_with_a_recovery_are_a_health_issue() {
+    let (_shared, mut site) = Shared::start(1, &tests::programs()).await;
+    assert_eq!(site.run(&site.backup("backups --max-age 1s --upload false")).code, 1);
+    site.until_all_report(&UPLOADS_STOPPED).await;
+    site.cut_power();
+    let mut new = site.replacement("new", 1).await;
+    new.restore("--from backups");
+    new.start().await;
+    new.json(&new.backup("local"));
+    new.until_all_report(&UPLOADS_STOPPED).await;
+    new.json(&new.backup("local --upload true"));
+    new.until("the issue ends", |all| !reports(&all[0], &UPLOADS_STOPPED)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_keyring_from_before_a_promotion_restores_later_backups() {
+    let (_shared, mut site) = Shared::start(1, &tests::programs()).await;
+    fs::copy(site.path("cluster/keyring.json"), site.path("undeployed.json")).unwrap();
+    site.json("keys stage --purpose segment --keyring undeployed.json");
+    assert_eq!(site.run("keys promote --purpose segment --keyring undeployed.json").code, 5);
+
+    site.json("keys stage --all");
+    let mut stored = site.replacement("stored", 1).await;
+    site.json("keys promote --all");
+    site.until("it has promoted", |all| all[0].keys.iter().any(|it| it.active && it.key == 2)).await;
+    site.sell("promoted").await;
+    site.until_heartbeats().await;
+    site.json(&site.backup("backups"));
+    assert_eq!(site.run("keys retire --all").code, 5, "terminals still have the old key set");
+    let keyring = control::offline::read_keyring(&site.path("cluster/keyring.json")).unwrap();
+    assert!(keyring.key_set(1).is_some() && keyring.import_key(1).is_none());
+    site.cut_power();
+    stored.json("keys promote --all --danger-unasked");
+    stored.restore("--from backups");
+    stored.start().await;
+    assert!(stored.has_sale("promoted"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_blames_the_stolen_keyring_for_terminals_that_do_not_return() {
+    let (_shared, mut site) = Shared::start(1, &tests::programs()).await;
+    site.until_heartbeats().await;
+    let mut old = site.replacement("old", 1).await;
+    site.json("keys stage --stolen");
+    site.json(&site.backup("backups"));
+    site.cut_power();
+    old.restore("--from backups --allow-stolen-keys");
+    // NATS has new credentials by then.
+    old.link.switch(false);
+    old.boot();
+    let statuses = old.until("it names the cause", |all| reports(&all[0], &RESTORED_WITH_STOLEN_KEYS)).await;
+    assert!(!reports(&statuses[0], &FLEET_RETURNING));
+}
