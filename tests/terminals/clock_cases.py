@@ -123,6 +123,13 @@ def case_expired_certificate():
         throughout(4 if QUICK else 70, "it stays offline", lambda: not terminal.state()["connected"])
         assert all(".hello " in it for it in received("PUB")) and all("shop" not in it and "nkey" in it for it in received("CONNECT"))
         terminal.stop()
+    # After a restart, no node connects to this server, so nobody can tell the time.
+    stop(cluster.nodes[0])
+    terminal.configure(top='source = "shop"', nats='user = "shop"\npassword = "open-sesame"')
+    os.truncate("nats.log", 0)
+    terminal.start()
+    until("it has tried again", lambda: len(received("CONNECT")) > 1)
+    assert all("shop" not in it for it in received("CONNECT"))
 
 
 def case_two_nodes_start_a_year_ahead():

@@ -13,6 +13,7 @@ from fleet import (
     muster,
     report_time,
     start,
+    stop,
     throughout,
     until,
 )
@@ -72,10 +73,13 @@ def case_no_space_for_two_copies():
     # As an older agent leaves it: no reserve, and no space behind the state.
     shell(f"""cp "$(ls -t {state}/state.[ab] | head -n 1)" newest; rm {state}/state.? {state}/reserve
         cp newest {state}/state.a; ! cat /dev/zero >{state}/film""")
+    recorder = start("recorder", f"sh -c 'while sleep 0.01; do cat /dev/zero >>{state}/film 2>/dev/null; done'")
     for _ in range(2):
         terminal.start()
         until_renewed(terminal)
         terminal.stop()
+        assert Path(state, "state.a").stat().st_size, "the only copy never gives up its space"
+    stop(recorder)
     cluster.set_lease(DAY)
     shell(f"rm -f {state}/state.* {state}/reserve; ! cat /dev/zero >>{state}/film")
     terminal.start()
@@ -103,6 +107,14 @@ def case_partition_that_was_always_full():
     terminal.until_playing()
     (state / "film").unlink()
     until("the bundle is stored", lambda: status(terminal)["trust"]["bundle_version"] == 1)
+
+    # Each reset re-keys under the firmware's keys, and then moves to the bundle's.
+    reset = drill.terminal()
+    reset.activate()
+    for remaining in [2, 1, 0]:
+        until("it plays with the new keys", lambda: reset.state()["play"] and reset.state()["key_set"] == 2, 300)
+        if remaining:
+            reset.reset()
 
     # An agent that has had space keeps some for its first bundle.
     prepared = drill.terminal()

@@ -55,7 +55,7 @@ fn apply(replay: &mut Replay, entry: &HistoryEntry, shared: LogIndex) -> Result<
         return Ok(writes);
     };
     let events = access(&payload)?.decode_events().collect::<Result<Vec<_>, _>>()?;
-    if matches!(events.last(), Some(Event::ClusterCreated(_))) {
+    if events.iter().any(|event| matches!(event, Event::ClusterCreated(_))) {
         return Ok(writes);
     }
     for ((event, outcome), devices) in events.into_iter().zip(&outcomes.events).zip(devices) {

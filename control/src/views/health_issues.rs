@@ -230,6 +230,7 @@ impl Survey {
 fn was_removed(node: &Status, newest: &Status) -> bool {
     let is_member = |id| newest.members.iter().any(|member| member.id == id);
     node.last_log.is_some()
+        && reported_by(node).iter().all(|issue| issue.code != health_issues::RESTORE_WAITS.code)
         && node.node != newest.node
         && !is_member(node.node)
         && node.members.iter().any(|member| is_member(member.id))

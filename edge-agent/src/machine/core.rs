@@ -268,9 +268,13 @@ impl Core {
     /// Callers must pass only authenticated times (protocol.md rule 14). To limit flash wear, a new floor alone rarely
     /// triggers a write.
     pub fn raise_time_floor(&mut self, stamp: Timestamp, now: Now) {
+        let is_first = !self.time.is_heard();
         self.time.hear(stamp, now);
         let wall_ahead_millis = now.wall.millis_since(self.time.current(now));
-        if wall_ahead_millis.abs_diff(self.saved.wall_ahead_millis) > DRIFT_MILLIS_MAX {
+        // NTP may correct the system clock, but not the hardware clock with which the next boot starts.
+        if (is_first || wall_ahead_millis > DRIFT_MILLIS_MAX)
+            && wall_ahead_millis.abs_diff(self.saved.wall_ahead_millis) > DRIFT_MILLIS_MAX
+        {
             self.saved.wall_ahead_millis = wall_ahead_millis;
             self.must_persist();
         }

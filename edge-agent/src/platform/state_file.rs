@@ -84,13 +84,25 @@ impl<F: Flash> StateFile<F> {
         read_copies(&self.flash).is_ok_and(|copies| copies.newest.is_none())
     }
 
-    /// Frees the space of all copies. The newer one goes last, so that a power cut cannot bring back an older state.
-    pub(crate) fn erase(&mut self) -> Result<(), StateFileError> {
-        for name in [TEMPORARY, NAMES[self.older], NAMES[1 - self.older]] {
-            if self.flash.read(name).map_err(io_error("read", name))?.is_some() {
-                self.flash.write(name, &[]).map_err(io_error("write", name))?;
-                self.flash.sync_file(name).map_err(io_error("fsync", name))?;
-            }
+    /// The last resort in a full partition: gives up the older copy, and overwrites the newer one, whose space no other
+    /// program can take. After a power cut or a lack of space, there is no state, but never an outdated one.
+    pub(crate) fn save_only_copy(&mut self, payload: &[u8]) -> Result<(), StateFileError> {
+        let newer = NAMES[1 - self.older];
+        self.erase(TEMPORARY)?;
+        self.erase(NAMES[self.older])?;
+        let written = self.overwrite(newer, payload);
+        match &written {
+            Ok(()) => self.revision += 1,
+            Err(error) if error.lacks_space() && !self.is_empty() => self.erase(newer)?,
+            Err(_) => {}
+        }
+        written
+    }
+
+    fn erase(&mut self, name: &'static str) -> Result<(), StateFileError> {
+        if self.flash.read(name).map_err(io_error("read", name))?.is_some() {
+            self.flash.write(name, &[]).map_err(io_error("write", name))?;
+            self.flash.sync_file(name).map_err(io_error("fsync", name))?;
         }
         Ok(())
     }
@@ -119,7 +131,7 @@ impl<F: Flash> StateFile<F> {
         }
         let bytes = encode(self.revision + 1, payload);
         let written = match self.replace_older(&bytes) {
-            Err(error) if error.lacks_space() => self.overwrite_older(payload),
+            Err(error) if error.lacks_space() => self.overwrite(NAMES[self.older], payload),
             written => written,
         };
         self.is_synced = written.is_ok();
@@ -129,8 +141,7 @@ impl<F: Flash> StateFile<F> {
         Ok(())
     }
 
-    fn overwrite_older(&mut self, payload: &[u8]) -> Result<(), StateFileError> {
-        let name = NAMES[self.older];
+    fn overwrite(&mut self, name: &'static str, payload: &[u8]) -> Result<(), StateFileError> {
         let length = self.flash.read(name).ok().flatten().map_or(0, |old| Zeroizing::new(old).len());
         let padding = vec![0; length.saturating_sub(HEAD_BYTES + payload.len() + SUM_BYTES)];
         let bytes = encode(self.revision + 1, &Zeroizing::new([payload, &padding].concat()));

@@ -164,7 +164,7 @@ fn attempt(
 }
 
 impl StateDirectory {
-    /// As the last resort, the state takes the space of both copies, or stays in memory. The next start then looks like a
+    /// As the last resort, the state has only one copy, or stays in memory. The next start then looks like a
     /// factory reset, not like a clone.
     fn save(&mut self, state: Arc<Snapshot>) -> Result<(), AgentError> {
         self.in_memory = None;
@@ -174,8 +174,7 @@ impl StateDirectory {
             written => written,
         };
         if written.as_ref().is_err_and(lacks_space) && self.lock.is_some() {
-            self.file.erase()?;
-            written = self.write(&state.bytes);
+            written = self.file.save_only_copy(&state.bytes).map_err(AgentError::from);
         }
         if written.as_ref().is_err_and(lacks_space) && self.file.is_empty() {
             tracing::warn!("the state stays in memory until there is space for it");

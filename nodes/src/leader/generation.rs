@@ -3,12 +3,13 @@
 use crate::clock_guard::ClockGuard;
 use crate::config::NodeConfig;
 use crate::fence::Fence;
+use crate::peers::roster::Member;
 use crate::peers::watch::PeerReports;
 use crate::peers::{PeerAddress, PeerReply, PeerRequest, PeerTransport, Roster};
 use crate::shared_projector::SharedProjector;
 use events::ids::{Generation, LogIndex, NodeId};
 use events::log::takeover::{Branch, Takeover};
-use events::vocabulary::{ClusterCreated, Event, MemberRemoved};
+use events::vocabulary::{ClusterCreated, Event, MemberAdded, MemberPlace, MemberRemoved, WriteAttributed};
 use nodes_storage::backup::{LineageScan, RESTORED_FILE, RestoreNote, UndoneChange, generation_at};
 use nodes_storage::disk::Disk;
 use nodes_storage::json_file;
@@ -52,7 +53,7 @@ impl Generations {
         generation_at(self.clock_guard.now()).max(highest.saturating_add(1))
     }
 
-    /// The batch that starts `generation`. In a rebuilt cluster, it first repeats the selected changes, and removes the former members.
+    /// The batch that starts `generation`. In a rebuilt cluster, it first repeats the selected changes, and logs the changes of members.
     #[must_use]
     pub fn events(&self, generation: Generation, note: &RestoreNote) -> Vec<Event> {
         let mut events = Vec::from_iter(note.repeat.iter().filter_map(UndoneChange::event));
@@ -67,9 +68,31 @@ impl Generations {
                     Event::from(MemberRemoved { node, by, reason })
                 }));
             }
+            let is_forgotten =
+                |id| note.added_members.contains(&id) && fold.members().all(|(known, _)| known != id);
+            events.extend(
+                self.roster.members().into_iter().filter(|member| is_forgotten(member.id)).filter_map(
+                    |member| {
+                        let Member { id: node, name, region, address, votes } = member;
+                        let place = MemberPlace { name, region: region.parse().ok()?, address, votes };
+                        Some(Event::from(MemberAdded {
+                            node,
+                            place,
+                            by: "restore".to_owned(),
+                            reason: "added after the recovery point".to_owned(),
+                        }))
+                    },
+                ),
+            );
             let (cluster, heartbeat_millis) = (self.config.cluster, fold.heartbeat_millis());
             events.push(ClusterCreated { cluster, generation, heartbeat_millis }.into());
         });
+        if !note.repeat.is_empty() {
+            events.push(
+                WriteAttributed { name: "restore".to_owned(), role: "admin".to_owned(), is_person: false }
+                    .into(),
+            );
+        }
         events
     }
 

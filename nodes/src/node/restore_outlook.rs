@@ -3,6 +3,7 @@
 use super::restore_keys::restored_state;
 use crate::history::apply;
 use events::ids::NodeId;
+use events::service::ServiceReason;
 use events::time::Timestamp;
 use events::vocabulary::retention::{RESTORE_HOLD, RetentionChange};
 use events::vocabulary::shared::Legitimacy;
@@ -52,13 +53,14 @@ impl RestoreOutlook {
             Ok::<_, Box<dyn std::error::Error>>(())
         });
         let after = in_force(&state);
+        let was_lifted =
+            |kind, id: &String| before.contains(&(kind, id.clone())) && !after.contains(&(kind, id.clone()));
         changes.retain(|subject @ (kind, id), _| match kind {
             UndoneKind::Erasure => true,
             UndoneKind::TokenRevocation => tokens.contains_key(id),
-            UndoneKind::DeviceReinstatement => {
-                let revocation = (UndoneKind::DeviceRevocation, id.clone());
-                before.contains(&revocation) && !after.contains(&revocation)
-            }
+            UndoneKind::LoginReinstatement => was_lifted(UndoneKind::LoginRevocation, id),
+            UndoneKind::DeviceReinstatement => was_lifted(UndoneKind::DeviceRevocation, id),
+            UndoneKind::FoundMark => was_lifted(UndoneKind::StolenMark, id),
             _ => after.contains(subject) && !before.contains(subject),
         });
         RestoreOutlook {
@@ -84,10 +86,14 @@ fn in_force(state: &Projector) -> BTreeSet<Subject> {
     let devices = (0..)
         .map_while(|slot| state.device(slot))
         .filter(|device| matches!(device.legitimacy(), Legitimacy::Revoked | Legitimacy::Retired));
-    logins
-        .chain(holds)
-        .chain(devices.map(|device| (UndoneKind::DeviceRevocation, device.id().to_string())))
-        .collect()
+    let mut all = BTreeSet::from_iter(logins.chain(holds));
+    for device in devices {
+        all.insert((UndoneKind::DeviceRevocation, device.id().to_string()));
+        if device.service().reason == Some(ServiceReason::Stolen) {
+            all.insert((UndoneKind::StolenMark, device.id().to_string()));
+        }
+    }
+    all
 }
 
 fn subjects(event: &Event) -> Vec<Subject> {
@@ -100,7 +106,11 @@ fn subjects(event: &Event) -> Vec<Subject> {
         Event::OperationOrdered(order) if order.kind == OperationKind::Revoke => {
             (UndoneKind::DeviceRevocation, vec![order.device.to_string()])
         }
-        Event::DeviceMarkedStolen(theft) => (UndoneKind::DeviceRevocation, vec![theft.device.to_string()]),
+        Event::DeviceMarkedStolen(theft) => (UndoneKind::StolenMark, vec![theft.device.to_string()]),
+        Event::StolenMarkLifted(found) => (UndoneKind::FoundMark, vec![found.device.to_string()]),
+        Event::LoginRestored(login) => {
+            (UndoneKind::LoginReinstatement, vec![login.name.to_ascii_lowercase()])
+        }
         Event::OperationOrdered(order) if order.kind == OperationKind::Reinstate => {
             (UndoneKind::DeviceReinstatement, vec![order.device.to_string()])
         }
@@ -115,21 +125,17 @@ fn subjects(event: &Event) -> Vec<Subject> {
 
 fn describe((kind, id): Subject, event: &Event, batch: &[Event], at: Timestamp) -> UndoneChange {
     let description = event.description();
+    let named = description.author.unwrap_or("automation");
     let author = match batch.last() {
-        Some(Event::WriteAttributed(caller)) => &caller.name,
-        _ => description.author.unwrap_or("automation"),
+        Some(Event::WriteAttributed(caller)) => {
+            caller.name.clone() + named.find(", for ").map_or("", |at| &named[at..])
+        }
+        _ => named.to_owned(),
     };
     let name = match event {
         Event::ApiTokenRevoked(token) => Some(token.name.clone()),
         Event::LoginRevoked(login) => Some(login.name.clone()),
         _ => None,
     };
-    UndoneChange {
-        kind,
-        id,
-        name,
-        at,
-        author: author.to_owned(),
-        reason: description.reason.unwrap_or_default().to_owned(),
-    }
+    UndoneChange { kind, id, name, at, author, reason: description.reason.unwrap_or_default().to_owned() }
 }

@@ -410,7 +410,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "RESTORED_WITH_STOLEN_KEYS at {{ $labels.instance }}: the cluster was restored with the stolen keyring, so terminals that have the newer keys refuse it"
-          next_step: "install the keyring that replaced it; waiting does not help"
+          next_step: "restore the earlier generation with the keyring that replaced it; waiting does not help"
           runbook: docs/troubles.md#restored_with_stolen_keys
       - alert: MusterTerminalsPinNewerKeys
         expr: muster_trouble{code="TERMINALS_PIN_NEWER_KEYS"} == 1

@@ -153,7 +153,7 @@ fn node(plan: &mut Plan, cluster: ClusterId, part: &NodePart) -> Result<()> {
     let path = plan.on_disk(BACKUP_VARIABLES);
     match backup_variables {
 Some(variables) => plan.file(path, &variables.0, Some(&Owner::root()))?,
-None if path.exists() => plan.warnings.push(format!("the bundle lacks {BACKUP_VARIABLES}, so a rebuilt host would not have it. It belongs in the cluster directory, as {BACKUP_VARIABLES_FILE}")),
+None if path.exists() => plan.warnings.push(format!("the bundle lacks {BACKUP_VARIABLES}, so this host keeps it, but a rebuilt one would not have it. It belongs in the cluster directory, as {BACKUP_VARIABLES_FILE}")),
 None => {}
 }
     plan.unit("muster-node.service");

@@ -7,7 +7,7 @@ use super::plan::{Plan, inspect};
 use super::service::{Action, Service};
 use super::step::FileVersion;
 use anyhow::{Context as _, Result};
-use control::cluster::bundle::{Bundle, digest};
+use control::cluster::bundle::{Bundle, Serial, digest};
 use fileio::atomic_file::sync_folder_of;
 use nodes_client::exit::{REFUSED, coded, usage};
 use nodes_client::files::write_secret;
@@ -33,8 +33,9 @@ pub(super) struct InstalledFile {
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct HostState {
-    pub(super) serial: u64,
-    pub(super) digest: String,
+    pub(super) serial: Serial,
+    /// The digest of a NATS certificate that was rolled back, because the terminals stayed away.
+    pub(super) rejected_certificate: Option<String>,
     pub(super) files: BTreeMap<PathBuf, InstalledFile>,
     /// The auth callout keys that updates have replaced.
     pub(super) former_issuers: BTreeSet<String>,
@@ -116,9 +117,8 @@ impl HostState {
                 InstalledFile { service: file.service, digest: digest(&file.version.contents.0), kept: None },
             );
         }
-        if plan.kept.is_empty() && bundle.serial > self.serial {
-            self.serial = bundle.serial;
-            self.digest = bundle.digest()?;
+        if plan.kept.is_empty() && bundle.serial.follows(&self.serial) {
+            self.serial = bundle.serial.clone();
         }
         self.save()
     }
@@ -127,7 +127,7 @@ impl HostState {
         if self.previous.is_empty() {
             return Ok(());
         }
-        say("putting back the files from before the unfinished update");
+        say("putting back the files from before the update");
         for (path, version) in &self.previous {
             self.write(path, version.as_ref())?;
         }

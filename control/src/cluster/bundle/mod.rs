@@ -8,6 +8,7 @@ mod serial;
 mod services;
 
 pub use pack::{WrittenBundle, write_bundles};
+pub use serial::Serial;
 pub(super) use services::{
     AUTHORIZERS_FOLDER, CONSOLES_FOLDER, authorizer_logins, forget_certificates, move_services,
 };
@@ -37,9 +38,8 @@ pub type Files = BTreeMap<PathBuf, Base64>;
 #[serde(deny_unknown_fields)]
 pub struct Bundle {
     muster_bundle: u32,
-    /// Rises whenever any bundle of the cluster changes. It is 0 before version 0.4.0.
     #[serde(skip)]
-    pub serial: u64,
+    pub serial: Serial,
     pub cluster: ClusterId,
     pub host: String,
     pub node: Option<NodePart>,
@@ -69,7 +69,7 @@ impl Bundle {
     fn empty(cluster: ClusterId, host: &str) -> Self {
         Bundle {
             muster_bundle: FORMAT,
-            serial: 0,
+            serial: Serial::default(),
             cluster,
             host: host.to_owned(),
             node: None,
@@ -94,7 +94,8 @@ impl Bundle {
         let mut bundle: Bundle = events::json::read(text).map_err(invalid)?;
         let serials =
             Vec::from_iter(bundle.files_mut().filter_map(|files| files.remove(Path::new(SERIAL_FILE))));
-        bundle.serial = serials.first().map_or(Ok(0), |it| String::from_utf8_lossy(&it.0).parse())?;
+        bundle.serial =
+            serials.first().map(|it| serde_json::from_slice(&it.0)).transpose()?.unwrap_or_default();
         bundle.check_paths()?;
         Ok(bundle)
     }
@@ -115,11 +116,6 @@ impl Bundle {
         nats.chain(self.node.iter_mut().map(|node| &mut node.files))
             .chain(&mut self.authorizer)
             .chain(&mut self.console)
-    }
-
-    /// Identifies the contents, without the serial number.
-    pub fn digest(&self) -> Result<String> {
-        Ok(digest(&zeroize::Zeroizing::new(serde_json::to_vec(self)?)))
     }
 
     /// Root writes to these paths, and puts some of them into systemd's configuration.

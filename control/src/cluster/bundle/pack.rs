@@ -62,7 +62,7 @@ pub fn write_bundles(dir: &Path, this_year: i32) -> Result<Vec<WrittenBundle>> {
     }
     super::relay_peers::connect(dir, &mut bundles.1)?;
     bundles.1.values().try_for_each(|bundle| check(dir, bundle))?;
-    let serial = super::serial::assign(dir, bundles.1.values())?;
+    let serial = super::Serial::assign(dir, bundles.1.values())?;
 
     let out = dir.join(super::BUNDLES_FOLDER);
     create_dir(&out)?;
@@ -73,12 +73,18 @@ pub fn write_bundles(dir: &Path, this_year: i32) -> Result<Vec<WrittenBundle>> {
     }
     let write = |(host, mut bundle): (String, Bundle)| {
         for files in bundle.files_mut() {
-            files.insert(SERIAL_FILE.into(), Base64(serial.to_string().into_bytes()));
+            files.insert(SERIAL_FILE.into(), Base64(serde_json::to_vec(&serial)?));
         }
         let file = out.join(format!("{}.bundle", host.trim_matches(['[', ']'])));
         write_secret(&file, &Zeroizing::new(serde_json::to_vec_pretty(&bundle)?))?;
         let services = bundle.services().map(|(name, _)| name).collect();
-        Ok(WrittenBundle { host, file, serial, node: bundle.node.map(|node| node.id), services })
+        Ok(WrittenBundle {
+            host,
+            file,
+            serial: serial.number,
+            node: bundle.node.map(|node| node.id),
+            services,
+        })
     };
     bundles.1.into_iter().map(write).collect()
 }

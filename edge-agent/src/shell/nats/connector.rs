@@ -28,12 +28,17 @@ pub(super) const KEEPALIVE_SHORT: Duration = Duration::from_secs(20);
 /// Limits the extra logins of a fleet whose server has an expired certificate.
 const FETCH_TIME_EVERY: Duration = Duration::from_secs(120);
 
+/// Nodes do not connect to an expired server. But a broken auth callout must not lock out static users for good.
+const PASSWORD_WAITS_FOR_NODE: Duration = Duration::from_secs(3_600);
+
 pub struct Connector {
     nats: NatsConfig,
     login: CalloutLogin,
     transport: Transport,
     /// For a login with the device key.
     subject_prefix: String,
+    configured_prefix: String,
+    created: Instant,
 }
 
 /// What earlier attempts have shown about the path to a server.
@@ -64,7 +69,14 @@ impl Connector {
         };
         let source = config.source.clone().filter(|_| nats.user.is_none());
         let subject_prefix = Config { source, ..config.clone() }.subject_prefix();
-        Ok(Connector { nats, login: login.clone(), transport, subject_prefix })
+        Ok(Connector {
+            nats,
+            login: login.clone(),
+            transport,
+            subject_prefix,
+            configured_prefix: config.subject_prefix(),
+            created: Instant::now(),
+        })
     }
 
     /// A clock that is behind accepts an expired certificate, so the first connection of a boot starts with a time request.
@@ -75,22 +87,30 @@ impl Connector {
         if !uses_tls || clock.authenticated().is_some() || clock.fetched_ago().is_some() {
             return self.log_in(server, hints).await;
         }
-        let connection = match self.uses_own_key() {
-            true => self.log_in(server, hints).await?,
-            false => match self.log_in_with_key(&self.transport, server, hints).await {
-                Err(ConnectError::Refused | ConnectError::NoNode | ConnectError::Server(_)) => {
-                    return self.log_in(server, hints).await;
-                }
-                connection => connection?,
-            },
-        };
-        match self.request_time(&connection).await.filter(|time| clock.has_accepted_expired(*time)) {
-            None if self.uses_own_key() => return Ok(connection),
-            None => {}
-            time => clock.set_fetched(time),
+        if !self.uses_own_key() && self.login.pre_shared_key.is_some() {
+            match self.log_in_with_key(&self.transport, server, hints).await {
+                Ok(connection) => drop(self.unless_expired(connection, &self.subject_prefix).await),
+                Err(ConnectError::Refused | ConnectError::Server(_)) => {}
+                Err(ConnectError::NoNode) if self.created.elapsed() > PASSWORD_WAITS_FOR_NODE => {}
+                Err(error) => return Err(error),
+            }
         }
-        drop(connection);
-        self.log_in(server, hints).await
+        match self.unless_expired(self.log_in(server, hints).await?, &self.configured_prefix).await {
+            Some(connection) => Ok(connection),
+            None => self.log_in(server, hints).await,
+        }
+    }
+
+    /// Closes the connection if the cluster's time is past a certificate's end. The next one is validated by that time.
+    async fn unless_expired(&self, connection: Connection, prefix: &str) -> Option<Connection> {
+        let clock = &self.transport.clock;
+        let Some(time) =
+            self.request_time(&connection, prefix).await.filter(|time| clock.has_accepted_expired(*time))
+        else {
+            return Some(connection);
+        };
+        clock.set_fetched(Some(time));
+        None
     }
 
     async fn log_in(&self, server: &ServerAddr, hints: PathHints) -> Result<Connection, ConnectError> {
@@ -133,7 +153,9 @@ impl Connector {
         self.login.pre_shared_key.as_ref().ok_or(ConnectError::NoTime)?;
         let transport = Transport { dates: Dates::Ignored, ..self.transport.clone() };
         let connection = self.log_in_with_key(&transport, server, hints).await?;
-        transport.clock.set_fetched(Some(self.request_time(&connection).await.ok_or(ConnectError::NoTime)?));
+        transport.clock.set_fetched(Some(
+            self.request_time(&connection, &self.subject_prefix).await.ok_or(ConnectError::NoTime)?,
+        ));
         tracing::info!("fetched the cluster's time to validate the server's certificate");
         Ok(())
     }
@@ -149,10 +171,10 @@ impl Connector {
         Connection::open(transport, server, hints.first_address, auth, KEEPALIVE).await
     }
 
-    async fn request_time(&self, connection: &Connection) -> Option<Timestamp> {
+    async fn request_time(&self, connection: &Connection, prefix: &str) -> Option<Timestamp> {
         let (device, key) = self.login.pre_shared_key.as_ref()?;
         let (request, sent) = (time_request::encode(*device, Entropy.next_u64()), Instant::now());
-        let response = connection.hello(&self.subject_prefix, *device, request.clone()).await?;
+        let response = connection.hello(prefix, *device, request.clone()).await?;
         // A delayed response must not make an expired certificate valid.
         Some(time_request::verify(key, &request, &response)?.plus_millis(sent.elapsed().as_millis() as u64))
     }

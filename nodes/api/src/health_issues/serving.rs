@@ -72,11 +72,11 @@ troubles! {
         cause: "many devices get no session because they cannot sign with their hardware keys",
         next_step: "run `muster device list --hardware-key refused`; if they share a firmware version, pause its rollout",
     }
-    /// After a restore, terminals are missing, and the node has a record of a theft that its keyring predates.
+    /// After a restore, the node has a record of a theft that its keyring predates.
     RESTORED_WITH_STOLEN_KEYS {
         is_confidential: true, alert: critical("MusterRestoredWithStolenKeys", "1m"),
         cause: "the cluster was restored with the stolen keyring, so terminals that have the newer keys refuse it",
-        next_step: "install the keyring that replaced it; waiting does not help",
+        next_step: "restore the earlier generation with the keyring that replaced it; waiting does not help",
     }
     /// An authorizer, or at least three devices, announce a newer key set than any in the node's keyring.
     TERMINALS_PIN_NEWER_KEYS {

@@ -33,7 +33,7 @@ pub(in crate::api) fn require_open(state: &ApiState) -> Result<(), Refused> {
 /// The proposer enforces the fence. This check only gives better advice than its error.
 pub(in crate::api) fn require_writable(state: &ApiState, events: &[Event]) -> Result<(), Refused> {
     let is_temporary = state.deps.generations.fence.closed() == Some(Closed::Restoring);
-    let starts_generation = matches!(events.last(), Some(Event::ClusterCreated(_)));
+    let starts_generation = events.iter().any(|event| matches!(event, Event::ClusterCreated(_)));
     if is_temporary || starts_generation { Ok(()) } else { require_open(state) }
 }
 

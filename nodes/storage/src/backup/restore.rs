@@ -57,6 +57,9 @@ pub struct RestoreNote {
     /// Every generation that the restore found. The new one is higher, and replaces them.
     #[serde(default)]
     pub seen: BTreeSet<Generation>,
+    /// The members that the log has added, perhaps after the recovery point.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub added_members: Vec<NodeId>,
     /// Logged again in the entry that starts the generation.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub repeat: Vec<super::UndoneChange>,

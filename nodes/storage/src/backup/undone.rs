@@ -11,8 +11,11 @@ pub enum UndoneKind {
     TokenRevocation,
     LoginRevocation,
     LegalHold,
+    LoginReinstatement,
     DeviceRevocation,
     DeviceReinstatement,
+    StolenMark,
+    FoundMark,
     Erasure,
 }
 
@@ -44,7 +47,7 @@ impl UndoneChange {
             UndoneKind::LegalHold => {
                 RetentionChanged { change: RetentionChange::Hold { name: id }, by, reason }.into()
             }
-            UndoneKind::DeviceRevocation | UndoneKind::DeviceReinstatement | UndoneKind::Erasure => {
+            _ => {
                 return None;
             }
         })

@@ -3,29 +3,37 @@
 use super::changes::Change;
 use super::diff::lines;
 use crate::host::layout::settings_in;
+use crate::host::node_health::reachable;
 use crate::host::service::{Action, Service};
 use control::cluster::bundle::Bundle;
 use nodes_client::context::Context;
+use std::net::SocketAddr;
+use std::path::Path;
 use toml::{Table, Value};
 
 pub(super) fn needed(change: &Change, bundle: &Bundle) -> Option<Action> {
     let name = change.path.file_name()?.to_str()?;
     let [old, new] = change.contents();
     let restart_unless = |is_reloadable| Some(if is_reloadable { Action::Reload } else { Action::Restart });
+    // With the auth callout, a reload disconnects the terminals too, and the server can then no longer count them.
+    let nats_reloads = || {
+        Some(!lines(&bundle.nats.as_ref()?.files.get(Path::new("nats.conf"))?.0).contains("auth_callout {"))
+    };
     match (change.service, name) {
         (Service::Backup, _) => None,
         (Service::LoginRules | Service::Nginx, _) => Some(Action::Reload),
         (_, "10-bundle.conf" | "muster-node" | "muster-nats") => Some(Action::Restart),
         (Service::Nats, "sources.json" | "terminals.toml") => None,
-        (Service::Nats, "tls.pem" | "tls.key") => Some(Action::Reload),
+        (Service::Nats, "tls.pem" | "tls.key") => restart_unless(nats_reloads() == Some(true)),
         // nats-server rejects most other changes in a reload, and only logs that.
-        (Service::Nats, "nats.conf") => {
-            restart_unless((&lines(old) ^ &lines(new)).iter().all(|line| line.starts_with("{ user:")))
-        }
+        (Service::Nats, "nats.conf") => restart_unless(
+            nats_reloads() == Some(true)
+                && (&lines(old) ^ &lines(new)).iter().all(|line| line.starts_with("{ user:")),
+        ),
         (Service::Nats, _) => {
             let is_of_another_server = name.starts_with("server")
                 && name.ends_with(".conf")
-                && bundle.nats.as_ref()?.config != std::path::Path::new(name);
+                && bundle.nats.as_ref()?.config != Path::new(name);
             (!is_of_another_server && !name.ends_with(".password")).then_some(Action::Restart)
         }
         (Service::Node, "node.toml") => (node_follows(old, new) != Some(true)).then_some(Action::Restart),
@@ -59,12 +67,30 @@ fn is_read_once(name: &str, bundle: &Bundle) -> Option<bool> {
     let files = webhooks
         .filter_map(|hook| hook.get("secret_file"))
         .chain(settings.get("telemetry").and_then(|it| it.get("ca_file")));
-    Some(files.filter_map(Value::as_str).any(|file| std::path::Path::new(file).ends_with(name)))
+    Some(files.filter_map(Value::as_str).any(|file| Path::new(file).ends_with(name)))
 }
 
 fn authorizer_reloads(old: &[u8], new: &[u8]) -> Option<bool> {
-    let [old, new] = [old, new].map(|contents| settings_in(contents)?.try_into::<authorizer::Config>().ok());
+    let [old, new] = [old, new].map(authorizer_settings);
     Some(new?.keep_fixed_settings(&old?).is_empty())
+}
+
+pub(super) fn authorizer_settings(contents: &[u8]) -> Option<authorizer::Config> {
+    settings_in(contents)?.try_into().ok()
+}
+
+/// Whether a proxy on this host would no longer reach the authorizer or its relay.
+pub(super) fn moves_authorizer(change: &Change) -> bool {
+    let is_settings = change.path.ends_with("authorizer.toml") && change.old.is_some();
+    let (true, [Some(old), Some(new)]) = (is_settings, change.contents().map(authorizer_settings)) else {
+        return false;
+    };
+    let [old, new] =
+        [old, new].map(|config| Vec::from_iter([config.listen].into_iter().chain(config.relay.address())));
+    let covers = |new: &SocketAddr, old: &SocketAddr| {
+        new.port() == old.port() && (new.ip().is_unspecified() || new.ip() == reachable(*old).ip())
+    };
+    old.iter().any(|old| !new.iter().any(|new| covers(new, old)))
 }
 
 fn without_urls(context: &[u8]) -> Option<String> {

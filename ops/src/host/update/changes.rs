@@ -98,8 +98,7 @@ impl Changes {
         for (relative, last) in &state.files {
             let path = state.root.join(relative);
             let mut others = plan.files.iter().filter(|(_, file)| file.service == last.service).peekable();
-            let is_managed = last.service == Service::Backup
-                || others.peek().is_some() && others.all(|(path, _)| !self.kept.contains(path));
+            let is_managed = others.peek().is_some() && others.all(|(path, _)| !self.kept.contains(path));
             if plan.files.contains_key(&path) || path.is_symlink() {
                 continue;
             }

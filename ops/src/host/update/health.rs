@@ -49,6 +49,21 @@ pub(super) fn check_files(service: Service, was_ready: bool) -> Result<()> {
     output_of(&mut check).map(drop).with_context(|| format!("{} cannot use the new files", service.unit()))
 }
 
+/// A relay must not be switched to a service that accepts no connections.
+pub(super) async fn check_upstreams(old_and_new: [&[u8]; 2]) -> Result<()> {
+    let [old, new] = old_and_new.map(|contents| {
+        let relay = super::actions::authorizer_settings(contents).unwrap_or_default().relay;
+        Vec::from_iter(relay.routes.into_values().chain(relay.upstream))
+    });
+    for server in
+        new.iter().filter(|server| !old.is_empty() && !old.contains(server)).map(|it| it.host_and_port())
+    {
+        let connected = tokio::time::timeout(HEALTH_WITHIN, tokio::net::TcpStream::connect(server)).await;
+        ensure!(matches!(connected, Ok(Ok(_))), "the relay's new service {server} accepts no connections");
+    }
+    Ok(())
+}
+
 /// Whether the service runs, and with `must_be_ready`, whether it serves.
 pub(super) async fn probe(service: Service, must_be_ready: bool) -> Result<()> {
     ensure!(service.is_active(), "it is not running; `journalctl --unit {}` shows why", service.unit());

@@ -7,7 +7,7 @@ use crate::host::plan::Plan;
 use events::keyring::Keyring;
 use events::keyring::rotation::KeyList;
 use nodes::config::NodeConfig;
-use nodes_common::keyring_store::{read, read_replacement};
+use nodes_common::keyring_store::{Descriptor, read, read_replacement};
 use nodes_storage::key_usage::node_file_needing;
 
 /// `is_successor`: the bundle is newer than the one that installed the host's keyring. That must suffice for a keyring
@@ -37,9 +37,18 @@ pub(super) fn check_keyring(plan: &Plan, changes: &[Change], is_successor: bool)
             )
         })?,
     };
-    let new =
-        read_replacement(path, replaced).map_err(|error| format!("this host cannot read it: {error}"))?;
-    nodes::node::check_successor(&old, &new)?;
+    let new = match read_replacement(path, replaced) {
+        // The unit's own check decides.
+        Err(_)
+            if is_successor
+                && changes.iter().all(|change| change.old.is_none() || may_roll_back(plan, change)) =>
+        {
+            return Ok(());
+        }
+        new => new.map_err(|error| format!("this host cannot read it: {error}"))?,
+    };
+    nodes::node::check_successor(&old, &new)
+        .map_err(|why| format!("{why}. Deploy only the newest keyring"))?;
     for list in KeyList::ALL {
         let kept = new.key_numbers(list).0;
         for key in old.key_numbers(list).0.into_iter().filter(|key| !kept.contains(key)) {
@@ -49,6 +58,12 @@ pub(super) fn check_keyring(plan: &Plan, changes: &[Change], is_successor: bool)
         }
     }
     Ok(())
+}
+
+/// A node may use new keys at once, so they stay. Another way to decrypt the same file changes no key.
+pub(super) fn may_roll_back(plan: &Plan, change: &Change) -> bool {
+    let [old, new] = change.contents().map(|contents| Descriptor::of(contents).ok()??.file);
+    !plan.keyring_files.contains(&change.path) || old.is_some() && old == new
 }
 
 /// A key that is only staged here may be active on other nodes.

@@ -41,7 +41,7 @@ pub(crate) struct UpdateOptions {
     /// Apply a bundle that is not newer than the installed one
     #[arg(long, requires = "update")]
     allow_older: bool,
-    /// Restart the node although the cluster has no majority without it
+    /// Accept a risk of an outage, such as a restart of a node without which the cluster has no majority
     #[arg(long, requires = "update")]
     allow_outage: bool,
     /// How long the services may take to become healthy, and the terminals to return after their login spread
@@ -134,32 +134,45 @@ impl<'a> Update<'a> {
     pub(crate) async fn check(&self) -> Result<()> {
         let Update { files: Changes { changes, conflicts, .. }, bundle, plan, options, state, .. } = self;
         let refusal = |why: String| coded(REFUSED, format!("nothing was changed: {why}"));
-        let is_newer = bundle.serial > state.serial;
+        let is_newer = bundle.serial.follows(&state.serial);
         let is_edited = |change: &changes::Change| {
-            state
-                .files
-                .get(&state.relative(&change.path))
-                .is_none_or(|it| it.digest != digest(change.contents()[0]))
+            change.old.is_some()
+                && state
+                    .files
+                    .get(&state.relative(&change.path))
+                    .is_none_or(|it| it.digest != digest(change.contents()[0]))
         };
         let is_successor = is_newer
             && !changes.iter().filter(|change| plan.keyring_files.contains(&change.path)).any(is_edited);
-        keys::check_keyring(plan, changes, is_successor).map_err(|why| refusal(format!("the bundle's keyring cannot replace this host's, because {why}. The cluster directory needs the newest keyring")))?;
+        keys::check_keyring(plan, changes, is_successor).map_err(|why| {
+            refusal(format!("the bundle's keyring cannot replace this host's, because {why}"))
+        })?;
         if keys::changed_issuer(changes).is_some_and(|[_, new]| state.former_issuers.contains(&new)) {
             return Err(refusal("nats.conf would return to an earlier ticket key. Run `muster source rotate` with the newest keyring".to_owned()));
         }
-        let is_same =
-            state.digest.is_empty() || bundle.serial == state.serial && state.digest == bundle.digest()?;
-        if !is_newer && !is_same && !options.allow_older {
+        if !is_newer && bundle.serial != state.serial && !options.allow_older {
             return Err(refusal(format!(
-                "this host has bundle {}, and bundle {} is not newer. It may come from an outdated copy of the cluster directory. To apply it anyway, pass --allow-older",
-                state.serial, bundle.serial
+                "this host has bundle {}, and bundle {} does not follow it. It may come from an outdated copy of the cluster directory. To apply it anyway, pass --allow-older",
+                state.serial.number, bundle.serial.number
             )));
+        }
+        // The terminals may be on other servers by now, so a second attempt would seem to work.
+        if !options.allow_outage
+            && self.nats_certificate().is_some_and(|new| Some(new) == state.rejected_certificate)
+        {
+            return Err(refusal("terminals did not reconnect with this NATS certificate. Once they trust it, pass --allow-outage".to_owned()));
         }
         if !conflicts.is_empty() {
             return Err(refusal(format!(
                 "these files were edited on this host, or installed by version 0.3.0. Copy any edits to the cluster directory, and pass --replace or --keep with a file or `all`:\n  {}",
                 joined(conflicts.iter().map(|file| file.display()), "\n  ")
             )));
+        }
+        if !options.allow_outage
+            && self.actions.contains_key(&Service::Authorizer)
+            && changes.iter().any(actions::moves_authorizer)
+        {
+            return Err(refusal("the authorizer would leave an address that the reverse proxy uses. Pass --allow-outage, and then change the proxy".to_owned()));
         }
         let started = Instant::now();
         let restarts_node = plan.root.is_none() && self.actions.get(&Service::Node) == Some(&Action::Restart);
@@ -175,9 +188,7 @@ impl<'a> Update<'a> {
     pub(crate) async fn apply(&mut self) -> Result<()> {
         let baseline = self.baseline().await?;
         Step::apply_all(&Vec::from_iter(&self.plan.steps))?;
-        for change in
-            self.files.changes.iter().filter(|change| !self.plan.keyring_files.contains(&change.path))
-        {
+        for change in self.files.changes.iter().filter(|change| keys::may_roll_back(self.plan, change)) {
             self.state.previous.insert(self.state.relative(&change.path), change.old.clone());
         }
         self.state.save()?;
@@ -189,8 +200,7 @@ impl<'a> Update<'a> {
             return Err(coded(CHECK_FAILED, format!("{error:#}\n{result}")));
         }
         let state = &mut self.state;
-        state.serial = self.bundle.serial;
-        state.digest = self.bundle.digest()?;
+        state.serial = self.bundle.serial.clone();
         state.files.clone_from(&self.files.installed);
         state.former_issuers.extend(keys::changed_issuer(&self.files.changes).map(|[old, _]| old));
         state.previous.clear();
@@ -217,6 +227,16 @@ impl<'a> Update<'a> {
         Ok(baseline)
     }
 
+    /// The digest of the new certificate.
+    fn nats_certificate(&self) -> Option<String> {
+        let change = self
+            .files
+            .changes
+            .iter()
+            .find(|it| it.service == Service::Nats && it.path.ends_with("tls.pem"))?;
+        Some(digest(change.contents()[1]))
+    }
+
     fn starts(&self, service: Service) -> bool {
         self.plan.units.iter().any(|step| matches!(step, Step::Start { unit } if unit == service.unit()))
     }
@@ -234,6 +254,9 @@ impl<'a> Update<'a> {
                 health::check_files(service, was_ready)?;
             }
         }
+        if let Some(change) = self.files.changes.iter().find(|it| it.path.ends_with("authorizer.toml")) {
+            health::check_upstreams(change.contents()).await?;
+        }
         for (&service, &action) in &self.actions {
             self.state.pending.insert(service, action);
             self.state.save()?;
@@ -244,7 +267,9 @@ impl<'a> Update<'a> {
         ))?;
         self.wait_until_healthy(&baseline.services).await?;
         if self.actions.contains_key(&Service::Nats) {
-            NatsServer::installed()?.wait_for_terminals(baseline.terminals, self.options.timeout).await?;
+            let waited =
+                NatsServer::installed()?.wait_for_terminals(baseline.terminals, self.options.timeout).await;
+            waited.inspect_err(|_| self.state.rejected_certificate = self.nats_certificate())?;
         }
         Ok(())
     }

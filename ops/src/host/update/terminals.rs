@@ -109,7 +109,7 @@ impl NatsServer {
         }
         ensure!(
             before.is_local || missing <= SWITCHED_OFF_MAX.max(before.here / 2),
-            "{missing} terminals have not reconnected"
+            "{missing} terminals have not reconnected; check that they trust the server's certificate"
         );
         if missing > before.here / 20 {
             say(&format!(

@@ -41,10 +41,14 @@ impl WorkingState {
         };
         let (session, key_set) = (&record.session, self.key_set_in(transcript));
         let Some(latest) = session.current.as_ref().or(session.pending.first()) else { return false };
+        // A factory reset returns to the firmware's key set, and the bundle arrives before that session is confirmed.
+        let own = session.pending.iter().filter(|link| link.boot == *boot).max_by_key(|link| link.epoch);
+        let after_reset =
+            own.filter(|own| own.pins.key_set < key_set && self.has_level(features::TERMINAL_FAULTS));
+
         let is_owner = || session.is_of(boot) || claimed >= latest.branch && session.find(claimed).is_some();
-        key_set > latest.pins.key_set
-            && session.pending.iter().filter(|link| link.pins.key_set > latest.pins.key_set).count()
-                < MOVES_MAX
+        let moves = session.pending.iter().filter(|link| link.pins.key_set > latest.pins.key_set).count();
+        (after_reset.is_some() || key_set > latest.pins.key_set && moves < MOVES_MAX)
             && (record.incidents.contest.coded == 0 && self.confirmed_owner(slot).is_none() || is_owner())
     }
 

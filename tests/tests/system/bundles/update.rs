@@ -45,7 +45,7 @@ fn only_the_services_that_need_it_are_reloaded_or_restarted() {
     assert_eq!(site.update(&[])["changes"], json!([]));
     for (command, actions) in [
         ("cluster certify --dir cluster --all", json!({"nats": "restart", "console": "restart"})),
-        ("cluster certify --dir cluster --nats home --out cluster/nats/home", json!({"nats": "reload"})),
+        ("cluster certify --dir cluster --nats home --out cluster/nats/home", json!({"nats": "restart"})),
         ("cluster replace-token --dir cluster", json!({})),
         ("cluster replace-ca members trust --dir cluster", json!({})),
         ("keys stage --all --danger-unasked --keyring cluster/keyring.json", json!({})),
@@ -61,6 +61,9 @@ fn only_the_services_that_need_it_are_reloaded_or_restarted() {
         assert_eq!((&planned["actions"], &planned), (&actions, &site.update(&[])), "{command}");
     }
     assert_eq!(site.read("a/etc/muster-authorizer/ca.pem"), site.read("cluster/ca.pem"));
+    site.append("cluster/authorizers/127.0.0.1/authorizer.toml", "listen = '127.0.0.1:7699'\n");
+    assert_eq!(site.try_update(&[]).code, 4);
+    assert_eq!(site.update(&["--allow-outage"])["actions"], json!({"authorizer": "restart"}));
 }
 
 #[test]
@@ -89,7 +92,7 @@ fn differences_show_settings_but_no_secrets() {
     }
     fs::remove_file(site.path("cluster/backup.env")).unwrap();
     site.update(&[]);
-    assert!(!site.path(variables).exists());
+    assert!(site.path(variables).exists(), "a forgotten file must not end the uploads");
 }
 
 #[test]
@@ -136,6 +139,20 @@ fn an_older_bundle_needs_consent_and_never_undoes_a_rotation() {
     nodes_client::files::write_secret(&site.path("cluster/keyring.json"), descriptor.as_bytes()).unwrap();
     site.update(&[]);
     assert_eq!(go_back("keys stage --all --danger-unasked"), [4, 4]);
+}
+
+#[test]
+fn an_outdated_directory_needs_consent_even_with_a_higher_serial_number() {
+    let site = Site::installed();
+    control::dirs::copy_dir(&site.path("cluster"), &site.path("outdated"), |_| false).unwrap();
+    site.json("cluster replace-token --dir cluster");
+    site.update(&[]);
+    for serial in 2..5 {
+        site.append("outdated/nodes/1/node.toml", "# edited\n");
+        let written = site.json("cluster bundle --dir outdated")["bundles"][0].take();
+        assert_eq!(written["serial"], serial);
+        assert_eq!(site.install(written["file"].as_str().unwrap(), "a", &["--update"]).code, 4);
+    }
 }
 
 #[test]

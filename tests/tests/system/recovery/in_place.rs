@@ -20,19 +20,24 @@ impl Site {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_grown_cluster_keeps_its_members_and_status_ignores_a_removed_one() {
     let (_shared, mut site) = Shared::start(1, &tests::programs()).await;
-    let alone = site.applied().await;
+    site.json(&site.backup("backups"));
     for _ in 0..2 {
         site.add_member().await;
     }
-    site.json(&site.backup("backups"));
-    site.lose_data();
-    for node in 1..=3 {
-        for options in [format!("--until {alone} --dry-run"), "--until latest".to_owned()] {
-            assert_eq!(site.json(&site.roll_back(node, &options))["voters"], json!([1, 2, 3]));
+    // First from a backup that predates the growth, and then from one of the restored cluster.
+    for aside in ["data.old", "../lost"] {
+        let last = site.applied().await;
+        site.until("the commit is recorded", |all| all.iter().all(|it| it.applied > last + 1)).await;
+        site.cut_power();
+        for node in 1..=3 {
+            let data = site.path(&format!("cluster/nodes/{node}/data"));
+            fs::rename(&data, data.with_file_name(format!("{aside}-{node}"))).unwrap();
+            assert_eq!(site.json(&site.roll_back(node, "--until latest"))["voters"], json!([1, 2, 3]));
         }
+        site.start().await;
+        site.sell("restored").await;
+        site.json(&site.backup("backups"));
     }
-    site.start().await;
-    site.sell("restored").await;
     for status in site.until("it responds", |_| true).await {
         assert_eq!(
             Vec::from_iter(status.members.iter().map(|it| it.standing)),
@@ -57,6 +62,7 @@ async fn a_rollback_lists_net_effects_and_repeats_only_the_selected_ones() {
             .json(&format!("token create --name {name} --role admin --until 9d --reason test --out {name}"));
         token["id"].as_str().unwrap().to_owned()
     });
+    site.json(&format!("device mark-stolen {} --reason test", devices[4]));
     let point = site.json(&format!("device revoke {} --yes --reason test", devices[2]))["index"].take();
     site.json(&format!("device label {} K-1", devices[3]));
     site.json("customer erase K-1 --yes");
@@ -67,6 +73,7 @@ async fn a_rollback_lists_net_effects_and_repeats_only_the_selected_ones() {
         format!("device revoke {} --yes", devices[1]),
         format!("device reinstate {} --yes", devices[1]),
         format!("device reinstate {} --yes", devices[2]),
+        format!("device mark-found {}", devices[4]),
         "retention hold court".to_owned(),
         "retention hold brief".to_owned(),
         "retention release brief --yes".to_owned(),
@@ -79,15 +86,19 @@ async fn a_rollback_lists_net_effects_and_repeats_only_the_selected_ones() {
     site.lose_data();
 
     let report = site.json(&site.roll_back(1, &format!("--until {point} --dry-run --export undone")));
-    let author =
-        |id: &str| report["undone"].as_array().unwrap().iter().find(|it| it["id"] == id)?["author"].as_str();
+    let author = |id: &str| {
+        report["undone"].as_array().unwrap().iter().find(|it| it["id"] == id)?["author"]
+            .as_str()?
+            .split(',')
+            .next()
+    };
     assert_eq!(
         [&innocent, &leaked, "court", "brief"].map(author),
         [Some("leaked"), Some("operator"), Some("operator"), None]
     );
-    let [revoke, reinstate, erase] = ["revoke", "reinstate", "erase"]
+    let [found, revoke, reinstate, erase] = ["mark-found", "revoke", "reinstate", "erase"]
         .map(|name| fs::read_to_string(site.path(&format!("undone/{name}.txt"))).unwrap());
-    assert_eq!([revoke.trim(), reinstate.trim()], [&devices[0], &devices[2]]);
+    assert_eq!([found.trim(), revoke.trim(), reinstate.trim()], [&devices[4], &devices[0], &devices[2]]);
     assert_eq!(site.run(&site.roll_back(1, &format!("--until {point} --repeat brief"))).code, 2);
     for node in 1..=3 {
         site.json(&site.roll_back(node, &format!("--until {point} --repeat {leaked},court")));
@@ -104,6 +115,7 @@ async fn a_rollback_lists_net_effects_and_repeats_only_the_selected_ones() {
     site.start().await;
     assert_eq!(["leaked", "innocent"].map(|name| is_accepted(&site, name)), [false, true]);
     assert!(site.json("retention status")["holds"]["court"].is_object());
+    assert!(site.json("audit").to_string().contains("court"));
     site.json("device revoke --list undone/revoke.txt --yes --reason again");
     site.json(&format!("customer erase {} --yes", erase.lines().next().unwrap()));
     site.json("retention release court --yes --reason closed");

@@ -58,3 +58,19 @@ async fn status_blames_the_stolen_keyring_for_terminals_that_do_not_return() {
     let statuses = old.until("it names the cause", |all| reports(&all[0], &RESTORED_WITH_STOLEN_KEYS)).await;
     assert!(!reports(&statuses[0], &FLEET_RETURNING));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_is_not_retired_while_a_member_encrypts_with_it() {
+    let (_shared, mut site) = Shared::start(3, &tests::programs()).await;
+    site.json("keys stage --purpose device");
+    site.nodes.kill(3).unwrap();
+    fs::copy(site.path("cluster/keyring.json"), site.path("cluster/staged.json")).unwrap();
+    let config = site.path(&site.config(3));
+    fs::write(&config, fs::read_to_string(&config).unwrap().replace("keyring.json", "staged.json")).unwrap();
+    site.json("keys promote --purpose device");
+    let is_rewrapped =
+        || site.run("keys retire --purpose device --key 1").stderr.contains("node-3").then_some(());
+    tests::wait::until("only node 3 is in the way", is_rewrapped).await;
+    site.start().await;
+    assert_eq!(site.run("keys retire --all").code, 5);
+}

@@ -37,6 +37,6 @@ pub(super) fn explain_silence(found: &mut Vec<Finding>, status: &Status) {
         !(is_one_of([&TERMINALS_SILENT, &TERMINALS_REFUSED]) && since < ALL_SILENT_MILLIS
             || is_one_of([&DEVICES_SILENT, &HEARTBEATS_FELL]) && since < SOME_SILENT_MILLIS)
     });
-    found.retain(|finding| finding.trouble != &RESTORED_WITH_STOLEN_KEYS || returning.is_some());
+    found.retain(|finding| finding.trouble != &RESTORED_WITH_STOLEN_KEYS || status.restore.is_some());
     found.extend(returning.filter(|_| !has_stolen_keys).map(|(_, what)| FLEET_RETURNING.because(what)));
 }

@@ -67,6 +67,12 @@ pub(crate) fn run(
     BundleArguments { dir, services, deploy }: &BundleArguments,
 ) -> Result<()> {
     Context::load(Some(&dir.join("context.json")))?;
+    // Two deployments could each restart a node.
+    let _lock = Some(dir.join("nodes"))
+        .filter(|it| it.is_dir())
+        .as_deref()
+        .map(provisioning::files::lock_folder)
+        .transpose()?;
     let bundles = services.write(dir)?;
     if deploy.deploy {
         let deployed = deploy.run(&bundles)?;

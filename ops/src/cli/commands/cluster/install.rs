@@ -55,7 +55,8 @@ pub(crate) async fn run(global: &Global, arguments: InstallArguments) -> Result<
     };
     let bundle = text.map_err(anyhow::Error::from).and_then(|text| Bundle::parse(&text));
     let bundle = bundle.map_err(|why| usage(format!("{name}: {why}")))?;
-    let Bundle { cluster, host, serial, .. } = &bundle;
+    let Bundle { cluster, host, .. } = &bundle;
+    let serial = bundle.serial.number;
     if root.is_none() && !skip_host_check && UdpSocket::bind(format!("{host}:0")).is_err() {
         return Err(usage(format!(
             "nothing was installed: the bundle is for {host}, which does not resolve to an address of this host. \
@@ -69,6 +70,9 @@ pub(crate) async fn run(global: &Global, arguments: InstallArguments) -> Result<
     warnings.iter().for_each(|warning| control::listing::pages::warn(Some(warning)));
     if update {
         let mut update = Update::new(&bundle, &plan, state, &options)?;
+        if !update.is_empty() {
+            nodes_client::stderr::say("Planned:");
+        }
         update.describe().iter().for_each(|line| nodes_client::stderr::say(line));
         update.check().await?;
         if !dry_run {

@@ -12,6 +12,7 @@ use control::offline::Moment;
 use control::times::{TimeRole, now};
 use events::ids::{Generation, NodeId};
 use events::keyring::Keyring;
+use fileio::atomic_file::folder_of;
 use nodes::config::{MemberConfig, NodeConfig};
 use nodes::node::{
     MissingKeys, RebuiltMembers, RestoreOutlook, RunningLeader, check_before_restore, expiring_certificates,
@@ -20,6 +21,7 @@ use nodes::node::{
 use nodes::peers::Roster;
 use nodes_client::exit::{REFUSED, coded, usage};
 use nodes_client::stderr::say;
+use nodes_storage::LOG_FOLDER;
 use nodes_storage::backup::{
     self, Backup, BackupCatalog, LastBackup, RestoreNote, RestoreOutcome, RestorePlan, RestoreRequest,
     RestoreTarget, generation_at,
@@ -257,12 +259,25 @@ impl Restore<'_> {
             check_majority(&voters, &arguments.without, true)?;
             refuse_removed_ids(&voters, &roster, &plan)?;
         }
-        let note = RestoreNote {
-            repeat: arguments.undone.select(&outlook.undone)?,
-            ..self.note(&plan, &voters, predecessors)
-        };
-        arguments.undone.export(&outlook.undone)?;
+        let mut note = self.note(&plan, &voters, predecessors);
+        note.repeat = arguments.undone.select(&outlook.undone)?;
         let mut notes = self.notes.clone();
+        for (node, member) in &outlook.members {
+            if member.is_some() { &mut note.added_members } else { &mut note.former_members }.push(*node);
+            notes.extend(
+                member
+                    .as_ref()
+                    .filter(|it| !it.votes)
+                    .map(|_| format!("also restore the learner, node {node}")),
+            );
+        }
+        let is_old = |id: &NodeId| {
+            members_of(backup).iter().any(|it| it.id == *id) || outlook.members.contains_key(id)
+        };
+        if self.is_rebuild() && voters.iter().any(is_old) && !is_old(&config.node) {
+            notes.push("this node joined after the backup, so older nodes may not know it. Before you start any node, list all members in `[[members]]` on every node, and restore them again".to_owned());
+        }
+        arguments.undone.export(&outlook.undone)?;
         notes.extend(
             outlook
                 .incomplete
@@ -301,14 +316,47 @@ impl Restore<'_> {
         };
         let next = match self.is_rebuild() {
             true if preview.voters.len() == 1 => "Start it",
-            true => "Restore every other member in the same way, then start all nodes",
+            true => {
+                "Restore every other member in the same way, then start all nodes that are not already waiting"
+            }
             false => "Restore the other lost nodes, then start all nodes",
         };
         self.print(Some(preview), missing, &format!("node {} is restored{detail}. {next}", config.node))
     }
 
+    /// The same recovery point, followed by the entries in data directories that were moved aside.
+    fn with_old_data(&self, plan: &RestorePlan<'_>) -> Option<RestorePlan<'_>> {
+        let data = &self.config.data_directory;
+        let name = data.file_name()?.as_encoded_bytes();
+        let siblings = std::fs::read_dir(folder_of(data))
+            .ok()?
+            .flatten()
+            .filter(|it| it.file_name().as_encoded_bytes().starts_with(name));
+        let mut also = Vec::from_iter(
+            siblings
+                .map(|it| it.path())
+                .filter(|dir| dir.join(LOG_FOLDER).is_dir() && !self.arguments.also.contains(dir)),
+        );
+        if also.is_empty() || !self.is_rebuild() {
+            return None;
+        }
+        also.extend_from_slice(&self.arguments.also);
+        let request = RestoreRequest {
+            target: RestoreTarget::Index(plan.last_index()),
+            also: &also,
+            keeps_generation: self.arguments.generation.is_some(),
+            allows_old_keyring: true,
+        };
+        let longer = with_progress(self.global, |progress| {
+            RestorePlan::new(self.backup, &self.config.storage(), request, progress)
+        });
+        longer.ok().filter(|longer| longer.lineage == plan.lineage)
+    }
+
     /// Replays the log only if the result can matter.
     fn outlook(&self, plan: &RestorePlan<'_>, roster: &Roster) -> RestoreOutlook {
+        let longer = self.with_old_data(plan);
+        let plan = longer.as_ref().unwrap_or(plan);
         let known = roster.members();
         let configured = || self.config.members.iter().map(|member| member.id);
         let is_old =
@@ -347,6 +395,7 @@ impl Restore<'_> {
             without: self.arguments.without.clone(),
             rebuilt_in_term: None,
             repeat: Vec::new(),
+            added_members: Vec::new(),
             former_members: former.filter(|id| self.is_rebuild() && !voters.contains(id)).collect(),
             restored: Some((plan.lineage.clone(), plan.last_index())),
             seen,

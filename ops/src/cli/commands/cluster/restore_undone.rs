@@ -9,8 +9,11 @@ use nodes_client::files::write_public;
 use nodes_storage::backup::{UndoneChange, UndoneKind};
 use std::path::PathBuf;
 
-const LISTED_MAX: usize = 50;
-const EXPORTS: [(UndoneKind, &str); 3] = [
+const LISTED_OF_A_KIND_MAX: usize = 20;
+const EXPORTS: [(UndoneKind, &str); 6] = [
+    (UndoneKind::LoginReinstatement, "access-restore.txt"),
+    (UndoneKind::StolenMark, "mark-stolen.txt"),
+    (UndoneKind::FoundMark, "mark-found.txt"),
     (UndoneKind::DeviceRevocation, "revoke.txt"),
     (UndoneKind::DeviceReinstatement, "reinstate.txt"),
     (UndoneKind::Erasure, "erase.txt"),
@@ -22,7 +25,7 @@ pub(super) struct UndoneArguments {
     /// Use the same value on every node
     #[arg(long, value_name = "ID", value_delimiter = ',', requires = "until", conflicts_with = "check")]
     repeat: Vec<String>,
-    /// Write the IDs for the other undone changes to revoke.txt, reinstate.txt and erase.txt in this directory, also
+    /// Write the IDs for the other undone changes to this directory, in one file for each command; also
     /// with --dry-run
     #[arg(long, value_name = "DIR", requires = "until", conflicts_with = "check")]
     export: Option<PathBuf>,
@@ -70,9 +73,15 @@ pub(super) fn describe(undone: &[UndoneChange], repeated: &[String]) -> String {
         ("reason", |change| change.reason.clone()),
     ];
     let mut text = "these security changes. Check their authors, because some may be a thief's\n".to_owned();
-    text += &table(&undone[..undone.len().min(LISTED_MAX)], columns);
-    if undone.len() > LISTED_MAX {
-        text += &format!("and {} more; --json lists all\n", undone.len() - LISTED_MAX);
+    let listed = Vec::from_iter(
+        undone
+            .chunk_by(|one, other| one.kind == other.kind)
+            .flat_map(|kind| kind.iter().take(LISTED_OF_A_KIND_MAX))
+            .cloned(),
+    );
+    text += &table(&listed, columns);
+    if undone.len() > listed.len() {
+        text += &format!("and {} more; --json lists all\n", undone.len() - listed.len());
     }
     let repeated = if repeated.is_empty() { "none".to_owned() } else { repeated.join(", ") };
     text + &format!(

@@ -130,7 +130,18 @@ fn lacks_keys(authorizer: &AuthorizerView, keyring: &Keyring, lists: &[KeyList])
 pub(super) async fn retire(global: &Global, keyring: &Keyring, list: KeyList, key: u32) -> Result<()> {
     match list {
         KeyList::Segment => return Ok(()),
-        KeyList::Device | KeyList::Session => return check_secrets(&global.api()?, list, key).await,
+        KeyList::Device | KeyList::Session => {
+            let api = global.api()?;
+            check_secrets(&api, list, key).await?;
+            // A node that still encrypts with it would write secrets that no other can read.
+            let is_inactive = |node: &Status| {
+                !node.keys.iter().any(|it| it.active && it.key == key && it.purpose == list.as_str())
+            };
+            let problem = format!("{} key {key} is still active", list.as_str());
+            return on_every_member(&api, &api.get(endpoints::STATUS).await?, &problem, is_inactive)
+                .await
+                .map(drop);
+        }
         KeyList::Cluster | KeyList::Import | KeyList::Ticket => {}
     }
     let ((api, status), active) = (connect(global, keyring).await?, keyring.progress(list).active);

@@ -325,6 +325,7 @@ async fn retire_all(
         global.print(&changes, |_| "no key was retired".to_owned())?;
     } else {
         store.write(&keyring)?;
+        say("These keys are retired:");
         print(global, &changes)?;
     }
     kept.iter().for_each(|why| say(why));
