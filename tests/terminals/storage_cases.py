@@ -105,8 +105,10 @@ def case_partition_that_was_always_full():
     terminal.stop()
     terminal.start()
     terminal.until_playing()
+    throughout(10, "a bundle in memory does not count", lambda: terminal.device in shell("muster keys status --devices"))
     (state / "film").unlink()
     until("the bundle is stored", lambda: status(terminal)["trust"]["bundle_version"] == 1)
+    until("the cluster knows that", lambda: muster("keys status --devices") == [], 300)
 
     # Each reset re-keys under the firmware's keys, and then moves to the bundle's.
     reset = drill.terminal()

@@ -9,7 +9,7 @@ const GARBAGE_PERCENT: &str = "800";
 /// Above this heap size, which many connections can reach, the server collects garbage more often.
 const HEAP_LIMIT: &str = "3GiB";
 
-/// The command for the server with its configuration, as in docs/nats.md.
+/// The command for a local server with few connections. Production hosts use `ops/deploy/run-nats-server`.
 #[must_use]
 pub fn server_command(binary: &Path, config: &Path) -> Command {
     let mut command = Command::new(binary);

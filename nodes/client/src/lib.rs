@@ -24,6 +24,7 @@ mod freshness;
 mod older_nodes;
 pub mod random;
 pub mod stderr;
+mod timeouts;
 pub mod tls;
 mod transport;
 pub mod unknown_kinds;
@@ -53,40 +54,12 @@ use reqwest::header::CONTENT_TYPE;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::Once;
+use std::sync::{Arc, Once};
 use std::time::Duration;
+use timeouts::{DEFAULT_TIMEOUTS, LONG_TIMEOUTS, PAGE_TIMEOUTS, SILENT_WITHIN, Timeouts};
 use tokio::time::{Instant, timeout, timeout_at};
 use transport::Transport;
 use zeroize::Zeroizing;
-
-/// For requests that a node answers at once. A write waits for a commit, perhaps during an election.
-const DEFAULT_TIMEOUTS: Timeouts = Timeouts {
-    next_node: Duration::from_secs(3),
-    read: Duration::from_secs(30),
-    write: Duration::from_secs(30),
-};
-/// For console pages, where a user is waiting.
-const PAGE_TIMEOUTS: Timeouts =
-    Timeouts { next_node: Duration::from_millis(1_500), read: Duration::from_secs(10), ..DEFAULT_TIMEOUTS };
-/// By default a node may take 150 s for a manifest, a batch of codes, a proof or a full device history
-/// (`api.request_ms_max`).
-const LONG_TIMEOUTS: Timeouts = Timeouts {
-    next_node: Duration::from_secs(20),
-    read: Duration::from_secs(160),
-    write: Duration::from_secs(160),
-};
-/// The timeout for nodes that recently failed to respond, once other nodes have responded.
-const SILENT_WITHIN: Duration = Duration::from_millis(300);
-
-#[derive(Clone, Copy, Debug)]
-struct Timeouts {
-    /// The delay before the request is also sent to the next node.
-    next_node: Duration,
-    /// The timeout for one node's response.
-    read: Duration,
-    write: Duration,
-}
 
 /// An API client for one cluster.
 #[derive(Clone)]

@@ -170,7 +170,7 @@ impl<R, E> Queue<R, E> {
         match events.len() {
             _ if rows.len() >= self.limits.rows_max / 4 => Duration::ZERO,
             0 => *budget,
-            ..LARGE_BATCH_EVENTS => *budget.min(event_budget),
+            1..LARGE_BATCH_EVENTS => *budget.min(event_budget),
             _ => Duration::ZERO,
         }
     }

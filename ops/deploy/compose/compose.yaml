@@ -27,8 +27,8 @@ services:
       - ./state/nats:/etc/nats:ro
       - ./state/nats-tls/tls.pem:/etc/nats-tls/tls.pem:ro
       - ./state/nats-tls/tls.key:/etc/nats-tls/tls.key:ro
-    # Collect garbage less often, which saves 25% of the CPU time per message. Set GOMEMLIMIT to 75% of the available memory.
-    environment: { GOGC: "800", GOMEMLIMIT: 1GiB }
+    # A low GOGC saves memory for each connection. Set GOMEMLIMIT to 75% of the available memory.
+    environment: { GOGC: "40", GOMEMLIMIT: 1GiB }
     read_only: true
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]

@@ -42,7 +42,7 @@ spec:
           # The certificate path is relative to the working directory.
           workingDir: /etc/nats
           env:
-            - { name: GOGC, value: "800" }
+            - { name: GOGC, value: "40" }
             - { name: GOMEMLIMIT, value: 3GiB }
           ports:
             - { name: clients, containerPort: 4222 }

@@ -120,10 +120,13 @@ impl BundleFollower {
 
     fn handle_stored(&mut self, Stored { store, accepted }: Stored, machine: &mut Machine, bus: &mut Bus) {
         let has_confirmed = self.store.fallback().is_some() && store.fallback().is_none();
+        let has_saved = !self.store.is_saved && store.is_saved && store.version() > 0;
         self.store = store;
         let Some((source, result)) = accepted else {
             if has_confirmed {
                 self.migration.restart(self.now());
+            }
+            if has_confirmed || has_saved {
                 machine.handle_trust(self.store.keys(), self.clock.now(), &mut Entropy);
             }
             return;

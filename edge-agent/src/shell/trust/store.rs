@@ -201,7 +201,11 @@ impl TrustStore {
         TrustedKeys {
             cluster: Arc::new(winner.map_or(&self.firmware, |winner| &winner.signed.contents().keys).clone()),
             revoked_through: self.bundle().map_or(0, |bundle| bundle.revoked_through),
-            bundle_version: self.working().map_or(0, |working| working.signed.contents().version),
+            // Operators shut old endpoints down by this number, and a restart forgets a bundle that is only in memory.
+            bundle_version: self
+                .working()
+                .filter(|_| self.is_saved)
+                .map_or(0, |working| working.signed.contents().version),
         }
     }
 

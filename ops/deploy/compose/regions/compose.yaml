@@ -17,7 +17,7 @@ x-nats: &nats
   # The certificate path is relative to the working directory.
   working_dir: /etc/nats
   command: ["--config", "server.conf"]
-  environment: { GOGC: "800", GOMEMLIMIT: 1GiB }
+  environment: { GOGC: "40", GOMEMLIMIT: 1GiB }
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]

@@ -39,14 +39,20 @@ pub(super) fn check_files(service: Service, was_ready: bool) -> Result<()> {
         Service::Nginx if was_ready => &["nginx", "-t"],
         _ => return Ok(()),
     };
+    output_of(in_unit(service)?.args(command))
+        .map(drop)
+        .with_context(|| format!("{} cannot use the new files", service.unit()))
+}
+
+/// `systemd-run` with the service's user, variables and credentials.
+pub(super) fn in_unit(service: Service) -> Result<Command> {
     let unit = systemctl(None, &["cat", service.unit()])?;
     let settings = unit.lines().filter(|line| INHERITED.iter().any(|name| line.starts_with(name)));
-    let mut check = Command::new("systemd-run");
-    check
+    let mut command = Command::new("systemd-run");
+    command
         .args(["--quiet", "--pipe", "--wait", "--collect"])
-        .args(settings.flat_map(|line| ["--property", line]))
-        .args(command);
-    output_of(&mut check).map(drop).with_context(|| format!("{} cannot use the new files", service.unit()))
+        .args(settings.flat_map(|line| ["--property", line]));
+    Ok(command)
 }
 
 /// A relay must not be switched to a service that accepts no connections.

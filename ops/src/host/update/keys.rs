@@ -2,20 +2,27 @@
 
 use super::changes::Change;
 use super::diff::lines;
+use super::health::in_unit;
 use crate::host::layout::installed_node_config;
 use crate::host::plan::Plan;
+use crate::host::service::Service;
 use events::keyring::Keyring;
 use events::keyring::rotation::KeyList;
+use fileio::text_file::read_from;
 use nodes::config::NodeConfig;
 use nodes_common::keyring_store::{Descriptor, read, read_replacement};
 use nodes_storage::key_usage::node_file_needing;
+use std::fs::File;
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use zeroize::Zeroizing;
 
 /// `is_successor`: the bundle is newer than the one that installed the host's keyring. That must suffice for a keyring
-/// which only the unit can decrypt.
+/// that cannot be read.
 pub(super) fn check_keyring(plan: &Plan, changes: &[Change], is_successor: bool) -> Result<(), String> {
-    let replaced = |file: &std::path::Path| {
-        changes.iter().find(|change| change.path == file).map(|change| change.contents()[1])
-    };
+    let replaced =
+        |file: &Path| changes.iter().find(|change| change.path == file).map(|change| change.contents()[1]);
     let is_changed = plan.keyring_files.iter().any(|file| replaced(file).is_some());
     let Some(path) = plan.keyring_files.last().filter(|_| is_changed) else { return Ok(()) };
     let config =
@@ -28,7 +35,9 @@ pub(super) fn check_keyring(plan: &Plan, changes: &[Change], is_successor: bool)
     let is_in_use = |key| {
         config.as_ref().is_some_and(|config| !matches!(node_file_needing(&config.storage(), key), Ok(None)))
     };
-    let old = match read(present) {
+    let has_unit = config.is_some();
+    let old = has_unit.then(|| decrypt_in_unit(present, |_| None)).flatten();
+    let old = match old.map_or_else(|| read(present), Ok) {
         Err(_) if is_successor => return Ok(()),
         old => old.map_err(|error| {
             format!(
@@ -37,7 +46,8 @@ pub(super) fn check_keyring(plan: &Plan, changes: &[Change], is_successor: bool)
             )
         })?,
     };
-    let new = match read_replacement(path, replaced) {
+    let new = has_unit.then(|| decrypt_in_unit(path, replaced)).flatten();
+    let new = match new.map_or_else(|| read_replacement(path, replaced), Ok) {
         // The unit's own check decides.
         Err(_)
             if is_successor
@@ -58,6 +68,34 @@ pub(super) fn check_keyring(plan: &Plan, changes: &[Change], is_successor: bool)
         }
     }
     Ok(())
+}
+
+/// Decrypts a keyring with the credentials and variables of the node's unit, which this process lacks.
+fn decrypt_in_unit<'a>(path: &Path, replaced: impl Fn(&Path) -> Option<&'a [u8]>) -> Option<Keyring> {
+    #[derive(serde::Deserialize)]
+    struct Encrypted {
+        file: PathBuf,
+        decrypt: Vec<String>,
+    }
+    let text = replaced(path).map_or_else(|| read_from(File::open(path)?), read_from).ok()?;
+    let Encrypted { file, decrypt } = serde_json::from_str(&text).ok()?;
+    let dir = path.parent()?;
+    let mut command = in_unit(Service::Node).ok()?;
+    command.args(["--property", "RuntimeMaxSec=60", "--working-directory"]).arg(dir).arg("--");
+    let input = replaced(&dir.join(&file));
+    if input.is_none() {
+        // The service's user chooses this file, so root must not open it.
+        command.args(["sh", "-c", r#"exec "$$@" <"$$0""#]).arg(file);
+    }
+    command.args(decrypt.iter().map(|word| word.replace('$', "$$")));
+    let mut child =
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().ok()?;
+    let stdin = child.stdin.take();
+    let output = std::thread::scope(|scope| {
+        scope.spawn(move || stdin?.write_all(input?).ok());
+        child.wait_with_output().map(|output| Zeroizing::new(output.stdout))
+    });
+    Keyring::from_json(&read_from(output.ok()?.as_slice()).ok()?).ok()
 }
 
 /// A node may use new keys at once, so they stay. Another way to decrypt the same file changes no key.

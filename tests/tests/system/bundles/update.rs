@@ -7,6 +7,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::process::Command;
 
+const REGION: &str = "home";
 const NODE: &str = "a/var/lib/muster/nodes/1/node.toml";
 const KEYRING: &str = "a/var/lib/muster/keyring.json";
 
@@ -187,7 +188,10 @@ fn after_a_kill_at_any_step_a_starting_service_finds_all_old_or_all_new_files() 
         let found = files();
         site.update(&[]);
         assert!(step % 3 == 0 || found == old || found == files(), "step {step}");
-        assert_eq!(site.read("a/etc/muster-nats/tls.key"), site.read("cluster/nats/home/tls.key"));
+        assert_eq!(
+            site.read("a/etc/muster-nats/tls.key"),
+            site.read(&format!("cluster/nats/{REGION}/tls.key"))
+        );
     }
 }
 
@@ -221,7 +225,7 @@ fn the_services_of_a_host_follow_its_new_name() {
 fn the_units_get_a_credential_and_an_archive_that_they_would_not_see() {
     let site = Site::new();
     fs::write(site.path("cluster/keyring.json"), r#"{"credential": "keyring"}"#).unwrap();
-    site.append("cluster/nodes/1/node.toml", "[retention]\narchive_directory = '/home/archive'\n");
+    site.append("cluster/nodes/1/node.toml", "[retention]\narchive_directory = '/var/tmp/archive'\n");
     site.host("a");
     fs::create_dir(site.path("a/etc/credstore.encrypted")).unwrap();
     site.append("a/etc/credstore.encrypted/keyring", "");
@@ -230,7 +234,7 @@ fn the_units_get_a_credential_and_an_archive_that_they_would_not_see() {
         let text = site.read(&format!("a/etc/systemd/system/muster-{unit}.service.d/10-bundle.conf"));
         assert!(
             text.contains("\nLoadCredentialEncrypted=keyring:")
-                && text.contains("\nBindPaths=-/home/archive\n")
+                && text.contains("\nBindPaths=-/var/tmp/archive\n")
         );
     }
 }
