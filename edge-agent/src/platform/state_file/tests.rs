@@ -87,7 +87,7 @@ fn a_power_cut_while_overwriting_in_place_leaves_the_last_state_or_the_next() {
         file.save(b"oldest").unwrap();
         file.save(b"last").unwrap();
         file.flash.fail_in(step);
-        let is_saved = file.overwrite_older(b"next").is_ok();
+        let is_saved = file.overwrite(NAMES[file.older], b"next").is_ok();
         let found = opened(after_power_cut(&file.flash, keeps_names, 23)).1.unwrap();
         assert!(found == b"next\0\0" || !is_saved && found == b"last", "step {step}: {found:?}");
     }
