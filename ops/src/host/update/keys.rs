@@ -81,7 +81,10 @@ fn decrypt_in_unit<'a>(path: &Path, replaced: impl Fn(&Path) -> Option<&'a [u8]>
     let Encrypted { file, decrypt } = serde_json::from_str(&text).ok()?;
     let dir = path.parent()?;
     let mut command = in_unit(Service::Node).ok()?;
-    command.args(["--property", "RuntimeMaxSec=60", "--working-directory"]).arg(dir).arg("--");
+    command
+        .args(["--property", "RuntimeMaxSec=60", "--working-directory"])
+        .arg(dir.canonicalize().ok()?)
+        .arg("--");
     let input = replaced(&dir.join(&file));
     if input.is_none() {
         // The service's user chooses this file, so root must not open it.
