@@ -65,7 +65,7 @@ async fn a_fast_clock_does_not_expire_a_lease_while_the_cluster_is_reachable() {
     let now = bus.cluster.lock().unwrap().stamp.as_millis();
     bus.cluster.lock().unwrap().stamp = Timestamp::from_millis(now - 30 * 86_400_000);
     let terminal = healthy(&bus, 29).await;
-    assert!(ailments(&terminal, &[]).await.0.contains("LICENSE_EXPIRED"), "so would a starting agent judge");
+    assert!(ailments(&terminal, &[]).await.0.contains("CLOCK_DIFFERS"));
     let mut running = terminal.run();
     running.until("acknowledged").await;
     let (codes, _) = ailments(&terminal, &[]).await;
@@ -174,13 +174,13 @@ async fn root_owned_state_files_are_reported_even_when_run_as_root_and_agent_own
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn doctor_and_agent_agree_on_a_lease_that_ended_by_the_terminals_clock() {
+async fn a_known_error_of_the_clock_does_not_end_the_lease_of_a_stopped_agent() {
     let bus = Bus::start(37).await;
     // Set the cluster's time so far back that this machine's clock is more than a lease ahead.
     bus.cluster.lock().unwrap().stamp = Timestamp::from_millis(1_700_000_000_000);
     let terminal = healthy(&bus, 37).await;
     let (codes, _) = ailments(&terminal, &[]).await;
-    assert!(codes.contains("LICENSE_EXPIRED"), "{codes:?}");
+    assert!(codes.contains("CLOCK_DIFFERS") && !codes.contains("LICENSE_EXPIRED"), "{codes:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -8,7 +8,6 @@ use events::license::{LicenseRefusal, token};
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
-use std::process::Command;
 
 /// A terminal whose config lists this test's user for the app `player`, and another user for `radio`.
 fn terminal_with_apps(bus: &Bus, seed: u64) -> (Terminal, PathBuf) {
@@ -127,33 +126,12 @@ async fn a_missing_socket_directory_does_not_stop_heartbeats_and_the_socket_is_c
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn on_a_read_only_disk_hooks_run_and_apps_get_the_token_and_nothing_is_sent() {
-    struct Mounted(PathBuf);
-    impl Drop for Mounted {
-        fn drop(&mut self) {
-            let _ = Command::new("umount").arg("--lazy").arg(&self.0).status();
-        }
-    }
+async fn while_the_state_cannot_be_written_hooks_run_and_apps_get_the_token_and_nothing_is_sent() {
     let bus = Bus::start(24).await;
     let (terminal, socket) = terminal_with_apps(&bus, 24);
     terminal.configure("[hooks]\nfull = [\"/bin/true\"]");
-    let state = terminal.path("state");
-    std::fs::create_dir(&state).unwrap();
-    let mounted =
-        Command::new("mount").args(["-t", "tmpfs", "-o", "size=256k", "tmpfs"]).arg(&state).status();
-    if !mounted.is_ok_and(|status| status.success()) {
-        return eprintln!("SKIPPED: a small disk cannot be mounted without root");
-    }
-    let _mounted = Mounted(state);
     terminal.activate(&bus).await;
-    assert!(
-        Command::new("mount")
-            .args(["-o", "remount,ro"])
-            .arg(terminal.path("state"))
-            .status()
-            .unwrap()
-            .success()
-    );
+    std::fs::create_dir(terminal.path("state/state.tmp")).unwrap();
 
     let running = terminal.run_logging(&[]);
     terminal.logged("hook finished").await;
