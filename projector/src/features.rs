@@ -113,3 +113,5 @@ pub const REJECTED_UNDO: u16 = 14;
 pub const SINGLE_LEDGER: u16 = 14;
 /// A terminal can be reset twice in a row, and can report that its storage has failed.
 pub const TERMINAL_FAULTS: u16 = 14;
+/// Each change that a restore repeats has its own audit record.
+pub const RESTORE_AUDIT: u16 = 14;

@@ -160,6 +160,8 @@ def case_failed_storage():
     shell(f"mount -o remount,ro {read_only.name}/state")
     read_only.start()
     read_only.start_local_proxy()
+    status = read_only.run("activate <<<$(tail -n 1 code.csv | cut -d , -f 1) || echo $?")
+    assert status == "1", "status 6 would blame the running agent"
 
     cluster.set_lease(LEASE)
     set_fsync(worn_out, 0)

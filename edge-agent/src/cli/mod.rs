@@ -108,7 +108,7 @@ async fn redeem(config: &Config, wanted: &ActivateArgs, output: Output) -> Resul
                 Failure::new(exit::UNREACHABLE, error)
             }
             ActivateError::Agent(error) => agent_failure(error),
-            ActivateError::Control(_) => Failure::new(exit::FAILED, error),
+            ActivateError::Control(_) | ActivateError::ReadOnly => Failure::new(exit::FAILED, error),
         })?;
     output.answer(&outcome, || match &outcome {
         ActivationOutcome::Granted { epoch } => match license {

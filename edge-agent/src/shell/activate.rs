@@ -8,6 +8,7 @@ use super::control::{self, ActivationOutcome, ControlError};
 use super::lock::{InstanceLock, LockError};
 use super::run::outcome_of;
 use crate::machine::{Command, PendingCode};
+use crate::platform::flash::is_read_only;
 use events::license::ActivationCode;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -31,6 +32,8 @@ pub enum ActivateError {
          neither used nor stored, so enter it again"
     )]
     NotSent(u64),
+    #[error("the state directory is read-only, so an activation cannot be stored; the code was not used")]
+    ReadOnly,
     #[error(transparent)]
     Agent(AgentError),
     #[error(transparent)]
@@ -62,6 +65,9 @@ pub async fn activate(
         }
         if control::is_listening(&config.state_dir) {
             return Ok(control::hand_over(&config.state_dir, &code, time_limit).await?);
+        }
+        if is_read_only(&config.state_dir) {
+            return Err(ActivateError::ReadOnly);
         }
         // A starting agent takes its lock shortly before it listens.
         if matches!(error, AgentError::Owner(_)) && !InstanceLock::is_held(&config.state_dir)

@@ -60,7 +60,7 @@ pub struct AuditFilter {
 pub struct AuditCopy(AuditTrail);
 
 impl AuditCopy {
-    /// The latest matching changes, newest first.
+    /// The latest matching changes, newest first. Pages continue by log index, so the changes of one entry stay together.
     #[must_use]
     pub fn latest(&self, filter: &AuditFilter, limit: usize) -> Vec<AuditEntry> {
         let key = filter.name.as_deref().map(key_of);
@@ -78,11 +78,26 @@ impl AuditCopy {
                 .filter(|record| {
                     filter.device.is_none_or(|device| record.devices.binary_search(&device).is_ok())
                 });
-            found.extend(records.take(limit).map(|record| (name, record)));
+            found.extend(whole_entries(records, limit, |record| record.index).map(|record| (name, record)));
         }
         found.sort_by_key(|(_, record)| std::cmp::Reverse(record.index));
-        found.into_iter().take(limit).map(|(name, record)| AuditEntry::of(name, record)).collect()
+        whole_entries(found.into_iter(), limit, |(_, record)| record.index)
+            .map(|(name, record)| AuditEntry::of(name, record))
+            .collect()
     }
+}
+
+/// The first `limit` items, and any more that have the same log index as the last.
+fn whole_entries<T>(
+    items: impl Iterator<Item = T>,
+    limit: usize,
+    index: impl Fn(&T) -> LogIndex,
+) -> impl Iterator<Item = T> {
+    let mut last = None;
+    items.enumerate().map_while(move |(taken, item)| {
+        let is_same_entry = last.replace(index(&item)) == Some(index(&item));
+        (taken < limit || is_same_entry).then_some(item)
+    })
 }
 
 impl AuditEntry {

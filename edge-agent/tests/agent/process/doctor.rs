@@ -174,6 +174,16 @@ async fn root_owned_state_files_are_reported_even_when_run_as_root_and_agent_own
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lease_that_has_run_out_is_a_problem() {
+    let bus = Bus::start(38).await;
+    bus.cluster.lock().unwrap().lease_millis = 2_000;
+    let terminal = healthy(&bus, 38).await;
+    let expires = async { while !ailments(&terminal, &[]).await.0.contains("LICENSE_EXPIRED") {} };
+    tokio::time::timeout(std::time::Duration::from_secs(60), expires).await.unwrap();
+    assert_eq!(ailments(&terminal, &[]).await.1, 7);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_known_error_of_the_clock_does_not_end_the_lease_of_a_stopped_agent() {
     let bus = Bus::start(37).await;
     // Set the cluster's time so far back that this machine's clock is more than a lease ahead.

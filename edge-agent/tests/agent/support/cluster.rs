@@ -30,6 +30,7 @@ pub struct ModelCluster {
     pub generation: Generation,
     pub index: LogIndex,
     pub stamp: Timestamp,
+    pub lease_millis: u64,
     pub interval_millis: u32,
     pub allowed: Vec<Suite>,
     /// If set, signs license tokens instead of the keyring's key.
@@ -137,6 +138,7 @@ impl ModelCluster {
             generation: 1,
             index: 10,
             stamp: Timestamp::from_millis(1_800_000_000_000),
+            lease_millis: 72 * 3_600_000,
             interval_millis: 10_000,
             allowed: vec![Suite::Aes256Gcm, Suite::ChaCha20Poly1305],
             license_key: None,

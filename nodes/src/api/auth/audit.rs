@@ -20,9 +20,10 @@ pub(in crate::api) async fn list(
     let ask = PageRequest::new(&state, conditions, after.as_ref(), limit)?;
     let filter =
         AuditFilter { name, device, since, before, before_index: after.is_some().then_some(ask.from) };
-    let mut changes = state.read(Projector::audit).latest(&filter, ask.limit + 1);
-    let next = changes.get(ask.limit).map(|beyond| ask.next(beyond.index + 1));
-    changes.truncate(ask.limit);
+    let audit = state.read(Projector::audit);
+    let changes = audit.latest(&filter, ask.limit);
+    let older = |index| audit.latest(&AuditFilter { before_index: Some(index), ..filter.clone() }, 1).pop();
+    let next = changes.last().and_then(|last| older(last.index)).map(|beyond| ask.next(beyond.index + 1));
     let warning = of_empty_page(&state, (&changes, &after), |projector| {
         [
             filter.name.as_deref().and_then(|name| unknown_login(projector, name)),

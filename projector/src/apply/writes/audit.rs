@@ -15,6 +15,8 @@ use std::collections::BTreeSet;
 pub(crate) struct AttributedWrite {
     caller: WriteAttributed,
     events: Vec<Option<Summary>>,
+    /// A restore repeats unrelated changes in one batch, and each gets its own record.
+    is_restore: bool,
 }
 
 struct Summary {
@@ -47,9 +49,12 @@ impl AttributedWrite {
                 licenses: subjects.iter().filter_map(|subject| state.resolve_license(*subject)).collect(),
             })
         };
-        state
-            .has_level(features::AUDIT_LOG)
-            .then(|| Self { caller: caller.clone(), events: events.iter().map(summary).collect() })
+        state.has_level(features::AUDIT_LOG).then(|| Self {
+            caller: caller.clone(),
+            events: events.iter().map(summary).collect(),
+            is_restore: state.has_level(features::RESTORE_AUDIT)
+                && matches!(events.last(), Some(Event::ClusterCreated(_))),
+        })
     }
 }
 
@@ -67,13 +72,20 @@ impl Step<'_> {
         let done = Vec::from_iter(
             events.filter_map(|(summary, outcome)| summary.filter(|summary| changed(summary, outcome))),
         );
+        match write.is_restore {
+            true => done.into_iter().for_each(|change| self.add_record(write.caller.clone(), vec![change])),
+            false => self.add_record(write.caller, done),
+        }
+    }
+
+    fn add_record(&mut self, caller: WriteAttributed, done: Vec<Summary>) {
         let devices: BTreeSet<_> = done.iter().flat_map(|summary| &summary.devices).copied().collect();
         let licenses = match self.state.has_level(features::COMPLETE_BULK_LIMITS) {
             true => BTreeSet::from_iter(done.iter().flat_map(|summary| &summary.licenses)).len(),
             false => 0,
         };
         let Some(Summary { kind, about, reason, .. }) = done.into_iter().next() else { return };
-        let WriteAttributed { name, role, is_person } = write.caller;
+        let WriteAttributed { name, role, is_person } = caller;
         self.state.additions.audit.login_mut(&name).add(AuditRecord {
             index: self.index,
             stamp: self.now,

@@ -9,9 +9,6 @@ use events::time::Timestamp;
 use events::vocabulary::heartbeat::{HeartbeatBody, SpooledBody};
 use events::vocabulary::shared::{Factor, Factors, OperationKind};
 
-/// What a policy grants by default (protocol.md rule 20).
-const LEASE_MILLIS: u64 = 72 * 3_600_000;
-
 impl ModelSession {
     pub fn server_nonce(&self) -> [u8; 32] {
         self.grant.server_nonce
@@ -125,7 +122,7 @@ impl ModelCluster {
             plan: "gold".to_owned(),
             entitlements: vec!["uhd".to_owned()],
             issued_at: self.stamp,
-            expires: self.stamp.plus_millis(LEASE_MILLIS),
+            expires: self.stamp.plus_millis(self.lease_millis),
             confirmation: KeyThumbprint::of(&self.device(id).public),
             lease_counter: 1,
         };
