@@ -161,7 +161,7 @@ def case_failed_storage():
     read_only.start()
     read_only.start_local_proxy()
     status = read_only.run("activate <<<$(tail -n 1 code.csv | cut -d , -f 1) || echo $?")
-    assert status == "1", "status 6 would blame the running agent"
+    assert status == "1\n", "status 6 would blame the running agent"
 
     cluster.set_lease(LEASE)
     set_fsync(worn_out, 0)
