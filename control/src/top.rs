@@ -81,7 +81,7 @@ fn state<'a>(now: &'a Overview, trouble: Option<&'a str>) -> Vec<Line<'a>> {
         let work = Span::from(format!("● {work}")).yellow();
         lines.push(Line::from(vec![work, Span::from("  → muster case list")]));
     }
-    let open: u64 = now.flags.values().map(|&count| u64::from(count)).sum();
+    let open: u64 = now.flags_by_rule.values().map(|&count| u64::from(count)).sum();
     if open > 0 {
         let flags = if open == 1 { "flag" } else { "flags" };
         let open = Span::from(format!("● {} open {flags}", thousands(open))).yellow();
@@ -152,8 +152,7 @@ fn silent(now: &Overview) -> Tile {
 }
 
 fn flags(now: &Overview) -> Tile {
-    let counts = now.flags.iter().filter(|(_, count)| **count > 0);
-    warning("open flags", counts.map(|(kind, &count)| (kind.to_string(), count)))
+    warning("open flags", now.flags_by_rule.clone().into_iter().filter(|(_, count)| *count > 0))
 }
 
 /// A tile for a count that should be zero, with its largest contributors first.
@@ -229,6 +228,7 @@ mod tests {
             heartbeats_per_second: Some(11.6),
             silent: [("eu".to_owned(), 2)].into(),
             flags: [(FlagKind::Clone, 1)].into(),
+            flags_by_rule: [("clone".to_owned(), 1)].into(),
             undecided: 0,
             breaker: BreakerView::default(),
             stopped_parts: Vec::new(),
@@ -259,7 +259,7 @@ mod tests {
         said.iter()
             .chain(&["eu", "no answer"])
             .for_each(|words| assert!(found.contains(words), "{words}: {found}"));
-        let well = drawn(&Overview { flags: [].into(), ..now() }, 120, 30);
+        let well = drawn(&Overview { flags: [].into(), flags_by_rule: [].into(), ..now() }, 120, 30);
         assert!(well.contains("no issues") && !found.contains("no issues"), "{well}");
         let trouble = nodes_api::health_issues::NO_ROOM.found().into();
         let ill = drawn(&Overview { troubles: vec![trouble], ..now() }, 80, 30);
@@ -274,8 +274,8 @@ mod tests {
 
     #[test]
     fn the_most_frequent_kinds_of_flags_are_named_and_the_others_are_counted() {
-        let kinds = FlagKind::ALL.iter().copied().zip(1_u32..).collect();
-        let found = drawn(&Overview { flags: kinds, ..now() }, 120, 30);
+        let kinds = FlagKind::ALL.iter().map(ToString::to_string).zip(1_u32..).collect();
+        let found = drawn(&Overview { flags_by_rule: kinds, ..now() }, 120, 30);
         let last = FlagKind::ALL.last().expect("a kind").to_string();
         assert!(found.contains(&last) && found.contains("9 others"), "{found}");
         assert!(!found.contains(&FlagKind::ALL[0].to_string()), "{found}");

@@ -191,6 +191,10 @@ binary_id!(
     AddressDigest, 8, "adr_"
 );
 binary_id!(
+    /// A customer's reference, as a keyed digest.
+    CustomerDigest, 10, "cst_"
+);
+binary_id!(
     /// A rollout of software update, random when its offer is signed.
     RolloutId, 16, "rol_"
 );

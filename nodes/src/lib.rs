@@ -53,6 +53,7 @@ pub mod health_board;
 pub mod history;
 pub mod ingress;
 pub mod leader;
+pub mod network_databases;
 pub mod node;
 pub mod peers;
 pub mod proposer;

@@ -120,7 +120,7 @@ fn finding(
         "count": flag.count,
         "finding_info": {
             "uid": flag.id.to_string(),
-            "title": format!("{} on {}", flag.kind, flag.subject),
+            "title": format!("{} on {}", flag.rule(), flag.subject),
             "desc": described(&says, flag.found.as_deref()),
             "types": [flag.kind.as_str()],
             "created_time": flag.raised_at.as_millis(),

@@ -102,8 +102,8 @@ pub const LASTING_OWNERS: u16 = 14;
 pub const RULE_BREAKERS: u16 = 14;
 /// Terminals that leak NATS connections are reported.
 pub const CONNECTION_LEAKS: u16 = 14;
-/// Rules on usage reports keep a bucket for every device.
-pub const LARGE_BOTNETS: u16 = 14;
+/// Rules keep a bucket for every device, license, code and customer.
+pub const FLEET_SIZED_BUCKETS: u16 = 14;
 /// Bulk limits count licenses without a device, and the tokens that a user's admin token has issued.
 pub const COMPLETE_BULK_LIMITS: u16 = 14;
 /// A bulk change is not marked as undone if its undo was rejected.
@@ -115,3 +115,5 @@ pub const SINGLE_LEDGER: u16 = 14;
 pub const TERMINAL_FAULTS: u16 = 14;
 /// Each change that a restore repeats has its own audit record.
 pub const RESTORE_AUDIT: u16 = 14;
+/// Rules see license changes, customers and network facts, and can have flags of their own.
+pub const BUSINESS_RULES: u16 = 14;

@@ -83,5 +83,7 @@ pub mod scenario {
         BackTest, BackTestReport, RaisedFlag, ScenarioHits, TrialRules, TrialStart,
     };
     pub use crate::view::reactions::{Comparison, Hit, Reactions};
+    pub use crate::view::rule_facts::RuleMemory;
     pub use crate::view::scenario_test::CaseResult;
+    pub use crate::vocabulary::FlagClass;
 }

@@ -2,12 +2,13 @@
 //! own tests. Each node has the real ingress and its own projector, which applies the log with its own delay.
 
 use crate::chance::{Chance, SeededEntropy};
+use crate::life::network_facts;
 use events::batch::{Batch, BatchId, stamped};
 use events::ids::{DeviceId, LogIndex, NodeId};
 use events::keyring::{ClusterPublic, Keyring};
 use events::time::Timestamp;
 use events::vocabulary::{Event, OperationOrdered, Tick};
-use nodes::auth_callout::Networks;
+use nodes::auth_callout::{Login, Networks};
 use nodes::config::Limits;
 use nodes::feed::{FeedContent, FeedEntry};
 use nodes::ingress::stepped::{SteppedIngress, apply};
@@ -224,7 +225,8 @@ impl Cluster {
 
     /// A terminal logs in at NATS, and every node learns its network.
     pub fn note_login(&self, device: DeviceId, network: [u8; 8]) {
-        self.nodes.iter().for_each(|node| node.networks.note(&[(device, network)]));
+        let login = Login { device, network, facts: network_facts(network) };
+        self.nodes.iter().for_each(|node| node.networks.note(&[login]));
     }
 
     /// Reads the leader's projector, which has applied every committed entry.

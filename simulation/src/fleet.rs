@@ -5,6 +5,7 @@ use crate::chance::Chance;
 use crate::clock::{DAY, MINUTE, at};
 use crate::factory::{Factory, Unit};
 use crate::life::{Life, SOLD_IN_SHOP_MAX};
+use crate::subscribers;
 use crate::terminal::{StoredTerminal, Terminal};
 use crate::world::World;
 use ::nodes::shared_projector::SharedProjector;
@@ -13,7 +14,7 @@ use events::ids::{ClusterId, CodeBatchId, LogIndex};
 use events::keyring::Keyring;
 use events::license::ActivationCode;
 use events::vocabulary::license::Plan;
-use events::vocabulary::{ClusterCreated, CodeVoided, CodesIssued, Event, LevelRaised};
+use events::vocabulary::{ClusterCreated, CodeVoided, CodesIssued, CustomerKeySet, Event, LevelRaised};
 use projector::{Outcome, Projector};
 use std::sync::Arc;
 
@@ -56,6 +57,8 @@ pub(crate) struct SharedSetup {
     /// Misprinted cards that are sold anyway.
     pub voided: Vec<ActivationCode>,
     pub lives: Vec<Life>,
+    /// Whether each terminal has an assigned license instead of a code.
+    pub is_subscriber: Vec<bool>,
     pub size: Size,
     factory: Factory,
     pub units: Vec<Unit>,
@@ -75,7 +78,8 @@ pub(crate) struct Fleet {
 
 impl Fleet {
     pub fn new(size: Size) -> Self {
-        let base = SharedSetup::new(size);
+        let mut base = SharedSetup::new(size);
+        base.is_subscriber = subscribers::among(&base.lives);
         let start = InitialState {
             fold: base.found(HEARTBEAT_MILLIS, projector::SNAPSHOT_VERSION),
             millis: 0,
@@ -94,7 +98,16 @@ impl SharedSetup {
         let keyring = Arc::new(Keyring::generate(&mut chance, ClusterId::from_bytes([5; 16])));
         let mut generate = |count| (0..count).map(|_| ActivationCode::generate(&mut chance)).collect();
         let (codes, voided) = (generate(size.terminals), generate(SOLD_IN_SHOP_MAX));
-        SharedSetup { keyring, codes, voided, lives: Life::of_all(size), size, factory, units }
+        SharedSetup {
+            keyring,
+            codes,
+            voided,
+            lives: Life::of_all(size),
+            is_subscriber: vec![false; size.terminals],
+            size,
+            factory,
+            units,
+        }
     }
 
     /// The state before the first message of a terminal: a new cluster that has adopted no rules yet.
@@ -109,6 +122,10 @@ impl SharedSetup {
         let provisioned = |unit: &Unit| self.factory.provisioned(unit, &self.keyring, at(0), &mut chance);
         events.extend(self.units.iter().map(provisioned));
         events.extend(self.sold());
+        if level >= projector::features::BUSINESS_RULES {
+            events.push(CustomerKeySet { key: self.keyring.customer_key() }.into());
+        }
+        events.extend(subscribers::sales(self, false, at(0)));
         let fold = SharedProjector::without_peers(Projector::new());
         for (number, part) in events.chunks(256).enumerate() {
             commit(&fold, number as LogIndex + 1, part);
@@ -153,7 +170,7 @@ impl InitialState {
             let unit = &base.units[at];
             let home = base.lives[at].home(at, base.size.is_new(at), gate);
             let mut terminal = Terminal::new(unit.device, unit.check.clone(), home, switched_off);
-            terminal.codes.push(base.codes[at].clone());
+            terminal.codes.extend((!base.is_subscriber[at]).then(|| base.codes[at].clone()));
             terminal.clock_fails = chance.happens(80);
             terminal
         };

@@ -23,6 +23,7 @@ mod life;
 pub mod parallel;
 mod report;
 mod rules;
+mod subscribers;
 mod terminal;
 mod world;
 
@@ -155,6 +156,20 @@ mod tests {
             );
         }
         assert_eq!((report.hit, report.without_service), (0, 0));
+    }
+
+    #[test]
+    fn playback_billing_and_address_changes_reach_the_rules() {
+        let careless = [
+            ("zaps", "service_rate_limited", "", 0),
+            ("firewall", "service_without_heartbeats", "", 0),
+            ("pays", "license_changed", "change = \"paid\"", 0),
+            ("nightly", "network_changed", "change = \"address\", network = \"fixed\"", 1),
+        ];
+        let text =
+            careless.map(|(name, on, condition, capacity)| scenario(name, on, condition, capacity)).concat();
+        let report = judged(&text.replace("raises = \"simulator\"", ""), None);
+        assert_eq!(Vec::from_iter(report.rules.keys()), ["firewall", "nightly", "pays", "zaps"]);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use crate::fleet::Size;
 use crate::terminal::ConnectionOrigin;
 use events::ids::GATE;
+use events::vocabulary::network::{NetworkFacts, NetworkKind};
 use serde::{Serialize, Serializer};
 
 /// The maximum number of terminals that the repair center gets in one day.
@@ -32,7 +33,7 @@ pub enum Life {
     Family,
     /// A card was sold before its code was issued, and is typed again and again.
     EarlyCard,
-    /// It has an address of its own.
+    /// It has an address of its own. Half of these addresses change every night.
     Home,
 }
 
@@ -117,27 +118,44 @@ pub(crate) enum Site {
     Home(usize),
 }
 
+/// The first byte of a site's network.
+const CARRIER: u8 = 1;
+const PORT: u8 = 3;
+const GUEST: u8 = 8;
+
 impl Site {
     pub fn place(self, region: usize, gate: bool) -> ConnectionOrigin {
         let (name, kind, number) = match self {
-            Site::Carrier => ("carrier", 1, 0),
+            Site::Carrier => ("carrier", CARRIER, 0),
             Site::Hotel => ("hotel", 2, 0),
-            Site::Port(number) => ("port", 3, number),
+            Site::Port(number) => ("port", PORT, number),
             Site::Shop => ("shop", 4, 0),
             Site::RepairCentre => ("repair", 5, 0),
             Site::Family => ("family", 6, 0),
             Site::Buyer => ("buyer", 7, 0),
-            Site::Guest(number) => ("guest", 8, number),
+            Site::Guest(number) => ("guest", GUEST, number),
             Site::Home(number) => ("home", 9, number),
         };
         let source = if gate { GATE.into() } else { format!("{name}-{}", number + 1).into() };
-        ConnectionOrigin { region, source, network: ((number as u64) << 8 | kind).to_le_bytes() }
+        ConnectionOrigin { region, source, network: ((number as u64) << 8 | u64::from(kind)).to_le_bytes() }
     }
 }
 
 impl ConnectionOrigin {
     /// The same location after its ISP assigned it a new address.
     pub fn renumbered(&self) -> ConnectionOrigin {
-        ConnectionOrigin { network: self.network.map(|byte| !byte), ..self.clone() }
+        let mut renumbered = self.clone();
+        renumbered.network[7] += 1;
+        renumbered
+    }
+}
+
+/// What an MMDB file would say about the network of a [`Site`].
+pub(crate) fn network_facts([site, number, ..]: [u8; 8]) -> NetworkFacts {
+    let is_abroad = matches!(site, PORT | GUEST) && number % 2 == 1;
+    NetworkFacts {
+        country: if is_abroad { "DK" } else { "DE" }.parse().ok(),
+        asn: Some(64_512 + 8 * u32::from(site) + u32::from(number % 8)),
+        kind: Some(if matches!(site, CARRIER | PORT) { NetworkKind::Mobile } else { NetworkKind::Fixed }),
     }
 }

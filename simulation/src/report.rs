@@ -3,7 +3,7 @@
 use crate::clock::HOUR;
 use crate::fault::FaultCounts;
 use crate::fleet::Fleet;
-use crate::life::Life;
+use crate::life::{EVENINGS, Life};
 use crate::rules::Rules;
 use crate::world::Outcome;
 use events::vocabulary::shared::OperationKind;
@@ -35,6 +35,10 @@ pub struct Report {
     pub terminals: u64,
     pub hours: u64,
     pub heartbeats: u64,
+    /// The time for which terminals have played.
+    pub played_hours: u64,
+    /// The flags of all rules, including experimental ones, that an analyst would get each day for 100,000 terminals.
+    pub daily_flags_per_100k: u64,
     /// Terminals that lost a right, their license or their connection.
     pub wrongly_restricted: u64,
     /// Flags of stable rules.
@@ -116,6 +120,9 @@ impl Report {
         self.heartbeats += world.heartbeats;
         self.hit += world.hit;
         world.rules.into_iter().for_each(|(rule, hits)| self.rules.entry(rule).or_default().add(hits));
+        self.played_hours += world.played_seconds / 3_600;
+        let flags: u64 = self.rules.values().map(|hits| hits.findings).sum();
+        self.daily_flags_per_100k = (flags * 100_000).div_ceil(self.terminals * EVENINGS as u64);
         for story in world.harmed {
             *match story.harm {
                 Harm::Restricted => &mut self.wrongly_restricted,

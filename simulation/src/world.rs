@@ -16,6 +16,7 @@ mod hits;
 mod lives;
 mod node_work;
 mod packets;
+mod playback;
 
 use crate::chance::Chance;
 use crate::clock::world_clock;
@@ -44,6 +45,7 @@ pub(crate) struct Outcome {
     pub terminals: u64,
     pub millis: u64,
     pub heartbeats: u64,
+    pub played_seconds: u64,
     pub harmed: Vec<Story>,
     pub hit: u64,
     pub rules: BTreeMap<String, RuleHits>,
@@ -61,6 +63,8 @@ pub(crate) struct World<'a> {
     cluster: Cluster,
     schedules: [NodeSchedule; NODES],
     terminals: Vec<Terminal>,
+    /// By terminal.
+    players: Vec<playback::Player>,
     /// By time, then by the number of the event.
     queue: BTreeMap<(u64, u64), Event>,
     /// The number of events planned so far. Events of one moment happen in the order in which they were planned.
@@ -117,6 +121,7 @@ enum Event {
         life: u32,
     },
     Elect(usize),
+    ReportUsage,
     Lead,
 }
 
@@ -145,6 +150,7 @@ impl<'a> World<'a> {
             terminals: start.terminals(base, gate, &mut chance),
             chance,
             queue: BTreeMap::new(),
+            players: vec![Default::default(); base.size.terminals],
             planned: 0,
             packet_faults: PacketFaults::default(),
             cut_off: [false; NODES],
@@ -194,6 +200,7 @@ impl<'a> World<'a> {
             Event::CloseWindow { node, life } => self.close_window(node, life),
             Event::Elect(node) => self.elect(node),
             Event::Lead => self.lead(),
+            Event::ReportUsage => self.report_usage(),
         }
     }
 

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test: a panic is the failure")]
 
+pub mod factory;
 pub mod http;
+pub mod mmdb;
 pub mod sample;
 pub mod terminal;

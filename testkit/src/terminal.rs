@@ -86,7 +86,7 @@ impl Terminal {
             number: 0,
             firmware: 1,
             abilities: 0,
-            entropy: unit * 1000,
+            entropy: unit.wrapping_mul(1000),
         }
     }
 

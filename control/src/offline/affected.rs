@@ -39,7 +39,13 @@ pub fn items_about(entry: &HistoryEntry, device: DeviceId, projector: &Projector
 
 /// Whether the event only annotates the next event. A request for a device's item refers to that next event.
 fn accompanies(event: &Event) -> bool {
-    matches!(event, Event::ConnectionSeen(_) | Event::AbilitiesSeen(_) | Event::BundleVersionSeen(_))
+    matches!(
+        event,
+        Event::ConnectionSeen(_)
+            | Event::NetworksDescribed(_)
+            | Event::AbilitiesSeen(_)
+            | Event::BundleVersionSeen(_)
+    )
 }
 
 /// A short description of the event: its name and, if present, its author and reason.

@@ -388,10 +388,10 @@ fn about(state: &Projector, entry: &HistoryEntry) -> Result<BTreeMap<DeviceId, S
 fn describe_change(change: &Change, state: &Projector) -> Option<(DeviceId, String)> {
     let (device, _) = fact_of(change)?;
     let what = match change {
-        Change::FlagRaised { flag, kind, .. } => {
+        Change::FlagRaised { flag, kind, rule, .. } => {
             let shown =
                 state.flag(flag).map(|flag| format!(", {}", evidence(&flag.evidence))).unwrap_or_default();
-            format!("flag {kind} raised{shown}")
+            format!("flag {} raised{shown}", rule.as_deref().unwrap_or(kind.as_str()))
         }
         Change::License { from, to, .. } => format!("license {from:?} → {to:?}").to_lowercase(),
         Change::Notified { by, .. } => format!("notified by {by}"),

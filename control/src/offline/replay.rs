@@ -9,6 +9,7 @@ use events::batch::{BatchError, split_stamp};
 use events::ids::LogIndex;
 use events::log::record::{EntryBody, LogPosition};
 use events::time::Timestamp;
+use events::vocabulary::signal::CustomerKey;
 use events::vocabulary::{Event, EventError, Tick};
 use nodes_client::exit::{CHECK_FAILED, coded};
 use nodes_storage::log_reader::HistoryEntry;
@@ -89,8 +90,8 @@ impl Replay {
 
     /// Makes the replay return the detection signals of each entry.
     #[must_use]
-    pub fn keeping_signals(mut self) -> Self {
-        self.projector = self.projector.keeping_signals();
+    pub fn keeping_signals(mut self, key: CustomerKey) -> Self {
+        self.projector = self.projector.keeping_signals(key);
         self
     }
 

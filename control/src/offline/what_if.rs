@@ -75,7 +75,7 @@ fn translated(entry: &HistoryEntry, known: &Projector, other: &Projector) -> Res
             let mut event = Event::decode(kind, bytes).ok()?;
             let id = named_flag(&mut event)?;
             let flag = known.flag(id)?;
-            *id = other.open_flag(flag.kind, &flag.subject)?.id;
+            *id = other.open_flag(flag.class(), &flag.subject)?.id;
             Some(event)
         });
         renumbered.entry.body = EntryBody::Batch(replaced.with_context(place)?);

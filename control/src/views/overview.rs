@@ -38,6 +38,7 @@ pub struct Overview {
     pub silent: BTreeMap<String, u32>,
     /// Open flags.
     pub flags: BTreeMap<FlagKind, u32>,
+    pub flags_by_rule: BTreeMap<String, u32>,
     /// Cases that need an operator's decision, at most [`cases::COUNTED_MAX`].
     pub undecided: usize,
     pub breaker: BreakerView,
@@ -125,6 +126,7 @@ fn now_of(
         heartbeats_per_second: heartbeats_per_second.or_else(|| of_one_reading(newest, &charts)),
         silent: charts.silent.clone(),
         flags: counts.flags.clone(),
+        flags_by_rule: counts.named_flags(),
         undecided,
         breaker: newest.breaker,
         stopped_parts: newest.stopped_parts.clone(),

@@ -36,6 +36,8 @@ pub struct Report {
 #[derive(Debug, Serialize)]
 pub struct FindingSummary {
     pub kind: FlagKind,
+    /// The rules that raised them. A protocol check is named by its kind.
+    pub rules: BTreeSet<String>,
     /// The description of this kind of flag, if it applies to all of them.
     pub means: Option<&'static str>,
     pub findings: usize,
@@ -199,6 +201,7 @@ fn found(
     });
     let found = FindingSummary {
         kind,
+        rules: flags.iter().map(|flag| flag.rule().to_owned()).collect(),
         means: flags
             .iter()
             .all(|flag| flag.shown_kind().is_some())

@@ -6,7 +6,21 @@ use events::ids::LogIndex;
 use nodes_api::{ScenariosInForce, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::catch_refusal;
+use projector::scenario::ScenarioHits;
 use projector::scenario::{BackTestReport, Reactions};
+
+/// Why a back-test may show fewer flags than the rule should raise.
+#[must_use]
+pub fn gaps(hits: &ScenarioHits) -> Vec<String> {
+    let all = hits.counted.candidates;
+    let mut gaps = Vec::from_iter(hits.counted.missing.iter().map(|(fact, lacking)| match *lacking == all {
+        true => format!("not tested: the history has no `{fact}` in any of its {all} signals"),
+        false => format!("partly tested: {lacking} of {all} signals have no `{fact}`"),
+    }));
+    let evicted = hits.memory.evicted;
+    gaps.extend((evicted > 0).then(|| format!("out of slots: {evicted} buckets were evicted")));
+    gaps
+}
 
 /// Older nodes have no adopted scenarios.
 pub async fn in_force(api: &Api) -> Result<ScenariosInForce> {

@@ -1,8 +1,9 @@
 //! Search by any identifier that a customer can read out to support.
 
+use crate::output::counted;
 use anyhow::Result;
 use events::ids::DeviceId;
-use nodes_api::{FoundBy, FoundLicense, SearchAnswer, SearchQuery, SearchResult, endpoints};
+use nodes_api::{FoundBy, FoundLicense, FoundNetwork, SearchAnswer, SearchQuery, SearchResult, endpoints};
 use nodes_client::Api;
 use projector::view::Service;
 
@@ -26,6 +27,18 @@ pub fn only_device(answer: &SearchAnswer) -> Option<DeviceId> {
     }
 }
 
+/// For example, `address adr_…: 2 devices, DE, AS64500, fixed`.
+#[must_use]
+pub fn network_text(network: &FoundNetwork) -> String {
+    let facts = [
+        Some(counted(network.devices, "device")),
+        network.country.clone(),
+        network.asn.map(|asn| format!("AS{asn}")),
+        network.kind.clone(),
+    ];
+    format!("address {}: {}", network.address, Vec::from_iter(facts.into_iter().flatten()).join(", "))
+}
+
 /// Describes how the search terms matched.
 #[must_use]
 pub fn found_by(found: &SearchResult) -> &'static str {
@@ -35,6 +48,7 @@ pub fn found_by(found: &SearchResult) -> &'static str {
         FoundBy::Code => "code",
         FoundBy::LicenseId => "license",
         FoundBy::Reference => "reference",
+        FoundBy::Source if found.source.is_none() => "address",
         FoundBy::Source => "source",
         FoundBy::Case => "case",
     }

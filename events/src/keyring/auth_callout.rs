@@ -3,6 +3,7 @@
 
 use super::{Keyring, TicketKey};
 use crate::secret::derive;
+use crate::vocabulary::signal::CustomerKey;
 use zeroize::Zeroizing;
 
 /// The secrets of the auth callout.
@@ -21,6 +22,14 @@ pub enum CalloutSecret {
 }
 
 impl Keyring {
+    /// It never rotates, so a back-test gets the same digests for history from before the key was logged.
+    #[must_use]
+    pub fn customer_key(&self) -> CustomerKey {
+        let mut key = [0; 32];
+        derive(b"muster v1 customers", &self.gate_secret(CalloutSecret::Networks)[..], &[], &mut key);
+        CustomerKey(key)
+    }
+
     /// The secret of the active ticket key.
     #[must_use]
     pub fn gate_secret(&self, which: CalloutSecret) -> Zeroizing<[u8; 32]> {

@@ -139,6 +139,13 @@ pub fn verify_with(
     if now >= claims.expires { Err(TokenError::Expired(claims.expires)) } else { Ok(claims) }
 }
 
+/// Reads the claims without any check. It is for simulations, and must never decide about access.
+#[doc(hidden)]
+#[must_use]
+pub fn unverified_claims(token: &str) -> Option<Claims> {
+    read_claims(token.split('.').nth(1)?).ok()
+}
+
 fn signed_part(claims: &Claims) -> String {
     let payload = ClaimsText::from(claims);
     #[allow(clippy::expect_used, reason = "a struct of strings and numbers has a JSON form")]

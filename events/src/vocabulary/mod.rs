@@ -23,6 +23,7 @@ pub mod keys;
 mod level;
 pub mod license;
 pub mod naming;
+pub mod network;
 pub mod operation;
 pub mod policy;
 pub mod provisioning;
@@ -67,6 +68,7 @@ pub use license::{
     LicenseSuspended, LicenseTokenRecalled, LicenseTransferred, SaleVoided,
 };
 pub use naming::{ReferenceSet, UnitsLabelled};
+pub use network::NetworksDescribed;
 pub use operation::{BreakerReset, BreakerTripped, OperationOrdered, OperationSettled};
 pub use policy::{
     CaseDecided, HeldStepAllowed, HeldStepDropped, PoliciesAdopted, StepApproved, StepRejected,
@@ -78,7 +80,7 @@ pub use retention::{CustomerErased, DeviceRetired, HorizonAdvanced, RetentionCha
 pub use rollout::{DeviceGroupChanged, UpdatePlanned, UpdatePushed, UpdateReported, UpdateRetried};
 pub use scenario::{AllowanceEnded, ScenariosAdopted, SubjectAllowed};
 pub use session::SessionResumed;
-pub use signal::{CodesRefused, ConnectionSeen, ConnectionsLeaked};
+pub use signal::{CodesRefused, ConnectionSeen, ConnectionsLeaked, CustomerKeySet};
 pub use subscription::{
     CodeRestored, DeviceMarkedStolen, LicenseChangeUndone, LicenseConvertedToCode, LicensePaused,
     LicenseToppedUp, PlanChanged, StolenMarkLifted, TopUpCodesIssued,
@@ -295,6 +297,8 @@ vocabulary! {
     171 => ConnectionsLeaked since 14,
     172 => GracePeriodSet since 14,
     173 => StorageFailed since 14,
+    174 => NetworksDescribed since 14,
+    175 => CustomerKeySet since 14,
     old:
 }
 

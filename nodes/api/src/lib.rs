@@ -48,6 +48,7 @@ mod search;
 mod subscriptions;
 mod tokens;
 mod trust;
+mod typed_subject;
 mod update;
 
 pub use crate::authorizer_status::{AuthorizerRequests, AuthorizerStatus, AuthorizerView, StreamKeys};
@@ -84,6 +85,7 @@ pub use tokens::*;
 pub use trust::{
     OutdatedQuery, OutdatedTerminal, OutdatedTerminals, PublishBundle, PublishedBundle, TrustStatus,
 };
+pub use typed_subject::TypedSubject;
 pub use update::*;
 
 use events::ids::{ClusterId, DeviceId, LogIndex, LotId, NodeId, StationId};

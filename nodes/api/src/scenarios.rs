@@ -3,6 +3,7 @@
 use super::moment;
 use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
+use projector::scenario::RuleMemory;
 use projector::scenario::Status;
 use projector::view::{AdoptionView, AllowanceView, DeviceSummary, FlagView, Member};
 use projector::{AdoptionPreview, CaseView, EscalationView, StepHits};
@@ -57,6 +58,8 @@ pub struct ScenarioStanding {
     pub answered_by: Vec<String>,
     /// The fraction of reviewed flags that are true positives; null if none was reviewed.
     pub precision: Option<f64>,
+    #[serde(default)]
+    pub memory: RuleMemory,
 }
 
 /// A flag, with its participants and its consequences.
@@ -104,6 +107,9 @@ pub struct ScenarioReport {
     /// What policies would do about the open flags of scenarios whose trial would end. Each action would be taken when
     /// the flag receives its next signal.
     pub preview: AdoptionPreview,
+    /// Each scenario's estimated memory on a node, if every subject of today's fleet fills its bucket.
+    #[serde(default)]
+    pub bytes_when_full: BTreeMap<String, u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -1,7 +1,7 @@
 //! Search queries and results.
 
 use events::case_number::CaseNumber;
-use events::ids::{CodeBatchId, DeviceId, LicenseId, SourceId};
+use events::ids::{AddressDigest, CodeBatchId, DeviceId, LicenseId, SourceId};
 use events::vocabulary::license::Plan;
 use events::vocabulary::shared::Legitimacy;
 use projector::view::{CodeKind, LicenseDetails, LicenseState, Service};
@@ -33,6 +33,20 @@ pub struct SearchAnswer {
     /// The licenses of a customer with this reference, and matching licenses that have no device.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub licenses: Vec<LicenseDetails>,
+    /// Set if the search term is an IP address, or the digest of one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub network: Option<FoundNetwork>,
+}
+
+/// A /24 or /48 network. `found` lists the devices that last connected from it, as found by `source`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FoundNetwork {
+    pub address: AddressDigest,
+    pub devices: usize,
+    pub country: Option<String>,
+    pub asn: Option<u32>,
+    /// `fixed`, `mobile` or `hosting`.
+    pub kind: Option<String>,
 }
 
 /// One result.

@@ -45,6 +45,7 @@ use crate::leader::automation::AutomationSwitch;
 use crate::leader::checkpoint_signer::CheckpointSigner;
 use crate::leader::generation::Generations;
 use crate::leader::home::LeadershipHold;
+use crate::network_databases::NetworkDatabases;
 use crate::peers::watch::PeerReports;
 use crate::peers::{PeerCounters, PeerTransport, Roster};
 use crate::proposer::Proposer;
@@ -88,6 +89,7 @@ pub struct ApiDeps {
     pub config: Arc<NodeConfig>,
     pub raft: MusterRaft,
     pub roster: Arc<Roster>,
+    pub network_databases: Arc<NetworkDatabases>,
     pub projector: SharedProjector,
     pub proposer: Proposer,
     pub keyring: SharedKeyring,

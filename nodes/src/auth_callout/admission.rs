@@ -1,5 +1,6 @@
 //! Handles one auth callout request: decrypts it, authenticates the client, and returns an encrypted grant.
 
+use super::Login;
 use super::accepted_keys::AcceptedKeys;
 use super::callout::{CalloutError, Grant, NONCE_BYTES, Request};
 use super::counters::CalloutCounters;
@@ -7,6 +8,7 @@ use super::judge::judge;
 use super::leaks::LoginCounts;
 use super::networks::{NetworkKey, RecentLogins};
 use super::rotation::PasswordLogins;
+use crate::network_databases::NetworkDatabases;
 use crate::shared_projector::SharedProjector;
 use async_nats::{Message, Subject};
 use bytes::Bytes;
@@ -49,6 +51,7 @@ pub struct Admission {
     pub regions: BTreeSet<RegionName>,
     pub counters: Arc<CalloutCounters>,
     pub network_key: Arc<NetworkKey>,
+    pub network_databases: Arc<NetworkDatabases>,
     pub recent_logins: Arc<RecentLogins>,
     pub spans: SpanLimiter,
     pub login_counts: Arc<Mutex<LoginCounts>>,
@@ -87,7 +90,11 @@ impl Admission {
                 self.counters.admitted.inc();
                 self.login_counts.lock().note(&visitor.name);
                 if let (Some(device), Some(address)) = (visitor.device, request.address()) {
-                    self.recent_logins.note(device, self.network_key.digest(address));
+                    self.recent_logins.note(Login {
+                        device,
+                        network: self.network_key.digest(address),
+                        facts: self.network_databases.facts(address),
+                    });
                 }
                 let mut seconds = GRANT_SECONDS;
                 if let (Some(key), [active, _, ..]) = (visitor.password_key, &keys.keyring.ticket_keys[..]) {

@@ -58,6 +58,7 @@ pub use source_password::{NoToken, SourcePasswords, SpeaksFor};
 use crate::bus::{Bus, BusHealth, NatsBus, NatsOptions};
 use crate::config::{NatsConfig, NatsLogin, NodeConfig};
 use crate::health_board::HealthBoard;
+use crate::network_databases::NetworkDatabases;
 use crate::peers::watch::PeerReports;
 use crate::proposer::Proposer;
 use crate::shared_projector::SharedProjector;
@@ -69,6 +70,7 @@ use events::ids::GATE;
 use events::limits::REGION_NAME_BYTES_MAX;
 use leaks::LeakGuard;
 use lost_nodes::LostNodes;
+pub use networks::Login;
 pub(crate) use networks::NetworkKey;
 use networks::RecentLogins;
 use nodes_api::health_issues::GATE_FAILS;
@@ -97,6 +99,7 @@ pub struct AuthCalloutDeps {
     pub serving: watch::Receiver<bool>,
     /// From which networks terminals connect.
     pub networks: Networks,
+    pub network_databases: Arc<NetworkDatabases>,
     pub peers: watch::Receiver<Arc<PeerReports>>,
 }
 
@@ -134,8 +137,18 @@ impl Drop for AuthCallout {
 }
 
 async fn run(supervisor: Supervisor, deps: AuthCalloutDeps, counters: Arc<CalloutCounters>) {
-    let AuthCalloutDeps { config, keyring, projector, proposer, clock, entropy, serving, networks, peers } =
-        deps;
+    let AuthCalloutDeps {
+        config,
+        keyring,
+        projector,
+        proposer,
+        clock,
+        entropy,
+        serving,
+        networks,
+        network_databases,
+        peers,
+    } = deps;
     let measures = projector.measures().clone();
     let network_key = Arc::new(NetworkKey::of(&keyring.current()));
     let recent_logins = Arc::<RecentLogins>::default();
@@ -182,6 +195,7 @@ async fn run(supervisor: Supervisor, deps: AuthCalloutDeps, counters: Arc<Callou
         regions: config.members.iter().map(|member| member.region.clone()).collect(),
         counters,
         network_key: network_key.clone(),
+        network_databases,
         recent_logins: recent_logins.clone(),
         login_counts: login_counts.clone(),
         password_logins: Arc::clone(&password_logins),

@@ -2,10 +2,10 @@
 //! two terminals share a network, but not which network it is.
 //!
 //! ```text
-//!   login ─▶ admitting node ─▶ every node: (device, network) ─▶ logged with the device's next resume or activation
+//!   login ─▶ admitting node ─▶ every node: (device, network, facts) ─▶ logged with the device's next resume or activation
 //! ```
 //!
-//! A message carries up to 64 such pairs. It is authenticated with a MAC key from the keyring, since a forged one would
+//! A message carries up to 64 logins. It is authenticated with a MAC key from the keyring, since a forged one would
 //! place a terminal on another network. Lost or duplicated messages are harmless.
 
 use super::NETWORKS;
@@ -15,9 +15,12 @@ use async_nats::Client;
 use bytes::Bytes;
 use events::ids::{DeviceId, Slot};
 use events::keyring::{CalloutSecret, Keyring};
+use events::vocabulary::network::NetworkFacts;
 use futures::StreamExt;
 use hmac::{Hmac, KeyInit, Mac};
 use parking_lot::Mutex;
+use projector::features;
+use serde::{Deserialize, Serialize};
 use sha2::Sha384;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -30,6 +33,17 @@ use zeroize::Zeroizing;
 /// The digest of a network.
 pub type Network = [u8; 8];
 
+/// Where a terminal has logged in from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Login {
+    pub device: DeviceId,
+    pub network: Network,
+    pub facts: NetworkFacts,
+}
+
+/// The MAC covers one of these labels. Members before feature level 14 read only messages without facts.
+const WITH_FACTS: &[u8] = b"fact";
+const WITHOUT_FACTS: &[u8] = b"told";
 const ENTRY_BYTES: usize = DeviceId::BYTES + size_of::<Network>();
 const ENTRIES_MAX: usize = 64;
 const TAG_BYTES: usize = 16;
@@ -52,26 +66,33 @@ impl NetworkKey {
         std::array::from_fn(|at| tag[at])
     }
 
-    pub fn seal(&self, entries: &[(DeviceId, Network)]) -> Vec<u8> {
-        let mut message = Vec::with_capacity(entries.len() * ENTRY_BYTES + TAG_BYTES);
-        for (device, network) in entries {
-            message.extend_from_slice(device.as_bytes());
-            message.extend_from_slice(network);
-        }
-        let tag = self.tag(b"told", &message);
+    pub fn seal(&self, logins: &[Login], with_facts: bool) -> Vec<u8> {
+        let pair = |login: &Login| [&login.device.as_bytes()[..], &login.network].concat();
+        let (label, mut message) = match with_facts {
+            true => (WITH_FACTS, postcard::to_stdvec(logins).unwrap_or_default()),
+            false => (WITHOUT_FACTS, logins.iter().flat_map(pair).collect()),
+        };
+        let tag = self.tag(label, &message);
         message.extend_from_slice(&tag[..TAG_BYTES]);
         message
     }
 
-    pub fn open(&self, message: &[u8]) -> Option<Vec<(DeviceId, Network)>> {
-        let (entries, tag) = message.split_at_checked(message.len().checked_sub(TAG_BYTES)?)?;
-        let is_sealed = bool::from(self.tag(b"told", entries)[..TAG_BYTES].ct_eq(tag));
-        let (entries, []) = entries.as_chunks::<ENTRY_BYTES>() else { return None };
-        let entry = |entry: &[u8; ENTRY_BYTES]| {
+    pub fn open(&self, message: &[u8]) -> Option<Vec<Login>> {
+        let (body, tag) = message.split_at_checked(message.len().checked_sub(TAG_BYTES)?)?;
+        let has_label = |label| bool::from(self.tag(label, body)[..TAG_BYTES].ct_eq(tag));
+        if has_label(WITH_FACTS) {
+            return postcard::from_bytes(body).ok();
+        }
+        let (entries, []) = body.as_chunks::<ENTRY_BYTES>() else { return None };
+        let login = |entry: &[u8; ENTRY_BYTES]| {
             let (device, network) = entry.split_first_chunk::<{ DeviceId::BYTES }>()?;
-            Some((DeviceId::from_bytes(*device), network.try_into().ok()?))
+            Some(Login {
+                device: DeviceId::from_bytes(*device),
+                network: network.try_into().ok()?,
+                facts: NetworkFacts::default(),
+            })
         };
-        is_sealed.then(|| entries.iter().filter_map(entry).collect())
+        has_label(WITHOUT_FACTS).then(|| entries.iter().filter_map(login).collect())
     }
 
     fn tag(&self, what: &[u8], text: &[u8]) -> [u8; 48] {
@@ -83,10 +104,10 @@ impl NetworkKey {
     }
 }
 
-/// The networks known to this node: eight bytes per device, however often it connects.
+/// The networks known to this node: 20 bytes per device, however often it connects.
 #[derive(Clone)]
 pub struct Networks {
-    known: Arc<Mutex<Vec<Network>>>,
+    known: Arc<Mutex<Vec<(Network, NetworkFacts)>>>,
     projector: SharedProjector,
     /// `None` if all members run this version.
     levels: Option<Arc<MemberLevels>>,
@@ -105,53 +126,51 @@ impl Networks {
     }
 
     /// Records the networks from which these devices now connect.
-    pub fn note(&self, entries: &[(DeviceId, Network)]) {
-        let slot = |(device, network): &(DeviceId, Network)| {
-            self.projector.read(|fold| fold.slot_of(device)).map(|slot| (slot as usize, *network))
-        };
-        let slots: Vec<_> = entries.iter().filter_map(slot).collect();
-        let mut known = self.known.lock();
-        for (slot, network) in slots {
-            if slot >= known.len() {
-                known.resize(slot + 1, Network::default());
+    pub fn note(&self, logins: &[Login]) {
+        for login in logins {
+            let Some(slot) = self.projector.read(|state| state.slot_of(&login.device)) else { continue };
+            let mut known = self.known.lock();
+            if slot as usize >= known.len() {
+                known.resize(slot as usize + 1, Default::default());
             }
-            known[slot] = network;
+            known[slot as usize] = (login.network, login.facts);
         }
     }
 
     /// The network from which the device last connected. Returns `None` while any member does not support the event
     /// that records it.
     #[must_use]
-    pub fn of(&self, slot: Slot) -> Option<Network> {
-        let network = self.known.lock().get(slot as usize).copied()?;
+    pub fn of(&self, slot: Slot) -> Option<(Network, NetworkFacts)> {
+        let (network, facts) = self.known.lock().get(slot as usize).copied()?;
         // Members at feature level 9 do not support `ConnectionSeen`.
         let all_know = |levels: &Arc<MemberLevels>| self.projector.read(|fold| levels.all_know(fold, 10));
-        (network != Network::default() && self.levels.as_ref().is_none_or(all_know)).then_some(network)
+        (network != Network::default() && self.levels.as_ref().is_none_or(all_know))
+            .then_some((network, facts))
     }
 }
 
 /// Recently admitted terminals that have not been announced to the other nodes yet.
 #[derive(Default)]
 pub(super) struct RecentLogins {
-    waiting: Mutex<Vec<(DeviceId, Network)>>,
+    waiting: Mutex<Vec<Login>>,
     news: Notify,
 }
 
 impl RecentLogins {
     /// If the list is full, later ones are dropped; the next login reports again.
-    pub fn note(&self, device: DeviceId, network: Network) {
+    pub fn note(&self, login: Login) {
         let mut waiting = self.waiting.lock();
         if waiting.len() < 64 * ENTRIES_MAX {
-            waiting.push((device, network));
+            waiting.push(login);
             self.news.notify_one();
         }
     }
 
-    fn take(&self, key: &NetworkKey) -> Option<Bytes> {
+    fn take(&self, key: &NetworkKey, with_facts: bool) -> Option<Bytes> {
         let mut waiting = self.waiting.lock();
         let some = waiting.len().min(ENTRIES_MAX);
         let entries: Vec<_> = waiting.drain(..some).collect();
-        (!entries.is_empty()).then(|| key.seal(&entries).into())
+        (!entries.is_empty()).then(|| key.seal(&entries, with_facts).into())
     }
 }
 
@@ -171,7 +190,8 @@ pub(super) async fn exchange(
                 // immediately, since the terminal resumes within milliseconds.
                 sleep_until(last_sent + GATHERS_FOR).await;
                 last_sent = Instant::now();
-                while let Some(message) = recent_logins.take(key) {
+                let with_facts = networks.projector.read(|state| state.has_level(features::BUSINESS_RULES));
+                while let Some(message) = recent_logins.take(key, with_facts) {
                     let _lost = client.publish(NETWORKS, message).await;
                 }
             }
@@ -209,15 +229,20 @@ mod tests {
 
     #[test]
     fn only_nodes_of_this_cluster_can_report_a_terminals_network() {
-        let told = vec![(DeviceId::from_bytes([7; 16]), [1; 8]), (DeviceId::from_bytes([8; 16]), [2; 8])];
-        let sealed = key(1).seal(&told);
-        assert_eq!(key(1).open(&sealed), Some(told));
-        assert_eq!(key(2).open(&sealed), None);
-        for cut in 0..sealed.len() {
-            assert_eq!(key(1).open(&sealed[..cut]), None, "{cut}");
+        for asn in [None, Some(64_500)] {
+            let facts = NetworkFacts { asn, ..NetworkFacts::default() };
+            let told = [7, 8]
+                .map(|byte| Login { device: DeviceId::from_bytes([byte; 16]), network: [byte; 8], facts })
+                .to_vec();
+            let sealed = key(1).seal(&told, asn.is_some());
+            assert_eq!(key(1).open(&sealed), Some(told));
+            assert_eq!(key(2).open(&sealed), None);
+            for cut in 0..sealed.len() {
+                assert_eq!(key(1).open(&sealed[..cut]), None, "{cut}");
+            }
+            let mut altered = sealed;
+            altered[3] ^= 1;
+            assert_eq!(key(1).open(&altered), None);
         }
-        let mut altered = sealed;
-        altered[3] ^= 1;
-        assert_eq!(key(1).open(&altered), None);
     }
 }

@@ -2,8 +2,8 @@
 
 use super::file::{ApiFile, NodeFile, RetentionFile};
 use super::{
-    ApiClient, ApiConfig, ApiLimits, ApiToken, ConfigError, HEARTBEAT_MS, Limits, MemberConfig, NodeConfig,
-    PeersConfig, Secret, TelemetryConfig, TokenDigest,
+    ApiClient, ApiConfig, ApiLimits, ApiToken, ConfigError, HEARTBEAT_MS, Limits, MemberConfig,
+    NetworksConfig, NodeConfig, PeersConfig, Secret, TelemetryConfig, TokenDigest,
 };
 use crate::tls::roots;
 use events::ids::RegionName;
@@ -71,6 +71,10 @@ impl Checker<'_> {
             limits: self.limits(file.limits)?,
             retention,
             telemetry: self.telemetry(file.telemetry)?,
+            networks: NetworksConfig {
+                databases: file.networks.databases.iter().map(|path| self.resolve(path)).collect(),
+                ..file.networks
+            },
         })
     }
 

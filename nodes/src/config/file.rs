@@ -1,7 +1,7 @@
 //! The raw serde types of the configuration file, where they differ from the validated configuration. Unknown fields
 //! are rejected.
 
-use super::{ApiClient, Limits, MemberConfig, PeersConfig, TelemetryConfig};
+use super::{ApiClient, Limits, MemberConfig, NetworksConfig, PeersConfig, TelemetryConfig};
 use events::identity::key::PublicKey;
 use events::ids::{ClusterId, NodeId, RegionName};
 use events::span;
@@ -36,6 +36,8 @@ pub(super) struct NodeFile {
     pub(super) retention: Option<RetentionFile>,
     #[serde(default)]
     pub(super) telemetry: TelemetryConfig,
+    #[serde(default)]
+    pub(super) networks: NetworksConfig,
 }
 
 #[derive(Deserialize)]

@@ -69,6 +69,7 @@ pub struct NodeConfig {
     /// None: the whole log stays on the node.
     pub retention: Option<RetentionConfig>,
     pub telemetry: TelemetryConfig,
+    pub networks: NetworksConfig,
 }
 
 /// Where this node listens for its peers, and the files of its mutual TLS (PEM).
@@ -308,6 +309,18 @@ pub enum LogFormat {
     #[default]
     Human,
     Json,
+}
+
+/// Where facts about addresses come from.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct NetworksConfig {
+    /// MMDB files. A missing one does not stop the node.
+    pub databases: Vec<PathBuf>,
+    /// These override the kind of network that the files give.
+    pub hosting_asns: Vec<u32>,
+    pub mobile_asns: Vec<u32>,
+    pub fixed_asns: Vec<u32>,
 }
 
 impl NodeConfig {

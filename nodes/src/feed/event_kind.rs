@@ -86,24 +86,14 @@ impl EventKind {
                 FlagSubject::Source(_) => EventKind::SourceFlagged,
                 FlagSubject::Record(_) => EventKind::RecordFlagged,
                 FlagSubject::Lot(_) => EventKind::LotFlagged,
-                FlagSubject::Station(_)
-                | FlagSubject::Region(_)
-                | FlagSubject::Address(_)
-                | FlagSubject::Reseller(_)
-                | FlagSubject::Batch(_)
-                | FlagSubject::Code(_) => EventKind::GroupFlagged,
+                _ => EventKind::GroupFlagged,
             },
             Change::FlagCleared { subject, .. } => match subject {
                 FlagSubject::Device(_) => EventKind::DeviceCleared,
                 FlagSubject::Source(_) => EventKind::SourceCleared,
                 FlagSubject::Record(_) => EventKind::RecordCleared,
                 FlagSubject::Lot(_) => EventKind::LotCleared,
-                FlagSubject::Station(_)
-                | FlagSubject::Region(_)
-                | FlagSubject::Address(_)
-                | FlagSubject::Reseller(_)
-                | FlagSubject::Batch(_)
-                | FlagSubject::Code(_) => EventKind::GroupCleared,
+                _ => EventKind::GroupCleared,
             },
             Change::OperationOrdered { .. } => EventKind::OperationOrdered,
             Change::OperationSettled { .. } => EventKind::OperationSettled,

@@ -26,10 +26,11 @@ use events::envelope::{ResumptionSecret, Ticket};
 use events::identity::key::PreSharedKey;
 use events::identity::lot::TamperKey;
 use events::ids::{
-    CodeDigest, DeviceId, Epoch, Generation, LogIndex, LotId, NodeId, Sequence, Slot, SourceId,
+    AddressDigest, CodeDigest, DeviceId, Epoch, Generation, LogIndex, LotId, NodeId, Sequence, Slot, SourceId,
 };
 use events::keyring::{Keyring, Purpose, TicketKey};
 use events::limits::TICKET_MILLIS_MAX;
+use events::vocabulary::network::{DescribedNetwork, NetworksDescribed};
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{Suite, Wrapped};
 use events::vocabulary::signal::RefusedCode;
@@ -39,9 +40,9 @@ use nodes_common::crypto_engine::P384Engine;
 use nodes_common::entropy::{Entropy, EntropyRng};
 use nodes_common::shared_keyring::SharedKeyring;
 use parking_lot::Mutex;
+use projector::features;
 use projector::view::CodeState;
 use projector::view::EpochTrust;
-use projector::{Projector, features};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -309,15 +310,28 @@ impl IngressContext {
         }
     }
 
-    /// Proposes the terminal's network before its request, if the network changed.
+    /// Proposes the terminal's network before its request, if the network or the facts about it have changed.
     pub fn tell_connection(&self, slot: Slot, device: DeviceId, received: &InboundMessage) {
         let networks = self.networks.as_ref().filter(|_| received.terminal().is_some());
-        let Some(network) = networks.and_then(|networks| networks.of(slot)) else { return };
-        let is_known = |fold: &Projector| fold.device(slot).is_none_or(|device| *device.address() == network);
-        if !self.projector.read(is_known) {
-            let event = ConnectionSeen { device, source: received.source_id(), network };
-            self.propose_for_nobody(&event.into(), None);
+        let Some((network, facts)) = networks.and_then(|networks| networks.of(slot)) else { return };
+        let (has_moved, has_facts, logged) = self.projector.read(|state| {
+            let has_moved = state.device(slot).is_some_and(|device| *device.address() != network);
+            (
+                has_moved,
+                !facts.is_unknown() && state.has_level(features::BUSINESS_RULES),
+                state.network_facts(slot),
+            )
+        });
+        if !has_moved && (!has_facts || facts.or(logged) == logged) {
+            return;
         }
+        let entries = vec![DescribedNetwork { address: AddressDigest::from_bytes(network), facts }];
+        let seen = Event::from(ConnectionSeen { device, source: received.source_id(), network });
+        let mut events = has_facts.then(|| NetworksDescribed { entries }.into()).into_iter().chain([seen]);
+        // Both must be in one batch. If it is full, the next request tries again.
+        let _ = self.batcher.fill(self.applied(), |queue| {
+            events.try_for_each(|event| queue.event(&event, Priority::Normal, None, EventWaiter::Nobody))
+        });
     }
 
     pub fn pre_shared_key(

@@ -124,12 +124,16 @@ impl Duties {
     /// to do.
     async fn found(&self) -> bool {
         let levels = &self.checkpoint_signer.levels;
-        let events = self.projector.read(|fold| founding_events(fold, levels, self.adopt_shipped));
+        let events = self.projector.read(|fold| {
+            founding_events(fold, levels, &self.rewrapper.keyring.current(), self.adopt_shipped)
+        });
         if !events.is_empty() {
             self.propose(events).await;
         }
         self.projector.read(|fold| {
-            fold.has_level(projector::SNAPSHOT_VERSION) && (!self.adopt_shipped || fold.policies().is_some())
+            fold.has_level(projector::SNAPSHOT_VERSION)
+                && fold.customer_key().is_some()
+                && (!self.adopt_shipped || fold.policies().is_some())
         })
     }
 

@@ -3,7 +3,8 @@
 //! behavior until an operator adopts rules.
 
 use super::levels::MemberLevels;
-use events::vocabulary::{Event, LevelRaised, PoliciesAdopted, ScenariosAdopted};
+use events::keyring::Keyring;
+use events::vocabulary::{CustomerKeySet, Event, LevelRaised, PoliciesAdopted, ScenariosAdopted};
 use projector::{Projector, SNAPSHOT_VERSION, policy};
 
 const BY: &str = "muster";
@@ -13,13 +14,21 @@ const SCENARIOS_REASON: &str = "shipped with this version; `muster scenario adop
 
 /// The events that remain to be proposed, provided that all members support them.
 #[must_use]
-pub fn founding_events(fold: &Projector, levels: &MemberLevels, adopt_shipped: bool) -> Vec<Event> {
+pub fn founding_events(
+    fold: &Projector,
+    levels: &MemberLevels,
+    keyring: &Keyring,
+    adopt_shipped: bool,
+) -> Vec<Event> {
     if fold.cluster().is_none() || levels.below(SNAPSHOT_VERSION).is_some() {
         return Vec::new();
     }
     let mut events = Vec::new();
     if !fold.has_level(SNAPSHOT_VERSION) {
         events.push(LevelRaised { level: SNAPSHOT_VERSION }.into());
+    }
+    if fold.customer_key().is_none() {
+        events.push(CustomerKeySet { key: keyring.customer_key() }.into());
     }
     if adopt_shipped && fold.policies().is_none() {
         let (by, reason) = (BY.to_owned(), REASON.to_owned());

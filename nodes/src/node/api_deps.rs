@@ -15,6 +15,7 @@ impl Core {
         ApiDeps {
             config,
             bus,
+            network_databases: Arc::default(),
             raft: self.raft().clone(),
             roster: self.roster().clone(),
             projector: self.projector().clone(),

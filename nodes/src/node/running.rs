@@ -15,6 +15,7 @@ use crate::auth_callout::{self, AuthCallout, AuthCalloutDeps, Networks};
 use crate::bus::{Bus, MemBus, NatsBus, NatsOptions};
 use crate::config::NodeConfig;
 use crate::ingress::{Ingress, IngressDeps, IngressLimits, IngressParts};
+use crate::network_databases::NetworkDatabases;
 use crate::peers::tls::PeerTls;
 use crate::peers::{PeerCounters, PeerServer, PeerService, Roster, TonicTransport};
 use crate::supervisor::Supervisor;
@@ -155,10 +156,12 @@ impl Node {
             &deps,
         );
         core.add_task("fencing", Box::pin(fencing.run()));
+        let network_databases = Arc::new(NetworkDatabases::new(&config.networks));
+        core.add_task("network databases", Box::pin(network_databases.clone().watch(measures.clone())));
         core.run();
         let keeping = deps.supervisor.spawn("recent changes", changes.clone().run(core.raft().clone()));
 
-        let (networks, gate, ingress) = serve_terminals(&config, &keyring, &deps, &core);
+        let (networks, gate, ingress) = serve_terminals(&config, &keyring, &deps, &core, &network_databases);
         let (counters, levels) = (ingress.counters_reader(), ingress.levels_reader());
         let at_gate = gate.as_ref().map(AuthCallout::counters);
         early.stop().await;
@@ -170,6 +173,7 @@ impl Node {
                 entropy: deps.entropy.clone(),
                 peer_counters,
                 bus_server,
+                network_databases,
                 joined: ingress.joined(),
                 measures: measures.clone(),
                 more_counters: Arc::new(move || {
@@ -283,6 +287,7 @@ fn serve_terminals(
     keyring: &SharedKeyring,
     deps: &NodeDeps,
     core: &Core,
+    network_databases: &Arc<NetworkDatabases>,
 ) -> (Networks, Option<AuthCallout>, Ingress) {
     let networks = Networks::new(core.projector().clone(), core.checkpoint_signer().levels.clone());
     let gate = AuthCallout::start(
@@ -291,6 +296,7 @@ fn serve_terminals(
             peers: core.reports(),
             proposer: core.proposer().clone(),
             networks: networks.clone(),
+            network_databases: network_databases.clone(),
             config: config.clone(),
             keyring: keyring.clone(),
             projector: core.projector().clone(),

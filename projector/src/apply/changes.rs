@@ -31,6 +31,9 @@ pub enum Change {
     FlagRaised {
         flag: FlagId,
         kind: FlagKind,
+        /// The rule that raised the flag; absent for protocol checks.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        rule: Option<String>,
         subject: FlagSubject,
         evidence: Vec<LogIndex>,
     },
@@ -183,6 +186,9 @@ pub enum Change {
     FlagNotified {
         flag: FlagId,
         kind: FlagKind,
+        /// The rule that raised the flag; absent for protocol checks.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        rule: Option<String>,
         subject: FlagSubject,
         policy: String,
     },

@@ -5,12 +5,12 @@ use crate::state::case::Case;
 use crate::state::flag::Flag;
 use crate::state::license::{Code, CodeStatus, code_of};
 use crate::state::update::Rollout;
+use crate::vocabulary::FlagClass;
 use crate::vocabulary::LicenseMove;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::RolloutId;
 use events::ids::{CodeDigest, DeviceId, LicenseId, RecordDigest, Slot, StationId};
 use events::vocabulary::policy::Decision;
-use events::vocabulary::shared::FlagKind;
 
 impl WorkingState {
     /// A rollout and its index.
@@ -78,8 +78,8 @@ impl WorkingState {
         record.license == Some(at) || self.id_of_license(at).is_some_and(before)
     }
 
-    pub(crate) fn open_flag(&self, kind: FlagKind, subject: &FlagSubject) -> Option<&Flag> {
-        self.flags.get(*self.index.open_flags.get(&(kind, subject.clone()))?)
+    pub(crate) fn open_flag(&self, class: impl Into<FlagClass>, subject: &FlagSubject) -> Option<&Flag> {
+        self.flags.get(*self.index.open_flags.get(&(class.into(), subject.clone()))?)
     }
 
     pub(crate) fn flags_of(&self, subject: &FlagSubject) -> impl Iterator<Item = &Flag> + use<'_> {

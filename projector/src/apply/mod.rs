@@ -85,6 +85,7 @@ pub(crate) fn entry(
         step.routine_rows(&batch.heartbeats, &mut heartbeats);
     }
     let write = AttributedWrite::of(step.state, &events);
+    step.caller = write.as_ref().map(|write| write.caller.clone());
     let answer = |(ordinal, event)| match duplicate {
         true => step.repeated_event(event),
         false => step.event(u16::try_from(ordinal).unwrap_or(u16::MAX), event),
@@ -97,6 +98,7 @@ pub(crate) fn entry(
     }
     step.close_reviewed_breakers();
     step.recall_tokens();
+    step.complete_license_signals();
     step.judge_signals();
     step.state.sweep();
     if step.state.has_level(features::LOG_TIMES) {
@@ -221,6 +223,8 @@ impl Step<'_> {
             Event::RejectionSummary(event) => self.rejection_summary(&event),
             Event::TamperReported(event) => self.tamper_reported(&event),
             Event::CodesRefused(event) => self.codes_refused(&event),
+            Event::NetworksDescribed(event) => self.networks_described(&event),
+            Event::CustomerKeySet(event) => self.customer_key_set(&event),
             Event::ConnectionSeen(event) => self.connection_seen(&event),
             Event::ConnectionsLeaked(event) => self.connections_leaked(&event),
             Event::UsageReported(event) => self.usage_reported(&event),

@@ -8,7 +8,7 @@ use super::working_state::WorkingState;
 use super::writes::bulk_change::GuardedWrite;
 use super::writes::request::RequestStatus;
 use crate::features;
-use crate::rules::signal::Signal;
+use crate::rules::signal::{LicenseChangeKind, Signal};
 use crate::state::device::HeldLease;
 use crate::state::device_history::HistoryEvent;
 use crate::state::index::Index;
@@ -16,11 +16,12 @@ use crate::state::license::license_id;
 use crate::state::row::marks;
 use crate::state::source::Source;
 use crate::vocabulary::LicenseState;
-use events::ids::{BootId, DeviceId, LogIndex, Slot, SourceId};
+use events::ids::{AddressDigest, BootId, DeviceId, LogIndex, Slot, SourceId};
 use events::time::Timestamp;
+use events::vocabulary::network::NetworkFacts;
 use events::vocabulary::shared::Legitimacy;
-use events::vocabulary::{AbilitiesSeen, BundleVersionSeen, HardwareKeyProven};
-use std::collections::BTreeSet;
+use events::vocabulary::{AbilitiesSeen, BundleVersionSeen, HardwareKeyProven, WriteAttributed};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A lease is renewed after an eighth of its time, so that several attempts may fail before it ends.
 pub(crate) const RENEWALS_PER_LEASE: u64 = 8;
@@ -36,6 +37,12 @@ pub(crate) struct Step<'a> {
     pub changed_devices: DeviceChanges,
     /// Signals for detectors, evaluated at the end of the entry.
     pub signals: Vec<Signal>,
+    /// Signals that still lack the facts of their license, with its number.
+    pub license_signals: Vec<(u32, Signal)>,
+    /// Who sent the API write. It is not yet set while timers run.
+    pub caller: Option<WriteAttributed>,
+    /// The addresses that this entry has described so far.
+    pub networks: BTreeMap<AddressDigest, NetworkFacts>,
     /// Operator decisions, for projectors that keep signals.
     pub noted: Vec<Note>,
     /// Licenses that ended early or were paused. Their tokens are recalled at the end of the entry.
@@ -69,6 +76,9 @@ impl<'a> Step<'a> {
             changes: Vec::new(),
             changed_devices: DeviceChanges::default(),
             signals: Vec::new(),
+            license_signals: Vec::new(),
+            caller: None,
+            networks: BTreeMap::new(),
             noted: Vec::new(),
             recalls: Vec::new(),
             keyed: RequestStatus::No,
@@ -166,6 +176,9 @@ impl<'a> Step<'a> {
             return;
         }
         Index::recount(&mut self.state.index.licenses, Some(from), to);
+        if to == LicenseState::Expired {
+            self.signal_license(at, LicenseChangeKind::Expired);
+        }
         if let Some(row) = self.state.rows.get_mut(slot) {
             row.set(marks::LICENSED, to == LicenseState::Active);
         }

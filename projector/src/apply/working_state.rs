@@ -4,6 +4,7 @@ use super::detect::trial::Trial;
 use crate::rules::settings::Settings;
 use crate::state::State;
 use crate::state::index::Index;
+use events::vocabulary::signal::CustomerKey;
 use std::ops::{Deref, DerefMut};
 
 /// Only `stored` is part of snapshots and digests. Its fields can be accessed directly on this type; code that borrows
@@ -16,6 +17,7 @@ pub(crate) struct WorkingState {
     pub settings: Settings,
     /// Whether entries return notes for back-tests.
     pub keeps_signals: bool,
+    pub unlogged_customer_key: Option<CustomerKey>,
     /// Set if this projector is a back-test that gets notes instead of a log.
     pub trial: Option<Box<Trial>>,
 }

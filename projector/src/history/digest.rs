@@ -124,6 +124,10 @@ fn digest(state: &mut State) -> Result<[u8; 32], postcard::Error> {
     // There are many of these, so they are hashed page by page, separately from the other additions.
     all.update(state.additions.last_changes.digest()?);
     all.update(state.additions.billing.digest()?);
+    if state.additions.device_facts.len() > 0 {
+        all.update(state.additions.device_facts.digest()?);
+    }
+    let device_facts = std::mem::take(&mut state.additions.device_facts);
     let billing = std::mem::take(&mut state.additions.billing);
     let last_changes = std::mem::take(&mut state.additions.last_changes);
     let mut audit = std::mem::take(&mut state.additions.audit);
@@ -132,6 +136,7 @@ fn digest(state: &mut State) -> Result<[u8; 32], postcard::Error> {
         postcard::to_stdvec(&(members, detection, reactions, groups, bans, moves_seen, round, additions));
     let audited = audit.digest();
     state.additions.billing = billing;
+    state.additions.device_facts = device_facts;
     state.additions.audit = audit;
     state.additions.last_changes = last_changes;
     all.update(rest?);

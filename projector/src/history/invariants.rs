@@ -94,7 +94,7 @@ pub(crate) fn check_indexed(state: &WorkingState, do_all: DoAll<'_>) -> Result<(
         return Err(Violation::Checkpoints);
     }
     let read = state.index.scenarios.is_some() == state.detection.adopted.is_some();
-    if !read || !state.detection.is_sound(state.rows.len()) || !state.moves_seen.is_sound() {
+    if !read || !state.rules_are_within_bounds() || !state.moves_seen.is_sound() {
         return Err(Violation::Scenarios);
     }
     if unique { Ok(()) } else { Err(Violation::NotUnique) }

@@ -7,9 +7,11 @@ use crate::apply::projector::Projector;
 use crate::rules::file::{Read, RuleError};
 use crate::rules::scenario::set::Doubt;
 use crate::rules::scenario::{Conditions, Scenario, ScenarioSet};
-use crate::rules::signal::{Field, GroupSizes, Signal, SignalKind, Value};
+use crate::rules::signal::{Facts, Field, GroupSizes, Signal, SignalKind, Value};
 use crate::vocabulary::subject::FlagSubject;
-use events::ids::{AddressDigest, CodeBatchId, DeviceId, LotId, SourceId, StationId};
+use events::ids::{
+    AddressDigest, CodeBatchId, CustomerDigest, DeviceId, LicenseId, LotId, SourceId, StationId,
+};
 use events::time::Timestamp;
 use std::collections::BTreeMap;
 
@@ -69,7 +71,7 @@ pub(crate) fn doubt(scenario: &Scenario) -> Option<Doubt> {
 
 /// Only free-text names can contain `*`; all others are rejected earlier.
 fn names_a_pattern(scenario: &Scenario) -> Option<Doubt> {
-    let is_pattern = |value: &&Value| matches!(value, Value::Subject(FlagSubject::Reseller(name)) | Value::Word(name) if name.contains('*'));
+    let is_pattern = |value: &&Value| matches!(value, Value::Subject(FlagSubject::Reseller(name) | FlagSubject::Caller(name)) | Value::Word(name) if name.contains('*'));
     let mut values = scenario.all_conditions().flat_map(|(place, conditions)| {
         conditions
             .iter()
@@ -98,7 +100,8 @@ fn counts_nothing(scenario: &Scenario) -> Option<Doubt> {
         let values = samples(scenario, **field);
         values.is_some_and(|values| !values.iter().any(|value| is_counted(scenario, **field, value)))
     };
-    let field = scenario.on.fields().iter().find(none_counts)?;
+    let fields = scenario.on.fields();
+    let field = fields.iter().find(none_counts)?;
     let what = format!(
         "[scenario.{}] counts nothing: `where` and `except` together leave out each `{field}` that a `{}` signal can have",
         scenario.name, scenario.on
@@ -203,6 +206,11 @@ fn honest(on: SignalKind, terminal: u8) -> Signal {
         lot: Some(LotId::from_bytes([0; LotId::BYTES])),
         station: Some(StationId::from_bytes([0; StationId::BYTES])),
         reseller: Some(String::new()),
+        facts: Facts {
+            license: Some(LicenseId::from_bytes([terminal; LicenseId::BYTES])),
+            customer: Some(CustomerDigest::from_bytes([terminal; CustomerDigest::BYTES])),
+            ..Facts::default()
+        },
         batch: Some(CodeBatchId::from_bytes([0; CodeBatchId::BYTES])),
         minutes: (on == SignalKind::HeardAgain).then_some(OFF_MINUTES),
         ..Signal::of_device(on, device)
@@ -232,6 +240,7 @@ fn samples(scenario: &Scenario, field: Field) -> Option<Vec<Value>> {
 
 const fn is_number(field: Field) -> bool {
     matches!(field, Field::Minutes | Field::Hour | Field::Firmware | Field::BootCount)
+        || matches!(field, Field::LicenseDays | Field::OnlineHours | Field::Days)
 }
 
 fn named(conditions: &Conditions, field: Field) -> Option<&[Value]> {

@@ -164,13 +164,13 @@ impl Step<'_> {
                 self.signal(*signal);
             }
             Note::Proven(proof) => self.take_proof(*proof),
-            Note::Cleared { kind, subject } => {
-                if let Some(at) = self.state.index.open_flags.get(&(kind, subject)).copied() {
+            Note::Cleared { class, subject } => {
+                if let Some(at) = self.state.index.open_flags.get(&(class, subject)).copied() {
                     self.close_finding(at, TRIAL_PERSON, TRIAL_REASON);
                 }
             }
-            Note::ClosedAsCorrect { kind, subject } => {
-                if let Some(at) = self.state.index.open_flags.get(&(kind, subject.clone())).copied() {
+            Note::ClosedAsCorrect { class, subject } => {
+                if let Some(at) = self.state.index.open_flags.get(&(class, subject.clone())).copied() {
                     self.forget_escalations(&subject, Some(at));
                     self.end_ask(at);
                     self.clear_flag(at, TRIAL_PERSON, TRIAL_REASON);
@@ -204,13 +204,13 @@ impl Step<'_> {
                     let _ = self.policies_adopted(PoliciesAdopted { text, by, reason });
                 }
             }
-            Note::HeldStepAllowed { kind, subject } => {
-                if let Some(at) = self.state.index.open_flags.get(&(kind, subject)).copied() {
+            Note::HeldStepAllowed { class, subject } => {
+                if let Some(at) = self.state.index.open_flags.get(&(class, subject)).copied() {
                     self.allow_held(at, None);
                 }
             }
-            Note::Answered { kind, subject, step, allowed_by } => {
-                if let Some(case) = self.state.case_asking(kind, &subject, step) {
+            Note::Answered { class, subject, step, allowed_by } => {
+                if let Some(case) = self.state.case_asking(class, &subject, step) {
                     self.answer_ask(case, allowed_by);
                 }
             }
@@ -240,7 +240,7 @@ impl Step<'_> {
             Note::BreakerTripped => drop(self.breaker_tripped()),
             Note::Restored => {
                 self.state.buckets.empty_all();
-                self.state.detection.empty_all();
+                self.state.empty_rules_after_restore();
             }
             Note::Fleet(fleet) => {
                 if let Some(trial) = &mut self.state.trial {
@@ -291,9 +291,10 @@ impl Step<'_> {
     }
 
     fn take_proof(&mut self, proof: ProofNote) {
-        let ProofNote { kind, subject, evidence, count, device, sizes } = proof;
+        let ProofNote { kind, subject, evidence, count, device, signal } = proof;
         if let Some(trial) = &mut self.state.trial {
-            trial.sizes = sizes;
+            trial.sizes = signal.sizes;
+            trial.cause = Some(signal);
         }
         let counts = self.state.index.scenarios.is_some();
         let is_flagged = match kind {

@@ -212,9 +212,10 @@ impl<'a> Reader<'a> {
     fn named<'b, 'i>(&self, noun: &str, key: &Name<'_>, value: &'b Item<'i>) -> Read<&'b DeTable<'i>> {
         let name = key.get_ref();
         let begins = format!("a {noun} begins with [{noun}.NAME]");
+        let is_noun = name == noun || (name.as_ref(), noun) == ("rule", "scenario");
         match value.get_ref() {
-            DeValue::Table(table) if name == noun => Ok(table),
-            DeValue::Array(_) if name == noun => {
+            DeValue::Table(table) if is_noun => Ok(table),
+            DeValue::Array(_) if is_noun => {
                 self.refuse(&key.span(), format!("{begins}, with a name and single brackets"))
             }
             DeValue::Table(_) | DeValue::Array(_) => {

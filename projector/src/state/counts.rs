@@ -1,36 +1,36 @@
 //! The leaky buckets of one scenario, one per group. A bucket drains at a steady rate, and an overflow raises a flag.
 //!
-//! Invariants: `order` contains each group once, sorted by the time at which it will be empty. `places` counts one for
-//! each group and one more for each further value in it, and never exceeds [`PLACES_MAX`]. At capacity, the emptiest
-//! group is evicted (ties are broken by name), so active groups survive any number of groups that appear only once.
+//! A group uses one slot, and one more for each further distinct value in it. When the slots run out, the emptiest group
+//! is evicted (ties are broken by name), so active groups survive any number of groups that appear only once.
 
+use super::expiring_map::ExpiringMap;
 use super::level::Since;
 use crate::rules::scenario::Scenario;
 use crate::rules::scenario::compare::BucketSize;
-use crate::rules::scenario::limits::{DISTINCT_MAX, PLACES_MAX};
+use crate::rules::scenario::limits::DISTINCT_MAX;
 use crate::rules::signal::Value;
 use crate::vocabulary::subject::FlagSubject;
-use events::ids::LogIndex;
+use events::ids::{CustomerDigest, LogIndex};
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
 
 /// Log indices that a group keeps as its evidence: the last ones.
-const EVIDENCE_KEPT: usize = 16;
+pub(crate) const EVIDENCE_KEPT: usize = 16;
 /// If a scenario counts all signals, the number of most recent further subjects that a group remembers.
 const MEMBERS_KEPT: usize = 8;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Groups {
-    groups: BTreeMap<FlagSubject, Group>,
+    groups: ExpiringMap<Group>,
     /// Groups that were dropped before they were empty.
-    gave_way: u64,
-    order: BTreeSet<(Timestamp, FlagSubject)>,
-    places: usize,
+    pub gave_way: u64,
+    pub slots: usize,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Group {
+    /// The map stores it as the deadline.
+    #[serde(skip)]
     empty_at: Timestamp,
     /// The counted values with their log indices, oldest first. If the scenario counts all signals, these are the
     /// further subjects that the signals named.
@@ -75,7 +75,7 @@ impl Groups {
         &mut self,
         scenario: &Scenario,
         counted: &Counted,
-        places_max: usize,
+        slots_max: usize,
         now: Timestamp,
     ) -> Option<Overflow> {
         let Counted { group, count, distinct, with, index, .. } = counted;
@@ -86,13 +86,14 @@ impl Groups {
             None => bucket.pour_all(size, *count, with.clone(), *index, now),
             Some(value) => bucket.pour_distinct(size, value.clone(), *index, now),
         };
-        self.put(group, bucket, places_max, now);
+        self.put(group, bucket, slots_max, now);
         overflow.map(|overflow| Overflow { gave_way: self.gave_way, ..overflow })
     }
 
     /// The current fill level of a group's bucket.
     pub(crate) fn held(&self, group: &FlagSubject, now: Timestamp, scenario: &Scenario) -> u64 {
-        let held = |group: &Group| group.empty_at.millis_since(now).div_ceil(group.leak(scenario));
+        let held =
+            |(empty_at, group): (Timestamp, Group)| empty_at.millis_since(now).div_ceil(group.leak(scenario));
         self.groups.get(group).map_or(0, held)
     }
 
@@ -103,43 +104,54 @@ impl Groups {
 
     /// Forgets empty groups, which changes no result.
     pub(crate) fn forget_drained(&mut self, now: Timestamp) {
-        while let Some((_, group)) = self.order.first().filter(|(empty_at, _)| *empty_at <= now).cloned() {
-            let _ = self.take(&group);
+        while let Some(bucket) = self.groups.take_due(now) {
+            self.slots -= bucket.slots();
         }
+    }
+
+    /// Removes a customer's bucket. Other buckets keep counting the customer, as `anonymous`.
+    pub(crate) fn erase_customer(&mut self, customer: CustomerDigest, anonymous: CustomerDigest) {
+        self.empty(&FlagSubject::Customer(customer));
+        let [old, new] = [customer, anonymous].map(|it| Value::Subject(FlagSubject::Customer(it)));
+        self.groups.change_containing(customer.as_bytes(), |group| {
+            group
+                .members
+                .iter_mut()
+                .filter(|(value, _)| *value == old)
+                .for_each(|(value, _)| *value = new.clone());
+        });
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.groups.len()
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.groups.memory_bytes()
     }
 
     fn take(&mut self, group: &FlagSubject) -> Option<Group> {
-        let bucket = self.groups.remove(group)?;
-        self.order.remove(&(bucket.empty_at, group.clone()));
-        self.places -= bucket.places();
-        Some(bucket)
+        let (empty_at, bucket) = self.groups.remove(group)?;
+        self.slots -= bucket.slots();
+        Some(Group { empty_at, ..bucket })
     }
 
-    fn put(&mut self, group: &FlagSubject, bucket: Group, places_max: usize, now: Timestamp) {
+    fn put(&mut self, group: &FlagSubject, bucket: Group, slots_max: usize, now: Timestamp) {
         if bucket.empty_at <= now {
             return;
         }
-        while self.places + bucket.places() > places_max {
-            let Some((empty_at, emptiest)) = self.order.first().cloned() else { break };
-            let _ = self.take(&emptiest);
+        while self.slots + bucket.slots() > slots_max {
+            let Some((empty_at, emptiest)) = self.groups.take_earliest() else { break };
+            self.slots -= emptiest.slots();
             self.gave_way += u64::from(empty_at > now);
         }
-        self.insert(group.clone(), bucket);
-    }
-
-    fn insert(&mut self, group: FlagSubject, bucket: Group) {
-        self.places += bucket.places();
-        self.order.insert((bucket.empty_at, group.clone()));
-        self.groups.insert(group, bucket);
-    }
-
-    pub(crate) fn is_sound(&self, devices: usize) -> bool {
-        self.places <= PLACES_MAX.max(devices)
+        self.slots += bucket.slots();
+        self.groups.insert(group, bucket.empty_at, &bucket);
     }
 }
 
 impl Group {
-    fn places(&self) -> usize {
+    fn slots(&self) -> usize {
         let counts_all = !self.evidence.is_empty();
         if counts_all { 1 } else { self.members.len().max(1) }
     }
@@ -238,9 +250,7 @@ impl Serialize for Groups {
 
 impl<'de> Deserialize<'de> for Groups {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let (groups, gave_way): (BTreeMap<FlagSubject, Group>, u64) = Deserialize::deserialize(deserializer)?;
-        let mut all = Groups { gave_way, ..Groups::default() };
-        groups.into_iter().for_each(|(group, bucket)| all.insert(group, bucket));
-        Ok(all)
+        let (groups, gave_way): (ExpiringMap<Group>, u64) = Deserialize::deserialize(deserializer)?;
+        Ok(Groups { slots: groups.values().map(|bucket| bucket.slots()).sum(), groups, gave_way })
     }
 }

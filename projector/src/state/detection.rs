@@ -7,7 +7,6 @@ use super::level::Since;
 use crate::rules::scenario::ScenarioSet;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::LogIndex;
-use events::limits::ALLOWANCES_MAX;
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -32,21 +31,18 @@ impl Detection {
         }
     }
 
-    /// Empties all buckets after a restore.
-    pub(crate) fn empty_all(&mut self) {
-        self.counts.clear();
-        self.awaited.clear();
+    /// Forgets what the scenarios have counted about a subject.
+    pub(crate) fn forget(&mut self, subject: &FlagSubject) {
+        self.counts.values_mut().for_each(|groups| groups.empty(subject));
+        for awaited in self.awaited.values_mut() {
+            awaited.earlier.remove(subject);
+            awaited.pending.remove(subject);
+        }
     }
 
     /// The next time at which a pending signal will count because no other signal followed it.
     pub(crate) fn next_absence(&self) -> Option<Timestamp> {
         self.awaited.values().filter_map(|awaited| awaited.pending.next_due()).min()
-    }
-
-    pub(crate) fn is_sound(&self, devices: usize) -> bool {
-        self.allowed.len() <= ALLOWANCES_MAX
-            && self.counts.values().all(|groups| groups.is_sound(devices))
-            && self.awaited.values().all(Awaited::is_sound)
     }
 }
 

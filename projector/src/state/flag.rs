@@ -2,6 +2,7 @@
 
 use super::level::Since;
 use crate::rules::signal::SignalKind;
+use crate::vocabulary::FlagClass;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{DeviceId, FlagId, LogIndex, LotId};
 use events::time::Timestamp;
@@ -65,6 +66,8 @@ pub struct ScenarioMatch {
     pub members: Vec<Participant>,
     pub honest: Vec<String>,
     pub gave_way: u64,
+    #[serde(with = "Since::<14>")]
+    pub has_own_flags: bool,
 }
 
 /// One counted value, and its entry.
@@ -82,6 +85,12 @@ impl ScenarioMatch {
 }
 
 impl Flag {
+    #[must_use]
+    pub fn class(&self) -> FlagClass {
+        let own = self.found.as_ref().filter(|found| found.has_own_flags);
+        FlagClass { kind: self.kind, rule: own.map(|found| found.scenario.as_str().into()) }
+    }
+
     /// Whether it was raised from usage reports of authorizers.
     pub(crate) fn is_about_usage(&self) -> bool {
         self.found.as_ref().is_some_and(|found| found.is_about_usage())

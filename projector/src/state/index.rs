@@ -4,6 +4,7 @@ use super::State;
 use super::command::Command;
 use super::device::Records;
 use super::escalation::ReactionIndex;
+use super::flag::Flag;
 use super::hash_index::HashIndex;
 use super::keyed_writes::KnownWrites;
 use super::license::{Code, CodeStatus, LicenseChange, license_id};
@@ -14,6 +15,7 @@ use super::subscription::ChangeDetail;
 use super::update::ActiveRollout;
 use crate::parallel::DoAll;
 use crate::rules::scenario::ScenarioSet;
+use crate::vocabulary::FlagClass;
 use crate::vocabulary::subject::FlagSubject;
 use crate::vocabulary::{DirectiveView, LicenseMove, LicenseState};
 use events::ids::{
@@ -44,9 +46,10 @@ pub(crate) struct Index {
     pub addresses: BTreeMap<Network, u32>,
     pub flags: BTreeMap<FlagId, u32>,
     pub flags_of: BTreeMap<FlagSubject, Vec<u32>>,
-    pub open_flags: BTreeMap<(FlagKind, FlagSubject), u32>,
+    pub open_flags: BTreeMap<(FlagClass, FlagSubject), u32>,
     /// The number of open flags of each kind.
     pub open_flags_count: BTreeMap<FlagKind, u32>,
+    pub open_flags_by_rule: BTreeMap<String, u32>,
     /// By log index and ordinal of the command.
     pub operations: BTreeMap<(LogIndex, u16), u32>,
     pub unsettled: BTreeSet<u32>,
@@ -120,7 +123,7 @@ impl Index {
         for (at, flag) in state.flags.numbered() {
             index.add_flag(at, flag.id, &flag.subject);
             if flag.cleared.is_none() {
-                index.open_flag(flag.kind, &flag.subject, at);
+                index.open_flag(flag, at);
             }
         }
         for (at, operation) in state.operations.numbered() {
@@ -155,14 +158,16 @@ impl Index {
         self.flags_of.entry(subject.clone()).or_default().push(at);
     }
 
-    pub(crate) fn open_flag(&mut self, kind: FlagKind, subject: &FlagSubject, at: u32) {
-        self.open_flags.insert((kind, subject.clone()), at);
-        Index::recount(&mut self.open_flags_count, None, Some(kind));
+    pub(crate) fn open_flag(&mut self, flag: &Flag, at: u32) {
+        self.open_flags.insert((flag.class(), flag.subject.clone()), at);
+        Index::recount(&mut self.open_flags_count, None, Some(flag.kind));
+        Index::recount(&mut self.open_flags_by_rule, None, Some(flag.rule().to_owned()));
     }
 
-    pub(crate) fn close_flag(&mut self, kind: FlagKind, subject: &FlagSubject) {
-        if self.open_flags.remove(&(kind, subject.clone())).is_some() {
-            Index::recount(&mut self.open_flags_count, Some(kind), None);
+    pub(crate) fn close_flag(&mut self, flag: &Flag) {
+        if self.open_flags.remove(&(flag.class(), flag.subject.clone())).is_some() {
+            Index::recount(&mut self.open_flags_by_rule, Some(flag.rule().to_owned()), None);
+            Index::recount(&mut self.open_flags_count, Some(flag.kind), None);
         }
     }
 

@@ -34,15 +34,19 @@ thread_local! {
 
 /// Runs `code`, which reads or writes a snapshot of this level.
 pub(crate) fn in_snapshot_of<T>(level: u16, code: impl FnOnce() -> T) -> T {
-    struct Reset;
+    struct Reset(Option<u16>);
     impl Drop for Reset {
         fn drop(&mut self) {
-            SNAPSHOT_LEVEL.set(None);
+            SNAPSHOT_LEVEL.set(self.0);
         }
     }
-    let _also_after_a_panic = Reset;
-    SNAPSHOT_LEVEL.set(Some(level));
+    let _also_after_a_panic = Reset(SNAPSHOT_LEVEL.replace(Some(level)));
     code()
+}
+
+/// Whether the state is being serialized for its digest, and not for a snapshot.
+pub(crate) fn is_digest() -> bool {
+    SNAPSHOT_LEVEL.get().is_none()
 }
 
 /// A field that snapshots contain from this feature level on. The digest omits the field while it has its default

@@ -26,8 +26,10 @@ mod cool_downs;
 pub(crate) mod counts;
 pub(crate) mod detection;
 pub(crate) mod device;
+mod device_facts;
 pub(crate) mod device_history;
 pub(crate) mod escalation;
+mod expiring_map;
 pub(crate) mod factory;
 pub(crate) mod flag;
 pub(crate) mod hardware_key;
@@ -89,6 +91,7 @@ use escalation::Reactions;
 use events::ids::{ClusterId, DeviceId, Generation, LogIndex, LotId, Slot, StationId};
 use events::time::Timestamp;
 use events::vocabulary::shared::Legitimacy;
+use events::vocabulary::signal::CustomerKey;
 use factory::{Lot, Station};
 use flag::Flag;
 use holder::Challenge;
@@ -207,6 +210,11 @@ pub(crate) struct Additions {
     /// By token ID.
     #[serde(with = "Since::<13>")]
     pub api_tokens: BTreeMap<String, api_token::ManagedToken>,
+    /// By slot. It is large, so it has its own digest.
+    #[serde(with = "Since::<14>")]
+    pub device_facts: Pages<device_facts::StoredFacts>,
+    #[serde(with = "Since::<14>")]
+    pub customer_key: Option<CustomerKey>,
 }
 
 impl State {

@@ -88,6 +88,17 @@ pub struct FlagView {
     pub found: Option<Box<ScenarioFinding>>,
 }
 
+impl Counts {
+    /// The open flags by rule, or by kind if the node is older.
+    #[must_use]
+    pub fn named_flags(&self) -> BTreeMap<String, u32> {
+        match self.flags_by_rule.is_empty() {
+            true => self.flags.iter().map(|(kind, count)| (kind.to_string(), *count)).collect(),
+            false => self.flags_by_rule.clone(),
+        }
+    }
+}
+
 /// An operator's decision to clear or confirm a flag.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = Cleared))]
@@ -388,6 +399,9 @@ pub struct Counts {
     pub licenses: BTreeMap<LicenseState, u32>,
     /// Open flags by kind.
     pub flags: BTreeMap<FlagKind, u32>,
+    /// The same flags by rule. Protocol checks are listed under their kind.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub flags_by_rule: BTreeMap<String, u32>,
     /// Commands that are not complete, by kind.
     pub unsettled: BTreeMap<OperationKind, u32>,
     /// Heartbeats committed.

@@ -6,12 +6,14 @@
 
 use super::api_types::FlagView;
 use super::reactions::{Comparison, Reactions, Steps};
+use super::rule_facts::RuleMemory;
 use crate::apply::detect::notes::Note;
 use crate::apply::detect::trial::Tally;
 use crate::apply::projector::Projector;
 use crate::rules::scenario::{Scenario, ScenarioSet, Status};
 use crate::rules::signal::Field;
 use crate::state::flag::Flag;
+use crate::vocabulary::FlagClass;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::LogIndex;
 use events::time::Timestamp;
@@ -55,7 +57,7 @@ pub struct BackTest {
 /// The flags and responses on one side of the comparison.
 #[derive(Default)]
 struct Side {
-    flags: BTreeMap<(FlagKind, FlagSubject), RaisedFlag>,
+    flags: BTreeMap<(FlagClass, FlagSubject), RaisedFlag>,
     steps: Steps,
 }
 
@@ -64,9 +66,20 @@ struct Side {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = Raised))]
 pub struct RaisedFlag {
     pub kind: FlagKind,
+    /// The rule that raised the flag; absent for protocol checks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rule: Option<String>,
     pub subject: FlagSubject,
     pub index: LogIndex,
     pub at: Timestamp,
+}
+
+impl RaisedFlag {
+    /// The rule, or the kind for a protocol check.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        self.rule.as_deref().unwrap_or(self.kind.as_str())
+    }
 }
 
 /// What one scenario would have done.
@@ -98,6 +111,9 @@ pub struct ScenarioHits {
     /// The capacity of its bucket; one more signal raises the flag.
     #[serde(default)]
     pub capacity: u32,
+    /// What it kept at the end of the test.
+    #[serde(default)]
+    pub memory: RuleMemory,
 }
 
 /// The differences between the actual history and the history under the tested rules.
@@ -218,11 +234,11 @@ impl BackTest {
         // Do not extrapolate a daily rate from less than a day of history.
         let days = (until.millis_since(from) as f64 / 86_400_000.0).max(1.0);
         let first = |found: &Side, flag: &Flag| {
-            let raised = found.flags.get(&(flag.kind, flag.subject.clone()));
+            let raised = found.flags.get(&(flag.class(), flag.subject.clone()));
             raised.is_some_and(|raised| raised.index == flag.raised && raised.at == flag.raised_at)
         };
         let is_gained = |flag: &&Flag| {
-            first(&self.would, flag) && !self.was.flags.contains_key(&(flag.kind, flag.subject.clone()))
+            first(&self.would, flag) && !self.was.flags.contains_key(&(flag.class(), flag.subject.clone()))
         };
         let lost = || self.was.flags.iter().filter(|(key, _)| !self.would.flags.contains_key(*key));
         let count = |len: usize| u32::try_from(len).unwrap_or(u32::MAX);
@@ -249,7 +265,7 @@ impl BackTest {
 
     fn by_kind(&self) -> BTreeMap<FlagKind, Comparison> {
         let of = |found: &Side, kind: FlagKind| -> BTreeSet<FlagSubject> {
-            found.flags.keys().filter(|(of, _)| *of == kind).map(|(_, subject)| subject.clone()).collect()
+            found.flags.keys().filter(|(of, _)| of.kind == kind).map(|(_, subject)| subject.clone()).collect()
         };
         let compared =
             |kind: &FlagKind| (*kind, Comparison::of(&of(&self.was, *kind), &of(&self.would, *kind)));
@@ -286,6 +302,7 @@ impl BackTest {
                 last: flags.iter().map(|flag| flag.raised_at).max(),
                 counted: self.judged.tally(&scenario.name),
                 capacity: scenario.capacity,
+                memory: self.judged.rule_memory(&scenario.name),
             }
         };
         self.judged.scenarios().into_iter().flat_map(ScenarioSet::iter).map(hits).collect()
@@ -294,10 +311,10 @@ impl BackTest {
 
 impl Side {
     fn take(&mut self, index: LogIndex, at: Timestamp, noted: &Note) {
-        if let Note::Flagged { kind, subject } = noted {
-            let (kind, subject) = (*kind, subject.clone());
-            let raised = || RaisedFlag { kind, subject: subject.clone(), index, at };
-            self.flags.entry((kind, subject.clone())).or_insert_with(raised);
+        if let Note::Flagged { class, rule, subject } = noted {
+            let raised =
+                || RaisedFlag { kind: class.kind, rule: rule.clone(), subject: subject.clone(), index, at };
+            self.flags.entry((class.clone(), subject.clone())).or_insert_with(raised);
         }
         self.steps.take(index, at, noted);
     }

@@ -34,6 +34,9 @@ pub struct CaseView {
     pub reference: Option<String>,
     pub flag: FlagId,
     pub kind: FlagKind,
+    /// The rule that raised the flag; absent for protocol checks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rule: Option<String>,
     /// The reason, in plain language.
     pub reason: String,
     /// Log indices of its evidence.
@@ -149,6 +152,7 @@ impl WorkingState {
             reference: view.as_ref().and_then(|view| view.reference().map(ToOwned::to_owned)),
             flag: flag.id,
             kind: flag.kind,
+            rule: flag.found.as_ref().map(|found| found.scenario.clone()),
             reason: flag.reason().to_owned(),
             evidence: flag.evidence.clone(),
             step: case.step,
@@ -216,5 +220,13 @@ impl Projector {
         let view = state.slot_of_subject(subject).and_then(|slot| DeviceView::of(state, slot));
         let cases: BTreeSet<u32> = own.chain(view.iter().flat_map(DeviceView::cases_of_connection)).collect();
         cases.into_iter().filter_map(|at| state.case_view(at)).collect()
+    }
+}
+
+impl CaseView {
+    /// The name of its flag: the rule, or the kind for a protocol check.
+    #[must_use]
+    pub fn flag_name(&self) -> &str {
+        self.rule.as_deref().unwrap_or(self.kind.as_str())
     }
 }

@@ -47,7 +47,9 @@ pub(crate) enum ReasonIn {
 impl HistoryEvent {
     fn reason(&self) -> Option<ReasonIn> {
         match *self {
-            HistoryEvent::Flagged { flag, .. } => Some(ReasonIn::Flag(flag)),
+            HistoryEvent::Flagged { flag, .. } | HistoryEvent::FlagCleared { flag, .. } => {
+                Some(ReasonIn::Flag(flag))
+            }
             HistoryEvent::Ordered { kind, .. } => Some(ReasonIn::Command(kind)),
             HistoryEvent::SourceBanned { .. } => Some(ReasonIn::BulkChange),
             HistoryEvent::LicenseSuspended { license } => {

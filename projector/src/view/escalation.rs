@@ -115,13 +115,20 @@ impl Projector {
             lot: None,
             scenario: Some(scenario.name.clone()),
             reports_only: scenario.status == Status::Experimental,
+            has_own_flags: scenario.has_own_flags,
         })
     }
 
     /// Like [`Projector::policies_for`], for flags that the protocol proves.
     #[must_use]
     pub fn policies_for_proof(&self, kind: FlagKind) -> Vec<String> {
-        self.policies_for_any_lot(Finding { kind, lot: None, scenario: None, reports_only: false })
+        self.policies_for_any_lot(Finding {
+            kind,
+            lot: None,
+            scenario: None,
+            reports_only: false,
+            has_own_flags: false,
+        })
     }
 
     fn policies_for_any_lot(&self, finding: Finding) -> Vec<String> {

@@ -87,7 +87,11 @@ fn ids_that_begin<T: FromStr>(prefix: &str, letters: &str) -> Option<RangeInclus
 }
 
 /// Collects the results of `hit` for `count` items starting at `from`; `None` if `from` is past the end.
-fn among<T>((from, count): (u32, u32), length: usize, hit: impl FnMut(u32) -> Option<T>) -> Option<Vec<T>> {
+pub(super) fn among<T>(
+    (from, count): (u32, u32),
+    length: usize,
+    hit: impl FnMut(u32) -> Option<T>,
+) -> Option<Vec<T>> {
     let until = from.saturating_add(count).min(length as u32);
     (from < until).then(|| (from..until).filter_map(hit).collect())
 }

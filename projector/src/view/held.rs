@@ -30,6 +30,14 @@ pub struct HeldStep {
     pub licensed: bool,
 }
 
+impl HeldStep {
+    /// The name of its flag: the rule, or the kind for a protocol check.
+    #[must_use]
+    pub fn flag_name(&self) -> &str {
+        self.scenario.as_deref().unwrap_or(self.kind.as_str())
+    }
+}
+
 impl WorkingState {
     /// A held step with the number of its flag. [`Projector::held_steps`] fills in `licensed` for all steps at once.
     fn held_step(&self, key: &EscalationKey, escalation: &Escalation) -> Option<(u32, HeldStep)> {

@@ -34,6 +34,7 @@ mod read;
 pub mod reasons;
 mod restore;
 mod retention;
+pub(crate) mod rule_facts;
 mod scenario;
 pub(crate) mod scenario_test;
 mod undo;

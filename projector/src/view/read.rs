@@ -17,6 +17,7 @@ use crate::state::factory::{Lot, Station};
 use crate::state::flag::Flag;
 use crate::state::row::HeardHeader;
 use crate::state::source::Source;
+use crate::vocabulary::FlagClass;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{
     BootId, CodeDigest, DeviceId, FlagId, LicenseId, LogIndex, LotId, NodeId, RecordDigest, Slot, SourceId,
@@ -24,7 +25,6 @@ use events::ids::{
 };
 use events::vocabulary::MemberPlace;
 use events::vocabulary::rejection::RejectionReason;
-use events::vocabulary::shared::FlagKind;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 
@@ -210,8 +210,8 @@ impl Projector {
     }
 
     #[must_use]
-    pub fn open_flag(&self, kind: FlagKind, subject: &FlagSubject) -> Option<&Flag> {
-        self.state.open_flag(kind, subject)
+    pub fn open_flag(&self, class: impl Into<FlagClass>, subject: &FlagSubject) -> Option<&Flag> {
+        self.state.open_flag(class, subject)
     }
 
     /// All commands, including completed ones, in order of issue.
@@ -264,6 +264,7 @@ impl Projector {
             licenses: self.state.index.licenses.clone(),
             heartbeats: self.state.heartbeats,
             flags: self.state.index.open_flags_count.clone(),
+            flags_by_rule: self.state.index.open_flags_by_rule.clone(),
             unsettled: self.state.index.unsettled_count.clone(),
         }
     }

@@ -97,7 +97,9 @@ impl Projector {
                     change.map(|it| format!(": {}, by {}: {}", it.what, it.asked.by, it.asked.reason))
                 }
                 ReasonIn::Flag(flag) => {
-                    self.flag(&flag).map(|flag| format!(", {}", evidence(&flag.evidence)))
+                    let flag = self.flag(&flag)?;
+                    line.what = line.what.replacen(flag.kind.as_str(), flag.rule(), 1);
+                    (line.index == flag.raised).then(|| format!(", {}", evidence(&flag.evidence)))
                 }
                 ReasonIn::Command(kind) => self.cause_of(device, line.index, kind),
                 ReasonIn::License(license) => self.who_changed(license, line.index),

@@ -67,6 +67,12 @@ pub struct AllowanceView {
 }
 
 impl FlagView {
+    /// The rule that raised it, or its kind for a protocol check.
+    #[must_use]
+    pub fn rule(&self) -> &str {
+        self.found.as_ref().map_or(self.kind.as_str(), |found| &found.scenario)
+    }
+
     /// The devices that it names: its subject, or those that took part.
     pub fn devices(&self) -> impl Iterator<Item = DeviceId> + '_ {
         let subject = match self.subject {

@@ -9,6 +9,7 @@ use crate::rules::signal::{Field, GroupSizes, SIZED, Signal};
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::DeviceId;
 use events::time::Timestamp;
+use events::vocabulary::shared::FlagKind;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -82,13 +83,13 @@ impl Case {
         let came = |flag: &FlagView| format!("{} on {} by {}", flag.kind, flag.subject, by(flag));
         let came: Vec<_> = flags.iter().map(came).collect();
         let came = if came.is_empty() { NOTHING.to_owned() } else { came.join(", ") };
-        let (raises, on) = (self.raises.as_str(), self.on.as_ref());
+        let (raises, on) = (self.raises.as_deref().unwrap_or("a flag"), self.on.as_ref());
+        let is_expected = |kind: FlagKind| self.raises.is_none() || kind.as_str() == raises;
         let is_meant = |scenario: &Scenario| {
-            scenario.raises.as_str() == raises
-                && self.scenario.as_ref().is_none_or(|name| *name == scenario.name)
+            is_expected(scenario.raises) && self.scenario.as_ref().is_none_or(|name| *name == scenario.name)
         };
         let wanted = |flag: &FlagView| {
-            flag.kind.as_str() == raises
+            is_expected(flag.kind)
                 && on.is_none_or(|on| on.is == flag.subject)
                 && self.scenario.as_ref().is_none_or(|scenario| *scenario == by(flag))
         };

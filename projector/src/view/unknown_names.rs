@@ -27,7 +27,14 @@ impl Projector {
             FlagSubject::Batch(batch) => state.index.code_batches.contains_key(batch),
             FlagSubject::Code(code) => state.code(code).is_some(),
             FlagSubject::Source(source) => state.index.sources.contains_key(source),
-            FlagSubject::Address(_) => true,
+            FlagSubject::License(license) => state.license_by_id(license).is_some(),
+            FlagSubject::Caller(name) => state.additions.audit.login(name).is_some(),
+            FlagSubject::Plan(name) => return self.unknown_plan(name),
+            FlagSubject::Address(_)
+            | FlagSubject::Customer(_)
+            | FlagSubject::Firmware(_)
+            | FlagSubject::Country(_)
+            | FlagSubject::Asn(_) => true,
             FlagSubject::Region(region) => {
                 state.sources.iter().any(|source| source.name.region() == Some(region.as_str()))
             }
@@ -134,7 +141,8 @@ impl Projector {
 
     /// Rules compare the name of a plan exactly.
     fn unknown_plan(&self, name: &str) -> Option<String> {
-        let sold = self.state.code_batches.iter().map(|batch| &batch.plan);
+        let defined = self.state.additions.billing.catalog.values().map(|it| &it.plan);
+        let sold = self.state.code_batches.iter().map(|batch| &batch.plan).chain(defined);
         let changed =
             self.state.licenses.iter().filter_map(|license| self.state.plan_in(license.subscription.plan));
         let plans: BTreeSet<_> =
@@ -157,6 +165,7 @@ impl Projector {
             FlagSubject::Reseller(_) => {
                 self.state.code_batches.iter().map(|batch| batch.reseller.as_str()).collect()
             }
+            FlagSubject::Caller(_) => self.state.additions.audit.logins.keys().map(String::as_str).collect(),
             FlagSubject::Region(_) => sources().filter_map(|source| source.region()).collect(),
             // Refused messages of a terminal at the auth callout have its id in their source.
             FlagSubject::Source(_) => {

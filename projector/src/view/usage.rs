@@ -87,7 +87,7 @@ impl Projector {
         let rules = self.scenarios().into_iter().flat_map(|set| set.iter());
         rules
             .filter(|rule| rule.on == signal && rule.group_by == Field::Device && rule.after.is_none())
-            .any(|rule| self.open_flag(rule.raises, &subject).is_none_or(|flag| !flag.is_about_usage()))
+            .any(|rule| self.open_flag(rule.flag_class(), &subject).is_none_or(|flag| !flag.is_about_usage()))
     }
 
     /// The number of devices in the fleet.

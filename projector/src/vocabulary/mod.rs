@@ -2,11 +2,26 @@
 //! fields and the order of their variants must not change.
 
 pub(crate) mod subject;
+mod subject_json;
 
 use events::ids::{CodeDigest, DeviceId, LotId};
 use events::time::Timestamp;
-use events::vocabulary::shared::{DirectiveId, OperationKind};
+use events::vocabulary::shared::{DirectiveId, FlagKind, OperationKind};
 use serde::{Deserialize, Serialize};
+
+/// A subject has at most one open flag of each class. Further evidence is added to that flag.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct FlagClass {
+    pub kind: FlagKind,
+    /// The rule, if it has flags of its own.
+    pub rule: Option<Box<str>>,
+}
+
+impl From<FlagKind> for FlagClass {
+    fn from(kind: FlagKind) -> Self {
+        FlagClass { kind, rule: None }
+    }
+}
 
 /// A period whose changes were lost in a restore.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

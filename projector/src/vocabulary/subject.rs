@@ -3,16 +3,16 @@
 use crate::text::excerpt;
 use crate::text::names::key;
 use events::ids::{
-    AddressDigest, CodeBatchId, CodeDigest, DeviceId, IdError, LotId, RecordDigest, RegionName, SourceId,
-    StationId,
+    AddressDigest, CodeBatchId, CodeDigest, CustomerDigest, DeviceId, IdError, LicenseId, LotId,
+    RecordDigest, RegionName, SourceId, StationId,
 };
+use events::vocabulary::network::{Country, parse_asn};
 use serde::{Deserialize, Serialize};
 use std::str::FromStr;
 
 /// What a flag is about.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, strum::IntoStaticStr)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-#[serde(rename_all = "snake_case")]
+#[serde(remote = "Self", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case", const_into_str)]
 pub enum FlagSubject {
     Device(DeviceId),
@@ -25,12 +25,27 @@ pub enum FlagSubject {
     Reseller(String),
     Batch(CodeBatchId),
     Code(CodeDigest),
+    License(LicenseId),
+    Customer(CustomerDigest),
+    /// The name of an API token or a user, in lower case.
+    Caller(String),
+    Plan(String),
+    Firmware(u32),
+    Country(Country),
+    Asn(u32),
 }
 
 impl FlagSubject {
     /// Parses user input, ignoring case. The projector and rules accept only the exact spelling.
     pub fn typed(text: &str) -> Result<Self, String> {
         text.parse().or_else(|wrong| key(text).parse().map_err(|_| wrong))
+    }
+
+    /// Whether members and clients before feature level 14 know its kind.
+    #[must_use]
+    pub const fn is_released(&self) -> bool {
+        use FlagSubject::*;
+        !matches!(self, License(_) | Customer(_) | Caller(_) | Plan(_) | Firmware(_) | Country(_) | Asn(_))
     }
 
     /// Its kind, such as `device` or `source`.
@@ -50,9 +65,14 @@ impl FlagSubject {
             FlagSubject::Station(station) => station.to_string(),
             FlagSubject::Region(region) => region.to_string(),
             FlagSubject::Address(address) => address.to_string(),
-            FlagSubject::Reseller(reseller) => reseller.clone(),
+            FlagSubject::Reseller(name) | FlagSubject::Caller(name) | FlagSubject::Plan(name) => name.clone(),
             FlagSubject::Batch(batch) => batch.to_string(),
             FlagSubject::Code(code) => code.to_string(),
+            FlagSubject::License(license) => license.to_string(),
+            FlagSubject::Customer(customer) => customer.to_string(),
+            FlagSubject::Firmware(version) => version.to_string(),
+            FlagSubject::Country(country) => country.as_str().to_owned(),
+            FlagSubject::Asn(number) => format!("AS{number}"),
         }
     }
 
@@ -93,13 +113,21 @@ impl FromStr for FlagSubject {
             "reseller" if !name.is_empty() => FlagSubject::Reseller(name.to_owned()),
             "batch" => FlagSubject::Batch(id(name)?),
             "code" => FlagSubject::Code(id(name)?),
+            "license" => FlagSubject::License(id(name)?),
+            "customer" => FlagSubject::Customer(id(name)?),
+            "caller" if !name.is_empty() => FlagSubject::Caller(name.to_ascii_lowercase()),
+            "plan" if !name.is_empty() => FlagSubject::Plan(name.to_owned()),
+            "firmware" => FlagSubject::Firmware(name.parse().map_err(|_| wanted(text))?),
+            "country" => FlagSubject::Country(name.parse()?),
+            "asn" => FlagSubject::Asn(parse_asn(name)?),
             _ => return named_by_id(text.trim()).ok_or_else(|| wanted(text)),
         })
     }
 }
 
 fn wanted(text: &str) -> String {
-    let all = "device, source, record, lot, station, region, address, reseller, batch, code";
+    let all = "device, source, record, lot, station, region, address, reseller, batch, code, license, customer, \
+               caller, plan, firmware, country, asn";
     format!("expected one of {all} and its name, such as `source eu.shop-7`; got `{}`", excerpt(text))
 }
 
@@ -112,7 +140,10 @@ fn named_by_id(text: &str) -> Option<FlagSubject> {
     };
     let sold = || {
         let batch = text.parse().map(FlagSubject::Batch).ok();
-        batch.or_else(|| text.parse().map(FlagSubject::Code).ok())
+        batch
+            .or_else(|| text.parse().map(FlagSubject::Code).ok())
+            .or_else(|| text.parse().map(FlagSubject::License).ok())
+            .or_else(|| text.parse().map(FlagSubject::Customer).ok())
     };
     let device = text.parse().map(FlagSubject::Device).ok();
     device.or_else(|| text.parse().map(FlagSubject::Address).ok()).or_else(factory).or_else(sold)

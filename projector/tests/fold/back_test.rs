@@ -24,7 +24,8 @@ use projector::{Outcome, Projector};
 
 /// Replays the log to collect its notes, and back-tests the rules on them.
 pub(crate) fn tried(world: &World, instead: TrialRules) -> BackTestReport {
-    let (mut fold, mut test) = (Projector::new().keeping_signals(), BackTest::new(instead));
+    let (mut fold, mut test) =
+        (Projector::new().keeping_signals(crate::rule_facts::KEY), BackTest::new(instead));
     let mut fleet = FleetWatch::default();
     for (index, payload) in &world.log {
         let mut notes = fold.apply(*index, payload).unwrap().noted;

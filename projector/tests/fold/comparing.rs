@@ -64,7 +64,8 @@ fn place(world: &mut World, units: std::ops::Range<u32>, network: u8, forgetful:
 /// A back-test, which gets only notes, raises the same flags as the nodes did.
 #[track_caller]
 fn a_back_test_agrees(world: &World) {
-    let (mut fold, mut test) = (Projector::new().keeping_signals(), BackTest::new(TrialRules::default()));
+    let (mut fold, mut test) =
+        (Projector::new().keeping_signals(crate::rule_facts::KEY), BackTest::new(TrialRules::default()));
     for (index, payload) in &world.log {
         let notes = fold.apply(*index, payload).unwrap().noted;
         if !notes.is_empty() {

@@ -19,7 +19,9 @@ impl Reading {
             let facts = (it.legitimacy, it.license, it.service, it.flags, it.label, it.source, it.firmware);
             (format!("{facts:?}"), it.changed_at)
         });
-        let licenses = fold.licenses().take(WATCHED).map(|it| {
+        // By number, because a license without a device is not listed.
+        let licenses = (0..WATCHED as u32).map(|number| {
+            let Some(it) = fold.license_numbered(number) else { return Default::default() };
             let changed_at = it.changed_at;
             (format!("{:?}", LicenseView { leases: 0, changed_at: None, undoable: None, ..it }), changed_at)
         });

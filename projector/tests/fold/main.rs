@@ -56,6 +56,7 @@ mod retention;
 mod reworded;
 mod rivals;
 mod rule_breakers;
+mod rule_facts;
 mod rule_files;
 mod scenarios;
 mod service;

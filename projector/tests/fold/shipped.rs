@@ -44,10 +44,21 @@ fn each_shipped_scenario_passes_its_test_cases_and_flags_no_legitimate_device() 
 
 #[test]
 fn each_documented_rule_detects_its_fraud_and_no_rule_flags_the_legitimate_counterpart() {
-    let documented = ScenarioSet::read(include_str!("../../../docs/frauds/rules.toml")).unwrap();
+    check_examples(
+        include_str!("../../../docs/frauds/rules.toml"),
+        include_str!("../../../docs/frauds/rules.cases.toml"),
+    );
+    check_examples(
+        include_str!("../../../docs/frauds/noisy.toml"),
+        include_str!("../../../docs/frauds/noisy.cases.toml"),
+    );
+}
+
+fn check_examples(rules: &str, cases: &str) {
+    let documented = ScenarioSet::read(rules).unwrap();
     let all = shipped().with(&documented);
     let (mut raised, mut honest) = (BTreeSet::new(), 0);
-    for case in cases::read(include_str!("../../../docs/frauds/rules.cases.toml")).unwrap() {
+    for case in cases::read(cases).unwrap() {
         let tried = case.run(&all).unwrap();
         assert!(tried.passed, "{}: {}", tried.name, tried.why);
         honest += usize::from(tried.flags.is_empty());

@@ -1,29 +1,23 @@
 //! The test harness: a log, its projector, and the actions of a factory and a node.
 
 use events::batch::{Batch, BatchId, HeartbeatRow, stamped};
-use events::ids::{
-    ClusterId, CodeBatchId, CodeDigest, DeviceId, Epoch, LogIndex, LotId, RecordDigest, Slot, SourceId,
-    StationId,
-};
+use events::ids::{ClusterId, CodeBatchId, DeviceId, Epoch, LogIndex, Slot, SourceId};
 use events::time::Timestamp;
 use events::vocabulary::license::Plan;
 use events::vocabulary::operation::{Cause, OperationOrdered};
 use events::vocabulary::rejection::{RejectionCount, RejectionReason, RejectionSummary};
-use events::vocabulary::shared::{ComponentKind, FlagKind, Legitimacy, OperationKind};
+use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
 use events::vocabulary::{
-    ClusterCreated, CodesIssued, DeviceProvisioned, Event, LevelRaised, LotCreated, PoliciesAdopted,
-    ScenariosAdopted, StationCertified, Tick,
+    ClusterCreated, CodesIssued, Event, LevelRaised, PoliciesAdopted, ScenariosAdopted, Tick,
 };
 use projector::view::FlagSubject;
 use projector::{AppliedEntry, Change, Effect, Flag, HeartbeatOutcome, Outcome, Projector, WantOperation};
-use sha2::{Digest, Sha384};
+pub(crate) use testkit::factory::*;
 pub(crate) use testkit::sample::wrapped;
 
 pub(crate) const HOUR: u64 = 3_600_000;
 pub(crate) const DAY: u64 = 24 * HOUR;
 pub(crate) const CLUSTER: ClusterId = ClusterId::from_bytes([7; 16]);
-pub(crate) const LOT: LotId = LotId::from_bytes([1; 4]);
-pub(crate) const STATION: StationId = StationId::from_bytes([2; 4]);
 pub(crate) const INTERVAL: u32 = 60_000;
 
 pub(crate) struct World {
@@ -218,28 +212,6 @@ pub(crate) fn source(name: &str) -> SourceId {
     name.parse().unwrap()
 }
 
-pub(crate) fn lot(lot: LotId) -> LotCreated {
-    LotCreated {
-        lot,
-        sku: "box-1".into(),
-        required: vec![ComponentKind::SocSerial],
-        optional: vec![ComponentKind::MacAddress, ComponentKind::EmmcCid],
-        threshold: 1,
-        tamper_key: wrapped(1),
-    }
-}
-
-pub(crate) fn station(station: StationId, quota: u32) -> StationCertified {
-    StationCertified {
-        station,
-        lot: LOT,
-        public_key: vec![4; 97],
-        quota,
-        until: Timestamp::from_millis(2_000_000_000_000),
-        certificate: vec![1, 2, 3],
-    }
-}
-
 pub(crate) fn plan() -> Plan {
     Plan {
         name: "basic".into(),
@@ -249,46 +221,7 @@ pub(crate) fn plan() -> Plan {
     }
 }
 
-pub(crate) fn code(n: u32) -> CodeDigest {
-    let mut bytes = [0xcd; 16];
-    bytes[..4].copy_from_slice(&n.to_le_bytes());
-    CodeDigest::from_bytes(bytes)
-}
-
 pub(crate) fn codes(range: std::ops::Range<u32>) -> CodesIssued {
     let batch = CodeBatchId::from_bytes([9; 8]);
     CodesIssued { batch, plan: plan(), reseller: "corner-shop".into(), codes: range.map(code).collect() }
-}
-
-pub(crate) fn public_key(unit: u32) -> Vec<u8> {
-    let mut key = vec![4; 97];
-    key[1..5].copy_from_slice(&unit.to_le_bytes());
-    key
-}
-
-pub(crate) fn device_id(unit: u32) -> DeviceId {
-    let digest = Sha384::digest(public_key(unit));
-    DeviceId::from_bytes(digest[..16].try_into().unwrap())
-}
-
-pub(crate) fn record_digest(unit: u32) -> RecordDigest {
-    let mut bytes = [0x4e; 16];
-    bytes[..4].copy_from_slice(&unit.to_le_bytes());
-    RecordDigest::from_bytes(bytes)
-}
-
-/// The manifest entry of a unit of [`STATION`].
-pub(crate) fn device(unit: u32) -> DeviceProvisioned {
-    DeviceProvisioned {
-        device: device_id(unit),
-        lot: LOT,
-        station: STATION,
-        unit,
-        public_key: public_key(unit),
-        pre_shared_key: wrapped(unit),
-        nats_key: [unit as u8; 32],
-        components: Vec::new(),
-        record: record_digest(unit),
-        burned_at: Timestamp::from_millis(1_790_000_000_000),
-    }
 }

@@ -3,12 +3,13 @@
 
 use super::packets::PacketFaults;
 use super::{Event, Outcome, World};
-use crate::clock::{DAY, HOUR, MINUTE, SECOND, WallClock};
+use crate::clock::{DAY, HOUR, MINUTE, SECOND, WallClock, at};
 use crate::cluster::{LAG_USUAL, NODES};
 use crate::fault::Fault;
 use crate::fleet::{self, Size};
 use crate::life::{EVENINGS, Life, Site};
 use crate::rules::Rules;
+use crate::subscribers;
 use crate::terminal::{ConnectionOrigin, Power};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -70,11 +71,16 @@ impl World<'_> {
     pub fn live(mut self, rules: &Rules, stop: &AtomicBool) -> Option<Outcome> {
         self.cluster.commit(&rules.adoptions());
         let began = self.now();
+        self.cluster.commit(&subscribers::sales(self.base, true, at(began)));
         for evening in 0..EVENINGS {
             let starts = began + evening as u64 * DAY;
             self.pass(starts);
             self.plan_evening(evening);
             self.plan_lives(evening);
+            self.plan_playback();
+            for write in subscribers::billing(self.base, at(starts), &mut self.chance) {
+                self.cluster.commit(&write);
+            }
             // Advance in steps, so that `stop` takes effect quickly.
             for step in 1..=EVENING / (10 * MINUTE) {
                 self.pass(starts + step * 10 * MINUTE);
@@ -124,7 +130,9 @@ impl World<'_> {
         for terminal in terminals - new..terminals {
             if self.chance.happens(WRONG_CODES) {
                 let (base, other) = (self.base, self.chance.index(terminals - new));
-                self.types_first(terminal, &base.codes[other]);
+                if !base.is_subscriber[terminal] && !base.is_subscriber[other] {
+                    self.types_first(terminal, &base.codes[other]);
+                }
             }
         }
     }

@@ -29,10 +29,12 @@ impl World<'_> {
         for one in &self.terminals[..count] {
             self.cluster.note_login(one.device, one.place.network);
         }
-        let codes = &self.base.codes;
+        let base = self.base;
         let hellos = self.on_all_cores(count, 0, |terminal, one, chance| {
             let _on = one.boot(began, &public, None, chance);
-            one.type_code(codes[terminal].clone(), began, chance);
+            if !base.is_subscriber[terminal] {
+                one.type_code(base.codes[terminal].clone(), began, chance);
+            }
         });
         let mut heard = self.ask_first_node(hellos);
         // The first round gets a ticket, and the second gets the grant.

@@ -144,6 +144,7 @@ impl World<'_> {
         Outcome {
             hit,
             rules,
+            played_seconds: self.players.iter().map(|player| player.played_seconds).sum(),
             faults: self.faults.clone(),
             terminals: self.terminals.len() as u64,
             millis: self.now() - began,

@@ -35,17 +35,18 @@ impl World<'_> {
         match evening {
             0 => self.buy_boxes(),
             1 => {
-                self.renumber(Life::Carrier);
+                self.renumber(self.living(Life::Carrier));
                 self.lose_writes(Life::Carrier, |_| true);
             }
             _ => {
-                self.renumber(Life::Hotel);
+                self.renumber(self.living(Life::Hotel));
                 self.living(Life::Hotel)
                     .into_iter()
                     .for_each(|room| self.keep_on(room, SPREAD, SPREAD + 30 * MINUTE));
                 self.plan(POWER_CUT[0], Event::Life(LifeEvent::HotelLosesPower));
             }
         }
+        self.renumber(self.living(Life::Home).into_iter().step_by(2).collect());
         for terminal in self.living(Life::Ferry) {
             self.keep_on(terminal, 0, EVENING);
             CROSSINGS
@@ -138,9 +139,9 @@ impl World<'_> {
         self.plan(DAY / 2, Event::Incident(Incident::ReturnsHome(terminal)));
     }
 
-    fn renumber(&mut self, life: Life) {
+    fn renumber(&mut self, terminals: Vec<usize>) {
         self.faults.count(Fault::NewAddress);
-        for terminal in self.living(life) {
+        for terminal in terminals {
             self.terminals[terminal].home = self.terminals[terminal].home.renumbered();
             self.happens(Incident::ReturnsHome(terminal));
         }

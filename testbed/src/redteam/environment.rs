@@ -82,6 +82,12 @@ impl Environment {
         let usual = LocalPlan::new(Path::new("muster"), nats_server, &dir, nodes);
         let local =
             LocalCluster::start(LocalPlan { users: &later, clock: Some(clock.clone()), ..usual }).await?;
+        let rules = nodes_api::AdoptScenarios {
+            text: super::rules()?.text(),
+            by: "redteam".to_owned(),
+            reason: "with the examples".to_owned(),
+        };
+        let _: nodes_api::Done = local.nodes.api.post("/v1/scenarios", &rules).await?;
         let tap = local.tap().await?;
         let town = Lot::sell(&local, &dir.join("town"), honest, "corner-shop").await?;
         let user = local.source(&region(), TOWN, &SpeaksFor::Token(INBOX_TOKEN.to_owned()))?;

@@ -79,6 +79,8 @@ const fn brings(signal: SignalKind) -> &'static str {
         SignalKind::ServiceWithoutHeartbeats | SignalKind::ServiceCrowdedAddress => {
             "use of each license, until its license token expires"
         }
+        SignalKind::LicenseChanged => "the service or the money that these changes bring",
+        SignalKind::NetworkChanged => "use of the licenses in other places",
         SignalKind::Flag => "use of each license, until a policy acts on that device's own flag",
     }
 }

@@ -29,7 +29,7 @@ use anyhow::{Context as _, Result};
 use environment::Environment;
 use events::vocabulary::shared::FlagKind;
 use futures::future::LocalBoxFuture;
-use projector::scenario::shipped;
+use projector::scenario::{ScenarioSet, shipped};
 use serde::Serialize;
 use std::path::PathBuf;
 use std::time::Instant;
@@ -78,8 +78,14 @@ pub async fn run(attacks: &[&'static Attack], plan: &ClusterPlan, say: &dyn Fn(&
         outcomes.push(Trial::play(&mut environment, attack).await?);
     }
     environment.stop().await?;
-    let thresholds = thresholds::thresholds(&shipped())?;
+    let thresholds = thresholds::thresholds(&rules()?)?;
     Ok(Report::judge(outcomes, thresholds, started.elapsed().as_secs_f64()))
+}
+
+/// The shipped rules, and the experimental examples that some attacks need.
+fn rules() -> Result<ScenarioSet> {
+    let examples = ScenarioSet::read_adopted(include_str!("../../../docs/frauds/noisy.toml"));
+    Ok(shipped().with(&examples.map_err(|error| anyhow::anyhow!("{error}"))?))
 }
 
 /// Also returns a temporary directory if the plan specifies none. That directory is deleted on drop.

@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     fn shipped() -> Vec<Threshold> {
-        thresholds(&projector::scenario::shipped()).unwrap()
+        thresholds(&crate::redteam::rules().unwrap()).unwrap()
     }
 
     #[test]
@@ -156,7 +156,10 @@ mod tests {
     #[test]
     fn every_shipped_threshold_that_tolerates_activity_has_an_attack_that_stays_below_it() {
         let thresholds = shipped();
-        let lets_pass = thresholds.iter().filter(|threshold| threshold.at_once > 0);
+        // `muster-bench frauds` plays the rules about billing and networks, which take months.
+        let rules = crate::redteam::rules().unwrap();
+        let lets_pass =
+            thresholds.iter().filter(|it| it.at_once > 0 && !rules.get(&it.scenario).unwrap().has_own_flags);
         let missing: Vec<_> =
             lets_pass.filter(|one| one.played_by.is_empty()).map(|one| &one.scenario).collect();
         assert!(missing.is_empty(), "no attack is played below {missing:?}");
@@ -168,7 +171,7 @@ mod tests {
 
     #[test]
     fn no_shipped_scenario_lets_a_whole_attack_pass() {
-        let set = projector::scenario::shipped();
+        let set = crate::redteam::rules().unwrap();
         for attack in attacks() {
             for scenario in attack.below.iter().map(|name| set.get(name).unwrap()) {
                 assert!(scenario.capacity < attack.size, "`{}` misses {}", scenario.name, attack.name);

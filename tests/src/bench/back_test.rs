@@ -13,7 +13,6 @@ use std::process::Command;
 use std::time::Instant;
 
 const SECONDS_MAX: f64 = 60.0;
-const DAYS: u64 = 30;
 /// Four heartbeats a day, of which every third is an incident.
 const INTERVAL_SECONDS: u64 = 21_600;
 const INCIDENTS: u64 = 3;
@@ -21,6 +20,7 @@ const INCIDENTS: u64 = 3;
 #[derive(Serialize)]
 pub struct BackTestFigures {
     pub devices: u32,
+    pub days: u64,
     pub log_bytes: u64,
     /// The size of the signal cache in bytes.
     pub signals_bytes: u64,
@@ -33,11 +33,11 @@ pub struct BackTestFigures {
     pub goal: Goal,
 }
 
-pub fn run(muster: &Path, devices: u32, say: &dyn Fn(&str)) -> Result<BackTestFigures> {
+pub fn run(muster: &Path, devices: u32, days: u64, say: &dyn Fn(&str)) -> Result<BackTestFigures> {
     let dir = super::own_folder()?;
     let (data, keyring) = (dir.path().join("data"), dir.path().join("data.keyring.json"));
-    let heartbeats = u64::from(devices) * DAYS * 86_400 / INTERVAL_SECONDS;
-    say(&format!("making a log of {devices} devices and {DAYS} days"));
+    let heartbeats = u64::from(devices) * days * 86_400 / INTERVAL_SECONDS;
+    say(&format!("making a log of {devices} devices and {days} days"));
     let flags = format!(
         "--devices {devices} --heartbeats {heartbeats} --interval {INTERVAL_SECONDS} --incidents {INCIDENTS}"
     );
@@ -65,13 +65,14 @@ pub fn run(muster: &Path, devices: u32, say: &dyn Fn(&str)) -> Result<BackTestFi
     let slowest = scenarios_seconds.max(policies_seconds);
     Ok(BackTestFigures {
         devices,
+        days,
         log_bytes: made.bytes,
         signals_bytes: super::log_bytes::of(&signals)?,
         signals: first["signals"].as_u64().unwrap_or(0),
         first_seconds,
         scenarios_seconds,
         policies_seconds,
-        goal: at_most("seconds for a month:", SECONDS_MAX, slowest),
+        goal: at_most("seconds for a month:", SECONDS_MAX, slowest * 30.0 / days as f64),
     })
 }
 
@@ -80,12 +81,13 @@ impl BackTestFigures {
     pub fn text(&self) -> String {
         let met = self.goal.verdict();
         format!(
-            "{} devices, {DAYS} days: {} signals, {:.2} GB kept of {:.2} GB of log\n\
+            "{} devices, {} days: {} signals, {:.2} GB kept of {:.2} GB of log\n\
              first run         {:>7.1} s\n\
              other scenarios   {:>7.1} s\n\
              other policies    {:>7.1} s\n\
              the goal of {SECONDS_MAX} s is {met}",
             self.devices,
+            self.days,
             self.signals,
             self.signals_bytes as f64 / 1e9,
             self.log_bytes as f64 / 1e9,

@@ -49,6 +49,7 @@ mod echo;
 mod engines;
 mod failover;
 mod fleet;
+pub mod frauds;
 mod goals;
 mod heartbeats;
 mod jetstream;

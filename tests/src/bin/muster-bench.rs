@@ -12,6 +12,7 @@ use testbed::programs::{Programs, find_nats_server};
 use tests::bench::age::{self, AgePlan, ExpiryPlan};
 use tests::bench::authorizer::{self, AuthorizerPlan};
 use tests::bench::botnet::{self, BotnetPlan};
+use tests::bench::frauds::{self, FraudPlan};
 use tests::bench::logins::{self, LoginsPlan};
 use tests::bench::replay::{ReplayPlan, fold};
 use tests::bench::restart::{self, RestartPlan};
@@ -107,7 +108,12 @@ enum Command {
         /// Number of devices in the fleet
         #[arg(long, value_name = "N", default_value_t = 1_000_000)]
         devices: u32,
+        /// Length of the history; the goal is scaled to it
+        #[arg(long, value_name = "N", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..))]
+        days: u64,
     },
+    /// Score the shipped rules on stories of frauds and of legitimate customers, among many other terminals
+    Frauds(FraudPlan),
     /// Measure how long a region takes to reconnect: perfectly paced, with new agents, and with released ones; takes
     /// about six minutes
     Logins {
@@ -274,8 +280,9 @@ async fn main() -> Result<()> {
             let plan = RestartPlan { muster, devices, heartbeats, behind, query_for };
             show(json, &restart::run(&plan, &say).await?, |report| report.text())
         }
-        &Some(Command::BackTest { devices }) => {
-            show(json, &back_test::run(&muster, if smoke { 500 } else { devices }, &say)?, |report| {
+        Some(Command::Frauds(plan)) => show(json, &frauds::run(plan, smoke, &say)?, |report| report.text()),
+        &Some(Command::BackTest { devices, days }) => {
+            show(json, &back_test::run(&muster, if smoke { 500 } else { devices }, days, &say)?, |report| {
                 report.text()
             })
         }

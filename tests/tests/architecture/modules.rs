@@ -24,6 +24,7 @@ const MODULES_IN_ORDER: [(&str, &[&str]); 7] = [
             "health_board",
             "authorizers",
             "telemetry",
+            "network_databases",
             "clock_guard",
             "applied_tree",
             "shared_projector",

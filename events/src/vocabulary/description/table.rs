@@ -253,6 +253,8 @@ impl Event {
             Event::ConnectionSeen(event) => {
                 describe("record a connection", [Device(event.device)], Auxiliary).audit(Audit::Kind)
             }
+            Event::NetworksDescribed(_) => describe("describe networks", [], Auxiliary).audit(Audit::Omitted),
+            Event::CustomerKeySet(_) => describe("set the customer key", [], Unguarded).audit(Audit::Kind),
             Event::HeartbeatObserved(event) => {
                 describe("record a heartbeat", [Device(event.device)], Unguarded).audit(Audit::Kind)
             }

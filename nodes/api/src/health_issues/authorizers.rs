@@ -1,10 +1,16 @@
-//! The health issues that leave attacks on the service undetected.
+//! The health issues that leave attacks undetected.
 
 use super::HealthIssue;
 use super::Seen::ByAllNodes;
 use super::define::{USUAL, troubles, warning};
 
 troubles! {
+    /// A file in `networks.databases` is missing or damaged.
+    NETWORK_DATABASE_UNUSABLE {
+        is_confidential: true, alert: warning("MusterNetworkDatabaseUnusable", "30m"),
+        cause: "the node cannot read an MMDB file, so rules see outdated network facts or none",
+        next_step: "download the file again; the node reloads it by itself",
+    }
     /// The node has answered an authorizer's usage report with an error.
     USAGE_REPORTS_REFUSED {
         is_confidential: true, alert: warning("MusterUsageReportsRefused", "10m"),

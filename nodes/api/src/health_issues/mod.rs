@@ -19,7 +19,7 @@ mod list;
 mod serving;
 
 pub use access::TOKEN_EXPIRES;
-pub use authorizers::{AUTHORIZER_SILENT, USAGE_REPORTS_REFUSED};
+pub use authorizers::{AUTHORIZER_SILENT, NETWORK_DATABASE_UNUSABLE, USAGE_REPORTS_REFUSED};
 pub use history::{EXPIRY_BLOCKED, EXPIRY_SCHEDULED, HISTORY_INCOMPLETE, HORIZON_DAMAGED};
 pub use list::*;
 pub use serving::*;

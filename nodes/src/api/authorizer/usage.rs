@@ -8,6 +8,7 @@ use crate::api::http::extract::Write;
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::writes::write::{done, propose};
 use crate::auth_callout::NetworkKey;
+use crate::network_databases::NetworkDatabases;
 use crate::shared_projector::SharedProjector;
 use axum::Json;
 use axum::extract::Request;
@@ -18,14 +19,16 @@ use events::ids::AddressDigest;
 use events::keyring::Keyring;
 use events::limits::{USAGE_ENTRIES_MAX, USAGE_WINDOW_SECONDS_MAX};
 use events::vocabulary::authorizer::{AddressSeen, UsageEntry, UsageKind};
+use events::vocabulary::network::{DescribedNetwork, NetworkFacts, NetworksDescribed};
 use events::vocabulary::{Event, ServiceAddressesSeen, UsageReported};
 use nodes_api::health_issues::USAGE_REPORTS_REFUSED;
 use nodes_api::roles::Right;
 use nodes_api::{DeviceLimit, SESSIONS_MAX, UsageReceipt, UsageReport, VIOLATIONS_MAX};
 use projector::Projector;
+use projector::features;
 use projector::view::{SessionSeen, SessionSurvey};
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Longer than any report interval, so that the health issue lasts while reports are refused.
@@ -52,8 +55,12 @@ pub(in crate::api) async fn report(
     state.deps.measures.authorizers.record_usage(&caller.name, &report.instance, report.window_seconds);
     let (instance, window_seconds) = (report.instance.clone(), report.window_seconds);
     let (projector, keyring) = (state.deps.projector.clone(), state.deps.keyring.current());
-    let select = move || usage_entries(&projector, &keyring, &report);
-    let (mut entries, mut addresses) = match large {
+    let databases = state.deps.network_databases.clone();
+    let select = move || {
+        let (entries, addresses) = usage_entries(&projector, &keyring, &report);
+        (facts_of(&entries, &report, &keyring, &databases), entries, addresses)
+    };
+    let (facts, mut entries, mut addresses) = match large {
         Some(place) => place.work(select).await?,
         None => select(),
     };
@@ -72,10 +79,18 @@ pub(in crate::api) async fn report(
     // An address that does not fit is selected again from a later report.
     addresses.truncate(state.usage_budgets.take_spare(&caller.name, &instance, addresses.len(), now));
     let mut dropped = receipt.dropped;
-    let mut events = Vec::from_iter(entries.chunks(USAGE_ENTRIES_MAX).map(|entries| {
+    let mut events = Vec::<Event>::new();
+    for entries in entries.chunks(USAGE_ENTRIES_MAX) {
+        let addresses = BTreeSet::from_iter(entries.iter().map(|entry| entry.address)).into_iter();
+        let described = Vec::from_iter(
+            addresses.filter_map(|address| Some(DescribedNetwork { address, facts: *facts.get(&address)? })),
+        );
+        if !described.is_empty() && state.read(|projector| projector.has_level(features::BUSINESS_RULES)) {
+            events.push(NetworksDescribed { entries: described }.into());
+        }
         let overflow = std::mem::take(&mut dropped);
-        Event::from(UsageReported { window_seconds, entries: entries.to_vec(), overflow })
-    }));
+        events.push(UsageReported { window_seconds, entries: entries.to_vec(), overflow }.into());
+    }
     events.extend((!addresses.is_empty()).then(|| ServiceAddressesSeen { entries: addresses }.into()));
     if !events.is_empty() {
         // Addresses are safe to repeat, so they need no stored idempotency key.
@@ -83,6 +98,22 @@ pub(in crate::api) async fn report(
         outcomes.iter().try_for_each(|outcome| done(index, outcome).map(drop))?;
     }
     Ok(Json(receipt))
+}
+
+/// Looks up the addresses of the devices with anomalies.
+fn facts_of(
+    entries: &[UsageEntry],
+    report: &UsageReport,
+    keyring: &Keyring,
+    databases: &NetworkDatabases,
+) -> BTreeMap<AddressDigest, NetworkFacts> {
+    let key = NetworkKey::of(keyring);
+    let devices = BTreeSet::from_iter(entries.iter().map(|entry| entry.device));
+    let of_sessions = report.sessions.iter().filter(|it| devices.contains(&it.device)).map(|it| it.address);
+    let addresses = of_sessions.chain(report.violations.iter().filter_map(|it| it.address));
+    let known =
+        addresses.map(|address| (address, databases.facts(address))).filter(|(_, facts)| !facts.is_unknown());
+    known.map(|(address, facts)| (AddressDigest::from_bytes(key.digest(address)), facts)).collect()
 }
 
 /// Raises a health issue if this node refuses an authorizer's report with an error that a retry does not resolve.

@@ -4,3 +4,4 @@ pub(super) mod flags;
 pub(super) mod report;
 pub(super) mod rule_statistics;
 pub(super) mod scenarios;
+pub(in crate::api) mod subjects;

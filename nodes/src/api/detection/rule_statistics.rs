@@ -101,6 +101,7 @@ impl RuleStatistics<'_> {
             raises: scenario.raises,
             says: scenario.says.clone(),
             answered_by: self.projector.policies_for(scenario),
+            memory: self.projector.rule_memory(&scenario.name),
             ..self.of(Origin::Scenario(&scenario.name, scenario.version), since)
         }
     }
@@ -145,6 +146,7 @@ impl RuleStatistics<'_> {
             confirmed: tally.confirmed,
             cleared: tally.cleared,
             answered_by: Vec::new(),
+            memory: Default::default(),
             precision: (judged > 0).then(|| f64::from(tally.confirmed) / f64::from(judged)),
         }
     }

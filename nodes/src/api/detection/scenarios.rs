@@ -1,6 +1,7 @@
 //! Endpoints to list, back-test and adopt detection rules (scenarios), and to exempt subjects from them.
 
 use super::rule_statistics::standings;
+use super::subjects;
 use crate::api::ApiState;
 use crate::api::devices::device_history::refuse_large_fold;
 use crate::api::enforcement::{older_policies, policies};
@@ -18,6 +19,7 @@ use axum::http::header::USER_AGENT;
 use events::ids::{LogIndex, SourceId};
 use events::time::Timestamp;
 use events::vocabulary::shared::Legitimacy;
+use events::vocabulary::signal::CustomerKey;
 use events::vocabulary::{AllowanceEnded, Event, ScenariosAdopted, SubjectAllowed, WriteSubject};
 use nodes_api::{
     AdoptScenarios, AllowSubject, Done, RefusalCode, ScenarioReport, ScenarioText, ScenariosInForce,
@@ -63,7 +65,10 @@ pub(in crate::api) async fn check(
     let policies = policies.into_iter().flat_map(|adopted| adopted.policies);
     let idle_policies = policies.filter(is_idle).map(|policy| policy.name).collect();
     let preview = copy.with_scenarios(&set);
-    Ok(Json(ScenarioReport { answered_by, idle_policies, unknown_names, preview }))
+    let bytes_when_full = state.read(|projector| {
+        set.iter().map(|rule| (rule.name.clone(), projector.rule_memory_when_full(rule))).collect()
+    });
+    Ok(Json(ScenarioReport { bytes_when_full, answered_by, idle_policies, unknown_names, preview }))
 }
 
 pub(in crate::api) async fn adopt(
@@ -74,7 +79,7 @@ pub(in crate::api) async fn adopt(
 ) -> ApiResult<Done> {
     let (set, kept) = read(&state, &heads, &adopt.text)?;
     if set.is_newer_than(13) {
-        levels::require(&state, 14, "a scenario on the signal `connection_leaked`")?;
+        levels::require(&state, 14, "a rule without `raises`, or with a newer signal or field")?;
     }
     if set.needs_level_12() {
         levels::require(&state, 12, "a scenario on a `service_…` signal")?;
@@ -129,8 +134,9 @@ pub(in crate::api) async fn back_test(
     }
     refuse_large_fold(&state, UNTESTED)?;
     let through = state.read(Projector::applied);
+    let key = state.deps.keyring.current().customer_key();
     let test = with_history(&state.deps.history, place, move |log| {
-        judge(log, &instead, tried.since, through).map_err(not_tested)
+        judge(log, key, &instead, tried.since, through).map_err(not_tested)
     });
     test.await.map(Json)
 }
@@ -138,6 +144,7 @@ pub(in crate::api) async fn back_test(
 /// Runs the back-test. Blocking.
 fn judge(
     log: &HistoryReader,
+    key: CustomerKey,
     rules: &TrialRules,
     since: Option<Timestamp>,
     through: LogIndex,
@@ -149,7 +156,7 @@ fn judge(
         start => start?,
     };
     let (next, mut projector, mut fleet) =
-        (start.next(), start.state.keeping_signals(), FleetWatch::default());
+        (start.next(), start.state.keeping_signals(key), FleetWatch::default());
     let mut test = (since.is_none() && next == 0).then(|| BackTest::new(rules.clone()));
     log.try_read(next, through, |entry| {
         if test.is_none() && entry.stamp().is_some_and(|stamp| !is_before(stamp)) {
@@ -182,9 +189,10 @@ pub(in crate::api) async fn allow(
     state: ApiState,
     Write { body: allow, caller, key, .. }: Write<AllowSubject>,
 ) -> ApiResult<Done> {
-    let subject =
-        FlagSubject::typed(&allow.subject).map_err(|why| Refused::malformed(format!("`subject`: {why}")))?;
-    let subject = state.read(|projector| projector.spelled(subject));
+    let subject = subjects::read(&state, &allow.subject)?;
+    if !subject.is_released() {
+        levels::require(&state, 14, "an exemption for this kind of subject")?;
+    }
     let unknown = allow.until.and_then(|_| state.read(|projector| projector.unknown_name(&subject)));
     if let Some(why) = unknown {
         let what_to_do = "write the name as it appears in flags and in `muster device explain`";

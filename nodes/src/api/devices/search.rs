@@ -1,4 +1,4 @@
-//! Searches by id, code, label, reference, source or case number.
+//! Searches by id, code, label, reference, source, IP address or case number.
 //!
 //! ```text
 //!   term ─▶ exact match: id, code, source, case             direct lookup
@@ -8,14 +8,19 @@
 //! ```
 
 use crate::api::ApiState;
+use crate::api::detection::subjects::address_digest;
 use crate::api::http::extract::QueryParams;
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::licensing::codes;
 use axum::Json;
 use events::case_number::{CaseNumber, CaseNumberError};
-use events::ids::{CodeDigest, FlagId, LicenseId, LotId, RolloutId, Slot};
+use events::ids::{AddressDigest, CodeDigest, FlagId, LicenseId, LotId, RolloutId, Slot};
 use events::license::code::{ActivationCode, CodeError};
-use nodes_api::{FoundBy, FoundDevice, FoundLicense, PlainCode, SearchAnswer, SearchQuery, SearchResult};
+use events::vocabulary::network::NetworkFacts;
+use nodes_api::{
+    FoundBy, FoundDevice, FoundLicense, FoundNetwork, PlainCode, SearchAnswer, SearchQuery, SearchResult,
+    TypedSubject,
+};
 use projector::Projector;
 use projector::find::{Hit, SearchWords};
 use projector::view::{CodeState, CodeUse, FlagSubject};
@@ -52,6 +57,35 @@ pub(in crate::api) async fn search(
             .filter_map(|at| projector.license_details_numbered(at))
             .collect()
     });
+    let network = match words.parse() {
+        Ok(TypedSubject::Address(ip)) => Some(
+            at_network(
+                &state,
+                address_digest(&state, ip),
+                state.deps.network_databases.facts(ip),
+                &mut finds,
+            )
+            .await,
+        ),
+        Ok(TypedSubject::Subject(FlagSubject::Address(address))) => {
+            Some(at_network(&state, address, NetworkFacts::default(), &mut finds).await)
+        }
+        Ok(TypedSubject::Subject(FlagSubject::Customer(customer))) => {
+            let mut numbers = Vec::new();
+            look_through(
+                &state,
+                |it, from, count| it.licenses_with_digest(customer, from, count),
+                |found| numbers.extend(found),
+            )
+            .await;
+            state.read(|it| {
+                licenses
+                    .extend(numbers.iter().take(FOUND_MAX).filter_map(|at| it.license_details_numbered(*at)))
+            });
+            None
+        }
+        _ => None,
+    };
     if let Ok(code) = codes::digest(&state, &PlainCode(words.to_owned().into()), None) {
         finds.extend(state.read(|projector| of_code(projector, &code, FoundBy::Code)));
     }
@@ -78,7 +112,7 @@ pub(in crate::api) async fn search(
             similar.retain(|found| unattached(found).is_none());
             state.read(|projector| add_licenses(projector, &mut similar));
             let why = if similar.is_empty() { why_nothing(words) } else { typing_error(&state, words) };
-            return Ok(Json(SearchAnswer { similar, why, ..SearchAnswer::default() }));
+            return Ok(Json(SearchAnswer { similar, why, network, ..SearchAnswer::default() }));
         }
     }
     let mut answer = finds.into_answer();
@@ -90,7 +124,34 @@ pub(in crate::api) async fn search(
             licenses.extend(state.read(|projector| projector.license_details(&id)));
         }
     }
-    Ok(Json(SearchAnswer { licenses, ..answer }))
+    Ok(Json(SearchAnswer { licenses, network, ..answer }))
+}
+
+/// Adds the devices at an address. The log supplies the facts that `facts` lacks.
+async fn at_network(
+    state: &ApiState,
+    address: AddressDigest,
+    facts: NetworkFacts,
+    finds: &mut SearchResults,
+) -> FoundNetwork {
+    let mut slots = Vec::new();
+    look_through(state, |it, from, count| it.devices_at(address, from, count), |found| slots.extend(found))
+        .await;
+    let NetworkFacts { country, asn, kind } = state.read(|projector| {
+        let listed = slots.iter().take(FOUND_MAX + 1);
+        finds.extend(listed.clone().map(|slot| SearchResult {
+            device: found_device(projector, *slot),
+            ..plain_find(FoundBy::Source)
+        }));
+        listed.fold(facts, |facts, slot| facts.or(projector.network_facts(*slot)))
+    });
+    FoundNetwork {
+        address,
+        devices: slots.len(),
+        country: country.map(|it| it.as_str().to_owned()),
+        asn,
+        kind: kind.map(|it| it.to_string()),
+    }
 }
 
 /// Released clients expect every license in `found` to have a device.

@@ -357,6 +357,8 @@ pub fn name_of_change(event: &Event) -> Option<String> {
         | Event::SegmentBoundary(_)
         | Event::HorizonAdvanced(_)
         | Event::ConnectionSeen(_)
+        | Event::NetworksDescribed(_)
+        | Event::CustomerKeySet(_)
         | Event::HeartbeatObserved(_)
         | Event::SpoolDrained(_)
         | Event::RejectionSummary(_)

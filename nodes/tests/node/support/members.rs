@@ -346,6 +346,7 @@ pub fn config(dir: &Path, node: NodeId, count: NodeId, raft: RaftTimers) -> Node
     };
     let nowhere = dir.join("nowhere");
     NodeConfig {
+        networks: Default::default(),
         cluster: CLUSTER,
         node,
         name: format!("node-{node}"),

@@ -318,7 +318,7 @@ const COLUMNS: &[Column<CaseView>] = &[
     ("status", |case| case.standing.as_str().to_owned()),
     ("step", what),
     ("until", |case| end(case.until)),
-    ("flag kind", |case| case.kind.to_string()),
+    ("rule", |case| case.flag_name().to_owned()),
     ("label", |case| or_dash(case.label.as_ref())),
     ("subject", |case| case.subject.to_string()),
     ("opened", |case| case.opened_at.to_string()),
@@ -364,7 +364,7 @@ fn human_detail(detail: &CaseDetail, now: Timestamp) -> String {
     let step = case.step.map_or("nothing yet", |step| step.as_str());
     let policy = case.policy.as_deref().unwrap_or("(built-in default)");
     say("step", &format!("{step}, since {}, by policy {policy}", case.opened_at));
-    say("flag", &format!("{} {}, log index {}", case.kind, case.flag, joined(&case.evidence, ", ")));
+    say("flag", &format!("{} {}, log index {}", case.flag_name(), case.flag, joined(&case.evidence, ", ")));
     detail.ladders.iter().for_each(|ladder| text.push_str(&human_ladder(ladder)));
     text.trim_end().to_owned()
 }

@@ -7,7 +7,7 @@ use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
 use control::output::{Format, or_dash, table};
-use control::views::search::{found_by, license_text, only_device, search, service_text};
+use control::views::search::{found_by, license_text, network_text, only_device, search, service_text};
 use nodes_api::{SearchAnswer, SearchResult};
 use nodes_client::Api;
 use nodes_client::exit::{CHECK_FAILED, answered};
@@ -15,7 +15,8 @@ use nodes_client::exit::{CHECK_FAILED, answered};
 /// Look up a device, license or source by any identifier that a customer provides
 ///
 /// Accepts a device ID prefix, the label printed on the terminal, an activation code, a customer or order reference, a
-/// NATS user (source), or the case number that a restricted terminal shows. Case, spaces and dashes are ignored.
+/// NATS user (source), an IP address, the `adr_…` or `cst_…` digest in a flag, or the case number that a restricted
+/// terminal shows. Case, spaces and dashes are ignored.
 ///
 /// If exactly one device matches, the command also shows its state, the reason, how long it lasts, and what to do. If
 /// nothing matches, it lists near matches (one or two typos) and exits with status 5.
@@ -33,7 +34,8 @@ pub(crate) async fn run(global: &Global, arguments: FindArguments) -> Result<()>
         Format::Human => present(&api, &answer).await,
         Format::Json => None,
     };
-    global.print(&answer, |answer| human(answer) + &present.unwrap_or_default())?;
+    let network = answer.network.as_ref().map(|it| network_text(it) + "\n").unwrap_or_default();
+    global.print(&answer, |answer| network + &human(answer) + &present.unwrap_or_default())?;
     if !answer.found.is_empty() || !answer.licenses.is_empty() {
         return Ok(());
     }

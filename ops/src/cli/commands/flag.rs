@@ -178,11 +178,11 @@ fn human_list(all: &[MaybeKnown<FlagView>]) -> String {
     }
     let flags = all.iter().filter_map(|flag| flag.known.as_ref());
     let mut table =
-        Table::with_head(&["flag", "kind", "subject", "raised", "count", "evidence", "description"]);
+        Table::with_head(&["flag", "rule", "subject", "raised", "count", "evidence", "description"]);
     for flag in flags.clone() {
         table.row([
             flag.id.to_string(),
-            flag.kind.to_string(),
+            flag.rule().to_owned(),
             flag.subject.to_string(),
             flag.raised_at.to_string(),
             flag.count.to_string(),
@@ -222,7 +222,7 @@ fn human_detail(detail: &FlagDetail) -> String {
     line("subject", flag.subject.to_string());
     line(
         "detected",
-        format!("{}{}", flag.kind, says.as_ref().map_or_else(String::new, |says| format!(": {says}"))),
+        format!("{}{}", flag.rule(), says.as_ref().map_or_else(String::new, |says| format!(": {says}"))),
     );
     line("since", format!("{}, seen {} so far", flag.raised_at, counted(flag.count, "time")));
     if flag.last_seen > flag.raised_at {

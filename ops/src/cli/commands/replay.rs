@@ -290,7 +290,7 @@ fn human(report: &ReplayReport) -> String {
 fn human_counts(counts: &Counts) -> String {
     let legitimacy: Vec<_> =
         counts.legitimacy.iter().map(|(state, count)| format!("{count} {state}")).collect();
-    let flags: Vec<_> = counts.flags.iter().map(|(kind, count)| format!("{count} {kind}")).collect();
+    let flags: Vec<_> = counts.named_flags().iter().map(|(rule, count)| format!("{count} {rule}")).collect();
     format!(
         "devices     {} ({})\n\
          heartbeats  {}\n\

@@ -11,13 +11,15 @@ use adopt::AdoptionArguments;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use control::dirs::create_dir;
+use control::output::size;
 use control::output::{Table, counted, or_dash};
 use control::times;
+use nodes_api::TypedSubject;
 use nodes_api::{AllowSubject, ScenarioStanding, ScenariosInForce, endpoints};
 use nodes_client::exit::{CHECK_FAILED, answered, usage};
 use nodes_client::files::write_public;
 use projector::scenario::{CaseResult, SHIPPED, Scenario, ScenarioSet, shipped};
-use projector::view::{FlagSubject, FlagView};
+use projector::view::FlagView;
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -114,8 +116,8 @@ pub(crate) struct RemoveArguments {
 
 #[derive(Args)]
 pub(crate) struct AllowArguments {
-    /// Subject, as shown in a flag: `source eu.shop-7`, `address adr_…`, `reseller corner-shop`
-    subject: FlagSubject,
+    /// Subject, as shown in a flag: `source eu.shop-7`, `reseller corner-shop`, `customer REFERENCE`, or an IP address
+    subject: TypedSubject,
     /// Duration of the exemption, such as 8h or 30d
     #[arg(long = "for", value_name = "TIME", value_parser = times::lasting, required_unless_present = "end")]
     lasts: Option<Duration>,
@@ -147,7 +149,8 @@ pub(crate) async fn run(global: &Global, command: RuleCommand) -> Result<()> {
             let more = path.as_deref().map_or_else(|| Ok(shipped()), scenarios::read)?;
             let add = |set: ScenarioSet| {
                 let kept = if keep_tuned { tuning::tuned(&set) } else { Vec::new() };
-                let combined = set.with(&more.without(&kept));
+                let withdrawn = if path.is_none() { tuning::withdrawn(&set) } else { Vec::new() };
+                let combined = set.without(&withdrawn).with(&more.without(&kept));
                 adopt::report_kept(&combined, &more);
                 // Parse the combined set again, because the limits apply to the whole set.
                 ScenarioSet::read_adopted(&combined.text())
@@ -329,6 +332,22 @@ fn human_list(said: &ScenariosInForce) -> String {
              confirm` or `clear`\n",
         );
     }
+    let bytes = said.scenarios.iter().map(|rule| rule.memory.bytes).sum();
+    if let Some(largest) = said.scenarios.iter().max_by_key(|rule| rule.memory.bytes).filter(|_| bytes > 0) {
+        text.push_str(&format!(
+            "buckets use {}, of which {} uses {}\n",
+            size(bytes),
+            largest.name,
+            size(largest.memory.bytes)
+        ));
+    }
+    for rule in said.scenarios.iter().filter(|rule| rule.memory.evicted > 0) {
+        text.push_str(&format!(
+            "{} has run out of slots and evicted {}, so it may miss slow activity\n",
+            rule.name,
+            counted(rule.memory.evicted, "bucket")
+        ));
+    }
     for allowed in &said.allowed {
         let line = format!(
             "exempt: {} until {}, {}: {}\n",
@@ -371,6 +390,7 @@ mod tests {
     #[test]
     fn the_list_shows_false_positives_of_proven_clones_even_without_scenarios() {
         let clones = ScenarioStanding {
+            memory: Default::default(),
             name: "clone".into(),
             version: 1,
             status: Status::Stable,

@@ -94,6 +94,11 @@ fn in_words(report: &Report, seconds: f64) -> String {
         report.wrongly_flagged,
         report.without_service,
     );
+    let _ = writeln!(
+        text,
+        "hours played        {}\nflags a day         {} for 100,000 terminals",
+        report.played_hours, report.daily_flags_per_100k
+    );
     let _ = write!(text, "\n{}", HonestFleet::of(report).in_words(|_| true));
     for story in report.stories.iter().take(STORIES_SHOWN) {
         let _ = write!(text, "\nseed {}: {}, {}\n", story.seed, story.whom, story.what);

@@ -60,7 +60,7 @@ pub(crate) fn back_test(
         return Ok(trial.report());
     }
     let (replay, mut progress) = files.open(global, Span { since: Moment::Index(trial.next()), until })?;
-    let mut replay = replay.keeping_signals();
+    let mut replay = replay.keeping_signals(keyring.customer_key());
 
     let not_stored = trial.fold(&mut replay, store.as_ref(), |replay| progress.show(replay))?;
     progress.end();
@@ -84,7 +84,7 @@ pub(crate) fn back_test_from_state(
     let (mut replay, mut progress) = files.open(global, span)?;
     replay.run_before(span, |replay| progress.show(replay))?;
     let mut trial = LogBackTest::after(replay.state(), rules, span.until);
-    let mut replay = replay.keeping_signals();
+    let mut replay = replay.keeping_signals(read_keyring(&files.keyring(global)?)?.customer_key());
     trial.fold(&mut replay, None, |replay| progress.show(replay))?;
     progress.end();
     warn_of_damage(&replay.compensated_damage());

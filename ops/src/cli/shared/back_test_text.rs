@@ -3,6 +3,7 @@
 use super::time_text::when;
 use control::output::{Table, counted};
 use control::views::month_report::lasted;
+use control::views::scenarios::gaps;
 use events::time::Timestamp;
 use projector::policy::takes;
 use projector::scenario::{BackTestReport, Comparison, Hit, Reactions, ScenarioHits, Tally};
@@ -21,7 +22,7 @@ pub(crate) fn human_report(report: &BackTestReport) -> String {
         report.through
     );
     let mut table = Table::with_head(&["", "", "actual", "would be", "more", "fewer"]);
-    let mut head = "flags";
+    let mut head = "flags by kind";
     let mut row = |head: &str, what: String, compared: &Comparison| {
         let Comparison { was, would, more, fewer } = compared;
         let numbers = [was, would, more, fewer].map(ToString::to_string);
@@ -55,6 +56,9 @@ pub(crate) fn human_report(report: &BackTestReport) -> String {
     }
     text.push_str(&human_hits(report));
     text.push_str(&human_quiet(&report.scenarios));
+    for hits in &report.scenarios {
+        text.extend(gaps(hits).iter().map(|gap| format!("{}: {gap}\n", hits.scenario)));
+    }
     text.push_str(&human_lists(report));
     text.push_str(&human_limits(&report.reactions));
     text
@@ -65,15 +69,13 @@ fn human_hits(report: &BackTestReport) -> String {
     if hits().next().is_none() {
         return String::new();
     }
-    let heads =
-        ["scenario", "status", "raises", "flags", "per day", "devices", "with license", "first", "last"];
+    let heads = ["rule", "status", "flags", "per day", "devices", "with license", "first", "last"];
     let mut table = Table::with_head(&heads);
     let time = |time: Option<Timestamp>| time.map_or_else(|| "-".to_owned(), |time| time.to_string());
     for hits in hits() {
         table.row([
             hits.scenario.clone(),
             hits.status.as_str().to_owned(),
-            hits.raises.to_string(),
             hits.raised.to_string(),
             format!("{:.1}", hits.per_day),
             hits.devices.to_string(),
@@ -118,7 +120,13 @@ pub(crate) fn fullest(hits: &ScenarioHits) -> String {
 fn human_lists(report: &BackTestReport) -> String {
     let gained = |flag: &FlagView| {
         let says = flag.says().map_or_else(String::new, |says| format!(": {says}"));
-        format!("+ {} on {} at {}, log index {}{says}", flag.kind, flag.subject, flag.raised_at, flag.raised)
+        format!(
+            "+ {} on {} at {}, log index {}{says}",
+            flag.rule(),
+            flag.subject,
+            flag.raised_at,
+            flag.raised
+        )
     };
     let hit = |mark: char, hit: &Hit| {
         let pays = if hit.licensed { ", has a license" } else { "" };
@@ -128,9 +136,9 @@ fn human_lists(report: &BackTestReport) -> String {
         )
     };
     let BackTestReport { reactions, lost, .. } = report;
-    let lost = lost
-        .iter()
-        .map(|flag| format!("- {} on {} at {}, log index {}", flag.kind, flag.subject, flag.at, flag.index));
+    let lost = lost.iter().map(|flag| {
+        format!("- {} on {} at {}, log index {}", flag.name(), flag.subject, flag.at, flag.index)
+    });
     list(report.gained_count, report.gained.iter().map(gained))
         + &list(report.lost_count, lost)
         + &list(reactions.more_count, reactions.more.iter().map(|one| hit('+', one)))
@@ -191,7 +199,8 @@ mod tests {
             licensed: 0,
             first: None,
             last: None,
-            counted: Tally { signals, most, most_of },
+            counted: Tally { signals, most, most_of, ..Tally::default() },
+            memory: Default::default(),
             capacity: 5,
         }
     }

@@ -177,7 +177,7 @@ pub(crate) fn human_flag(flag: &FlagView) -> String {
     format!(
         "{} {} on {}, raised {} at log index {}, seen {}, evidence at {}{cleared}",
         flag.id,
-        flag.kind,
+        flag.rule(),
         flag.subject,
         flag.raised_at,
         flag.raised,

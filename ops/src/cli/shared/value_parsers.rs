@@ -6,6 +6,7 @@ use events::ids::{
     CodeBatchId, DeviceId, FlagId, LicenseId, LotId, RegionName, RolloutId, SourceId, SourceName, StationId,
 };
 use events::vocabulary::shared::{Factor, FlagKind, Legitimacy, OperationKind};
+use nodes_api::TypedSubject;
 use projector::names::key;
 use projector::view::FlagSubject;
 use std::any::TypeId;
@@ -49,7 +50,7 @@ fn with_reader(argument: Arg, ids: &ShortIds) -> Arg {
     names!(RegionName, SourceName, Legitimacy, FlagKind, OperationKind, Factor);
     if of == TypeId::of::<SourceId>() {
         argument.value_parser(move |text: &str| source(text, &ids))
-    } else if of == TypeId::of::<FlagSubject>() {
+    } else if of == TypeId::of::<TypedSubject>() {
         argument.value_parser(move |text: &str| subject(text, &ids))
     } else if of == TypeId::of::<String>() && LOWER_CASE_NAMES.contains(&argument.get_id().as_str()) {
         argument.value_parser(lower_case)
@@ -73,8 +74,8 @@ fn source(text: &str, ids: &ShortIds) -> Result<SourceId, String> {
     text.parse().map_err(|_| "expected <region>.<source>, such as eu.shop-7, or a device id".to_owned())
 }
 
-fn subject(text: &str, ids: &ShortIds) -> Result<FlagSubject, String> {
-    FlagSubject::typed(text).or_else(|wrong| {
+fn subject(text: &str, ids: &ShortIds) -> Result<TypedSubject, String> {
+    text.parse().or_else(|wrong| {
         let text = key(text);
         let id = text.rsplit(' ').next().unwrap_or_default();
         match id.get(..DeviceId::PREFIX.len()) {
@@ -84,5 +85,6 @@ fn subject(text: &str, ids: &ShortIds) -> Result<FlagSubject, String> {
             Some(prefix @ CodeBatchId::PREFIX) => ids.read(prefix, id).map(FlagSubject::Batch),
             _ => Err(wrong),
         }
+        .map(TypedSubject::Subject)
     })
 }

@@ -36,6 +36,8 @@ const ASKED_AT_ONCE: usize = 4;
 /// All open flags of one kind.
 pub(super) struct Attack {
     kind: FlagKind,
+    /// The rules that raised its latest flags.
+    rules: BTreeSet<String>,
     count: u32,
     /// Only experimental scenarios detected the attack, so no policy responds to it.
     is_on_trial: bool,
@@ -131,6 +133,7 @@ fn attack_of(kind: FlagKind, count: u32, flags: &[FlagView], cases: &[CaseView])
     }
     Attack {
         kind,
+        rules: flags.iter().map(|flag| flag.rule().to_owned()).collect(),
         count,
         is_on_trial: !flags.is_empty() && flags.iter().all(|flag| flag.reports_only()),
         latest: flags.iter().map(|flag| flag.raised_at).max().unwrap_or_default(),
@@ -150,6 +153,16 @@ fn without_case(kind: FlagKind, flags: &[FlagView], cases: &[CaseView]) -> Optio
 }
 
 impl Attack {
+    fn name(&self) -> String {
+        let name = |rule: &String| {
+            if rule == self.kind.as_str() { attack(self.kind).to_owned() } else { words(rule) }
+        };
+        match self.rules.is_empty() {
+            true => attack(self.kind).to_owned(),
+            false => Vec::from_iter(self.rules.iter().map(name)).join(", "),
+        }
+    }
+
     /// The sort key, most severe first: awaiting a decision, acted on by automation, not acted on, experimental.
     fn weight(&self) -> (bool, bool, bool, std::cmp::Reverse<u32>) {
         let waits = self.asks + self.held > 0;
@@ -227,7 +240,7 @@ pub(super) fn list(attacks: &[Attack], stopped: &[FlagGroup], now: Timestamp) ->
         @if !others.is_empty() {
             section.panel.others {
                 h2 { "Older and experimental flags" }
-                ul.facts { @for attack in others { li { a href={ "/cases?kind=" (attack.kind) } { (super::finding::attack(attack.kind)) } " " (thousands(attack.count)) } } }
+                ul.facts { @for attack in others { li { a href={ "/cases?kind=" (attack.kind) } { (attack.name()) } " " (thousands(attack.count)) } } }
             }
         }
     }
@@ -237,7 +250,7 @@ fn one(found: &Attack, now: Timestamp) -> Markup {
     let Attack { kind, count, latest, subjects, common, .. } = found;
     let more = u64::from(*count).saturating_sub(subjects.len().min(SUBJECTS_SHOWN) as u64);
     html! {
-        h3 { a href={ "/cases?kind=" (kind) } { (attack(*kind)) } " " span.count { (thousands(*count)) } }
+        h3 { a href={ "/cases?kind=" (kind) } { (found.name()) } " " span.count { (thousands(*count)) } }
         div {
         p.facts {
             @for (who, label) in subjects.iter().take(SUBJECTS_SHOWN) { span { (subject(who, label.as_deref())) } }
@@ -265,6 +278,7 @@ mod tests {
         Attack {
             kind: FlagKind::Clone,
             count: 500,
+            rules: BTreeSet::new(),
             is_on_trial: false,
             latest: Timestamp::from_millis(1_000),
             subjects: (0..5).map(device).collect(),

@@ -241,7 +241,7 @@ fn one(item: &WithHistory<CaseView>, choice: &Choice, now: Timestamp) -> Markup 
                 p.facts {
                     (subject(&case.subject, case.label.as_deref()))
                     @if let Some(story) = story { (standing(story.summary.legitimacy)) }
-                    span { (words(case.kind.as_str())) }
+                    span { (words(case.flag_name())) }
                     span { "case " strong { (case.case) } }
                     span { (since(case.opened_at, now)) }
                     a href={ "/flag/" (case.flag) } { "Details" }
@@ -310,7 +310,7 @@ fn finding(item: &WithHistory<FlagView>, labels: &Labels, choice: &Choice, now: 
                 p.facts {
                     (subject(&flag.subject, label))
                     @if let Some(story) = &item.story { (standing(story.summary.legitimacy)) }
-                    span { (words(flag.kind.as_str())) }
+                    span { (words(flag.rule())) }
                     span { (times(flag.count)) }
                     span { (since(flag.raised_at, now)) }
                     @if let Some(found) = found { span { "rule " a href="/scenarios" { (found.scenario) } } }
@@ -337,7 +337,7 @@ fn history(cases: &[CaseView], now: Timestamp) -> Markup {
                         td { strong { (case.case) } }
                         td { (since(case.opened_at, now)) }
                         td { (subject(&case.subject, case.label.as_deref())) }
-                        td { (words(case.kind.as_str())) }
+                        td { (words(case.flag_name())) }
                         td { @if let Some(step) = case.step { (words(step.as_str())) } }
                         td { @match (case.standing, case.until) { (CaseStatus::Ended, _) => (time(case.ended_at)), (_, Timestamp::ZERO) => "no expiry", (_, until) => (time(until)) } }
                         @match &case.decision {

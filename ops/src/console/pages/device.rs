@@ -288,7 +288,7 @@ fn flags(flags: &[FlagView], label: Option<&str>) -> Markup {
     let item = |flag: &FlagView| {
         html! {
                 li {
-                    strong { a href={ "/flag/" (flag.id) } { (words(flag.kind.as_str())) } } " "
+                    strong { a href={ "/flag/" (flag.id) } { (words(flag.rule())) } } " "
                     @if flag.cleared.is_none() { span.state.restricted { "open" } } @else { span.state { "closed" } }
                     br;
                     @if let Some(says) = flag.says() { (headline(&says, label)) br; }

@@ -13,7 +13,7 @@ use axum::body::Bytes;
 use axum::extract::State;
 use axum::response::{IntoResponse, Redirect, Response};
 use control::listing::pages;
-use control::views::search::{found_by, license_text, only_device, search};
+use control::views::search::{found_by, license_text, network_text, only_device, search};
 use events::ids::{CodeBatchId, DeviceId, FlagId, LotId, RolloutId};
 use maud::{Markup, html};
 use nodes_api::billing::LicenseDetailsQuery;
@@ -126,6 +126,7 @@ fn screen(console: &Console, words: &str, answer: &SearchAnswer) -> Page {
     }
     let main = html! {
         div.title { h1 { "Results for “" (words) "”" } }
+        @if let Some(network) = &answer.network { p { (network_text(network)) } }
         @if !answer.licenses.is_empty() { (license_table(&answer.licenses, None)) }
         @if !answer.found.is_empty() {
             (list(&answer.found))

@@ -66,7 +66,7 @@ fn one(held: &HeldStep, labels: &Labels, choice: &Choice, now: Timestamp) -> Mar
                 p.facts {
                     (subject(&held.subject, labels.get(held.subject.device())))
                     span { "step " strong { (words(held.step.as_str())) } }
-                    span { (words(held.kind.as_str())) }
+                    span { (words(held.flag_name())) }
                     span { "detected " (since(held.found_at, now)) }
                     span { "policy " (held.policy) }
                     @if let Some(scenario) = &held.scenario { span { "rule " a href="/scenarios" { (scenario) } } }

@@ -15,6 +15,7 @@ use control::views::cases::flag_groups;
 use control::views::overview::{NodeState, Overview, region_name};
 use control::views::series;
 use events::time::Timestamp;
+use events::vocabulary::shared::FlagKind;
 use maud::{Markup, html};
 use nodes_api::health_issues::Severity;
 use nodes_api::{Role, endpoints};
@@ -224,19 +225,19 @@ fn silent(now: &Overview) -> Markup {
 }
 
 fn flags(now: &Overview) -> Markup {
-    let mut kinds: Vec<_> = now.flags.iter().filter(|(_, count)| **count > 0).collect();
-    kinds.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
-    let count: u64 = kinds.iter().map(|(_, count)| u64::from(**count)).sum();
+    let mut rules: Vec<_> = now.flags_by_rule.iter().filter(|(_, count)| **count > 0).collect();
+    rules.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
+    let count: u64 = rules.iter().map(|(_, count)| u64::from(**count)).sum();
     html! {
         section.tile {
             h2 { "Open flags" }
             p.big { a href="/cases" { (thousands(count)) } }
-            @if count == 0 { p.quiet { "No open flags." } } @else { p.quiet { "by kind" } }
+            @if count == 0 { p.quiet { "No open flags." } } @else { p.quiet { "by rule" } }
             table {
-                @for (kind, &count) in kinds {
+                @for (rule, &count) in rules {
                     tr {
-                        th scope="row" { (words(kind.as_str())) }
-                        td.number { a href={ "/cases?kind=" (kind) } { (thousands(count)) } }
+                        th scope="row" { (words(rule)) }
+                        td.number { a href={ "/cases" @if rule.parse::<FlagKind>().is_ok() { "?kind=" (rule) } } { (thousands(count)) } }
                     }
                 }
             }

@@ -12,6 +12,7 @@ use crate::honest_fleet::HonestFleet;
 use axum::body::Bytes;
 use axum::extract::State;
 use control::output::thousands;
+use control::views::scenarios::gaps;
 use control::views::scenarios::{adopted_at, in_force, steps_in_words};
 use control::views::series::flags_of;
 use events::ids::LogIndex;
@@ -201,11 +202,11 @@ fn drawn(kind: &str, charts: &Charts) -> Markup {
 
 /// The result of the test, and the button that adopts the same text.
 fn test_result(fields: Option<Fields>, report: &BackTestReport, text: &str, since: LogIndex) -> Markup {
-    let findings = |head: &str, count: u32, findings: Vec<(FlagKind, &FlagSubject)>| {
+    let findings = |head: &str, count: u32, findings: Vec<(&str, &FlagSubject)>| {
         html! {
             @if count > 0 {
                 h3 { (thousands(count)) " " (head) }
-                ul.plainlist { @for (kind, subject) in findings.iter().take(FINDINGS_SHOWN) { li { strong { (words(kind.as_str())) } " " (subject) } } }
+                ul.plainlist { @for (rule, subject) in findings.iter().take(FINDINGS_SHOWN) { li { strong { (words(rule)) } " " (subject) } } }
                 @if count as usize > FINDINGS_SHOWN { p.quiet { "Further flags are not shown." } }
             }
         }
@@ -215,9 +216,10 @@ fn test_result(fields: Option<Fields>, report: &BackTestReport, text: &str, sinc
             h2 { "Test result" }
             p.lead { (thousands(report.gained_count)) " new flags, " (thousands(report.lost_count)) " missing, " (thousands(report.same_count)) " unchanged." }
             p { (sentence(&steps_in_words(report))) }
+            @for hits in &report.scenarios { @for gap in gaps(hits) { p.quiet { (hits.scenario) ": " (gap) } } }
             div.columns {
-                div { (findings("raised only by the new rules", report.gained_count, report.gained.iter().map(|flag| (flag.kind, &flag.subject)).collect())) }
-                div { (findings("no longer raised by the new rules", report.lost_count, report.lost.iter().map(|flag| (flag.kind, &flag.subject)).collect())) }
+                div { (findings("raised only by the new rules", report.gained_count, report.gained.iter().map(|flag| (flag.rule(), &flag.subject)).collect())) }
+                div { (findings("no longer raised by the new rules", report.lost_count, report.lost.iter().map(|flag| (flag.name(), &flag.subject)).collect())) }
             }
             (adoption(fields, text, since, "Adopt the new rules"))
         }

@@ -35,7 +35,7 @@ impl Step<'_> {
             Some(known) if known == event.cluster && self.state.generation < event.generation => {
                 self.state.quiet_until = self.now.plus_millis(QUIET_AFTER_RESTORE_MILLIS);
                 self.state.buckets.empty_all();
-                self.state.detection.empty_all();
+                self.state.empty_rules_after_restore();
                 self.note_lost_period();
                 self.hold_expiry_after_restore();
                 self.all_changed();
@@ -69,6 +69,9 @@ impl Step<'_> {
             return Outcome::Declined(Decline::LeaseTooShort);
         }
         self.state.additions.interval_changes.record(self.now, old, new);
+        if self.state.has_level(features::BUSINESS_RULES) {
+            self.state.keep_online_times(new);
+        }
         self.state.heartbeat_millis = new;
         Outcome::Accepted
     }

@@ -41,7 +41,7 @@ impl Step<'_> {
     /// An owner may have entered the code in the period that a restore has lost. Copies that are still in use raise a
     /// new flag, which gives the owner the whole time for the code again.
     pub(crate) fn dismiss_ties(&mut self) {
-        let clones = self.state.index.open_flags.keys().filter(|(kind, _)| *kind == FlagKind::Clone);
+        let clones = self.state.index.open_flags.keys().filter(|(class, _)| class.kind == FlagKind::Clone);
         for slot in Vec::from_iter(clones.filter_map(|(_, subject)| self.state.slot_of_subject(subject))) {
             let was_tied = self.state.challenge_at(slot).is_some_and(|asked| asked.code_deadline.is_some());
             if was_tied && !self.state.is_decided_for_one(slot) {

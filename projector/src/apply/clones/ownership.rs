@@ -126,7 +126,7 @@ impl WorkingState {
 
     pub(crate) fn open_clone(&self, slot: Slot) -> Option<u32> {
         let subject = FlagSubject::Device(self.records.get(slot)?.factory.device);
-        self.index.open_flags.get(&(FlagKind::Clone, subject)).copied()
+        self.index.open_flags.get(&(FlagKind::Clone.into(), subject)).copied()
     }
 }
 

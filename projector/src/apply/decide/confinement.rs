@@ -24,8 +24,8 @@ impl WorkingState {
 impl Step<'_> {
     pub(super) fn confine(&mut self, at: u32) {
         let Some(flag) = self.state.flags.get(at).filter(|flag| flag.cleared.is_none()) else { return };
-        let (kind, subject, last_seen) = (flag.kind, flag.subject.clone(), flag.last_seen());
-        self.empty_scenarios(kind, &subject);
+        let (class, subject, last_seen) = (flag.class(), flag.subject.clone(), flag.last_seen());
+        self.empty_scenarios(&class, &subject);
         let Some(slot) = self.state.slot_of_subject(&subject) else { return };
         let Some(incidents) = self.state.records.get_mut(slot).map(|record| &mut *record.incidents) else {
             return;

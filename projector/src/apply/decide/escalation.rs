@@ -153,7 +153,8 @@ impl Step<'_> {
     fn notify_of(&mut self, policy: &Policy, flag: u32) {
         let Some(found) = self.state.flags.get(flag) else { return };
         let (flag, kind, subject) = (found.id, found.kind, found.subject.clone());
-        self.changed(Change::FlagNotified { flag, kind, subject, policy: policy.name.clone() });
+        let rule = found.found.as_ref().map(|found| found.scenario.clone());
+        self.changed(Change::FlagNotified { flag, kind, rule, subject, policy: policy.name.clone() });
     }
 
     /// Records what a simulated policy would do, and waits for the step's duration.

@@ -82,8 +82,8 @@ impl Step<'_> {
         self.state.set_escalation(key.clone(), Some(Escalation { approved: true, ..escalation }));
         self.want(&key);
         self.rule_was_reviewed(flag);
-        if let Some(kind) = self.state.flags.get(flag).map(|flag| flag.kind) {
-            self.note(|| Note::HeldStepAllowed { kind, subject: key.0 });
+        if let Some(class) = self.state.flags.get(flag).map(|flag| flag.class()) {
+            self.note(|| Note::HeldStepAllowed { class, subject: key.0 });
         }
         true
     }

@@ -46,7 +46,7 @@ pub(crate) fn wanted(state: &WorkingState) -> Vec<WantOperation> {
         wanted.sort_by_key(|(flag, _)| *flag);
         return wanted.into_iter().map(|(_, want)| want).collect();
     }
-    let open = state.index.open_flags.iter().filter(|((kind, _), _)| *kind == FlagKind::Clone);
+    let open = state.index.open_flags.iter().filter(|((class, _), _)| class.kind == FlagKind::Clone);
     let mut clones: Vec<_> = open.map(|((_, subject), at)| (at, subject)).collect();
     clones.sort();
     clones.into_iter().filter_map(|(_, subject)| wanted_for(state, subject)).collect()

@@ -52,7 +52,13 @@ impl WorkingState {
             _ => None,
         };
         let scenario = flag.found.as_ref().map(|found| found.scenario.clone());
-        Finding { kind: flag.kind, lot, scenario, reports_only: flag.reports_only() }
+        Finding {
+            kind: flag.kind,
+            lot,
+            scenario,
+            reports_only: flag.reports_only(),
+            has_own_flags: flag.class().rule.is_some(),
+        }
     }
 
     /// A terminal is not penalized if its agent does not support challenges. The challenge waits until the software is

@@ -27,7 +27,7 @@ impl Step<'_> {
         // history.
         let lacks_level = set.needs_level_11() && !self.state.has_level(11)
             || set.needs_level_12() && !self.state.has_level(12)
-            || set.is_newer_than(13) && !self.state.has_level(features::CONNECTION_LEAKS);
+            || set.is_newer_than(13) && !self.state.has_level(features::BUSINESS_RULES);
         if lacks_level && self.state.trial.is_none() {
             return Outcome::Declined(Decline::Malformed);
         }
@@ -72,10 +72,16 @@ impl Step<'_> {
     }
 
     pub(crate) fn subject_allowed(&mut self, event: &SubjectAllowed) -> Outcome {
-        match event.subject.parse::<FlagSubject>() {
-            Ok(subject) => self.allow(subject, event.until, &event.by, &event.reason),
-            Err(_) => Outcome::Declined(Decline::Malformed),
+        match self.logged_subject(&event.subject) {
+            Some(subject) => self.allow(subject, event.until, &event.by, &event.reason),
+            None => Outcome::Declined(Decline::Malformed),
         }
+    }
+
+    fn logged_subject(&self, text: &str) -> Option<FlagSubject> {
+        text.parse()
+            .ok()
+            .filter(|it: &FlagSubject| it.is_released() || self.state.has_level(features::BUSINESS_RULES))
     }
 
     pub(crate) fn allow(
@@ -98,9 +104,9 @@ impl Step<'_> {
     }
 
     pub(crate) fn allowance_ended(&mut self, event: &AllowanceEnded) -> Outcome {
-        match event.subject.parse::<FlagSubject>() {
-            Ok(subject) => self.end_allowance(subject),
-            Err(_) => Outcome::Declined(Decline::Malformed),
+        match self.logged_subject(&event.subject) {
+            Some(subject) => self.end_allowance(subject),
+            None => Outcome::Declined(Decline::Malformed),
         }
     }
 

@@ -13,6 +13,7 @@ use crate::state::device_history::HistoryEvent;
 use crate::state::escalation::Phase;
 use crate::state::flag::{Flag, Review, ScenarioMatch};
 use crate::text::clip;
+use crate::vocabulary::FlagClass;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{FlagId, LogIndex, Slot};
 use events::time::Timestamp;
@@ -62,19 +63,20 @@ impl Step<'_> {
         evidence: &[LogIndex],
         count: u64,
     ) -> bool {
-        self.raise_found(kind, subject, evidence, count, None)
+        self.raise_found(kind.into(), subject, evidence, count, None)
     }
 
     /// Like [`Step::raise`], with a scenario's match. An experimental scenario's flag is raised again when a stable
     /// scenario, or the protocol, detects the same thing.
     pub(crate) fn raise_found(
         &mut self,
-        kind: FlagKind,
+        class: FlagClass,
         subject: FlagSubject,
         evidence: &[LogIndex],
         count: u64,
         found: Option<ScenarioMatch>,
     ) -> bool {
+        let kind = class.kind;
         if matches!(&subject, FlagSubject::Device(device) if self.state.may_be_impersonated(device)) {
             return false;
         }
@@ -82,8 +84,8 @@ impl Step<'_> {
             self.note_proof(kind, &subject, evidence, count);
         }
         let found = found.map(Box::new);
-        let open = self.state.index.open_flags.get(&(kind, subject.clone())).copied();
-        if let Some(flag) = open.and_then(|at| self.state.flags.get_mut(at)) {
+        let open = self.state.index.open_flags.get(&(class, subject.clone())).copied();
+        if let Some(flag) = open.and_then(|at| self.state.stored.flags.get_mut(at)) {
             flag.count = flag.count.saturating_add(count);
             add_evidence(flag, evidence);
             // An open flag about heartbeats must not exempt a device from the rules about service usage.
@@ -94,8 +96,10 @@ impl Step<'_> {
             // Evidence that only an experimental scenario sees triggers no step for a stable scenario's flag.
             let is_seen = flag.reports_only() || found.as_ref().is_none_or(|found| !found.reports_only);
             let is_same_rule = flag.rule() == found.as_ref().map_or(kind.as_str(), |found| &found.scenario);
-            if counts_now {
+            if let Some(at) = open.filter(|_| counts_now) {
+                self.state.index.close_flag(flag);
                 flag.found = found;
+                self.state.index.open_flag(flag, at);
             }
             if let Some(at) = open.filter(|_| is_seen) {
                 self.see_again(at, self.now);
@@ -132,11 +136,12 @@ impl Step<'_> {
         self.state.charts.count_flag(kind);
         let at = self.state.flags.push(flag.clone());
         self.state.index.add_flag(at, flag.id, &flag.subject);
-        self.state.index.open_flag(kind, &flag.subject, at);
+        self.state.index.open_flag(&flag, at);
         let (id, subject, evidence) = (flag.id, flag.subject.clone(), flag.evidence.clone());
         let signal = Signal { subject: Some(subject.clone()), ..Signal::new(SignalKind::Flag) };
         self.signal(signal.with(Detail::Flag(kind)));
-        self.changed(Change::FlagRaised { flag: id, kind, subject, evidence });
+        let rule = flag.found.as_ref().map(|found| found.scenario.clone());
+        self.changed(Change::FlagRaised { flag: id, kind, rule, subject, evidence });
         self.notice(Notice::FlagRaised(Box::new(flag)));
         self.react(at);
         true
@@ -174,9 +179,9 @@ impl Step<'_> {
                 && flag.confirmed.is_some()
                 && self.state.only_notifies(at)
         };
-        let correct = self.state.flags.get(at).filter(is_correct).map(|flag| flag.kind);
-        if let Some(kind) = correct {
-            self.note(|| Note::ClosedAsCorrect { kind, subject: subject.clone() });
+        let correct = self.state.flags.get(at).filter(is_correct).map(Flag::class);
+        if let Some(class) = correct.clone() {
+            self.note(|| Note::ClosedAsCorrect { class, subject: subject.clone() });
         }
         self.forget_escalations(&subject, Some(at));
         self.end_ask(at);
@@ -224,8 +229,9 @@ impl Step<'_> {
         flag.cleared =
             Some(Review { index: self.index, stamp: self.now, by: clip(by), reason: clip(reason) });
         let (id, kind, subject) = (flag.id, flag.kind, flag.subject.clone());
+        let class = flag.class();
         self.state.buckets.empty(kind, &subject);
-        self.empty_scenarios(kind, &subject);
+        self.empty_scenarios(&class, &subject);
         if let Some(slot) = self.state.slot_of_subject(&subject) {
             self.add_history(slot, HistoryEvent::FlagCleared { kind, flag: id });
             if kind == FlagKind::Clone {
@@ -236,8 +242,10 @@ impl Step<'_> {
             self.end_usage_challenge(slot, at);
             self.end_confinement(slot, at);
         }
-        self.state.index.close_flag(kind, &subject);
-        self.note_cleared(kind, &subject, by);
+        if let Some(flag) = self.state.stored.flags.get(at) {
+            self.state.index.close_flag(flag);
+        }
+        self.note_cleared(class, &subject, by);
         if by != POLICY {
             self.rule_was_reviewed(at);
         }

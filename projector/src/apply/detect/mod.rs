@@ -2,9 +2,12 @@
 //! keeps its data in the state.
 
 pub(super) mod adoption;
+mod bounds;
 mod clone;
 pub(crate) mod code_bruteforce;
 pub(super) mod flag;
+mod license;
+mod network;
 pub(crate) mod notes;
 mod order;
 pub(super) mod origin;

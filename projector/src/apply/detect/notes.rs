@@ -9,13 +9,14 @@ use crate::apply::decide::POLICY;
 use crate::apply::projector::Projector;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::rules::signal::{Detail, GroupSizes, Signal, SignalKind};
+use crate::rules::signal::{Detail, Signal, SignalKind};
 use crate::vocabulary::subject::FlagSubject;
-use crate::vocabulary::{LicenseMove, LicenseState};
+use crate::vocabulary::{FlagClass, LicenseMove, LicenseState};
 use events::ids::{DeviceId, LogIndex, RecordDigest, Slot, SourceId};
 use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::{DirectiveId, FlagKind, OperationKind};
+use events::vocabulary::signal::CustomerKey;
 use serde::{Deserialize, Serialize};
 
 /// One note.
@@ -26,12 +27,13 @@ pub enum Note {
     Proven(Box<ProofNote>),
     /// A flag was raised.
     Flagged {
-        kind: FlagKind,
+        class: FlagClass,
+        rule: Option<String>,
         subject: FlagSubject,
     },
     /// An operator closed a flag.
     Cleared {
-        kind: FlagKind,
+        class: FlagClass,
         subject: FlagSubject,
     },
     Allowed {
@@ -81,12 +83,12 @@ pub enum Note {
     Fleet(Box<Fleet>),
     /// An operator released a step that the circuit breaker blocked.
     HeldStepAllowed {
-        kind: FlagKind,
+        class: FlagClass,
         subject: FlagSubject,
     },
     /// An operator approved or rejected an automated step.
     Answered {
-        kind: FlagKind,
+        class: FlagClass,
         subject: FlagSubject,
         step: OperationKind,
         /// The number of approvals including this one, or `None` for a rejection.
@@ -115,7 +117,7 @@ pub enum Note {
     LevelRaised(u16),
     /// An operator closed a confirmed flag, which starts no cool-down.
     ClosedAsCorrect {
-        kind: FlagKind,
+        class: FlagClass,
         subject: FlagSubject,
     },
 }
@@ -129,8 +131,8 @@ pub struct ProofNote {
     pub count: u64,
     /// The affected device, if any. For an OTP record, the device that it was provisioned for.
     pub device: Option<DeviceFacts>,
-    /// The group sizes in its flag's signal.
-    pub sizes: GroupSizes,
+    /// The signal of its flag.
+    pub signal: Signal,
 }
 
 /// A command for a device.
@@ -147,9 +149,10 @@ pub struct OrderNote {
 }
 
 impl Projector {
-    /// Makes every entry return notes.
+    /// Makes every entry return notes. `key` is the keyring's, for the history before the log has it.
     #[must_use]
-    pub fn keeping_signals(mut self) -> Projector {
+    pub fn keeping_signals(mut self, key: CustomerKey) -> Projector {
+        self.state.unlogged_customer_key = Some(key);
         self.state.keeps_signals = true;
         self
     }
@@ -179,14 +182,13 @@ impl Step<'_> {
                 FlagSubject::Record(record) => self.state.owner_of(record),
                 _ => DeviceFacts::from_signal(&signal),
             };
-            let sizes = signal.sizes;
             self.noted.push(Note::Proven(Box::new(ProofNote {
                 kind,
                 subject,
                 evidence,
                 count,
                 device,
-                sizes,
+                signal,
             })));
         }
     }
@@ -201,12 +203,13 @@ impl Step<'_> {
 
     /// Notes an operator's response to an approval request.
     pub(crate) fn note_answer(&mut self, flag: u32, step: OperationKind, allowed_by: Option<usize>) {
-        let Some((kind, subject)) = self.state.flags.get(flag).map(|flag| (flag.kind, flag.subject.clone()))
+        let Some((class, subject)) =
+            self.state.flags.get(flag).map(|flag| (flag.class(), flag.subject.clone()))
         else {
             return;
         };
         let allowed_by = allowed_by.map(|people| u8::try_from(people).unwrap_or(u8::MAX));
-        self.note(|| Note::Answered { kind, subject, step, allowed_by });
+        self.note(|| Note::Answered { class, subject, step, allowed_by });
     }
 
     /// Notes that an operator decided in a subject's favor.
@@ -218,9 +221,9 @@ impl Step<'_> {
     }
 
     /// Notes that an operator closed a flag. Flags closed by automation are not noted.
-    pub(crate) fn note_cleared(&mut self, kind: FlagKind, subject: &FlagSubject, by: &str) {
+    pub(crate) fn note_cleared(&mut self, class: FlagClass, subject: &FlagSubject, by: &str) {
         if by != POLICY {
-            self.note(|| Note::Cleared { kind, subject: subject.clone() });
+            self.note(|| Note::Cleared { class, subject: subject.clone() });
         }
     }
 
@@ -244,8 +247,9 @@ impl WorkingState {
     /// The note of a change, if it needs one.
     pub(crate) fn note_of(&self, change: &Change) -> Option<Note> {
         match change {
-            Change::FlagRaised { kind, subject, .. } => {
-                Some(Note::Flagged { kind: *kind, subject: subject.clone() })
+            Change::FlagRaised { flag, rule, subject, .. } => {
+                let class = self.flags.get(*self.index.flags.get(flag)?)?.class();
+                Some(Note::Flagged { class, rule: rule.clone(), subject: subject.clone() })
             }
             Change::OperationOrdered { device, directive, by_person } => {
                 let because = if *by_person { None } else { self.cause_of(directive.id) };

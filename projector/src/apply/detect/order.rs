@@ -15,19 +15,20 @@ impl Step<'_> {
         if let Some(after) = &scenario.after {
             let awaited = self.state.detection.awaited.get(&scenario.name);
             let earlier = awaited.and_then(|awaited| awaited.earlier.get(&signal.subject(after.same)?));
-            let Some(earlier) = earlier else { return };
-            counted.earlier = Some(*earlier);
+            let Some((_, earlier)) = earlier else { return };
+            counted.earlier = Some(earlier);
         }
         let Some(without) = &scenario.without else { return self.count(scenario, counted, Some(signal)) };
         let Some(subject) = signal.subject(without.same) else { return };
         self.learn_on_trial(signal);
         let until = self.now.plus_millis(without.within_millis);
+        let limit = self.state.keys_max(without.same);
         self.state
             .detection
             .awaited
             .entry(scenario.name.clone())
             .or_default()
-            .postpone(subject, until, counted);
+            .postpone(&subject, until, &counted, limit);
     }
 
     /// Records a signal that `after` or `without` may refer to.
@@ -36,10 +37,11 @@ impl Step<'_> {
             let other = other.as_ref().filter(|other| scenario.is_other(other, signal))?;
             Some((signal.subject(other.same)?, other.within_millis))
         };
+        let limit = scenario.after.as_ref().map_or(0, |after| self.state.keys_max(after.same));
         let awaited = &mut self.state.stored.detection.awaited;
         if let Some((subject, within)) = named(&scenario.after) {
             let until = self.now.plus_millis(within);
-            awaited.entry(scenario.name.clone()).or_default().remember(subject, until, self.index);
+            awaited.entry(scenario.name.clone()).or_default().remember(&subject, until, self.index, limit);
         }
         if let (Some((subject, _)), Some(awaited)) =
             (named(&scenario.without), awaited.get_mut(&scenario.name))

@@ -36,7 +36,7 @@ impl WorkingState {
             FlagSubject::Code(code) => reseller = issuer(self.code(code).map(|code| code.batch)),
             FlagSubject::Region(own) => region = Some(own.as_str()),
             FlagSubject::Source(source) => region = source.region(),
-            FlagSubject::Device(_) | FlagSubject::Record(_) | FlagSubject::Address(_) => {}
+            _ => {}
         }
         let oldest = flag.evidence.iter().min().filter(|oldest| **oldest < flag.raised);
         let began = oldest.map_or(Some(flag.raised_at), |oldest| self.additions.log_times.of(*oldest));

@@ -6,14 +6,13 @@ use crate::apply::step::Step;
 use crate::features;
 use crate::rules::signal::{CodeTrouble, Detail, Signal, SignalKind};
 use crate::state::incidents::RefusalCount;
-use crate::state::index::Index;
 use crate::state::license::CodeStatus;
 use crate::state::networks::Network;
 use crate::state::row::{Row, marks};
 use events::ids::{DeviceId, SourceId};
 use events::limits::{LEAK_ENTRIES_MAX, REFUSED_CODES_MAX, REJECTION_ENTRIES_MAX};
 use events::vocabulary::rejection::{RejectionCount, RejectionReason};
-use events::vocabulary::{CodesRefused, ConnectionSeen, ConnectionsLeaked, RejectionSummary, TamperReported};
+use events::vocabulary::{CodesRefused, ConnectionsLeaked, RejectionSummary, TamperReported};
 
 impl Step<'_> {
     pub(crate) fn rejection_summary(&mut self, event: &RejectionSummary) -> Outcome {
@@ -133,19 +132,6 @@ impl Step<'_> {
             _ => self.state.sources.get(owner.source).is_some_and(|home| home.name != *source),
         };
         is_elsewhere && owner.is_licensed() && !owner.has(marks::SILENT)
-    }
-
-    /// Records the network that a device connects from. It stays valid until the device is seen elsewhere.
-    pub(crate) fn connection_seen(&mut self, event: &ConnectionSeen) -> Outcome {
-        let slot = self.state.slot_of(&event.device);
-        let Some(row) = slot.and_then(|slot| self.state.rows.get_mut(slot)) else {
-            return Outcome::Declined(Decline::UnknownDevice);
-        };
-        let [left, reached] = [*row.places.here(), event.network]
-            .map(|network| (network != Network::default()).then_some(network));
-        row.places.arrive(event.network, self.now);
-        Index::recount(&mut self.state.index.addresses, left, reached);
-        Outcome::Accepted
     }
 
     pub(crate) fn connections_leaked(&mut self, event: &ConnectionsLeaked) -> Outcome {

@@ -3,13 +3,13 @@
 use crate::apply::detect::trial::DeviceFacts;
 use crate::apply::step::Step;
 use crate::features;
-use crate::rules::scenario::limits::{DISTINCT_MAX, PLACES_MAX};
+use crate::rules::scenario::limits::DISTINCT_MAX;
 use crate::rules::scenario::{Scenario, Status};
 use crate::rules::signal::{Field, Signal};
 use crate::state::counts::Counted;
 use crate::state::flag::{Participant, ScenarioMatch};
+use crate::vocabulary::FlagClass;
 use crate::vocabulary::subject::FlagSubject;
-use events::vocabulary::shared::FlagKind;
 
 impl Step<'_> {
     /// Flags raised here are signals too. Scenarios never depend on themselves, so the loop terminates.
@@ -22,6 +22,7 @@ impl Step<'_> {
             let mut signals = std::mem::take(&mut self.signals);
             if let Some(trial) = &mut self.state.trial {
                 signals.iter_mut().for_each(|signal| trial.fill_lot(signal));
+                signals.iter().for_each(|signal| trial.note_missing_facts(&set, signal));
             }
             for signal in signals.iter().filter(|signal| set.listens_to(signal.kind)) {
                 if self.is_allowed(signal) {
@@ -46,7 +47,7 @@ impl Step<'_> {
         let allowed = &self.state.detection.allowed;
         let names =
             |field: &Field| signal.subject(*field).is_some_and(|subject| allowed.contains_key(&subject));
-        !allowed.is_empty() && signal.kind.fields().iter().any(names)
+        !allowed.is_empty() && Field::ALL.iter().any(names)
     }
 
     /// The parts of a signal that the scenario counts, or `None` if its group or its distinct value is unknown.
@@ -75,11 +76,9 @@ impl Step<'_> {
 
     /// `signal` is `None` if the signal occurred in an earlier entry.
     pub(super) fn count(&mut self, scenario: &Scenario, counted: Counted, signal: Option<&Signal>) {
-        // Otherwise, the members of a large botnet would evict each other's buckets, and none would be flagged.
-        let counts_all_devices = scenario.on.is_usage() && self.state.has_level(features::LARGE_BOTNETS);
-        let places_max = PLACES_MAX.max(if counts_all_devices { self.state.rows.len() } else { 0 });
+        let slots_max = self.state.slots_max(scenario);
         let groups = self.state.stored.detection.counts.entry(scenario.name.clone()).or_default();
-        let overflow = groups.pour(scenario, &counted, places_max, self.now);
+        let overflow = groups.pour(scenario, &counted, slots_max, self.now);
         let Counted { group, active, count, earlier, .. } = counted;
         if let Some(trial) = &mut self.state.trial {
             let held =
@@ -88,7 +87,7 @@ impl Step<'_> {
         }
         let Some(overflow) = overflow else { return };
         let is_on_trial = scenario.status == Status::Experimental;
-        let open = self.state.open_flag(scenario.raises, &group);
+        let open = self.state.open_flag(scenario.flag_class(), &group);
         // A flag that is full, or that another scenario raised, does not list later participants. In that case only the
         // last participant counts as new.
         let names_all = open.and_then(|open| open.found.as_deref()).is_some_and(|found| {
@@ -129,21 +128,25 @@ impl Step<'_> {
             members,
             honest: scenario.honest.clone(),
             gave_way: overflow.gave_way + forgotten,
+            has_own_flags: scenario.has_own_flags,
         };
         if let Some(signal) = signal {
             self.learn_on_trial(signal);
         }
+        if let Some(trial) = &mut self.state.trial {
+            trial.cause = signal.cloned();
+        }
         let evidence: Vec<_> = earlier.into_iter().chain(overflow.evidence).collect();
-        self.add_members(scenario.raises, &group, more);
-        self.raise_found(scenario.raises, group, &evidence, count, Some(found));
+        self.add_members(scenario.flag_class(), &group, more);
+        self.raise_found(scenario.flag_class(), group, &evidence, count, Some(found));
     }
 
     /// Adds later participants to the open flag, up to its capacity.
-    fn add_members(&mut self, kind: FlagKind, group: &FlagSubject, more: Vec<Participant>) {
+    fn add_members(&mut self, class: FlagClass, group: &FlagSubject, more: Vec<Participant>) {
         if more.is_empty() {
             return;
         }
-        let open = self.state.index.open_flags.get(&(kind, group.clone())).copied();
+        let open = self.state.index.open_flags.get(&(class, group.clone())).copied();
         let flag = open.and_then(|at| self.state.flags.get_mut(at));
         if let Some(found) = flag.and_then(|flag| flag.found.as_mut()) {
             let room = (DISTINCT_MAX as usize).saturating_sub(found.members.len());
@@ -152,9 +155,9 @@ impl Step<'_> {
     }
 
     /// Empties the buckets after an operator closed a flag, so that its signals do not count again.
-    pub(crate) fn empty_scenarios(&mut self, kind: FlagKind, subject: &FlagSubject) {
+    pub(crate) fn empty_scenarios(&mut self, class: &FlagClass, subject: &FlagSubject) {
         let Some(set) = self.state.index.scenarios.clone() else { return };
-        for scenario in set.iter().filter(|scenario| scenario.raises == kind) {
+        for scenario in set.iter().filter(|scenario| scenario.flag_class() == *class) {
             if let Some(groups) = self.state.detection.counts.get_mut(&scenario.name) {
                 groups.empty(subject);
             }

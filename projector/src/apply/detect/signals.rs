@@ -6,7 +6,8 @@ use crate::rules::signal::{Detail, Field, GroupSizes, Signal, SignalKind};
 use crate::state::networks::Network;
 use crate::state::row::NO_SOURCE;
 use crate::vocabulary::subject::FlagSubject;
-use events::ids::{AddressDigest, Slot};
+use events::ids::{AddressDigest, CustomerDigest, Slot};
+use events::time::DAY_MILLIS;
 use events::vocabulary::shared::FlagKind;
 
 /// When a site's address changes, the first terminals to move count at most this many others as likely to follow. This
@@ -15,15 +16,27 @@ const MAY_FOLLOW_MAX: u32 = 8;
 
 impl Step<'_> {
     /// Records a signal. Scenarios evaluate it after the whole entry is applied.
-    pub(crate) fn signal(&mut self, signal: Signal) {
-        if signal.count == 0 || !self.state.listens_to(signal.kind) || self.now < self.state.quiet_until {
+    pub(crate) fn signal(&mut self, mut signal: Signal) {
+        if signal.count == 0 || !self.state.listens_to(signal.kind) {
             return;
         }
-        if signal.device.is_some_and(|device| self.state.may_be_impersonated(&device)) {
+        let is_doubtful = self.now < self.state.quiet_until
+            || signal.device.is_some_and(|device| self.state.may_be_impersonated(&device));
+        if is_doubtful && signal.kind != SignalKind::LicenseChanged {
             return;
+        }
+        if let Some(facts) = signal.address.and_then(|address| self.networks.get(&address)) {
+            signal.facts.network = *facts;
         }
         let signal = self.state.fill(signal);
         self.signals.push(signal);
+    }
+
+    /// Adds the caller, if the entry is an API write.
+    pub(crate) fn attributed(&self, signal: Signal) -> Signal {
+        let Some(caller) = &self.caller else { return signal };
+        let name = self.state.additions.accounts.names_of(&caller.name).into_iter().next();
+        Signal { caller: name, role: Some(caller.role.clone()), ..signal }
     }
 }
 
@@ -56,7 +69,13 @@ impl WorkingState {
                 FlagSubject::Reseller(reseller) => signal.reseller = signal.reseller.or(Some(reseller)),
                 FlagSubject::Batch(batch) => signal.batch = signal.batch.or(Some(batch)),
                 FlagSubject::Code(code) => signal.code = signal.code.or(Some(code)),
-                FlagSubject::Region(_) => {}
+                FlagSubject::License(license) => signal.facts.license = Some(license),
+                FlagSubject::Customer(customer) => signal.facts.customer = Some(customer),
+                FlagSubject::Plan(plan) => signal.plan = Some(plan),
+                FlagSubject::Firmware(version) => signal.firmware = Some(version),
+                FlagSubject::Country(country) => signal.facts.network.country = Some(country),
+                FlagSubject::Asn(number) => signal.facts.network.asn = Some(number),
+                FlagSubject::Region(_) | FlagSubject::Caller(_) => {}
             }
         }
         if let Some(slot) = signal.device.and_then(|device| self.slot_of(&device)) {
@@ -122,13 +141,51 @@ impl WorkingState {
         }
         let known = *place != Network::default();
         signal.address = signal.address.or(known.then(|| AddressDigest::from_bytes(*place)));
-        if signal.batch.is_none() && signal.code.is_none() {
-            let batch = license.and_then(|license| self.codes.get(license.code)).map(|code| code.batch);
-            if let Some(batch) = batch.and_then(|at| self.code_batches.get(at)) {
-                signal.batch = Some(batch.batch);
-                signal.reseller = Some(batch.reseller.clone());
-                signal.plan = license.and_then(|license| self.plan_of(license)).map(|plan| plan.name.clone());
-            }
+        if let Some(at) = record.license.filter(|_| signal.batch.is_none() && signal.code.is_none()) {
+            self.fill_from_sale(at, signal);
         }
+        if let Some(trial) = &self.trial {
+            if let Some(cause) = trial
+                .cause
+                .as_ref()
+                .filter(|it| signal.kind == SignalKind::Flag && it.device == signal.device)
+            {
+                signal.facts = cause.facts;
+                signal.firmware = cause.firmware;
+                signal.plan.clone_from(&cause.plan);
+            }
+            return;
+        }
+        if let Some(at) = record.license.filter(|_| signal.facts.license.is_none()) {
+            self.fill_from_license(at, signal);
+        }
+        signal.firmware = signal.firmware.or((row.heartbeats > 0).then_some(row.firmware));
+        signal.facts.online_hours = Some(self.online_hours(slot));
+        if signal.address.is_some_and(|address| address.as_bytes() == row.places.here()) {
+            signal.facts.network = signal.facts.network.or(self.facts_at(slot).network);
+        }
+    }
+
+    pub(super) fn fill_from_sale(&self, at: u32, signal: &mut Signal) {
+        let Some((license, batch)) = self.licenses.get(at).and_then(|it| Some((it, self.batch_of(it)?)))
+        else {
+            return;
+        };
+        signal.batch = Some(batch.batch);
+        signal.reseller = Some(batch.reseller.clone());
+        signal.plan = self.plan_of(license).map(|plan| plan.name.clone());
+    }
+
+    pub(super) fn fill_from_license(&self, at: u32, signal: &mut Signal) {
+        let days =
+            self.licenses.get(at).map(|license| self.stamp.millis_since(license.created_at) / DAY_MILLIS);
+        signal.facts.license = self.id_of_license(at);
+        signal.facts.license_days = days.and_then(|days| days.try_into().ok());
+        signal.facts.customer = self.customer_of(at);
+    }
+
+    pub(crate) fn customer_of(&self, license: u32) -> Option<CustomerDigest> {
+        let key = self.additions.customer_key.or(self.unlogged_customer_key)?;
+        Some(key.digest(self.additions.billing.customers.get(license)?))
     }
 }

@@ -57,6 +57,12 @@ pub struct Tally {
     /// The highest count that any one bucket reached. `most_of` is the subject of that bucket.
     pub most: u64,
     pub most_of: Option<FlagSubject>,
+    /// The signals that matched `where`, or lacked a fact that is needed to tell.
+    #[serde(default)]
+    pub candidates: u64,
+    /// For each fact that the rule needs, the number of candidates that lacked it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub missing: BTreeMap<String, u64>,
 }
 
 impl Tally {
@@ -91,6 +97,8 @@ pub(crate) struct Trial {
     pub lots: BTreeMap<RecordDigest, LotId>,
     /// The sizes of the groups of the last proof or counted signal, for the flag that it raises.
     pub sizes: GroupSizes,
+    /// The last signal that raised a flag. The flag's own signal has the same facts about its device.
+    pub cause: Option<Signal>,
     /// What each scenario counted.
     pub tallies: BTreeMap<String, Tally>,
     /// The largest number of steps that were held at the same time because automation was stopped.
@@ -98,6 +106,14 @@ pub(crate) struct Trial {
 }
 
 impl Trial {
+    pub(crate) fn note_missing_facts(&mut self, set: &ScenarioSet, signal: &Signal) {
+        for (scenario, missing) in set.iter().filter_map(|one| Some((one, one.missing_facts(signal)?))) {
+            let tally = self.tallies.entry(scenario.name.clone()).or_default();
+            tally.candidates += 1;
+            missing.into_iter().for_each(|field| *tally.missing.entry(field.to_string()).or_default() += 1);
+        }
+    }
+
     pub(crate) fn note_source(&mut self, signal: &Signal) {
         match &signal.source {
             Some(source) if signal.source_is_licensed => drop(self.licensed_sources.insert(source.clone())),

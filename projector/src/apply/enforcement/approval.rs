@@ -7,11 +7,12 @@ use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::rules::policy::EscalationStep;
 use crate::state::case::Ask;
+use crate::vocabulary::FlagClass;
 use crate::vocabulary::subject::FlagSubject;
 use events::case_number::CaseNumber;
 use events::time::Timestamp;
 use events::vocabulary::policy::Decision;
-use events::vocabulary::shared::{FlagKind, OperationKind};
+use events::vocabulary::shared::OperationKind;
 use events::vocabulary::{StepApproved, StepRejected};
 
 impl Step<'_> {
@@ -98,11 +99,11 @@ impl WorkingState {
     /// The case with a pending approval request for this step, for the open flag of this kind.
     pub(crate) fn case_asking(
         &self,
-        kind: FlagKind,
+        class: FlagClass,
         subject: &FlagSubject,
         step: OperationKind,
     ) -> Option<u32> {
-        let flag = self.index.open_flags.get(&(kind, subject.clone()))?;
+        let flag = self.index.open_flags.get(&(class, subject.clone()))?;
         let at = *self.index.reactions.cases.get(flag)?;
         let ask = self.cases.get(at)?.ask.as_ref()?;
         (ask.kind == step && !ask.settled).then_some(at)

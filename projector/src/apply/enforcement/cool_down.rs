@@ -32,15 +32,8 @@ impl Step<'_> {
                 self.state.timers.set(until, Timer::HandsOffEnds, slot);
             }
             FlagSubject::Source(source) => self.state.bans.cool_downs.insert(source, until),
-            // Automation never restricts these subjects.
-            FlagSubject::Record(_)
-            | FlagSubject::Lot(_)
-            | FlagSubject::Station(_)
-            | FlagSubject::Region(_)
-            | FlagSubject::Address(_)
-            | FlagSubject::Reseller(_)
-            | FlagSubject::Batch(_)
-            | FlagSubject::Code(_) => {}
+            // Automation never restricts other subjects.
+            _ => {}
         }
     }
 }

@@ -5,7 +5,7 @@ use crate::apply::changes::Change;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::rules::signal::{Signal, SignalKind};
+use crate::rules::signal::{LicenseChangeKind, Signal, SignalKind};
 use crate::state::device_history::HistoryEvent;
 use crate::state::license::{CodeStatus, NO_DEVICE};
 use crate::state::subscription::ChangeDetail;
@@ -145,6 +145,7 @@ impl Step<'_> {
         let edit = former.and_then(|at| self.state.edit_by_timer(at, "another license took the device"));
         if let Some(edit) = edit.filter(|edit| !edit.license.has_ended()) {
             self.store_ledger(&edit, self.state.ledger(edit.at), None);
+            self.signal_license(edit.at, LicenseChangeKind::Detached);
             self.state.licenses.get_mut(edit.at).into_iter().for_each(|it| it.slot = NO_DEVICE);
         }
     }
@@ -156,6 +157,7 @@ impl Step<'_> {
         };
         self.attach(at, slot, HistoryEvent::LicenseAssigned { license });
         self.note_unstored_change(at);
+        self.signal_license(at, LicenseChangeKind::Attached);
         if let Some(sold) = self.state.licenses.get(at).and_then(|license| self.state.batch_of(license)) {
             self.changed(Change::LicenseActivated {
                 license,
@@ -212,7 +214,7 @@ impl Step<'_> {
         let Some((from, to)) = self.state.device_at(former).zip(self.state.device_at(slot)) else { return };
         self.attach(edit.at, slot, HistoryEvent::LicenseCame { license: edit.id, from });
         self.record_move(edit, LicenseMove::Transferred { from, to }, None, ChangeDetail::None);
-        self.signal(Signal::of_device(SignalKind::LicenseMoved, to));
+        self.signal(self.attributed(Signal::of_device(SignalKind::LicenseMoved, to)));
     }
 
     fn attach(&mut self, at: u32, slot: Slot, history: HistoryEvent) {

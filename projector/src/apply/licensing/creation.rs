@@ -8,6 +8,7 @@ use crate::apply::projector::Projector;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
+use crate::rules::signal::LicenseChangeKind;
 use crate::state::billing::catalog_key;
 use crate::state::index::Index;
 use crate::state::ledger::{Fact, Ledger, Origin, PeriodTerms};
@@ -232,7 +233,10 @@ impl Step<'_> {
         match self.state.license_by_id(&event.license) {
             None => Outcome::Declined(Decline::UnknownLicense),
             Some(_) if !fits(&event.customer) => Outcome::Declined(Decline::Malformed),
-            Some(at) if self.set_customer(at, &event.customer) => Outcome::Accepted,
+            Some(at) if self.set_customer(at, &event.customer) => {
+                self.signal_license(at, LicenseChangeKind::CustomerChanged);
+                Outcome::Accepted
+            }
             Some(_) => Outcome::Duplicate,
         }
     }
@@ -269,6 +273,7 @@ impl Step<'_> {
         self.state.change_account(at, |account| account.ledger = Ledger::default().pack());
         self.refer(code, &event.reference);
         self.set_customer(at, &event.customer);
+        self.signal_license(at, LicenseChangeKind::Created);
         at
     }
 

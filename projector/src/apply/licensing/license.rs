@@ -106,7 +106,7 @@ impl Step<'_> {
         self.skip_leases_of(to, at);
         self.give_license(to, at, HistoryEvent::LicenseCame { license: event.license, from: event.from });
         self.set_license_timers(at);
-        self.signal(Signal::of_device(SignalKind::LicenseMoved, event.to));
+        self.signal(self.attributed(Signal::of_device(SignalKind::LicenseMoved, event.to)));
         Ok(())
     }
 
@@ -233,7 +233,7 @@ impl Step<'_> {
         if let Some(device) =
             record.map(|record| record.factory.device).filter(|_| self.state.trial.is_none())
         {
-            self.signal(Signal::of_device(SignalKind::LicenseSuspended, device));
+            self.signal(self.attributed(Signal::of_device(SignalKind::LicenseSuspended, device)));
         }
     }
 

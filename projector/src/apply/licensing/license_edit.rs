@@ -143,6 +143,7 @@ impl Step<'_> {
         let (index, stamp, by, reason) = (self.index, self.now, clip(edit.by), clip(edit.reason));
         let change =
             LicenseChange { index, stamp, license, what, by, reason, cancelled_from, detail, before, undoes };
+        self.signal_license_change(edit, &change);
         match self.state.licenses.get(edit.at).map(|license| license.slot) {
             Some(NO_DEVICE) => self.license_changed(edit.at),
             _ => self.changed(Change::LicenseMoved((&change).into())),

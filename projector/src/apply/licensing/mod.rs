@@ -9,7 +9,7 @@ mod lease_floor;
 mod ledger_changes;
 mod ledger_status;
 mod license;
-mod license_edit;
+pub(super) mod license_edit;
 mod period_plan;
 mod plan;
 mod recall;

@@ -18,7 +18,7 @@ use events::vocabulary::operation::Cause;
 use events::vocabulary::retention::ReferenceKey;
 use std::collections::BTreeSet;
 
-const ERASED: &str = "(erased)";
+pub(super) const ERASED: &str = "(erased)";
 
 impl WorkingState {
     /// The devices that have or had a license.
@@ -62,7 +62,7 @@ fn conceal(key: &ReferenceKey, reference: &mut String) {
     }
 }
 
-fn erase(text: &mut String) {
+pub(super) fn erase(text: &mut String) {
     if !text.is_empty() {
         *text = ERASED.to_owned();
     }
@@ -105,6 +105,7 @@ impl Step<'_> {
                 }
             }
         }
+        self.erase_from_rules(&licenses, &devices);
         licenses.iter().for_each(|at| self.erase_license(*at, &key));
         for device in &devices {
             let Some(slot) = self.state.slot_of(device) else { continue };
@@ -202,6 +203,7 @@ impl Step<'_> {
     pub(super) fn forget_label_and_networks(&mut self, slot: Slot) {
         let WorkingState { stored, index, .. } = &mut *self.state;
         index.labels.rename(&mut stored.labels, slot, "");
+        stored.set_network_facts(slot, Default::default());
         let Some((row, record)) = stored.device_mut(slot) else { return };
         let network = *std::mem::take(&mut row.places).here();
         Index::recount(&mut index.addresses, (network != Network::default()).then_some(network), None);

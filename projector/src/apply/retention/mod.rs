@@ -3,4 +3,5 @@
 mod erasure;
 mod policy;
 mod retirement;
+mod rule_facts;
 mod sweep;

@@ -6,7 +6,7 @@ use crate::apply::clones::holder::HolderPosition;
 use crate::apply::outcome::{LicenseGrant, Outcome};
 use crate::apply::step::Step;
 use crate::features;
-use crate::rules::signal::{Signal, SignalKind, minutes_between};
+use crate::rules::signal::{LicenseChangeKind, Signal, SignalKind, minutes_between};
 use crate::state::device_history::HistoryEvent;
 use crate::state::index::Index;
 use crate::state::license::{CodeStatus, License, license_id};
@@ -311,6 +311,8 @@ impl Step<'_> {
         if row.legitimacy == Legitimacy::Provisioned {
             self.set_legitimacy(slot, Legitimacy::Legitimate);
         }
+        self.signal_license(license, LicenseChangeKind::Created);
+        self.signal_license(license, LicenseChangeKind::Attached);
         let (license, device) = (license_id(digest), self.state.records.get(slot)?.factory.device);
         self.changed(Change::LicenseActivated {
             license,

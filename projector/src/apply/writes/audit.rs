@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 
 /// A write before it is applied: its caller, and what each event would change.
 pub(crate) struct AttributedWrite {
-    caller: WriteAttributed,
+    pub caller: WriteAttributed,
     events: Vec<Option<Summary>>,
     /// A restore repeats unrelated changes in one batch, and each gets its own record.
     is_restore: bool,

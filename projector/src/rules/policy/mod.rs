@@ -118,6 +118,8 @@ pub(crate) struct Finding {
     pub scenario: Option<String>,
     /// That scenario is experimental, so only simulated policies respond to the flag.
     pub reports_only: bool,
+    /// Its kind means nothing, so only a policy that names the scenario responds.
+    pub has_own_flags: bool,
 }
 
 impl Policy {
@@ -151,6 +153,7 @@ impl Policy {
         names(&self.lots, &finding.lot)
             && names(&self.scenarios, &finding.scenario)
             && self.flags.contains(&finding.kind)
+            && (self.scenarios.is_some() || !finding.has_own_flags)
             && (self.simulate || !finding.reports_only)
     }
 }

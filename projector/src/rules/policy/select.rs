@@ -57,8 +57,8 @@ impl PolicyTargets {
             let name = item.get_ref().as_str().unwrap_or_default();
             // The shipped policies name these scenarios, and an upgraded cluster can adopt those policies without
             // having the scenarios.
-            let for_service = || shipped().get(name).filter(|one| one.needs_level_12()).map(|one| one.raises);
-            match self.scenarios.get(name).map(|finds| finds.kind).or_else(for_service) {
+            let of_newer = || shipped().get(name).filter(|one| one.is_newer_than(11)).map(|one| one.raises);
+            match self.scenarios.get(name).map(|finds| finds.kind).or_else(of_newer) {
                 Some(kind) => drop(raised.insert(kind)),
                 None => return reader.refuse(&item.span(), self.no_scenario(name)),
             }

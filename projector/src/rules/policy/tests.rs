@@ -134,7 +134,13 @@ fn a_policy_for_one_scenario_coexists_with_the_policy_for_its_flag_kind() {
     let policies = read(&[general, &own("own")].concat()).unwrap();
     let answer = |scenario: Option<&str>| {
         let scenario = scenario.map(str::to_owned);
-        let finding = Finding { kind: FlagKind::Simulator, lot: None, scenario, reports_only: false };
+        let finding = Finding {
+            kind: FlagKind::Simulator,
+            lot: None,
+            scenario,
+            reports_only: false,
+            has_own_flags: false,
+        };
         answering(&policies, &finding).map(|policy| policy.name.clone()).collect::<Vec<_>>()
     };
     assert_eq!(answer(Some("card-farm")), ["own"]);

@@ -73,7 +73,7 @@ impl Scenario {
         } else {
             self.capacity >= other.capacity
         };
-        (&self.name, self.raises) == (&other.name, other.raises)
+        (&self.name, self.flag_class()) == (&other.name, other.flag_class())
             && self.selects_as(other)
             && holds_more
             && self.share >= other.share

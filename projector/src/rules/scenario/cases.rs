@@ -3,9 +3,9 @@
 //! ```toml
 //! [[case]]
 //! name    = "a shop tries a dozen codes"
-//! raises  = "code_bruteforce"               # or "nothing": legitimate behavior
+//! rule    = "code-guessing-source"          # the rule that must raise a flag
+//! raises  = "code_bruteforce"               # optional with `rule`; "nothing" for legitimate behavior
 //! on      = "source eu.shop-7"              # optional
-//! scenario = "code-guessing-source"         # optional: the scenario that must raise the flag
 //! active  = 8                               # optional: the devices of each group, or { address = 8, lot = 5000 }
 //! signals = [{ signal = "code_refused", times = 12, every = "1m", source = "eu.shop-7", device = "*" }]
 //! ```
@@ -16,10 +16,16 @@ use super::limits::LEAK_MILLIS_MAX;
 use super::read::has_no;
 use crate::rules::file::{Item, Mistakes, Read, Reader, RuleError};
 use crate::rules::signal::{
-    CodeTrouble, Detail, Field, SIZED, SharingReason, Signal, SignalKind, Value, WEEKDAYS,
+    CodeTrouble, Detail, Field, LicenseChangeKind, NetworkChangeKind, SIZED, SharingReason, Signal,
+    SignalKind, WEEKDAYS,
 };
 use crate::vocabulary::subject::FlagSubject;
-use events::ids::{AddressDigest, CodeBatchId, CodeDigest, DeviceId, LotId, RecordDigest, StationId};
+use events::ids::{
+    AddressDigest, CodeBatchId, CodeDigest, CustomerDigest, DeviceId, LicenseId, LotId, RecordDigest,
+    StationId,
+};
+use events::vocabulary::billing::HoldName;
+use events::vocabulary::network::parse_asn;
 use events::vocabulary::rejection::TamperReason;
 use events::vocabulary::shared::{ComponentKind, Factor, FlagKind, OperationKind};
 use sha2::{Digest, Sha256};
@@ -32,7 +38,7 @@ const SIGNALS_MAX: u32 = 1_000_000;
 pub(crate) const NOTHING: &str = "nothing";
 
 /// The fields of a case, and the fields of a signal series other than the signal's own.
-const CASE_FIELDS: [&str; 6] = ["name", "raises", "on", "scenario", "active", "signals"];
+const CASE_FIELDS: [&str; 7] = ["name", "raises", "on", "rule", "scenario", "active", "signals"];
 
 const SIGNALS_EXAMPLE: &str =
     "[{ signal = \"code_refused\", times = 12, every = \"1m\", source = \"eu.shop-7\", device = \"*\" }]";
@@ -41,8 +47,8 @@ const SIGNALS_EXAMPLE: &str =
 #[derive(Clone, Debug)]
 pub struct Case {
     pub name: String,
-    /// The kind of flag, or [`NOTHING`].
-    pub(crate) raises: String,
+    /// The kind of flag, or [`NOTHING`]. `None` accepts any flag of the named rule.
+    pub(crate) raises: Option<String>,
     pub(crate) on: Option<Subject>,
     /// Which scenario must have raised it.
     pub(crate) scenario: Option<String>,
@@ -87,11 +93,15 @@ impl Reader<'_> {
             field => field,
         };
         let name = need("name", "\"a shop tries a dozen codes\"");
-        let raises = need("raises", "\"code_bruteforce\", or \"nothing\"");
+        let rule = table.get("rule").or(table.get("scenario"));
+        let raises = match rule {
+            Some(_) => table.get("raises"),
+            None => need("raises", "\"nothing\", or else rule = \"NAME\""),
+        };
         let signals = need("signals", SIGNALS_EXAMPLE);
         let text = |key: &str, item| self.text(item, key, "a text in quotes").map(str::to_owned);
         let name = name.and_then(|item| wrong.keep(text("name", item)));
-        let scenario = wrong.keep(table.get("scenario").map(|item| text("scenario", item)).transpose());
+        let scenario = wrong.keep(rule.map(|item| text("rule", item)).transpose());
         let on = wrong.keep(table.get("on").map(|item| self.subject(item)).transpose());
         let kinds: Vec<_> = FlagKind::ALL.iter().map(|kind| kind.as_str()).chain([NOTHING]).collect();
         let kind = |text: &str| kinds.contains(&text).then(|| text.to_owned());
@@ -101,7 +111,7 @@ impl Reader<'_> {
         let case = || {
             Some(Case {
                 name: name?,
-                raises: raises?,
+                raises,
                 on: on?,
                 scenario: scenario?,
                 active: active?,
@@ -201,10 +211,7 @@ fn subject(text: &str) -> Result<FlagSubject, String> {
     };
     let mut signal = Signal::new(SignalKind::Flag);
     signal.set(field, name.trim(), 0)?;
-    match signal.value(field) {
-        Some(Value::Subject(subject)) => Ok(subject),
-        Some(_) | None => id,
-    }
+    signal.subject(field).map_or(id, Ok)
 }
 
 impl SignalSeries {
@@ -218,8 +225,8 @@ impl SignalSeries {
 }
 
 impl Signal {
-    fn set(&mut self, field: Field, text: &str, number: u64) -> Result<(), String> {
-        let word = if text == "*" { format!("* {number}") } else { text.to_owned() };
+    fn set(&mut self, field: Field, text: &str, serial: u64) -> Result<(), String> {
+        let word = if text == "*" { format!("* {serial}") } else { text.to_owned() };
         let digest: [u8; 32] = Sha256::digest(format!("{field} {word}")).into();
         fn id<const N: usize>(digest: &[u8; 32]) -> [u8; N] {
             std::array::from_fn(|at| digest[at])
@@ -247,6 +254,30 @@ impl Signal {
                 self.source = Some(source.parse().map_err(|error: events::ids::IdError| error.to_string())?);
             }
             Field::Reseller => self.reseller = Some(word),
+            Field::License => {
+                self.facts.license = Some(text.parse().unwrap_or(LicenseId::from_bytes(id(&digest))))
+            }
+            Field::Customer => {
+                self.facts.customer = Some(text.parse().unwrap_or(CustomerDigest::from_bytes(id(&digest))))
+            }
+            Field::Caller => self.caller = Some(word.to_ascii_lowercase()),
+            Field::Role => self.role = Some(word.to_ascii_lowercase()),
+            Field::Country if text == "*" => {
+                let letters = [serial / 26, serial].map(|part| char::from(b'A' + (part % 26) as u8));
+                self.facts.network.country = Some(String::from_iter(letters).parse()?);
+            }
+            Field::Country => self.facts.network.country = Some(text.parse()?),
+            Field::Asn => {
+                self.facts.network.asn = Some(parse_asn(text).unwrap_or(u32::from_le_bytes(id(&digest))))
+            }
+            Field::Network => self.facts.network.kind = Some(text.parse()?),
+            Field::Hold => {
+                self.kind.read(field, text)?;
+                self.hold = HoldName::ALL.into_iter().find(|hold| hold.as_str() == text);
+            }
+            Field::LicenseDays => self.facts.license_days = Some(number()?),
+            Field::OnlineHours => self.facts.online_hours = Some(number()?),
+            Field::Days => self.days = Some(number()?),
             Field::Subject => {
                 let subject = match text {
                     "*" => FlagSubject::Device(DeviceId::from_bytes(id(&digest))),
@@ -273,7 +304,7 @@ impl Signal {
                 self.kind.read(field, text)?;
                 self.weekday = (0..).zip(WEEKDAYS).find(|(_, day)| *day == text).map(|(number, _)| number);
             }
-            Field::Reason | Field::Operation | Field::Factor | Field::Kind | Field::Part => {
+            Field::Reason | Field::Operation | Field::Factor | Field::Kind | Field::Part | Field::Change => {
                 self.kind.read(field, text)?;
                 self.detail = detail(field, text);
             }
@@ -288,6 +319,9 @@ fn detail(field: Field, text: &str) -> Option<Detail> {
     }
     match field {
         Field::Operation => named(OperationKind::ALL, OperationKind::as_str, text).map(Detail::Operation),
+        Field::Change => LicenseChangeKind::named(text)
+            .map(Detail::License)
+            .or(NetworkChangeKind::named(text).map(Detail::Network)),
         Field::Factor => named(Factor::ALL, Factor::as_str, text).map(Detail::Factor),
         Field::Kind => named(FlagKind::ALL, FlagKind::as_str, text).map(Detail::Flag),
         Field::Part => named(ComponentKind::ALL, ComponentKind::as_str, text).map(Detail::Part),

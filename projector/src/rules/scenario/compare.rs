@@ -92,7 +92,7 @@ impl Reader<'_> {
         }
         let same = self.field(need("same")?, "same", on, |_| true)?;
         if !same.names_somebody() || !signal.has(same) {
-            let shared = on.fields().iter().filter(|field| field.names_somebody() && signal.has(**field));
+            let shared = on.fields().into_iter().filter(|field| field.names_somebody() && signal.has(*field));
             let shared = shared.map(|field| field.as_str()).collect::<Vec<_>>().join(", ");
             let what = format!(
                 "`same` must be a subject field of both `{on}` and `{signal}`: {shared}; got `{same}`"

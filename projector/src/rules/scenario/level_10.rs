@@ -53,7 +53,9 @@ impl ScenarioSet {
     /// This set without the features of level 11.
     #[must_use]
     pub fn for_level_10(&self) -> ScenarioSet {
-        ScenarioSet { scenarios: self.iter().map(|one| (one.name.clone(), one.for_level_10())).collect() }
+        ScenarioSet {
+            scenarios: self.for_level(11).iter().map(|one| (one.name.clone(), one.for_level_10())).collect(),
+        }
     }
 
     /// Whether a reader of level 10 would refuse its text.

@@ -1,9 +1,10 @@
 //! Scenarios for readers of feature level 11 or later: members and command lines of earlier releases. They reject a whole
-//! text that names an unknown signal, so they get a placeholder for each such scenario.
+//! text that names an unknown signal or field, so they get a placeholder for each such scenario.
 
-use super::limits::{CAPACITY_MAX, LEAK_MILLIS_MIN};
+use super::limits::{CAPACITY_MAX, LEAK_MILLIS_MIN, RELEASED_SCENARIOS_MAX};
 use super::{Scenario, ScenarioSet, Status};
-use crate::rules::signal::{Field, SignalKind};
+use crate::features;
+use crate::rules::signal::{Field, SignalKind, Value};
 
 impl Scenario {
     /// Whether it uses a signal of authorizers.
@@ -12,8 +13,17 @@ impl Scenario {
         self.signals().any(SignalKind::is_usage)
     }
 
-    pub(super) fn is_newer_than(&self, level: u16) -> bool {
+    pub(crate) fn is_newer_than(&self, level: u16) -> bool {
         self.signals().any(|signal| !signal.is_known_at(level))
+            || level < features::BUSINESS_RULES && self.has_newer_fields()
+    }
+
+    fn has_newer_fields(&self) -> bool {
+        let mut values = self.all_conditions().flat_map(|(_, all)| all).flat_map(|(_, values)| values);
+        self.has_own_flags
+            || self.fields_used().any(|(signal, field)| !signal.own_fields().contains(&field))
+            || self.keys().any(|field| matches!(field, Field::Plan | Field::Firmware))
+            || values.any(|value| matches!(value, Value::Subject(subject) if !subject.is_released()))
     }
 
     /// A placeholder raises no flags. It keeps the name, flag kind and subject, so that policies that name it pass the
@@ -33,10 +43,11 @@ impl Scenario {
             after: None,
             without: None,
             utc_offset_minutes: None,
-            group_by: if on.has(self.group_by) { self.group_by } else { Field::Source },
+            group_by: if on.own_fields().contains(&self.group_by) { self.group_by } else { Field::Source },
             distinct: None,
             capacity: CAPACITY_MAX,
             share: None,
+            has_own_flags: false,
             leak_every_millis: LEAK_MILLIS_MIN,
             ..self.clone()
         }
@@ -47,7 +58,13 @@ impl ScenarioSet {
     /// This set with a placeholder for each scenario whose signals a reader of this level does not know.
     #[must_use]
     pub fn for_level(&self, level: u16) -> ScenarioSet {
-        ScenarioSet { scenarios: self.iter().map(|one| (one.name.clone(), one.for_level(level))).collect() }
+        let shown = self.iter().filter(|one| !self.is_hidden(one, level));
+        ScenarioSet { scenarios: shown.map(|one| (one.name.clone(), one.for_level(level))).collect() }
+    }
+
+    /// Whether the scenario gets no placeholder, because the reader would reject so many.
+    fn is_hidden(&self, scenario: &Scenario, level: u16) -> bool {
+        scenario.has_own_flags && level < features::BUSINESS_RULES && self.len() >= RELEASED_SCENARIOS_MAX
     }
 
     /// Whether it names a signal that a reader of this level does not know.
@@ -82,7 +99,7 @@ impl ScenarioSet {
         for whole in newer() {
             let restores = match self.get(&whole.name) {
                 Some(sent) => *sent == whole.for_level(level),
-                None => !has_placeholders,
+                None => !has_placeholders || in_force.is_hidden(whole, level),
             };
             if restores && self.scenarios.insert(whole.name.clone(), whole.clone()).is_none() {
                 kept.push(whole.name.clone());

@@ -13,6 +13,7 @@ pub(crate) mod compare;
 mod level_10;
 mod level_11;
 mod loops;
+mod missing_facts;
 mod read;
 pub(crate) mod set;
 pub(crate) mod shipped;
@@ -21,6 +22,7 @@ mod text;
 pub use compare::OtherSignal;
 
 use super::signal::{Field, Signal, SignalKind, Value};
+use crate::vocabulary::FlagClass;
 use events::vocabulary::shared::FlagKind;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -28,14 +30,17 @@ use std::collections::BTreeMap;
 /// Limits on scenarios, which bound their memory and processing time.
 pub mod limits {
     /// Scenarios of one set.
-    pub const SCENARIOS_MAX: usize = 64;
+    pub const SCENARIOS_MAX: usize = 128;
+    /// Scenarios with `raises`. Released command lines read no more than this.
+    pub const RELEASED_SCENARIOS_MAX: usize = 64;
     /// The text of one set, in bytes.
     pub const TEXT_BYTES_MAX: usize = events::limits::SCENARIOS_BYTES_MAX;
     /// The capacity of a bucket.
     pub const CAPACITY_MAX: u32 = 1_000_000;
     /// The capacity of a bucket that counts distinct values.
     pub const DISTINCT_MAX: u32 = 256;
-    /// Memory slots of one scenario: each group uses one, plus one for each further value that it stores.
+    /// Memory slots of a scenario whose groups are not bounded by the fleet. Each group uses one, plus one for each
+    /// further value that it stores.
     pub const PLACES_MAX: usize = 8_192;
     /// The bucket capacity per active device.
     pub const PER_DEVICE_MAX: u32 = 1_000;
@@ -70,6 +75,9 @@ impl Status {
         self.into_str()
     }
 }
+
+/// The `kind` of the flags of a rule without `raises`. Released clients know no kind that fits better.
+const DEFAULT_KIND: FlagKind = FlagKind::CodeReuse;
 
 /// Fields of a signal, each with the values that it may have.
 pub type Conditions = Vec<(Field, Vec<Value>)>;
@@ -111,6 +119,10 @@ pub struct Scenario {
     pub share: Option<u32>,
     pub leak_every_millis: u64,
     pub raises: FlagKind,
+    /// The file has no `raises`. Its flags are never merged with those of other rules, and only a policy that names the
+    /// rule responds to them.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_own_flags: bool,
     /// Legitimate causes of the same signals.
     pub honest: Vec<String>,
 }
@@ -120,7 +132,40 @@ impl Scenario {
     #[must_use]
     pub fn is_about(&self, signal: &Signal) -> bool {
         let holds = |condition| self.holds(condition, signal);
-        self.on == signal.kind && self.conditions.iter().all(holds) && !self.except.iter().any(holds)
+        // Without a database, `except = { country = "DE" }` must not match the whole fleet.
+        let is_unknown = |field: Field| field.is_network_fact() && signal.value(field).is_none();
+        self.on == signal.kind
+            && self.conditions.iter().all(holds)
+            && !self.except.iter().any(|it| holds(it) || is_unknown(it.0))
+    }
+
+    pub(crate) fn flag_class(&self) -> FlagClass {
+        FlagClass { kind: self.raises, rule: self.has_own_flags.then(|| self.name.as_str().into()) }
+    }
+
+    /// Each field that it reads, with the kind of signal.
+    pub(crate) fn fields_used(&self) -> impl Iterator<Item = (SignalKind, Field)> + '_ {
+        let counted = self
+            .conditions
+            .iter()
+            .chain(&self.except)
+            .map(|(field, _)| *field)
+            .chain(self.distinct)
+            .chain(self.keys());
+        let others = self.others().flat_map(|other| {
+            other
+                .conditions
+                .iter()
+                .map(|(field, _)| *field)
+                .chain([other.same])
+                .map(|field| (other.signal, field))
+        });
+        counted.map(|field| (self.on, field)).chain(others)
+    }
+
+    /// The fields by which it stores buckets and waiting signals.
+    pub(crate) fn keys(&self) -> impl Iterator<Item = Field> + '_ {
+        self.others().map(|other| other.same).chain([self.group_by])
     }
 
     /// The kinds of signals that it needs.
@@ -155,6 +200,11 @@ impl Scenario {
     }
 
     fn holds(&self, (field, wanted): &(Field, Vec<Value>), signal: &Signal) -> bool {
+        if *field == Field::Role {
+            // A user may have several.
+            let mut roles = signal.role.iter().flat_map(|roles| roles.split(", "));
+            return roles.any(|role| wanted.contains(&Value::Word(role.to_owned())));
+        }
         self.value(signal, *field).is_some_and(|value| wanted.iter().any(|wanted| wanted.takes(&value)))
     }
 }

@@ -4,7 +4,7 @@ use super::limits::{
     CAPACITY_MAX, CONDITIONS_MAX, DISTINCT_MAX, HONEST_MAX, LEAK_MILLIS_MAX, LEAK_MILLIS_MIN, NAME_CHARS_MAX,
     VALUES_MAX, WORDS_CHARS_MAX,
 };
-use super::{Conditions, Scenario, Status};
+use super::{Conditions, DEFAULT_KIND, Scenario, Status};
 use crate::rules::file::{Item, Mistakes, Name, Read, Reader};
 use crate::rules::signal::{Field, SignalKind, Value};
 use crate::text::{excerpt, near};
@@ -36,7 +36,9 @@ const FIELDS: [(&str, &str); 18] = [
 ];
 
 /// Signals that every legitimate terminal causes, so a single one must not raise a flag.
-const EVERYDAY: [SignalKind; 7] = [
+const EVERYDAY: [SignalKind; 9] = [
+    SignalKind::LicenseChanged,
+    SignalKind::NetworkChanged,
     SignalKind::Activated,
     SignalKind::Resumed,
     SignalKind::Rekeyed,
@@ -81,12 +83,12 @@ impl Reader<'_> {
             Some(()) => wrong.keep(fields.need(key)),
             None => fields.get(key),
         };
-        let [on, group_by, capacity, leak_every, raises] =
-            ["on", "group_by", "capacity", "leak_every", "raises"].map(&mut need);
+        let [on, group_by, capacity, leak_every] =
+            ["on", "group_by", "capacity", "leak_every"].map(&mut need);
         let signals = names(SignalKind::ALL, SignalKind::as_str);
         let on = on.and_then(|item| wrong.keep(self.word(item, "on", SignalKind::named, &signals)));
         let leak_every_millis = leak_every.and_then(|item| wrong.keep(self.leak_every(item)));
-        let raises = raises.and_then(|item| wrong.keep(self.raises(item)));
+        let raises = wrong.keep(fields.get("raises").map_or(Ok(DEFAULT_KIND), |item| self.raises(item)));
         let number = |item| self.number(item, "version", u32::MAX, "");
         let version = wrong.keep(fields.get("version").map_or(Ok(1), number));
         let status =
@@ -154,6 +156,7 @@ impl Reader<'_> {
                 share,
                 leak_every_millis: leak_every_millis?,
                 raises: raises?,
+                has_own_flags: fields.get("raises").is_none(),
                 honest: honest?,
             })
         };
@@ -256,7 +259,7 @@ impl Reader<'_> {
         on: SignalKind,
         is_good: fn(Field) -> bool,
     ) -> Read<Field> {
-        let fields: Vec<_> = on.fields().iter().copied().filter(|field| is_good(*field)).collect();
+        let fields: Vec<_> = on.fields().into_iter().filter(|field| is_good(*field)).collect();
         let fields = names(&fields, Field::as_str);
         let wanted = format!("one of {}, in quotes", fields.join(", "));
         let text = self.text(item, key, &wanted)?;
@@ -297,7 +300,7 @@ impl Reader<'_> {
         for (name, value) in table {
             let text = name.get_ref();
             let Some(field) = Field::named(text).filter(|field| on.has(*field)) else {
-                return self.refuse(&name.span(), has_no(on, text, &names(on.fields(), Field::as_str)));
+                return self.refuse(&name.span(), has_no(on, text, &names(&on.fields(), Field::as_str)));
             };
             let one = std::slice::from_ref(value);
             let items = value.get_ref().as_array().map_or(one, |array| array);

@@ -1,6 +1,6 @@
 //! Reads scenarios from one text or several, and checks what concerns the whole set. Each error has its line.
 
-use super::limits::{SCENARIOS_MAX, TEXT_BYTES_MAX};
+use super::limits::{RELEASED_SCENARIOS_MAX, SCENARIOS_MAX, TEXT_BYTES_MAX};
 use super::{Scenario, ScenarioSet, loops};
 use crate::rules::file::{Item, Read, Reader, RuleError};
 use std::collections::BTreeMap;
@@ -35,10 +35,11 @@ impl ScenarioSet {
             let text = files.get(file).map_or("", |(_, text)| *text);
             (file, RuleError::at(text, Some(offset..offset), what))
         };
-        if let Some((place, first)) = all.get(SCENARIOS_MAX) {
+        let excess = all.iter().filter(|(_, one)| !one.has_own_flags).nth(RELEASED_SCENARIOS_MAX);
+        if let Some((place, first)) = excess.or(all.get(SCENARIOS_MAX)) {
             let what = format!(
-                "a set has at most {SCENARIOS_MAX} scenarios, and [scenario.{}] exceeds that limit; there are {}. Merge \
-                 rules that differ in only one value by using a list in `where`",
+                "a set has at most {RELEASED_SCENARIOS_MAX} scenarios with `raises` and {SCENARIOS_MAX} in all, and [scenario.{}] \
+                 exceeds that limit; there are {}. Merge rules that differ in only one value by using a list in `where`",
                 first.name,
                 all.len()
             );

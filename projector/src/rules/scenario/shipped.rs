@@ -24,18 +24,19 @@ macro_rules! shipped {
 shipped! {
     "code-bruteforce",
     "code-reuse",
-    "downgrade",
     "flood",
     "forgery",
     "impossible-travel",
     "license-moves",
     "lot-leak",
-    "parts",
+    "networks",
     "replay",
+    "resellers",
     "rollback",
     "service",
-    "silence",
     "simulator",
+    "staff",
+    "subscribers",
     "zombie",
 }
 

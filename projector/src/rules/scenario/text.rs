@@ -54,7 +54,9 @@ impl Scenario {
             (None, _) => {}
         }
         line("leak_every", quoted(&duration(self.leak_every_millis)));
-        line("raises", quoted(self.raises.as_str()));
+        if !self.has_own_flags {
+            line("raises", quoted(self.raises.as_str()));
+        }
         if !self.honest.is_empty() {
             let honest: Vec<_> = self.honest.iter().map(|honest| quoted(honest)).collect();
             line("honest", format!("[{}]", honest.join(", ")));

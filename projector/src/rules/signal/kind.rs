@@ -86,6 +86,10 @@ words! {
         ServiceCrowdedAddress => "service_crowded_address",
         /// A node closed a NATS connection, because the device held too many at one address.
         ConnectionLeaked => "connection_leaked",
+        /// Any change of a license, by any route.
+        LicenseChanged => "license_changed",
+        /// A device connects for the first time, or from another address than before.
+        NetworkChanged => "network_changed",
     }
 }
 
@@ -142,6 +146,62 @@ words! {
         Part => "part",
         /// The amount that an authorizer reported: requests per minute, networks or devices.
         Amount => "amount",
+        License => "license",
+        /// The keyed digest of the license's customer.
+        Customer => "customer",
+        /// The API token or user that made the change.
+        Caller => "caller",
+        Role => "role",
+        /// The age of the license.
+        LicenseDays => "license_days",
+        /// How long the device has sent heartbeats, in its whole life.
+        OnlineHours => "online_hours",
+        Country => "country",
+        Asn => "asn",
+        /// Whether the address is fixed, mobile or hosting.
+        Network => "network",
+        /// What changed about the license or the network.
+        Change => "change",
+        /// The hold that was placed or lifted.
+        Hold => "hold",
+        /// How much service time the change added or removed.
+        Days => "days",
+    }
+}
+
+words! {
+    /// What happened to a license.
+    LicenseChangeKind {
+        Created => "created",
+        Attached => "attached",
+        Detached => "detached",
+        Moved => "moved",
+        Paid => "paid",
+        Credited => "credited",
+        Goodwill => "goodwill",
+        ToppedUp => "topped_up",
+        Renewed => "renewed",
+        Refunded => "refunded",
+        HoldPlaced => "hold_placed",
+        HoldLifted => "hold_lifted",
+        Cancelled => "cancelled",
+        CancellationWithdrawn => "cancellation_withdrawn",
+        Expired => "expired",
+        PlanChanged => "plan_changed",
+        CustomerChanged => "customer_changed",
+        CodeIssued => "code_issued",
+        ConvertedToCode => "converted_to_code",
+        Undone => "undone",
+    }
+}
+
+words! {
+    /// The largest known difference between a device's network and its previous one.
+    NetworkChangeKind {
+        First => "first",
+        Address => "address",
+        Provider => "provider",
+        Country => "country",
     }
 }
 
@@ -168,9 +228,20 @@ words! {
 impl SignalKind {
     /// The fields that a signal of this kind may have. Each is present only if its value is known.
     #[must_use]
-    pub const fn fields(self) -> &'static [Field] {
+    pub fn fields(self) -> Vec<Field> {
+        Field::ALL.iter().copied().filter(|field| self.has(*field)).collect()
+    }
+
+    /// The fields of this kind before feature level 14 added the common ones.
+    pub(crate) const fn own_fields(self) -> &'static [Field] {
         use Field::*;
         match self {
+            SignalKind::LicenseChanged => {
+                &[Device, Source, Region, Address, Lot, Station, Reseller, Batch, Change, Hold, Days, Minutes]
+            }
+            SignalKind::NetworkChanged => {
+                &[Device, Source, Region, Address, NewAddress, Lot, Station, Reseller, Batch, Change]
+            }
             SignalKind::Activated => &[
                 Device, Source, Region, Address, NewAddress, Lot, Station, Reseller, Batch, Minutes, Hour,
                 Firmware, BootCount, Mismatched, First, Plan, Weekday,
@@ -239,7 +310,25 @@ impl SignalKind {
 
     #[must_use]
     pub fn has(self, field: Field) -> bool {
-        self.fields().contains(&field)
+        use Field::*;
+        let own = self.own_fields();
+        match field {
+            Hour | Weekday => true,
+            License | Customer | Plan | Firmware | LicenseDays | OnlineHours => own.contains(&Device),
+            Country | Asn | Network => own.contains(&Address),
+            Caller | Role => matches!(
+                self,
+                SignalKind::LicenseChanged | SignalKind::LicenseMoved | SignalKind::LicenseSuspended
+            ),
+            // A terminal with an assigned license opens its first session without a code.
+            First | Mismatched | Minutes if self == SignalKind::Rekeyed => true,
+            _ => own.contains(&field),
+        }
+    }
+
+    /// Whether a restore or a stolen keyring can cause it for a legitimate device.
+    pub(crate) const fn depends_on_sessions(self) -> bool {
+        !matches!(self, SignalKind::LicenseChanged | SignalKind::NetworkChanged)
     }
 
     /// Whether it comes from usage reports of authorizers, which need level 12.
@@ -259,6 +348,7 @@ impl SignalKind {
     pub(crate) const fn is_known_at(self, level: u16) -> bool {
         match self {
             SignalKind::ConnectionLeaked => level >= features::CONNECTION_LEAKS,
+            SignalKind::LicenseChanged | SignalKind::NetworkChanged => level >= features::BUSINESS_RULES,
             _ => level >= 12 || !self.is_usage(),
         }
     }
@@ -272,38 +362,14 @@ impl SignalKind {
 impl Field {
     /// Whether it names a subject that a scenario can count by and flag.
     pub(crate) const fn names_somebody(self) -> bool {
-        match self {
-            Field::Device
-            | Field::Source
-            | Field::Region
-            | Field::Address
-            | Field::Lot
-            | Field::Station
-            | Field::Reseller
-            | Field::Batch
-            | Field::Code
-            | Field::Record
-            | Field::Subject => true,
-            Field::From
-            | Field::Minutes
-            | Field::Hour
-            | Field::Firmware
-            | Field::BootCount
-            | Field::Mismatched
-            | Field::Directed
-            | Field::First
-            | Field::NewAddress
-            | Field::Reason
-            | Field::Operation
-            | Field::Factor
-            | Field::Known
-            | Field::Elsewhere
-            | Field::Plan
-            | Field::Weekday
-            | Field::Part
-            | Field::Amount
-            | Field::Kind => false,
-        }
+        use Field::*;
+        matches!(self, Device | Source | Region | Address | Lot | Station | Reseller | Batch | Code | Record)
+            || matches!(self, Subject | License | Customer | Caller | Plan | Firmware | Country | Asn)
+    }
+
+    /// Whether it comes from the operator's MMDB files.
+    pub(crate) const fn is_network_fact(self) -> bool {
+        matches!(self, Field::Country | Field::Asn | Field::Network)
     }
 
     /// Whether its values are true and false.

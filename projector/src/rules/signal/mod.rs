@@ -11,7 +11,7 @@ mod kind;
 mod sizes;
 mod value;
 
-pub use kind::{CodeTrouble, Field, SharingReason, SignalKind};
+pub use kind::{CodeTrouble, Field, LicenseChangeKind, NetworkChangeKind, SharingReason, SignalKind};
 pub use sizes::GroupSizes;
 pub(crate) use sizes::SIZED;
 pub use value::Value;
@@ -19,9 +19,12 @@ pub(crate) use value::WEEKDAYS;
 
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{
-    AddressDigest, CodeBatchId, CodeDigest, DeviceId, LotId, RecordDigest, RegionName, SourceId, StationId,
+    AddressDigest, CodeBatchId, CodeDigest, CustomerDigest, DeviceId, LicenseId, LotId, RecordDigest,
+    RegionName, SourceId, StationId,
 };
 use events::time::Timestamp;
+use events::vocabulary::billing::HoldName;
+use events::vocabulary::network::NetworkFacts;
 use events::vocabulary::rejection::TamperReason;
 use events::vocabulary::shared::{ComponentKind, Factor, FlagKind, OperationKind};
 use serde::{Deserialize, Serialize};
@@ -52,6 +55,11 @@ pub struct Signal {
     pub firmware: Option<u32>,
     pub boot_count: Option<u32>,
     pub amount: Option<u32>,
+    pub days: Option<u32>,
+    pub hold: Option<HoldName>,
+    pub caller: Option<String>,
+    pub role: Option<String>,
+    pub facts: Facts,
     pub mismatched: bool,
     pub directed: bool,
     pub first: bool,
@@ -68,6 +76,16 @@ pub struct Signal {
     pub source_is_licensed: bool,
 }
 
+/// What the state says about a signal's license, device and address. A back-test has only the copy in the signal.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Facts {
+    pub license: Option<LicenseId>,
+    pub customer: Option<CustomerDigest>,
+    pub license_days: Option<u32>,
+    pub online_hours: Option<u32>,
+    pub network: NetworkFacts,
+}
+
 /// Fields that only specific kinds have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Detail {
@@ -78,6 +96,8 @@ pub enum Detail {
     Flag(FlagKind),
     Part(ComponentKind),
     Sharing(SharingReason),
+    License(LicenseChangeKind),
+    Network(NetworkChangeKind),
 }
 
 /// A duration in the form used by a signal's `minutes` field.
@@ -96,6 +116,8 @@ impl Detail {
             Detail::Flag(kind) => kind.as_str(),
             Detail::Part(part) => part.as_str(),
             Detail::Sharing(reason) => reason.as_str(),
+            Detail::License(change) => change.as_str(),
+            Detail::Network(change) => change.as_str(),
         }
     }
 }
@@ -125,6 +147,11 @@ impl Signal {
             firmware: None,
             boot_count: None,
             amount: None,
+            days: None,
+            hold: None,
+            caller: None,
+            role: None,
+            facts: Facts::default(),
             mismatched: false,
             directed: false,
             first: false,

@@ -1,8 +1,10 @@
 //! Values of a signal's fields, and their text form.
 
-use super::{CodeTrouble, Field, SharingReason, Signal, SignalKind};
+use super::{CodeTrouble, Field, LicenseChangeKind, NetworkChangeKind, SharingReason, Signal, SignalKind};
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{IdError, RegionName, SourceId};
+use events::vocabulary::billing::HoldName;
+use events::vocabulary::network::NetworkKind;
 use events::vocabulary::rejection::TamperReason;
 use events::vocabulary::shared::{ComponentKind, Factor, FlagKind, OperationKind};
 use serde::{Deserialize, Serialize};
@@ -54,6 +56,8 @@ impl Signal {
     pub(crate) fn subject(&self, field: Field) -> Option<FlagSubject> {
         match self.value(field)? {
             Value::Subject(subject) => Some(subject),
+            Value::Word(name) if field == Field::Plan => Some(FlagSubject::Plan(name)),
+            Value::Number(version) if field == Field::Firmware => Some(FlagSubject::Firmware(version)),
             _ => None,
         }
     }
@@ -88,6 +92,17 @@ impl Signal {
             Field::Code => self.code.map(FlagSubject::Code),
             Field::Record => self.record.map(FlagSubject::Record),
             Field::Subject => self.subject.clone(),
+            Field::License => self.facts.license.map(FlagSubject::License),
+            Field::Customer => self.facts.customer.map(FlagSubject::Customer),
+            Field::Caller => self.caller.clone().map(FlagSubject::Caller),
+            Field::Country => self.facts.network.country.map(FlagSubject::Country),
+            Field::Asn => self.facts.network.asn.map(FlagSubject::Asn),
+            Field::Network => return self.facts.network.kind.map(|kind| Value::Word(kind.to_string())),
+            Field::Role => return self.role.clone().map(Value::Word),
+            Field::Hold => return self.hold.map(|hold| Value::Word(hold.as_str().to_owned())),
+            Field::LicenseDays => return number(self.facts.license_days),
+            Field::OnlineHours => return number(self.facts.online_hours),
+            Field::Days => return number(self.days),
             Field::From => return self.from.as_ref().map(|from| Value::Word(from.to_string())),
             Field::Minutes => return number(self.minutes),
             Field::Hour => return number(self.hour),
@@ -102,7 +117,7 @@ impl Signal {
             Field::Elsewhere => return Some(Value::YesNo(self.elsewhere)),
             Field::Plan => return self.plan.clone().map(Value::Word),
             Field::Weekday => return self.weekday.map(weekday),
-            Field::Reason | Field::Operation | Field::Factor | Field::Kind | Field::Part => {
+            Field::Reason | Field::Operation | Field::Factor | Field::Kind | Field::Part | Field::Change => {
                 return self.detail.map(|detail| Value::Word(detail.as_str().to_owned()));
             }
         };
@@ -127,6 +142,12 @@ impl SignalKind {
             Field::Kind => FlagKind::ALL.iter().map(|kind| kind.as_str()).collect(),
             Field::Part => ComponentKind::ALL.iter().map(|part| part.as_str()).collect(),
             Field::Weekday => WEEKDAYS.to_vec(),
+            Field::Change if self == SignalKind::NetworkChanged => {
+                NetworkChangeKind::ALL.iter().map(|change| change.as_str()).collect()
+            }
+            Field::Change => LicenseChangeKind::ALL.iter().map(|change| change.as_str()).collect(),
+            Field::Network => NetworkKind::ALL.iter().map(|kind| kind.as_str()).collect(),
+            Field::Hold => HoldName::ALL.map(HoldName::as_str).to_vec(),
             _ => Vec::new(),
         }
     }
@@ -148,11 +169,22 @@ impl SignalKind {
             Field::Code => FlagSubject::Code(id(text)?),
             Field::Record => FlagSubject::Record(id(text)?),
             Field::Subject => text.parse()?,
+            Field::License | Field::Customer | Field::Caller | Field::Country | Field::Asn => {
+                format!("{field} {text}").parse()?
+            }
             Field::From => return id::<RegionName>(text).map(|region| Value::Word(region.to_string())),
-            Field::Minutes | Field::Hour | Field::Firmware | Field::BootCount | Field::Amount => {
+            Field::Minutes
+            | Field::Hour
+            | Field::Firmware
+            | Field::BootCount
+            | Field::Amount
+            | Field::LicenseDays
+            | Field::OnlineHours
+            | Field::Days => {
                 return number(text);
             }
             Field::Plan => return Ok(Value::Word(text.to_owned())),
+            Field::Role => return Ok(Value::Word(text.to_ascii_lowercase())),
             Field::Mismatched
             | Field::Directed
             | Field::First
@@ -161,7 +193,15 @@ impl SignalKind {
             | Field::Elsewhere => {
                 return text.parse().map(Value::YesNo).map_err(|_| "expected true or false".to_owned());
             }
-            Field::Reason | Field::Operation | Field::Factor | Field::Kind | Field::Part | Field::Weekday => {
+            Field::Reason
+            | Field::Operation
+            | Field::Factor
+            | Field::Kind
+            | Field::Part
+            | Field::Weekday
+            | Field::Change
+            | Field::Network
+            | Field::Hold => {
                 let words = self.words(field);
                 let found = words.contains(&text).then(|| Value::Word(text.to_owned()));
                 return found.ok_or_else(|| format!("expected one of {}", words.join(", ")));

@@ -4,6 +4,7 @@ mod bans;
 mod leaks;
 mod login_rules;
 mod logins;
+mod networks;
 mod outage;
 mod sources;
 mod storm;

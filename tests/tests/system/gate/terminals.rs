@@ -17,7 +17,7 @@ const HOME: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 7);
 const ELSEWHERE: Ipv4Addr = Ipv4Addr::new(127, 0, 2, 7);
 
 /// Starts the terminal at this address, waits until it has a session, and stops it. Its flash contents are kept.
-async fn boot(world: &World, code: Option<&String>, from: Ipv4Addr) -> TerminalReport {
+pub(super) async fn boot(world: &World, code: Option<&String>, from: Ipv4Addr) -> TerminalReport {
     let mut fleet = SimulatedFleet::start(FleetPlan {
         nats_url: world.nats.url(),
         login: Login::Gate(Some(from.into())),

@@ -11,11 +11,12 @@ use events::vocabulary::Event;
 
 /// The kinds of event that no action produces.
 const EXEMPT: &[&str] = &[
-    // The factory's events are logged before a run starts.
+    // The factory's events and this key are logged before a run starts.
     "LotCreated",
     "StationCertified",
     "DeviceProvisioned",
     "HardwareKeyProvisioned",
+    "CustomerKeySet",
     // The simulated log has no members and no Merkle tree.
     "MemberAdded",
     "MemberRemoved",

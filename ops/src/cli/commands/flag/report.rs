@@ -120,11 +120,11 @@ fn in_words(report: &Report) -> String {
 }
 
 fn of_kind(found: &FindingSummary) -> String {
-    let FindingSummary { kind, findings, open, first, last, devices, .. } = found;
+    let FindingSummary { rules, findings, open, first, last, devices, .. } = found;
     let findings = counted(*findings, "flag");
     let on = if *devices == 0 { String::new() } else { format!(" on {}", counted(*devices, "device")) };
     let when = if first == last { format!("{first}") } else { format!("{first} to {last}") };
-    format!("{kind}: {findings}{on}, {when}; {} open", thousands(*open))
+    format!("{}: {findings}{on}, {when}; {} open", control::output::joined(rules, ", "), thousands(*open))
 }
 
 fn one(LatestFinding { flag, subject, says }: &LatestFinding) -> String {

@@ -119,7 +119,7 @@ pub(super) async fn answer(
 const COLUMNS: &[Column<HeldStep>] = &[
     ("flag", |held| held.flag.to_string()),
     ("raised", |held| held.found_at.to_string()),
-    ("kind", |held| held.kind.to_string()),
+    ("rule", |held| held.flag_name().to_owned()),
     ("scenario", |held| held.scenario.clone().unwrap_or_else(|| "(proven)".to_owned())),
     ("subject", |held| held.subject.to_string()),
     ("step", |held| held.step.to_string()),

@@ -13,8 +13,8 @@ use anyhow::Result;
 use clap::Args;
 use control::exit_code::code_of;
 use control::offline::{Moment, Span};
-use control::output::{Format, counted, joined, line};
-use control::views::scenarios::steps_in_words;
+use control::output::{Format, counted, joined, line, size};
+use control::views::scenarios::{gaps, steps_in_words};
 use events::time::Timestamp;
 use nodes_api::{
     AdoptScenarios, Done, RefusalCode, ScenarioReport, ScenarioStanding, ScenarioText, ScenariosInForce,
@@ -291,13 +291,20 @@ fn human_change(
             Some(policies) => format!("matches policy {}", policies.join(", ")),
             None => "no policy responds".to_owned(),
         };
-        text.push_str(&format!(": {}, raises {}, {follows}", now.status.as_str(), now.raises));
+        let raises = if now.has_own_flags { String::new() } else { format!(" raises {},", now.raises) };
+        text.push_str(&format!(": {},{raises} {follows}", now.status.as_str()));
     }
     let mut more = |what: String| text.push_str(&format!("\n         {what}"));
     fields.iter().for_each(|field| more(field.to_string()));
     let unknown = said.report.unknown_names.get(name).map(Vec::as_slice).unwrap_or_default();
     unknown.iter().for_each(|who| more(format!("unknown        {who}")));
     let tested = said.back_test.iter().flat_map(|test| &test.scenarios).find(|hits| hits.scenario == *name);
+    if let Some(full) = said.report.bytes_when_full.get(name).filter(|bytes| **bytes > 0) {
+        let used =
+            tested.map_or_else(String::new, |hits| format!("{} on history, ", size(hits.memory.bytes)));
+        more(format!("memory         {used}about {} if every bucket is full", size(*full)));
+    }
+    tested.into_iter().flat_map(gaps).for_each(|gap| more(format!("on history     {gap}")));
     if let Some(hits) = tested.filter(|hits| hits.raised == 0) {
         more(match hits.counted.signals {
             0 => "on history     no flags: no matching signals".to_owned(),
@@ -407,6 +414,7 @@ mod tests {
     fn demoting_a_noisy_rule_warns_that_its_open_flags_still_trigger_actions() {
         let (before, now) = (set(&[("a", "stable"), ("b", "stable")]), set(&[("a", "experimental")]));
         let standing = |name: &str| ScenarioStanding {
+            memory: Default::default(),
             name: name.into(),
             version: 1,
             status: Status::Stable,
@@ -426,6 +434,7 @@ mod tests {
         let scenarios = vec![standing("a"), standing("b")];
         let known = ScenariosInForce { adopted: None, scenarios, proven: Vec::new(), allowed: Vec::new() };
         let report = ScenarioReport {
+            bytes_when_full: BTreeMap::new(),
             answered_by: [("a".to_owned(), Vec::new())].into(),
             idle_policies: vec!["own".into()],
             unknown_names: [("a".to_owned(), vec!["the cluster knows no reseller conrer-shop".to_owned()])]

@@ -24,6 +24,16 @@ pub(super) fn tuned(active: &ScenarioSet) -> Vec<String> {
     active.iter().filter(is_tuned).map(|scenario| scenario.name.clone()).collect()
 }
 
+/// The names of the active rules that are unmodified defaults of a release, and are no longer shipped.
+pub(super) fn withdrawn(active: &ScenarioSet) -> Vec<String> {
+    let defaults = shipped();
+    active
+        .iter()
+        .filter(|rule| defaults.get(&rule.name).is_none() && is_released(rule))
+        .map(|rule| rule.name.clone())
+        .collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

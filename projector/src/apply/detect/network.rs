@@ -1,0 +1,56 @@
+//! Records the network that a device connects from, and signals when it changes.
+
+use crate::apply::outcome::{Decline, Outcome};
+use crate::apply::step::Step;
+use crate::features;
+use crate::rules::signal::{Detail, NetworkChangeKind, Signal, SignalKind};
+use crate::state::index::Index;
+use crate::state::networks::Network;
+use events::ids::AddressDigest;
+use events::limits::USAGE_ENTRIES_MAX;
+use events::vocabulary::network::NetworkFacts;
+use events::vocabulary::{ConnectionSeen, NetworksDescribed};
+
+impl Step<'_> {
+    pub(crate) fn networks_described(&mut self, event: &NetworksDescribed) -> Outcome {
+        if event.entries.len() > USAGE_ENTRIES_MAX || !self.state.has_level(features::BUSINESS_RULES) {
+            return Outcome::Declined(Decline::Malformed);
+        }
+        self.networks.extend(event.entries.iter().map(|entry| (entry.address, entry.facts)));
+        Outcome::Accepted
+    }
+
+    pub(crate) fn connection_seen(&mut self, event: &ConnectionSeen) -> Outcome {
+        let slot = self.state.slot_of(&event.device);
+        let Some((slot, row)) = slot.and_then(|slot| Some((slot, self.state.rows.get_mut(slot)?))) else {
+            return Outcome::Declined(Decline::UnknownDevice);
+        };
+        let [left, reached] = [*row.places.here(), event.network]
+            .map(|network| (network != Network::default()).then_some(network));
+        row.places.arrive(event.network, self.now);
+        Index::recount(&mut self.state.index.addresses, left, reached);
+        let before = self.state.facts_at(slot).network;
+        let now = self.networks.get(&AddressDigest::from_bytes(event.network)).copied().unwrap_or_default();
+        if left == reached {
+            // Only the database has changed.
+            self.state.set_network_facts(slot, now.or(before));
+        } else {
+            self.state.set_network_facts(slot, now);
+            let change = left.map_or(NetworkChangeKind::First, |_| difference(before, now));
+            let signal =
+                Signal::of_device(SignalKind::NetworkChanged, event.device).with(Detail::Network(change));
+            self.signal(Signal { source: Some(event.source.clone()), ..signal });
+        }
+        Outcome::Accepted
+    }
+}
+
+fn difference(before: NetworkFacts, now: NetworkFacts) -> NetworkChangeKind {
+    let is_other_country = before.country.zip(now.country).is_some_and(|(before, now)| before != now);
+    match before.asn.zip(now.asn).map(|(before, now)| before != now) {
+        // A new country at the same provider is more often a corrected database than a journey.
+        Some(true) | None if is_other_country => NetworkChangeKind::Country,
+        Some(true) => NetworkChangeKind::Provider,
+        Some(false) | None => NetworkChangeKind::Address,
+    }
+}

@@ -1,0 +1,90 @@
+//! Erases a customer's digest and network facts from buckets, flags and exemptions.
+
+use super::erasure::{ERASED, erase};
+use crate::apply::decide::POLICY;
+use crate::apply::step::Step;
+use crate::apply::working_state::WorkingState;
+use crate::features;
+use crate::rules::signal::Value;
+use crate::vocabulary::subject::FlagSubject;
+use events::ids::{AddressDigest, CustomerDigest, DeviceId};
+use events::vocabulary::network::{Country, NetworkKind};
+use std::collections::BTreeSet;
+
+impl Step<'_> {
+    /// Runs while the licenses still have their customer.
+    pub(super) fn erase_from_rules(&mut self, licenses: &BTreeSet<u32>, devices: &BTreeSet<DeviceId>) {
+        if !self.state.has_level(features::BUSINESS_RULES) {
+            return;
+        }
+        let customers = BTreeSet::from_iter(licenses.iter().filter_map(|at| self.state.customer_of(*at)));
+        let mut subjects = Vec::from_iter(
+            licenses.iter().filter_map(|at| self.state.id_of_license(*at)).map(FlagSubject::License),
+        );
+        subjects.extend(devices.iter().copied().map(FlagSubject::Device));
+        subjects.extend(customers.iter().copied().map(FlagSubject::Customer));
+        subjects.iter().for_each(|subject| self.erase_facts_of(subject));
+        for (number, customer) in (0..).zip(customers) {
+            let serial = (u128::from(self.index) << 16 | number).to_le_bytes();
+            self.anonymize(customer, CustomerDigest::from_bytes(std::array::from_fn(|at| serial[at])));
+        }
+    }
+
+    fn erase_facts_of(&mut self, subject: &FlagSubject) {
+        let WorkingState { stored, index, .. } = &mut *self.state;
+        stored.detection.forget(subject);
+        stored.detection.allowed.get_mut(subject).into_iter().for_each(|it| erase(&mut it.reason));
+        for at in index.flags_of.get(subject).into_iter().flatten() {
+            let Some(flag) = stored.flags.get_mut(*at) else { continue };
+            let reviews = flag.cleared.iter_mut().chain(flag.confirmed.as_deref_mut());
+            reviews.filter(|it| it.by != POLICY).for_each(|review| erase(&mut review.reason));
+            flag.found.iter_mut().for_each(|found| found.members.retain(|it| !is_network_fact(&it.who)));
+        }
+    }
+
+    /// The customer's flags stay, under a digest that no reference has.
+    fn anonymize(&mut self, customer: CustomerDigest, anonymous: CustomerDigest) {
+        let [old, new] = [customer, anonymous].map(FlagSubject::Customer);
+        self.forget_escalations(&old, None);
+        let WorkingState { stored, index, .. } = &mut *self.state;
+        stored.detection.allowed.remove(&old);
+        stored.detection.counts.values_mut().for_each(|groups| groups.erase_customer(customer, anonymous));
+        for awaited in stored.detection.awaited.values_mut() {
+            awaited.pending.change_containing(customer.as_bytes(), |counted| match counted.group == old {
+                true => counted.group = new.clone(),
+                false => counted.distinct = Some(Value::Subject(new.clone())),
+            });
+        }
+        for at in index.flags_of.remove(&old).unwrap_or_default() {
+            let Some(flag) = stored.flags.get_mut(at) else { continue };
+            let is_open = flag.cleared.is_none();
+            if is_open {
+                index.close_flag(flag);
+            }
+            flag.subject = new.clone();
+            index.add_flag(at, flag.id, &new);
+            if is_open {
+                index.open_flag(flag, at);
+            }
+        }
+        let name = old.name();
+        for at in Vec::from_iter(
+            stored.flags.numbered_from(0).filter(|(_, flag)| flag.names(&name)).map(|(at, _)| at),
+        ) {
+            let members = stored
+                .flags
+                .get_mut(at)
+                .and_then(|flag| flag.found.as_mut())
+                .into_iter()
+                .flat_map(|it| &mut it.members);
+            members.filter(|it| it.who == name).for_each(|it| it.who = ERASED.to_owned());
+        }
+    }
+}
+
+fn is_network_fact(text: &str) -> bool {
+    text.parse::<AddressDigest>().is_ok()
+        || text.parse::<NetworkKind>().is_ok()
+        || text.parse::<Country>().is_ok_and(|country| country.as_str() == text)
+        || text.strip_prefix("AS").is_some_and(|number| number.parse::<u32>().is_ok())
+}
