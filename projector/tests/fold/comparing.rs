@@ -207,9 +207,11 @@ fn raised(fields: &str, case: &str) -> Vec<projector::view::FlagView> {
 fn pending_signals_per_scenario_are_bounded_and_flags_report_evictions() {
     let times = limits::PLACES_MAX + 5;
     let flags = raised(
-        &NEVER_AGAIN.replace("\"device\"\ncapacity = 0", "\"lot\"\ncapacity = 0"),
+        &NEVER_AGAIN
+            .replace("\"device\"\ncapacity = 0", "\"lot\"\ncapacity = 0")
+            .replace("same = \"device\"", "same = \"address\""),
         &format!(
-            "signals = [{{ signal = \"silent\", times = {times}, device = \"*\", lot = \"a\", plan = \"basic\" }}]"
+            "signals = [{{ signal = \"silent\", times = {times}, address = \"*\", lot = \"a\", plan = \"basic\" }}]"
         ),
     );
     assert_eq!((flags[0].count, flags[0].found.as_ref().unwrap().gave_way), (limits::PLACES_MAX as u64, 5));
@@ -306,9 +308,12 @@ fn an_invalid_comparison_is_rejected_with_its_line() {
 #[test]
 fn a_reader_of_level_10_keeps_or_removes_each_rule_by_its_name() {
     let all = shipped().with(&ScenarioSet::read(include_str!("../../../docs/frauds/rules.toml")).unwrap());
+    // A larger set has too many placeholders for such a reader.
+    let all = all
+        .without(&Vec::from_iter(all.iter().filter(|it| it.has_own_flags).skip(5).map(|it| it.name.clone())));
     assert_eq!(ScenarioSet::read(&all.text()), Ok(all.clone()));
     let older = ScenarioSet::read(&all.for_level_10().text()).unwrap();
     assert!(!older.needs_level_11() && older.len() == all.len());
-    let removed = ["part-exchanged".to_owned()];
+    let removed = ["free-months-in-a-row".to_owned()];
     assert_eq!(older.without(&removed).completed_from(&all), all.without(&removed));
 }

@@ -2,7 +2,7 @@
 
 use events::ids::DeviceId;
 use projector::RuleError;
-use projector::scenario::limits::SCENARIOS_MAX;
+use projector::scenario::limits::RELEASED_SCENARIOS_MAX;
 use projector::scenario::{ScenarioSet, cases, shipped};
 
 const GOOD: &str = "[scenario.a]\non = \"replayed\"\ngroup_by = \"source\"\ncapacity = 3\nleak_every = \"1h\"\nraises = \"replay\"\n";
@@ -43,7 +43,6 @@ fn a_field_that_is_missing_is_named_with_an_example() {
         ("group_by", "group_by = \"source\""),
         ("capacity", "capacity = 5"),
         ("leak_every", "leak_every = \"2h\""),
-        ("raises", "raises = \"code_bruteforce\""),
     ] {
         let without: String =
             GOOD.lines().filter(|line| !line.starts_with(field)).map(|l| format!("{l}\n")).collect();
@@ -136,7 +135,7 @@ fn a_contradictory_or_empty_selection_is_rejected() {
 fn a_duplicate_or_misplaced_entry_is_rejected_with_its_line() {
     refused(&with("capacity = 3", "capacity = 3\ncapacity = 4"), 5, &["`capacity` is defined twice"]);
     refused(&format!("{GOOD}{GOOD}"), 7, &["`a` is defined twice"]);
-    refused(&format!("{GOOD}[rule.b]\n"), 7, &["`rule` is unknown here", "[scenario.NAME]"]);
+    refused(&format!("{GOOD}[rules.b]\n"), 7, &["`rules` is unknown here", "[scenario.NAME]"]);
     refused(&with("[scenario.a]\n", ""), 1, &["`on` is outside of a scenario", "[scenario.NAME]"]);
     refused(&with("[scenario.a]", "[scenario]"), 2, &["`on` is in a scenario without a name"]);
     refused(&with("[scenario.a]", "[[scenario]]"), 1, &["with a name and single brackets"]);
@@ -162,7 +161,7 @@ fn all_errors_of_one_scenario_are_reported_together() {
     let misspelled = ScenarioSet::read(&with("capacity", "capactiy")).unwrap_err();
     assert_eq!(misspelled.lines().count(), 1, "it is not told as missing, too: {misspelled}");
     let empty = ScenarioSet::read("[scenario.a]\n").unwrap_err();
-    assert_eq!(empty.lines().count(), 5, "all that it needs: {empty}");
+    assert_eq!(empty.lines().count(), 4, "all that it needs: {empty}");
     refused(&format!("{GOOD}where = {{ source = \"eu.shop-*\" }}"), 7, &["wildcards are not supported"]);
     let of_reseller = with("\"replayed\"", "\"activated\"") + "where = { reseller = [\"a\", \"corner*\"] }\n";
     refused(&of_reseller, 7, &["wildcards are not supported", "got \"corner*\""]);
@@ -193,12 +192,14 @@ fn too_many_scenarios_are_refused_at_the_first_one_too_many() {
     let of = |count: usize| {
         (0..count).map(|at| with("scenario.a", &format!("scenario.s{at}"))).collect::<String>()
     };
-    assert_eq!(ScenarioSet::read(&of(SCENARIOS_MAX)).unwrap().len(), SCENARIOS_MAX);
-    let line = SCENARIOS_MAX * GOOD.lines().count() + 1;
+    assert_eq!(ScenarioSet::read(&of(RELEASED_SCENARIOS_MAX)).unwrap().len(), RELEASED_SCENARIOS_MAX);
+    let line = RELEASED_SCENARIOS_MAX * GOOD.lines().count() + 1;
     refused(&of(10_000), line, &["at most 64 scenarios", "[scenario.s64]", "there are 10000"]);
+    refused(&of(129).replace("raises", "#"), 128 * GOOD.lines().count() + 1, &["[scenario.s128]"]);
     let honest = format!("honest = [{}]\n", vec![format!("\"{}\"", "x".repeat(199)); 4].join(", "));
-    let wordy: String =
-        (0..SCENARIOS_MAX).map(|at| with("scenario.a", &format!("scenario.s{at}")) + &honest).collect();
+    let wordy: String = (0..RELEASED_SCENARIOS_MAX)
+        .map(|at| with("scenario.a", &format!("scenario.s{at}")) + &honest)
+        .collect();
     let error = ScenarioSet::read(&wordy).unwrap_err();
     assert!(error.line > 1 && error.what.contains("at most 49152 are allowed"), "{error}");
 }

@@ -11,7 +11,7 @@ use events::vocabulary::{
     AllowanceEnded, CodesRefused, ConfirmationWithdrawn, ConnectionSeen, FlagCleared, FlagConfirmed,
     PoliciesAdopted, ScenariosAdopted, SubjectAllowed, TamperReported,
 };
-use projector::scenario::{ScenarioSet, shipped};
+use projector::scenario::ScenarioSet;
 use projector::view::FlagSubject;
 use projector::{Decline, Outcome};
 
@@ -23,10 +23,10 @@ fn of_source(name: &str) -> FlagSubject {
     FlagSubject::Source(source(name))
 }
 
-/// A world that uses the shipped rules.
+/// A world that uses the shipped rules and the noisy examples.
 pub(crate) fn guarded() -> World {
     let mut world = World::new();
-    assert_eq!(adopt(&mut world, &shipped().text()), Outcome::Accepted);
+    assert_eq!(adopt(&mut world, &crate::shipped::with_noisy_examples().text()), Outcome::Accepted);
     world
 }
 

@@ -79,3 +79,7 @@ fn each_known_miss_is_missed_by_all_stable_scenarios_and_is_documented() {
         assert!(include_str!("../../../docs/red-team.md").contains(&case.name), "{}", case.name);
     }
 }
+
+pub(crate) fn with_noisy_examples() -> ScenarioSet {
+    shipped().with(&ScenarioSet::read(include_str!("../../../docs/frauds/noisy.toml")).unwrap())
+}

@@ -115,7 +115,7 @@ fn every_verdict_announces_an_offer_until_the_new_version_runs_without_growing_t
 #[test]
 fn firmware_below_the_floor_of_an_installed_update_is_a_rollback() {
     let mut world = World::new();
-    let text = projector::scenario::shipped().text();
+    let text = crate::shipped::with_noisy_examples().text();
     world.accept(ScenariosAdopted { text, by: "ada".into(), reason: "first".into() });
     let mut terminal = terminal::alive(&mut world, 1);
     let offer = signed_with_floor(&world, 1, 3, 2);

@@ -87,7 +87,7 @@ impl Environment {
             by: "redteam".to_owned(),
             reason: "with the examples".to_owned(),
         };
-        let _: nodes_api::Done = local.nodes.api.post("/v1/scenarios", &rules).await?;
+        local.nodes.api.post(nodes_api::endpoints::ADOPT_SCENARIOS, &rules).await?;
         let tap = local.tap().await?;
         let town = Lot::sell(&local, &dir.join("town"), honest, "corner-shop").await?;
         let user = local.source(&region(), TOWN, &SpeaksFor::Token(INBOX_TOKEN.to_owned()))?;

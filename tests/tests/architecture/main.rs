@@ -73,6 +73,7 @@ fn may_import(member: &str) -> &'static [&'static str] {
         // All crates except `ops` itself and `tests`.
         "ops" => &CRATES[..CRATES.len() - 2],
         "tests" => &[
+            "testkit",
             "simulation",
             "events",
             "projector",

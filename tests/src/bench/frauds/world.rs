@@ -8,7 +8,7 @@ use events::vocabulary::billing::{
 };
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
 use events::vocabulary::network::{DescribedNetwork, NetworkFacts};
-use events::vocabulary::shared::ComponentKind;
+use events::vocabulary::shared::{ComponentKind, OperationKind};
 use events::vocabulary::signal::CustomerKey;
 use events::vocabulary::*;
 use projector::scenario::ScenarioSet;
@@ -71,6 +71,14 @@ pub(super) fn network(number: u64, facts: NetworkFacts) -> DescribedNetwork {
         address: AddressDigest::from_bytes((number + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15).to_be_bytes()),
         facts,
     }
+}
+
+/// Carries out the pending command, if there is one other than a challenge.
+fn obeys(terminal: &mut Terminal, log: &Log) -> bool {
+    let pending = log.state.device(terminal.slot).and_then(|device| device.directive());
+    terminal.directive = pending.filter(|it| it.kind != OperationKind::Challenge);
+    terminal.obey();
+    terminal.directive.is_some()
 }
 
 impl World {
@@ -250,6 +258,7 @@ impl World {
             let terminal = &mut self.units[unit].terminal;
             if let Outcome::Activated(grant) | Outcome::Resumed(grant) = &outcomes[request] {
                 terminal.enter(grant);
+                obeys(terminal, &self.log);
                 let header = terminal.next_header(self.log.state.applied());
                 heartbeats.push(terminal.observed(&header).into());
             } else {
@@ -264,14 +273,18 @@ impl World {
 
     /// Each terminal that has a session sends one heartbeat.
     pub fn beat(&mut self, units: &[usize]) {
+        let mut events = Vec::new();
         let mut rows = Vec::with_capacity(units.len());
         for &unit in units {
             let terminal = &mut self.units[unit].terminal;
             if terminal.epoch != 0 {
                 let header = terminal.next_header(self.log.state.applied());
-                rows.push(terminal.row(&header));
+                match obeys(terminal, &self.log) {
+                    true => events.push(terminal.observed(&header).into()),
+                    false => rows.push(terminal.row(&header)),
+                }
             }
         }
-        self.log.append(&[], &rows);
+        self.log.append(&events, &rows);
     }
 }
