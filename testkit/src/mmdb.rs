@@ -50,7 +50,7 @@ pub fn database(networks: &[(&str, Value)]) -> Vec<u8> {
         ("description", encode(&serde_json::json!({ "en": "Test" }))),
         ("ip_version", short(6)),
         ("languages", field(11, 1, &encode(&"en".into()))),
-        ("node_count", encode(&nodes.len().into())),
+        ("node_count", field(6, 4, &(nodes.len() as u32).to_be_bytes())),
         ("record_size", short(32)),
     ]);
     [tree, vec![0; 16], data, b"\xab\xcd\xefMaxMind.com".to_vec(), metadata].concat()
@@ -59,6 +59,9 @@ pub fn database(networks: &[(&str, Value)]) -> Vec<u8> {
 fn encode(value: &Value) -> Vec<u8> {
     match value {
         Value::String(text) => field(2, text.len(), text.as_bytes()),
+        Value::Number(number) if let Ok(short) = u16::try_from(number.as_u64().unwrap()) => {
+            field(5, 2, &short.to_be_bytes())
+        }
         Value::Number(number) => field(6, 4, &(number.as_u64().unwrap() as u32).to_be_bytes()),
         Value::Bool(yes) => field(14, usize::from(*yes), &[]),
         other => {

@@ -34,7 +34,7 @@ fn address(text: &str) -> Option<Result<IpAddr, String>> {
         host.parse().map(|it: SocketAddr| it.ip()).or_else(|_| host.trim_matches(['[', ']']).parse()).ok()?;
     let least = if address.is_ipv4() { 24 } else { 48 };
     Some(match prefix.parse::<u8>().ok()? >= least {
-        true => Ok(address),
+        true => Ok(address.to_canonical()),
         false => Err(format!(
             "{text} has several /{least} networks; name each of them, or the provider as `asn NUMBER`"
         )),

@@ -124,11 +124,14 @@ impl Duties {
     /// to do.
     async fn found(&self) -> bool {
         let levels = &self.checkpoint_signer.levels;
-        let events = self.projector.read(|fold| {
-            founding_events(fold, levels, &self.rewrapper.keyring.current(), self.adopt_shipped)
-        });
-        if !events.is_empty() {
-            self.propose(events).await;
+        // The second batch has the events that need the new level.
+        for _ in 0..2 {
+            let events = self.projector.read(|fold| {
+                founding_events(fold, levels, &self.rewrapper.keyring.current(), self.adopt_shipped)
+            });
+            if !events.is_empty() {
+                self.propose(events).await;
+            }
         }
         self.projector.read(|fold| {
             fold.has_level(projector::SNAPSHOT_VERSION)

@@ -27,7 +27,8 @@ pub fn founding_events(
     if !fold.has_level(SNAPSHOT_VERSION) {
         events.push(LevelRaised { level: SNAPSHOT_VERSION }.into());
     }
-    if fold.customer_key().is_none() {
+    // An event of a new level can be proposed only after the level was raised.
+    if fold.has_level(SNAPSHOT_VERSION) && fold.customer_key().is_none() {
         events.push(CustomerKeySet { key: keyring.customer_key() }.into());
     }
     if adopt_shipped && fold.policies().is_none() {

@@ -119,7 +119,14 @@ fn read(path: &Path) -> Result<Reader<Vec<u8>>, String> {
     }
     let damaged = |error| format!("it is damaged or not an MMDB file ({error})");
     let reader = Reader::from_source(bytes).map_err(damaged)?;
-    reader.verify().map_err(damaged)?;
+    // The full check rejects a file without a description, which some writers omit.
+    match reader.metadata().description.is_empty() {
+        true => {
+            reader.networks(Default::default()).and_then(|mut all| all.try_for_each(|found| found.map(drop)))
+        }
+        false => reader.verify(),
+    }
+    .map_err(damaged)?;
     let mut sample = reader.networks(Default::default()).map_err(damaged)?.take(SAMPLED_NETWORKS).flatten();
     if sample.all(|found| record::facts(&found).is_unknown()) {
         return Err("it has no country, ASN or kind of network in a known layout".to_owned());

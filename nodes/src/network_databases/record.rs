@@ -27,21 +27,25 @@ pub(super) fn facts(record: &Record<'_>) -> NetworkFacts {
     let is_set = |path| field(record, path) == Some(true) || text(path) == Some("true");
     let kind = match IS_HOSTING.into_iter().any(is_set) {
         true => Some(NetworkKind::Hosting),
-        false if is_set("is_mobile") => Some(NetworkKind::Mobile),
+        false if is_set("is_mobile") || text("mcc").is_some_and(|code| !code.is_empty()) => {
+            Some(NetworkKind::Mobile)
+        }
         false => KIND.into_iter().filter_map(|path| kind(text(path)?)).max(),
     };
     NetworkFacts {
         country: COUNTRY.into_iter().find_map(|path| text(path).filter(|code| *code != "ZZ")?.parse().ok()),
-        asn: ASN
-            .into_iter()
-            .find_map(|path| field(record, path).or_else(|| parse_asn(text(path)?).ok()))
-            .filter(|asn| *asn != 0),
+        asn: ASN.into_iter().find_map(|path| asn(&field(record, path)?)).filter(|asn| *asn != 0),
         kind,
     }
 }
 
 fn field<'a, T: Deserialize<'a>>(record: &Record<'a>, path: &str) -> Option<T> {
     record.decode_path(&Vec::from_iter(path.split('.').map(PathElement::Key))).ok().flatten()
+}
+
+/// Writers use any integer type, or text.
+fn asn(value: &serde_json::Value) -> Option<u32> {
+    value.as_u64().map_or_else(|| parse_asn(value.as_str()?).ok(), |number| number.try_into().ok())
 }
 
 fn kind(text: &str) -> Option<NetworkKind> {

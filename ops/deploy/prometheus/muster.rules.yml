@@ -644,6 +644,14 @@ groups:
           summary: "TOKEN_EXPIRES: the API token of a service expires soon, or has just expired"
           next_step: "renew it with `muster token create` and the same --out directory, or run `muster token revoke` if it is no longer needed"
           runbook: docs/troubles.md#token_expires
+      - alert: MusterNetworkDatabaseUnusable
+        expr: muster_trouble{code="NETWORK_DATABASE_UNUSABLE"} == 1
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "NETWORK_DATABASE_UNUSABLE at {{ $labels.instance }}: the node cannot read an MMDB file, so rules see outdated network facts or none"
+          next_step: "replace the file, which the node reloads by itself, or remove it from `networks.databases`"
+          runbook: docs/troubles.md#network_database_unusable
       - alert: MusterUsageReportsRefused
         expr: muster_trouble{code="USAGE_REPORTS_REFUSED"} == 1
         for: 10m

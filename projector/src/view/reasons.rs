@@ -72,7 +72,7 @@ macro_rules! sentences {
                 let found = self.found.as_ref()?;
                 if found.says.is_empty() {
                     let (scenario, signal, subject) = (&found.scenario, &found.signal, self.subject.name());
-                    return Some(format!("scenario {scenario} counted {signal} signals of {subject}"))
+                    return Some(format!("rule {scenario} counted {signal} signals of {subject}"))
                         .filter(|_| !signal.is_empty());
                 }
                 let says = found.says.replace("{count}", &self.count.to_string());

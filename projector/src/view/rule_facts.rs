@@ -85,9 +85,15 @@ impl Projector {
 
     /// The numbers of a customer's licenses, among `count` starting at `from`; `None` past the end.
     #[must_use]
-    pub fn licenses_with_digest(&self, customer: CustomerDigest, from: u32, count: u32) -> Option<Vec<u32>> {
+    pub fn licenses_with_digest(
+        &self,
+        key: &CustomerKey,
+        customer: CustomerDigest,
+        from: u32,
+        count: u32,
+    ) -> Option<Vec<u32>> {
         among((from, count), self.state.licenses.len(), |at| {
-            (self.state.customer_of(at)? == customer).then_some(at)
+            (key.digest(self.state.additions.billing.customers.get(at)?) == customer).then_some(at)
         })
     }
 }

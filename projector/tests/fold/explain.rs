@@ -155,7 +155,7 @@ fn restricted_by(rule: &str, abilities: u8) -> (World, Terminal) {
 fn the_explanation_does_not_claim_a_flag_kind_that_the_evidence_does_not_show() {
     let (world, terminal) = restricted_by(NEW_CUSTOMERS, 0);
     let sentence = explain(&world, &terminal).sentence;
-    assert!(sentence.contains("scenario new counted activated signals"), "{sentence}");
+    assert!(sentence.contains("rule new counted activated signals"), "{sentence}");
     assert_eq!(notice(&world, &terminal).unwrap().reason(), "The operator restricted this terminal.");
     assert_eq!(the_case(&world, &terminal).reason, "The operator detected unusual use of this terminal.");
 }

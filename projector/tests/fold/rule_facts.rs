@@ -192,6 +192,9 @@ fn released_history_is_back_tested_and_its_missing_facts_are_named() {
     let (mut world, terminal) = subscriber_at(13);
     let rules = rule("refunds", "license_changed", "customer", 1, "where = { change = 'refunded' }")
         + &rule("abroad", "network_changed", "device", 0, "where = { change = 'country' }");
+    assert!(
+        ScenarioSet::read(&rule("elsewhere", "resumed", "device", 0, "except = { country = 'DE' }")).is_ok()
+    );
     for event in [
         Event::from(signed!(ScenariosAdopted { text: rules.clone() })),
         signed!(SubjectAllowed { subject: "asn 1".into(), until: world.now().plus_millis(DAY) }).into(),

@@ -9,7 +9,7 @@ troubles! {
     NETWORK_DATABASE_UNUSABLE {
         is_confidential: true, alert: warning("MusterNetworkDatabaseUnusable", "30m"),
         cause: "the node cannot read an MMDB file, so rules see outdated network facts or none",
-        next_step: "download the file again; the node reloads it by itself",
+        next_step: "replace the file, which the node reloads by itself, or remove it from `networks.databases`",
     }
     /// The node has answered an authorizer's usage report with an error.
     USAGE_REPORTS_REFUSED {

@@ -71,10 +71,11 @@ pub(in crate::api) async fn search(
             Some(at_network(&state, address, NetworkFacts::default(), &mut finds).await)
         }
         Ok(TypedSubject::Subject(FlagSubject::Customer(customer))) => {
+            let key = state.deps.keyring.current().customer_key();
             let mut numbers = Vec::new();
             look_through(
                 &state,
-                |it, from, count| it.licenses_with_digest(customer, from, count),
+                |it, from, count| it.licenses_with_digest(&key, customer, from, count),
                 |found| numbers.extend(found),
             )
             .await;
@@ -112,6 +113,8 @@ pub(in crate::api) async fn search(
             similar.retain(|found| unattached(found).is_none());
             state.read(|projector| add_licenses(projector, &mut similar));
             let why = if similar.is_empty() { why_nothing(words) } else { typing_error(&state, words) };
+            let why =
+                network.as_ref().map(|_| "no device last connected from this network".to_owned()).or(why);
             return Ok(Json(SearchAnswer { similar, why, network, ..SearchAnswer::default() }));
         }
     }

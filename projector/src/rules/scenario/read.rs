@@ -134,6 +134,7 @@ impl Reader<'_> {
             || without.iter().flatten().any(|without| EVERYDAY.contains(&without.signal));
         if let (Some(on), Some(0), Some([]), Some(item)) = (on, holds, wanted.as_deref(), capacity)
             && !selects_by_order
+            && !except.iter().flatten().any(|(field, _)| field.is_network_fact())
         {
             wrong.keep(self.counts_less_than_all(fields.name, on, item));
         }
