@@ -6,7 +6,7 @@ use anyhow::{Result, anyhow};
 use events::vocabulary::shared::FlagKind;
 use projector::scenario::cases::{self, Case};
 use projector::scenario::{Conditions, Scenario, ScenarioSet, Status};
-use projector::signal::Value;
+use projector::signal::{Field, Value};
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -102,6 +102,16 @@ fn facts(scenario: &Scenario) -> String {
     let mut facts = format!("signal = \"{}\", {} = \"somebody\"", scenario.on, scenario.group_by);
     if let Some(distinct) = scenario.distinct {
         let _ = write!(facts, ", {distinct} = \"*\"");
+    }
+    // A rule that excepts some kinds of network counts only the signals whose network is known.
+    let is_network = |(field, _): &&(Field, Vec<Value>)| *field == Field::Network;
+    if !scenario.conditions.iter().any(|it| is_network(&it))
+        && let Some((_, excepted)) = scenario.except.iter().find(is_network)
+        && let Some(kind) = ["fixed", "mobile", "hosting"]
+            .into_iter()
+            .find(|kind| excepted.iter().all(|value| value.to_string() != *kind))
+    {
+        let _ = write!(facts, ", network = \"{kind}\"");
     }
     facts + &meeting(&scenario.conditions)
 }

@@ -21,7 +21,8 @@ start_tpm() {
   rm -f "$1"/socket*
   swtpm socket --tpm2 --tpmstate "dir=$1" --server "type=unixio,path=$1/socket" --ctrl "type=unixio,path=$1/socket.ctrl" --flags not-need-init &
   tpm=$!
-  until [ -S "$1/socket" ]; do sleep 0.01; done
+  # A socket's file exists before it listens, which is flag 00010000.
+  until [ "$(grep -c " 00010000 .* $1/socket" /proc/net/unix)" -ge 2 ] && [ -S "$1/socket" ]; do sleep 0.01; done
 }
 "#;
 

@@ -118,7 +118,7 @@ async fn copies_are_flagged_and_stop_when_the_owner_types_the_code_and_the_token
 
     let data = stage.cluster.data_directory(1).unwrap();
     let replayed = site.run(&format!("device explain {device} --data {}", data.display()));
-    assert!(replayed.contains("impossible_travel"), "{replayed}");
+    assert!(replayed.contains("service-shared-identity"), "{replayed}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
