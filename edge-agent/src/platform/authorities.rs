@@ -1,8 +1,10 @@
-//! The CA certificates used to verify servers. They are reloaded for each connection, so renewing the file needs no
-//! restart.
+//! The CA certificates used to verify servers. A CA file is reloaded for each connection, and the system's store after
+//! a few seconds, so renewing them needs no restart.
 
+use super::boot_clock::Instant;
 use super::trusted_clock::TrustedClock;
 use fileio::text_file::read_pem;
+use parking_lot::Mutex;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
@@ -15,8 +17,10 @@ use rustls::{
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 const CHAIN_LENGTH_MAX: usize = 6;
+const SYSTEM_ROOTS_MAX_AGE: Duration = Duration::from_secs(5);
 
 /// Loads the CA certificates in `file`, or the system's. Certificates that this version cannot use are skipped.
 pub fn read(file: Option<&Path>) -> io::Result<RootCertStore> {
@@ -29,6 +33,20 @@ pub fn read(file: Option<&Path>) -> io::Result<RootCertStore> {
     };
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(certificates);
+    Ok(roots)
+}
+
+/// The system's store has hundreds of files. Loading it for each of a burst of connections would stall playback.
+fn cached_system_roots() -> io::Result<RootCertStore> {
+    static CACHE: Mutex<Option<(Instant, RootCertStore)>> = Mutex::new(None);
+    let mut cache = CACHE.lock();
+    if let Some((loaded, roots)) = &*cache
+        && loaded.elapsed() < SYSTEM_ROOTS_MAX_AGE
+    {
+        return Ok(roots.clone());
+    }
+    let roots = read(None)?;
+    *cache = Some((Instant::now(), roots.clone()));
     Ok(roots)
 }
 
@@ -136,7 +154,7 @@ impl ServerCertVerifier for Verifier {
         let roots = match &self.roots {
             Roots::File(file) => read_required(file)
                 .map_err(|error| format!("cannot use `ca_file` `{}`: {error}", file.display())),
-            Roots::System => read(None).map_err(|error| error.to_string()),
+            Roots::System => cached_system_roots().map_err(|error| error.to_string()),
             Roots::Listed(certificates) => Ok(parse(certificates)?),
             Roots::Unverified => return Ok(ServerCertVerified::assertion()),
         };
