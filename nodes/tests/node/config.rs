@@ -213,10 +213,10 @@ fn the_reference_names_every_field_that_the_code_knows_and_no_other() {
         "limits",
         "retention",
         "telemetry",
+        "networks",
     ];
-    let mut known: Vec<String> = ["", "peers", "members", "nats", "api", "api.tokens", "api.clients"]
-        .into_iter()
-        .chain(["webhooks", "raft", "limits", "retention", "telemetry"])
+    let mut known: Vec<String> = std::iter::once("")
+        .chain(tables)
         .flat_map(fields_of)
         .filter(|field| !tables.contains(&field.as_str()))
         .collect();
