@@ -125,9 +125,13 @@ mod tests {
     }
 
     fn judged(scenarios: &str, policies: Option<&str>) -> Report {
+        judged_among(100, scenarios, policies)
+    }
+
+    fn judged_among(terminals: usize, scenarios: &str, policies: Option<&str>) -> Report {
         let scenarios = ScenarioSet::read_adopted(scenarios).unwrap();
         let rules = Rules { scenarios, policies: policies.map(str::to_owned) };
-        let fleet = Fleet::new(Size { terminals: 100, new: 20 });
+        let fleet = Fleet::new(Size { terminals, new: 20 });
         let mut report = Report::new(&fleet, &rules, 1);
         report.add(World::new(&fleet.base, &fleet.start, 1).live(&rules, &AtomicBool::new(false)).unwrap());
         report
@@ -162,14 +166,14 @@ mod tests {
     fn playback_billing_and_address_changes_reach_the_rules() {
         let careless = [
             ("zaps", "service_rate_limited", "", 0),
-            ("firewall", "service_without_heartbeats", "", 0),
             ("pays", "license_changed", "change = \"paid\"", 0),
             ("nightly", "network_changed", "change = \"address\", network = \"fixed\"", 1),
         ];
         let text =
             careless.map(|(name, on, condition, capacity)| scenario(name, on, condition, capacity)).concat();
-        let report = judged(&text.replace("raises = \"simulator\"", ""), None);
-        assert_eq!(Vec::from_iter(report.rules.keys()), ["firewall", "nightly", "pays", "zaps"]);
+        // In a fleet of 100, no terminal has the `Home` profile.
+        let report = judged_among(200, &text.replace("raises = \"simulator\"", ""), None);
+        assert_eq!(Vec::from_iter(report.rules.keys()), ["nightly", "pays", "zaps"]);
     }
 
     #[test]

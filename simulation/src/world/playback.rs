@@ -112,3 +112,30 @@ impl World<'_> {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::World;
+    use crate::clock::DAY;
+    use crate::fleet::{Fleet, Size};
+    use crate::life::Life;
+    use crate::rules::Rules;
+    use projector::scenario::ScenarioSet;
+    use std::sync::atomic::AtomicBool;
+
+    /// A small fleet rarely has such a firewall by chance.
+    #[test]
+    fn playing_behind_a_firewall_reaches_the_rules() {
+        let rule = "[scenario.firewall]\nstatus = \"stable\"\non = \"service_without_heartbeats\"\n\
+                    group_by = \"device\"\ncapacity = 0\nleak_every = \"30d\"\n";
+        let rules = Rules { scenarios: ScenarioSet::read_adopted(rule).unwrap(), policies: None };
+        let fleet = Fleet::new(Size { terminals: 200, new: 20 });
+        let mut world = World::new(&fleet.base, &fleet.start, 1);
+        let until = world.now() + 2 * DAY;
+        for home in (0..world.terminals.len()).filter(|at| fleet.base.lives[*at] == Life::Home).take(5) {
+            world.terminals[home].blocked_until = until;
+        }
+        let outcome = world.live(&rules, &AtomicBool::new(false)).unwrap();
+        assert!(outcome.rules["firewall"].lives.contains_key(&Life::Home));
+    }
+}
