@@ -103,6 +103,10 @@ impl Proposer {
         Proposer(self.0.clone(), Some(log))
     }
 
+    pub(crate) fn is_simulated(&self) -> bool {
+        self.1.is_some()
+    }
+
     #[must_use]
     pub fn fence(&self) -> &Arc<Fence> {
         &self.0.deps.fence

@@ -106,6 +106,10 @@ async fn is_in_touch_within(state: &ApiState, time: Duration) -> bool {
 
 /// Waits until this node applied every entry that was committed before the call. False without a majority.
 async fn catch_up(state: &ApiState) -> bool {
+    // A simulation applies each entry at once, and Raft's indexes do not refer to its log.
+    if state.deps.proposer.is_simulated() {
+        return true;
+    }
     let Some(end) = end_of_majority(state).await else { return false };
     let mut applied = state.deps.projector.applied();
     applied.wait_for(|applied| *applied >= end).await.is_ok()
