@@ -92,6 +92,14 @@ def case_terminal_clocks():
         terminal.wire.set_route(True)
     cluster.start_site(clock("authorizer", 5 * DAY))
     terminal.start_local_proxy()
+
+    # The clock jumps while the terminal is off, and only the service is reachable.
+    terminal.stop()
+    terminal.configure(urls=[f"tls://{HOST}:9"])
+    clock("terminal", 50 * DAY)
+    terminal.start()
+    terminal.start_local_proxy()
+    assert not terminal.state()["connected"]
     cluster.assert_nobody_is_flagged()
 
 
@@ -192,6 +200,28 @@ def case_restore_after_jump(released=None):
         until("it has a lease of today", lambda it=terminal: 0 < (it.state()["until"] or 0) < (time.time() + 4 * DAY) * 1000, 300)
         terminal.start_local_proxy()
     cluster.assert_nobody_is_flagged()
+
+
+def case_jump_without_callout():
+    cluster, terminal = Cluster(OPTIONS, callout=False), Terminal()
+    shell(f"muster source add box --dir cluster/nats/eu --device {terminal.device}")
+    terminal.configure(top='source = "box"', nats='user = "box"\npassword_file = "../cluster/nats/eu/box.password"')
+    certify(cluster, 0, 90)
+    terminal.activate()
+    shell("muster cluster backup --config cluster/nodes/1/node.toml --to backups")
+    stop(cluster.nodes[0])
+    cluster.nodes[0] = cluster.start_node(1, clock("node", 300 * DAY))
+    until("log time has jumped", lambda: days_ahead() == 300)
+    clock("node", 0)
+
+    def lease_days():
+        return ((terminal.state()["until"] or 0) / 1000 - time.time()) / DAY
+
+    until("the lease is from the future", lambda: lease_days() > 299, 300)
+    terminal.stop()
+    restore(cluster)
+    terminal.start()
+    until("it has a lease of today", lambda: 0 < lease_days() < 4, 120)
 
 
 def slow_case_update_after_jump():

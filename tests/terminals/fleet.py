@@ -68,11 +68,12 @@ def block(guide: str, containing: str) -> str:
 
 
 class Cluster:
-    def __init__(self, options: str = "", nodes: int = 1) -> None:
+    def __init__(self, options: str = "", nodes: int = 1, callout: bool = True) -> None:
+        options += " --auth-callout" if callout else ""
         os.environ["MUSTER_CONTEXT"] = "cluster/context.json"
         shell(f"""
             ip link set lo up; ip address add {HOST} dev lo
-            muster cluster init --dir cluster --region eu --nodes {nodes} --auth-callout --nats-host {HOST} --websocket {options}
+            muster cluster init --dir cluster --region eu --nodes {nodes} --nats-host {HOST} --websocket {options}
             muster cluster enrol --dir cluster --name edge --role authorizer --until 365d --out edge
             sed -i '/^\\[api\\]$/a client_authority = "../../ca.pem"' cluster/nodes/*/node.toml
             muster keys create --dir factory

@@ -85,8 +85,9 @@ def case_no_space_for_two_copies():
     terminal.start()
     terminal.until_playing()
     throughout(5, "the state is in memory", lambda: not status(terminal)["state"])
+    assert terminal.state()["storage_failed"]
     os.remove(f"{state}/film")
-    until("the state is stored", lambda: status(terminal)["state"], 100)
+    until("the state is stored", lambda: status(terminal)["state"] and not terminal.state()["storage_failed"], 100)
     cluster.assert_nobody_is_flagged()
 
 

@@ -166,6 +166,14 @@ impl Exchange {
                 let explained = "the hardware key is not ready yet; try again".to_owned();
                 Err(ClientError::Refused { refused: LicenseRefusal::Unavailable, explained }.into())
             }
+            // The agent has left the decision to the authorizer, and both agree.
+            Err(AccessError::Refused(refusal))
+                if refusal.reason == "license_token_expired"
+                    && self.terminal_state().await.is_some_and(|state| !state.play) =>
+            {
+                Err(ClientError::Refused { refused: LicenseRefusal::Expired, explained: refusal.message }
+                    .into())
+            }
             result => result,
         }
     }

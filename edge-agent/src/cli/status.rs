@@ -101,7 +101,7 @@ fn describe(status: &Status) -> String {
         text += &format!("network     {}\n", describe_network(network));
     }
     if status.is_read_only || status.network.is_some_and(|it| it.storage_failed) {
-        text += "storage     failed: the state cannot be saved, so the lease is not renewed\n";
+        text += "storage     failed: the state cannot be saved; free some space, or replace the flash\n";
     }
     let found = |field| status.boot_check.as_ref()?.get(field)?.as_str();
     if let Some(standing) = found("standing") {

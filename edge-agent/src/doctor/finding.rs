@@ -94,7 +94,7 @@ findings! {
     RestrictedByCluster = "RESTRICTED_BY_CLUSTER", Problem, "the cluster restricted this terminal; ask the cluster's operator for the reason (`muster device explain`)";
     ClockRight = "CLOCK_RIGHT", Fine, "";
     ClockBehind = "CLOCK_BEHIND", Problem, "the clock was set back or its battery failed; set the clock (NTP). Until then, heartbeats report a rollback";
-    ClockUnset = "CLOCK_UNSET", Warning, "the clock was never set; set it (NTP). Until a node responds, TLS certificates are checked against the date of the cluster file or the lot file";
+    ClockUnset = "CLOCK_UNSET", Warning, "the clock was never set; set it (NTP). The agent uses the cluster's time, but other programs may reject TLS certificates";
     ClockDiffers = "CLOCK_DIFFERS", Warning, "the clock differs from the time in an unauthenticated ticket; if the terminal is online, set its clock (NTP)";
     TimeZoneUnknown = "TIME_ZONE_UNKNOWN", Warning, "update installation windows are interpreted in UTC; install the time zone files (tzdata), or set TZ to a POSIX rule such as NZST-12NZDT,M9.5.0,M4.1.0/3";
     LicenseHeld = "LICENSE_HELD", Fine, "";

@@ -45,12 +45,19 @@ pub enum LicenseRequest {
     Token {
         app: AppName,
         nonce: [u8; NONCE_BYTES],
+        recipient: Recipient,
         answer: Answering<HandedLicense>,
     },
     State(Answering<TerminalState>),
     Activate(ActivationCode, Answering<TerminalState>),
     /// The hardware key failed to sign for an app.
     KeyFailed,
+}
+
+/// Who checks the token.
+pub enum Recipient {
+    App,
+    Authorizer,
 }
 
 type Answering<T> = oneshot::Sender<Result<T, LicenseRefusal>>;
@@ -159,7 +166,7 @@ impl ConnectionHandler {
 
     async fn answer(&self, question: &[u8], uid: u32) -> Vec<u8> {
         if let Ok(question) = serde_json::from_slice(question) {
-            return line_of(&Reply::from(self.token(question, uid).await));
+            return line_of(&Reply::from(self.token(question, uid, Recipient::App).await));
         }
         if let Ok(SessionQuestion::Session { app, nonce }) = serde_json::from_slice(question) {
             return match self.session(Question { app, nonce }, uid).await {
@@ -193,16 +200,21 @@ impl ConnectionHandler {
         })
     }
 
-    async fn token(&self, question: Question, uid: u32) -> Result<HandedLicense, LicenseRefusal> {
+    async fn token(
+        &self,
+        question: Question,
+        uid: u32,
+        recipient: Recipient,
+    ) -> Result<HandedLicense, LicenseRefusal> {
         let Question { app, nonce } = question;
         locked(&self.gate).ask(uid, &app, self.clock.now().monotonic_millis)?;
-        self.ask_the_loop(|answer| LicenseRequest::Token { app, nonce: nonce.0, answer }).await
+        self.ask_the_loop(|answer| LicenseRequest::Token { app, nonce: nonce.0, recipient, answer }).await
     }
 
     /// If the hardware key fails, the response has no hardware proof. An unbound device does not need one.
     async fn session(&self, question: Question, uid: u32) -> Result<SessionAnswer, LicenseRefusal> {
         let (app, nonce) = (question.app.clone(), question.nonce.0);
-        let handed = self.token(question, uid).await?;
+        let handed = self.token(question, uid, Recipient::Authorizer).await?;
         let mut hardware_proof = None;
         if let Some(key) = &self.key {
             let statement = ProofStatement { app: &app, nonce, at: handed.at, token: &handed.token };

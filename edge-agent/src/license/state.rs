@@ -51,7 +51,7 @@ pub struct TerminalState {
     /// The key set that signed the license token, while the terminal may play.
     #[serde(default)]
     pub key_set: Option<u32>,
-    /// The terminal cannot save its state. It plays only until its lease ends.
+    /// The terminal cannot save its state. It may stop at the end of its lease, or at a restart.
     #[serde(default)]
     pub storage_failed: bool,
 }

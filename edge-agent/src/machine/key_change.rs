@@ -137,6 +137,7 @@ impl Core {
             self.saved.spool = Default::default();
         }
         self.saved.time_floor = time;
+        self.saved.log_ahead_millis = 0;
         self.time = KnownTime::start(time, time, self.now);
     }
 

@@ -297,6 +297,15 @@ impl Machine {
         self.core.time.current(now)
     }
 
+    /// Stores how far log time is ahead of a node's authenticated clock, for validating certificates in later boots.
+    pub fn handle_node_time(&mut self, node_time: Timestamp, now: Now) {
+        let ahead_millis = self.core.time.reached(now).millis_since(node_time);
+        if ahead_millis.abs_diff(self.core.saved.log_ahead_millis) > known_time::DRIFT_MILLIS_MAX {
+            self.core.saved.log_ahead_millis = ahead_millis;
+            self.core.must_persist();
+        }
+    }
+
     /// Whether this boot received a sealed time.
     #[must_use]
     pub fn knows_sealed_time(&self) -> bool {

@@ -30,10 +30,10 @@ use zeroize::Zeroizing;
 /// The layout version, which is the first byte of the payload. A layout that only appends fields gets the next number.
 /// If a boot loader falls back to an older agent, that agent reads the fields that it knows.
 /// Since layout 12, zeros may follow them.
-const LAYOUT: u8 = 13;
+const LAYOUT: u8 = 14;
 /// Earlier layouts, and how many fields each lacks at its end.
-const EARLIER_LAYOUTS: [(u8, usize); 8] =
-    [(5, 10), (6, 8), (7, 7), (8, 6), (9, 5), (10, 3), (11, 1), (12, 1)];
+const EARLIER_LAYOUTS: [(u8, usize); 9] =
+    [(5, 11), (6, 9), (7, 8), (8, 7), (9, 6), (10, 4), (11, 2), (12, 2), (13, 1)];
 /// Layouts from this number on must not be read by older agents.
 const LAYOUT_OF_ANOTHER_KIND: u8 = 128;
 
@@ -120,6 +120,8 @@ pub(super) struct SavedState {
     pub keys: Option<SavedKeys>,
     /// How far the wall clock was ahead at the last sealed reply.
     pub wall_ahead_millis: u64,
+    /// How far the known time is ahead of the nodes' clocks, after a jump of log time.
+    pub log_ahead_millis: u64,
 }
 
 impl SavedState {
@@ -153,6 +155,7 @@ impl SavedState {
             license_end: None,
             keys: None,
             wall_ahead_millis: 0,
+            log_ahead_millis: 0,
         }
     }
 
@@ -273,6 +276,8 @@ pub struct StateSummary {
     pub time_reached: Timestamp,
     #[serde(skip)]
     pub wall_ahead_millis: u64,
+    #[serde(skip)]
+    pub log_ahead_millis: u64,
     /// For `doctor`, which checks it; never shown.
     #[serde(skip)]
     pub license_token: Option<String>,
@@ -283,6 +288,13 @@ impl StateSummary {
     #[must_use]
     pub fn known_time(&self, wall: Timestamp) -> Timestamp {
         super::known_time::estimate(self.time_floor.max(self.time_reached), wall, self.wall_ahead_millis)
+    }
+
+    /// The stored time without a jump of log time. `None` if there was none.
+    pub(crate) fn time_without_jump(&self) -> Option<Timestamp> {
+        let reached =
+            self.time_floor.max(self.time_reached).as_millis().saturating_sub(self.log_ahead_millis);
+        (self.log_ahead_millis > 0).then(|| Timestamp::from_millis(reached))
     }
 
     /// Reads the payload of a state file.
@@ -311,6 +323,7 @@ impl StateSummary {
             is_time_suspect: saved.keys.is_some_and(|keys| keys.is_time_suspect),
             time_reached: saved.time_reached,
             wall_ahead_millis: saved.wall_ahead_millis,
+            log_ahead_millis: saved.log_ahead_millis,
             licensed: saved.license_token.is_some(),
             spooled: saved.spool.len(),
             license_token: saved.license_token,

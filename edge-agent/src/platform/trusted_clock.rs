@@ -25,6 +25,10 @@ struct State {
     is_suspect: bool,
     /// The response to a time request. It comes without a license token, so it applies only to certificates.
     fetched: Option<Reading>,
+    /// The latest response to a time request. Unlike the known time, it does not follow a jump of log time.
+    node_time: Option<Reading>,
+    /// Replaces `node_time` until the first response, if an earlier boot saw such a jump.
+    stored_node_time: Option<Reading>,
     accepted_until: Option<UnixTime>,
     /// When the image was written; zero if unknown.
     image_written: Timestamp,
@@ -55,6 +59,8 @@ impl TrustedClock {
             .filter_map(|file| file.metadata().ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok());
         TrustedClock(watch::Sender::new(State {
             known: state.map(|state| Reading(state.known_time(wall_time()), Instant::now())),
+            stored_node_time: state
+                .and_then(|state| Some(Reading(state.time_without_jump()?, Instant::now()))),
             is_suspect: state.is_some_and(|state| state.is_time_suspect),
             image_written: Timestamp::from_millis(written.max().unwrap_or_default().as_millis() as u64),
             ..State::default()
@@ -96,6 +102,17 @@ impl TrustedClock {
         });
     }
 
+    pub(crate) fn set_node_time(&self, time: Timestamp) {
+        self.0.send_if_modified(|state| {
+            state.node_time = Some(Reading(time, Instant::now()));
+            false
+        });
+    }
+
+    pub(crate) fn node_time(&self) -> Option<Timestamp> {
+        self.0.borrow().node_time.map(Reading::now)
+    }
+
     #[must_use]
     pub fn fetched_ago(&self) -> Option<Duration> {
         self.0.borrow().fetched.map(|fetched| fetched.1.elapsed())
@@ -118,10 +135,13 @@ impl TrustedClock {
         ClockJumps(self.0.subscribe())
     }
 
-    /// While the known time is suspect, the time that a terminal without a state would use.
+    /// A second time for certificates, because the known time may have jumped ahead. While it is suspect, this is the time
+    /// that a terminal without a state would use.
     pub(super) fn alternative(&self) -> Option<UnixTime> {
         let state = self.0.borrow();
-        state.is_suspect.then(|| state.for_certificates(wall_time()))
+        // A node that lags reports an early time, so the wall clock must not contradict it.
+        let node_time = state.node_time.or(state.stored_node_time).map(|time| time.now().max(wall_time()));
+        Some(state.for_certificates(state.is_suspect.then(wall_time).or(node_time)?))
     }
 }
 

@@ -13,7 +13,7 @@ use super::storage_reporter::StorageReporter;
 use super::trust::{BUNDLE_REQUEST, BundleFollower, TrustStore};
 use crate::hardware_key::KeyDevice;
 use crate::hooks::TerminalStanding;
-use crate::machine::{AgentEvent, BootCheck, Command, HandedLicense, Machine, RequestId, StateSummary};
+use crate::machine::{AgentEvent, BootCheck, Command, HandedLicense, Machine, Now, RequestId, StateSummary};
 use crate::platform::boot_clock::{Instant, sleep_until_some};
 use crate::platform::clock::Clock;
 use crate::platform::entropy::Entropy;
@@ -273,6 +273,9 @@ impl Agent {
     }
 
     fn drain_machine(&mut self, mut needs_spread: bool) -> Vec<AgentEvent> {
+        if let Some(time) = self.trusted_clock.node_time().filter(|_| !self.storage.is_saving()) {
+            self.machine.handle_node_time(time, self.clock.now());
+        }
         if let Some(snapshot) = self.machine.poll_persist() {
             self.storage.start_save(snapshot);
             needs_spread = true;
@@ -341,7 +344,7 @@ impl Agent {
             connected: self.bus.is_connected(),
             answered_seconds_ago: self.answered.map(|at| at.elapsed().as_secs()),
             waits_seconds: self.bus.waits().map(|wait| wait.as_secs()),
-            storage_failed: self.storage.has_failed(),
+            storage_failed: self.storage.has_failed() || self.storage.is_only_in_memory(),
         }
     }
 
@@ -436,6 +439,20 @@ impl Agent {
         nonce: [u8; NONCE_BYTES],
     ) -> Result<HandedLicense, LicenseRefusal> {
         self.machine.hand_out_license(app, nonce, self.clock.now())
+    }
+
+    /// Like [`Agent::hand_out_license`], for an authorizer, which checks the lease by its own time. So while the cluster is
+    /// unreachable, a wall clock that has jumped ahead does not end the service.
+    pub fn hand_out_for_session(
+        &self,
+        app: &AppName,
+        nonce: [u8; NONCE_BYTES],
+    ) -> Result<HandedLicense, LicenseRefusal> {
+        self.hand_out_license(app, nonce).or_else(|refused| {
+            self.machine
+                .hand_out_license(app, nonce, Now { wall: Timestamp::ZERO, ..self.clock.now() })
+                .or(Err(refused))
+        })
     }
 
     /// Shuts down gracefully.

@@ -39,6 +39,7 @@ impl AppAnswers {
             code_pending,
             ask_code: state.ask_code && !code_pending,
             code_refused,
+            storage_failed: agent.network().storage_failed,
             connected: agent.network().connected,
             hardware_key_retrying: agent.is_retrying_key(),
             ..state

@@ -15,6 +15,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::task::JoinHandle;
 
@@ -27,6 +28,8 @@ pub(super) struct Storage {
     directory: Arc<Mutex<StateDirectory>>,
     save: Option<Save>,
     first_write: Option<JoinHandle<()>>,
+    /// The last answer of `is_only_in_memory`, for when a save holds the directory.
+    was_only_in_memory: AtomicBool,
 }
 
 struct Save {
@@ -66,7 +69,7 @@ impl Storage {
         }
         let directory =
             Arc::new(Mutex::new(StateDirectory { path: path.to_owned(), file, lock, in_memory: None }));
-        Ok((Storage { directory, save: None, first_write: None }, found))
+        Ok((Storage { directory, save: None, first_write: None, was_only_in_memory: false.into() }, found))
     }
 
     /// Writes the result of the boot check.
@@ -94,6 +97,13 @@ impl Storage {
             deadline: tokio::time::Instant::now() + SAVE_TIMEOUT,
             error: None,
         });
+    }
+
+    pub fn is_only_in_memory(&self) -> bool {
+        if let Some(directory) = self.directory.try_lock() {
+            self.was_only_in_memory.store(directory.in_memory.is_some(), Ordering::Relaxed);
+        }
+        self.was_only_in_memory.load(Ordering::Relaxed)
     }
 
     /// Tries again to store a state that is only in memory.

@@ -176,7 +176,10 @@ impl Connector {
         let (request, sent) = (time_request::encode(*device, Entropy.next_u64()), Instant::now());
         let response = connection.hello(prefix, *device, request.clone()).await?;
         // A delayed response must not make an expired certificate valid.
-        Some(time_request::verify(key, &request, &response)?.plus_millis(sent.elapsed().as_millis() as u64))
+        let time =
+            time_request::verify(key, &request, &response)?.plus_millis(sent.elapsed().as_millis() as u64);
+        self.transport.clock.set_node_time(time);
+        Some(time)
     }
 
     /// Whether the terminal logs in with its factory-provisioned key.

@@ -173,7 +173,9 @@ fn a_new_cluster_file_causes_a_rekey_even_if_the_state_does_not_name_the_old_key
         terminal.settings.license_keys.extend(lists_old_key.then_some(terminal.cluster.license_key));
         terminal.cluster = Arc::new(sim.cluster.rotate());
         // With a wrong tag, the recorded keys count as absent, as in a state of version 0.2.0.
-        let [.., tag, _wall_ahead] = &mut terminal.flash.as_mut().unwrap()[..] else { panic!("no state") };
+        let [.., tag, _wall_ahead, _log_ahead] = &mut terminal.flash.as_mut().unwrap()[..] else {
+            panic!("no state")
+        };
         *tag ^= u8::from(!names_keys);
         sim.boot(0);
         let expected = (!names_keys && !lists_old_key).then_some(LicenseRefusal::Unavailable);
