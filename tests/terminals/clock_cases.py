@@ -203,25 +203,33 @@ def case_restore_after_jump(released=None):
 
 
 def case_jump_without_callout():
-    cluster, terminal = Cluster(OPTIONS, callout=False), Terminal()
-    shell(f"muster source add box --dir cluster/nats/eu --device {terminal.device}")
-    terminal.configure(top='source = "box"', nats='user = "box"\npassword_file = "../cluster/nats/eu/box.password"')
+    cluster = Cluster(OPTIONS, callout=False)
+    _, rebooted = terminals = [Terminal(), Terminal()]
+    for it in terminals:
+        shell(f"muster source add {it.name} --dir cluster/nats/eu --device {it.device}")
+        it.configure(top=f'source = "{it.name}"', nats=f'user = "{it.name}"\npassword_file = "../cluster/nats/eu/{it.name}.password"')
     certify(cluster, 0, 90)
-    terminal.activate()
+    for terminal in terminals:
+        terminal.activate()
     shell("muster cluster backup --config cluster/nodes/1/node.toml --to backups")
     stop(cluster.nodes[0])
     cluster.nodes[0] = cluster.start_node(1, clock("node", 300 * DAY))
     until("log time has jumped", lambda: days_ahead() == 300)
+    rebooted.stop()
+    rebooted.start()
+    until("it has connected without a node", lambda: rebooted.state()["connected"])
     clock("node", 0)
 
     def lease_days():
-        return ((terminal.state()["until"] or 0) / 1000 - time.time()) / DAY
+        return [((it.state()["until"] or 0) / 1000 - time.time()) / DAY for it in terminals]
 
-    until("the lease is from the future", lambda: lease_days() > 299, 300)
-    terminal.stop()
+    until("the leases are from the future", lambda: min(lease_days()) > 299, 300)
+    for terminal in terminals:
+        terminal.stop()
     restore(cluster)
-    terminal.start()
-    until("it has a lease of today", lambda: 0 < lease_days() < 4, 120)
+    for terminal in terminals:
+        terminal.start()
+    until("they have leases of today", lambda: all(0 < days < 4 for days in lease_days()), 120)
 
 
 def slow_case_update_after_jump():

@@ -86,6 +86,12 @@ def case_no_space_for_two_copies():
     terminal.until_playing()
     throughout(5, "the state is in memory", lambda: not status(terminal)["state"])
     assert terminal.state()["storage_failed"]
+    for is_allowed in [True, False]:
+        terminal.stop()
+        terminal.start()
+        until("the screen knows", lambda it=is_allowed: terminal.state()["why_not"] == (None if it else "STORAGE"))
+    muster(f"device rekey {terminal.device} --reason test")
+    terminal.until_playing(200)
     os.remove(f"{state}/film")
     until("the state is stored", lambda: status(terminal)["state"] and not terminal.state()["storage_failed"], 100)
     cluster.assert_nobody_is_flagged()

@@ -93,7 +93,11 @@ impl Exchange {
                 // The terminal's clock may be wrong. The agent knows the cluster's time.
                 Err(error) if may_ask_time && error.is_about_certificate() => {
                     may_ask_time = false;
-                    clock.set(self.agent_time().await.ok_or(error)?, false);
+                    match self.agent_time().await {
+                        Ok(time) => clock.set(time, false),
+                        Err(refusal @ ClientError::Refused { .. }) => return Err(refusal.into()),
+                        Err(_) => return Err(error),
+                    }
                 }
                 Err(error) if may_retry_nonce && error.is_about_nonce() => may_retry_nonce = false,
                 result => return result,
@@ -139,10 +143,10 @@ impl Exchange {
     }
 
     /// The cluster's time, if the agent runs and has a license.
-    pub(crate) async fn agent_time(&self) -> Option<Timestamp> {
+    pub(crate) async fn agent_time(&self) -> Result<Timestamp, ClientError> {
         let mut nonce = [0; NONCE_BYTES];
         Entropy.fill_bytes(&mut nonce);
-        Some(self.ask_agent(Nonce(nonce)).await.ok()?.license.at)
+        Ok(self.ask_agent(Nonce(nonce)).await?.license.at)
     }
 
     async fn attempt(&self, http: &HttpClient, previous: Option<&AccessToken>) -> Result<Grant, AccessError> {

@@ -27,8 +27,8 @@ struct State {
     fetched: Option<Reading>,
     /// The latest response to a time request. Unlike the known time, it does not follow a jump of log time.
     node_time: Option<Reading>,
-    /// Replaces `node_time` until the first response, if an earlier boot saw such a jump.
-    stored_node_time: Option<Reading>,
+    /// Replaces `node_time` until the first response, if an earlier boot saw such a jump, or no node has answered.
+    presumed_node_time: Option<Reading>,
     accepted_until: Option<UnixTime>,
     /// When the image was written; zero if unknown.
     image_written: Timestamp,
@@ -59,7 +59,7 @@ impl TrustedClock {
             .filter_map(|file| file.metadata().ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok());
         TrustedClock(watch::Sender::new(State {
             known: state.map(|state| Reading(state.known_time(wall_time()), Instant::now())),
-            stored_node_time: state
+            presumed_node_time: state
                 .and_then(|state| Some(Reading(state.time_without_jump()?, Instant::now()))),
             is_suspect: state.is_some_and(|state| state.is_time_suspect),
             image_written: Timestamp::from_millis(written.max().unwrap_or_default().as_millis() as u64),
@@ -102,6 +102,15 @@ impl TrustedClock {
         });
     }
 
+    pub(crate) fn forget_fetched(&self) {
+        self.0.send_if_modified(|state| {
+            if state.fetched.take().is_some() {
+                state.node_time = None;
+            }
+            false
+        });
+    }
+
     pub(crate) fn set_node_time(&self, time: Timestamp) {
         self.0.send_if_modified(|state| {
             state.node_time = Some(Reading(time, Instant::now()));
@@ -110,7 +119,21 @@ impl TrustedClock {
     }
 
     pub(crate) fn node_time(&self) -> Option<Timestamp> {
-        self.0.borrow().node_time.map(Reading::now)
+        self.0.borrow().node_time()
+    }
+
+    /// No node has answered a time request. The first one to return may bring a log time that has jumped.
+    pub(crate) fn presume_node_time(&self) {
+        let reading = Reading(self.now(), Instant::now());
+        self.0.send_if_modified(|state| {
+            state.presumed_node_time.get_or_insert(reading);
+            false
+        });
+    }
+
+    pub(crate) fn is_node_time_presumed(&self) -> bool {
+        let state = self.0.borrow();
+        state.node_time.is_none() && state.presumed_node_time.is_some()
     }
 
     #[must_use]
@@ -140,12 +163,16 @@ impl TrustedClock {
     pub(super) fn alternative(&self) -> Option<UnixTime> {
         let state = self.0.borrow();
         // A node that lags reports an early time, so the wall clock must not contradict it.
-        let node_time = state.node_time.or(state.stored_node_time).map(|time| time.now().max(wall_time()));
+        let node_time = state.node_time().map(|time| time.max(wall_time()));
         Some(state.for_certificates(state.is_suspect.then(wall_time).or(node_time)?))
     }
 }
 
 impl State {
+    fn node_time(&self) -> Option<Timestamp> {
+        self.node_time.or(self.presumed_node_time).map(Reading::now)
+    }
+
     /// The date of the image helps a terminal whose cluster answers no time request.
     fn for_certificates(&self, known: Timestamp) -> UnixTime {
         let known = if known < EARLIEST_SET_CLOCK { known.max(self.image_written) } else { known };

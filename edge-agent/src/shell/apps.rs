@@ -2,9 +2,14 @@
 
 use super::agent::Agent;
 use crate::license::TerminalState;
-use crate::machine::{AgentEvent, SessionOrigin, Standing};
+use crate::machine::{AgentEvent, SessionOrigin, Standing, WhyNot};
 use events::license::{Claims, LicenseRefusal};
+use events::service::CustomerAction;
 use events::time::Timestamp;
+use std::time::{Duration, Instant};
+
+/// A longer wait means that the terminal has used up its re-keys, which support can lift.
+const REKEY_WITHIN: Duration = Duration::from_secs(10);
 
 /// State needed for the responses, in addition to the machine.
 #[derive(Default)]
@@ -15,6 +20,8 @@ pub(super) struct AppAnswers {
     /// Caches the last valid token and its claims. A screen polls every second, and verifying a signature is slow on a
     /// small processor.
     valid: Option<(String, Claims)>,
+    /// Since when the terminal has waited for a session, online, but without a stored state.
+    waiting_since: Option<Instant>,
 }
 
 impl AppAnswers {
@@ -32,15 +39,21 @@ impl AppAnswers {
 
     pub fn state(&mut self, agent: &Agent) -> TerminalState {
         let (machine, now) = (agent.machine(), agent.known_time());
-        let state = TerminalState::of(machine, self.license(agent, now), now);
+        let mut state = TerminalState::of(machine, self.license(agent, now), now);
+        let network = agent.network();
+        if !(network.connected && network.storage_failed && state.why_not == Some(WhyNot::Connecting)) {
+            self.waiting_since = None;
+        } else if self.waiting_since.get_or_insert_with(Instant::now).elapsed() > REKEY_WITHIN {
+            (state.why_not, state.action) = (Some(WhyNot::Storage), Some(CustomerAction::ContactSupport));
+        }
         let code_pending = agent.awaits_code_result();
         let code_refused = self.code_refused.clone().filter(|_| !code_pending);
         TerminalState {
             code_pending,
             ask_code: state.ask_code && !code_pending,
             code_refused,
-            storage_failed: agent.network().storage_failed,
-            connected: agent.network().connected,
+            storage_failed: network.storage_failed,
+            connected: network.connected,
             hardware_key_retrying: agent.is_retrying_key(),
             ..state
         }

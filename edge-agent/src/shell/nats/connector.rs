@@ -84,7 +84,8 @@ impl Connector {
     pub async fn connect(&self, server: &ServerAddr, hints: PathHints) -> Result<Connection, ConnectError> {
         let clock = &self.transport.clock;
         let uses_tls = self.transport.roots != Roots::System || matches!(server.scheme(), "tls" | "wss");
-        if !uses_tls || clock.authenticated().is_some() || clock.fetched_ago().is_some() {
+        let knows_time = clock.authenticated().is_some() && !clock.is_node_time_presumed();
+        if !uses_tls || knows_time || clock.fetched_ago().is_some() {
             return self.log_in(server, hints).await;
         }
         if !self.uses_own_key() && self.login.pre_shared_key.is_some() {
@@ -101,11 +102,15 @@ impl Connector {
         }
     }
 
-    /// Closes the connection if the cluster's time is past a certificate's end. The next one is validated by that time.
+    /// Closes the connection if the cluster's time is past a certificate's end, or was only presumed.
+    /// The next one is validated by that time.
     async fn unless_expired(&self, connection: Connection, prefix: &str) -> Option<Connection> {
         let clock = &self.transport.clock;
-        let Some(time) =
-            self.request_time(&connection, prefix).await.filter(|time| clock.has_accepted_expired(*time))
+        let was_presumed = clock.is_node_time_presumed();
+        let Some(time) = self
+            .request_time(&connection, prefix)
+            .await
+            .filter(|time| was_presumed || clock.has_accepted_expired(*time))
         else {
             return Some(connection);
         };
@@ -143,6 +148,10 @@ impl Connector {
             Ok(()) => Box::pin(self.connect(server, hints)).await,
             Err(error @ (ConnectError::NoNode | ConnectError::Limit(_))) => Err(error),
             Err(error) => {
+                // Without the auth callout, nothing else would replace the time from a node whose clock was wrong.
+                if matches!(error, ConnectError::Refused) && !self.uses_own_key() {
+                    self.transport.clock.forget_fetched();
+                }
                 Err(ConnectError::CertificateDates(format!("{dates}; cannot fetch the time: {error}")))
             }
         }
@@ -174,7 +183,13 @@ impl Connector {
     async fn request_time(&self, connection: &Connection, prefix: &str) -> Option<Timestamp> {
         let (device, key) = self.login.pre_shared_key.as_ref()?;
         let (request, sent) = (time_request::encode(*device, Entropy.next_u64()), Instant::now());
-        let response = connection.hello(prefix, *device, request.clone()).await?;
+        let Some(response) = connection.hello(prefix, *device, request.clone()).await else {
+            // Other terminals can fetch the time later, whatever the certificate's dates.
+            if !self.uses_own_key() {
+                self.transport.clock.presume_node_time();
+            }
+            return None;
+        };
         // A delayed response must not make an expired certificate valid.
         let time =
             time_request::verify(key, &request, &response)?.plus_millis(sent.elapsed().as_millis() as u64);

@@ -33,7 +33,7 @@ impl DeviceView<'_> {
             );
             (
                 format!(
-                    "if it is reset again, it gets no session before {at}, or before `muster device rekey`"
+                    "it has used up its re-keys, so a terminal that has lost its state, in a reset or on a full partition, waits until {at}, or for `muster device rekey`"
                 ),
                 self.is_silent().then(|| NextStep::new(text, &[])),
             )
