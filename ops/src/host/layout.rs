@@ -123,9 +123,13 @@ fn node(plan: &mut Plan, cluster: ClusterId, part: &NodePart) -> Result<()> {
                 part.id
             )));
         }
-        // The operator has moved the keyring, perhaps to encrypt it, so no plain copy may return.
+        // The operator has moved the keyring, perhaps to encrypt it, so a plain copy returns only with a configuration that names it.
         if id == part.id && !installed.keyring.ends_with("../../keyring.json") {
-            files.remove(Path::new("keyring.json"));
+            if plan.is_update {
+                plan.needed_only_by.push((plan.on_disk(NODE_DIR).join("keyring.json"), config));
+            } else {
+                files.remove(Path::new("keyring.json"));
+            }
         }
     }
     plan.service_files(NODE_DIR.as_ref(), NODE_USER, &files)?;

@@ -29,6 +29,8 @@ pub(crate) struct Plan {
     pub(super) files: BTreeMap<PathBuf, ManagedFile>,
     /// The keyring, after the encrypted file that it names.
     pub(super) keyring_files: Vec<PathBuf>,
+    /// An update skips the first file of each pair if the host keeps its own version of the second.
+    pub(super) needed_only_by: Vec<(PathBuf, PathBuf)>,
     pub(super) steps: Vec<Step>,
     /// Units start after all files are in place.
     pub(super) units: Vec<Step>,
@@ -44,6 +46,7 @@ impl Plan {
             service: Service::Node,
             files: BTreeMap::new(),
             keyring_files: Vec::new(),
+            needed_only_by: Vec::new(),
             root: root.map(Path::to_owned),
             steps: Vec::new(),
             units: Vec::new(),

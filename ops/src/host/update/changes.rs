@@ -87,6 +87,11 @@ impl Changes {
             }
             found.installed.extend((!file.is_merged).then(|| (state.relative(path), record)));
         }
+        for (unused, _) in plan.needed_only_by.iter().filter(|(_, config)| found.kept.contains(config)) {
+            found.changes.retain(|change| change.path != *unused);
+            found.conflicts.retain(|path| path != unused);
+            found.installed.remove(&state.relative(unused));
+        }
         found.delete_obsolete(plan, state)?;
         // The keyring is never rolled back, so its files come last, and in an order that is valid at each step.
         found.changes.sort_by_key(|change| plan.keyring_files.iter().position(|file| *file == change.path));

@@ -143,6 +143,17 @@ fn an_older_bundle_needs_consent_and_never_undoes_a_rotation() {
 }
 
 #[test]
+fn a_moved_keyring_returns_only_with_the_configuration_that_names_it() {
+    let site = Site::installed();
+    fs::rename(site.path(KEYRING), site.path("a/var/lib/muster/moved.json")).unwrap();
+    fs::write(site.path(NODE), site.read(NODE).replace("keyring.json", "moved.json")).unwrap();
+    for (choice, returns) in [("--keep", false), ("--replace", true)] {
+        site.update(&[choice, "all"]);
+        assert_eq!(site.path(KEYRING).exists(), returns);
+    }
+}
+
+#[test]
 fn an_outdated_directory_needs_consent_even_with_a_higher_serial_number() {
     let site = Site::installed();
     control::dirs::copy_dir(&site.path("cluster"), &site.path("outdated"), |_| false).unwrap();
