@@ -112,8 +112,13 @@ impl Groups {
     /// Removes a customer's bucket. Other buckets keep counting the customer, as `anonymous`.
     pub(crate) fn erase_customer(&mut self, customer: CustomerDigest, anonymous: CustomerDigest) {
         self.empty(&FlagSubject::Customer(customer));
-        let [old, new] = [customer, anonymous].map(|it| Value::Subject(FlagSubject::Customer(it)));
-        self.groups.change_containing(customer.as_bytes(), |group| {
+        self.anonymize_member(FlagSubject::Customer(customer), customer.as_bytes(), anonymous);
+    }
+
+    /// `id` is the part of `member` that identifies it.
+    pub(crate) fn anonymize_member(&mut self, member: FlagSubject, id: &[u8], anonymous: CustomerDigest) {
+        let [old, new] = [member, FlagSubject::Customer(anonymous)].map(Value::Subject);
+        self.groups.change_containing(id, |group| {
             group
                 .members
                 .iter_mut()

@@ -78,6 +78,9 @@ fn of_scenario(scenario: &Scenario) -> Value {
             });
         }
     }
+    if scenario.has_own_flags {
+        meaning["has_own_flags"] = json!(true);
+    }
     if let Some(share) = scenario.share {
         meaning["share_of_10000"] = json!(share);
     }

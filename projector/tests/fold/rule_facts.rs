@@ -288,6 +288,28 @@ fn an_erasure_leaves_no_customer_digest_and_no_network_fact() {
 }
 
 #[test]
+fn an_erased_device_is_no_member_of_a_present_or_later_flag_on_a_network() {
+    let (mut world, terminal) = subscriber();
+    let rules = [("now", 0), ("later", 1)].map(|(name, capacity)| {
+        rule(name, "network_changed", "asn", capacity, "distinct = 'device'\nwhere.country = 'QX'")
+    });
+    world.adopt(&rules.concat(), "");
+    let members = |world: &World| Vec::from_iter(world.fold.flags().flat_map(|flag| flag.devices()));
+    connect(&mut world, &terminal, 1, "QX", 1);
+    assert_eq!(members(&world), [terminal.id]);
+    world.accept(CustomerErased {
+        licenses: vec![LICENSE],
+        devices: Vec::new(),
+        key: ReferenceKey([1; 32]),
+        by: "kim".into(),
+    });
+    let neighbor = crate::terminal::alive(&mut world, 2);
+    connect(&mut world, &neighbor, 1, "QX", 1);
+    assert_eq!(rules_of_flags(&world), ["now", "later"]);
+    assert!(!members(&world).contains(&terminal.id));
+}
+
+#[test]
 fn a_released_command_line_can_edit_a_set_of_any_size_without_losing_newer_rules() {
     for count in [3, 70] {
         let newer =

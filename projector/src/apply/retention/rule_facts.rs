@@ -5,7 +5,7 @@ use crate::apply::decide::POLICY;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
-use crate::rules::signal::Value;
+use crate::rules::signal::{Field, Value};
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{AddressDigest, CustomerDigest, DeviceId};
 use events::vocabulary::network::{Country, NetworkKind};
@@ -24,10 +24,32 @@ impl Step<'_> {
         subjects.extend(devices.iter().copied().map(FlagSubject::Device));
         subjects.extend(customers.iter().copied().map(FlagSubject::Customer));
         subjects.iter().for_each(|subject| self.erase_facts_of(subject));
-        for (number, customer) in (0..).zip(customers) {
-            let serial = (u128::from(self.index) << 16 | number).to_le_bytes();
-            self.anonymize(customer, CustomerDigest::from_bytes(std::array::from_fn(|at| serial[at])));
+        let index = u128::from(self.index);
+        let mut pseudonyms = (0..).map(|number| {
+            let serial = (index << 16 | number).to_le_bytes();
+            CustomerDigest::from_bytes(std::array::from_fn(|at| serial[at]))
+        });
+        for (customer, anonymous) in customers.into_iter().zip(&mut pseudonyms) {
+            self.anonymize(customer, anonymous);
         }
+        for (device, anonymous) in devices.iter().zip(pseudonyms) {
+            self.erase_from_networks(*device, anonymous);
+        }
+    }
+
+    /// Being a member of a network's bucket or flag shows where the terminal was.
+    fn erase_from_networks(&mut self, device: DeviceId, anonymous: CustomerDigest) {
+        let WorkingState { stored, index, .. } = &mut *self.state;
+        for rule in index.scenarios.iter().flat_map(|rules| rules.iter()) {
+            if matches!(rule.group_by, Field::Address | Field::Country | Field::Asn)
+                && let Some(groups) = stored.detection.counts.get_mut(&rule.name)
+            {
+                groups.anonymize_member(FlagSubject::Device(device), device.as_bytes(), anonymous);
+            }
+        }
+        self.erase_member(&device.to_string(), |subject| {
+            matches!(subject, FlagSubject::Address(_) | FlagSubject::Country(_) | FlagSubject::Asn(_))
+        });
     }
 
     fn erase_facts_of(&mut self, subject: &FlagSubject) {
@@ -67,9 +89,17 @@ impl Step<'_> {
                 index.open_flag(flag, at);
             }
         }
-        let name = old.name();
+        self.erase_member(&old.name(), |_| true);
+    }
+
+    fn erase_member(&mut self, name: &str, from: fn(&FlagSubject) -> bool) {
+        let stored = &mut self.state.stored;
         for at in Vec::from_iter(
-            stored.flags.numbered_from(0).filter(|(_, flag)| flag.names(&name)).map(|(at, _)| at),
+            stored
+                .flags
+                .numbered_from(0)
+                .filter(|(_, flag)| from(&flag.subject) && flag.names(name))
+                .map(|(at, _)| at),
         ) {
             let members = stored
                 .flags
