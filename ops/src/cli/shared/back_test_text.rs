@@ -5,6 +5,7 @@ use control::output::{Table, counted};
 use control::views::month_report::lasted;
 use control::views::scenarios::gaps;
 use events::time::Timestamp;
+use events::vocabulary::shared::FlagKind;
 use projector::policy::takes;
 use projector::scenario::{BackTestReport, Comparison, Hit, Reactions, ScenarioHits, Tally};
 use projector::view::FlagView;
@@ -29,7 +30,9 @@ pub(crate) fn human_report(report: &BackTestReport) -> String {
         table.row([head.to_owned(), what].into_iter().chain(numbers));
     };
     for (kind, compared) in &report.flags {
-        row(std::mem::take(&mut head), kind.to_string(), compared);
+        // This kind also holds the flags of all rules without `raises`. The next table has a row for each rule.
+        let name = if *kind == FlagKind::CodeReuse { "license and account fraud" } else { kind.as_str() };
+        row(std::mem::take(&mut head), name.to_owned(), compared);
     }
     let Reactions { steps, paying, reported, banned, asked, stopped, .. } = &report.reactions;
     let mut head = "devices";

@@ -43,13 +43,13 @@ pub(crate) fn human_ask(case: &CaseView) -> String {
 
 /// A device's position in the escalation steps of one policy.
 pub(crate) fn human_ladder(ladder: &EscalationView) -> String {
-    let EscalationView { policy, kind, flag, now, next, steps, .. } = ladder;
+    let EscalationView { policy, flag, now, next, steps, .. } = ladder;
     let steps: Vec<_> = steps
         .iter()
         .map(|step| if step.is_here { format!("[{}]", step.name()) } else { step.name().to_owned() })
         .collect();
     format!(
-        "policy        {policy}, triggered by {kind} flag {flag}; steps: {}\n  now         {now}\n  next        \
+        "policy        {policy}, triggered by flag {flag}; steps: {}\n  now         {now}\n  next        \
          {next}\n",
         steps.join(" → ")
     )

@@ -3,7 +3,7 @@
 
 use super::bulk::in_words;
 use super::cases::subject;
-use super::finding::{attack, standing_on};
+use super::finding::{attack_by_rules, standing_on};
 use super::flag_groups::overview_row;
 use super::labels::Labels;
 use super::parts::{since, words};
@@ -154,13 +154,7 @@ fn without_case(kind: FlagKind, flags: &[FlagView], cases: &[CaseView]) -> Optio
 
 impl Attack {
     fn name(&self) -> String {
-        let name = |rule: &String| {
-            if rule == self.kind.as_str() { attack(self.kind).to_owned() } else { words(rule) }
-        };
-        match self.rules.is_empty() {
-            true => attack(self.kind).to_owned(),
-            false => Vec::from_iter(self.rules.iter().map(name)).join(", "),
-        }
+        attack_by_rules(self.kind, self.rules.iter().map(String::as_str))
     }
 
     /// The sort key, most severe first: awaiting a decision, acted on by automation, not acted on, experimental.

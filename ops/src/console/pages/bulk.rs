@@ -1,7 +1,7 @@
 //! Support for deciding many cases at once: counts by kind, what the devices have in common, and a checkbox that
 //! selects all cases in a list, including those that are not shown.
 
-use super::finding::attack;
+use super::finding::attack_by_rules;
 use control::output::thousands;
 use control::views::cases::{PAGE, PendingDecisions, Selection};
 use control::views::shared_properties::{SharedProperty, in_common};
@@ -25,20 +25,28 @@ pub(super) async fn overview(api: &Api, waiting: &PendingDecisions, kind: Option
     let of_most = |(kind, subject): (FlagKind, &FlagSubject)| subject.device().filter(|_| kind == most);
     let devices: BTreeSet<_> = items().filter_map(of_most).collect();
     let common = in_common(api, most.as_str(), &devices).await;
+    let name = |kind: FlagKind| {
+        let cases = waiting
+            .cases
+            .iter()
+            .map(|item| (item.what.kind, item.what.rule.as_deref().unwrap_or(kind.as_str())));
+        let all = cases.chain(waiting.findings.iter().map(|item| (item.what.kind, item.what.rule())));
+        attack_by_rules(kind, all.filter(|(of, _)| *of == kind).map(|(_, rule)| rule))
+    };
     html! {
         @if kind.is_none() && kinds.len() > 1 {
             nav.chips aria-label="Kinds" {
-                @for (kind, count) in kinds { a.chip href={ "/cases?kind=" (kind) } { (attack(kind)) " " strong { (thousands(count)) } } }
+                @for (kind, count) in kinds { a.chip href={ "/cases?kind=" (kind) } { (name(kind)) " " strong { (thousands(count)) } } }
             }
         }
-        @if let Some((looked_at, common)) = common { (shared(most, looked_at, &common)) }
+        @if let Some((looked_at, common)) = common { (shared(&name(most), looked_at, &common)) }
     }
 }
 
-fn shared(kind: FlagKind, looked_at: usize, common: &[SharedProperty]) -> Markup {
+fn shared(name: &str, looked_at: usize, common: &[SharedProperty]) -> Markup {
     html! {
         section.panel.common {
-            h2 { (attack(kind)) ": what " (thousands(looked_at)) " devices have in common" }
+            h2 { (name) ": what " (thousands(looked_at)) " devices have in common" }
             @if common.is_empty() { p { "Nothing. Their sources, lots and firmware versions differ." } } @else {
                 ul {
                     @for shared in common { li { (in_words(shared)) } }

@@ -172,7 +172,8 @@ fn row(scenario: &ScenarioStanding, status: &str, charts: &Charts) -> Markup {
             }
             td.minor { span.state.suspect[status == "experimental"] { (status) } }
             // The chart counts all flags of this kind, including those that other scenarios raised.
-            td.minor { @if scenario.raised > 0 { (drawn(scenario.raises.as_str(), charts)) } }
+            // Charts count by kind, and many unrelated rules share this one.
+            td.minor { @if scenario.raised > 0 && scenario.raises != FlagKind::CodeReuse { (drawn(scenario.raises.as_str(), charts)) } }
             td.number { @if scenario.raised == 0 { span.quiet { "0" } } @else { (format!("{:.1}", scenario.raised_per_day)) } }
             td.number { @if scenario.open == 0 { span.quiet { "0" } } @else { (thousands(scenario.open)) } }
             td.number { @match scenario.precision { Some(part) => (format!("{:.0} %", part * 100.0)), None => span.quiet { "–" } } }
