@@ -56,7 +56,7 @@ def days_ahead():
 
 def subscriber(days):
     terminal = Terminal()
-    Path("subscribers.csv").write_text(f"customer,plan,ends,device\nK-1,basic,{time.strftime('%F', time.gmtime(time.time() + days * DAY))},{terminal.device}\n")
+    Path("subscribers.csv").write_text(f"customer,plan,ends,device\n{terminal.name},basic,{time.strftime('%F', time.gmtime(time.time() + days * DAY))},{terminal.device}\n")
     muster("plan set basic --entitlement tv --reason test")
     terminal.license = muster("license import subscribers.csv --reason test")[0]["license"]
     terminal.start()

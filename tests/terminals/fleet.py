@@ -113,7 +113,8 @@ class Cluster:
         until("the authorizer is ready", lambda: shell("curl -fs http://127.0.0.1:7600/health/ready; echo"))
 
     def assert_nobody_is_flagged(self) -> None:
-        assert muster("flag list --all") == []
+        flags = muster("flag list --all")
+        assert flags == [], flags
 
 
 class Terminal:

@@ -198,7 +198,7 @@ impl Pool {
         }
         // The terminal's clock may be wrong.
         if result.as_ref().is_err_and(HttpError::is_about_certificate)
-            && let Some(now) = self.exchange.agent_time().await.ok()
+            && let Ok(now) = self.exchange.agent_time().await
         {
             self.clock.set(now, false);
             result = http.connect(origin, options).await;

@@ -300,7 +300,10 @@ impl Machine {
     /// Stores how far log time is ahead of a node's authenticated clock, for validating certificates in later boots.
     pub fn handle_node_time(&mut self, node_time: Timestamp, now: Now) {
         let ahead_millis = self.core.time.reached(now).millis_since(node_time);
-        if ahead_millis.abs_diff(self.core.saved.log_ahead_millis) > known_time::DRIFT_MILLIS_MAX {
+        // A node whose clock is still wrong gets no session, and must not erase what earlier boots have seen.
+        if self.knows_sealed_time()
+            && ahead_millis.abs_diff(self.core.saved.log_ahead_millis) > known_time::DRIFT_MILLIS_MAX
+        {
             self.core.saved.log_ahead_millis = ahead_millis;
             self.core.must_persist();
         }
