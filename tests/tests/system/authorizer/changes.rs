@@ -101,7 +101,7 @@ async fn copies_are_flagged_and_stop_when_the_owner_types_the_code_and_the_token
     });
     let explained = explained.await.unwrap();
     assert!(
-        explained.contains("above its session limit") && explained.contains("impossible_travel"),
+        explained.contains("above its session limit") && explained.contains("service-shared-identity"),
         "{explained}"
     );
 
