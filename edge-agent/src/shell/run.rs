@@ -137,65 +137,65 @@ async fn live(
         }
         let lacks_socket = licenses.is_none() && config.license.is_used();
         tokio::select! {
-                    woken = agent.wait() => woken?,
-                    wanted = updates.next(), if reopen_updates.is_none() => match wanted {
-                        Ok(UpdateEffect::Ask(request)) => {
-                            if agent.ask_update(request) {
-                                updates.question_left();
-                            }
-                        }
-                        Ok(UpdateEffect::Report(report)) => agent.report_update(&report),
-                        Ok(UpdateEffect::Described(id, offer)) => announcer.offer(id, offer.as_deref()),
-                        Ok(UpdateEffect::Tell(event)) => told.push(AgentEvent::Update(event)),
-                        Err(error) => (updates, reopen_updates) = pause_updates(&error),
-                    },
-                    () = sleep_until_some(reopen_updates) => (updates, reopen_updates) = open_updates(config, &agent)?,
-                    () = supervisor.due() => supervisor.alive(),
-                    _ = listen_again.tick(), if lacks_socket => licenses = listen_for_apps(config, &agent),
-                    Some(asked) = next_question(&mut licenses) => {
-                        agent.detect_standby();
-                        match asked {
-                            LicenseRequest::Token { app, nonce, recipient, answer } => {
-                                let _gone = answer.send(match recipient {
-        Recipient::App => agent.hand_out_license(&app, nonce),
-        Recipient::Authorizer => agent.hand_out_for_session(&app, nonce),
-        });
-                            }
-                            LicenseRequest::KeyFailed => agent.handle_key_failure(),
-                            LicenseRequest::State(answer) => {
-                                let _gone = answer.send(Ok(apps.state(&agent)));
-                            }
-                            // The client was told that the agent is busy, so its code must have no effect.
-                            LicenseRequest::Activate(_, answer) if answer.is_closed() => {}
-                            LicenseRequest::Activate(_, answer) if agent.machine().has_storage_failed() => {
-                                let _gone = answer.send(Err(LicenseRefusal::Unavailable));
-                            }
-                            LicenseRequest::Activate(_, answer) if !agent.machine().may_redeem() => {
-                                let _gone = answer.send(Err(LicenseRefusal::Restricted));
-                            }
-                            LicenseRequest::Activate(code, answer) => {
-                                waiting = None;
-                                told = agent.command(Command::Activate(code)).await?;
-                                let _gone = answer.send(Ok(apps.state(&agent)));
-                            }
-                        }
+            woken = agent.wait() => woken?,
+            wanted = updates.next(), if reopen_updates.is_none() => match wanted {
+                Ok(UpdateEffect::Ask(request)) => {
+                    if agent.ask_update(request) {
+                        updates.question_left();
                     }
-                    Some(handed) = next_request(&mut control) => match handed {
-                        LoopRequest::Alive(answer) => {
-                            let _gone = answer.send(());
-                        }
-                        LoopRequest::Network(answer) => {
-                            let _gone = answer.send(agent.network());
-                        }
-                        LoopRequest::Code(code) => {
-                            if let Some(command) = accept(code, &mut waiting) {
-                                told = agent.command(command).await?;
-                            }
-                        }
-                    },
-                    () = &mut hardware => break StopReason::Recovered,
-                    () = ending.wanted() => break StopReason::Signal,
                 }
+                Ok(UpdateEffect::Report(report)) => agent.report_update(&report),
+                Ok(UpdateEffect::Described(id, offer)) => announcer.offer(id, offer.as_deref()),
+                Ok(UpdateEffect::Tell(event)) => told.push(AgentEvent::Update(event)),
+                Err(error) => (updates, reopen_updates) = pause_updates(&error),
+            },
+            () = sleep_until_some(reopen_updates) => (updates, reopen_updates) = open_updates(config, &agent)?,
+            () = supervisor.due() => supervisor.alive(),
+            _ = listen_again.tick(), if lacks_socket => licenses = listen_for_apps(config, &agent),
+            Some(asked) = next_question(&mut licenses) => {
+                agent.detect_standby();
+                match asked {
+                    LicenseRequest::Token { app, nonce, recipient, answer } => {
+                        let _gone = answer.send(match recipient {
+                            Recipient::App => agent.hand_out_license(&app, nonce),
+                            Recipient::Authorizer => agent.hand_out_for_session(&app, nonce),
+                        });
+                    }
+                    LicenseRequest::KeyFailed => agent.handle_key_failure(),
+                    LicenseRequest::State(answer) => {
+                        let _gone = answer.send(Ok(apps.state(&agent)));
+                    }
+                    // The client was told that the agent is busy, so its code must have no effect.
+                    LicenseRequest::Activate(_, answer) if answer.is_closed() => {}
+                    LicenseRequest::Activate(_, answer) if agent.machine().has_storage_failed() => {
+                        let _gone = answer.send(Err(LicenseRefusal::Unavailable));
+                    }
+                    LicenseRequest::Activate(_, answer) if !agent.machine().may_redeem() => {
+                        let _gone = answer.send(Err(LicenseRefusal::Restricted));
+                    }
+                    LicenseRequest::Activate(code, answer) => {
+                        waiting = None;
+                        told = agent.command(Command::Activate(code)).await?;
+                        let _gone = answer.send(Ok(apps.state(&agent)));
+                    }
+                }
+            }
+            Some(handed) = next_request(&mut control) => match handed {
+                LoopRequest::Alive(answer) => {
+                    let _gone = answer.send(());
+                }
+                LoopRequest::Network(answer) => {
+                    let _gone = answer.send(agent.network());
+                }
+                LoopRequest::Code(code) => {
+                    if let Some(command) = accept(code, &mut waiting) {
+                        told = agent.command(command).await?;
+                    }
+                }
+            },
+            () = &mut hardware => break StopReason::Recovered,
+            () = ending.wanted() => break StopReason::Signal,
+        }
         told.extend(agent.settle().await?);
     };
     if let StopReason::Signal = over {
