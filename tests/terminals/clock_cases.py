@@ -202,9 +202,9 @@ def case_restore_after_jump(released=None):
     cluster.assert_nobody_is_flagged()
 
 
-def case_jump_without_callout():
+def backed_up_without_callout():
     cluster = Cluster(OPTIONS, callout=False)
-    _, rebooted = terminals = [Terminal(), Terminal()]
+    terminals = [Terminal(), Terminal()]
     for it in terminals:
         shell(f"muster source add {it.name} --dir cluster/nats/eu --device {it.device}")
         it.configure(top=f'source = "{it.name}"', nats=f'user = "{it.name}"\npassword_file = "../cluster/nats/eu/{it.name}.password"')
@@ -212,6 +212,16 @@ def case_jump_without_callout():
     for terminal in terminals:
         terminal.activate()
     shell("muster cluster backup --config cluster/nodes/1/node.toml --to backups")
+    return cluster, terminals
+
+
+def lease_days(terminals):
+    return [((it.state()["until"] or 0) / 1000 - time.time()) / DAY for it in terminals]
+
+
+def case_jump_without_callout():
+    cluster, terminals = backed_up_without_callout()
+    rebooted = terminals[1]
     stop(cluster.nodes[0])
     cluster.nodes[0] = cluster.start_node(1, clock("node", 300 * DAY))
     until("log time has jumped", lambda: days_ahead() == 300)
@@ -219,17 +229,31 @@ def case_jump_without_callout():
     rebooted.start()
     until("it has connected without a node", lambda: rebooted.state()["connected"])
     clock("node", 0)
-
-    def lease_days():
-        return [((it.state()["until"] or 0) / 1000 - time.time()) / DAY for it in terminals]
-
-    until("the leases are from the future", lambda: min(lease_days()) > 299, 300)
+    until("the leases are from the future", lambda: min(lease_days(terminals)) > 299, 300)
     for terminal in terminals:
         terminal.stop()
     restore(cluster)
     for terminal in terminals:
         terminal.start()
-    until("they have leases of today", lambda: all(0 < days < 4 for days in lease_days()), 120)
+    until("they have leases of today", lambda: all(0 < days < 4 for days in lease_days(terminals)), 120)
+
+
+def slow_case_reboot_while_a_node_is_ahead():
+    """The node's time says that the certificate has expired, and without the callout the terminals cannot ask again."""
+    cluster, terminals = backed_up_without_callout()
+    certify(cluster, 0, 400)
+    stop(cluster.nodes[0])
+    cluster.nodes[0] = cluster.start_node(1, clock("node", 300 * DAY))
+    until("the leases are from the future", lambda: min(lease_days(terminals)) > 299, 300)
+    certify(cluster, 0, 90)
+    for terminal in terminals:
+        terminal.stop()
+        terminal.start()
+    throughout(20, "they refuse the certificate", lambda: not any(it.state()["connected"] for it in terminals))
+    restore(cluster)
+    terminals[0].stop()
+    terminals[0].start()
+    until("they have leases of today", lambda: all(0 < days < 4 for days in lease_days(terminals)), 480)
 
 
 def slow_case_update_after_jump():

@@ -7,6 +7,7 @@ pub mod entropy;
 pub mod flash;
 pub mod memory_flash;
 mod millis;
+pub(crate) mod node_time;
 pub mod reserve;
 pub mod standby;
 pub mod state_file;

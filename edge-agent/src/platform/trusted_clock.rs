@@ -1,7 +1,7 @@
 //! Shares the machine's known time with TLS clients and the update worker.
 
-use super::boot_clock::Instant;
 use super::clock::wall_time;
+use super::node_time::{NodeTime, Reading};
 use crate::machine::{EARLIEST_SET_CLOCK, StateSummary};
 use events::time::Timestamp;
 use rustls::pki_types::UnixTime;
@@ -23,24 +23,10 @@ struct State {
     is_authenticated: bool,
     /// The known time comes from replaced keys, whose thief could have advanced it until no certificate is valid.
     is_suspect: bool,
-    /// The response to a time request. It comes without a license token, so it applies only to certificates.
-    fetched: Option<Reading>,
-    /// The latest response to a time request. Unlike the known time, it does not follow a jump of log time.
-    node_time: Option<Reading>,
-    /// Replaces `node_time` until the first response, if an earlier boot saw such a jump, or no node has answered.
-    presumed_node_time: Option<Reading>,
+    node_time: NodeTime,
     accepted_until: Option<UnixTime>,
     /// When the image was written; zero if unknown.
     image_written: Timestamp,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Reading(Timestamp, Instant);
-
-impl Reading {
-    fn now(self) -> Timestamp {
-        self.0.plus_millis(self.1.elapsed().as_millis() as u64)
-    }
 }
 
 impl TrustedClock {
@@ -57,10 +43,13 @@ impl TrustedClock {
         let written = image
             .into_iter()
             .filter_map(|file| file.metadata().ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok());
+        let mut node_time = NodeTime::default();
+        if let Some(time) = state.and_then(StateSummary::time_without_jump) {
+            node_time.presume(time);
+        }
         TrustedClock(watch::Sender::new(State {
-            known: state.map(|state| Reading(state.known_time(wall_time()), Instant::now())),
-            presumed_node_time: state
-                .and_then(|state| Some(Reading(state.time_without_jump()?, Instant::now()))),
+            known: state.map(|state| Reading::new(state.known_time(wall_time()))),
+            node_time,
             is_suspect: state.is_some_and(|state| state.is_time_suspect),
             image_written: Timestamp::from_millis(written.max().unwrap_or_default().as_millis() as u64),
             ..State::default()
@@ -70,7 +59,7 @@ impl TrustedClock {
     pub fn set(&self, time: Timestamp, is_authenticated: bool) {
         let has_jumped = self.now().as_millis().abs_diff(time.as_millis()) > JUMP_MILLIS_MIN;
         self.0.send_if_modified(|state| {
-            state.known = Some(Reading(time, Instant::now()));
+            state.known = Some(Reading::new(time));
             std::mem::replace(&mut state.is_authenticated, is_authenticated) != is_authenticated || has_jumped
         });
     }
@@ -94,51 +83,15 @@ impl TrustedClock {
         self.0.send_if_modified(|state| std::mem::replace(&mut state.is_suspect, is_suspect) != is_suspect);
     }
 
-    /// Validates certificates against this time from now on, or against the known time again.
-    pub fn set_fetched(&self, time: Option<Timestamp>) {
+    pub(crate) fn node_time(&self) -> NodeTime {
+        self.0.borrow().node_time
+    }
+
+    pub(crate) fn update_node_time(&self, update: impl FnOnce(&mut NodeTime)) {
         self.0.send_if_modified(|state| {
-            state.fetched = time.map(|time| Reading(time, Instant::now()));
+            update(&mut state.node_time);
             false
         });
-    }
-
-    pub(crate) fn forget_fetched(&self) {
-        self.0.send_if_modified(|state| {
-            if state.fetched.take().is_some() {
-                state.node_time = None;
-            }
-            false
-        });
-    }
-
-    pub(crate) fn set_node_time(&self, time: Timestamp) {
-        self.0.send_if_modified(|state| {
-            state.node_time = Some(Reading(time, Instant::now()));
-            false
-        });
-    }
-
-    pub(crate) fn node_time(&self) -> Option<Timestamp> {
-        self.0.borrow().node_time()
-    }
-
-    /// No node has answered a time request. The first one to return may bring a log time that has jumped.
-    pub(crate) fn presume_node_time(&self) {
-        let reading = Reading(self.now(), Instant::now());
-        self.0.send_if_modified(|state| {
-            state.presumed_node_time.get_or_insert(reading);
-            false
-        });
-    }
-
-    pub(crate) fn is_node_time_presumed(&self) -> bool {
-        let state = self.0.borrow();
-        state.node_time.is_none() && state.presumed_node_time.is_some()
-    }
-
-    #[must_use]
-    pub fn fetched_ago(&self) -> Option<Duration> {
-        self.0.borrow().fetched.map(|fetched| fetched.1.elapsed())
     }
 
     #[must_use]
@@ -163,21 +116,17 @@ impl TrustedClock {
     pub(super) fn alternative(&self) -> Option<UnixTime> {
         let state = self.0.borrow();
         // A node that lags reports an early time, so the wall clock must not contradict it.
-        let node_time = state.node_time().map(|time| time.max(wall_time()));
+        let node_time = state.node_time.now().map(|time| time.max(wall_time()));
         Some(state.for_certificates(state.is_suspect.then(wall_time).or(node_time)?))
     }
 }
 
 impl State {
-    fn node_time(&self) -> Option<Timestamp> {
-        self.node_time.or(self.presumed_node_time).map(Reading::now)
-    }
-
     /// The date of the image helps a terminal whose cluster answers no time request.
     fn for_certificates(&self, known: Timestamp) -> UnixTime {
         let known = if known < EARLIEST_SET_CLOCK { known.max(self.image_written) } else { known };
         UnixTime::since_unix_epoch(Duration::from_millis(
-            self.fetched.map_or(known, Reading::now).as_millis(),
+            self.node_time.enforced().map_or(known, Reading::now).as_millis(),
         ))
     }
 }

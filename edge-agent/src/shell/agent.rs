@@ -18,6 +18,7 @@ use crate::platform::boot_clock::{Instant, sleep_until_some};
 use crate::platform::clock::Clock;
 use crate::platform::entropy::Entropy;
 use crate::platform::flash::{Flash, FolderFlash};
+use crate::platform::node_time::NodeTime;
 use crate::platform::reserve::is_full;
 use crate::platform::standby::StandbyDetector;
 use crate::platform::state_file::StateFileError;
@@ -273,7 +274,7 @@ impl Agent {
     }
 
     fn drain_machine(&mut self, mut needs_spread: bool) -> Vec<AgentEvent> {
-        if let Some(time) = self.trusted_clock.node_time().filter(|_| !self.storage.is_saving()) {
+        if let Some(time) = self.trusted_clock.node_time().now().filter(|_| !self.storage.is_saving()) {
             self.machine.handle_node_time(time, self.clock.now());
         }
         if let Some(snapshot) = self.machine.poll_persist() {
@@ -298,7 +299,7 @@ impl Agent {
         let events: Vec<_> = std::iter::from_fn(|| self.machine.poll_event()).collect();
         if events.iter().any(is_sealed_answer) {
             self.answered = Some(Instant::now());
-            self.trusted_clock.set_fetched(None);
+            self.trusted_clock.update_node_time(NodeTime::stop_enforcing);
             self.storage.retry_in_background();
         }
         events

@@ -6,6 +6,7 @@ use super::stream::Transport;
 use crate::platform::authorities::{Dates, Roots};
 use crate::platform::boot_clock::Instant;
 use crate::platform::entropy::Entropy;
+use crate::platform::node_time::NodeTime;
 use crate::platform::trusted_clock::TrustedClock;
 use crate::shell::bus::BusError;
 use crate::shell::callout_login::CalloutLogin;
@@ -84,8 +85,8 @@ impl Connector {
     pub async fn connect(&self, server: &ServerAddr, hints: PathHints) -> Result<Connection, ConnectError> {
         let clock = &self.transport.clock;
         let uses_tls = self.transport.roots != Roots::System || matches!(server.scheme(), "tls" | "wss");
-        let knows_time = clock.authenticated().is_some() && !clock.is_node_time_presumed();
-        if !uses_tls || knows_time || clock.fetched_ago().is_some() {
+        let knows_time = clock.authenticated().is_some() && !clock.node_time().is_presumed();
+        if !uses_tls || knows_time || clock.node_time().enforced_for().is_some() {
             return self.log_in(server, hints).await;
         }
         if !self.uses_own_key() && self.login.pre_shared_key.is_some() {
@@ -106,15 +107,12 @@ impl Connector {
     /// The next one is validated by that time.
     async fn unless_expired(&self, connection: Connection, prefix: &str) -> Option<Connection> {
         let clock = &self.transport.clock;
-        let was_presumed = clock.is_node_time_presumed();
-        let Some(time) = self
-            .request_time(&connection, prefix)
-            .await
-            .filter(|time| was_presumed || clock.has_accepted_expired(*time))
-        else {
+        let was_presumed = clock.node_time().is_presumed();
+        let time = self.request_time(&connection, prefix).await;
+        if !time.is_some_and(|time| was_presumed || clock.has_accepted_expired(time)) {
             return Some(connection);
-        };
-        clock.set_fetched(Some(time));
+        }
+        clock.update_node_time(NodeTime::enforce);
         None
     }
 
@@ -139,7 +137,8 @@ impl Connector {
         server: &ServerAddr,
         hints: PathHints,
     ) -> Result<Connection, ConnectError> {
-        let may_fetch = || self.transport.clock.fetched_ago().is_none_or(|ago| ago >= FETCH_TIME_EVERY);
+        let may_fetch =
+            || self.transport.clock.node_time().enforced_for().is_none_or(|ago| ago >= FETCH_TIME_EVERY);
         let dates = match Box::pin(self.connect(server, hints)).await {
             Err(ConnectError::CertificateDates(dates)) if may_fetch() => dates,
             result => return result,
@@ -150,7 +149,7 @@ impl Connector {
             Err(error) => {
                 // Without the auth callout, nothing else would replace the time from a node whose clock was wrong.
                 if matches!(error, ConnectError::Refused) && !self.uses_own_key() {
-                    self.transport.clock.forget_fetched();
+                    self.transport.clock.update_node_time(NodeTime::discard_enforced);
                 }
                 Err(ConnectError::CertificateDates(format!("{dates}; cannot fetch the time: {error}")))
             }
@@ -162,9 +161,8 @@ impl Connector {
         self.login.pre_shared_key.as_ref().ok_or(ConnectError::NoTime)?;
         let transport = Transport { dates: Dates::Ignored, ..self.transport.clone() };
         let connection = self.log_in_with_key(&transport, server, hints).await?;
-        transport.clock.set_fetched(Some(
-            self.request_time(&connection, &self.subject_prefix).await.ok_or(ConnectError::NoTime)?,
-        ));
+        self.request_time(&connection, &self.subject_prefix).await.ok_or(ConnectError::NoTime)?;
+        transport.clock.update_node_time(NodeTime::enforce);
         tracing::info!("fetched the cluster's time to validate the server's certificate");
         Ok(())
     }
@@ -184,16 +182,18 @@ impl Connector {
         let (device, key) = self.login.pre_shared_key.as_ref()?;
         let (request, sent) = (time_request::encode(*device, Entropy.next_u64()), Instant::now());
         let Some(response) = connection.hello(prefix, *device, request.clone()).await else {
-            // Other terminals can fetch the time later, whatever the certificate's dates.
+            // The first node to return may bring a log time that has jumped. Terminals that log in with their key can fetch
+            // the time then, whatever the certificate's dates.
             if !self.uses_own_key() {
-                self.transport.clock.presume_node_time();
+                let now = self.transport.clock.now();
+                self.transport.clock.update_node_time(|it| it.presume(now));
             }
             return None;
         };
         // A delayed response must not make an expired certificate valid.
         let time =
             time_request::verify(key, &request, &response)?.plus_millis(sent.elapsed().as_millis() as u64);
-        self.transport.clock.set_node_time(time);
+        self.transport.clock.update_node_time(|it| it.set_response(time));
         Some(time)
     }
 
