@@ -202,7 +202,7 @@ pub(super) fn compare(
 /// Finds the flags (by kind, subject and time) that only one of two replays of a log has.
 pub(super) fn flags_only(from: &Projector, to: &Projector) -> FlagsOnly {
     let lacks = |other: &Projector, flag: &Flag| {
-        !other.flags_of(&flag.subject).any(|one| one.kind == flag.kind && one.raised == flag.raised)
+        !other.flags_of(&flag.subject).any(|one| one.class() == flag.class() && one.raised == flag.raised)
     };
     FlagsOnly {
         from: from.flags().filter(|flag| lacks(to, flag)).map(Into::into).collect(),
@@ -229,7 +229,7 @@ fn facts(projector: &Projector, slot: Slot) -> Facts {
     let summary = view.summary();
     let license = summary.license.and_then(|license| projector.license(&license));
     let open: Vec<_> =
-        view.flags().filter(|flag| flag.cleared.is_none()).map(|flag| flag.kind.to_string()).collect();
+        view.flags().filter(|flag| flag.cleared.is_none()).map(|flag| flag.rule().to_owned()).collect();
     [
         format!("at log index {}", summary.imported),
         summary.legitimacy.to_string(),

@@ -28,29 +28,31 @@ const DECIDED_SHOWN: usize = 100;
 /// Filters for flags, cases and held steps. An empty text selects everything.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Selection<'a> {
-    pub kind: &'a str,
+    /// The name of a rule, or a flag kind.
+    pub rule: &'a str,
     /// The result of [`grouped_rules`].
     pub except_groups: &'a str,
 }
 
 impl Selection<'_> {
-    pub fn held_steps(self) -> Result<HeldQuery> {
+    #[must_use]
+    pub fn held_steps(self) -> HeldQuery {
         let given = |text: &str| (!text.is_empty()).then(|| text.to_owned());
-        let kind = given(self.kind)
-            .map(|kind| kind.to_ascii_lowercase().parse())
-            .transpose()
-            .map_err(anyhow::Error::msg)?;
-        Ok(HeldQuery { kind, except_groups: given(self.except_groups), ..Default::default() })
+        let kind = self.rule.to_ascii_lowercase().parse().ok();
+        let scenario = given(self.rule).filter(|_| kind.is_none());
+        HeldQuery { kind, scenario, except_groups: given(self.except_groups), ..Default::default() }
     }
 
-    pub fn open_cases(self) -> Result<CaseQuery> {
-        let HeldQuery { kind, except_groups, .. } = self.held_steps()?;
-        Ok(CaseQuery { open: Some(true), kind, except_groups, ..Default::default() })
+    #[must_use]
+    pub fn open_cases(self) -> CaseQuery {
+        let HeldQuery { kind, scenario: rule, except_groups, .. } = self.held_steps();
+        CaseQuery { open: Some(true), kind, rule, except_groups, ..Default::default() }
     }
 
-    pub fn open_flags(self) -> Result<FlagQuery> {
-        let HeldQuery { kind, except_groups, .. } = self.held_steps()?;
-        Ok(FlagQuery { open: Some(true), kind, except_groups, ..Default::default() })
+    #[must_use]
+    pub fn open_flags(self) -> FlagQuery {
+        let HeldQuery { kind, scenario, except_groups, .. } = self.held_steps();
+        FlagQuery { open: Some(true), kind, scenario, except_groups, ..Default::default() }
     }
 }
 
@@ -132,10 +134,8 @@ pub async fn waiting(api: &Api, selection: Selection<'_>) -> Result<PendingDecis
 
 /// Reads the open cases and flags without their device histories.
 pub async fn undecided_items(api: &Api, selection: Selection<'_>) -> Result<(Vec<CaseView>, Vec<FlagView>)> {
-    let (Ok(query), Ok(of_flags)) = (selection.open_cases(), selection.open_flags()) else {
-        return Ok(Default::default());
-    };
-    let flags = pages::first(api, endpoints::FLAGS.with(&of_flags), PAGE, LOOK_FOR);
+    let query = selection.open_cases();
+    let flags = pages::first(api, endpoints::FLAGS.with(&selection.open_flags()), PAGE, LOOK_FOR);
     let (cases, flags) = tokio::join!(cases_where(api, &query), flags);
     let mut cases = cases?;
     let flags = catch_refusal(flags)?.unwrap_or_default();
@@ -162,11 +162,9 @@ async fn with_stories<T>(
 }
 
 /// Cases that are decided or over, the latest first.
-pub async fn decided(api: &Api, kind: Option<&str>) -> Result<Vec<CaseView>> {
-    let selection = Selection { kind: kind.unwrap_or_default(), except_groups: "" };
-    let Ok(query) = selection.open_cases().map(|open| CaseQuery { open: None, ..open }) else {
-        return Ok(Vec::new());
-    };
+pub async fn decided(api: &Api, rule: Option<&str>) -> Result<Vec<CaseView>> {
+    let selection = Selection { rule: rule.unwrap_or_default(), except_groups: "" };
+    let query = CaseQuery { open: None, ..selection.open_cases() };
     let mut cases = cases_where(api, &query).await?;
     cases.retain(|case| case.decision.is_some() || case.confirmed || case.standing == CaseStatus::Ended);
     cases.truncate(DECIDED_SHOWN);

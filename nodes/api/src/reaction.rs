@@ -68,6 +68,8 @@ page_query! {
         /// `true` for cases with a step that is awaiting approval; `false` for the others.
         asks: bool,
         kind: FlagKind,
+        /// The rule that raised the case's flag. A protocol check is named by its kind.
+        rule: String,
         device: DeviceId,
         /// Omits what is in the flag groups of these rules, which are separated by commas.
         except_groups: String,

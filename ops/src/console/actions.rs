@@ -203,7 +203,7 @@ async fn decide_group(console: &Console, form: &Form) -> Result<Notice> {
 async fn every(console: &Console, form: &Form) -> Result<(Vec<CaseNumber>, Vec<FlagId>)> {
     let newest: LogIndex = form.get("newest").parse().context("the form has no log index")?;
     let counted: usize = form.get("count").parse().context("the form has no item count")?;
-    let selection = Selection { kind: form.get("kind"), except_groups: form.get("except_groups") };
+    let selection = Selection { rule: form.get("rule"), except_groups: form.get("except_groups") };
     let (mut cases, mut findings) = undecided_items(&console.api, selection).await?;
     let list = form.get("every");
     ensure!(["asking", "taken", "findings"].contains(&list), "unknown list");

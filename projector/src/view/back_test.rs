@@ -137,6 +137,9 @@ pub struct BackTestReport {
     /// Subjects with flags, by kind.
     #[serde(default)]
     pub flags: BTreeMap<FlagKind, Comparison>,
+    /// Subjects with flags, by rule. A protocol check is named by its kind.
+    #[serde(default)]
+    pub flags_by_rule: BTreeMap<String, Comparison>,
     #[serde(default)]
     pub reactions: Reactions,
 }
@@ -254,7 +257,8 @@ impl BackTest {
             lost_count,
             lost: lost().take(LISTED_MAX).map(|(_, raised)| raised.clone()).collect(),
             same_count: count(self.was.flags.len()) - lost_count,
-            flags: self.by_kind(),
+            flags: self.compared_by(|flag| flag.kind),
+            flags_by_rule: self.compared_by(|flag| flag.name().to_owned()),
             reactions: Reactions::between(
                 &self.was.steps,
                 &self.would.steps,
@@ -263,17 +267,14 @@ impl BackTest {
         }
     }
 
-    fn by_kind(&self) -> BTreeMap<FlagKind, Comparison> {
-        let of = |found: &Side, kind: FlagKind| -> BTreeSet<FlagSubject> {
-            found.flags.keys().filter(|(of, _)| of.kind == kind).map(|(_, subject)| subject.clone()).collect()
-        };
-        let compared =
-            |kind: &FlagKind| (*kind, Comparison::of(&of(&self.was, *kind), &of(&self.would, *kind)));
-        FlagKind::ALL
-            .iter()
-            .map(compared)
-            .filter(|(_, compared)| *compared != Comparison::default())
-            .collect()
+    fn compared_by<K: Ord>(&self, key: fn(&RaisedFlag) -> K) -> BTreeMap<K, Comparison> {
+        let mut subjects = BTreeMap::<K, [BTreeSet<&FlagSubject>; 2]>::new();
+        for (at, side) in [&self.was, &self.would].into_iter().enumerate() {
+            for flag in side.flags.values() {
+                subjects.entry(key(flag)).or_default()[at].insert(&flag.subject);
+            }
+        }
+        subjects.into_iter().map(|(key, [was, would])| (key, Comparison::of(&was, &would))).collect()
     }
 
     /// The results of each scenario in force.

@@ -237,7 +237,7 @@ fn decide(browser: &mut Browser, origin: &str, clone: DeviceId) {
     assert!(browser.text().contains("Open flags"), "{}", browser.text());
     assert!(browser.text().contains("Copied devices"), "the attack has a name: {}", browser.text());
     browser.photograph(&picture("console-now.png"));
-    browser.follow("a[href='/cases?kind=clone']");
+    browser.follow("a[href='/cases?rule=clone']");
     let waiting = browser.text();
     assert!(waiting.contains("Another terminal uses the identity of this one."), "{waiting}");
     assert!(waiting.contains(HOSTILE), "text of people is text: {waiting}");

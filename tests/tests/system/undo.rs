@@ -27,6 +27,7 @@ async fn one_command_undoes_automated_actions_on_many_devices_and_a_list_is_appl
     let of_clones = ["--kind", "clone", "--since", "1h"];
     assert_eq!(count(&[&["case", "list"], &of_clones[..]].concat()), taken);
     assert_eq!(count(&["case", "list", "--policy", "another"]), 0);
+    assert_eq!(["clone", "another"].map(|rule| count(&["case", "list", "--rule", rule])), [taken, 0]);
     let nothing_named = run(&["case", "decide", "--reverse", "--reason", "a wrong rule"]);
     assert!(nothing_named.code == 2 && nothing_named.stderr.contains("--kind"), "{}", nothing_named.stderr);
     let reverse = ["case", "decide", "--reverse", "--reason", "a wrong rule"];

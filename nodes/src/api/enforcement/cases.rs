@@ -11,10 +11,12 @@ use crate::api::writes::write::{author_and_reason, commit, done, propose};
 use axum::Json;
 use events::case_number::CaseNumber;
 use events::vocabulary::policy::Decision;
+use events::vocabulary::shared::FlagKind;
 use events::vocabulary::{CaseDecided, Event, StepApproved, StepRejected};
 use nodes_api::{
     CaseDetail, CasePage, CaseQuery, DecideCases, DecidedCase, DecidedCases, Done, StepDecision,
 };
+use projector::names::same;
 use projector::view::FlagSubject;
 use projector::{CaseStatus, CaseView, Decline, Outcome, Projector};
 
@@ -25,13 +27,15 @@ pub(in crate::api) async fn list(
     state: ApiState,
     QueryParams(query): QueryParams<CaseQuery>,
 ) -> ApiResult<CasePage> {
-    let CaseQuery { open, asks, kind, device, .. } = query.clone();
-    let name = format!("cases {open:?} {asks:?} {kind:?} {device:?}");
+    let CaseQuery { open, asks, kind, rule, device, .. } = query.clone();
+    // Without a rule, the cursors of older nodes stay valid.
+    let name = format!("cases {open:?} {asks:?} {kind:?} {device:?}{}", rule.as_deref().unwrap_or_default());
     let ask = PageRequest::new(&state, name, query.after.as_ref(), query.limit)?;
     let is_wanted = |projector: &Projector, case: &CaseView| {
         open.is_none_or(|open| open == (case.standing != CaseStatus::Ended))
             && asks.is_none_or(|asks| asks == (case.standing == CaseStatus::Asks))
             && kind.is_none_or(|kind| case.kind == kind)
+            && rule.as_ref().is_none_or(|rule| same(case.flag_name(), rule))
             && !projector.is_in_flag_groups(&case.flag, query.except_groups.as_deref())
     };
     let (cases, next) = state.read(|projector| match device {
@@ -49,6 +53,9 @@ pub(in crate::api) async fn list(
     let warning = of_empty_page(&state, (&cases, &query.after), |projector| {
         [
             unknown_names::device(projector, device),
+            rule.as_ref()
+                .filter(|rule| rule.parse::<FlagKind>().is_err())
+                .and_then(|rule| projector.unknown_scenario(rule)),
             unknown_names::expired(projector).filter(|_| open != Some(true)),
         ]
     });

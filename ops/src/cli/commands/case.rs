@@ -10,7 +10,7 @@ use clap::{Args, Subcommand};
 use control::listing::{Listing, pages};
 use control::offline::Moment;
 use control::output::{Column, agrees, counted, joined, or_dash};
-use control::views::cases::{group_contents, left_undecided};
+use control::views::cases::{Selection, group_contents, left_undecided};
 use events::case_number::CaseNumber;
 use events::ids::{DeviceId, LotId};
 use events::time::Timestamp;
@@ -18,7 +18,7 @@ use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
 use nodes_api::{
     CaseDetail, CaseQuery, DecideCases, DecideFlagGroup, DecidedCases, DecidedFlagGroup, DeviceQuery,
-    FlagGroupQuery, FlagQuery, Policies, endpoints,
+    FlagGroupQuery, Policies, endpoints,
 };
 use nodes_client::Api;
 use nodes_client::exit::{FAILED, REFUSED, answered, coded, usage};
@@ -70,6 +70,9 @@ pub(crate) struct ListArguments {
     /// Only cases for this device
     #[arg(long, value_name = "DEVICE")]
     device: Option<DeviceId>,
+    /// Only cases caused by flags of this rule
+    #[arg(long, value_name = "NAME")]
+    rule: Option<String>,
     /// Maximum number of results
     #[arg(long, value_name = "N", default_value_t = usize::MAX, hide_default_value = true)]
     limit: usize,
@@ -133,11 +136,12 @@ pub(crate) async fn run(global: &Global, command: CaseCommand) -> Result<()> {
 }
 
 async fn list(global: &Global, arguments: &ListArguments) -> Result<()> {
-    let ListArguments { all, asks, filter, device, limit } = arguments;
+    let ListArguments { all, asks, filter, rule, device, limit } = arguments;
     let query = CaseQuery {
         open: (!all).then_some(true),
         asks: asks.then_some(true),
         kind: filter.kind,
+        rule: rule.clone(),
         device: *device,
         ..Default::default()
     };
@@ -269,13 +273,7 @@ async fn decide_rule(global: &Global, rule: String, arguments: DecideArguments) 
 
 /// A reversal keeps earlier decisions. Returns how to end those of this rule that are still in force.
 async fn still_upheld(api: &Api, rule: &str) -> Result<Option<String>> {
-    let kind = rule.parse::<FlagKind>().ok();
-    let query = FlagQuery {
-        open: Some(true),
-        kind,
-        scenario: kind.is_none().then(|| rule.to_owned()),
-        ..Default::default()
-    };
+    let query = Selection { rule, except_groups: "" }.open_flags();
     let flags = pages::all(api, endpoints::FLAGS.with(&query)).await?;
     let flags = BTreeSet::from_iter(flags.iter().map(|flag| flag.id));
     let mut cases =

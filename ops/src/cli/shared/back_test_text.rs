@@ -5,7 +5,6 @@ use control::output::{Table, counted};
 use control::views::month_report::lasted;
 use control::views::scenarios::gaps;
 use events::time::Timestamp;
-use events::vocabulary::shared::FlagKind;
 use projector::policy::takes;
 use projector::scenario::{BackTestReport, Comparison, Hit, Reactions, ScenarioHits, Tally};
 use projector::view::FlagView;
@@ -23,16 +22,18 @@ pub(crate) fn human_report(report: &BackTestReport) -> String {
         report.through
     );
     let mut table = Table::with_head(&["", "", "actual", "would be", "more", "fewer"]);
-    let mut head = "flags by kind";
+    let mut head = "flags";
     let mut row = |head: &str, what: String, compared: &Comparison| {
         let Comparison { was, would, more, fewer } = compared;
         let numbers = [was, would, more, fewer].map(ToString::to_string);
         table.row([head.to_owned(), what].into_iter().chain(numbers));
     };
-    for (kind, compared) in &report.flags {
-        // This kind also holds the flags of all rules without `raises`. The next table has a row for each rule.
-        let name = if *kind == FlagKind::CodeReuse { "license and account fraud" } else { kind.as_str() };
-        row(std::mem::take(&mut head), name.to_owned(), compared);
+    for (rule, compared) in &report.flags_by_rule {
+        row(std::mem::take(&mut head), rule.clone(), compared);
+    }
+    // Older nodes count only by kind.
+    for (kind, compared) in report.flags.iter().filter(|_| report.flags_by_rule.is_empty()) {
+        row(std::mem::take(&mut head), kind.to_string(), compared);
     }
     let Reactions { steps, paying, reported, banned, asked, stopped, .. } = &report.reactions;
     let mut head = "devices";

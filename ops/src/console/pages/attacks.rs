@@ -67,11 +67,11 @@ pub(super) async fn read(
     if open.values().all(|count| *count == 0) {
         return Vec::new();
     }
-    let ungrouped = Selection { kind: "", except_groups: &grouped_rules(stopped) };
+    let ungrouped = Selection { rule: "", except_groups: &grouped_rules(stopped) };
     let (flags, cases, held) = tokio::join!(
-        latest(api, endpoints::FLAGS.with(&ungrouped.open_flags().unwrap_or_default())),
-        latest(api, endpoints::CASES.with(&ungrouped.open_cases().unwrap_or_default())),
-        latest(api, endpoints::HELD_STEPS.with(&ungrouped.held_steps().unwrap_or_default()))
+        latest(api, endpoints::FLAGS.with(&ungrouped.open_flags())),
+        latest(api, endpoints::CASES.with(&ungrouped.open_cases())),
+        latest(api, endpoints::HELD_STEPS.with(&ungrouped.held_steps()))
     );
     let attack = |(&kind, &count): (&FlagKind, &u32)| {
         let held = held.iter().filter(|step| step.kind == kind).count();
@@ -157,6 +157,12 @@ impl Attack {
         attack_by_rules(self.kind, self.rules.iter().map(String::as_str))
     }
 
+    fn link(&self) -> String {
+        super::cases::link(
+            self.rules.first().filter(|_| self.rules.len() == 1).map_or(self.kind.as_str(), String::as_str),
+        )
+    }
+
     /// The sort key, most severe first: awaiting a decision, acted on by automation, not acted on, experimental.
     fn weight(&self) -> (bool, bool, bool, std::cmp::Reverse<u32>) {
         let waits = self.asks + self.held > 0;
@@ -178,7 +184,7 @@ impl Attack {
         let waits = |count: usize, list: &str, one: &str, many: &str| {
             html! {
                 @if count > 0 {
-                    " " a href={ "/cases?kind=" (self.kind) "#" (list) } { strong { (thousands(count)) " " (if count == 1 { one } else { many }) } } "."
+                    " " a href={ (self.link()) "#" (list) } { strong { (thousands(count)) " " (if count == 1 { one } else { many }) } } "."
                 }
             }
         };
@@ -234,17 +240,17 @@ pub(super) fn list(attacks: &[Attack], stopped: &[FlagGroup], now: Timestamp) ->
         @if !others.is_empty() {
             section.panel.others {
                 h2 { "Older and experimental flags" }
-                ul.facts { @for attack in others { li { a href={ "/cases?kind=" (attack.kind) } { (attack.name()) } " " (thousands(attack.count)) } } }
+                ul.facts { @for attack in others { li { a href=(attack.link()) { (attack.name()) } " " (thousands(attack.count)) } } }
             }
         }
     }
 }
 
 fn one(found: &Attack, now: Timestamp) -> Markup {
-    let Attack { kind, count, latest, subjects, common, .. } = found;
+    let Attack { count, latest, subjects, common, .. } = found;
     let more = u64::from(*count).saturating_sub(subjects.len().min(SUBJECTS_SHOWN) as u64);
     html! {
-        h3 { a href={ "/cases?kind=" (kind) } { (found.name()) } " " span.count { (thousands(*count)) } }
+        h3 { a href=(found.link()) { (found.name()) } " " span.count { (thousands(*count)) } }
         div {
         p.facts {
             @for (who, label) in subjects.iter().take(SUBJECTS_SHOWN) { span { (subject(who, label.as_deref())) } }

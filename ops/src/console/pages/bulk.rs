@@ -1,7 +1,7 @@
-//! Support for deciding many cases at once: counts by kind, what the devices have in common, and a checkbox that
+//! Support for deciding many cases at once: counts by rule, what the devices have in common, and a checkbox that
 //! selects all cases in a list, including those that are not shown.
 
-use super::finding::attack_by_rules;
+use super::cases::{link, name_of};
 use control::output::thousands;
 use control::views::cases::{PAGE, PendingDecisions, Selection};
 use control::views::shared_properties::{SharedProperty, in_common};
@@ -12,34 +12,25 @@ use projector::view::FlagSubject;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Renders nothing if there are few cases, or they have nothing in common.
-pub(super) async fn overview(api: &Api, waiting: &PendingDecisions, kind: Option<&str>) -> Markup {
-    let items = || {
-        let cases = waiting.cases.iter().map(|item| (item.what.kind, &item.what.subject));
-        cases.chain(waiting.findings.iter().map(|item| (item.what.kind, &item.what.subject)))
-    };
-    let mut kinds = BTreeMap::<FlagKind, usize>::new();
-    items().for_each(|(kind, _)| *kinds.entry(kind).or_default() += 1);
-    let mut kinds: Vec<_> = kinds.into_iter().collect();
-    kinds.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
-    let Some(&(most, _)) = kinds.first() else { return html! {} };
-    let of_most = |(kind, subject): (FlagKind, &FlagSubject)| subject.device().filter(|_| kind == most);
-    let devices: BTreeSet<_> = items().filter_map(of_most).collect();
-    let common = in_common(api, most.as_str(), &devices).await;
-    let name = |kind: FlagKind| {
-        let cases = waiting
-            .cases
-            .iter()
-            .map(|item| (item.what.kind, item.what.rule.as_deref().unwrap_or(kind.as_str())));
-        let all = cases.chain(waiting.findings.iter().map(|item| (item.what.kind, item.what.rule())));
-        attack_by_rules(kind, all.filter(|(of, _)| *of == kind).map(|(_, rule)| rule))
-    };
+pub(super) async fn overview(api: &Api, waiting: &PendingDecisions, selected: Option<&str>) -> Markup {
+    let cases = waiting.cases.iter().map(|item| (item.what.flag_name(), item.what.kind, &item.what.subject));
+    let flags = waiting.findings.iter().map(|item| (item.what.rule(), item.what.kind, &item.what.subject));
+    let mut rules = BTreeMap::<(&str, FlagKind), Vec<&FlagSubject>>::new();
+    cases.chain(flags).for_each(|(rule, kind, subject)| rules.entry((rule, kind)).or_default().push(subject));
+    let mut rules = Vec::from_iter(rules);
+    rules.sort_by_key(|(_, subjects)| std::cmp::Reverse(subjects.len()));
+    let Some(((top_rule, kind), subjects)) = rules.first() else { return html! {} };
+    let devices: BTreeSet<_> = subjects.iter().filter_map(|subject| subject.device()).collect();
+    let common = in_common(api, kind.as_str(), &devices).await;
     html! {
-        @if kind.is_none() && kinds.len() > 1 {
-            nav.chips aria-label="Kinds" {
-                @for (kind, count) in kinds { a.chip href={ "/cases?kind=" (kind) } { (name(kind)) " " strong { (thousands(count)) } } }
+        @if rules.len() > 1 {
+            nav.chips aria-label="Rules" {
+                @for ((rule, _), subjects) in rules.iter().filter(|((rule, _), _)| selected != Some(rule)) {
+                    a.chip href=(link(rule)) { (name_of(rule)) " " strong { (thousands(subjects.len())) } }
+                }
             }
         }
-        @if let Some((looked_at, common)) = common { (shared(&name(most), looked_at, &common)) }
+        @if let Some((looked_at, common)) = common { (shared(&name_of(top_rule), looked_at, &common)) }
     }
 }
 
@@ -83,7 +74,7 @@ pub(super) fn every(
     newest: u64,
 ) -> Markup {
     html! {
-        input type="hidden" name="kind" value=(selection.kind);
+        input type="hidden" name="rule" value=(selection.rule);
         input type="hidden" name="except_groups" value=(selection.except_groups);
         input type="hidden" name="newest" value=(newest);
         input type="hidden" name="count" value=(items);

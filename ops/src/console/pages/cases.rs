@@ -38,25 +38,26 @@ pub(super) const CONFIRM: &str =
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(in crate::console) struct Conditions {
-    kind: String,
+    #[serde(alias = "kind")]
+    rule: String,
     /// Shows decided cases instead of open ones.
     decided: String,
     /// Selects all cases. This is a link, because the page has no script.
     all: String,
-    /// Lists the contents of flag groups individually, as a list of one kind does.
+    /// Lists the contents of flag groups individually, as a list of one rule does.
     ungrouped: String,
 }
 
 pub(in crate::console) async fn show(State(console): Shared, Query(conditions): Query<Conditions>) -> Page {
-    let kind = Some(conditions.kind.as_str()).filter(|kind| !kind.is_empty());
+    let rule = Some(conditions.rule.as_str()).filter(|rule| !rule.is_empty());
     let now = control::times::now();
     let main = if conditions.decided.is_empty() {
-        let groups = match kind.is_none() && conditions.ungrouped.is_empty() {
+        let groups = match rule.is_none() && conditions.ungrouped.is_empty() {
             true => flag_groups(&console.api, false).await?,
             false => FlagGroups::default(),
         };
         let except_groups = grouped_rules(&groups);
-        let selection = Selection { kind: &conditions.kind, except_groups: &except_groups };
+        let selection = Selection { rule: &conditions.rule, except_groups: &except_groups };
         let waiting = waiting(&console.api, selection).await?;
         let held = read_held(&console.api, selection).await?;
         let without_story = waiting.findings.iter().take(SHOWN).filter(|item| item.story.is_none());
@@ -64,20 +65,20 @@ pub(in crate::console) async fn show(State(console): Shared, Query(conditions): 
         let unnamed = findings.chain(held.steps.iter().map(|step| &step.subject));
         let unnamed = unnamed.filter_map(FlagSubject::device).collect();
         let (overview, labels) =
-            tokio::join!(overview(&console.api, &waiting, kind), Labels::of(&console.api, unnamed));
+            tokio::join!(overview(&console.api, &waiting, rule), Labels::of(&console.api, unnamed));
         let forms = Forms::of(&console);
         let lists = open(&forms, &waiting, &held, &labels, &conditions, selection, now);
-        html! { div.live data-live="" { (head(kind, false)) (group_forms(&forms, &groups, now)) (overview) (lists) } }
+        html! { div.live data-live="" { (head(rule, false)) (group_forms(&forms, &groups, now)) (overview) (lists) } }
     } else {
-        html! { (head(kind, true)) (history(&decided(&console.api, kind).await?, now)) }
+        html! { (head(rule, true)) (history(&decided(&console.api, rule).await?, now)) }
     };
     Ok(page(&console, "/cases", "Cases", &main))
 }
 
 /// The tabs of this page; `present` is the path of the active one.
-pub(super) fn tabs(present: &str, kind: Option<&str>) -> Markup {
-    let of_kind = kind.map(|kind| form_urlencoded::byte_serialize(kind.as_bytes()).collect::<String>());
-    let with = |start: &str| of_kind.as_ref().map_or_else(String::new, |kind| format!("{start}kind={kind}"));
+pub(super) fn tabs(present: &str, rule: Option<&str>) -> Markup {
+    let of_rule = rule.map(|rule| form_urlencoded::byte_serialize(rule.as_bytes()).collect::<String>());
+    let with = |start: &str| of_rule.as_ref().map_or_else(String::new, |rule| format!("{start}rule={rule}"));
     let lists = [
         ("/cases", "Open", with("?")),
         ("/cases?decided=yes", "Decided", with("&")),
@@ -90,23 +91,27 @@ pub(super) fn tabs(present: &str, kind: Option<&str>) -> Markup {
     }
 }
 
-fn head(kind: Option<&str>, is_decided: bool) -> Markup {
+fn head(rule: Option<&str>, is_decided: bool) -> Markup {
     let list = if is_decided { "/cases?decided=yes" } else { "/cases" };
     html! {
         div.title {
             h1 { "Cases" }
-            (tabs(list, kind))
-            @if let Some(kind) = kind {
-                a.chip href=(list) aria-label="Show all kinds" { (name_of(kind)) span aria-hidden="true" { " ×" } }
+            (tabs(list, rule))
+            @if let Some(rule) = rule {
+                a.chip href=(list) aria-label="Show all rules" { (name_of(rule)) span aria-hidden="true" { " ×" } }
             }
         }
     }
 }
 
-/// The name of an attack kind, as the overview shows it.
-fn name_of(kind: &str) -> String {
-    let known = FlagKind::ALL.iter().find(|known| known.as_str() == kind);
-    known.map_or_else(|| words(kind), |kind| attack(*kind).to_owned())
+/// The open cases of a rule.
+pub(super) fn link(rule: &str) -> String {
+    address("/cases", [("rule", rule)])
+}
+
+/// A rule's name in words. A protocol check is named by its kind.
+pub(super) fn name_of(rule: &str) -> String {
+    rule.parse().map_or_else(|_| words(rule), |kind| attack(kind).to_owned())
 }
 
 /// The checkboxes and buttons of one list. They are hidden from users without the permission.
@@ -150,7 +155,7 @@ fn open(
         choice("findings", endpoints::CONFIRM_FLAG.right()),
     );
     let choose = |list: &'static str, may: bool, count: usize| {
-        let query = [("kind", conditions.kind.as_str()), ("all", if is_chosen(list) { "" } else { list })];
+        let query = [("rule", conditions.rule.as_str()), ("all", if is_chosen(list) { "" } else { list })];
         let query =
             query.into_iter().chain((!conditions.ungrouped.is_empty()).then_some(("ungrouped", "yes")));
         let words = if is_chosen(list) {
@@ -221,11 +226,11 @@ fn list_head(words: &str, count: usize, choose: &Markup) -> Markup {
 
 /// How service is restored, once for all cases of a list.
 fn ways_back(cases: &[&WithHistory<CaseView>]) -> Markup {
-    let ways = cases.iter().take(SHOWN).map(|item| (item.what.kind, item.what.way_back.as_str()));
+    let ways = cases.iter().take(SHOWN).map(|item| (item.what.flag_name(), item.what.way_back.as_str()));
     let ways: BTreeSet<_> = ways.filter(|(_, way)| !way.is_empty()).collect();
     html! {
         @if !ways.is_empty() {
-            ul.ways { @for (kind, way) in ways { li { strong { (words(kind.as_str())) } ": " (prose(way)) "." } } }
+            ul.ways { @for (rule, way) in ways { li { strong { (words(rule)) } ": " (prose(way)) "." } } }
         }
     }
 }

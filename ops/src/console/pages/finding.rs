@@ -183,7 +183,7 @@ fn facts(flag: &FlagView, right: Option<bool>, labels: &Labels, now: Timestamp) 
         section.panel {
             h2 { "Flag" }
             dl {
-                dt { "Flag" } dd { a href={ "/cases?kind=" (flag.kind) } { (words(flag.rule())) } }
+                dt { "Flag" } dd { a href=(super::cases::link(flag.rule())) { (words(flag.rule())) } }
                 dt { "Subject" } dd { (subject(&flag.subject, labels.get(flag.subject.device()))) }
                 dt { "Raised" } dd { (since(flag.raised_at, now)) ", seen " (times(flag.count)) }
                 @if flag.last_seen > flag.raised_at { dt { "Last seen" } dd { (since(flag.last_seen, now)) } }

@@ -21,7 +21,7 @@ const SHOWN: usize = 50;
 /// The first held steps. Older nodes do not have this list.
 pub(super) async fn read_held(api: &Api, selection: Selection<'_>) -> Result<HeldPage> {
     let none = HeldPage { count: 0, steps: Vec::new(), next: None, warning: None };
-    let Ok(mut query) = selection.held_steps() else { return Ok(none) };
+    let mut query = selection.held_steps();
     query.limit = Some(SHOWN);
     Ok(catch_refusal(api.get(endpoints::HELD_STEPS.with(&query)).await)?.unwrap_or(none))
 }

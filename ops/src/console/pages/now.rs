@@ -15,7 +15,6 @@ use control::views::cases::flag_groups;
 use control::views::overview::{NodeState, Overview, region_name};
 use control::views::series;
 use events::time::Timestamp;
-use events::vocabulary::shared::FlagKind;
 use maud::{Markup, html};
 use nodes_api::health_issues::Severity;
 use nodes_api::{Role, endpoints};
@@ -237,7 +236,7 @@ fn flags(now: &Overview) -> Markup {
                 @for (rule, &count) in rules {
                     tr {
                         th scope="row" { (words(rule)) }
-                        td.number { a href={ "/cases" @if rule.parse::<FlagKind>().is_ok() { "?kind=" (rule) } } { (thousands(count)) } }
+                        td.number { a href=(super::cases::link(rule)) { (thousands(count)) } }
                     }
                 }
             }

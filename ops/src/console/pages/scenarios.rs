@@ -147,7 +147,7 @@ fn screen(forms: &Forms, known: &ScenariosInForce, charts: &Charts, draft: Optio
             }
             None => {}
         }
-        section.panel { (table(&["Rule", "Status.minor", &format!("{DAYS} days.minor"), "Per day.number", "Open.number", "Precision.number", "Policy.minor"], scenarios.into_iter().map(|(scenario, status)| row(scenario, status, charts)))) }
+        section.panel { (table(&["Rule", "Status.minor", &format!("{DAYS} days.minor"), "Per day.number", "Open.number", "Precision.number", "Policy.minor"], scenarios.into_iter().map(|(scenario, status)| row(scenario, status, known, charts)))) }
         details.panel.edit open[draft.is_some()] {
             summary { "Edit rules" }
             form method="post" action="/scenarios" {
@@ -163,17 +163,22 @@ fn screen(forms: &Forms, known: &ScenariosInForce, charts: &Charts, draft: Optio
     }
 }
 
-fn row(scenario: &ScenarioStanding, status: &str, charts: &Charts) -> Markup {
+fn row(scenario: &ScenarioStanding, status: &str, known: &ScenariosInForce, charts: &Charts) -> Markup {
+    // Charts count by kind, so one describes a rule only if no other rule has raised that kind.
+    let of_kind = known
+        .scenarios
+        .iter()
+        .chain(&known.proven)
+        .filter(|it| it.raised > 0 && it.raises == scenario.raises);
+    let has_chart = scenario.raised > 0 && of_kind.count() == 1;
     html! {
         tr {
             td.free {
-                strong { a href={ "/cases?kind=" (scenario.raises) } { (words(&scenario.name)) } }
+                strong { a href=(super::cases::link(&scenario.name)) { (words(&scenario.name)) } }
                 @if !scenario.says.is_empty() { br; small { (sentence(&in_general(&scenario.says))) } }
             }
             td.minor { span.state.suspect[status == "experimental"] { (status) } }
-            // The chart counts all flags of this kind, including those that other scenarios raised.
-            // Charts count by kind, and many unrelated rules share this one.
-            td.minor { @if scenario.raised > 0 && scenario.raises != FlagKind::CodeReuse { (drawn(scenario.raises.as_str(), charts)) } }
+            td.minor { @if has_chart { (drawn(scenario.raises.as_str(), charts)) } }
             td.number { @if scenario.raised == 0 { span.quiet { "0" } } @else { (format!("{:.1}", scenario.raised_per_day)) } }
             td.number { @if scenario.open == 0 { span.quiet { "0" } } @else { (thousands(scenario.open)) } }
             td.number { @match scenario.precision { Some(part) => (format!("{:.0} %", part * 100.0)), None => span.quiet { "–" } } }
@@ -198,7 +203,7 @@ fn drawn(kind: &str, charts: &Charts) -> Markup {
     let mut values = vec![0; DAYS - newest.len()];
     values.extend_from_slice(newest);
     let sum: u64 = newest.iter().sum();
-    small_chart(&values, &format!("{} flags ({}) in {DAYS} days", thousands(sum), words(kind)))
+    small_chart(&values, &format!("{} flags in {DAYS} days", thousands(sum)))
 }
 
 /// The result of the test, and the button that adopts the same text.
@@ -267,7 +272,7 @@ fn built_in(charts: &Charts) -> Markup {
             section.panel {
                 table.list {
                     thead { tr { th { "Kind" } th { (DAYS) " days" } th.number { "Flags" } } }
-                    tbody { @for (kind, count) in hits { tr { td { a href={ "/cases?kind=" (kind) } { (words(kind)) } } td { (drawn(kind, charts)) } td.number { (thousands(count)) } } } }
+                    tbody { @for (kind, count) in hits { tr { td { a href=(super::cases::link(kind)) { (words(kind)) } } td { (drawn(kind, charts)) } td.number { (thousands(count)) } } } }
                 }
             }
         }
