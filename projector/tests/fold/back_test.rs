@@ -356,6 +356,7 @@ fn a_manual_license_suspension_counts_once_both_live_and_in_a_back_test() {
             (report.scenarios[0].raised, report.gained_count, report.lost_count),
             (flags as u32, 0, 0)
         );
+        assert_eq!(Vec::from_iter(report.flags_by_rule.keys()), vec!["payments-taken-back"; flags]);
     }
 }
 
