@@ -128,6 +128,8 @@ def case_expired_certificate():
             return [it for it in Path("nats.log").read_text(errors="replace").splitlines() if terminal.wire.address in it and f"<<- [{verb} " in it]
 
         until("it has asked for the time", lambda: received("PUB"))
+        if offset >= 0:
+            terminal.until_playing(45)
         throughout(4 if QUICK else 70, "it stays offline", lambda: not terminal.state()["connected"])
         assert all(".hello " in it for it in received("PUB")) and all("shop" not in it and "nkey" in it for it in received("CONNECT"))
         terminal.stop()
@@ -138,6 +140,27 @@ def case_expired_certificate():
     terminal.start()
     until("it has tried again", lambda: len(received("CONNECT")) > 1)
     assert all("shop" not in it for it in received("CONNECT"))
+
+
+def slow_case_expired_server_drops_the_callout():
+    cluster, terminal = Cluster(OPTIONS), Terminal()
+    certify(cluster, -100, 90)
+    terminal.configure(top='source = "shop"', nats='user = "shop"\npassword = "open-sesame"')
+    terminal.environment = clock("terminal", -50 * DAY)
+    terminal.start()
+    until("it refuses the certificate", lambda: "expired" in Path(f"{terminal.name}.log").read_text())
+    stop(cluster.nats)
+    os.truncate("nats.log", 0)
+    cluster.start_nats("""trace: true
+        tls { cert_file: tls.pem, key_file: tls.key }
+        websocket { port: 443, no_tls: true }
+        authorization { user: shop, password: other }""")
+
+    def logins():
+        return [it for it in Path("nats.log").read_text(errors="replace").splitlines() if "<<- [CONNECT " in it]
+
+    until("it has tried twice", lambda: len(logins()) > 1, 400)
+    throughout(70, "it sends no password", lambda: all("shop" not in it for it in logins()))
 
 
 def case_two_nodes_start_a_year_ahead():

@@ -41,7 +41,7 @@ pub(super) struct KnownTime {
     started_millis: u64,
     /// The time in standby since the last sealed reply.
     standby_millis: u64,
-    /// The wall clock's error in the previous boot.
+    /// The wall clock's error according to a node, or else in the previous boot.
     pub wall_ahead_millis: u64,
 }
 

@@ -298,7 +298,12 @@ impl Machine {
     }
 
     /// Stores how far log time is ahead of a node's authenticated clock, for validating certificates in later boots.
-    pub fn handle_node_time(&mut self, node_time: Timestamp, now: Now) {
+    /// Unless that time is only presumed, it also corrects a wall clock that is ahead, until the first sealed reply.
+    pub fn handle_node_time(&mut self, node_time: Timestamp, is_presumed: bool, now: Now) {
+        let wall_ahead_millis = now.wall.millis_since(node_time);
+        if !is_presumed && wall_ahead_millis > known_time::DRIFT_MILLIS_MAX {
+            self.core.time.wall_ahead_millis = wall_ahead_millis;
+        }
         let ahead_millis = self.core.time.reached(now).millis_since(node_time);
         // A node whose clock is still wrong gets no session, and must not erase what earlier boots have seen.
         if self.knows_sealed_time()

@@ -1,5 +1,5 @@
 //! What the agent knows about the nodes' clocks. A response to a time request comes without a license token, so this time
-//! applies only to certificates. Unlike the known time, it does not follow a jump of log time.
+//! never ends a lease. Unlike the known time, it does not follow a jump of log time.
 
 use super::boot_clock::Instant;
 use events::time::Timestamp;

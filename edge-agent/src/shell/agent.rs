@@ -274,8 +274,9 @@ impl Agent {
     }
 
     fn drain_machine(&mut self, mut needs_spread: bool) -> Vec<AgentEvent> {
-        if let Some(time) = self.trusted_clock.node_time().now().filter(|_| !self.storage.is_saving()) {
-            self.machine.handle_node_time(time, self.clock.now());
+        let node_time = self.trusted_clock.node_time();
+        if let Some(time) = node_time.now().filter(|_| !self.storage.is_saving()) {
+            self.machine.handle_node_time(time, node_time.is_presumed(), self.clock.now());
         }
         if let Some(snapshot) = self.machine.poll_persist() {
             self.storage.start_save(snapshot);

@@ -18,6 +18,7 @@ use events::time::Timestamp;
 use fileio::text_file::{read_bytes, read_text};
 use rand_core::Rng as _;
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use zeroize::Zeroizing;
 
@@ -40,6 +41,8 @@ pub struct Connector {
     subject_prefix: String,
     configured_prefix: String,
     created: Instant,
+    /// A login with the device key has worked, so the cluster has an auth callout.
+    has_callout: AtomicBool,
 }
 
 /// What earlier attempts have shown about the path to a server.
@@ -77,6 +80,7 @@ impl Connector {
             subject_prefix,
             configured_prefix: config.subject_prefix(),
             created: Instant::now(),
+            has_callout: AtomicBool::new(false),
         })
     }
 
@@ -112,6 +116,7 @@ impl Connector {
         if !time.is_some_and(|time| was_presumed || clock.has_accepted_expired(time)) {
             return Some(connection);
         }
+        tracing::info!("validating the server's certificate again, by the clock of a node");
         clock.update_node_time(NodeTime::enforce);
         None
     }
@@ -148,7 +153,10 @@ impl Connector {
             Err(error @ (ConnectError::NoNode | ConnectError::Limit(_))) => Err(error),
             Err(error) => {
                 // Without the auth callout, nothing else would replace the time from a node whose clock was wrong.
-                if matches!(error, ConnectError::Refused) && !self.uses_own_key() {
+                if matches!(error, ConnectError::Refused)
+                    && !self.uses_own_key()
+                    && !self.has_callout.load(Ordering::Relaxed)
+                {
                     self.transport.clock.update_node_time(NodeTime::discard_enforced);
                 }
                 Err(ConnectError::CertificateDates(format!("{dates}; cannot fetch the time: {error}")))
@@ -175,7 +183,9 @@ impl Connector {
     ) -> Result<Connection, ConnectError> {
         let login = self.login.clone();
         let auth = move |nonce: &[u8]| login.auth(nonce);
-        Connection::open(transport, server, hints.first_address, auth, KEEPALIVE).await
+        let connection = Connection::open(transport, server, hints.first_address, auth, KEEPALIVE).await?;
+        self.has_callout.store(true, Ordering::Relaxed);
+        Ok(connection)
     }
 
     async fn request_time(&self, connection: &Connection, prefix: &str) -> Option<Timestamp> {

@@ -88,6 +88,15 @@ fn a_token_survives_a_reboot_without_network_and_expires_by_floor_and_uptime() {
     // The cluster has not replied in this boot, so the wall clock can end the lease but never extend it.
     let later = sim.cluster.stamp.plus_millis(100 * HOUR);
     assert_eq!(machine.license(clocks(HOUR, later)), Err(LicenseRefusal::Expired));
+    let machine = &mut sim.terminals[terminal].machine;
+    for (hours, is_presumed, plays) in [(1, true, false), (80, false, false), (1, false, true)] {
+        machine.handle_node_time(
+            sim.cluster.stamp.plus_millis(hours * HOUR),
+            is_presumed,
+            clocks(HOUR, later),
+        );
+        assert_eq!(machine.license(clocks(HOUR, later)).is_ok(), plays);
+    }
 }
 
 #[test]
