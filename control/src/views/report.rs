@@ -32,7 +32,7 @@ pub struct Report {
     pub ordered: Vec<OrderSummary>,
 }
 
-/// A summary of all flags of one kind.
+/// A summary of all flags of one kind or rule.
 #[derive(Debug, Serialize)]
 pub struct FindingSummary {
     pub kind: FlagKind,
@@ -90,8 +90,8 @@ pub struct OrderSummary {
     pub first: Timestamp,
 }
 
-/// Reads what happened from this moment on.
-pub async fn read(api: &Api, since: Moment) -> Result<Report> {
+/// Reads what happened from this moment on. Programs expect one summary for each kind, and people one for each rule.
+pub async fn read(api: &Api, since: Moment, by_rule: bool) -> Result<Report> {
     let (mut flags, held, orders, bans) = tokio::try_join!(
         flags(api, since),
         pages::all(api, endpoints::HELD_STEPS),
@@ -124,9 +124,11 @@ pub async fn read(api: &Api, since: Moment) -> Result<Report> {
         flags.extend(all.into_iter().filter(|flag| older.contains(&flag.id)));
     }
     flags.sort_by_key(|flag| std::cmp::Reverse(flag.raised));
-    let kinds: BTreeSet<FlagKind> = flags.iter().map(|flag| flag.kind).collect();
-    let mut found: Vec<_> =
-        kinds.into_iter().filter_map(|kind| found(kind, since, &flags, &cases, &held)).collect();
+    let groups: BTreeSet<_> = flags.iter().map(|flag| (flag.kind, by_rule.then(|| flag.rule()))).collect();
+    let mut found: Vec<_> = groups
+        .into_iter()
+        .filter_map(|(kind, rule)| found(kind, rule, since, &flags, &cases, &held))
+        .collect();
     found.sort_by_key(|(found, _)| std::cmp::Reverse((found.devices, found.findings)));
     for (found, devices) in &mut found {
         let flagged = flagged(api, found.kind.as_str(), devices, READ_FOR).await?;
@@ -174,19 +176,24 @@ async fn latest<P: pages::Page>(
     Ok(latest)
 }
 
-/// Summarizes the flags of one kind, and returns the devices of those that are open.
+/// Summarizes the flags of one kind or rule, and returns the devices of those that are open.
 fn found(
     kind: FlagKind,
+    rule: Option<&str>,
     since: Moment,
     flags: &[FlagView],
     cases: &[CaseView],
     held: &[HeldStep],
 ) -> Option<(FindingSummary, BTreeSet<DeviceId>)> {
-    let flags: Vec<_> = flags.iter().filter(|flag| flag.kind == kind).collect();
+    let flags: Vec<_> = flags
+        .iter()
+        .filter(|flag| flag.kind == kind && rule.is_none_or(|rule| flag.rule() == rule))
+        .collect();
+    let ids: BTreeSet<_> = flags.iter().map(|flag| flag.id).collect();
     let devices: BTreeSet<DeviceId> = flags.iter().flat_map(|flag| flag.devices()).collect();
     let mut taken = BTreeMap::<OperationKind, StepCounts>::new();
     for (case, step) in
-        cases.iter().filter(|case| case.kind == kind).filter_map(|case| Some((case, case.step?)))
+        cases.iter().filter(|case| ids.contains(&case.flag)).filter_map(|case| Some((case, case.step?)))
     {
         let taken = taken.entry(step).or_default();
         taken.cases += 1;
@@ -217,8 +224,11 @@ fn found(
         licensed: 0,
         common: Vec::new(),
         taken,
-        asks: cases.iter().filter(|case| case.kind == kind && case.standing == CaseStatus::Asks).count(),
-        held: held.iter().filter(|step| step.kind == kind).count(),
+        asks: cases
+            .iter()
+            .filter(|case| ids.contains(&case.flag) && case.standing == CaseStatus::Asks)
+            .count(),
+        held: held.iter().filter(|step| ids.contains(&step.flag)).count(),
     };
     let open = flags.iter().filter(|flag| flag.cleared.is_none());
     Some((found, open.flat_map(|flag| flag.devices()).collect()))

@@ -38,7 +38,7 @@ pub struct Part {
     pub values: Vec<u64>,
 }
 
-/// Heartbeats and silent devices by hour and region, flags by day and kind, new sessions by day.
+/// Heartbeats and silent devices by hour and region, and flags and new sessions by day.
 #[must_use]
 pub fn of(charts: &Charts) -> Vec<Series> {
     let region = |name: &str| region_name(name).to_owned();
@@ -101,14 +101,19 @@ fn with_silent_devices_now(charts: &Charts) -> Vec<ChartBar> {
     hours
 }
 
+/// One total, because the charts count by kind, and people know flags by their rule.
 fn flags(bar: &ChartBar) -> Vec<(String, u64)> {
-    bar.flags.iter().map(|(kind, count)| (kind.to_string(), u64::from(*count))).collect()
+    let total: u64 = bar.flags.values().copied().map(u64::from).sum();
+    Vec::from_iter((total > 0).then(|| ("flags".to_owned(), total)))
 }
 
 /// Flags of one kind by day.
 #[must_use]
 pub fn flags_of(charts: &Charts, kind: &str) -> Vec<u64> {
-    let only = |bar: &ChartBar| flags(bar).into_iter().filter(|(name, _)| name == kind).collect();
+    let only = |bar: &ChartBar| {
+        let counts = bar.flags.iter().map(|(kind, count)| (kind.to_string(), u64::from(*count)));
+        counts.filter(|(name, _)| name == kind).collect()
+    };
     series("", ("", ""), &charts.days, DAY_MILLIS, only).values
 }
 

@@ -1,7 +1,8 @@
 //! Flag groups: everything of one rule that awaits a decision, so that an operator can settle it at once.
 //!
 //! A group has the rule's undecided flags with their cases and held steps. It also has the flags that other rules raised
-//! on the same subjects from the same signal, because those describe the same behavior.
+//! on the same subjects from the same signal, because those describe the same behavior. Rules without `raises` are never
+//! combined, because one signal, such as a license change, covers unrelated behavior.
 
 use crate::apply::decide::POLICY;
 use crate::apply::projector::Projector;
@@ -14,7 +15,6 @@ use events::ids::{FlagId, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::policy::Decision;
-use events::vocabulary::shared::FlagKind;
 use events::vocabulary::{CaseDecided, Event, FlagCleared, FlagConfirmed, HeldStepAllowed};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -58,8 +58,8 @@ pub struct FlagGroups {
     /// The log index at which the groups were read.
     pub through: LogIndex,
     pub groups: Vec<FlagGroup>,
-    /// The number of open flags that are in none of these groups, by kind.
-    pub other_flags: BTreeMap<FlagKind, u32>,
+    /// The number of open flags that are in none of these groups, by rule.
+    pub other_flags: BTreeMap<String, u32>,
 }
 
 /// Flags by their number.
@@ -105,6 +105,7 @@ impl WorkingState {
             let found = own.found.as_ref().zip(flag.found.as_ref());
             own.breaker_name() == rule
                 && own.raised <= through
+                && own.class().rule.or(flag.class().rule).is_none()
                 && found.is_some_and(|(own, other)| !own.signal.is_empty() && own.signal == other.signal)
                 // A step closes its flag when it ends, and leaves the other flags open.
                 && own.cleared.as_ref().is_none_or(|cleared| cleared.by == POLICY && cleared.index >= flag.raised)
@@ -120,7 +121,9 @@ impl WorkingState {
             let is_certain = other.cleared.is_none() && (other.found.is_none() || other.confirmed.is_some());
             let is_member =
                 self.awaits_decision(other_at, other) && self.belongs_to_rule(other, rule, LogIndex::MAX);
-            (is_certain || self.has_open_case(other_at)) && !is_member
+            (is_certain || self.has_open_case(other_at))
+                && !is_member
+                && !self.outlasts_reinstatement(other_at)
         };
         let is_automated =
             |order| self.operations.get(order).is_some_and(|order| matches!(order.cause, Cause::Flag(_)));
@@ -219,7 +222,7 @@ impl Projector {
         let mut found = FlagGroups {
             through: state.applied,
             groups: Vec::new(),
-            other_flags: state.index.open_flags_count.clone(),
+            other_flags: state.index.open_flags_by_rule.clone(),
         };
         if rule.is_none() && (!state.has_rule_breakers() || only_stopped && !state.is_stopped()) {
             return found;
@@ -231,7 +234,10 @@ impl Projector {
             let (group, members) = state.flag_group(&undecided, name, found.through);
             for flag in members.keys().filter_map(|at| rest.remove(at)).filter(|flag| flag.cleared.is_none())
             {
-                found.other_flags.entry(flag.kind).and_modify(|count| *count = count.saturating_sub(1));
+                found
+                    .other_flags
+                    .entry(flag.rule().to_owned())
+                    .and_modify(|count| *count = count.saturating_sub(1));
             }
             rest.retain(|_, flag| flag.breaker_name() != name);
             found.groups.extend((rule.is_some() || !members.is_empty()).then_some(group));

@@ -98,7 +98,7 @@ impl Projector {
     #[must_use]
     pub fn unknown_scenario(&self, name: &str) -> Option<String> {
         let in_force = self.scenarios().into_iter().flat_map(|set| set.iter());
-        names::unknown("scenario", name, in_force.map(|scenario| scenario.name.as_str()))
+        names::unknown("rule", name, in_force.map(|scenario| scenario.name.as_str()))
     }
 
     /// As [`Projector::unknown_name`], among the policies in force.

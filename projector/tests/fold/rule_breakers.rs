@@ -111,7 +111,10 @@ fn a_rule_that_trips_does_not_hold_the_steps_of_a_clone_in_the_same_lot() {
         (RULE, true, 25, 10, 15)
     );
     assert_eq!(group.flags, [("service-flood".into(), 25), (RULE.into(), 25)].into());
-    assert_eq!((found.other_flags.values().sum::<u32>(), found.other_flags[&FlagKind::Clone]), (1, 1));
+    assert_eq!(
+        (found.other_flags.values().sum::<u32>(), found.other_flags[FlagKind::Clone.as_str()]),
+        (1, 1)
+    );
     world.accept(trip());
     assert!(!stops_a_clone(&mut world, 91));
 }

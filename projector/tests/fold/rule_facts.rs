@@ -157,6 +157,24 @@ fn every_identifier_groups_and_each_rule_has_its_own_flag_that_no_other_policy_a
 }
 
 #[test]
+fn a_decision_for_one_rule_leaves_the_flags_of_another_open() {
+    let (mut world, terminal) = subscriber();
+    let rules = ["strict", "mild"].map(|name| rule(name, "license_changed", "device", 0, "")).concat();
+    world.adopt(&rules, "[policy.one]\nwhen = { scenario = 'strict' }\nladder = [{ restrict = '1h' }]");
+    by_kim(&mut world, credit("one", 1));
+    assert_eq!(
+        Vec::from_iter(world.fold.flag_groups(Some("strict"), false).groups[0].flags.keys()),
+        ["strict"]
+    );
+    assert_eq!(world.obey_wants().len(), 1);
+    let _ = world.by_hand(shared::OperationKind::Reinstate, terminal.id, "a mistake");
+    world.wait(DAY);
+    let open = world.fold.flags().filter(|flag| flag.cleared.is_none());
+    assert_eq!(Vec::from_iter(open.map(|flag| flag.rule())), ["mild"]);
+    assert_eq!(world.fold.wanted_operations(), []);
+}
+
+#[test]
 fn a_database_update_is_not_a_move() {
     let (mut world, terminal) = subscriber();
     for (network, country, asn) in

@@ -213,7 +213,7 @@ async fn a_step_held_by_the_circuit_breaker_is_listed_with_the_cases_and_release
     let device = held(&staged.stage).await;
     // A report includes it regardless of the age of its flag.
     let since = control::offline::Moment::END;
-    let report = control::views::report::read(&staged.stage.cluster.api, since).await.unwrap();
+    let report = control::views::report::read(&staged.stage.cluster.api, since, false).await.unwrap();
     assert!(report.found.iter().any(|found| found.held > 0), "{:?}", report.found);
     let address = console_of(&staged.stage).await;
     let origin = address.split("/enter").next().unwrap();

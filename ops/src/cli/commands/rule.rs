@@ -304,10 +304,9 @@ fn human_list(said: &ScenariosInForce) -> String {
         ),
     };
     let mut table = Table::with_head(&[
-        "scenario",
+        "rule",
         "version",
         "status",
-        "raises",
         "flags",
         "per day",
         "last",
@@ -323,7 +322,7 @@ fn human_list(said: &ScenariosInForce) -> String {
         table.row(standing([&scenario.name, &version, scenario.status.as_str()], scenario));
     }
     for proof in &said.proven {
-        table.row(standing(["(protocol)", "-", "proven"], proof));
+        table.row(standing([&proof.name, "-", "proven"], proof));
     }
     text.push_str(&table.to_string());
     if said.scenarios.iter().chain(&said.proven).any(|standing| standing.open > 0) {
@@ -359,7 +358,7 @@ fn human_list(said: &ScenariosInForce) -> String {
 }
 
 /// One row of `rule list`.
-fn standing([name, version, status]: [&str; 3], standing: &ScenarioStanding) -> [String; 13] {
+fn standing([name, version, status]: [&str; 3], standing: &ScenarioStanding) -> [String; 12] {
     let devices = match (standing.devices, standing.licensed) {
         (0, _) => "-".to_owned(),
         (devices, licensed) => format!("{devices}, {licensed} licensed"),
@@ -368,7 +367,6 @@ fn standing([name, version, status]: [&str; 3], standing: &ScenarioStanding) -> 
         name.to_owned(),
         version.to_owned(),
         status.to_owned(),
-        standing.raises.to_string(),
         standing.raised.to_string(),
         format!("{:.1}", standing.raised_per_day),
         or_dash(standing.last),
@@ -414,9 +412,9 @@ mod tests {
             allowed: Vec::new(),
         };
         let text = human_list(&said);
-        let line = text.lines().find(|line| line.starts_with("(protocol)")).unwrap();
+        let line = text.lines().find(|line| line.starts_with("clone")).unwrap();
         let cells: Vec<_> = line.split("  ").map(str::trim).filter(|cell| !cell.is_empty()).collect();
-        assert_eq!(cells[2..4], ["proven", "clone"], "{text}");
-        assert_eq!(cells[8..], ["2, 1 licensed", "7", "3", "70 %", "clone"], "{text}");
+        assert_eq!(cells[2], "proven", "{text}");
+        assert_eq!(cells[7..], ["2, 1 licensed", "7", "3", "70 %", "clone"], "{text}");
     }
 }

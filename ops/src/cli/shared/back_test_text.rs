@@ -134,10 +134,7 @@ fn human_lists(report: &BackTestReport) -> String {
     };
     let hit = |mark: char, hit: &Hit| {
         let pays = if hit.licensed { ", has a license" } else { "" };
-        format!(
-            "{mark} {} {} at {}, log index {}, because of {}{pays}",
-            hit.step, hit.device, hit.at, hit.index, hit.because
-        )
+        format!("{mark} {} {} at {}, log index {}{pays}", hit.step, hit.device, hit.at, hit.index)
     };
     let BackTestReport { reactions, lost, .. } = report;
     let lost = lost.iter().map(|flag| {

@@ -2,8 +2,8 @@
 //! links to pending decisions.
 
 use super::bulk::in_words;
-use super::cases::subject;
-use super::finding::{attack_by_rules, standing_on};
+use super::cases::{link, name_of, subject};
+use super::finding::standing_on;
 use super::flag_groups::overview_row;
 use super::labels::Labels;
 use super::parts::{since, words};
@@ -33,11 +33,11 @@ const SUBJECTS_SHOWN: usize = 3;
 /// The number of concurrent requests. A node allows each caller only a few.
 const ASKED_AT_ONCE: usize = 4;
 
-/// All open flags of one kind.
+/// All open flags of one rule.
 pub(super) struct Attack {
-    kind: FlagKind,
-    /// The rules that raised its latest flags.
-    rules: BTreeSet<String>,
+    rule: String,
+    /// Unknown if none of its flags is among the latest.
+    kind: Option<FlagKind>,
     count: u32,
     /// Only experimental scenarios detected the attack, so no policy responds to it.
     is_on_trial: bool,
@@ -55,11 +55,11 @@ pub(super) struct Attack {
     common: Option<(usize, Vec<SharedProperty>)>,
 }
 
-/// Fetches the details of the open flags, except those of stopped rules. `open` has the count for each kind, and `now`
+/// Fetches the details of the open flags, except those of stopped rules. `open` has the count for each rule, and `now`
 /// is the log time.
 pub(super) async fn read(
     api: &Api,
-    open: &BTreeMap<FlagKind, u32>,
+    open: &BTreeMap<String, u32>,
     stopped: &FlagGroups,
     now: Timestamp,
 ) -> Vec<Attack> {
@@ -73,9 +73,9 @@ pub(super) async fn read(
         latest(api, endpoints::CASES.with(&ungrouped.open_cases())),
         latest(api, endpoints::HELD_STEPS.with(&ungrouped.held_steps()))
     );
-    let attack = |(&kind, &count): (&FlagKind, &u32)| {
-        let held = held.iter().filter(|step| step.kind == kind).count();
-        (Attack { held, ..attack_of(kind, count, &flags, &cases) }, without_case(kind, &flags, &cases))
+    let attack = |(rule, &count): (&String, &u32)| {
+        let held = held.iter().filter(|step| step.flag_name() == rule).count();
+        (Attack { held, ..attack_of(rule, count, &flags, &cases) }, without_case(rule, &flags, &cases))
     };
     let mut attacks: Vec<_> = open.iter().filter(|(_, count)| **count > 0).map(attack).collect();
     attacks.sort_by_key(|(attack, _)| (attack.is_over(now), attack.weight()));
@@ -95,10 +95,10 @@ pub(super) async fn read(
             attack.ladder = acting.min_by_key(|ladder| ladder.flag != flag);
         }
         // This reads many devices, so do it only for the most severe attack.
-        if at == 0 && !attack.is_over(now) {
+        if let Some(kind) = attack.kind.filter(|_| at == 0 && !attack.is_over(now)) {
             let devices: BTreeSet<DeviceId> =
                 attack.subjects.iter().filter_map(|(subject, _)| subject.device()).collect();
-            attack.common = in_common(api, attack.kind.as_str(), &devices).await;
+            attack.common = in_common(api, kind.as_str(), &devices).await;
         }
         attack
     });
@@ -110,10 +110,10 @@ async fn latest<P: ListPage>(api: &Api, list: impl Address<NoBody, P>) -> Vec<P:
     pages::first::<P>(api, list, LATEST, LOOK_FOR).await.unwrap_or_default()
 }
 
-fn attack_of(kind: FlagKind, count: u32, flags: &[FlagView], cases: &[CaseView]) -> Attack {
+fn attack_of(rule: &str, count: u32, flags: &[FlagView], cases: &[CaseView]) -> Attack {
     let (flags, cases): (Vec<_>, Vec<_>) = (
-        flags.iter().filter(|flag| flag.kind == kind).collect(),
-        cases.iter().filter(|case| case.kind == kind).collect(),
+        flags.iter().filter(|flag| flag.rule() == rule).collect(),
+        cases.iter().filter(|case| case.flag_name() == rule).collect(),
     );
     let label = |subject: &FlagSubject| {
         cases.iter().find(|case| case.subject == *subject).and_then(|case| case.label.clone())
@@ -132,8 +132,8 @@ fn attack_of(kind: FlagKind, count: u32, flags: &[FlagView], cases: &[CaseView])
         }
     }
     Attack {
-        kind,
-        rules: flags.iter().map(|flag| flag.rule().to_owned()).collect(),
+        rule: rule.to_owned(),
+        kind: flags.first().map(|flag| flag.kind),
         count,
         is_on_trial: !flags.is_empty() && flags.iter().all(|flag| flag.reports_only()),
         latest: flags.iter().map(|flag| flag.raised_at).max().unwrap_or_default(),
@@ -147,22 +147,12 @@ fn attack_of(kind: FlagKind, count: u32, flags: &[FlagView], cases: &[CaseView])
 }
 
 /// The latest flag for which automation opened no case.
-fn without_case(kind: FlagKind, flags: &[FlagView], cases: &[CaseView]) -> Option<FlagId> {
-    let of_kind = flags.iter().filter(|flag| flag.kind == kind && !flag.reports_only());
-    of_kind.map(|flag| flag.id).find(|flag| !cases.iter().any(|case| case.flag == *flag))
+fn without_case(rule: &str, flags: &[FlagView], cases: &[CaseView]) -> Option<FlagId> {
+    let of_rule = flags.iter().filter(|flag| flag.rule() == rule && !flag.reports_only());
+    of_rule.map(|flag| flag.id).find(|flag| !cases.iter().any(|case| case.flag == *flag))
 }
 
 impl Attack {
-    fn name(&self) -> String {
-        attack_by_rules(self.kind, self.rules.iter().map(String::as_str))
-    }
-
-    fn link(&self) -> String {
-        super::cases::link(
-            self.rules.first().filter(|_| self.rules.len() == 1).map_or(self.kind.as_str(), String::as_str),
-        )
-    }
-
     /// The sort key, most severe first: awaiting a decision, acted on by automation, not acted on, experimental.
     fn weight(&self) -> (bool, bool, bool, std::cmp::Reverse<u32>) {
         let waits = self.asks + self.held > 0;
@@ -184,7 +174,7 @@ impl Attack {
         let waits = |count: usize, list: &str, one: &str, many: &str| {
             html! {
                 @if count > 0 {
-                    " " a href={ (self.link()) "#" (list) } { strong { (thousands(count)) " " (if count == 1 { one } else { many }) } } "."
+                    " " a href={ (link(&self.rule)) "#" (list) } { strong { (thousands(count)) " " (if count == 1 { one } else { many }) } } "."
                 }
             }
         };
@@ -219,7 +209,7 @@ fn did(step: OperationKind, of_copy: bool, count: usize) -> String {
     }
 }
 
-/// The number of attack kinds that are ongoing or await a decision.
+/// The number of attacks that are ongoing or await a decision.
 pub(super) fn serious(attacks: &[Attack], now: Timestamp) -> usize {
     attacks.iter().filter(|attack| !attack.is_over(now)).count()
 }
@@ -240,7 +230,7 @@ pub(super) fn list(attacks: &[Attack], stopped: &[FlagGroup], now: Timestamp) ->
         @if !others.is_empty() {
             section.panel.others {
                 h2 { "Older and experimental flags" }
-                ul.facts { @for attack in others { li { a href=(attack.link()) { (attack.name()) } " " (thousands(attack.count)) } } }
+                ul.facts { @for attack in others { li { a href=(link(&attack.rule)) { (name_of(&attack.rule)) } " " (thousands(attack.count)) } } }
             }
         }
     }
@@ -250,7 +240,7 @@ fn one(found: &Attack, now: Timestamp) -> Markup {
     let Attack { count, latest, subjects, common, .. } = found;
     let more = u64::from(*count).saturating_sub(subjects.len().min(SUBJECTS_SHOWN) as u64);
     html! {
-        h3 { a href=(found.link()) { (found.name()) } " " span.count { (thousands(*count)) } }
+        h3 { a href=(link(&found.rule)) { (name_of(&found.rule)) } " " span.count { (thousands(*count)) } }
         div {
         p.facts {
             @for (who, label) in subjects.iter().take(SUBJECTS_SHOWN) { span { (subject(who, label.as_deref())) } }
@@ -276,9 +266,9 @@ mod tests {
     fn clones(held: usize, taken: usize) -> Attack {
         let device = |number| (FlagSubject::Device(DeviceId::from_bytes([number; 16])), None);
         Attack {
-            kind: FlagKind::Clone,
+            kind: Some(FlagKind::Clone),
             count: 500,
-            rules: BTreeSet::new(),
+            rule: "clone".to_owned(),
             is_on_trial: false,
             latest: Timestamp::from_millis(1_000),
             subjects: (0..5).map(device).collect(),

@@ -33,13 +33,6 @@ pub(in crate::console) async fn show(State(console): Shared, Path(flag): Path<St
     ))
 }
 
-/// Names flags of one kind after the rules that raised them.
-pub(super) fn attack_by_rules<'a>(kind: FlagKind, rules: impl IntoIterator<Item = &'a str>) -> String {
-    let name = |rule| if rule == kind.as_str() { attack(kind).to_owned() } else { words(rule) };
-    let names = std::collections::BTreeSet::from_iter(rules.into_iter().map(name));
-    if names.is_empty() { attack(kind).to_owned() } else { Vec::from_iter(names).join(", ") }
-}
-
 /// A plain-language name for an attack of this kind.
 pub(super) const fn attack(kind: FlagKind) -> &'static str {
     match kind {

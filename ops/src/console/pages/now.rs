@@ -33,7 +33,7 @@ pub(in crate::console) async fn show(State(console): Shared) -> Page {
         true => FlagGroups::default(),
         false => flag_groups(&console.api, true).await.unwrap_or_default(),
     };
-    let attacks = attacks::read(&console.api, &now.flags, &stopped, now.log_time).await;
+    let attacks = attacks::read(&console.api, &now.flags_by_rule, &stopped, now.log_time).await;
     let changes = most_urgent(bulk_change::read(&console.api, true, CHANGES_READ).await);
     let title = news(&changes, now.log_time).into_iter().chain(headline(&now, &attacks));
     let title = Some(title.collect::<Vec<_>>().join("; ")).filter(|title| !title.is_empty());

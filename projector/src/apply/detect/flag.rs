@@ -42,6 +42,13 @@ impl WorkingState {
             })
     }
 
+    /// A rule without `raises` that only notifies has no part in a restriction, so its flag needs its own review.
+    pub(crate) fn outlasts_reinstatement(&self, at: u32) -> bool {
+        self.flags.get(at).is_some_and(|flag| flag.class().rule.is_some())
+            && self.case_of_flag(at).is_none()
+            && self.only_notifies(at)
+    }
+
     /// The device that automation restricts for this flag, if its owner could lift the restriction with the code or
     /// another challenge answer. Closing the flag ends the challenge, so the restriction must end too.
     fn restricted_until_answer(&self, at: u32) -> Option<Slot> {

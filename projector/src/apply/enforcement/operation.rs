@@ -243,7 +243,7 @@ impl Step<'_> {
         self.react_anew(&subject);
     }
 
-    /// Handles an operator's reinstatement: closes all of the device's flags, and starts a cool-down.
+    /// Handles an operator's reinstatement: closes the device's flags, and starts a cool-down.
     fn reinstate(&mut self, slot: Slot, cause: &Cause) {
         let is_withheld = |step: &Self| step.state.is_resumed_by_reinstatement(slot);
         // The token of a license that was transferred, paused or canceled must still be deleted.
@@ -273,10 +273,11 @@ impl Step<'_> {
         let Some(record) = self.state.records.get(slot) else { return };
         let subject = FlagSubject::Device(record.factory.device);
         if let Cause::Operator { name, reason } = cause {
+            let of_device = |((_, of), at): (&(_, FlagSubject), &u32)| (*of == subject).then_some(*at);
+            let mut open: Vec<u32> = self.state.index.open_flags.iter().filter_map(of_device).collect();
+            open.retain(|at| !self.state.outlasts_reinstatement(*at));
             self.forget_escalations(&subject, None);
             self.reverse_cases(&subject, name, reason);
-            let of_device = |((_, of), at): (&(_, FlagSubject), &u32)| (*of == subject).then_some(*at);
-            let open: Vec<u32> = self.state.index.open_flags.iter().filter_map(of_device).collect();
             for at in open {
                 self.clear_flag(at, name, reason);
             }

@@ -101,13 +101,13 @@ impl Step<'_> {
                 .filter(|(_, flag)| from(&flag.subject) && flag.names(name))
                 .map(|(at, _)| at),
         ) {
-            let members = stored
-                .flags
-                .get_mut(at)
-                .and_then(|flag| flag.found.as_mut())
-                .into_iter()
-                .flat_map(|it| &mut it.members);
-            members.filter(|it| it.who == name).for_each(|it| it.who = ERASED.to_owned());
+            let Some(flag) = stored.flags.get_mut(at) else { continue };
+            for member in flag.found.iter_mut().flat_map(|it| &mut it.members).filter(|it| it.who == name) {
+                // The same index in the device's history would identify the member.
+                flag.evidence.retain(|index| *index != member.index || *index == flag.raised);
+                member.index = flag.raised;
+                member.who = ERASED.to_owned();
+            }
         }
     }
 }

@@ -44,7 +44,7 @@ pub(super) async fn run(global: &Global, api: &Api, arguments: &ReportArguments)
             api.get_whole(endpoints::MONTH_REPORT.with(&ReportQuery { month: Some(month.clone()) })).await?;
         return global.show(&report, month_in_words);
     }
-    let report = read(api, arguments.since).await?;
+    let report = read(api, arguments.since, !global.json).await?;
     global.print(&report, in_words)
 }
 

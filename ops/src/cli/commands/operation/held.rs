@@ -120,7 +120,6 @@ const COLUMNS: &[Column<HeldStep>] = &[
     ("flag", |held| held.flag.to_string()),
     ("raised", |held| held.found_at.to_string()),
     ("rule", |held| held.flag_name().to_owned()),
-    ("scenario", |held| held.scenario.clone().unwrap_or_else(|| "(proven)".to_owned())),
     ("subject", |held| held.subject.to_string()),
     ("step", |held| held.step.to_string()),
     ("policy", |held| held.policy.clone()),
