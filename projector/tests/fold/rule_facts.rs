@@ -159,7 +159,9 @@ fn every_identifier_groups_and_each_rule_has_its_own_flag_that_no_other_policy_a
 #[test]
 fn a_decision_for_one_rule_leaves_the_flags_of_another_open() {
     let (mut world, terminal) = subscriber();
-    let rules = ["strict", "mild"].map(|name| rule(name, "license_changed", "device", 0, "")).concat();
+    let rules = ["strict", "mild"]
+        .map(|name| rule(name, "license_changed", "device", 0, "where.role = 'billing'"))
+        .concat();
     world.adopt(&rules, "[policy.one]\nwhen = { scenario = 'strict' }\nladder = [{ restrict = '1h' }]");
     by_kim(&mut world, credit("one", 1));
     assert_eq!(

@@ -241,7 +241,10 @@ fn human_detail(detail: &FlagDetail) -> String {
         }
     }
     for member in members.iter().take(MEMBERS_SHOWN) {
-        line("involved", format!("{}, log index {}", member.who, member.index));
+        match member.who.as_str() {
+            "(erased)" => line("involved", member.who.clone()),
+            who => line("involved", format!("{who}, log index {}", member.index)),
+        }
     }
     if members.len() > MEMBERS_SHOWN {
         line("", format!("… and {} more; --json lists all", members.len() - MEMBERS_SHOWN));

@@ -90,8 +90,9 @@ pub(super) async fn read(
         if let Some(flag) = flag.filter(|_| !attack.is_answered() && !attack.is_over(now)) {
             let detail = api.get(endpoints::SHOW_FLAG.at(flag)).await.ok();
             let ladders = detail.into_iter().flat_map(|detail| detail.ladders);
-            // For each policy, all flags of a subject share one escalation state.
-            let acting = ladders.filter(|ladder| !ladder.simulate);
+            // For each policy, all flags of a subject share one escalation state. But unrelated rules have this kind.
+            let is_shared = attack.kind != Some(FlagKind::CodeReuse);
+            let acting = ladders.filter(|ladder| !ladder.simulate && (is_shared || ladder.flag == flag));
             attack.ladder = acting.min_by_key(|ladder| ladder.flag != flag);
         }
         // This reads many devices, so do it only for the most severe attack.
