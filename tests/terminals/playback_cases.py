@@ -147,9 +147,9 @@ def case_cdn_edge():
     # Only the edge sees these requests, so the site does not prompt the renewal.
     rig.direct, rig.local = "https://edge.free.example", f"{rig.local}-2"
     rig.compare("after-revocation/v.m3u8")
-    # This time, the proxy gets the new key before the edge does.
+    # This time, the proxy gets the new key before the edge does, and must wait for the edge's next poll.
     rig.direct, rig.local = "https://tv.free.example", rig.local.removesuffix("-2")
     muster("authorizer rotate-keys --revoke-previous --reason again")
     until("the site refuses the token", lambda: shell(f"{STATUS} --oauth2-bearer {token_file.read_text()} https://tv.paid.example/edge/0.ts").startswith("401"))
-    rig.compare("edge/v.m3u8")
+    rig.compare("edge/v.m3u8", delay=5)
     rig.assert_never_worse()
