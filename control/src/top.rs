@@ -1,4 +1,4 @@
-//! `muster top`: a terminal UI for the overview, redrawn every second.
+//! `muster status --watch`: a terminal UI for the overview, redrawn every second.
 
 mod screen;
 mod story;

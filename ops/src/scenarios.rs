@@ -20,7 +20,8 @@ pub fn read(path: &Path) -> Result<ScenarioSet> {
         return Err(usage(what));
     }
     let files: Vec<_> = files(path)?.into_iter().filter(|file| !holds_cases(file)).collect();
-    let read = |file: &PathBuf| Ok((file.display().to_string(), read_toml(file)?));
+    let read =
+        |file: &PathBuf| Ok((file.display().to_string(), projector::with_released_names(&read_toml(file)?)));
     let texts: Vec<(String, String)> = files.iter().map(read).collect::<Result<_>>()?;
     let named: Vec<_> = texts.iter().map(|(name, text)| (name.as_str(), text.as_str())).collect();
     let set = ScenarioSet::read_all(&named).map_err(|(file, error)| {

@@ -22,7 +22,7 @@ pub enum Harm {
     WithoutService,
 }
 
-/// The result of a simulation, as printed by `muster simulate --json`.
+/// The result of a simulation, as printed by `muster dev simulate --json`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Report {
     /// The seed of the first world. Each following world has the next number.
@@ -92,7 +92,7 @@ impl RuleHits {
 /// One harmed terminal or false positive, with its history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Story {
-    /// `muster simulate --faults 1 --seed SEED` repeats exactly this world.
+    /// `muster dev simulate --faults 1 --seed SEED` repeats exactly this world.
     pub seed: u64,
     pub harm: Harm,
     /// A device, or another subject of a flag.

@@ -22,7 +22,7 @@ pub fn answer<T: DeserializeOwned>(command: &mut Command) -> Result<T> {
     serde_json::from_slice(&output.stdout).with_context(|| format!("the output of {command:?}"))
 }
 
-/// Runs `muster log make` with these flags, which are separated by blanks.
+/// Runs `muster dev make-log` with these flags, which are separated by blanks.
 pub fn make_log(muster: &Path, data: &Path, flags: &str) -> Result<GeneratedLog> {
     answer(Command::new(muster).args(["log", "make", "--out"]).arg(data).args(flags.split(' ')))
 }

@@ -92,10 +92,7 @@ impl Follower {
         let was_ahead = self.authorizer.clock_ahead_millis() > 0;
         self.authorizer.apply(&page, received);
         if let (false, seconds @ 1..) = (was_ahead, self.authorizer.clock_ahead_millis() / 1_000) {
-            tracing::warn!(
-                seconds,
-                "this host's clock is ahead of log time; check it, and `muster cluster status`"
-            );
+            tracing::warn!(seconds, "this host's clock is ahead of log time; check it, and `muster status`");
         }
         self.cursor = Some(page.cursor.clone());
         if let Some(cache) = &self.cache {

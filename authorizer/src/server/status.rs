@@ -1,4 +1,4 @@
-//! Reports the mode and the request counts to the cluster, for `muster cluster status` and the console.
+//! Reports the mode and the request counts to the cluster, for `muster status` and the console.
 
 use super::Shared;
 use crate::cluster::{ProcessIdentity, send_status};

@@ -80,7 +80,7 @@ pub async fn bootstrap(dir: &Path, timeout: Duration) -> Result<Bootstrapped> {
             {
                 return Err(coded(
                     UNREACHABLE,
-                    format!("node {node} is not ready; `muster cluster status` shows why"),
+                    format!("node {node} is not ready; `muster status` shows why"),
                 ));
             }
         }

@@ -1,4 +1,4 @@
-//! `muster cluster replace`: copies a cluster's directory, replacing all old nodes with new ones.
+//! `muster backup replace`: copies a cluster's directory, replacing all old nodes with new ones.
 
 use super::bundle::{AUTHORIZERS_FOLDER, CONSOLES_FOLDER};
 use super::certify::{CertificateRequest, ExternalCertificates, renew_certificate};

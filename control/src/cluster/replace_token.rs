@@ -1,4 +1,4 @@
-//! `muster cluster replace-token`: generates a new API token, and puts its digest in every `node.toml`.
+//! `muster token replace`: generates a new API token, and puts its digest in every `node.toml`.
 
 use super::install::Install;
 use super::node_files::{NodeFile, absent_members};

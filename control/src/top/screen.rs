@@ -1,4 +1,4 @@
-//! The TTY of `muster top` and `muster dev`: pages, keys and redrawing.
+//! The TTY of `muster status --watch` and `muster dev`: pages, keys and redrawing.
 
 use super::story::Story;
 use crate::views::overview::OverviewReader;

@@ -1,4 +1,4 @@
-//! The list of authorizers, as `muster cluster status` and the console show it.
+//! The list of authorizers, as `muster status` and the console show it.
 
 use crate::output::{Table, counted, joined, or_dash, thousands};
 use nodes_api::{AuthorizerView, Status};

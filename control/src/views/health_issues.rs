@@ -48,7 +48,7 @@ impl fmt::Display for ClusterHealthIssue {
     }
 }
 
-/// The exit code of `muster cluster status` with a health issue of this severity.
+/// The exit code of `muster status` with a health issue of this severity.
 #[must_use]
 pub const fn exit_code(severity: Severity) -> i32 {
     match severity {

@@ -1,4 +1,4 @@
-//! Presentation data, independent of layout. `muster top`, `muster console` and `--json` share it.
+//! Presentation data, independent of layout. `muster status --watch`, `muster console` and `--json` share it.
 //!
 //! ```text
 //!   operator API ──▶ OverviewReader ──▶ Overview ──┬─▶ top       a terminal

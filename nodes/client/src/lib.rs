@@ -374,7 +374,7 @@ impl Api {
             Some(_) => ("complete the request", "For details, run"),
             None => ("answer", "Are the nodes up?"),
         };
-        let why = format!("no node could {what}; tried\n  {tried}\n{hint} `muster cluster status`");
+        let why = format!("no node could {what}; tried\n  {tried}\n{hint} `muster status`");
         Err(refused(UNREACHABLE, last_code, why))
     }
 

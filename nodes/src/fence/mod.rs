@@ -43,7 +43,7 @@ pub enum Closed {
     #[error("the cluster was restored from a backup, and has not started its new generation")]
     Restoring,
     #[error(
-        "the restored cluster found its predecessor running, and is waiting for `muster cluster take-over`"
+        "the restored cluster found its predecessor running, and is waiting for `muster backup take-over`"
     )]
     AwaitsOperator,
     #[error(

@@ -1,4 +1,4 @@
-//! Handles the first start after `muster cluster restore`.
+//! Handles the first start after `muster backup restore`.
 //!
 //! - The nodes' backups were taken at different times, and a node cannot follow a leader that lacks entries that it
 //!   knows to be committed. A restored node therefore stands for election only once all voters have answered and none

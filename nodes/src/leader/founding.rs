@@ -10,7 +10,7 @@ use projector::{Projector, SNAPSHOT_VERSION, policy};
 const BY: &str = "muster";
 const REASON: &str = "shipped with this version; `muster policy adopt` replaces them";
 
-const SCENARIOS_REASON: &str = "shipped with this version; `muster scenario adopt` replaces them";
+const SCENARIOS_REASON: &str = "shipped with this version; `muster rule adopt` replaces them";
 
 /// The events that remain to be proposed, provided that all members support them.
 #[must_use]

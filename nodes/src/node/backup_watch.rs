@@ -1,4 +1,4 @@
-//! Reports the age of the last good backup, which `muster cluster backup` records in the data directory.
+//! Reports the age of the last good backup, which `muster backup create` records in the data directory.
 
 use super::blocking::blocking;
 use crate::config::NodeConfig;

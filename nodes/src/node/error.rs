@@ -61,7 +61,7 @@ pub enum NodeError {
     Telemetry(#[from] TelemetryError),
     #[error(transparent)]
     Webhook(#[from] ReceiverError),
-    #[error("the restore of {} was interrupted or rejected; run `muster cluster restore` again", data.display())]
+    #[error("the restore of {} was interrupted or rejected; run `muster backup restore` again", data.display())]
     RestoreUnfinished { data: PathBuf },
     #[error("the Raft timeouts are inconsistent: {0}")]
     Timers(String),

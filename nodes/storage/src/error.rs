@@ -38,12 +38,12 @@ pub enum StorageError {
     Deleted { path: PathBuf },
     #[error(
         "{archive} is not this node's archive: {why}. Mount the archive's disk. If the archive is lost, or you have replaced \
-         it, run `muster cluster adopt-archive`"
+         it, run `muster backup adopt-archive`"
     )]
     UnknownArchive { archive: PathBuf, why: String },
     #[error(
         "the archive {archive} lacks {file}, which the node has removed from its log. Copy the missing files from a backup or \
-         from cold storage. If they are lost, run `muster cluster adopt-archive`"
+         from cold storage. If they are lost, run `muster backup adopt-archive`"
     )]
     IncompleteArchive { archive: PathBuf, file: PathBuf },
     #[error("{dir} is in use by another process; stop that node first")]
@@ -90,7 +90,7 @@ pub enum StorageError {
          under its old id. Check that its disk is mounted and that `data_directory` points to it. Otherwise \
          this node is permanently lost: replace it with `muster cluster extend`, `muster member add` and \
          `muster member remove {node}` (docs/members.md). If a majority is lost, or this node was created \
-         by `muster cluster replace`, restore it first (docs/recovery.md)"
+         by `muster backup replace`, restore it first (docs/recovery.md)"
     )]
     NoBootstrapFile { path: PathBuf, node: NodeId },
     #[error(

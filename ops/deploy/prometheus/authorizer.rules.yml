@@ -24,7 +24,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The authorizer {{ $labels.instance }} cannot reach the cluster and does not see revocations"
-          next_step: "Run `muster authorizer --check` with its settings, and `muster cluster status`."
+          next_step: "Run `muster authorizer --check` with its settings, and `muster status`."
           runbook: docs/authorizer-reference.md#health-and-metrics
       - alert: MusterAuthorizerStateExpiresSoon
         expr: muster_authorizer_state_age_seconds / muster_authorizer_max_state_age_seconds > 0.75

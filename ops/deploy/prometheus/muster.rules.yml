@@ -138,7 +138,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "ARCHIVE_MISSING at {{ $labels.instance }}: the archive is not mounted or was replaced, so nothing is archived, and backups fail"
-          next_step: "mount the archive's disk; if the directory is correct, or the archive is lost, run `muster cluster adopt-archive`"
+          next_step: "mount the archive's disk; if the directory is correct, or the archive is lost, run `muster backup adopt-archive`"
           runbook: docs/troubles.md#archive_missing
       - alert: MusterArchiveMixed
         expr: muster_trouble{code="ARCHIVE_MIXED"} == 1
@@ -226,7 +226,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "FENCED at {{ $labels.instance }}: a restore has replaced this node's history, so the node has stopped serving"
-          next_step: "use the restored cluster, and repeat there what `muster cluster fence writes` lists; if the restore was a mistake, stop that cluster and run `muster cluster fence lift`"
+          next_step: "use the restored cluster, and repeat there what `muster backup fence writes` lists; if the restore was a mistake, stop that cluster and run `muster backup fence lift`"
           runbook: docs/troubles.md#fenced
       - alert: MusterPredecessorRunning
         expr: muster_trouble{code="PREDECESSOR_RUNNING"} == 1
@@ -234,7 +234,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "PREDECESSOR_RUNNING at {{ $labels.instance }}: the restored cluster is waiting, because it found its predecessor running"
-          next_step: "to keep the predecessor, stop the restored nodes; to fence it, run `muster cluster take-over`"
+          next_step: "to keep the predecessor, stop the restored nodes; to fence it, run `muster backup take-over`"
           runbook: docs/troubles.md#predecessor_running
       - alert: MusterTwoClusters
         expr: muster_trouble{code="TWO_CLUSTERS"} == 1
@@ -242,7 +242,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "TWO_CLUSTERS at {{ $labels.instance }}: another cluster with the same ID is serving"
-          next_step: "run `muster cluster take-over` on the cluster that you keep, and stop the other"
+          next_step: "run `muster backup take-over` on the cluster that you keep, and stop the other"
           runbook: docs/troubles.md#two_clusters
       - alert: MusterAuthorizerAhead
         expr: muster_trouble{code="AUTHORIZER_AHEAD"} == 1
@@ -250,7 +250,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "AUTHORIZER_AHEAD at {{ $labels.instance }}: an authorizer has followed a restored cluster, and may ignore this one"
-          next_step: "if that cluster is the current one, stop this one; to undo the recovery, run `muster cluster fence lift --replace GENERATION`"
+          next_step: "if that cluster is the current one, stop this one; to undo the recovery, run `muster backup fence lift --replace GENERATION`"
           runbook: docs/troubles.md#authorizer_ahead
       - alert: MusterFencingUnavailable
         expr: muster_trouble{code="FENCING_UNAVAILABLE"} == 1
@@ -274,7 +274,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "RESTORE_WAITS at {{ $labels.instance }}: the node was restored from a backup, and is waiting for other members before an election"
-          next_step: "restore and start those members; if one is permanently lost, stop this node, run `muster cluster restore` again with `--without`, and start it"
+          next_step: "restore and start those members; if one is permanently lost, stop this node, run `muster backup restore` again with `--without`, and start it"
           runbook: docs/troubles.md#restore_waits
       - alert: MusterNoLeader
         expr: (sum(muster_raft_leads) or vector(0)) < 1
@@ -498,7 +498,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "HEARTBEATS_FELL: the number of terminals sending heartbeats has dropped by more than half"
-          next_step: "check NATS and the network in the regions that `muster top` shows as silent"
+          next_step: "check NATS and the network in the regions that `muster status --watch` shows as silent"
           runbook: docs/troubles.md#heartbeats_fell
       - alert: MusterDevicesBanned
         expr: max(muster_trouble{code="DEVICES_BANNED"}) == 1
@@ -546,7 +546,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "HARMFUL_RULE: an active rule harms legitimate customers"
-          next_step: "adopt the replacement rule that `muster cluster status` recommends"
+          next_step: "adopt the replacement rule that `muster status` recommends"
           runbook: docs/troubles.md#harmful_rule
       - alert: MusterRolloutStalled
         expr: max(muster_trouble{code="ROLLOUT_STALLED"}) == 1
@@ -594,7 +594,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "OPERATOR_CERTIFICATE_ENDS_SOON at {{ $labels.instance }}: the certificate of an operator or API client expires within a week"
-          next_step: "if access is still needed, issue a new certificate now with `muster cluster enrol`"
+          next_step: "if access is still needed, issue a new certificate now with `muster token certificate`"
           runbook: docs/troubles.md#operator_certificate_ends_soon
       - alert: MusterOperatorCertificateEnds
         expr: muster_trouble{code="OPERATOR_CERTIFICATE_ENDS"} == 1
@@ -602,7 +602,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "OPERATOR_CERTIFICATE_ENDS at {{ $labels.instance }}: the certificate of an operator or API client expires within a month"
-          next_step: "if access is still needed, issue a new certificate with `muster cluster enrol`"
+          next_step: "if access is still needed, issue a new certificate with `muster token certificate`"
           runbook: docs/troubles.md#operator_certificate_ends
       - alert: MusterHorizonDamaged
         expr: muster_trouble{code="HORIZON_DAMAGED"} == 1
@@ -626,7 +626,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "EXPIRY_BLOCKED at {{ $labels.instance }}: history is being kept beyond its maximum age"
-          next_step: "fix the reported cause; after a restore, check the legal holds and run `muster retention release restore`"
+          next_step: "fix the reported cause; after a restore, check the legal holds and run `muster retention hold --release restore`"
           runbook: docs/troubles.md#expiry_blocked
       - alert: MusterExpiryScheduled
         expr: max(muster_trouble{code="EXPIRY_SCHEDULED"}) == 1
@@ -634,7 +634,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "EXPIRY_SCHEDULED: an administrator has scheduled the deletion of old history"
-          next_step: "see `muster retention status`; if this is a mistake, run `muster retention cancel`"
+          next_step: "see `muster retention status`; if this is a mistake, run `muster retention set --cancel`"
           runbook: docs/troubles.md#expiry_scheduled
       - alert: MusterTokenExpires
         expr: max(muster_trouble{code="TOKEN_EXPIRES"}) == 1

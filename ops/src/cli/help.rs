@@ -1,12 +1,17 @@
-//! Groups the commands in `muster --help` by who uses them. clap supports only one heading for commands.
+//! Completes the help: adds examples, hides commands, and groups the others by who uses them.
 
+use super::spellings::{TOOLS, command_of, successor};
 use clap::Command;
+
+pub(super) const EXAMPLES: &str = include_str!("examples.txt");
 
 const GROUPS: [(&str, &[&str]); 7] = [
     (
         "Cluster administrators",
         &[
+            "status",
             "cluster",
+            "backup",
             "node",
             "member",
             "authorizer",
@@ -16,19 +21,51 @@ const GROUPS: [(&str, &[&str]); 7] = [
             "access",
             "token",
             "webhook",
-            "manual",
         ],
     ),
-    ("Fleet operators", &["console", "top", "rollout", "operation", "bulk-change"]),
+    ("Fleet operators", &["console", "approval", "rollout", "operation", "bulk-change"]),
     ("Sales and support", &["find", "code", "license", "plan", "device", "customer", "case"]),
     ("Security analysts", &["flag", "rule", "policy"]),
     ("Auditors", &["audit", "log", "replay"]),
     ("Factories", &["lot", "station", "manifest"]),
-    ("Developers", &["dev", "fleet", "redteam", "simulate", "link"]),
+    ("Developers", &["dev"]),
 ];
 
 pub(super) const WIDTH_MAX: usize = 110;
 
+pub(super) fn with_examples(root: Command) -> Command {
+    let examples = Vec::from_iter(
+        EXAMPLES.lines().map(|line| (command_of(&root, line.trim_start_matches("muster ")).1, line)),
+    );
+    root.mut_subcommands(|command| describe(command, "", &examples))
+}
+
+fn describe(command: Command, parent: &str, examples: &[(String, &str)]) -> Command {
+    let path = format!("{parent}{}", command.get_name());
+    let command = command.mut_subcommands(|verb| describe(verb, &format!("{path} "), examples));
+    if let Some(successor) = successor(&path) {
+        return command
+            .hide(true)
+            .before_help(format!("This command keeps working, but prefer `muster {successor}`."));
+    }
+    let own = String::from_iter(examples.iter().filter(|(of, _)| *of == path).map(|(_, line)| wrap(line)));
+    if own.is_empty() {
+        return command.hide(TOOLS.contains(&path.as_str()));
+    }
+    let notes = command.get_after_help().map(|notes| format!("{notes}\n\n")).unwrap_or_default();
+    command.after_help(format!("{notes}EXAMPLES{own}"))
+}
+
+/// Breaks an example before its flags, so that it can be pasted from a window of 80 columns.
+fn wrap(example: &str) -> String {
+    example.split(" --").fold(String::new(), |text, part| match text.lines().last() {
+        None => format!("\n  {part}"),
+        Some(line) if line.len() + part.len() > 74 => format!("{text} \\\n    --{part}"),
+        Some(_) => format!("{text} --{part}"),
+    })
+}
+
+/// clap supports only one heading for commands.
 pub(super) fn with_groups(root: Command) -> Command {
     let style = root.get_styles().get_header();
     let mut template = "{about-with-newline}\n{usage-heading} {usage}\n\n".to_owned();

@@ -5,13 +5,17 @@ mod commands;
 mod help;
 mod parsing;
 mod shared;
+mod spellings;
+mod suggestions;
+#[cfg(test)]
+mod tests;
 
 use anyhow::Result;
 use clap::{CommandFactory, Parser, Subcommand};
 use commands::{
-    access, audit, authorizer, bulk_change, case, cluster, code, console, customer, dev, device, find, flag,
-    fleet, keys, license, link, log, lot, manifest, manual, member, node, operation, plan, policy, redteam,
-    replay, retention, rollout, rule, simulate, source, station, token, top, webhook,
+    access, approval, audit, authorizer, backup, bulk_change, case, cluster, code, console, customer, dev,
+    device, find, flag, keys, license, log, lot, manifest, manual, member, node, operation, plan, policy,
+    replay, retention, rollout, rule, source, station, status, token, webhook,
 };
 use control::output::name_of;
 use nodes_client::exit;
@@ -56,9 +60,16 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
+    Status(status::StatusArguments),
+    /// Take and restore backups, and replace a lost cluster
+    #[command(subcommand)]
+    Backup(backup::BackupCommand),
+    /// List, approve and reject everything that waits for approval
+    #[command(subcommand)]
+    Approval(approval::ApprovalCommand),
     Node(node::NodeArguments),
     Authorizer(authorizer::AuthorizerArguments),
-    /// Create, inspect and maintain a cluster
+    /// Create and maintain a cluster
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
     /// List, add and remove cluster members
@@ -70,7 +81,7 @@ enum Command {
     /// Show permissions, and revoke or restore logins
     #[command(subcommand)]
     Access(access::AccessCommand),
-    /// Create, list and revoke API tokens
+    /// Manage API tokens and client certificates
     #[command(subcommand)]
     Token(token::TokenCommand),
     Audit(audit::AuditArguments),
@@ -111,41 +122,35 @@ enum Command {
     /// Look up a restriction by the case number on the terminal's screen, and decide the case
     #[command(subcommand)]
     Case(case::CaseCommand),
-    /// Track commands sent to terminals, approve steps, and control the circuit breaker
+    /// Track commands sent to terminals, and control the circuit breaker
     #[command(subcommand)]
     Operation(operation::OperationCommand),
-    /// List, approve and undo bulk changes that affect many terminals
-    #[command(subcommand, alias = "large-change")]
+    /// Review and undo bulk changes that affect many terminals
+    #[command(subcommand)]
     BulkChange(bulk_change::BulkChangeCommand),
     /// Show, back-test and adopt detection rules
-    #[command(subcommand, alias = "scenario")]
+    #[command(subcommand)]
     Rule(rule::RuleCommand),
-    /// Manage NATS users (sources), their permissions and bans
+    /// Configure NATS servers, and ban NATS users (sources)
     #[command(subcommand)]
     Source(source::SourceCommand),
     /// Sign software updates and manage their rollouts
-    #[command(subcommand, alias = "update")]
+    #[command(subcommand)]
     Rollout(rollout::RolloutCommand),
     /// Create webhook signing secrets and test receivers
     #[command(subcommand)]
     Webhook(webhook::WebhookCommand),
-    Top(top::TopArguments),
     Console(console::ConsoleArguments),
-    Fleet(fleet::FleetArguments),
     /// Inspect and verify the log on a node's disk
     #[command(subcommand)]
     Log(log::LogCommand),
     Replay(replay::ReplayArguments),
     Dev(dev::DevArguments),
-    /// Test muster's detection with simulated attacks, on a separate local cluster
-    #[command(subcommand)]
-    Redteam(redteam::RedteamCommand),
-    Simulate(simulate::SimulateArguments),
-    Link(link::LinkArguments),
     Manual(manual::ManualArguments),
 }
 
 pub use crate::host::node_health::HEALTH_WITHIN;
+pub use spellings::resolve_alias;
 
 /// How long the process waits at exit for unfinished tasks, such as a node that is still reading its log.
 const ABANDONED_WITHIN: Duration = Duration::from_secs(2);
@@ -153,7 +158,7 @@ const ABANDONED_WITHIN: Duration = Duration::from_secs(2);
 /// All commands with their flags.
 #[must_use]
 pub fn command() -> clap::Command {
-    help::with_groups(Cli::command())
+    help::with_groups(help::with_examples(Cli::command()))
 }
 
 /// Parses the command line, runs the command, and turns an error into a message and an exit code.
@@ -187,6 +192,9 @@ pub fn run() -> ExitCode {
 
 async fn dispatch(global: Global, command: Command) -> Result<()> {
     match command {
+        Command::Status(arguments) => status::run(&global, arguments).await,
+        Command::Backup(command) => backup::run(&global, command).await,
+        Command::Approval(command) => approval::run(&global, command).await,
         Command::Node(arguments) => node::run(&global, arguments).await,
         Command::Authorizer(arguments) => authorizer::run(&global, arguments).await,
         Command::Cluster(command) => cluster::run(&global, command).await,
@@ -215,14 +223,9 @@ async fn dispatch(global: Global, command: Command) -> Result<()> {
         Command::Rollout(command) => rollout::run(&global, command).await,
         Command::Webhook(command) => webhook::run(&global, command).await,
         Command::Console(arguments) => console::run(&global, arguments).await,
-        Command::Top(arguments) => top::run(&global, arguments).await,
-        Command::Fleet(arguments) => fleet::run(&global, arguments).await,
         Command::Log(command) => log::run(&global, command).await,
         Command::Replay(arguments) => replay::run(&global, arguments),
         Command::Dev(arguments) => dev::run(&global, arguments).await,
-        Command::Redteam(command) => redteam::run(&global, command).await,
-        Command::Simulate(arguments) => simulate::run(&global, &arguments).await,
-        Command::Link(arguments) => link::run(&global, arguments).await,
         Command::Manual(arguments) => manual::run(&global, &arguments, self::command()),
     }
 }

@@ -5,18 +5,19 @@
 //! - Typographic quotation marks around a word are removed, because the shell does not treat them as quotes.
 //! - An ID may be in uppercase, and may include punctuation from the sentence that it was copied from.
 //! - A typographic dash before a flag is read as two hyphens, because some programs substitute it.
-//! - A guessed command works if it is unambiguous and read-only (`muster status`, `device get`, `update ls`). For any
-//!   other unknown command, the error lists the commands that have this verb.
+//! - A guessed command works if it is unambiguous and read-only (`muster health`, `device get`, `update ls`). For any
+//!   other unknown command, the error lists the commands that it may mean.
 //! - An ID may be shortened, and names are case-insensitive ([`super::shared::value_parsers`]).
 
 use super::shared::short_ids::{self, ShortIds};
 use super::shared::value_parsers::with_readers;
+use super::spellings::{ALIASES, resolve_alias};
+use super::suggestions::by_meaning;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Command, Parser};
 use events::ids::{DeviceId, FlagId, LicenseId, LotId, RolloutId, StationId};
 use events::text::{is_dash, is_quote, trim};
 use std::ffi::OsString;
-use std::io::Write as _;
 
 /// Aliases for read-only verbs, each with the real verbs that it may mean, most likely first.
 const LOOKS: [(&[&str], &[&str]); 3] = [
@@ -24,28 +25,27 @@ const LOOKS: [(&[&str], &[&str]); 3] = [
     (&["list", "ls", "all"], &["list", "show", "status"]),
     (&["show", "status", "state"], &["show", "status", "list"]),
 ];
-/// Aliases for whole commands that are typed without a noun.
-const PHRASES: [(&str, [&str; 2]); 2] =
-    [("status", ["cluster", "status"]), ("health", ["cluster", "status"])];
 /// The maximum number of attempts to parse a command line, since both its noun and its verb may be aliases.
 const GUESSES_MAX: usize = 3;
 
 /// Parses the command line, or ends the program with an error, as clap does.
 pub(super) fn parse<P: Parser>(command: fn() -> Command, arguments: impl IntoIterator<Item = OsString>) -> P {
-    let mut arguments: Vec<_> = arguments.into_iter().map(plain).collect();
+    let mut arguments = resolve_alias(arguments.into_iter().map(plain).collect());
     let ids = ShortIds { context: short_ids::context(&arguments), only_reads: false };
     for _ in 0..GUESSES_MAX {
         let matches = with_readers(command(), &ids).try_get_matches_from(&arguments);
-        let error = match matches.and_then(|matches| P::from_arg_matches(&matches)) {
+        let mut error = match matches.and_then(|matches| P::from_arg_matches(&matches)) {
             Ok(parsed) => return parsed,
             Err(error) => error,
         };
         match guess(&command(), &error, &arguments) {
             Guess::This(instead) => arguments = instead,
             Guess::OneOf(commands) => {
-                let _ = error.print();
-                let _ = writeln!(std::io::stderr(), "Matching commands: {}.", commands.join(" and "));
-                std::process::exit(error.exit_code());
+                // A similar spelling, such as `bind` for `ban`, may mean something else.
+                error.remove(ContextKind::SuggestedSubcommand);
+                let tips = commands.iter().map(|path| format!("did you mean `muster {path}`?").into());
+                error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips.collect()));
+                error.exit();
             }
             Guess::Nothing => error.exit(),
         }
@@ -108,33 +108,34 @@ fn guess(root: &Command, error: &clap::Error, arguments: &[OsString]) -> Guess {
     let at = at + 1;
     let instead = |words: &[&str]| {
         let words = words.iter().map(OsString::from);
-        Guess::This([&arguments[..at], &words.collect::<Vec<_>>(), &arguments[at + 1..]].concat())
+        Guess::This(resolve_alias(
+            [&arguments[..at], &words.collect::<Vec<_>>(), &arguments[at + 1..]].concat(),
+        ))
     };
     let parent = arguments[1..at].iter().filter_map(|word| word.to_str());
     let parent = parent.fold(root, |within, word| within.find_subcommand(word).unwrap_or(within));
     let unknown = unknown.to_lowercase();
+    let exists = |word: &str| {
+        let path = format!("{} {word}", parent.get_name());
+        parent.find_subcommand(word).is_some()
+            || ALIASES.iter().any(|(old, _)| *old == path.trim_start_matches("muster "))
+    };
     if std::ptr::eq(parent, root) {
-        if let Some((_, phrase)) = PHRASES.iter().find(|(word, _)| *word == unknown) {
-            return instead(phrase);
+        if unknown == "health" {
+            return instead(&["status"]);
         }
-        if let Some(noun) = unknown.strip_suffix('s').and_then(|noun| root.find_subcommand(noun)) {
+        if let Some(noun) = unknown.strip_suffix('s').filter(|noun| exists(noun)) {
             let is_alone = arguments[at + 1..].iter().all(|word| word.to_string_lossy().starts_with('-'));
-            let (noun, verbs) = (noun.get_name(), if is_alone { &["list"][..] } else { &[] });
+            let verbs = if is_alone { &["list"][..] } else { &[] };
             return instead(&[&[noun], verbs].concat());
         }
     } else if let Some((_, likely)) = LOOKS.iter().find(|(guesses, _)| guesses.contains(&unknown.as_str()))
-        && let Some(verb) = likely.iter().find(|verb| parent.find_subcommand(verb).is_some())
+        && let Some(verb) = likely.iter().find(|verb| exists(verb))
     {
         return instead(&[verb]);
     }
-    let commands = with_verb(root, &unknown);
+    let commands = by_meaning(root, parent.get_name(), &unknown);
     if commands.is_empty() { Guess::Nothing } else { Guess::OneOf(commands) }
-}
-
-/// Every noun that has this verb.
-fn with_verb(root: &Command, verb: &str) -> Vec<String> {
-    let nouns = root.get_subcommands().filter(|noun| noun.find_subcommand(verb).is_some());
-    nouns.map(|noun| format!("`{} {} {verb}`", root.get_name(), noun.get_name())).collect()
 }
 
 #[cfg(test)]
@@ -162,7 +163,7 @@ mod tests {
     }
 
     fn guessed(line: &str) -> Result<String, Vec<String>> {
-        let mut words: Vec<OsString> = line.split(' ').map(Into::into).collect();
+        let mut words = resolve_alias(line.split(' ').map(Into::into).collect());
         for _ in 0..GUESSES_MAX {
             let Err(error) = crate::cli::Cli::try_parse_from(&words) else { break };
             match guess(&<crate::cli::Cli as clap::CommandFactory>::command(), &error, &words) {
@@ -178,12 +179,13 @@ mod tests {
     #[test]
     fn guessed_command_names_work_for_read_only_commands() {
         for (typed, means) in [
-            ("muster status", "muster cluster status"),
-            ("muster --json status", "muster --json cluster status"),
+            ("muster cluster info", "muster status"),
+            ("muster --json health", "muster --json status"),
+            ("muster scenarios", "muster rule list"),
             ("muster devices", "muster device list"),
             ("muster code list", "muster code list"),
-            ("muster code get", "muster code show"),
-            ("muster update ls", "muster update status"),
+            ("muster code get", "muster code list"),
+            ("muster update ls", "muster rollout status"),
             ("muster rollouts", "muster rollout status"),
             ("muster stations ls", "muster station list"),
             (
@@ -197,13 +199,14 @@ mod tests {
 
     #[test]
     fn an_unknown_command_suggests_valid_ones_and_does_nothing() {
-        assert_eq!(
-            guessed("muster revoke x"),
-            Err(["access", "token", "station", "device"]
-                .map(|noun| format!("`muster {noun} revoke`"))
-                .to_vec())
-        );
-        assert_eq!(guessed("muster device transfer x"), Err(vec!["`muster license transfer`".into()]));
+        for (typed, suggested) in [
+            ("muster device ban x", "device restrict, device revoke"),
+            ("muster license extend x", "license pay"),
+            ("muster device transfer x", "license assign"),
+            ("muster approve x", "approval approve"),
+        ] {
+            assert_eq!(guessed(typed).unwrap_err().join(", "), suggested);
+        }
         assert!(guessed("muster frobnicate").unwrap_err()[0].contains("unrecognized subcommand"));
     }
 }

@@ -1,4 +1,4 @@
-//! Tests `muster log make`: it writes what nodes would have written, and leaves no partial output.
+//! Tests `muster dev make-log`: it writes what nodes would have written, and leaves no partial output.
 
 use crate::{command, muster, muster_json, path};
 use serde_json::Value;

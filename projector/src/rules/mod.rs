@@ -1,5 +1,6 @@
 //! Parsers and types for scenarios, policies and settings. Nothing here depends on the state.
 
+pub(crate) mod field_names;
 pub(crate) mod file;
 pub mod policy;
 pub(crate) mod scenario;

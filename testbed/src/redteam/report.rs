@@ -1,4 +1,4 @@
-//! The report of `muster redteam run`, as JSON or as a table.
+//! The report of `muster dev redteam run`, as JSON or as a table.
 
 use super::thresholds::Threshold;
 use control::output::Table;
@@ -10,7 +10,7 @@ use projector::{Flag, Projector};
 use serde::Serialize;
 use std::fmt;
 
-/// One JSON document, the last line of `muster redteam run --json`.
+/// One JSON document, the last line of `muster dev redteam run --json`.
 #[derive(Serialize, Debug, Clone)]
 pub struct Report {
     /// All attacks were detected, no legitimate terminal was harmed, and attacks below a threshold raised nothing.

@@ -1,7 +1,7 @@
 //! Measures how long a node with a large fleet takes to restart, and then its queries.
 //!
 //! ```text
-//!   setup:  `muster log make` ─▶ replay up to the last snapshot ─▶ store the snapshot, as a node does
+//!   setup:  `muster dev make-log` ─▶ replay up to the last snapshot ─▶ store the snapshot, as a node does
 //!   timed:  start `muster node` ─▶ it applies the entries after the snapshot ─▶ it becomes the leader
 //! ```
 //!

@@ -1,4 +1,4 @@
-//! `muster cluster status` and the console list the authorizers.
+//! `muster status` and the console list the authorizers.
 
 use crate::support::muster;
 use crate::troubles::observer::Observer;

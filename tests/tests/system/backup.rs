@@ -110,7 +110,7 @@ async fn a_backup_is_incremental_and_an_invalid_one_is_refused_with_the_cause() 
     assert!(!dir.join("nodes/1/data").exists());
     // Simulate the leftovers of an interrupted restore.
     run(dir, "mkdir -p nodes/1/data/log; touch nodes/1/data/restoring nodes/1/data/log/half.tmp");
-    assert_refused(dir, "node --config nodes/1/node.toml", 1, "run `muster cluster restore` again");
+    assert_refused(dir, "node --config nodes/1/node.toml", 1, "run `muster backup restore` again");
 
     // Node 2 never comes back. Node 3 has the longer log, so nothing that it holds is lost.
     muster_json(dir, &restore("backups").split(' ').collect::<Vec<_>>());

@@ -1,5 +1,6 @@
 //! Existing subscribers move in and are billed, and a real agent shows the result.
 
+mod commands;
 mod exports;
 mod version_1;
 

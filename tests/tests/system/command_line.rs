@@ -4,7 +4,7 @@ use crate::support::{muster, muster_json};
 use std::path::Path;
 use std::time::Duration;
 
-const NOUNS: [&str; 37] = [
+const NOUNS: [&str; 34] = [
     "node",
     "authorizer",
     "cluster",
@@ -32,16 +32,13 @@ const NOUNS: [&str; 37] = [
     "rollout",
     "audit",
     "webhook",
-    "top",
+    "status",
+    "backup",
+    "approval",
     "console",
-    "fleet",
     "log",
     "replay",
     "dev",
-    "redteam",
-    "simulate",
-    "link",
-    "manual",
 ];
 
 fn here() -> &'static Path {
@@ -87,7 +84,11 @@ fn the_help_names_every_noun_that_this_test_looks_at_and_every_exit_code() {
         assert!(NOUNS.contains(noun), "no test looks at the help of `{noun}`");
     }
     assert_eq!(listed.len(), NOUNS.len(), "{listed:?}");
-    assert_eq!(listed.len(), ops::cli::command().get_subcommands().count(), "a command is in no group");
+    assert_eq!(
+        listed.len(),
+        ops::cli::command().get_subcommands().filter(|it| !it.is_hide_set()).count(),
+        "a command is in no group"
+    );
 }
 
 #[test]
@@ -268,7 +269,7 @@ fn every_command_has_a_man_page_and_every_shell_its_completions() {
         assert!(text.contains(".TH muster"), "{page}");
         assert!(text.contains(concat!("muster ", env!("CARGO_PKG_VERSION"))), "{page}");
     }
-    let restore = std::fs::read_to_string(man.join("muster-cluster-restore.1")).unwrap();
+    let restore = std::fs::read_to_string(man.join("muster-backup-restore.1")).unwrap();
     assert!(restore.split(".SH DESCRIPTION").next().unwrap().contains(r"\-\-from <"), "{restore}");
     assert_eq!(std::fs::read_dir(&man).unwrap().count() as u64, said["man_pages"].as_u64().unwrap());
     for file in ["muster.bash", "_muster", "muster.fish", "muster-agent.bash"] {

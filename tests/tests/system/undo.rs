@@ -123,7 +123,7 @@ async fn the_report_includes_older_flags_that_await_approval_or_were_acted_on() 
             .unwrap_or_default()
     };
     let policy =
-        "[policy.clone]\nwhen = { flag = \"clone\" }\nladder = [{ restrict = \"1h\", approvals = 1 }]\n";
+        "[policy.clone]\nwhen = { flag = \"clone\" }\nsteps = [{ restrict = \"1h\", approvals = 1 }]\n";
     std::fs::write(dir.path().join("policy.toml"), policy).unwrap();
     run("policy adopt policy.toml --blind --reason test");
     let waiting = || run("case list --asks")[0]["case"].as_str().map(ToOwned::to_owned);
@@ -133,7 +133,10 @@ async fn the_report_includes_older_flags_that_await_approval_or_were_acted_on() 
     let before = clones(since);
     assert!(before["asks"].as_u64() > Some(0) && before["earlier"] == before["findings"], "{before}");
     let restricted = |found: &Value| found["taken"]["restrict"]["cases"].as_u64().unwrap_or(0);
-    run(&format!("operation approve {case} --reason test"));
+    let is_listed = || run("approval list").as_array().unwrap().iter().any(|it| it["id"] == case.as_str());
+    assert!(is_listed());
+    run(&format!("approval approve {case} --reason test"));
+    assert!(!is_listed());
     tests::wait::until("the approved step", || {
         (restricted(&clones(since)) > restricted(&before)).then_some(())
     })
@@ -160,7 +163,18 @@ async fn one_command_settles_the_flags_cases_and_held_steps_of_a_rule() {
     std::fs::write(dir.path().join("policy.toml"), policy).unwrap();
     assert_eq!(run("policy adopt policy.toml --blind --beyond-breaker --reason test").code, 0);
     assert_eq!(run("case decide --rule clones --reverse --reason test").code, 4);
-    assert_eq!(counts(), [30, 10, 20]);
+    for write in [
+        "case decide --all --reverse",
+        "case decide --rule clone --uphold",
+        "flag clear --kind clone",
+        "approval approve --all-held",
+    ] {
+        assert_eq!(run(&format!("{write} --dry-run --reason test")).code, 0, "{write}");
+    }
+    assert_eq!((counts(), count("approval list")), ([30, 10, 20], 20));
+    let held = serde_json::from_str::<Value>(&run("approval list").stdout).unwrap()[0]["id"].take();
+    assert_eq!(run(&format!("approval reject {} --reason test", held.as_str().unwrap())).code, 0);
+    assert_eq!(counts(), [29, 10, 19]);
     let upheld = serde_json::from_str::<Value>(&run("case list").stdout).unwrap()[0].clone();
     let field = |name: &str| upheld[name].as_str().unwrap();
     assert_eq!(run(&format!("case decide {} --uphold --reason test", field("case"))).code, 0);

@@ -55,7 +55,7 @@ pub struct AuthorityReplacement {
 type TrustFile = (Install, Vec<CertificateDer<'static>>);
 
 impl AuthorityReplacement {
-    /// `clients` are directories of `muster cluster enrol`, or their context files.
+    /// `clients` are directories of `muster token certificate`, or their context files.
     pub fn open(dir: &Path, kind: AuthorityKind, clients: &[PathBuf], this_year: i32) -> Result<Self> {
         let context = Context::load(Some(&dir.join("context.json")))?;
         let (lock, regions) = (provisioning::files::lock_folder(dir)?, Regions::load(dir)?);

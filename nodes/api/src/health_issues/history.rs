@@ -22,12 +22,12 @@ troubles! {
     EXPIRY_BLOCKED {
         alert: warning("MusterExpiryBlocked", "1h"),
         cause: "history is being kept beyond its maximum age",
-        next_step: "fix the reported cause; after a restore, check the legal holds and run `muster retention release restore`",
+        next_step: "fix the reported cause; after a restore, check the legal holds and run `muster retention hold --release restore`",
     }
     /// The state has a maximum age that is still in its delay.
     EXPIRY_SCHEDULED {
         seen: ByAllNodes, alert: warning("MusterExpiryScheduled", "0s"),
         cause: "an administrator has scheduled the deletion of old history",
-        next_step: "see `muster retention status`; if this is a mistake, run `muster retention cancel`",
+        next_step: "see `muster retention status`; if this is a mistake, run `muster retention set --cancel`",
     }
 }

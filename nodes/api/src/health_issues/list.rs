@@ -10,7 +10,7 @@ troubles! {
     ACCESS_REFUSED {
         severity: Outage, seen: FromOutside,
         cause: "a node rejects this context's token or certificate",
-        next_step: "use a token listed in the node's `api.tokens`, or a valid certificate from `muster cluster enrol`",
+        next_step: "use a token listed in the node's `api.tokens`, or a valid certificate from `muster token certificate`",
     }
     /// The TLS handshake with a node fails on its certificate.
     API_UNTRUSTED {
@@ -135,7 +135,7 @@ troubles! {
     ARCHIVE_MISSING {
         severity: Failure, alert: critical("MusterArchiveMissing", "5m"),
         cause: "the archive is not mounted or was replaced, so nothing is archived, and backups fail",
-        next_step: "mount the archive's disk; if the directory is correct, or the archive is lost, run `muster cluster adopt-archive`",
+        next_step: "mount the archive's disk; if the directory is correct, or the archive is lost, run `muster backup adopt-archive`",
     }
     /// Retention finds a segment in the archive that does not continue the one before it.
     ARCHIVE_MIXED {
@@ -209,26 +209,26 @@ troubles! {
     FENCED {
         severity: Outage, unready: Some(NotReadyCode::NoQuorum), alert: critical("MusterFenced", "1m"),
         cause: "a restore has replaced this node's history, so the node has stopped serving",
-        next_step: "use the restored cluster, and repeat there what `muster cluster fence writes` lists; if the \
-            restore was a mistake, stop that cluster and run `muster cluster fence lift`",
+        next_step: "use the restored cluster, and repeat there what `muster backup fence writes` lists; if the \
+            restore was a mistake, stop that cluster and run `muster backup fence lift`",
     }
     /// Before the takeover was signed, a node of another cluster replied that it has a majority.
     PREDECESSOR_RUNNING {
         severity: Outage, unready: Some(NotReadyCode::NoQuorum), alert: critical("MusterPredecessorRunning", "1m"),
         cause: "the restored cluster is waiting, because it found its predecessor running",
-        next_step: "to keep the predecessor, stop the restored nodes; to fence it, run `muster cluster take-over`",
+        next_step: "to keep the predecessor, stop the restored nodes; to fence it, run `muster backup take-over`",
     }
     /// A node of another generation replies that it is serving, or terminals present its tickets.
     TWO_CLUSTERS {
         severity: Failure, is_confidential: true, alert: critical("MusterTwoClusters", "1m"),
         cause: "another cluster with the same ID is serving",
-        next_step: "run `muster cluster take-over` on the cluster that you keep, and stop the other",
+        next_step: "run `muster backup take-over` on the cluster that you keep, and stop the other",
     }
     /// An authorizer asks for the feed with a cursor of a higher generation.
     AUTHORIZER_AHEAD {
         severity: Failure, is_confidential: true, alert: critical("MusterAuthorizerAhead", "1m"),
         cause: "an authorizer has followed a restored cluster, and may ignore this one",
-        next_step: "if that cluster is the current one, stop this one; to undo the recovery, run `muster cluster fence \
+        next_step: "if that cluster is the current one, stop this one; to undo the recovery, run `muster backup fence \
             lift --replace GENERATION`",
     }
     /// The node does not receive its own announcements from NATS.
@@ -237,7 +237,7 @@ troubles! {
         cause: "NATS does not let this node use the subject `_INBOX_gate.history`, so a restore may not fence it",
         next_step: "allow the nodes' NATS user to publish and subscribe to that subject, and reload the NATS servers",
     }
-    /// The data directory has the marker of `muster cluster restore --rehearsal`.
+    /// The data directory has the marker of `muster backup restore --rehearsal`.
     REHEARSAL {
         alert: warning("MusterRehearsal", "1h"),
         cause: "this cluster is a rehearsal, so it serves no terminals and sends no webhooks",
@@ -247,8 +247,8 @@ troubles! {
     RESTORE_WAITS {
         severity: Outage, unready: Some(NotReadyCode::NoLeader), alert: critical("MusterRestoreWaits", "5m"),
         cause: "the node was restored from a backup, and is waiting for other members before an election",
-        next_step: "restore and start those members; if one is permanently lost, stop this node, run `muster cluster \
-            restore` again with `--without`, and start it",
+        next_step: "restore and start those members; if one is permanently lost, stop this node, run `muster \
+            backup restore` again with `--without`, and start it",
     }
     /// Raft knows no leader; from outside, no majority of the voters names the same one.
     NO_LEADER {

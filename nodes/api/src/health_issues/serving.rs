@@ -151,7 +151,7 @@ troubles! {
         seen: ByAllNodes, alert: critical("MusterHeartbeatsFell", "10m"),
         expression: Some(r#"max(muster_trouble{code=~"HEARTBEATS_FELL|TERMINALS_SILENT|TERMINALS_REFUSED"}) == 1"#),
         cause: "the number of terminals sending heartbeats has dropped by more than half",
-        next_step: "check NATS and the network in the regions that `muster top` shows as silent",
+        next_step: "check NATS and the network in the regions that `muster status --watch` shows as silent",
     }
     /// The next issue applies, but would not without the terminals on banned sources.
     DEVICES_BANNED {
@@ -189,7 +189,7 @@ troubles! {
     HARMFUL_RULE {
         seen: ByAllNodes, is_confidential: true, alert: warning("MusterHarmfulRule", "30m"),
         cause: "an active rule harms legitimate customers",
-        next_step: "adopt the replacement rule that `muster cluster status` recommends",
+        next_step: "adopt the replacement rule that `muster status` recommends",
     }
     /// A rollout has stalled.
     ROLLOUT_STALLED {
@@ -215,7 +215,7 @@ troubles! {
     OLD_STATE {
         seen: FromOutside,
         cause: "the data shown may be missing changes",
-        next_step: "`muster cluster status` shows which nodes can reach each other",
+        next_step: "`muster status` shows which nodes can reach each other",
     }
     /// An answer names a kind that this program does not know.
     PROGRAM_OLDER {
@@ -240,12 +240,12 @@ troubles! {
     OPERATOR_CERTIFICATE_ENDS_SOON {
         alert: warning("MusterOperatorCertificateEndsSoon", "5m"),
         cause: "the certificate of an operator or API client expires within a week",
-        next_step: "if access is still needed, issue a new certificate now with `muster cluster enrol`",
+        next_step: "if access is still needed, issue a new certificate now with `muster token certificate`",
     }
     /// The same, within 30 days.
     OPERATOR_CERTIFICATE_ENDS {
         alert: warning("MusterOperatorCertificateEnds", "1h"),
         cause: "the certificate of an operator or API client expires within a month",
-        next_step: "if access is still needed, issue a new certificate with `muster cluster enrol`",
+        next_step: "if access is still needed, issue a new certificate with `muster token certificate`",
     }
 }

@@ -76,7 +76,7 @@ pub(in crate::api) async fn take_over(
     let is_current = |it: Generation| record.replacing(it).is_none() && (it != own || closed.is_some());
     rivals.retain(|rival| rival.generation.map_or(closed.is_some(), is_current));
     if let Some(rival) = rivals.first().filter(|_| !body.force) {
-        let what_to_do = "stop that cluster first, or run `muster cluster take-over` to fence it";
+        let what_to_do = "stop that cluster first, or run `muster backup take-over` to fence it";
         return Err(Refused::conflict("other_cluster_running", format!("{rival} is serving"), what_to_do));
     }
     // The statement is missing if an earlier attempt failed after its commit, or the restore was before 0.3.0.

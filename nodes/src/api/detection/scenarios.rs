@@ -113,19 +113,15 @@ pub(in crate::api) async fn back_test(
 ) -> ApiResult<BackTestReport> {
     let scenarios =
         tried.text.as_deref().map(|text| read(&state, &heads, text)).transpose()?.map(|(set, _)| set);
-    if let Some(text) = &tried.policies {
+    let policies = tried.policies.as_deref().map(older_policies::restored);
+    if let Some(text) = &policies {
         let mut there = state.read(Projector::selectable);
         if let Some(set) = &scenarios {
             there.scenarios = PolicyTargets::scenarios_of(set);
         }
         policies::read("policies", text, &there)?;
     }
-    let instead = TrialRules {
-        scenarios,
-        beside: false,
-        policies: tried.policies.map(older_policies::restored),
-        since: tried.since.map(TrialStart::Time),
-    };
+    let instead = TrialRules { scenarios, beside: false, policies, since: tried.since.map(TrialStart::Time) };
     if instead.scenarios.is_none() && instead.policies.is_none() {
         return Err(Refused::malformed("expected `text` or `policies`: there is nothing to test"));
     }
@@ -257,6 +253,7 @@ fn remaining_measures(projector: &Projector, subject: &FlagSubject) -> Option<St
 fn read(state: &ApiState, heads: &HeaderMap, text: &str) -> Result<(ScenarioSet, Vec<String>), Refused> {
     let in_force = state.read(|projector| projector.scenarios().cloned()).unwrap_or_default();
     let malformed = |error| Refused::malformed(format!("`text`: {error}"));
+    let text = &projector::with_released_names(text);
     let level = client_level(heads);
     let shown = in_force.for_level(level);
     let mut set = match level {

@@ -25,8 +25,9 @@ pub(super) fn for_client(headers: &HeaderMap, text: &str) -> String {
     shown
 }
 
-/// Reverses [`for_client`].
-pub(in crate::api) fn restored(text: String) -> String {
+/// Reverses [`for_client`], and gives fields the names that older nodes know.
+pub(in crate::api) fn restored(text: &str) -> String {
+    let text = projector::with_released_names(text);
     match text.contains(NOTE.trim_end()) {
         true => text.replace(NOTE, "").replace(NOTE.trim_end(), "").replace(PLACEHOLDER, CONFINE),
         false => text,

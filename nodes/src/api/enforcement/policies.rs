@@ -33,7 +33,7 @@ pub(in crate::api) async fn check(
     Write { body, .. }: Write<PolicyText>,
 ) -> ApiResult<PolicyReport> {
     let (there, copy) = state.read(|projector| (projector.selectable(), projector.trial_copy()));
-    let policies = read("text", &older_policies::restored(body.text), &there)?;
+    let policies = read("text", &older_policies::restored(&body.text), &there)?;
     let preview = copy.with_policies(&policies);
     Ok(Json(PolicyReport { policies, preview }))
 }
@@ -44,7 +44,7 @@ pub(in crate::api) async fn adopt(
     Write { body, caller, key, .. }: Write<AdoptPolicies>,
 ) -> ApiResult<Done> {
     let (there, copy) = state.read(|projector| (projector.selectable(), projector.trial_copy()));
-    let text = older_policies::restored(body.text);
+    let text = older_policies::restored(&body.text);
     let policies = read("text", &text, &there)?;
     if policies.iter().any(Policy::confines) {
         levels::require(&state, projector::features::CONFINEMENT, "the step `confine`")?;

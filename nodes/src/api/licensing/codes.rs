@@ -278,7 +278,7 @@ pub(in crate::api) fn plan_for_change(
             Refused::conflict(
                 "unknown_plan",
                 why,
-                "check the name with `muster plan list` or `muster code show`, or define it with `muster plan set`",
+                "check the name with `muster plan list` or `muster code list`, or define it with `muster plan set`",
             )
         })?,
     };

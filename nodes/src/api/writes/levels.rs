@@ -33,8 +33,7 @@ pub(in crate::api) fn require(state: &ApiState, level: u16, what: &str) -> Resul
         }
         None => "the leader has not raised the feature level yet".to_owned(),
     };
-    let what_to_do =
-        "upgrade all members (`muster cluster status` lists the older ones), then retry the request";
+    let what_to_do = "upgrade all members (`muster status` lists the older ones), then retry the request";
     Err(Refused::new(
         RefusalCode::Unavailable,
         format!("{what} requires feature level {level}: {who}"),

@@ -71,7 +71,7 @@ pub(in crate::api) fn check(state: &ApiState, events: &[Event]) -> Result<Option
         return Err(Refused::new(
             RefusalCode::Unavailable,
             format!("{}, and confirmation by a second approver requires feature level 11", impact.says),
-            "upgrade all members (`muster cluster status` lists the older ones), then retry the request",
+            "upgrade all members (`muster status` lists the older ones), then retry the request",
         ));
     }
     // This node's state may be stale, so if the caller has a limit, the projector also counts writes that seem to

@@ -151,7 +151,7 @@ impl FencingTask {
         let writes = match fence.is_restoring() {
             true => "",
             false => {
-                "; this cluster may have confirmed writes, which `muster cluster fence writes --against` lists"
+                "; this cluster may have confirmed writes, which `muster backup fence writes --against` lists"
             }
         };
         board.set(&PREDECESSOR_RUNNING, waiting.map(|what| what + writes));

@@ -44,7 +44,7 @@ pub enum DiskState {
     },
 }
 
-/// The disk was written by `muster cluster restore`, and the new generation has not started. A restore has its own
+/// The disk was written by `muster backup restore`, and the new generation has not started. A restore has its own
 /// rules.
 pub(super) const RESTORING: u64 = u64::MAX;
 

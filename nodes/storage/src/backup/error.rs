@@ -114,7 +114,7 @@ pub enum BackupError {
          its backup timer (docs/fencing.md)"
     )]
     Fenced { by: Generation },
-    #[error("no backup was made, because the restored cluster is still waiting; run `muster cluster status`")]
+    #[error("no backup was made, because the restored cluster is still waiting; run `muster status`")]
     RestoreWaits,
     #[error(transparent)]
     Storage(#[from] StorageError),
@@ -142,6 +142,6 @@ fn damage_advice(intact: Option<&Path>) -> String {
         }
     };
     format!(
-        "If the node still has its data, run `muster cluster backup` again to replace the damaged files. {otherwise}"
+        "If the node still has its data, run `muster backup create` again to replace the damaged files. {otherwise}"
     )
 }

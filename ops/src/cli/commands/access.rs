@@ -1,6 +1,5 @@
 //! `muster access`: permissions, and revocation of logins.
 
-use super::audit;
 use crate::cli::shared::options::{Global, Signature};
 use crate::cli::shared::time_text;
 use anyhow::Result;
@@ -16,9 +15,6 @@ use projector::view::LoginView;
 pub(crate) enum AccessCommand {
     /// Show the identity and permissions of the current context
     Show,
-    // The released name of `muster audit`.
-    #[command(hide = true)]
-    Changes(audit::AuditArguments),
     /// List the identities that have made changes or are revoked
     List {
         /// List identities with their roles: configured tokens and certificates, and everyone who has made a change
@@ -44,7 +40,6 @@ pub(crate) async fn run(global: &Global, command: AccessCommand) -> Result<()> {
         AccessCommand::Show => global.print(&global.api()?.identity().await?, |own| {
             format!("{} ({}) has these permissions: {}", own.name, own.role, own.rights.join(", "))
         }),
-        AccessCommand::Changes(arguments) => audit::run(global, arguments).await,
         AccessCommand::List { roles: true } => {
             let list = global.api()?.get(endpoints::LIST_ACCESS).await?;
             global.print(&list, |list| table(&list.callers, CALLERS) + NOT_LISTED)

@@ -47,9 +47,9 @@ pub(crate) enum BulkChangeCommand {
 #[derive(Args)]
 pub(crate) struct DecisionArguments {
     /// Number of the change
-    change: LogIndex,
+    pub(super) change: LogIndex,
     #[command(flatten)]
-    signature: Signature,
+    pub(super) signature: Signature,
 }
 
 pub(crate) async fn run(global: &Global, command: BulkChangeCommand) -> Result<()> {
@@ -110,7 +110,7 @@ fn in_lines(change: &BulkChangeView) -> String {
     lines.extend(change.ended.iter().map(|ended| step(&standing, ended)));
     lines.extend(change.rules.clone());
     lines.extend(change.waits_until.map(|until| {
-        format!("another user must run `muster bulk-change approve {id} --reason …` before {until}")
+        format!("another user must run `muster approval approve change-{id} --reason …` before {until}")
     }));
     lines.extend(
         change.can_be_undone.then(|| format!("to undo it, run `muster bulk-change undo {id} --reason …`")),

@@ -1,7 +1,7 @@
 //! `muster case`: shows why a device was restricted, and records an operator's decision.
 
 use crate::cli::shared::case_text::{human_ask, human_ladder, way_back};
-use crate::cli::shared::lists::{fail_if_refused, send_in_parts};
+use crate::cli::shared::lists::{fail_if_refused, print_selection, send_in_parts};
 use crate::cli::shared::moments::moment;
 use crate::cli::shared::options::{Global, Signature};
 use crate::cli::shared::time_text::{end, until_when};
@@ -51,9 +51,6 @@ pub(crate) enum CaseCommand {
     ///
     /// `--rule` settles a rule's flags and held steps together with its cases, and the flags that other rules raised for
     /// the same behavior. `--reverse` then also drops the held steps, and `--uphold` runs them.
-    #[command(
-        after_help = "EXAMPLE\n  muster case decide --reverse --kind clone --since 2h --reason 'faulty rule, ticket 4711'"
-    )]
     Decide(DecideArguments),
 }
 
@@ -63,7 +60,7 @@ pub(crate) struct ListArguments {
     #[arg(long)]
     all: bool,
     /// Only cases with a step that awaits approval
-    #[arg(long)]
+    #[arg(long = "needs-approval", alias = "asks")]
     asks: bool,
     #[command(flatten)]
     filter: FilterArguments,
@@ -119,6 +116,9 @@ pub(crate) struct DecideArguments {
     /// Do not prompt for confirmation
     #[arg(long)]
     yes: bool,
+    /// Show what would be decided, and change nothing
+    #[arg(long)]
+    dry_run: bool,
 }
 
 pub(crate) async fn run(global: &Global, command: CaseCommand) -> Result<()> {
@@ -221,9 +221,12 @@ async fn decide(global: &Global, arguments: DecideArguments) -> Result<()> {
             Decision::Reversed => format!("Reverse {count} and restore service?"),
             Decision::Upheld => format!("Uphold {count}?"),
         };
-        if !cases.is_empty() && !yes && !agrees(&question)? {
+        if !cases.is_empty() && !yes && !arguments.dry_run && !agrees(&question)? {
             return global.print(&DecidedCases { cases: Vec::new() }, |_| "nothing was changed".to_owned());
         }
+    }
+    if arguments.dry_run {
+        return print_selection(global, &cases, "case");
     }
     let mut decided = DecidedCases { cases: Vec::with_capacity(cases.len()) };
     let send = async |some: &[CaseNumber]| {
@@ -248,6 +251,10 @@ async fn decide_rule(global: &Global, rule: String, arguments: DecideArguments) 
         .await?;
     let contents =
         |group: &FlagGroup| format!("{} of {}", group_contents(group), joined(group.flags.keys(), ", "));
+    if arguments.dry_run {
+        return global
+            .print(&groups, |groups| joined(groups.iter().map(contents), "") + "\nnothing was changed");
+    }
     if let Some(group) = groups.first().filter(|group| !yes && !group.flags.is_empty()) {
         let question = match reverse {
             true => format!("Reverse {}, and restore service?", contents(group)),
@@ -353,7 +360,7 @@ fn human_detail(detail: &CaseDetail, now: Timestamp) -> String {
         let number = case.case;
         say(
             "next step",
-            &format!("`muster operation approve {number} --reason …`, or `reject` instead of `approve`"),
+            &format!("`muster approval approve {number} --reason …`, or `reject` instead of `approve`"),
         );
     }
     if let Some(decided) = &case.decision {
@@ -426,7 +433,7 @@ mod tests {
                 &format!("subject       SN 0070-11, device {device}, restricted, reference order 4711"),
                 "reason        Another terminal uses the identity of this one.",
                 "effect        the device takes software updates and does nothing else",
-                "remedy        ask for the proof of purchase, then `muster case decide 100-072 --reverse`",
+                "remedy        ask for the proof of purchase, then `muster case decide 100-072 --reverse --reason …`",
             ]
         );
     }
@@ -447,7 +454,7 @@ mod tests {
         let asks = json!({ "kind": "revoke", "needed": 2, "given": [], "until": 0, "settled": false });
         let changes = json!({ "standing": "asks", "step": null, "effect": "", "way_back": "", "asks": asks });
         let text = text(changes);
-        assert!(text.contains("next step     `muster operation approve 100-072 --reason …`"), "{text}");
+        assert!(text.contains("next step     `muster approval approve 100-072 --reason …`"), "{text}");
         assert!(!text.contains("remedy"), "{text}");
     }
 

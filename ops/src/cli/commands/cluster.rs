@@ -1,24 +1,14 @@
-//! `muster cluster`: creates the files of a cluster, and shows the state of a running one.
+//! `muster cluster`: creates the files of a cluster, and maintains it.
 
-mod backup;
 mod bootstrap;
-mod bundle;
+pub(super) mod bundle;
 mod certify;
 mod deploy;
-pub(super) mod enrol;
 mod extend;
-mod fence;
-mod heartbeat_interval;
+pub(super) mod heartbeat_interval;
 mod install;
 mod move_nats;
-mod replace;
 mod replace_ca;
-mod replace_token;
-mod restore;
-mod restore_preview;
-mod restore_theft;
-mod restore_undone;
-mod status;
 mod transfer;
 
 use crate::cli::shared::answer::fields;
@@ -31,7 +21,7 @@ use control::cluster::{ClusterFiles, ClusterPlan, NatsAccess, NodePlan, init, no
 use control::output::shell_word;
 use control::times::this_year;
 use events::ids::RegionName;
-use nodes_api::{DeclareRestore, TakeOver, endpoints};
+use nodes_api::{DeclareRestore, endpoints};
 use nodes_client::exit::usage;
 use nodes_common::entropy::OsEntropy;
 use std::net::Ipv6Addr;
@@ -47,43 +37,16 @@ pub(crate) enum ClusterCommand {
     Install(install::InstallArguments),
     Bootstrap(bootstrap::BootstrapArguments),
     Extend(extend::ExtendArguments),
-    Backup(backup::BackupArguments),
-    Restore(restore::RestoreArguments),
-    Replace(replace::ReplaceArguments),
-    AdoptArchive(backup::AdoptArchiveArguments),
     /// Report a restore from backup, so that terminals with newer data are not flagged as clones
     ///
     /// The cluster starts a new generation. Terminals learn about it with their next ticket, and resume or
     /// re-key automatically. For ten minutes, rejected requests do not count as signs of an attack. Run this
     /// command once, as soon as the cluster has a leader again. You do not need it after
-    /// `muster cluster restore`.
+    /// `muster backup restore`.
     Restored,
-    /// Make this cluster the current one, and fence every other cluster with the same ID
-    ///
-    /// Use it on a restored cluster that reports PREDECESSOR_RUNNING, or on the cluster that you want to keep
-    /// after TWO_CLUSTERS. The other cluster stops serving, and keeps its data. See docs/fencing.md.
-    TakeOver(fence::TakeOverArguments),
-    /// Inspect or lift the fence of a cluster that a restore has replaced
-    #[command(subcommand)]
-    Fence(fence::FenceCommand),
     Certify(certify::CertifyArguments),
-    Enrol(enrol::EnrolArguments),
     ReplaceCa(replace_ca::ReplaceCaArguments),
-    ReplaceToken(replace_token::ReplaceTokenArguments),
     MoveNats(move_nats::MoveNatsArguments),
-    /// Show the status of every node: leader, replication lag, state digests and counts
-    ///
-    /// Exit status 0: a majority agrees on one leader, the nodes' states match, and automation is running.
-    ///
-    /// Exit status 3: no node responds, all nodes reject the credentials, there is no agreed leader, or the
-    /// cluster is fenced.
-    ///
-    /// Exit status 5: state digests differ, automation has stopped, a node is missing keys, an archive mixes
-    /// different histories, a second cluster is serving, or a whole region does not respond.
-    ///
-    /// A single unreachable node, mismatched webhook settings and harmful rules are reported, but do not
-    /// change the exit status.
-    Status,
     TransferLeader(transfer::TransferArguments),
     SetHeartbeat(heartbeat_interval::SetHeartbeatArguments),
 }
@@ -154,8 +117,8 @@ pub(crate) struct InitArguments {
     /// neither terminals nor nodes need a configured NATS user
     #[arg(long = "auth-callout", alias = "gate")]
     gate: bool,
-    /// Heartbeat interval of the devices, in milliseconds
-    #[arg(long, value_name = "MS", default_value_t = 60_000, value_parser = durations::millis::<u32>)]
+    /// Heartbeat interval of the devices, such as 60s; a plain number means milliseconds
+    #[arg(long = "heartbeat", alias = "heartbeat-ms", value_name = "DURATION", default_value_t = 60_000, value_parser = durations::millis::<u32>)]
     heartbeat_ms: u32,
     /// Directory on each node's host, preferably on a separate disk, to which the node archives its log. The
     /// node removes archived history from its own disk before the disk fills up. Without an archive, a node
@@ -176,25 +139,14 @@ pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<()> 
         ClusterCommand::Install(arguments) => install::run(global, arguments).await,
         ClusterCommand::Bootstrap(arguments) => bootstrap::run(global, arguments).await,
         ClusterCommand::Extend(arguments) => extend::run(global, &arguments),
-        ClusterCommand::Backup(arguments) => backup::run_backup(global, &arguments),
-        ClusterCommand::Restore(arguments) => restore::run(global, arguments).await,
-        ClusterCommand::Replace(arguments) => replace::run(global, &arguments),
-        ClusterCommand::AdoptArchive(arguments) => backup::run_adopt_archive(global, &arguments),
         ClusterCommand::Restored => {
             let done = global.api()?.post(endpoints::DECLARE_RESTORE, &DeclareRestore {}).await?;
             global.print(&done, |done| format!("a new generation started at log index {}", done.index))
         }
-        ClusterCommand::TakeOver(arguments) => {
-            fence::take_over(global, TakeOver { force: true, replace: arguments.replace }).await
-        }
-        ClusterCommand::Fence(command) => fence::run(global, command).await,
         ClusterCommand::Certify(arguments) => certify::run(global, &arguments),
-        ClusterCommand::Enrol(arguments) => enrol::run(global, &arguments),
         ClusterCommand::ReplaceCa(arguments) => replace_ca::run(global, arguments).await,
-        ClusterCommand::ReplaceToken(arguments) => replace_token::run(global, arguments),
         ClusterCommand::MoveNats(arguments) => move_nats::run(global, arguments),
         ClusterCommand::SetHeartbeat(arguments) => heartbeat_interval::run(global, arguments).await,
-        ClusterCommand::Status => status::status(global).await,
         ClusterCommand::TransferLeader(arguments) => transfer::run(global, &arguments).await,
     }
 }
@@ -238,7 +190,7 @@ fn start_instructions(nats_configs: &[PathBuf], nodes: &[PathBuf], context: &Pat
     }
     lines.push("Start its nodes:".to_owned());
     lines.extend(nodes.iter().map(|config| format!("  muster node --config {}", shell_word(config))));
-    lines.push(format!("Then check its status:\n  muster cluster status --context {}", shell_word(context)));
+    lines.push(format!("Then check its status:\n  muster status --context {}", shell_word(context)));
     lines
 }
 
@@ -260,7 +212,7 @@ fn assumed(plan: &ClusterPlan) -> Option<String> {
 }
 
 /// The warning about an even number of nodes, where the last node adds no fault tolerance.
-fn even(nodes: usize) -> Option<String> {
+pub(super) fn even(nodes: usize) -> Option<String> {
     let lost = match nodes.saturating_sub(1) / 2 {
         0 => "none".to_owned(),
         lost => lost.to_string(),
@@ -275,7 +227,7 @@ fn even(nodes: usize) -> Option<String> {
 }
 
 /// The configuration file that serves as the template for new nodes.
-fn model_node(dir: &Path, like: Option<&Path>) -> Result<PathBuf> {
+pub(super) fn model_node(dir: &Path, like: Option<&Path>) -> Result<PathBuf> {
     let first = || node_configs(dir).into_values().find(|config| config.exists());
     let none = || {
         usage(format!(
@@ -373,7 +325,7 @@ fn nats_host(flag: &str, text: &str, region: &RegionName) -> Result<NatsHost> {
 }
 
 /// HOST or HOST@REGION. An IPv6 address gets brackets, as in URLs.
-fn host_and_region(text: &str) -> Result<(String, Option<RegionName>)> {
+pub(super) fn host_and_region(text: &str) -> Result<(String, Option<RegionName>)> {
     let (host, region) = text.split_once('@').map_or((text, None), |(host, region)| (host, Some(region)));
     let region = region.map(str::parse).transpose();
     let region = region.map_err(|e| usage(format!("--host {text}: {e}")))?;

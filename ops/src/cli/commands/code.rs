@@ -42,23 +42,19 @@ use zeroize::Zeroizing;
 #[derive(Subcommand)]
 pub(crate) enum CodeCommand {
     Issue(IssueArguments),
-    /// List code batches, with counts of issued, used and voided codes
-    Show {
-        /// Only the batches of this reseller
-        #[arg(long, value_name = "NAME")]
-        reseller: Option<String>,
-    },
-    /// List resellers, with counts of issued, used and voided codes
-    Resellers,
     /// Look up the status of a code
     ///
     /// Type the code at the prompt or pass it on standard input. It is not accepted as an argument, which keeps it out
     /// of the shell history.
     Find,
-    /// List the codes of an order or batch, with their status
-    ///
-    /// Without --reference or --batch, this is the same as `muster code show`.
+    /// List code batches with their counts, or the codes of one order or batch
     List {
+        /// Only the batches of this reseller
+        #[arg(long, value_name = "NAME", conflicts_with_all = ["reference", "batch"])]
+        reseller: Option<String>,
+        /// List resellers instead of batches
+        #[arg(long, conflicts_with_all = ["reference", "batch", "reseller"])]
+        resellers: bool,
         /// Exact order or customer reference
         #[arg(long, value_name = "TEXT")]
         reference: Option<String>,
@@ -128,14 +124,14 @@ pub(crate) struct IssueArguments {
     /// An entitlement of the plan; can be repeated [default: those in the catalog, or none]
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     entitlement: Option<Vec<String>>,
-    /// License term in days from activation; 0 means that the license never expires [default: 365]
-    #[arg(long, value_name = "DAYS", value_parser = durations::span(Unit::Days))]
+    /// License term from activation, such as 30d; a plain number means days, and 0 no end [default: 365d]
+    #[arg(long = "for", alias = "term-days", value_name = "DURATION", value_parser = durations::span(Unit::Days))]
     term_days: Option<u64>,
-    /// Lifetime of a license token, in hours [default: that in the catalog, or 72]
-    #[arg(long, value_name = "HOURS", value_parser = durations::span(Unit::Hours))]
+    /// Lifetime of a license token; a plain number means hours [default: that in the catalog, or 72h]
+    #[arg(long = "lease", alias = "lease-hours", value_name = "DURATION", value_parser = durations::span(Unit::Hours))]
     lease_hours: Option<u64>,
     /// Do not warn about a term of 25 years or more
-    #[arg(long)]
+    #[arg(long = "allow-distant-date", alias = "far-off")]
     far_off: bool,
     /// Issue top-up codes, which extend the existing license of the terminal on which they are entered
     #[arg(long, conflicts_with = "resume")]
@@ -197,12 +193,11 @@ fn usual() -> SaleTerms {
 pub(crate) async fn run(global: &Global, command: CodeCommand) -> Result<()> {
     match command {
         CodeCommand::Issue(arguments) => issue(global, arguments).await,
-        CodeCommand::Show { reseller } => batches::list(global, reseller).await,
-        CodeCommand::Resellers => batches::resellers(global).await,
+        CodeCommand::List { resellers: true, .. } => batches::resellers(global).await,
         CodeCommand::Find => find(global).await,
         CodeCommand::List { reference: Some(reference), .. } => sale::list(global, reference).await,
         CodeCommand::List { batch: Some(batch), .. } => sale::list_batch(global, batch).await,
-        CodeCommand::List { .. } => batches::list(global, None).await,
+        CodeCommand::List { reseller, .. } => batches::list(global, reseller).await,
         CodeCommand::Restore { id, signature } => {
             let done = global.api()?.post(endpoints::RESTORE_CODE, &code_or_id(id, signature)?).await?;
             global.print(&done, |done| match done.duplicate {
@@ -232,7 +227,7 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
     }
     if arguments.top_up && arguments.term_days == Some(0) {
         return Err(usage(
-            "--term-days must be greater than 0 for top-up codes: it is the time that each code adds",
+            "the term must be greater than 0 for top-up codes: it is the time that each code adds",
         ));
     }
     let (api, interrupt) = (global.api()?, Interrupt::watch_write()?);

@@ -1,9 +1,15 @@
-//! `muster dev`: the arguments of the development cluster.
+//! `muster dev`: the arguments of the development cluster, and the tools for testing.
+
+mod fleet;
+mod link;
+mod make_log;
+mod redteam;
+mod simulate;
 
 use crate::cli::shared::durations;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
-use clap::Args;
+use clap::{Args, Subcommand};
 use control::times::now;
 use nodes_client::exit::{CHECK_FAILED, USAGE, answered, coded};
 use std::path::PathBuf;
@@ -22,7 +28,10 @@ use testbed::programs::Fetch;
 /// revoked. With fewer than 27 terminals, some attacks may be skipped. It then checks the nodes' states and logs, prints
 /// a report, and exits with status 0 only if every check passed.
 #[derive(Args)]
+#[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct DevArguments {
+    #[command(subcommand)]
+    tool: Option<Tool>,
     /// Run the attacks once, print a report and exit
     #[arg(long)]
     once: bool,
@@ -36,7 +45,7 @@ pub(crate) struct DevArguments {
     #[arg(long, value_name = "N", default_value_t = 3)]
     nodes: u64,
     /// With --once: the minimum time for which terminals send heartbeats, in seconds
-    #[arg(long, value_name = "S", default_value_t = 30, value_parser = durations::seconds::<u64>)]
+    #[arg(long = "for", alias = "seconds", value_name = "DURATION", default_value_t = 30, value_parser = durations::seconds::<u64>)]
     seconds: u64,
     /// Random seed that selects which terminals are attacked, and when
     #[arg(long, value_name = "N", default_value_t = 1)]
@@ -53,7 +62,30 @@ pub(crate) struct DevArguments {
     fetch_nats_server: bool,
 }
 
-pub(crate) async fn run(global: &Global, arguments: DevArguments) -> Result<()> {
+#[derive(Subcommand)]
+enum Tool {
+    Simulate(simulate::SimulateArguments),
+    /// Test muster's detection with simulated attacks, on a separate local cluster
+    #[command(subcommand)]
+    Redteam(redteam::RedteamCommand),
+    Fleet(fleet::FleetArguments),
+    Link(link::LinkArguments),
+    /// Generate the log of a simulated fleet, for benchmarks
+    MakeLog(make_log::MakeArguments),
+}
+
+pub(crate) async fn run(global: &Global, mut arguments: DevArguments) -> Result<()> {
+    match arguments.tool.take() {
+        Some(Tool::Simulate(arguments)) => simulate::run(global, &arguments).await,
+        Some(Tool::Redteam(command)) => redteam::run(global, command).await,
+        Some(Tool::Fleet(arguments)) => fleet::run(global, arguments).await,
+        Some(Tool::Link(arguments)) => link::run(global, arguments).await,
+        Some(Tool::MakeLog(arguments)) => make_log::run(global, arguments),
+        None => run_cluster(global, arguments).await,
+    }
+}
+
+async fn run_cluster(global: &Global, arguments: DevArguments) -> Result<()> {
     let plan = arguments.plan()?;
     nodes_client::tls::install_provider();
     if !arguments.once {

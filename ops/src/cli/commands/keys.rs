@@ -23,20 +23,15 @@ use std::path::PathBuf;
 
 #[derive(Subcommand)]
 pub(crate) enum KeysCommand {
-    /// Create the factory key, which signs lots and certifies stations
+    /// Create the factory key, which signs lots and certifies stations, or the update key
     Create {
-        /// The factory's directory (mode 0700); an existing key is never overwritten
-        #[arg(long, value_name = "DIR")]
-        dir: PathBuf,
-    },
-    /// Create the update key, which signs update offers and trust bundles
-    ///
-    /// Create and keep the key on an offline machine. Terminals pin the public key in their configuration
-    /// (`[update] keys`). The cluster never receives the private key.
-    Update {
         /// Directory for the key (mode 0700); an existing key is never overwritten
         #[arg(long, value_name = "DIR")]
         dir: PathBuf,
+        /// Create the update key instead, which signs update offers and trust bundles. Keep it on an offline machine.
+        /// Terminals pin its public key (`[update] keys`), and the cluster never receives it
+        #[arg(long)]
+        update_key: bool,
     },
     /// Show the factory's public key
     Show {
@@ -67,7 +62,7 @@ pub(crate) enum KeysCommand {
 
 pub(crate) async fn run(global: &Global, command: KeysCommand) -> Result<()> {
     match command {
-        KeysCommand::Create { dir } => {
+        KeysCommand::Create { dir, update_key: false } => {
             let key = create_factory_key(&dir, &mut EntropyRng(&OsEntropy))?;
             let public_key = HEXLOWER.encode(key.public().as_bytes());
             let (public_file, secret_file) = (dir.join(FACTORY_PUBLIC_FILE), dir.join(FACTORY_KEY_FILE));
@@ -79,7 +74,7 @@ pub(crate) async fn run(global: &Global, command: KeysCommand) -> Result<()> {
             );
             global.answer(fields! { public_key, public_file, secret_file }, &text)
         }
-        KeysCommand::Update { dir } => {
+        KeysCommand::Create { dir, update_key: true } => {
             let key = create_update_key(&dir, &mut EntropyRng(&OsEntropy))?;
             let public_key = HEXLOWER.encode(key.public().as_bytes());
             let (public_file, secret_file) = (dir.join(UPDATE_PUBLIC_FILE), dir.join(UPDATE_KEY_FILE));

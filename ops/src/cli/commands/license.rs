@@ -8,6 +8,7 @@ mod import_file;
 mod import_layout;
 mod ledger;
 mod renew;
+mod set;
 pub(crate) mod statement;
 mod subscription;
 
@@ -60,6 +61,7 @@ pub(crate) enum LicenseCommand {
     Assignment(assignment::AssignmentCommand),
     #[command(flatten)]
     Ledger(ledger::LedgerCommand),
+    Set(set::SetArguments),
     Transfer(TransferArguments),
     /// Set a later end date
     ///
@@ -197,6 +199,7 @@ pub(crate) async fn run(global: &Global, command: LicenseCommand) -> Result<()> 
         LicenseCommand::Import(arguments) => import::run(global, &api, arguments).await,
         LicenseCommand::Assignment(command) => assignment::run(global, &api, command).await,
         LicenseCommand::Ledger(command) => ledger::run(global, &api, command).await,
+        LicenseCommand::Set(arguments) => set::run(global, &api, arguments).await,
         LicenseCommand::Transfer(arguments) => transfer(global, &api, arguments).await,
         LicenseCommand::Renew(arguments) => renew::run(global, &api, arguments).await,
         LicenseCommand::ChangePlan(arguments) => subscription::change_plan(global, &api, arguments).await,

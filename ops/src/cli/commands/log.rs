@@ -2,7 +2,6 @@
 
 pub(super) mod evidence;
 mod index;
-mod make;
 mod snapshots;
 mod stat;
 mod tail;
@@ -49,8 +48,6 @@ pub(crate) enum LogCommand {
     Prove(ProveArguments),
     /// Verify a proof or a checkpoint offline, using only the public checkpoint key
     Check(CheckArguments),
-    /// Generate the log of a simulated fleet, for benchmarks
-    Make(make::MakeArguments),
 }
 
 #[derive(Args)]
@@ -88,7 +85,6 @@ pub(crate) async fn run(global: &Global, command: LogCommand) -> Result<()> {
         LogCommand::Checkpoint(arguments) => evidence::checkpoint(global, arguments).await,
         LogCommand::Prove(arguments) => evidence::prove(global, arguments).await,
         LogCommand::Check(arguments) => evidence::check(global, arguments),
-        LogCommand::Make(arguments) => make::run(global, arguments),
     }
 }
 

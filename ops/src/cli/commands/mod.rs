@@ -1,8 +1,10 @@
 //! One module for each top-level command.
 
 pub(super) mod access;
+pub(super) mod approval;
 pub(super) mod audit;
 pub(super) mod authorizer;
+pub(super) mod backup;
 pub(super) mod bulk_change;
 pub(super) mod case;
 pub(super) mod cluster;
@@ -13,10 +15,8 @@ pub(super) mod dev;
 pub(super) mod device;
 pub(super) mod find;
 pub(super) mod flag;
-pub(super) mod fleet;
 pub(super) mod keys;
 pub(super) mod license;
-pub(super) mod link;
 pub(super) mod log;
 pub(super) mod lot;
 pub(super) mod manifest;
@@ -26,14 +26,12 @@ pub(super) mod node;
 pub(super) mod operation;
 pub(super) mod plan;
 pub(super) mod policy;
-pub(super) mod redteam;
 pub(super) mod replay;
 pub(super) mod retention;
 pub(super) mod rollout;
 pub(super) mod rule;
-pub(super) mod simulate;
 pub(super) mod source;
 pub(super) mod station;
+pub(super) mod status;
 pub(super) mod token;
-pub(super) mod top;
 pub(super) mod webhook;

@@ -1,6 +1,6 @@
 //! `muster operation`: commands sent to terminals, approvals, and the circuit breaker.
 
-mod held;
+pub(super) mod held;
 
 use crate::cli::shared::case_text;
 use crate::cli::shared::lists::Consent;
@@ -25,7 +25,7 @@ pub(crate) enum OperationCommand {
     /// Reset the circuit breaker and resume automation
     ///
     /// The circuit breaker stops a rule that restricts more devices in an hour, a day or a week than its
-    /// limits allow. `muster cluster status` shows its state. Before you reset it, review the flags to determine
+    /// limits allow. `muster status` shows its state. Before you reset it, review the flags to determine
     /// whether the cause is an attack, a bad lot or a faulty rule. A reset clears all counters, and the policies
     /// continue under the same limits. To settle a single rule, use `muster case decide --rule`.
     ResetBreaker {
@@ -53,7 +53,7 @@ pub(crate) enum OperationCommand {
     Drop(AnswerHeldArguments),
     /// Approve the pending step of a case
     ///
-    /// `muster case list --asks` lists the cases that await approval. A step with `approvals = 2` needs two approvers,
+    /// `muster approval list` lists the cases that await approval. A step with `approvals = 2` needs two approvers,
     /// each with their own token or certificate.
     Approve {
         #[command(flatten)]
@@ -68,9 +68,9 @@ pub(crate) enum OperationCommand {
 #[derive(Args)]
 pub(crate) struct AnswerArguments {
     /// Case number, such as 100-073
-    case: CaseNumber,
+    pub(super) case: CaseNumber,
     #[command(flatten)]
-    signature: Signature,
+    pub(super) signature: Signature,
 }
 
 #[derive(Args)]
@@ -118,7 +118,7 @@ async fn set_breaker(
     global.print(&done, |done| format!("{tells}, at log index {}", done.index))
 }
 
-async fn answer_ask(
+pub(super) async fn answer_ask(
     global: &Global,
     endpoint: Endpoint<CaseNumber, StepDecision, Done>,
     answer: AnswerArguments,

@@ -28,8 +28,8 @@ pub(crate) enum PlanCommand {
         /// An entitlement of the plan; can be repeated. Pass "" for none
         #[arg(long, value_name = "NAME", value_delimiter = ',', required = true)]
         entitlement: Vec<String>,
-        /// How long the terminals of new licenses may play offline [default: unchanged, or 72]
-        #[arg(long, value_name = "HOURS", value_parser = span(Unit::Hours))]
+        /// How long the terminals of new licenses may play offline [default: unchanged, or 72h]
+        #[arg(long = "lease", alias = "lease-hours", value_name = "DURATION", value_parser = span(Unit::Hours))]
         lease_hours: Option<u64>,
         /// How long service continues after a paid period has run out, such as 7d; at most 30 days [default: unchanged, or 0]
         #[arg(long, value_name = "DAYS", value_parser = span(Unit::Days))]
@@ -63,10 +63,8 @@ pub(crate) async fn run(global: &Global, command: PlanCommand) -> Result<()> {
             ..
         } => {
             entitlements.retain(|name| !name.trim().is_empty());
-            let lease_seconds = lease_hours
-                .map(u32::try_from)
-                .transpose()
-                .map_err(|_| usage("--lease-hours is too large"))?;
+            let lease_seconds =
+                lease_hours.map(u32::try_from).transpose().map_err(|_| usage("--lease is too large"))?;
             let grace_seconds =
                 grace.map(u32::try_from).transpose().map_err(|_| usage("--grace is more than 30 days"))?;
             let grace = grace_seconds

@@ -154,7 +154,7 @@ fn human_list(policies: &Policies) -> String {
     }
     if *held > 0 {
         text.push_str(&format!(
-            "the circuit breaker is holding {held} steps: `muster operation held` lists them\n"
+            "the circuit breaker is holding {held} steps: `muster approval list` lists them\n"
         ));
     }
     text.trim_end().to_owned()

@@ -22,24 +22,27 @@ pub(crate) enum RetentionCommand {
     /// Set the maximum age, after which every node deletes history
     ///
     /// Turning expiry on or shortening the age shows what will be deleted, and asks for confirmation. It takes effect
-    /// after a delay, 3 days by default, in which `muster retention cancel` withdraws it.
+    /// after a delay, 3 days by default, in which `muster retention set --cancel` withdraws it.
     Set {
         /// The age with its unit, such as 13months, 400d or 2y. It is rounded up to whole days
-        #[arg(value_parser = age_seconds)]
-        age: u64,
+        #[arg(value_parser = age_seconds, required_unless_present_any = ["cancel", "off"])]
+        age: Option<u64>,
+        /// Withdraw a maximum age that has not taken effect yet
+        #[arg(long, conflicts_with_all = ["age", "off"])]
+        cancel: bool,
+        /// Turn expiry off
+        #[arg(long, conflicts_with = "age")]
+        off: bool,
         #[command(flatten)]
         signature: Signature,
         #[command(flatten)]
         consent: Consent,
     },
-    /// Withdraw a maximum age that has not taken effect yet
-    Cancel(Signature),
-    /// Turn expiry off
-    Off(Signature),
     /// Suspend expiry, for example for a legal hold
-    Hold(HoldArguments),
-    /// Release a hold. Expiry resumes at once if it was the last one
-    Release {
+    Hold {
+        /// Release the hold. Expiry resumes at once if it was the last one
+        #[arg(long)]
+        release: bool,
         #[command(flatten)]
         hold: HoldArguments,
         #[command(flatten)]
@@ -61,8 +64,10 @@ fn age_seconds(text: &str) -> Result<u64, String> {
         Ok(age) if age.as_secs() > 30 * 86_400 => Ok(age.as_secs().div_ceil(86_400).saturating_mul(86_400)),
         Ok(age) if !age.is_zero() => Ok(age.as_secs()),
         Err(why) if text.contains(char::is_numeric) => Err(why.to_string()),
-        _ => Err("expected an age such as 13months; to keep history forever, run `muster retention off`"
-            .to_owned()),
+        _ => {
+            Err("expected an age such as 13months; to keep history forever, run `muster retention set --off`"
+                .to_owned())
+        }
     }
 }
 
@@ -76,19 +81,23 @@ pub(crate) async fn run(global: &Global, command: RetentionCommand) -> Result<()
     // The maximum age under which the change deletes more history.
     let (request, consent, deletes) = match command {
         RetentionCommand::Status => return global.print(&current, status_text),
-        RetentionCommand::Cancel(_)
+        RetentionCommand::Set { cancel: true, .. }
             if current.scheduled_for.is_none() && current.max_age_seconds.is_some() =>
         {
             return Err(usage(
-                "no change is scheduled, and the maximum age is in effect; `muster retention off` ends it",
+                "no change is scheduled, and the maximum age is in effect; `muster retention set --off` ends it",
             ));
         }
-        RetentionCommand::Cancel(signature) => (change(RetentionAction::Cancel, None, signature), None, None),
-        RetentionCommand::Off(signature) => (change(RetentionAction::Off, None, signature), None, None),
-        RetentionCommand::Hold(hold) => {
+        RetentionCommand::Set { cancel: true, signature, .. } => {
+            (change(RetentionAction::Cancel, None, signature), None, None)
+        }
+        RetentionCommand::Set { age: None, signature, .. } => {
+            (change(RetentionAction::Off, None, signature), None, None)
+        }
+        RetentionCommand::Hold { release: false, hold, .. } => {
             (change(RetentionAction::Hold, Some(hold.name), hold.signature), None, None)
         }
-        RetentionCommand::Set { age, signature, consent } => {
+        RetentionCommand::Set { age: Some(age), signature, consent, .. } => {
             let shorter = current.max_age_seconds.is_none_or(|it| age < it).then_some(age);
             let set = change(RetentionAction::Set, None, signature);
             (
@@ -97,7 +106,7 @@ pub(crate) async fn run(global: &Global, command: RetentionCommand) -> Result<()
                 shorter,
             )
         }
-        RetentionCommand::Release { hold: HoldArguments { name, signature }, consent } => {
+        RetentionCommand::Hold { release: true, hold: HoldArguments { name, signature }, consent } => {
             if !current.holds.is_empty() && !current.holds.contains_key(&trim(&name).to_lowercase()) {
                 let holds = joined(current.holds.keys(), ", ");
                 return Err(usage(format!("there is no hold `{}`; the holds are: {holds}", shown(&name))));
@@ -156,7 +165,7 @@ fn status_text(status: &RetentionStatus) -> String {
     let mut lines = vec![format!("maximum age  {age}")];
     if let Some((age, due)) = status.scheduled_max_age_seconds.zip(status.scheduled_for) {
         lines.push(format!(
-            "scheduled    {} from {due}; `muster retention cancel --reason …` withdraws it",
+            "scheduled    {} from {due}; `muster retention set --cancel --reason …` withdraws it",
             in_words(age)
         ));
     }

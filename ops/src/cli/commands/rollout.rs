@@ -42,8 +42,9 @@ pub(crate) enum RolloutCommand {
     Status {
         /// Rollout ID (rol_…). If omitted, all rollouts are listed, newest first
         rollout: Option<RolloutId>,
+        #[command(flatten)]
+        list: devices::DevicesArguments,
     },
-    Devices(devices::DevicesArguments),
     /// Offer the update again to terminals on which it failed
     ///
     /// This also works after an abort and needs no new signature. Agents of version 0.1.0 accept a rollout only once,
@@ -79,11 +80,8 @@ pub(crate) enum RolloutCommand {
 /// Run this command on the machine that has the update key; it needs no network. Then start the rollout with `muster
 /// rollout create`. The artifact must be identical to the file at the URLs.
 #[derive(Args)]
-#[command(
-    after_help = "EXAMPLE\n  muster rollout sign --key safe/update.key --artifact box-8.raucb --firmware 8 \\\n    --sku box-4k --kind rauc --url https://updates.example/box-8.raucb --out box-8.offer"
-)]
 pub(crate) struct SignArguments {
-    /// Private update key, created by `muster keys update`
+    /// Private update key, created by `muster keys create --update-key`
     #[arg(long, value_name = "FILE")]
     key: PathBuf,
     /// The file that the terminals install
@@ -107,8 +105,8 @@ pub(crate) struct SignArguments {
     /// URL of the artifact (http:// or https://). Specify up to four; they are tried in order
     #[arg(long = "url", value_name = "URL", required = true)]
     urls: Vec<String>,
-    /// Days until the offer expires, at most 3650. This limits how long an attacker can replay an old offer
-    #[arg(long, value_name = "DAYS", default_value = "90", value_parser = valid_for)]
+    /// How long the offer is valid, at most 3650d. This limits how long an attacker can replay an old offer
+    #[arg(long = "for", alias = "days", value_name = "DURATION", default_value = "90d", value_parser = valid_for)]
     days: u64,
     /// Where to write the signed offer
     #[arg(long, value_name = "FILE")]
@@ -127,8 +125,10 @@ pub(crate) async fn run(global: &Global, command: RolloutCommand) -> Result<()> 
     match command {
         RolloutCommand::Sign(arguments) => sign(global, arguments),
         RolloutCommand::Create(arguments) => create::run(global, arguments).await,
-        RolloutCommand::Status { rollout } => status(global, rollout).await,
-        RolloutCommand::Devices(arguments) => devices::devices(global, arguments).await,
+        RolloutCommand::Status { rollout: Some(rollout), list } if list.devices => {
+            devices::devices(global, rollout, list).await
+        }
+        RolloutCommand::Status { rollout, .. } => status(global, rollout).await,
         RolloutCommand::Retry(arguments) => switch(global, arguments, endpoints::RETRY_UPDATE).await,
         RolloutCommand::Push { arguments, .. } => switch(global, arguments, endpoints::PUSH_UPDATE).await,
         RolloutCommand::Group(arguments) => devices::group(global, arguments).await,

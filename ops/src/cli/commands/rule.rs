@@ -61,7 +61,7 @@ pub(crate) enum RuleCommand {
     ///
     /// The command first shows what would change, and a node back-tests new rules against its entire log to show
     /// which flags they would have raised. A node declines this test for a large fleet. In that case, pass --data to
-    /// test against log files, or --blind to skip the test. Experimental rules can be adopted without a test.
+    /// test against log files, or --skip-tests to skip the test. Experimental rules can be adopted without a test.
     Adopt(AdoptArguments),
     /// Add rules to the active set, replacing any with the same name
     ///

@@ -4,6 +4,7 @@ mod auth_callout;
 mod bans;
 mod keepalive;
 mod rotate;
+mod set;
 mod websocket;
 
 use crate::cli::shared::options::Global;
@@ -20,6 +21,7 @@ use std::path::{Path, PathBuf};
 
 #[derive(Subcommand)]
 pub(crate) enum SourceCommand {
+    Set(set::SetArguments),
     Init(InitArguments),
     Certify(CertifyArguments),
     #[command(alias = "gate")]
@@ -140,7 +142,7 @@ struct InboxArguments {
     /// For a terminal of this lot that cannot decrypt its identity record; it can only report tampering
     #[arg(long, value_name = "LOT")]
     lot: Option<LotId>,
-    /// For a source with many terminals, such as a gateway or `muster fleet --token`
+    /// For a source with many terminals, such as a gateway or `muster dev fleet --token`
     #[arg(long, value_name = "TOKEN")]
     token: Option<String>,
 }
@@ -166,6 +168,7 @@ struct SourceRow<'a> {
 
 pub(crate) async fn run(global: &Global, command: SourceCommand) -> Result<()> {
     match command {
+        SourceCommand::Set(arguments) => set::run(global, arguments),
         SourceCommand::Init(arguments) => init(global, arguments),
         SourceCommand::Certify(arguments) => certify(global, &arguments),
         SourceCommand::Limit(arguments) => limit(global, &arguments),

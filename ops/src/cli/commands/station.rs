@@ -128,10 +128,10 @@ pub(crate) struct CertifyArguments {
     #[arg(long, value_name = "N")]
     quota: u32,
     /// Last day or time at which the station may provision units, such as 2027-12-31 or 90d
-    #[arg(long, value_name = "TIME")]
+    #[arg(long, visible_alias = "for", value_name = "TIME")]
     until: String,
     /// Do not warn about an end date that is 25 or more years away
-    #[arg(long)]
+    #[arg(long = "allow-distant-date", alias = "far-off")]
     far_off: bool,
     /// Also register the station with the cluster
     #[arg(long)]

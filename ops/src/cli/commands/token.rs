@@ -1,5 +1,8 @@
 //! `muster token`: creates, lists and revokes API tokens on a running cluster.
 
+mod certificate;
+mod replace;
+
 use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::{Global, Signature};
 use crate::cli::shared::{durations, time_text};
@@ -35,6 +38,8 @@ pub(crate) enum TokenCommand {
         #[command(flatten)]
         signature: Signature,
     },
+    Replace(replace::ReplaceTokenArguments),
+    Certificate(certificate::EnrolArguments),
 }
 
 /// Create or renew a token for a service or a user (requires the admin role)
@@ -46,17 +51,18 @@ pub(crate) struct CreateArguments {
     /// Name of the caller, as shown in the audit log
     #[arg(long, value_name = "NAME")]
     name: String,
-    /// Role for a service: viewer, operator, admin, factory, shop, seller, support or authorizer
+    /// Role for a service: viewer, operator, admin, factory, shop, seller, authorizer, or support, which can only look
+    /// up cases. For staff, use --user-role
     #[arg(long, value_name = "ROLE", required_unless_present = "job")]
     role: Option<String>,
     /// Role for a user: reader, support, billing, analyst, operator or admin; can be repeated
-    #[arg(long, visible_alias = "jobs", value_name = "JOB", value_delimiter = ',', conflicts_with = "role")]
+    #[arg(long = "user-role", aliases = ["job", "jobs"], value_name = "ROLE", value_delimiter = ',', conflicts_with = "role")]
     job: Vec<String>,
     /// When the token expires, such as 2027-06-30 or 90d
-    #[arg(long, value_name = "TIME")]
+    #[arg(long, visible_alias = "for", value_name = "TIME")]
     until: String,
     /// Do not warn if the expiration date is 25 or more years away
-    #[arg(long)]
+    #[arg(long = "allow-distant-date", alias = "far-off")]
     far_off: bool,
     /// Directory for `token`, `ca.pem` and `context.json`. If it already has a token, that one is kept and
     /// gets the new expiry
@@ -69,6 +75,8 @@ pub(crate) struct CreateArguments {
 pub(crate) async fn run(global: &Global, command: TokenCommand) -> Result<()> {
     match command {
         TokenCommand::Create(arguments) => create(global, arguments).await,
+        TokenCommand::Replace(arguments) => replace::run(global, arguments),
+        TokenCommand::Certificate(arguments) => certificate::run(global, &arguments),
         TokenCommand::List => {
             let list = global.api()?.get(endpoints::LIST_TOKENS).await?;
             global.print(&list, |list| table(&list.tokens, COLUMNS))

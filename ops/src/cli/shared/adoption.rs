@@ -161,7 +161,7 @@ pub(crate) fn human_preview(preview: &AdoptionPreview, when: &str) -> String {
 /// Runs these rules against the simulated legitimate fleet, and tells an interactive user why the command is waiting.
 pub(crate) async fn on_honest_fleet(rules: Rules) -> Result<HonestFleet> {
     if std::io::stderr().is_terminal() {
-        say("testing the rules against history and a simulated legitimate fleet; --blind skips this");
+        say("testing the rules against history and a simulated legitimate fleet; --skip-tests skips this");
     }
     HonestFleet::judged_by(rules).await
 }

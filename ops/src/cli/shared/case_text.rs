@@ -22,7 +22,7 @@ pub(crate) fn human_case(case: &CaseView, now: Timestamp) -> String {
 pub(crate) fn way_back(case: &CaseView) -> Option<String> {
     let decide = format!("muster case decide {}", case.case);
     let is_taken = case.standing != CaseStatus::Ended && !case.way_back.is_empty();
-    is_taken.then(|| case.way_back.replace("muster case decide", &decide))
+    is_taken.then(|| crate::cli::suggestions::complete(&case.way_back.replace("muster case decide", &decide)))
 }
 
 /// The state of a case's approval request, and who has responded.

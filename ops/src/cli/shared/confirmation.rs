@@ -25,7 +25,7 @@ impl FromArgMatches for ConfirmationFlags {
         let commands = || std::iter::successors(Some(matches), |outer| Some(outer.subcommand()?.1));
         let has = |flag| commands().any(|command| matches!(command.try_get_one(flag), Ok(Some(true))));
         // These commands start their own cluster, so they never prompt.
-        let plays = matches!(matches.subcommand_name(), Some("dev" | "redteam"));
+        let plays = matches.subcommand_name() == Some("dev");
         Ok(ConfirmationFlags(if has("impact_only") {
             Confirmation::DryRun
         } else if has("yes") {
@@ -134,7 +134,7 @@ impl Consent {
         }
         let changes = waiting
             .iter()
-            .map(|(id, says)| format!("\n  muster bulk-change approve {id} --reason …   # {says}"));
+            .map(|(id, says)| format!("\n  muster approval approve change-{id} --reason …   # {says}"));
         let others = if rows_waiting < rows { ", and the others are done" } else { "" };
         let why = format!(
             "{} of {} are waiting for a second approver{others}. Another user must approve within an \

@@ -120,7 +120,7 @@ fn human_explanation(summary: &DeviceSummary, explanation: &Explanation) -> Stri
         explanation;
     let mut text = format!("{} is {sentence}\n", summary.device);
     let mut say = |head: &str, what: String| text.push_str(&format!("{head:<14}{what}\n"));
-    next_step.iter().for_each(|step| say("next step", step.clone()));
+    next_step.iter().for_each(|step| say("next step", crate::cli::suggestions::complete(step)));
     summary.label.iter().for_each(|label| say("label", label.clone()));
     offline_since.iter().for_each(|since| say("offline since", since.to_string()));
     if let Some(key) = &explanation.hardware_key {

@@ -60,6 +60,16 @@ impl Consent {
     }
 }
 
+/// The result of a dry run that only selects items.
+pub(crate) fn print_selection(
+    global: &Global,
+    items: &[impl Serialize + std::fmt::Display],
+    noun: &str,
+) -> Result<()> {
+    let lines = String::from_iter(items.iter().map(|item| format!("{item}\n")));
+    global.print(&items, |_| format!("{lines}{} selected; nothing was changed", counted(items.len(), noun)))
+}
+
 // Options shared by `device list` and `license list`.
 #[derive(Args)]
 pub(crate) struct Changed {

@@ -92,7 +92,7 @@ pub(crate) fn warn_before_end(client: &ClientCertificate) {
     if let Some(own) = own.filter(|own| own.nearness(now) != Nearness::Far) {
         let (file, end) = (client.certificate.display(), own.in_words(now));
         nodes_client::stderr::say(&format!(
-            "muster: your certificate {file} {end}; `muster cluster enrol` issues a new one"
+            "muster: your certificate {file} {end}; `muster token certificate` issues a new one"
         ));
     }
 }

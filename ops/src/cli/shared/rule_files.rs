@@ -25,11 +25,11 @@ pub(crate) fn policies_at(path: &Path) -> Result<String> {
 
 /// Reads a policy file, and reports every error that a node would reject, with file name and line.
 pub(crate) fn read_policies(file: &Path) -> Result<(String, Vec<Policy>)> {
-    let text = read_toml(file)?;
+    let text = projector::with_released_names(&read_toml(file)?);
     let policies = policy::read(&text).map_err(|error| at(file, &error))?;
     match policies.is_empty() {
         true => Err(usage(format!("{} has no policy ([policy.NAME])", file.display()))),
-        false => Ok((text.to_string(), policies)),
+        false => Ok((text, policies)),
     }
 }
 

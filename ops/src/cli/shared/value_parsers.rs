@@ -13,8 +13,8 @@ use std::any::TypeId;
 use std::convert::Infallible;
 
 /// Nouns and verbs of commands that change nothing.
-const READING: [&str; 10] =
-    ["list", "audit", "changes", "show", "explain", "status", "devices", "export", "prove", "replay"];
+const READING: [&str; 9] =
+    ["list", "audit", "statement", "show", "explain", "status", "export", "prove", "replay"];
 /// Arguments that name a rule or a group. These names are always lowercase.
 const LOWER_CASE_NAMES: [&str; 4] = ["policy", "scenario", "group", "first_group"];
 

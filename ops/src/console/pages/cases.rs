@@ -1,6 +1,7 @@
 //! The page of cases that await a decision, most severe first, with their evidence. Several can be decided at once.
 
 use super::bulk::{self, overview};
+use super::bulk_change::{self, Reader};
 use super::finding::{attack, title};
 use super::flag_groups::group_forms;
 use super::forms::{Fields, Forms};
@@ -14,7 +15,7 @@ use super::{Page, page};
 use crate::console::Shared;
 use axum::extract::{Query, State};
 use control::views::cases::{
-    PendingDecisions, Selection, WithHistory, decided, flag_groups, grouped_rules, waiting,
+    PAGE, PendingDecisions, Selection, WithHistory, decided, flag_groups, grouped_rules, waiting,
 };
 use events::ids::LogIndex;
 use events::time::Timestamp;
@@ -66,9 +67,12 @@ pub(in crate::console) async fn show(State(console): Shared, Query(conditions): 
         let unnamed = unnamed.filter_map(FlagSubject::device).collect();
         let (overview, labels) =
             tokio::join!(overview(&console.api, &waiting, rule), Labels::of(&console.api, unnamed));
+        let mut changes = bulk_change::read(&console.api, true, PAGE).await;
+        changes.retain(|change| change.waits_until.is_some() && rule.is_none());
+        let changes = bulk_change::current(&changes, &Reader::of(&console), now);
         let forms = Forms::of(&console);
         let lists = open(&forms, &waiting, &held, &labels, &conditions, selection, now);
-        html! { div.live data-live="" { (head(rule, false)) (group_forms(&forms, &groups, now)) (overview) (lists) } }
+        html! { div.live data-live="" { (head(rule, false)) (changes) (group_forms(&forms, &groups, now)) (overview) (lists) } }
     } else {
         html! { (head(rule, true)) (history(&decided(&console.api, rule).await?, now)) }
     };

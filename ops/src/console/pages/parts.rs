@@ -354,7 +354,11 @@ mod tests {
         let at = Timestamp::from_millis(1_790_000_000_123);
         let heard = with_times(&format!("heard {at}, und größer als Zehn")).into_string();
         assert!(heard.ends_with(">2026-09-21 14:13:20</time>, und größer als Zehn"), "{heard}");
-        assert!(sentence("`muster top` shows it").into_string().starts_with("<code>muster top</code>"));
+        assert!(
+            sentence("`muster status --watch` shows it")
+                .into_string()
+                .starts_with("<code>muster status --watch</code>")
+        );
         assert_eq!(said, "Ask &lt;b&gt;him&lt;/b&gt;, then <code>muster device list</code>.");
         let button = prose("`muster device reinstate dev_1` lets it go on").into_string();
         assert_eq!(button, "<strong>Reinstate</strong> lets it go on");

@@ -85,10 +85,11 @@ pub(in crate::console) async fn try_out(State(console): Shared, body: Bytes) -> 
     );
     let (known, report) = (known?, report.map_err(|error| TestFailure::of(&error)));
     let is_sound = report.as_ref().err().is_none_or(|failure| failure.may_be_adopted);
-    let honest_fleet = match ScenarioSet::read_adopted(text).ok().filter(|_| is_sound) {
-        Some(set) => Some(on_honest_fleet(&console, &known, set).await?),
-        None => None,
-    };
+    let honest_fleet =
+        match ScenarioSet::read_adopted(&projector::with_released_names(text)).ok().filter(|_| is_sound) {
+            Some(set) => Some(on_honest_fleet(&console, &known, set).await?),
+            None => None,
+        };
     let draft = Draft { text, honest_fleet, since: form.get("since").parse().ok(), report };
     let main = screen(&Forms::of(&console), &known, &charts.unwrap_or_default(), Some(&draft));
     Ok(page(&console, "/scenarios", "Detection rules", &main))

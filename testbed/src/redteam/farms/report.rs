@@ -1,4 +1,4 @@
-//! The results of `muster redteam farms`, as JSON or as a table.
+//! The results of `muster dev redteam farms`, as JSON or as a table.
 
 use super::farm::Origin;
 use super::town::Town;

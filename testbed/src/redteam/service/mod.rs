@@ -51,7 +51,7 @@ trait Script {
     fn judge(&self, world: &World, outcome: &mut AttackOutcome);
 }
 
-/// One case of `muster redteam service`.
+/// One case of `muster dev redteam service`.
 #[derive(Serialize)]
 pub struct ServiceCase {
     pub name: &'static str,

@@ -1,4 +1,4 @@
-//! The results of `muster redteam service`, as JSON or as tables.
+//! The results of `muster dev redteam service`, as JSON or as tables.
 
 use super::START;
 use super::player::Tally;
@@ -10,7 +10,7 @@ use std::fmt;
 const ORDINARY_PERCENT_MAX: f64 = 5.0;
 const ATTACK_BYTES_AN_HOUR_MAX: u64 = 1_000_000;
 
-/// The output of `muster redteam service --json`. Times are virtual.
+/// The output of `muster dev redteam service --json`. Times are virtual.
 #[derive(Serialize, Debug, Clone)]
 pub struct ServiceReport {
     pub ok: bool,

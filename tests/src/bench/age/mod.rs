@@ -2,7 +2,7 @@
 //! fleet with a short and a long history. docs/benchmark.md describes the method.
 //!
 //! ```text
-//!   `muster log make` ─▶ a released node replays it ─▶ upgrade ─▶ derived data ─▶ commands ─▶ restart
+//!   `muster dev make-log` ─▶ a released node replays it ─▶ upgrade ─▶ derived data ─▶ commands ─▶ restart
 //! ```
 
 mod cost;
@@ -137,7 +137,7 @@ fn generate(plan: &AgePlan, heartbeats: u64, dir: &Path) -> Result<GeneratedClus
     GeneratedCluster::lay_out(&plan.muster, dir, &flags, |text| text + RAFT)
 }
 
-/// The flags of `muster log make` for a log that ends about now.
+/// The flags of `muster dev make-log` for a log that ends about now.
 pub(super) fn flags_ending_now(devices: u32, heartbeats: u64) -> String {
     // Allow extra time for the import, activations and outages.
     let begin = seconds_of(devices, heartbeats) * 101 / 100 + u64::from(devices) / 500 + 60;

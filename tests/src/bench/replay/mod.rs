@@ -1,7 +1,7 @@
 //! Measures log replay, and compares it with a JetStream consumer.
 //!
 //! ```text
-//!   `muster log make` ─▶ files ─┬─▶ plain.rs      read only
+//!   `muster dev make-log` ─▶ files ─┬─▶ plain.rs      read only
 //!                               ├─▶ reader.rs     read, checksum, decrypt, as `log verify` must
 //!                               ├─▶ fold.rs       full replay in a separate process, on one core and on all
 //!                               └─▶ consumer.rs   the same heartbeats in JetStream, applied by a consumer

@@ -220,10 +220,10 @@ impl Drill {
 "remote=$MUSTER_BACKUP_REMOTE factory_key=recent/factory/factory.pub hosts='127.0.0.4 127.0.0.5 127.0.0.6'
             export MUSTER_CONTEXT=$PWD/cluster/context.json; mkdir stored; mv cluster stored");
         let replace =
-            format!("cluster replace --peers-port {} --api-port {}", ports[0].port(), ports[1].port());
+            format!("backup replace --peers-port {} --api-port {}", ports[0].port(), ports[1].port());
         let mut output = String::new();
         for line in blocks(RUNBOOK, "sh")[1..].iter().flat_map(|block| block.lines()) {
-            let block = &without_bundles(line).replace("cluster replace", &replace);
+            let block = &without_bundles(line).replace("backup replace", &replace);
             let began = Instant::now();
             output += &self.shell.run(block);
             eprintln!("drill: {:?} for `{}` …", began.elapsed(), block.lines().next().unwrap());
@@ -239,7 +239,7 @@ impl Drill {
 
 /// `tests/outside/production` runs the commands that need other hosts.
 fn without_bundles(line: &str) -> &str {
-    if line.contains("sudo muster cluster restore") {
+    if line.contains("sudo muster backup restore") {
         r#"for config in cluster/nodes/*/node.toml; do muster cluster restore --config $config --from backups --until latest; done
         for config in cluster/nodes/*/node.toml; do muster node --config $config >>${config%.toml}.log 2>&1 & done
         jq --slurpfile new $MUSTER_CONTEXT '.apis = $new[0].apis' edge/context.json >edge/new.json; mv edge/{new,context}.json"#

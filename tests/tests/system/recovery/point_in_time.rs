@@ -57,7 +57,7 @@ async fn one_backup_and_a_surviving_archive_give_the_latest_state_or_an_earlier_
 
     let plain = cluster.run(&tests::muster(), &restore(1, " --dry-run"));
     assert!(plain.contains("1 OperationOrdered (revoke)") && plain.contains("--until latest"), "{plain}");
-    cluster.assert_refused(&restore(1, " --without 2,3"), 2, "muster cluster replace");
+    cluster.assert_refused(&restore(1, " --without 2,3"), 2, "muster backup replace");
     cluster.assert_refused(&restore(2, ""), 2, "--until latest");
     cluster.assert_refused(&restore(1, " --until 999999999"), 2, "does not reach");
     let (key, away) = (cluster.dir().join("cluster/nodes/1/node.key"), cluster.dir().join("key"));

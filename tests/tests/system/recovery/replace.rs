@@ -1,4 +1,4 @@
-//! `muster cluster replace`, from the files that docs/backups.md lists.
+//! `muster backup replace`, from the files that docs/backups.md lists.
 
 use crate::support::{muster, muster_json};
 use control::config::read_node_config;

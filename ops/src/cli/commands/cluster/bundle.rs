@@ -137,7 +137,7 @@ pub(super) fn instructions(bundles: &[WrittenBundle]) -> String {
 }
 
 /// For a cluster in `dir` that uses bundles, how to install the new nodes in `new_dir`.
-pub(super) fn install_hint(dir: &Path, new_dir: &Path) -> Option<String> {
+pub(crate) fn install_hint(dir: &Path, new_dir: &Path) -> Option<String> {
     let hint = format!(
         "Write the bundles, and install them on the new hosts:\n  muster cluster bundle --dir {} --deploy",
         shell_word(new_dir)

@@ -17,7 +17,7 @@ const CONFIRM_ABOVE_MILLIS: u32 = 10 * 60_000;
 /// Change the heartbeat interval of the running cluster
 ///
 /// Each terminal learns it from its next verdict. A longer interval saves log and CPU, but commands take up to one interval to
-/// reach a terminal. Raising it above 10 minutes asks for confirmation. `muster cluster status` shows the current interval.
+/// reach a terminal. Raising it above 10 minutes asks for confirmation. `muster status` shows the current interval.
 #[derive(Args)]
 pub(crate) struct SetHeartbeatArguments {
     /// The new interval, with its unit, from 100ms to 1d: 30s, 5min
@@ -61,7 +61,7 @@ pub(super) async fn run(global: &Global, arguments: SetHeartbeatArguments) -> Re
     })
 }
 
-pub(super) fn interval_text(millis: u32) -> String {
+pub(crate) fn interval_text(millis: u32) -> String {
     match millis % 1_000 {
         0 => events::span::in_words((millis / 1_000).into()),
         _ => format!("{millis} ms"),

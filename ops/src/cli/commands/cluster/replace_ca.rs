@@ -25,7 +25,7 @@ pub(crate) struct ReplaceCaArguments {
     /// Directory from `muster cluster init`
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
-    /// Also update this directory from `muster cluster enrol`, keeping its name, role and expiration date; can be
+    /// Also update this directory from `muster token certificate`, keeping its name, role and expiration date; can be
     /// repeated
     #[arg(long, value_name = "DIR")]
     client: Vec<PathBuf>,

@@ -73,7 +73,7 @@ async fn wait_for_leader(api: &Api, expected: NodeId) -> Result<()> {
             let is_down = members.iter().any(|member| member.id == expected && !member.reachable);
             let cause = if is_down { " because it is unreachable" } else { "" };
             let why = format!(
-                "node {expected} did not take over{cause}, and {leader} is the leader; run `muster cluster status`"
+                "node {expected} did not take over{cause}, and {leader} is the leader; run `muster status`"
             );
             return Err(coded(UNREACHABLE, why));
         }

@@ -1,7 +1,7 @@
 //! `muster flag clear`: closes one or more flags.
 
 use super::{CLEAR, FilterArguments, ListArguments, flags, judge};
-use crate::cli::shared::lists::{FlagResults, REQUESTS_AT_ONCE, send_in_parts};
+use crate::cli::shared::lists::{FlagResults, REQUESTS_AT_ONCE, print_selection, send_in_parts};
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
 use clap::Args;
@@ -35,12 +35,18 @@ pub(crate) struct ClearArguments {
     /// Do not prompt for confirmation
     #[arg(long)]
     yes: bool,
+    /// Show which flags would be closed, and change nothing
+    #[arg(long)]
+    dry_run: bool,
 }
 
 pub(super) async fn run(global: &Global, api: &Api, arguments: ClearArguments) -> Result<()> {
-    let ClearArguments { flags: named, filter, signature: Signature { reason, by }, yes } = arguments;
+    let ClearArguments { flags: named, filter, signature: Signature { reason, by }, yes, dry_run } =
+        arguments;
     let said = ClearFlag { by, reason };
-    if let [flag] = named[..] {
+    if let [flag] = named[..]
+        && !dry_run
+    {
         return judge(global, api, flag, said, CLEAR).await;
     }
     let named = match (named.is_empty(), filter.query() == FlagQuery::default()) {
@@ -52,12 +58,15 @@ pub(super) async fn run(global: &Global, api: &Api, arguments: ClearArguments) -
         (true, false) => {
             let open = flags::<FlagPage>(api, &ListArguments { all: false, filter }, usize::MAX).await?;
             let question = format!("Close {}?", counted(open.len(), "flag"));
-            if !open.is_empty() && !yes && !agrees(&question)? {
+            if !open.is_empty() && !yes && !dry_run && !agrees(&question)? {
                 return global.print(&FlagResults::default(), |_| "nothing was changed".to_owned());
             }
             open.iter().map(|flag| flag.id).collect()
         }
     };
+    if dry_run {
+        return print_selection(global, &named, "flag");
+    }
     let clear = async |flag: FlagId| api.post(endpoints::CLEAR_FLAG.at(flag), &said).await;
     let mut results = FlagResults::default();
     let send = async |some: &[FlagId]| {

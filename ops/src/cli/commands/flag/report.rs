@@ -101,14 +101,11 @@ fn in_words(report: &Report) -> String {
         found.taken.iter().for_each(|(step, taken)| say("  automation", done(*step, taken)));
         if found.held > 0 {
             let steps = counted(found.held, "step");
-            say(
-                "  held",
-                format!("{steps}, by the circuit breaker: `muster operation held --kind {}`", found.kind),
-            );
+            say("  held", format!("{steps}, by the circuit breaker: `muster approval list`"));
         }
         if found.asks > 0 {
             let cases = counted(found.asks, "case");
-            say("  approval", format!("needed in {cases}: `muster case list --asks`"));
+            say("  approval", format!("needed in {cases}: `muster approval list`"));
         }
     }
     for OrderSummary { operation, count, by, reason, first } in ordered {

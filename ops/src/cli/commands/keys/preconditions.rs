@@ -211,7 +211,7 @@ fn check_streams(survey: &Survey, list: KeyList, key: u32) -> Result<()> {
         return Ok(());
     }
     Err(refusal(format!(
-        "relayed streams still depend on {} key {key}. Players renew their tokens within the authorizers' `token_lifetime`; after that, pass --danger-unasked to end the remaining streams",
+        "relayed streams still depend on {} key {key}. Players renew their tokens within the authorizers' `token_lifetime`; after that, pass --force to end the remaining streams",
         list.as_str()
     )))
 }
@@ -221,7 +221,7 @@ fn refusal(why: String) -> anyhow::Error {
 }
 
 async fn connect(global: &Global, keyring: &Keyring) -> Result<(Api, Status)> {
-    let purpose = "checking this step with the cluster (--danger-unasked skips the check)";
+    let purpose = "checking this step with the cluster (--force skips the check)";
     let api = global.api().context(purpose)?;
     let status: Status = api.get(endpoints::STATUS).await.context(purpose)?;
     if status.cluster != keyring.cluster {
@@ -254,7 +254,7 @@ async fn on_every_member(
                 UNREACHABLE,
                 format!(
                     "{UNCHANGED}{} does not respond or is not in the context, so its keys are unknown. \
-                 If it will get the keyring before it serves again, pass --danger-unasked",
+                 If it will get the keyring before it serves again, pass --force",
                     absent.name
                 ),
             ));
@@ -267,7 +267,7 @@ async fn on_every_member(
         }
         if started.elapsed() > RELOAD_WITHIN {
             return Err(refusal(format!(
-                "{problem} on {behind}. Install this keyring there; `muster cluster status` shows if a node refuses it"
+                "{problem} on {behind}. Install this keyring there; `muster status` shows if a node refuses it"
             )));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -280,7 +280,7 @@ fn check_nats(survey: &Survey, key: u32) -> Result<()> {
         return Ok(());
     }
     Err(refusal(format!(
-        "ticket key {key} may still be used by {}. Install the files of `muster source rotate`, or pass --danger-unasked to lock them out",
+        "ticket key {key} may still be used by {}. Install the files of `muster source rotate`, or pass --force to lock them out",
         users.join(", ")
     )))
 }
@@ -310,7 +310,7 @@ fn check_terminals(trust: &TrustStatus, keyring: &Keyring, key: u32) -> Result<(
     };
     Err(refusal(format!(
         "key set {key} is still used by {terminals}. {advice}; `muster keys status --devices` lists them. To \
-         retire the key set anyway, pass --danger-unasked"
+         retire the key set anyway, pass --force"
     )))
 }
 
@@ -339,6 +339,6 @@ fn still_used(list: KeyList, kept: &KeyUse) -> String {
         "{silenced} terminals still use session key {key}, and without it they would be silent until they \
          re-key. A terminal stops using the key when it resumes, at the latest when it renews its \
          license token or its agent restarts; check the progress with `muster keys status`. If some \
-         terminals will never return, pass --danger-unasked"
+         terminals will never return, pass --force"
     )
 }

@@ -53,7 +53,7 @@ pub(crate) struct RotateArguments {
     all: bool,
     /// Do not check whether the nodes and authorizers are ready for this step. Those that are not may refuse
     /// terminals
-    #[arg(long)]
+    #[arg(long = "force", alias = "danger-unasked")]
     danger_unasked: bool,
 }
 
@@ -101,7 +101,7 @@ pub(crate) struct RetireArguments {
     /// Do not check whether the cluster still uses the key. Secrets encrypted with a removed device key are
     /// lost. Terminals whose sessions use a removed session key stay silent until they re-key, for up to an
     /// hour. Terminals that pin a removed cluster key need a trust bundle or a software update
-    #[arg(long)]
+    #[arg(long = "force", alias = "danger-unasked")]
     danger_unasked: bool,
 }
 

@@ -1,7 +1,8 @@
 //! The `muster license` commands for payments, holds and cancellations.
 
 use super::statement::report;
-use crate::cli::shared::durations::span;
+use crate::cli::shared::code_input::code_or_id;
+use crate::cli::shared::durations::{later_log_time, span};
 use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
@@ -12,20 +13,28 @@ use events::time::Timestamp;
 use nodes_api::billing::{LiftHold, PlaceHold, RecordPayment, RefundPayment, SetCancellation};
 use nodes_api::{SwitchLicense, endpoints};
 use nodes_client::Api;
+use nodes_client::exit::usage;
+use projector::names::same;
 
 #[derive(Subcommand)]
 pub(crate) enum LedgerCommand {
-    /// Record a payment: a period, or credit
+    /// Record a payment: a period, credit, or a code
     ///
     /// A payment never shortens a license, lifts no hold, and keeps a cancellation. Credit is used only while no period
     /// covers the license.
-    #[command(group(ArgGroup::new("time").required(true).args(["until", "endless", "credit"])))]
+    #[command(group(ArgGroup::new("time").required(true).args(["until", "duration", "endless", "credit", "code"])))]
     Pay {
         /// License ID (lic_…)
         license: LicenseId,
         /// Your ID of the payment, such as an invoice number. Repeating it changes nothing
-        #[arg(long, value_name = "TEXT")]
-        reference: String,
+        #[arg(long, value_name = "TEXT", required_unless_present = "code")]
+        reference: Option<String>,
+        /// Redeem an unused code: the one with this ID (lic_…), or else the one on standard input
+        #[arg(long, value_name = "ID", num_args = 0..=1, action = clap::ArgAction::Set, conflicts_with_all = ["reference", "from", "plan", "goodwill"])]
+        code: Option<Vec<LicenseId>>,
+        /// Length of the period, such as 30d. Without --from, it starts when the paid time ends
+        #[arg(long = "for", value_name = "DURATION", value_parser = span(Unit::Days))]
+        duration: Option<u64>,
         /// First day of the period, or an exact time [default: now]
         #[arg(long, value_name = "TIME", value_parser = start, conflicts_with = "credit")]
         from: Option<Timestamp>,
@@ -72,8 +81,11 @@ pub(crate) enum LedgerCommand {
         #[arg(long, value_name = "TIME", value_parser = start)]
         from: Option<Timestamp>,
         /// When service resumes: a day, a time, or a duration from now
-        #[arg(long, value_name = "TIME", value_parser = start, required_if_eq("name", "pause"))]
+        #[arg(long, value_name = "TIME", value_parser = start)]
         until: Option<Timestamp>,
+        /// Length of the hold, such as 14d
+        #[arg(long = "for", value_name = "DURATION", value_parser = span(Unit::Days), conflicts_with = "until")]
+        duration: Option<u64>,
         /// Your ID of the cause, such as an invoice number
         #[arg(long, value_name = "TEXT")]
         reference: Option<String>,
@@ -97,14 +109,17 @@ pub(crate) enum LedgerCommand {
         #[command(flatten)]
         signature: Signature,
     },
-    /// Move a cancellation to any date, or withdraw it
-    #[command(group(ArgGroup::new("change").required(true).args(["on", "at_period_end", "withdraw"])))]
+    /// Cancel a license, or move or withdraw its cancellation
+    #[command(group(ArgGroup::new("change").required(true).args(["now", "on", "at_period_end", "withdraw"])))]
     Cancellation {
         /// License ID (lic_…)
         license: LicenseId,
         /// Last day of the license, or an exact time
         #[arg(long, value_name = "TIME", value_parser = future_end)]
         on: Option<Timestamp>,
+        /// End the license immediately
+        #[arg(long)]
+        now: bool,
         /// End the license with its paid time, including later pauses and credit, but without a grace period
         #[arg(long)]
         at_period_end: bool,
@@ -120,10 +135,15 @@ pub(crate) enum LedgerCommand {
 
 pub(super) async fn run(global: &Global, api: &Api, command: LedgerCommand) -> Result<()> {
     let changed = match command {
+        LedgerCommand::Pay { license, reference: None, code, signature, .. } => {
+            let request = code_or_id(code.into_iter().flatten().next(), signature)?;
+            api.post(endpoints::REDEEM_CODE.at(license), &request).await?
+        }
         LedgerCommand::Pay {
             license,
-            reference,
-            from,
+            reference: Some(reference),
+            mut from,
+            duration,
             until,
             endless,
             credit,
@@ -132,10 +152,13 @@ pub(super) async fn run(global: &Global, api: &Api, command: LedgerCommand) -> R
             signature: Signature { reason, by },
             ..
         } => {
+            if duration.is_some() && from.is_none() {
+                from = Some(next_start(api, license, &reference).await?);
+            }
             let request = RecordPayment {
                 reference,
                 starts: from,
-                until,
+                until: until.or(end_after(from, duration)),
                 endless,
                 credit_seconds: credit,
                 plan,
@@ -155,12 +178,17 @@ pub(super) async fn run(global: &Global, api: &Api, command: LedgerCommand) -> R
         LedgerCommand::Hold {
             license,
             name,
+            duration,
             from,
             until,
             reference,
             signature: Signature { reason, by },
             ..
         } => {
+            let until = until.or(end_after(from, duration));
+            if until.is_none() && name.eq_ignore_ascii_case("pause") {
+                return Err(usage("a pause needs --until or --for"));
+            }
             let request = PlaceHold { name, reference, starts: from, until, by: Some(by), reason };
             api.post(endpoints::PLACE_HOLD.at(license), &request).await?
         }
@@ -192,6 +220,21 @@ pub(super) async fn run(global: &Global, api: &Api, command: LedgerCommand) -> R
         }
     };
     report(global, &changed)
+}
+
+/// Where a period starts that extends the license. A repeated payment keeps its start, so that it is a duplicate.
+async fn next_start(api: &Api, license: LicenseId, reference: &str) -> Result<Timestamp> {
+    let details = api.get(endpoints::SHOW_LICENSE_DETAILS.at(license)).await?;
+    let recorded =
+        details.payments.iter().find(|it| it.reference.as_deref().is_some_and(|own| same(own, reference)));
+    let today = later_log_time(api).await.unwrap_or_else(now);
+    Ok(recorded
+        .and_then(|it| it.starts)
+        .unwrap_or(details.term.paid_until.map_or(today, |end| end.max(today))))
+}
+
+fn end_after(start: Option<Timestamp>, seconds: Option<u64>) -> Option<Timestamp> {
+    Some(start.unwrap_or_else(now).plus_millis(seconds?.saturating_mul(1_000)))
 }
 
 fn start(text: &str) -> Result<Timestamp, TimeError> {

@@ -7,7 +7,7 @@ use control::listing::{Listing, pages};
 use control::output::{Column, or_dash};
 use control::views::ledger::{credit_text, hold_text, payment_text, status_text, term_summary};
 use control::views::sales::entitlements_text;
-use events::ids::LicenseId;
+use events::ids::{DeviceId, LicenseId};
 use nodes_api::billing::{LicenseChanged, LicenseDetailsQuery};
 use nodes_api::endpoints;
 use nodes_client::Api;
@@ -15,10 +15,13 @@ use projector::view::LicenseDetails;
 
 /// Show a license's payments and holds, or list a customer's licenses
 #[derive(Args)]
-#[command(group(ArgGroup::new("which").required(true).args(["license", "customer", "unassigned"])))]
+#[command(group(ArgGroup::new("which").required(true).args(["license", "device", "customer", "unassigned"])))]
 pub(crate) struct StatementArguments {
     /// License ID (lic_…)
     license: Option<LicenseId>,
+    /// Show the license of this device
+    #[arg(long, value_name = "DEVICE")]
+    device: Option<DeviceId>,
     /// List the licenses with this customer reference
     #[arg(long, value_name = "TEXT")]
     customer: Option<String>,
@@ -38,7 +41,11 @@ pub(crate) const COLUMNS: &[Column<LicenseDetails>] = &[
 ];
 
 pub(super) async fn run(global: &Global, api: &Api, arguments: StatementArguments) -> Result<()> {
-    if let Some(license) = arguments.license {
+    let license = match arguments.device {
+        Some(device) => Some(super::license_of(api, device).await?),
+        None => arguments.license,
+    };
+    if let Some(license) = license {
         return global.print(&api.get(endpoints::SHOW_LICENSE_DETAILS.at(license)).await?, statement);
     }
     let query = LicenseDetailsQuery {

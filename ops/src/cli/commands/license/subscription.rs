@@ -24,19 +24,19 @@ use projector::view::LicenseState;
 #[derive(Args)]
 pub(crate) struct PlanArguments {
     /// License ID (lic_…)
-    license: LicenseId,
+    pub(super) license: LicenseId,
     /// The name of the new plan
     #[arg(long, value_name = "NAME")]
-    plan: String,
+    pub(super) plan: String,
     /// An entitlement of the plan; can be repeated. Pass "" for none [default: those in the catalog, or else of
     /// the newest codes with this plan]
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
-    entitlement: Option<Vec<String>>,
+    pub(super) entitlement: Option<Vec<String>>,
     /// First day of the new plan, or an exact time [default: now]
     #[arg(long, value_name = "TIME")]
-    on: Option<String>,
+    pub(super) on: Option<String>,
     #[command(flatten)]
-    signature: Signature,
+    pub(super) signature: Signature,
 }
 
 /// Extend a license by the term of an unused code
@@ -74,7 +74,7 @@ pub(crate) struct PauseArguments {
 pub(crate) struct UndoArguments {
     /// License ID (lic_…)
     license: LicenseId,
-    /// Log index of the change, as shown by `muster license show`. Always pass it in scripts: without it, each run
+    /// Log index of the change, as shown by `muster license statement`. Always pass it in scripts: without it, each run
     /// undoes one more change [default: the latest change]
     #[arg(long, value_name = "INDEX")]
     change: Option<LogIndex>,
@@ -161,7 +161,9 @@ pub(super) async fn undo(global: &Global, api: &Api, arguments: UndoArguments) -
     let nothing = || {
         coded(
             REFUSED,
-            format!("{license} has no change that can be undone; `muster license show` lists its changes"),
+            format!(
+                "{license} has no change that can be undone; `muster license statement` lists its changes"
+            ),
         )
     };
     // If the latest change cannot be undone, the cluster's refusal says why.

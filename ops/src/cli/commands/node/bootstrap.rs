@@ -1,4 +1,4 @@
-//! `muster node birth`: installs a new node's bootstrap file on a volume that only a container can reach.
+//! `muster node bootstrap`: installs a new node's bootstrap file on a volume that only a container can reach.
 //!
 //! The operator pipes the file directly into the volume, and it is stored nowhere else. The orchestrator therefore
 //! cannot bootstrap a node a second time on an empty volume. `muster node --await-bootstrap` receives it over the API.
@@ -47,7 +47,7 @@ pub(crate) async fn run(global: &Global, arguments: &BootstrapArguments) -> Resu
     match arguments.wait {
         true => {
             Interrupt::watch("nothing was written")?
-                .or_result_of(wait(&config, "pass its bootstrap file to `muster node birth`"))
+                .or_result_of(wait(&config, "pass its bootstrap file to `muster node bootstrap`"))
                 .await?
         }
         false => give(&config)?,
@@ -82,7 +82,7 @@ async fn wait(config: &NodeConfig, if_new: &str) -> Result<()> {
             "{} has no log and no bootstrap file: waiting.\nIf node {} is new, {if_new}.\nIf it has run before, \
              its data is lost and it must not start again: \
              replace it with `muster cluster extend`.\nIf a majority of the nodes is lost, run \
-             `muster cluster restore` here (docs/recovery.md).",
+             `muster backup restore` here (docs/recovery.md).",
             data.display(),
             config.node
         ));

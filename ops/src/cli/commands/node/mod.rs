@@ -65,7 +65,7 @@ pub(crate) enum NodeCommand {
         #[arg(long)]
         api: bool,
     },
-    Birth(bootstrap::BootstrapArguments),
+    Bootstrap(bootstrap::BootstrapArguments),
     /// Print the OpenAPI 3.1 document of the operator API
     Openapi,
     /// Create a bearer token, and its digest for the node configuration; see also `muster token create`
@@ -82,7 +82,7 @@ pub(crate) async fn run(global: &Global, arguments: NodeArguments) -> Result<()>
             };
             health(global, &read_node_config(&config)?, check).await
         }
-        (Some(NodeCommand::Birth(arguments)), _) => bootstrap::run(global, &arguments).await,
+        (Some(NodeCommand::Bootstrap(arguments)), _) => bootstrap::run(global, &arguments).await,
         (Some(NodeCommand::Openapi), _) => {
             let document = serde_json::to_string_pretty(&nodes::api::openapi::openapi());
             control::output::line(&document.context("encoding the document")?)

@@ -16,7 +16,7 @@ use projector::HeldStep;
 const FLAGS_AT_ONCE: usize = 1_000;
 
 #[derive(Args)]
-pub(super) struct FilterArguments {
+pub(crate) struct FilterArguments {
     /// Only steps of this policy
     #[arg(long, value_name = "NAME")]
     policy: Option<String>,
@@ -41,16 +41,16 @@ pub(crate) struct HeldArguments {
 pub(crate) struct AnswerHeldArguments {
     /// Flags (fla_…) whose steps to select. Alternatively, use --policy, --kind, --rule or --all
     #[arg(value_name = "FLAG", conflicts_with_all = ["policy", "kind", "scenario", "all"])]
-    flags: Vec<FlagId>,
+    pub(crate) flags: Vec<FlagId>,
     #[command(flatten)]
-    filter: FilterArguments,
+    pub(crate) filter: FilterArguments,
     /// Select all steps that are currently held
     #[arg(long, conflicts_with_all = ["policy", "kind", "scenario"])]
-    all: bool,
+    pub(crate) all: bool,
     #[command(flatten)]
-    consent: Consent,
+    pub(crate) consent: Consent,
     #[command(flatten)]
-    signature: Signature,
+    pub(crate) signature: Signature,
 }
 
 impl FilterArguments {
@@ -71,14 +71,14 @@ pub(super) async fn list(global: &Global, arguments: &HeldArguments) -> Result<(
 }
 
 #[derive(Clone, Copy)]
-pub(super) enum Decision {
+pub(crate) enum Decision {
     /// Lets automation run the held steps, limited to one policy if the filters specify one.
     Release,
     /// Closes the flags that have held steps.
     Drop,
 }
 
-pub(super) async fn answer(
+pub(crate) async fn answer(
     global: &Global,
     decision: Decision,
     arguments: &AnswerHeldArguments,

@@ -35,7 +35,7 @@ const HISTORY_WITHIN: Duration = Duration::from_secs(10);
 #[derive(Args)]
 pub(crate) struct TestArguments {
     /// Skip the tests against history and the simulated legitimate fleet
-    #[arg(long)]
+    #[arg(long = "skip-tests", alias = "blind")]
     blind: bool,
     /// Back-test from this time (7d, 2026-11-22), with no time limit [default: 30d, if a node can finish within 10
     /// seconds]
@@ -56,6 +56,9 @@ pub(crate) struct AdoptArguments {
     /// Do not prompt for confirmation
     #[arg(long)]
     yes: bool,
+    /// Show the effect, and change nothing
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     test: TestArguments,
 }
@@ -251,7 +254,11 @@ fn human_plan(planned: &PolicyPlan) -> String {
 }
 
 pub(super) async fn adopt(global: &Global, arguments: AdoptArguments) -> Result<()> {
-    let AdoptArguments { file, signature: Signature { reason, by }, beyond_breaker, yes, test } = arguments;
+    let AdoptArguments { file, signature: Signature { reason, by }, beyond_breaker, yes, dry_run, test } =
+        arguments;
+    if dry_run {
+        return check(global, &file, false, &test).await;
+    }
     let (api, (text, _)) = (global.api()?, read_policies(&file)?);
     let request = AdoptPolicies { text, by, reason, beyond_breaker };
     let is_json = global.format() == Format::Json;

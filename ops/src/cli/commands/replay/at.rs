@@ -21,6 +21,9 @@ pub(super) struct AtArguments {
     /// A log index (4711), a time (2026-11-22T14:34:00Z, yesterday 14:34) or a duration before now (-2h)
     #[arg(value_parser = moment, allow_hyphen_values = true)]
     moment: Moment,
+    /// Show this device's session, license, flags and commands
+    #[arg(long, value_name = "DEVICE")]
+    device: Option<DeviceId>,
     #[command(subcommand)]
     subject: Option<AtSubject>,
 }
@@ -55,7 +58,7 @@ pub(super) fn run(global: &Global, files: &Files, arguments: &AtArguments) -> Re
     warn_of_damage(&replay.compensated_damage());
     let device = match &arguments.subject {
         Some(AtSubject::Device { device }) => Some(detail(&replay, *device)?),
-        None => None,
+        None => arguments.device.map(|device| detail(&replay, device)).transpose()?,
     };
     let digest = replay.projector().digest().to_string();
     let skipped = replay.skipped().clone();

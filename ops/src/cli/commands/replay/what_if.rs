@@ -72,5 +72,11 @@ pub(super) fn run(global: &Global, files: &Files, arguments: &WhatIfArguments) -
         refuse_idle_in(&report, file, text)?;
     }
     refuse_nothing(*from, &report)?;
+    if scenarios.is_some() && !add {
+        nodes_client::stderr::say(&format!(
+            "note: only the {} of --rules ran, and all other adopted rules were dropped; --add keeps them",
+            control::output::counted(report.scenarios.len(), "rule")
+        ));
+    }
     global.format().print(&report, human_report)
 }

@@ -19,9 +19,6 @@ use std::path::PathBuf;
 /// The update is offered in phases. The next phase starts when the current phase's duration has elapsed and enough of
 /// its terminals run the new version. Too many failures abort the rollout.
 #[derive(Args)]
-#[command(
-    after_help = "EXAMPLE\n  muster rollout create box-8.offer --public-key update.pub --reason 'CVE fix' \\\n    --phase 10:24h --phase 100:24h --phase 500:24h --phase 1000:0h"
-)]
 pub(crate) struct CreateArguments {
     /// Offer file written by `muster rollout sign`
     offer: PathBuf,

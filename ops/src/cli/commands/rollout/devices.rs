@@ -1,4 +1,4 @@
-//! `muster rollout devices` and `group`: lists the devices of a rollout, and manages groups of canary devices.
+//! `muster rollout status --devices` and `group`: lists the devices of a rollout, and manages groups of canary devices.
 
 use crate::cli::shared::lists::{Consent, ROWS_UNASKED_MAX};
 use crate::cli::shared::options::{Global, Signature};
@@ -16,19 +16,16 @@ use nodes_client::exit::usage;
 use projector::view::{RolloutDeviceState, RolloutDeviceView, RolloutEnding, RolloutStatus, RolloutView};
 use std::path::PathBuf;
 
-/// Show the status of a rollout on each device
-///
-/// The list shows which devices have the offer, which are pending, and which have failed. For a failure, it includes
-/// the last line of the install hook's output, or the reason why the download failed.
 #[derive(Args)]
 pub(crate) struct DevicesArguments {
-    /// Rollout ID (rol_…)
-    rollout: RolloutId,
+    /// List the status on each device. A failure comes with its reason, or the install hook's last line
+    #[arg(long, requires = "rollout")]
+    pub(super) devices: bool,
     /// Only devices in this state
-    #[arg(long, value_enum)]
+    #[arg(long, value_enum, requires = "devices")]
     state: Option<DeviceState>,
     /// Maximum number of results
-    #[arg(long, value_name = "N", default_value_t = 100)]
+    #[arg(long, value_name = "N", default_value_t = 100, requires = "devices")]
     limit: usize,
 }
 
@@ -80,13 +77,13 @@ impl From<DeviceState> for RolloutDeviceState {
     }
 }
 
-pub(super) async fn devices(global: &Global, arguments: DevicesArguments) -> Result<()> {
+pub(super) async fn devices(global: &Global, rollout: RolloutId, arguments: DevicesArguments) -> Result<()> {
     let api = global.api()?;
     let state = arguments.state.map(RolloutDeviceState::from);
     let mut found = UpdateDevices { devices: Vec::new(), next: None };
     loop {
         let query = AskUpdateDevices { state, after: found.next.take(), limit: Some(1_000) };
-        let page = api.get(endpoints::UPDATE_DEVICES.at(arguments.rollout).with(&query)).await?;
+        let page = api.get(endpoints::UPDATE_DEVICES.at(rollout).with(&query)).await?;
         found.devices.extend(page.devices);
         found.next = page.next;
         if found.next.is_none() || found.devices.len() >= arguments.limit {
@@ -180,7 +177,7 @@ pub(super) fn advice(view: &RolloutView) -> Option<String> {
     };
     Some(format!(
         "stalled    since {since}: of {} notified devices {} installed it, {failed} failed and {pending} are pending. Check them: \
-         muster rollout devices {id} --state {state}. Then run `muster rollout retry {id} --reason …`, `push` to start the next phase \
+         muster rollout status --devices {id} --state {state}. Then run `muster rollout retry {id} --reason …`, `push` to start the next phase \
          anyway, or `abort`",
         view.offered, view.installed,
     ))

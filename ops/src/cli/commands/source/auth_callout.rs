@@ -18,10 +18,10 @@ use std::path::PathBuf;
 #[derive(Args)]
 pub(crate) struct AuthCalloutArguments {
     #[command(flatten)]
-    place: FolderArgument,
+    pub(super) place: FolderArgument,
     /// Cluster keyring, from which the auth callout keys are derived [default: the keyring in the context file]
     #[arg(long, value_name = "FILE")]
-    keyring: Option<PathBuf>,
+    pub(super) keyring: Option<PathBuf>,
 }
 
 pub(super) fn open(global: &Global, arguments: AuthCalloutArguments) -> Result<()> {

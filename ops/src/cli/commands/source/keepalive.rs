@@ -14,13 +14,13 @@ use events::span::{self, Unit};
 #[derive(Args)]
 pub(crate) struct KeepaliveArguments {
     #[command(flatten)]
-    place: FolderArgument,
+    pub(super) place: FolderArgument,
     /// From 5s to 1h. A new configuration with auth callout has 70s, and others have 20s
     #[arg(long, value_name = "DURATION", value_parser = seconds)]
-    interval: u32,
+    pub(super) interval: u32,
 }
 
-fn seconds(text: &str) -> Result<u32, &'static str> {
+pub(super) fn seconds(text: &str) -> Result<u32, &'static str> {
     match span::count(text, Unit::Seconds, Unit::Seconds) {
         Ok(seconds @ 5..=3_600) => Ok(seconds as u32),
         _ => Err("expected a duration from 5s to 1h, such as 70s"),

@@ -13,13 +13,13 @@ use control::nats::Registry;
 #[derive(Args)]
 pub(crate) struct WebsocketArguments {
     #[command(flatten)]
-    place: FolderArgument,
+    pub(super) place: FolderArgument,
     /// Address that the server listens on for WebSocket connections
     #[arg(long, value_name = "HOST:PORT", default_value = "0.0.0.0:443")]
-    listen: String,
+    pub(super) listen: String,
     /// Disable the WebSocket port
     #[arg(long, conflicts_with = "listen")]
-    off: bool,
+    pub(super) off: bool,
 }
 
 pub(super) fn set(global: &Global, arguments: WebsocketArguments) -> Result<()> {

@@ -1,7 +1,7 @@
-//! `muster cluster restore`: checks the preconditions, shows what will be kept and lost, and restores a node's data
+//! `muster backup restore`: checks the preconditions, shows what will be kept and lost, and restores a node's data
 //! directory.
 
-use super::backup::{BackupReport, load, with_code, with_progress};
+use super::create::{BackupReport, load, with_code, with_progress};
 use super::restore_preview::{Preview, key_warnings, missing_device_keys};
 use super::restore_theft::{self, TheftReport};
 use super::restore_undone::UndoneArguments;
@@ -427,7 +427,7 @@ fn check_majority(voters: &BTreeSet<NodeId>, without: &[NodeId], has_new_members
     let advice = if has_new_members { "" } else { ", and restore each of them with `--until latest`" };
     Err(usage(format!(
         "without these members, {left} of {} voters remain, which is too few to elect a leader. Create \
-         the nodes of a new cluster with `muster cluster replace`{advice} (docs/recovery.md)",
+         the nodes of a new cluster with `muster backup replace`{advice} (docs/recovery.md)",
         voters.len()
     )))
 }
@@ -464,7 +464,7 @@ fn refuse_old_addresses(config: &NodeConfig, predecessors: &[Vec<RecordedMember>
     match predecessors.iter().flatten().find(is_reused) {
         Some(RecordedMember { id, address, .. }) => Err(usage(format!(
             "a rehearsal must not use {address}, the address of node {id} in the backup. Create nodes with other \
-             hosts or ports with `muster cluster replace`"
+             hosts or ports with `muster backup replace`"
         ))),
         None => Ok(()),
     }
@@ -474,8 +474,8 @@ fn refuse_removed_ids(voters: &BTreeSet<NodeId>, roster: &Roster, plan: &Restore
     match voters.iter().find(|voter| roster.was_removed(**voter) || plan.removed_members.contains(voter)) {
         Some(node) => Err(usage(format!(
             "`[[members]]` lists node {node}, which was removed from the cluster, and IDs are never \
-             reused. Remove it from the list on every node, or create new nodes with `muster cluster \
-             replace`"
+             reused. Remove it from the list on every node, or create new nodes with `muster \
+             backup replace`"
         ))),
         None => Ok(()),
     }

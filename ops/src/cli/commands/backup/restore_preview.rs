@@ -49,7 +49,7 @@ impl Preview {
             if horizon.is_some_and(|it| it.index >= plan.last_index()) {
                 return format!(
                     "{} has NEWER entries, up to {last}, which this restore drops because the entries in between have expired. To \
-                     keep them, run `muster cluster backup` with a node.toml that names this data directory, and restore from the new backup",
+                     keep them, run `muster backup create` with a node.toml that names this data directory, and restore from the new backup",
                     path.display()
                 );
             }
@@ -82,7 +82,7 @@ impl Preview {
         }
         notes.extend(clock_warning(plan.backup.history().last_entry_at, now()));
         notes.extend(plan.horizon.as_ref().map(|horizon| {
-            format!("{}. Further expiry waits for `muster retention release restore`; repeat any later erasures first", horizon.expired())
+            format!("{}. Further expiry waits for `muster retention hold --release restore`; repeat any later erasures first", horizon.expired())
         }));
         if plan.first_index() > plan.horizon.as_ref().map_or(0, |horizon| horizon.index + 1) {
             notes.push(format!(

@@ -1,4 +1,4 @@
-//! `muster link`: simulates distant regions on one machine.
+//! `muster dev link`: simulates distant regions on one machine.
 
 use crate::cli::shared::durations;
 use crate::cli::shared::options::Global;

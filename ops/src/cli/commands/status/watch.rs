@@ -1,8 +1,7 @@
-//! `muster top`: an overview of the fleet.
+//! `muster status --watch`: an overview of the fleet.
 
 use crate::cli::shared::options::Global;
 use anyhow::Result;
-use clap::Args;
 use control::output::Format;
 use control::views::overview::OverviewReader;
 use std::time::Duration;
@@ -10,14 +9,7 @@ use std::time::Duration;
 /// The interval between the two samples from which the heartbeat rate is computed.
 const BETWEEN_READINGS: Duration = Duration::from_millis(1_100);
 
-/// Show a live overview of the fleet
-///
-/// The overview shows devices, heartbeats, flags, silent regions, nodes, and how to resolve health issues.
-/// With --json, the command prints one sample and exits.
-#[derive(Args)]
-pub(crate) struct TopArguments {}
-
-pub(crate) async fn run(global: &Global, _: TopArguments) -> Result<()> {
+pub(super) async fn run(global: &Global) -> Result<()> {
     let mut reader = OverviewReader::new(global.api()?.for_pages());
     if global.format() == Format::Human {
         return control::top::run(reader).await;

@@ -1,4 +1,4 @@
-//! `muster simulate`: injects faults into a simulated legitimate fleet to test for false positives.
+//! `muster dev simulate`: injects faults into a simulated legitimate fleet to test for false positives.
 
 use crate::cli::shared::options::Global;
 use crate::cli::shared::progress::Progress;

@@ -1,6 +1,6 @@
-//! `muster cluster replace`: creates the files for replacement nodes, onto which the operator then restores a backup.
+//! `muster backup replace`: creates the files for replacement nodes, onto which the operator then restores a backup.
 
-use super::{even, host_and_region, model_node};
+use crate::cli::commands::cluster::{bundle, even, host_and_region, model_node};
 use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
 use crate::host::NODE_DIR;
@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 ///
 /// You can use any number of new hosts. The cluster keeps its ID, keys, credentials and NATS servers. The
 /// nodes get new IDs, new certificates, and a configuration based on that of an old node. They can start only
-/// after `muster cluster restore --until latest`. DIR is not modified. See docs/recovery.md.
+/// after `muster backup restore --until latest`. DIR is not modified. See docs/recovery.md.
 ///
 /// If the nodes' certificates come from your own CA, the command writes keys and certificate signing requests
 /// instead of certificates.
@@ -74,7 +74,7 @@ pub(super) fn run(global: &Global, arguments: &ReplaceArguments) -> Result<()> {
             certificate.display()
         ));
     }
-    let (install, dir_on_host, start) = match super::bundle::install_hint(&arguments.dir, &arguments.out) {
+    let (install, dir_on_host, start) = match bundle::install_hint(&arguments.dir, &arguments.out) {
         Some(hint) => {
             (hint + "\nRestore each node on its host", Path::new(NODE_DIR), "The nodes then start. Check")
         }
@@ -87,10 +87,10 @@ pub(super) fn run(global: &Global, arguments: &ReplaceArguments) -> Result<()> {
     let restore = |config: &PathBuf| {
         let config =
             config.strip_prefix(&arguments.out).map_or_else(|_| config.clone(), |own| dir_on_host.join(own));
-        format!("  muster cluster restore --config {} --from BACKUPS --until latest", shell_word(config))
+        format!("  muster backup restore --config {} --from BACKUPS --until latest", shell_word(config))
     };
     lines.push(install + ":");
     lines.extend(nodes.iter().map(restore));
-    lines.push(format!("{start} their status:\n  muster cluster status --context {}", shell_word(&context)));
+    lines.push(format!("{start} their status:\n  muster status --context {}", shell_word(&context)));
     global.answer(fields! { nodes, context, certificate_requests }, &lines.join("\n"))
 }

@@ -1,4 +1,4 @@
-//! `muster cluster replace-token`: replaces an API token.
+//! `muster token replace`: replaces an API token.
 
 use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;

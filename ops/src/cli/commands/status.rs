@@ -1,6 +1,8 @@
-//! `muster cluster status`: asks every node for its state, and summarizes them.
+//! `muster status`: asks every node for its state, and summarizes them.
 
-use super::heartbeat_interval::interval_text;
+mod watch;
+
+use super::cluster::heartbeat_interval::interval_text;
 use crate::cli::shared::options::Global;
 use anyhow::{Context, Result};
 use control::output::{Table, counted, or_dash};
@@ -41,7 +43,29 @@ struct ClusterStatus {
     troubles: Vec<ClusterHealthIssue>,
 }
 
-pub(super) async fn status(global: &Global) -> Result<()> {
+/// Show the status of every node: leader, replication lag, state digests and counts
+///
+/// Exit status 0: a majority agrees on one leader, the nodes' states match, and automation is running.
+///
+/// Exit status 3: no node responds, all nodes reject the credentials, there is no agreed leader, or the
+/// cluster is fenced.
+///
+/// Exit status 5: state digests differ, automation has stopped, a node is missing keys, an archive mixes
+/// different histories, a second cluster is serving, or a whole region does not respond.
+///
+/// A single unreachable node, mismatched webhook settings and harmful rules are reported, but do not
+/// change the exit status.
+#[derive(clap::Args)]
+pub(crate) struct StatusArguments {
+    /// Show a live overview of devices, heartbeats, flags, nodes and health issues. With --json, print one sample
+    #[arg(long)]
+    watch: bool,
+}
+
+pub(crate) async fn run(global: &Global, arguments: StatusArguments) -> Result<()> {
+    if arguments.watch {
+        return watch::run(global).await;
+    }
     let survey = Survey::of(&global.api()?).await;
     let node = |(url, answer): &(String, Result<Status>)| NodeStatus {
         url: url.clone(),

@@ -1,4 +1,4 @@
-//! `muster log make`: generates a log for benchmarks.
+//! `muster dev make-log`: generates a log for benchmarks.
 
 use crate::cli::shared::interrupt::Interrupt;
 use crate::cli::shared::options::Global;
@@ -24,7 +24,7 @@ use testbed::generated::{BEGIN, GeneratedLog, LogPlan, LogProgress, make};
 /// The same arguments and seed produce the same state digest on every machine, but the keyring is new each
 /// time. The device keys and secrets are random bytes that no real terminal could use.
 ///
-///   muster log make --devices 10000 --heartbeats 1000000 --out /tmp/fleet
+///   muster dev make-log --devices 10000 --heartbeats 1000000 --out /tmp/fleet
 ///   muster replay --data /tmp/fleet --keyring /tmp/fleet.keyring.json
 ///
 /// A device takes about 1.4 kB of log up to its first heartbeat, and each heartbeat about 21 bytes.

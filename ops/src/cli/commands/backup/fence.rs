@@ -1,4 +1,4 @@
-//! `muster cluster take-over` and `muster cluster fence`: decide between two histories, and list what the loser alone has.
+//! `muster backup take-over` and `muster backup fence`: decide between two histories, and list what the loser alone has.
 
 use crate::cli::shared::log_files::Files;
 use crate::cli::shared::options::Global;

@@ -1,4 +1,4 @@
-//! `muster cluster backup` and `adopt-archive`: commands that work on one node's files, on that node's host.
+//! `muster backup create` and `adopt-archive`: commands that work on one node's files, on that node's host.
 
 use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;

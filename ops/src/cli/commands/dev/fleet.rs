@@ -1,4 +1,4 @@
-//! `muster fleet`: many simulated terminals in one process.
+//! `muster dev fleet`: many simulated terminals in one process.
 
 use crate::cli::shared::durations;
 use crate::cli::shared::options::Global;
@@ -117,7 +117,7 @@ pub(crate) async fn run(global: &Global, arguments: FleetArguments) -> Result<()
     if counters.heartbeats_sent > 0 && counters.heartbeats_acknowledged == 0 {
         return Err(answered(
             CHECK_FAILED,
-            "no heartbeat was acknowledged; is the cluster up (`muster cluster status`)?",
+            "no heartbeat was acknowledged; is the cluster up (`muster status`)?",
         ));
     }
     Ok(())

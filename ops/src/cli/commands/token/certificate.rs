@@ -1,4 +1,4 @@
-//! `muster cluster enrol`: issues a client certificate for a user of the cluster.
+//! `muster token certificate`: issues a client certificate for a user of the cluster.
 
 use crate::cli::shared::answer::fields;
 use crate::cli::shared::durations;
@@ -27,10 +27,10 @@ pub(crate) struct EnrolArguments {
     #[arg(long, value_name = "ROLE", value_parser = parse_role)]
     role: AccessRole,
     /// Last day on which the certificate is valid, such as 2027-06-30 or 90d
-    #[arg(long, value_name = "TIME")]
+    #[arg(long, visible_alias = "for", value_name = "TIME")]
     until: String,
     /// Do not warn if the expiration date is 25 or more years away
-    #[arg(long)]
+    #[arg(long = "allow-distant-date", alias = "far-off")]
     far_off: bool,
     /// Directory for `operator.pem`, `operator.key`, `ca.pem` and `context.json`; existing certificates are
     /// renamed to `.old`
@@ -47,7 +47,7 @@ pub(crate) fn run(global: &Global, arguments: &EnrolArguments) -> Result<()> {
     let EnrolArguments { dir, name, role, until, far_off, out } = arguments;
     let until = durations::until(until, *far_off)?;
     let context = enrol(dir, *role, name, until, out, this_year())?;
-    let check = if *role == AccessRole::Authorizer { "authorizer --check" } else { "cluster status" };
+    let check = if *role == AccessRole::Authorizer { "authorizer --check" } else { "status" };
     let text = format!(
         "{name} has the role {role} until {until}. A node accepts this certificate if the [api] section of its \
          node.toml sets client_authority = \"…/ca.pem\"\nGive the directory to the user, who can then run:\n  \

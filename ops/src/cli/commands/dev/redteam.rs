@@ -1,4 +1,4 @@
-//! `muster redteam`: tests muster's detection with attacks.
+//! `muster dev redteam`: tests muster's detection with attacks.
 
 use crate::cli::shared::options::Global;
 use crate::cli::shared::progress::Progress;
@@ -53,7 +53,7 @@ pub(crate) struct ServiceArguments {
     list: bool,
 }
 
-/// An entry of `muster redteam list` or `muster redteam service --list`.
+/// An entry of `muster dev redteam list` or `muster dev redteam service --list`.
 #[derive(Serialize)]
 struct Listed {
     name: &'static str,
@@ -83,7 +83,7 @@ pub(crate) struct FarmsArguments {
 
 #[derive(Args)]
 pub(crate) struct RunArguments {
-    /// The attacks to run (`muster redteam list`)
+    /// The attacks to run (`muster dev redteam list`)
     #[arg(value_name = "NAME", required_unless_present = "all", conflicts_with = "all")]
     names: Vec<String>,
     /// Run all attacks
@@ -215,8 +215,8 @@ impl RunArguments {
             let known = attacks().iter().find(|attack| attack.name == name);
             known.ok_or_else(|| {
                 let why = match service::CASES.iter().any(|case| case.name == name) {
-                    true => format!("`{name}` needs no cluster: run `muster redteam service {name}`"),
-                    false => format!("there is no attack `{name}`: see `muster redteam list`"),
+                    true => format!("`{name}` needs no cluster: run `muster dev redteam service {name}`"),
+                    false => format!("there is no attack `{name}`: see `muster dev redteam list`"),
                 };
                 coded(USAGE, why)
             })
@@ -241,7 +241,7 @@ impl ServiceArguments {
         {
             return Err(coded(
                 USAGE,
-                format!("there is no service case `{name}`: see `muster redteam service --list`"),
+                format!("there is no service case `{name}`: see `muster dev redteam service --list`"),
             ));
         }
         let is_wanted =

@@ -1,0 +1,95 @@
+//! Suggests commands: for a word that is not one, and in the cluster's advice.
+
+use super::spellings::{command_of, successor};
+use clap::Command;
+
+/// Each command with the verbs that people try for it.
+pub(super) const SYNONYMS: &[(&str, &str)] = &[
+    ("device revoke", "ban block blacklist disable deactivate kill"),
+    ("device restrict", "ban block suspend quarantine lock pause"),
+    ("device reinstate", "unban unblock unlock unrestrict unrevoke enable restore resume allow"),
+    ("device retire", "delete remove rm decommission scrap"),
+    ("device explain", "history why log logs diagnose"),
+    ("device mark-stolen", "stolen lost report-stolen"),
+    ("device label", "rename name tag"),
+    ("manifest import", "register enroll"),
+    ("find", "search lookup find"),
+    ("license pay", "extend prolong credit add-time topup payment"),
+    ("license hold", "freeze block disable"),
+    ("license lift", "unfreeze unblock unsuspend unpause unhold release enable reinstate"),
+    ("license cancellation", "end terminate expire revoke delete remove"),
+    ("license assign", "move attach swap bind replace"),
+    ("license detach", "unassign unbind"),
+    ("license set", "upgrade downgrade edit update plan set-plan"),
+    ("license create", "add new issue grant"),
+    ("license statement", "history payments"),
+    ("code issue", "create generate new add"),
+    ("code void", "revoke cancel delete invalidate disable"),
+    ("plan set", "create add new edit update"),
+    ("customer erase", "delete remove forget purge"),
+    ("token create", "add new issue renew"),
+    ("token revoke", "delete remove rm"),
+    ("token replace", "rotate"),
+    ("keys stage", "rotate"),
+    ("cluster certify", "renew renew-certs cert certs"),
+    ("cluster init", "create new"),
+    ("cluster extend", "add-node join"),
+    ("member remove", "delete rm remove-node leave"),
+    ("backup create", "take run now new save snapshot"),
+    ("backup restore", "recover verify check"),
+    ("flag clear", "close dismiss resolve ignore"),
+    ("case decide", "close resolve reverse uphold"),
+    ("approval approve", "accept confirm release"),
+    ("approval reject", "deny decline drop"),
+    ("rule adopt", "apply deploy load"),
+    ("rule remove", "delete disable"),
+    ("rule allow", "exempt whitelist allowlist"),
+    ("replay what-if", "backtest back-test"),
+    ("policy adopt", "apply deploy load set"),
+    ("rollout create", "start new deploy"),
+    ("rollout abort", "stop cancel rollback"),
+];
+
+/// The commands that an unknown verb may mean: those of the same noun, or else those of all nouns.
+pub(super) fn by_meaning(root: &Command, noun: &str, verb: &str) -> Vec<String> {
+    let synonyms = SYNONYMS.iter().filter(|(_, verbs)| verbs.split(' ').any(|it| it == verb));
+    let synonyms = Vec::from_iter(synonyms.map(|(path, _)| (*path).to_owned()));
+    let mut paths =
+        Vec::from_iter(synonyms.iter().filter(|path| path.split(' ').next() == Some(noun)).cloned());
+    if paths.is_empty() {
+        let nouns = root.get_subcommands().filter(|noun| noun.find_subcommand(verb).is_some());
+        let named = nouns.map(|noun| format!("{} {verb}", noun.get_name()));
+        paths.extend(named.map(|path| successor(&path).map_or(path, str::to_owned)).chain(synonyms));
+    }
+    paths.sort();
+    paths.dedup();
+    paths
+}
+
+/// Completes the commands in the cluster's advice. The cluster keeps their released form, which older consoles parse.
+pub(crate) fn complete(advice: &str) -> String {
+    let root = super::command();
+    let part = |text: &str| {
+        text.strip_prefix("muster ").map_or_else(|| text.to_owned(), |line| complete_line(&root, line))
+    };
+    Vec::from_iter(advice.split('`').map(part)).join("`")
+}
+
+fn complete_line(root: &Command, line: &str) -> String {
+    let mut line = match Vec::from_iter(line.split(' '))[..] {
+        ["license", "renew", license] => format!("license pay {license} --reference … --for …"),
+        _ => line
+            .replace("license transfer", "license assign")
+            .replace("operation approve", "approval approve"),
+    };
+    let (command, path) = command_of(root, &line);
+    let has_operand = line.get(path.len()..).is_some_and(|rest| !rest.is_empty() && !rest.starts_with(" -"));
+    for argument in command.get_arguments().filter(|it| it.is_required_set()) {
+        match argument.get_long().map(|name| format!(" --{name} ")) {
+            Some(flag) if !line.contains(&flag) => line += &format!("{flag}…"),
+            None if !has_operand => line += " …",
+            _ => {}
+        }
+    }
+    format!("muster {line}")
+}

@@ -1,0 +1,27 @@
+//! The license commands that help lists.
+
+use super::*;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn durations_and_codes_extend_a_license_and_a_repeated_payment_adds_nothing() {
+    let business = Business::start(&tests::programs().agent).await;
+    let created = business.json("license create --reference S-1 --customer C-1 --plan basic --reason new");
+    let id = created["license"]["license"].as_str().unwrap();
+    let change = |verb: &str, flags: &str| {
+        business.json(&format!("license {verb} {id} {flags} --reason test"));
+        business.json(&format!("license statement {id}"))
+    };
+    let days = |license: Value| (license["ends"].as_u64().unwrap() - now().as_millis()).div_ceil(DAY_MILLIS);
+    let paid =
+        ["a", "b", "b", "a"].map(|invoice| days(change("pay", &format!("--reference {invoice} --for 30d"))));
+    assert_eq!(paid, [30, 60, 60, 60]);
+    assert_eq!(days(change("hold", "pause --from 2d --for 5d")), 65);
+    business.json("code issue --count 1 --top-up --for 10d --reference card --out card.csv");
+    let codes = business.json("code list --reference card").to_string();
+    let code = codes.split('"').find(|text| text.starts_with("lic_")).unwrap();
+    assert_eq!(days(change("pay", &format!("--code {code}"))), 75);
+    assert_eq!(change("set", "--plan sports")["plan"], "sports");
+    assert_eq!(change("set", "--add-on films")["add_ons"], json!(["films"]));
+    assert_eq!(change("set", "--customer C-2")["customer"], "C-2");
+    assert_eq!(change("cancellation", "--now")["status"], "cancelled");
+}
