@@ -31,7 +31,7 @@ jobs:
         shell: bash
         # It is the first one with a commit in the table of releases.
         run: |
-          commit=$(awk -F '|' '{ gsub(/[^0-9a-z]/, "", $3) } $3 ~ /^[0-9a-f]+$/ { print $3; exit }' docs/releases.md)
+          commit=$(awk -F '|' '{ gsub(/[^0-9a-z]/, "", $3) } $3 ~ /^[0-9a-f]+$/ { print $3; exit }' docs/internals/releases.md)
           git -c safe.directory="$PWD" archive --prefix=release/ "$commit" | tar -x -C "$RUNNER_TEMP"
           cd "$RUNNER_TEMP/release"
           cargo build --locked --bin muster --bin muster-agent

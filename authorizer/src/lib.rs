@@ -7,7 +7,7 @@
 //!   server     HTTP, the stream relay, health and metrics
 //! ```
 //!
-//! The interface is in docs/authorizer-reference.md.
+//! The interface is in docs/reference/authorizer.md.
 
 pub mod cluster;
 pub mod config;

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Reports Stripe's payments, refunds and cancellations to muster. See docs/shop.md.
+"""Reports Stripe's payments, refunds and cancellations to muster. See docs/customers/billing.md.
 
 The handler stores nothing. Events may arrive late, twice, or in any order.
 """

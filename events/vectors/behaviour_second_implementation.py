@@ -1,4 +1,4 @@
-"""Plays `behaviour.json` with the small agent of `reference_agent.py`, which was written from docs/protocol.md alone.
+"""Plays `behaviour.json` with the small agent of `reference_agent.py`, which was written from docs/internals/protocol.md alone.
 
 Each case stands in for the network, the clock, the flash and the randomness of one terminal. What the agent sends must be the very
 bytes of the case, and what it wrote before that must be what the case has on flash.

@@ -1,4 +1,4 @@
-"""Checks envelope.json with another implementation, written from docs/protocol.md alone: every message is made again from
+"""Checks envelope.json with another implementation, written from docs/internals/protocol.md alone: every message is made again from
 its inputs and opened again from its bytes. HPKE is PyPI `pyhpke`, the rest PyPI `cryptography`.
 Run:  pip install cryptography pyhpke==0.6.5 && python3 envelope_second_implementation.py
 """

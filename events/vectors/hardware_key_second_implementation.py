@@ -1,4 +1,4 @@
-"""Recomputes vectors/hardware_key.json from docs/protocol.md (4.8, 4.11, 6.3), without any of our code."""
+"""Recomputes vectors/hardware_key.json from docs/internals/protocol.md (4.8, 4.11, 6.3), without any of our code."""
 
 import hashlib
 import hmac

@@ -1,4 +1,4 @@
-"""A small agent, written from docs/protocol.md: a terminal that activates, beats, resumes after each start and answers challenges.
+"""A small agent, written from docs/internals/protocol.md: a terminal that activates, beats, resumes after each start and answers challenges.
 
 It is made to be read beside that page and to try a port against; it keeps the rules that are demanded of every agent, and leaves
 out what an agent may leave out: spool, software update, license socket, TLS. Parts 1 to 3 of the page are in `reference_terminal.py`.
@@ -6,7 +6,7 @@ out what an agent may leave out: spool, software update, license socket, TLS. Pa
 Run:  pip install -r requirements.txt
       python3 reference_agent.py agent.toml --code XXXXX-XXXXX-XXXXX-XXXXX-X --beats 5
 
-`agent.toml` is that of `muster-agent` (docs/agent-configuration.md); the state lies in `reference.state` beside it.
+`agent.toml` is that of `muster-agent` (docs/reference/agent-settings.md); the state lies in `reference.state` beside it.
 """
 import argparse
 import itertools

@@ -1,4 +1,4 @@
-"""What a terminal is before it says anything, from docs/protocol.md: numbers and primitives, the boot check, NATS.
+"""What a terminal is before it says anything, from docs/internals/protocol.md: numbers and primitives, the boot check, NATS.
 
 Parts 1 to 3 of that page, for `reference_agent.py`.
 """

@@ -1,4 +1,4 @@
-"""Checks vectors/trust_bundle.json against docs/protocol.md (4.7, 4.12, 5.16, 6.6), without any of our code."""
+"""Checks vectors/trust_bundle.json against docs/internals/protocol.md (4.7, 4.12, 5.16, 6.6), without any of our code."""
 
 import hashlib
 import io

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Recomputes vectors/update.json from docs/protocol.md (4.10, 6.5, 7.4), without any of our code."""
+"""Recomputes vectors/update.json from docs/internals/protocol.md (4.10, 6.5, 7.4), without any of our code."""
 
 import hashlib
 import json

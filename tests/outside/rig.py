@@ -78,8 +78,8 @@ def cluster_script() -> str:
     def blocks(guide: str) -> list[str]:
         return re.findall(r"```sh\n(.*?)```", (ROOT / "docs" / guide).read_text(), re.DOTALL)
 
-    login, player = (next(it for it in blocks("authorizer.md") if word in it) for word in ["token create", "apps.player"])
-    script = "".join([*blocks("getting-started.md"), login, player])
+    login, player = (next(it for it in blocks("service/reverse-proxy.md") if word in it) for word in ["token create", "apps.player"])
+    script = "".join([*blocks("operate/single-host.md"), login, player])
     # The port between NATS servers is 3,000 above that for clients.
     nats = next(port for port in iter(free_port, 0) if port < 60000)
     script = script.replace("127.0.0.1:4222", f"127.0.0.1:{nats}")

@@ -57,7 +57,7 @@ impl CalloutStage {
     }
 }
 
-/// Builds the login described in docs/protocol.md: the user, its public key, and a signature of the connection's nonce.
+/// Builds the login described in docs/internals/protocol.md: the user, its public key, and a signature of the connection's nonce.
 #[must_use]
 pub fn signed(user: &str, key: &NatsKey, nonce: &[u8]) -> Auth {
     let mut auth = Auth::new();

@@ -1,4 +1,4 @@
-"""Standby, NATs, proxies, slow links and load balancers: docs/networks.md."""
+"""Standby, NATs, proxies, slow links and load balancers: docs/terminals/networks.md."""
 
 import os
 import re
@@ -216,8 +216,8 @@ def case_connection_limit():
 def case_haproxy():
     cluster = Cluster()
     stop(cluster.nats)
-    cluster.start_nats(block("networks.md", "proxy_protocol").replace("10.0.0.11", "127.0.0.1"))
-    Path("haproxy.cfg").write_text(block("networks.md", "send-proxy-v2").replace("10.0.0.11", "127.0.0.1"))
+    cluster.start_nats(block("terminals/networks.md", "proxy_protocol").replace("10.0.0.11", "127.0.0.1"))
+    Path("haproxy.cfg").write_text(block("terminals/networks.md", "send-proxy-v2").replace("10.0.0.11", "127.0.0.1"))
     start("haproxy", "haproxy -n 100 -f haproxy.cfg")
     cluster.until_ready()
     terminals = [Terminal(), Terminal()]

@@ -107,7 +107,7 @@ class Cluster:
     def start_site(self, environment: str = "") -> None:
         start("authorizer", f"env {environment} muster authorizer --context edge/context.json --state-dir edge/state")
         shell(f"mkdir site; cp '{ROOT}'/ops/deploy/proxies/nginx/muster-*.conf site")
-        config = block("authorizer.md", "pid nginx.pid").split("<<'END'")[1].split("\nEND")[0]
+        config = block("service/reverse-proxy.md", "pid nginx.pid").split("<<'END'")[1].split("\nEND")[0]
         Path("site/nginx.conf").write_text(config.replace("127.0.0.1:8080", "8080"))
         start("nginx", 'nginx -p "$PWD/site" -c nginx.conf -g "daemon off; user root;"')
         until("the authorizer is ready", lambda: shell("curl -fs http://127.0.0.1:7600/health/ready; echo"))

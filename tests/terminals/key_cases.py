@@ -1,4 +1,4 @@
-"""Slow, failed and replaced chips: docs/hardware-keys.md."""
+"""Slow, failed and replaced chips: docs/terminals/hardware-keys.md."""
 
 import json
 import signal

@@ -110,7 +110,7 @@ class Rig:
         until("the authorizer is ready", lambda: shell("curl -fs https://tv.paid.example/muster/jwks.json http://127.0.0.1:7600/health/ready --fail-early"))
 
     def start_edge(self):
-        """The files of docs/cdn.md."""
+        """The files of docs/service/streams.md."""
         config = (ROOT / "ops/deploy/cdn/haproxy.cfg").read_text()
         Path("haproxy.cfg").write_text(config.replace("/etc/haproxy", os.getcwd()).replace("edge.pem", "site.pem").replace(":443", f"{EDGE}:443"))
         reload = "if [ -e haproxy.pid ]; then kill -USR2 $(cat haproxy.pid); else haproxy -W -D -f $PWD/haproxy.cfg -p $PWD/haproxy.pid; fi"

@@ -1,4 +1,4 @@
-"""Whatever plays directly also plays through the local proxy: docs/local-proxy.md and docs/cdn.md."""
+"""Whatever plays directly also plays through the local proxy: docs/terminals/players.md and docs/service/streams.md."""
 
 import contextlib
 import http.client

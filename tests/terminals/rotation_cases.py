@@ -1,4 +1,4 @@
-"""The drills for docs/stolen-keyring.md and docs/new-address.md. They run the commands of those pages."""
+"""The drills for docs/operate/theft.md and docs/operate/new-address.md. They run the commands of those pages."""
 
 import json
 import re
@@ -141,7 +141,7 @@ class Thief:
 
 
 def case_stolen_keyring():
-    drill = Drill("stolen-keyring.md")
+    drill = Drill("operate/theft.md")
     player, stock = Player(drill.terminal()), drill.terminal()
     off, cut_before, cut_after, victim = (drill.switched_off() for _ in range(4))
     # The others are switched off before their first heartbeat.
@@ -235,7 +235,7 @@ def case_new_address():
     Path("hosts").write_text(f"127.0.0.1 localhost\n{HOST} old.example new.example\n")
     # Each case has a mount namespace of its own.
     shell("mount --bind hosts /etc/hosts")
-    drill = Drill("new-address.md", "--nats-name old.example", nodes=3)
+    drill = Drill("operate/new-address.md", "--nats-name old.example", nodes=3)
     player, off, stock = Player(drill.terminal()), drill.switched_off(), drill.terminal()
 
     def until_it_has_followed(terminal):
@@ -282,7 +282,7 @@ def case_new_address():
 
 def case_firmware_moves_the_terminal():
     """A bundle names server B, firmware moves the terminal to C, and another bundle follows."""
-    drill = Drill("new-address.md")
+    drill = Drill("operate/new-address.md")
     terminal = drill.terminal()
     b, c = f"tls://{HOST}:4222", f"wss://{HOST}"
     terminal.activate()

@@ -1,4 +1,4 @@
-"""Full, failed and slow flash, factory resets, and the state's lock: docs/porting.md."""
+"""Full, failed and slow flash, factory resets, and the state's lock: docs/terminals/porting.md."""
 
 import os
 import time
@@ -98,7 +98,7 @@ def case_no_space_for_two_copies():
 
 
 def case_partition_that_was_always_full():
-    drill = Drill("new-address.md")
+    drill = Drill("operate/new-address.md")
     terminal = drill.terminal()
     state = Path(terminal.name, "state")
     shell(f"mount -t tmpfs -o size=1m,mode=700 data {state}; ! cat /dev/zero >{state}/film")

@@ -1,4 +1,4 @@
-"""The shipped unit and the drop-in of docs/hardware-keys.md under systemd, in a virtual machine that shares no files with its host."""
+"""The shipped unit and the drop-in of docs/terminals/hardware-keys.md under systemd, in a virtual machine that shares no files with its host."""
 
 import re
 from pathlib import Path
@@ -69,7 +69,7 @@ def build_disk(terminal, drop_in):
         cp --parents cluster/cluster.public.json factory/lots/*/lot.firmware.json root/etc
         sed -i 's,"state","/var/lib/muster",; s,license.sock,/run/muster/&,; s,../tpm/socket,/dev/tpmrm0,' root/etc/muster/agent.toml
     """)
-    [rule] = re.findall(r"udev rule `(.*?)`", (ROOT / "docs/hardware-keys.md").read_text())
+    [rule] = re.findall(r"udev rule `(.*?)`", (ROOT / "docs/terminals/hardware-keys.md").read_text())
     for name, text in {
         "init": INIT,
         "check": CHECK,
@@ -103,7 +103,7 @@ def boot(name, drop_in):
 
 def slow_case_late_tpm_driver():
     Cluster().start_site()
-    drop_in = block("hardware-keys.md", "DeviceAllow")
+    drop_in = block("terminals/hardware-keys.md", "DeviceAllow")
     assert boot("guide", drop_in) == ["inactive without the device", "token, 0 crashes"]
 
     # Without the ordering, the device policy blocks the agent until it is restarted.

@@ -1,4 +1,4 @@
-"""The traffic budget of docs/networks.md, in IP bytes of both directions."""
+"""The traffic budget of docs/terminals/networks.md, in IP bytes of both directions."""
 
 import re
 import time

@@ -73,7 +73,7 @@ impl Follower {
         if let Some(generation) = page.generation().filter(|generation| self.replaced.contains(generation)) {
             self.api.avoid_last_node();
             bail!(
-                "ignoring a node of generation {generation}, which a restore has replaced (docs/fencing.md)"
+                "ignoring a node of generation {generation}, which a restore has replaced (docs/reference/restore.md)"
             );
         }
         let mut refreshed = Ok(());

@@ -41,7 +41,7 @@ impl Rotation {
             anyhow::ensure!(
                 offered.oldest >= known.oldest || offered.oldest > known.stolen_through,
                 "ignoring a node that uses {name} {}, which was stolen and retired; give the nodes the current \
-                 keyring (docs/authorizer-reference.md)",
+                 keyring (docs/reference/authorizer.md)",
                 offered.oldest
             );
             offered.stolen_through = offered.stolen_through.max(known.stolen_through);

@@ -242,7 +242,7 @@ async fn report(shared: Arc<Shared>, api: Api, instance: String, stopping: Cance
             Ok(receipt) if std::mem::replace(&mut has_rules, receipt.has_rules) && !receipt.has_rules => {
                 tracing::warn!(
                     "no adopted detection rule (scenario) counts usage reports, so attacks are limited but \
-                     not flagged; see docs/authorizer.md"
+                     not flagged; see docs/service/reverse-proxy.md"
                 );
             }
             Err(error) if !has_failed => tracing::warn!("{}", format!("{error:#}").replace('\n', " ")),

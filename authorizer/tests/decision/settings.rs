@@ -10,7 +10,7 @@ fn load(text: &str) -> Result<Config, String> {
 
 #[test]
 fn the_documented_defaults_are_the_defaults() {
-    let page = include_str!("../../../docs/authorizer-reference.md");
+    let page = include_str!("../../../docs/reference/authorizer.md");
     let rows =
         page.split("| Setting |").nth(1).unwrap().lines().skip(3).take_while(|line| line.starts_with('|'));
     let mut text = String::new();

@@ -155,8 +155,8 @@ impl Nodes {
             REFUSED,
             format!(
                 "node {node} has no data, but belongs to a cluster that has run before, so nothing was bootstrapped. \
-                 Mount its disk, or replace it (docs/members.md). If a majority is lost, restore a backup \
-                 (docs/recovery.md)"
+                 Mount its disk, or replace it (docs/operate/nodes.md). If a majority is lost, restore a backup \
+                 (docs/operate/recovery.md)"
             ),
         ))
     }

@@ -133,7 +133,7 @@ impl Regions {
         if self.nats_servers.is_empty() {
             return Err(usage(
                 "the cluster was created without --nats-host, so its directory has no NATS servers. \
-                 To change servers that you configured yourself, see docs/nats.md",
+                 To change servers that you configured yourself, see docs/operate/nats.md",
             ));
         }
         Ok(())

@@ -30,7 +30,7 @@ impl HostReplacement {
         let template = configs
             .into_values()
             .next()
-            .ok_or_else(|| usage("--replaces: no other node is left; see docs/recovery.md"))?;
+            .ok_or_else(|| usage("--replaces: no other node is left; see docs/operate/recovery.md"))?;
         Ok(HostReplacement { old: read_node_config(&old)?, template })
     }
 

@@ -269,7 +269,7 @@ static bool from_hex(const char *text, uint8_t *bytes, size_t count) {
 }
 
 #ifdef MUSTER_WITH_OPENSSL
-/* docs/protocol.md 6.3 has the signed bytes. */
+/* docs/internals/protocol.md 6.3 has the signed bytes. */
 static bool proves(const muster_token *token, const char *app, const uint8_t *nonce) {
     static const char label[] = "muster v1 license proof";
     /* SubjectPublicKeyInfo of P-384 (RFC 5480). The 97 bytes of the point follow these 23. */
@@ -345,7 +345,7 @@ muster_result muster_get_session_proof(muster_client *client, const char *app, c
     return result;
 }
 
-/* Access tokens. docs/authorizer-reference.md has the protocol. */
+/* Access tokens. docs/reference/authorizer.md has the protocol. */
 
 #ifdef MUSTER_WITH_CURL
 static size_t collect_body(char *bytes, size_t size, size_t count, void *context) {

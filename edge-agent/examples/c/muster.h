@@ -1,4 +1,4 @@
-/* Client library for the muster agent's socket, for C99 and C++ on Linux. See docs/middleware.md.
+/* Client library for the muster agent's socket, for C99 and C++ on Linux. See docs/reference/agent.md.
  *
  * Compile muster.c into your program. It depends only on libc, allocates no memory, keeps no global state, and never
  * raises SIGPIPE. Every call returns within its timeout. Use a separate muster_client in each thread.
@@ -67,7 +67,7 @@ typedef struct {
     uint64_t license_ends; /* When the subscription ends; 0 if it never does, or if that is unknown. */
 } muster_state;
 
-/* The license token and its proof. Your server verifies them as described in docs/protocol.md, section 6.3. */
+/* The license token and its proof. Your server verifies them as described in docs/internals/protocol.md, section 6.3. */
 typedef struct {
     char token[1537];
     char device_key[195]; /* hexadecimal */

@@ -1,4 +1,4 @@
-//! Gets and renews the access token for a service behind `muster authorizer` (`docs/authorizer-reference.md`). This
+//! Gets and renews the access token for a service behind `muster authorizer` (`docs/reference/authorizer.md`). This
 //! code runs as the player's user, outside the agent, and uses only the socket's request for the license token.
 //!
 //! ```text

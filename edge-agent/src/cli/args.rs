@@ -141,7 +141,7 @@ pub enum KeyOperation {
 
 #[derive(Debug, clap::Args)]
 pub struct UpdateArgs {
-    /// Install this signed offer: a file from `muster rollout sign`, or the raw format in docs/protocol.md section 6.5.
+    /// Install this signed offer: a file from `muster rollout sign`, or the raw format in docs/internals/protocol.md section 6.5.
     #[arg(long)]
     pub offer: Option<PathBuf>,
 }

@@ -43,7 +43,7 @@ macro_rules! findings {
 
 findings! {
     ConfigRead = "CONFIG_READ", Fine, "";
-    ConfigInvalid = "CONFIG_INVALID", Problem, "correct the line shown; docs/agent-configuration.md lists every field";
+    ConfigInvalid = "CONFIG_INVALID", Problem, "correct the line shown; docs/reference/agent-settings.md lists every field";
     PermissionsTooWide = "PERMISSIONS_TOO_WIDE", Problem, "remove the excess permissions (chmod), and make the agent's user or root the owner of the file (chown)";
     ClusterKeysPinned = "CLUSTER_KEYS_PINNED", Fine, "";
     ClusterFileInvalid = "CLUSTER_FILE_INVALID", Problem, "install the cluster file that `muster keys public` writes, and make it readable by the agent's user (mode 0644)";

@@ -1,4 +1,4 @@
-//! The terminal's hardware key: in a TPM 2.0, or behind a helper command. `docs/hardware-keys.md` describes both.
+//! The terminal's hardware key: in a TPM 2.0, or behind a helper command. `docs/terminals/hardware-keys.md` describes both.
 //!
 //! A chip may be slow or hang, so every operation has a time limit and none blocks the agent's loop. Nothing stays open between
 //! two operations, so a chip that was reset or suspended needs no special handling.

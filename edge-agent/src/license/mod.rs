@@ -1,5 +1,5 @@
 //! The license socket. Other programs on the terminal use it to read the terminal's state, get the license token, and
-//! submit the activation code. Each connection carries one request and one response (`docs/middleware.md`).
+//! submit the activation code. Each connection carries one request and one response (`docs/reference/agent.md`).
 //!
 //! ```text
 //!  app ──▶ socket.rs ──▶ gate.rs (uid, app, rate) ──▶ the agent's loop ──▶ the state machine

@@ -7,7 +7,7 @@ use events::service::{CustomerAction, ServiceReason};
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// Later versions may add fields. `docs/middleware.md` describes each.
+/// Later versions may add fields. `docs/reference/agent.md` describes each.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TerminalState {
     /// Whether an app would get a valid license token now, and the cluster has not refused the terminal because of its

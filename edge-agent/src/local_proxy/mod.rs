@@ -1,4 +1,4 @@
-//! A loopback HTTP proxy that adds the access token to the requests of an unmodified player (`docs/local-proxy.md`).
+//! A loopback HTTP proxy that adds the access token to the requests of an unmodified player (`docs/terminals/players.md`).
 //! Like [`crate::access`], it runs as the player's user, outside the agent.
 //!
 //! ```text

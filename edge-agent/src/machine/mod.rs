@@ -15,7 +15,7 @@
 //! ```
 //!
 //! A *sealed* message is encrypted and authenticated. Anyone can forge an *unsealed* one, so it is only a hint. Rule
-//! numbers refer to `docs/protocol.md`.
+//! numbers refer to `docs/internals/protocol.md`.
 //!
 //! Invariants:
 //! - Nothing is transmitted before the state that it depends on is durable.

@@ -1,5 +1,5 @@
 //! Decides whether the terminal accepts an offer, as a pure function of the offer's bytes and the terminal's state. The
-//! checks follow the order in docs/protocol.md section 5.11, so no field is read before the signature is verified.
+//! checks follow the order in docs/internals/protocol.md section 5.11, so no field is read before the signature is verified.
 
 use events::identity::key::PublicKey;
 use events::ids::LotId;

@@ -1,4 +1,4 @@
-//! `docs/agent-configuration.md` lists every field that the agent understands, with its default, and no other.
+//! `docs/reference/agent-settings.md` lists every field that the agent understands, with its default, and no other.
 
 use edge_agent::license::LICENSE_SOCKET;
 use edge_agent::machine::Settings;
@@ -6,7 +6,7 @@ use edge_agent::shell::config::Config;
 use events::vocabulary::shared::ComponentKind;
 use std::collections::{BTreeMap, BTreeSet};
 
-const DOCUMENT: &str = include_str!("../../../docs/agent-configuration.md");
+const DOCUMENT: &str = include_str!("../../../docs/reference/agent-settings.md");
 
 /// Parses the first table below `heading`. Maps each row's first cell to all its cells, without backticks.
 fn table(heading: &str) -> BTreeMap<String, Vec<String>> {

@@ -127,7 +127,7 @@ fn an_example_hook_fails_if_its_installer_fails_but_not_if_the_restart_request_f
 #[test]
 fn the_mender_example_of_the_docs_commits_only_after_the_reboot() {
     use std::os::unix::fs::PermissionsExt;
-    let (folder, docs) = (tempfile::tempdir().unwrap(), include_str!("../../../docs/software-update.md"));
+    let (folder, docs) = (tempfile::tempdir().unwrap(), include_str!("../../../docs/terminals/updates.md"));
     let (stub, run_folder) = (folder.path().join("mender-update"), folder.path().to_str().unwrap());
     std::fs::write(&stub, "#!/bin/sh\necho \"$1\"\nexit \"$STATUS\"\n").unwrap();
     std::fs::set_permissions(&stub, std::fs::Permissions::from_mode(0o755)).unwrap();

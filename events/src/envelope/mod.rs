@@ -1,4 +1,4 @@
-//! The wire messages between devices and the cluster, for both ends. `docs/protocol.md` specifies the bytes.
+//! The wire messages between devices and the cluster, for both ends. `docs/internals/protocol.md` specifies the bytes.
 //!
 //! In identifiers, `seal` means authenticated encryption, and `open` means decryption with verification.
 //!

@@ -3,7 +3,7 @@
 use crate::vocabulary::shared::plain_enum;
 
 plain_enum! {
-    /// The refusals that an app can get; `docs/protocol.md` 6.3 says what to do about each.
+    /// The refusals that an app can get; `docs/internals/protocol.md` 6.3 says what to do about each.
     LicenseRefusal {
         /// The request is malformed or too long.
         Malformed = 1 => "MALFORMED",

@@ -1,4 +1,4 @@
-//! Compares the tables of numbers, sizes, limits and labels in `docs/protocol.md` with the code, so that the two cannot
+//! Compares the tables of numbers, sizes, limits and labels in `docs/internals/protocol.md` with the code, so that the two cannot
 //! drift apart.
 
 #![allow(clippy::disallowed_methods, reason = "a test that reads sources; the library touches no file")]
@@ -20,7 +20,7 @@ use events::vocabulary::shared::{ComponentKind, Factor, Legitimacy, OperationKin
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-const DOCUMENT: &str = include_str!("../../../docs/protocol.md");
+const DOCUMENT: &str = include_str!("../../../docs/internals/protocol.md");
 
 /// The rows of the first table below a heading, as cells without backticks; its head and rule are left out.
 fn table(heading: &str) -> Vec<Vec<String>> {

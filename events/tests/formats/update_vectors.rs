@@ -1,4 +1,4 @@
-//! Vectors of software update, which `vectors/update_second_implementation.py` recomputes from `docs/protocol.md` alone.
+//! Vectors of software update, which `vectors/update_second_implementation.py` recomputes from `docs/internals/protocol.md` alone.
 //! `MUSTER_WRITE_GOLDEN=1` writes the file if it is missing, and never touches one that is there.
 
 #![allow(clippy::disallowed_methods, reason = "a test that keeps its vectors; the library touches no file")]

@@ -5,7 +5,7 @@ use projector::Change;
 use projector::view::{FlagSubject, LicenseState, RolloutEnding, RolloutStatus};
 use serde::Serialize;
 
-/// All kinds and their names. `docs/webhooks.md` lists them; a test compares the two.
+/// All kinds and their names. `docs/reference/webhooks.md` lists them; a test compares the two.
 macro_rules! event_kinds {
     ($($kind:ident = $name:literal,)*) => {
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! Decides whether this node's history may serve (docs/fencing.md). `node::fencing` feeds it with messages.
+//! Decides whether this node's history may serve (docs/reference/restore.md). `node::fencing` feeds it with messages.
 //!
 //! ```text
 //!   Restoring ── new generation ──▶ open, takeover pending ── no predecessor replies ──▶ open, statement signed

@@ -1,5 +1,5 @@
 //! Explains to agent developers which check rejected a message. It logs a debug line (`muster::refused`) that names the
-//! deciding rule in docs/protocol.md. With `limits.danger_explain_refusals`, it also sends that text to the sender, on
+//! deciding rule in docs/internals/protocol.md. With `limits.danger_explain_refusals`, it also sends that text to the sender, on
 //! its reply subject with the suffix `.why`.
 //!
 //! Rejections themselves deliberately reveal less (protocol.md rule 16), so the message is checked again here, but only

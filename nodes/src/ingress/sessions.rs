@@ -135,7 +135,7 @@ mod tests {
         assert!(sessions.unproven.young.len() + sessions.unproven.old.len() <= 2 * UNPROVEN_MAX);
     }
 
-    /// docs/planning.md states these figures.
+    /// docs/operate/planning.md states these figures.
     #[test]
     fn the_default_cache_holds_a_million_sessions_in_200_megabytes_per_generation() {
         let sessions = crate::config::Limits::default().sessions_kept;

@@ -88,7 +88,7 @@ fn regions_that_do_not_fit(config: &NodeConfig, members: &[Member]) -> Vec<Strin
         misfits.push(format!(
             "`region` is {}, but the cluster has this node in {}, so the members disagree on where the \
              leader belongs. Set `region = \"{1}\"`. To move a node to another region, add a new member \
-             there and remove this one (docs/members.md)",
+             there and remove this one (docs/operate/nodes.md)",
             config.region, own.region
         ));
     }

@@ -33,7 +33,7 @@ pub enum StorageError {
     #[error(
         "{path} was deleted or replaced while the node was writing to it. Find the cause, then start the \
          node: it repairs its log from the other members. If a majority lost their files, see \
-         docs/recovery.md"
+         docs/operate/recovery.md"
     )]
     Deleted { path: PathBuf },
     #[error(
@@ -81,7 +81,7 @@ pub enum StorageError {
         "the newest complete snapshot in {dir} is at {found}, but the log is purged through {floor}, so \
          Raft cannot read the entries in between. Nothing was changed. Restore the newest snapshot from a \
          copy of this node's data directory. Otherwise this node is permanently lost, and the others \
-         continue without it (docs/members.md)"
+         continue without it (docs/operate/nodes.md)"
     )]
     SnapshotBelowFloor { dir: PathBuf, found: u64, floor: u64 },
     #[error(
@@ -89,8 +89,8 @@ pub enum StorageError {
          gone, or `muster cluster init` did not create this directory. A wiped node must not vote again \
          under its old id. Check that its disk is mounted and that `data_directory` points to it. Otherwise \
          this node is permanently lost: replace it with `muster cluster extend`, `muster member add` and \
-         `muster member remove {node}` (docs/members.md). If a majority is lost, or this node was created \
-         by `muster backup replace`, restore it first (docs/recovery.md)"
+         `muster member remove {node}` (docs/operate/nodes.md). If a majority is lost, or this node was created \
+         by `muster backup replace`, restore it first (docs/operate/recovery.md)"
     )]
     NoBootstrapFile { path: PathBuf, node: NodeId },
     #[error(
@@ -116,7 +116,7 @@ pub enum StorageError {
     ManifestMalformed { path: PathBuf, offset: u64, why: String },
     #[error(
         "the archive {archive} is mixed: {next} does not continue the previous segment. They belong to two \
-         histories, from before and after a restore (see docs/operating.md)"
+         histories, from before and after a restore (see docs/operate/packages.md)"
     )]
     MixedArchive { archive: PathBuf, next: PathBuf },
     #[error("rejected entry {index}, which a peer sent to repair this log: {why}")]
@@ -132,7 +132,7 @@ pub enum StorageError {
 #[error(
     "{path} is corrupt at offset {offset}: {what}. Nothing was changed. Keep the damaged file, and restore \
      it from a copy of this node's data directory. Otherwise this node is permanently lost, and the others \
-     continue without it (docs/members.md)"
+     continue without it (docs/operate/nodes.md)"
 )]
 pub struct Corruption {
     pub path: PathBuf,

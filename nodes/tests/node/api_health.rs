@@ -182,10 +182,10 @@ async fn metrics_are_openmetrics_text_with_every_name_documented_and_no_device_i
     assert!(text.ends_with("# EOF\n"), "{text}");
     assert!(text.contains("\nmuster_raft_leads 1\n") && text.contains("\nmuster_node_ready "), "{text}");
     assert!(!text.contains("dev_") && !text.contains("lic_"), "{text}");
-    let document = include_str!("../../../docs/metrics.md");
+    let document = include_str!("../../../docs/reference/metrics.md");
     let served_names = families(&text);
     for name in &served_names {
-        assert!(document.contains(&format!("`{name}`")), "docs/metrics.md lacks {name}");
+        assert!(document.contains(&format!("`{name}`")), "docs/reference/metrics.md lacks {name}");
     }
     for name in [
         "muster_disk_fsync_seconds",

@@ -168,7 +168,7 @@ fn a_short_token_is_refused() {
 
 /// The reference of all fields: (field, default) of each row.
 fn reference() -> Vec<(&'static str, &'static str)> {
-    let rows = include_str!("../../../docs/node-configuration.md")
+    let rows = include_str!("../../../docs/reference/node-settings.md")
         .lines()
         .filter_map(|line| line.strip_prefix("| `"));
     rows.map(|row| {

@@ -333,7 +333,9 @@ async fn a_node_reports_its_receivers_so_that_differences_between_nodes_are_foun
 /// (name, …) of each row of the guide.
 #[test]
 fn the_guide_names_every_event_and_no_other() {
-    let rows = include_str!("../../../docs/webhooks.md").lines().filter_map(|line| line.strip_prefix("| `"));
+    let rows = include_str!("../../../docs/reference/webhooks.md")
+        .lines()
+        .filter_map(|line| line.strip_prefix("| `"));
     let documented: Vec<&str> =
         rows.filter_map(|row| row.split('`').next()).filter(|name| name.contains('.')).collect();
     let mut known: Vec<&str> = EventKind::ALL.iter().map(|kind| kind.as_str()).collect();

@@ -1,5 +1,5 @@
 # One node. Each node has its own keys, volumes and lifecycle, so it is a StatefulSet with one replica. Replace NODE with its id.
-# The volumes are sized for 100,000 terminals and 80 days; see docs/planning.md.
+# The volumes are sized for 100,000 terminals and 80 days; see docs/operate/planning.md.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:

@@ -370,7 +370,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "NATS_LOGIN_FLOOD at {{ $labels.instance }}: a NATS server is at or near its login rate limit, because of a flood of connections or a fleet that reconnects"
-          next_step: "unless terminals are returning after an outage, list the busy addresses on that host with `nft list set inet muster busy_v4`; if that fails, load the login rules (docs/nats.md)"
+          next_step: "unless terminals are returning after an outage, list the busy addresses on that host with `nft list set inet muster busy_v4`; if that fails, load the login rules (docs/operate/nats.md)"
           runbook: docs/troubles.md#nats_login_flood
       - alert: MusterNatsServerFails
         expr: muster_trouble{code="NATS_SERVER_FAILS"} == 1
@@ -450,7 +450,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "STOLEN_KEYS_ACCEPTED at {{ $labels.instance }}: keys that were declared stolen are still accepted"
-          next_step: "run `muster keys status`, and finish the steps in docs/stolen-keyring.md"
+          next_step: "run `muster keys status`, and finish the steps in docs/operate/theft.md"
           runbook: docs/troubles.md#stolen_keys_accepted
       - alert: MusterSecretsWithoutKey
         expr: muster_trouble{code="KEYS_LACKING"} == 1

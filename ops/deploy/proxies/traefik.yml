@@ -1,7 +1,7 @@
 # Dynamic configuration that protects the service at 127.0.0.1:8081 with the authorizer at 127.0.0.1:7600:
 #   cp traefik.yml /etc/traefik/muster.yml    # Traefik takes a file named traefik.yml for its static configuration
 #   traefik --entrypoints.web.address=:8080 --providers.file.filename=/etc/traefik/muster.yml
-# See docs/authorizer.md.
+# See docs/service/reverse-proxy.md.
 http:
   routers:
     # Nonces, sessions and public keys. Clients can reach no other route of the authorizer.

@@ -67,7 +67,7 @@ fn an_alias_works_wherever_the_global_flags_are() {
 #[test]
 fn hidden_commands_exist_and_are_on_the_compatibility_page() {
     let root = command();
-    let page = std::fs::read_to_string("../docs/compatibility.md").unwrap();
+    let page = std::fs::read_to_string("../docs/reference/compatibility.md").unwrap();
     for (old, new) in ALIASES.iter().chain(SUPERSEDED) {
         assert!(page.contains(&format!("| `{old}` | `{new}` |")) && is_current(&root, new), "{old}");
     }

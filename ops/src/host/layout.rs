@@ -182,7 +182,7 @@ fn keyring(plan: &mut Plan, part: &NodePart) -> Result<Option<String>> {
     let stored = format!("{CREDENTIAL_STORE}/{name}");
     if !plan.on_disk(&stored).is_file() {
         plan.warnings.push(format!(
-            "{stored} is missing. Create it, or load that credential with your own drop-in (docs/keys.md)"
+            "{stored} is missing. Create it, or load that credential with your own drop-in (docs/operate/keys.md)"
         ));
         return Ok(None);
     }
@@ -203,7 +203,7 @@ fn require_cluster(file: &Path, found: ClusterId, expected: ClusterId) -> Result
         return Ok(());
     }
     Err(usage(format!(
-        "{} belongs to cluster {found}, but the bundle is for {expected}; see \"Start over\" in docs/production.md",
+        "{} belongs to cluster {found}, but the bundle is for {expected}; see \"Start over\" in docs/operate/installation.md",
         file.display()
     )))
 }

@@ -183,7 +183,7 @@ pub struct UnfinishedUpdate {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct RefusedView {
-    /// As in docs/protocol.md, such as `CODE_REFUSED`.
+    /// As in docs/internals/protocol.md, such as `CODE_REFUSED`.
     pub reason: String,
     pub source: SourceId,
     pub count: u64,

@@ -45,12 +45,12 @@ fn each_shipped_scenario_passes_its_test_cases_and_flags_no_legitimate_device() 
 #[test]
 fn each_documented_rule_detects_its_fraud_and_no_rule_flags_the_legitimate_counterpart() {
     check_examples(
-        include_str!("../../../docs/frauds/rules.toml"),
-        include_str!("../../../docs/frauds/rules.cases.toml"),
+        include_str!("../../../docs/examples/rules/rules.toml"),
+        include_str!("../../../docs/examples/rules/rules.cases.toml"),
     );
     check_examples(
-        include_str!("../../../docs/frauds/noisy.toml"),
-        include_str!("../../../docs/frauds/noisy.cases.toml"),
+        include_str!("../../../docs/examples/rules/noisy.toml"),
+        include_str!("../../../docs/examples/rules/noisy.cases.toml"),
     );
 }
 
@@ -71,15 +71,15 @@ fn check_examples(rules: &str, cases: &str) {
 /// If this fails because a rule has improved, move the case to the shipped ones.
 #[test]
 fn each_known_miss_is_missed_by_all_stable_scenarios_and_is_documented() {
-    let misses = cases::read(include_str!("../../../docs/frauds/known-misses.cases.toml")).unwrap();
+    let misses = cases::read(include_str!("../../../docs/examples/rules/known-misses.cases.toml")).unwrap();
     for case in &misses {
         let tried = case.run(&shipped()).unwrap();
         let is_reported_only = |flag: &FlagView| flag.found.as_ref().is_some_and(|found| found.reports_only);
         assert!(tried.flags.iter().all(is_reported_only), "{}: {:#?}", case.name, tried.flags);
-        assert!(include_str!("../../../docs/red-team.md").contains(&case.name), "{}", case.name);
+        assert!(include_str!("../../../docs/internals/simulations.md").contains(&case.name), "{}", case.name);
     }
 }
 
 pub(crate) fn with_noisy_examples() -> ScenarioSet {
-    shipped().with(&ScenarioSet::read(include_str!("../../../docs/frauds/noisy.toml")).unwrap())
+    shipped().with(&ScenarioSet::read(include_str!("../../../docs/examples/rules/noisy.toml")).unwrap())
 }

@@ -319,7 +319,7 @@ fn no_source_file_has_unfinished_work_markers() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// The number of protocol rules in docs/protocol.md. Each has a test named after its number.
+/// The number of protocol rules in docs/internals/protocol.md. Each has a test named after its number.
 const PROTOCOL_RULES: u32 = 25;
 
 #[test]

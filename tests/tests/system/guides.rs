@@ -16,7 +16,7 @@ fn the_factory_guide_provisions_a_unit_from_scratch() {
     let path = format!("{}:{}", muster.parent().unwrap().display(), std::env::var("PATH").unwrap());
     let before = "muster cluster init --dir cluster --nats nats://127.0.0.1:4222";
     let ran = Command::new("sh")
-        .args(["-eux", "-c", &format!("{before}\n{}", script("docs/factory.md"))])
+        .args(["-eux", "-c", &format!("{before}\n{}", script("docs/terminals/factory.md"))])
         .current_dir(dir.path())
         .env("PATH", path)
         .env_remove("MUSTER_CONTEXT")
@@ -41,7 +41,7 @@ fn the_ca_of_the_nats_guide_and_musters_cas_pass_a_strict_check() {
         openssl verify -x509_strict -purpose sslserver -CAfile new/ca.pem c/nodes/1/node.pem
         openssl verify -x509_strict -purpose sslserver -CAfile new/nats-ca.pem c/nats/*/tls.pem
         openssl verify -x509_strict -verify_hostname balancer.example -CAfile c/nats-ca.pem new/tls.pem";
-    let guide = std::fs::read_to_string(tests::root().join("docs/nats.md")).unwrap();
+    let guide = std::fs::read_to_string(tests::root().join("docs/operate/nats.md")).unwrap();
     let by_hand = guide.split("```").find_map(|block| block.strip_prefix("sh\nopenssl ")).unwrap();
     let mut shell = Command::new("sh");
     shell.args(["-eux", "-c", &format!("openssl {by_hand}{checks}")]).arg(tests::muster());
@@ -54,7 +54,7 @@ fn the_ca_of_the_nats_guide_and_musters_cas_pass_a_strict_check() {
 fn the_first_guide_leads_from_scratch_to_an_activated_terminal() {
     let dir = tempfile::tempdir().unwrap();
     let [nats, peers, api] = crate::support::ports_of_a_small_cluster();
-    let commands = script("docs/getting-started.md")
+    let commands = script("docs/operate/single-host.md")
         .replace("127.0.0.1:4222", &format!("127.0.0.1:{nats}"))
         .replace("--nodes 1", &format!("--nodes 1 --peers-port {peers} --api-port {api}"));
     let folders =

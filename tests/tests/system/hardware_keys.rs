@@ -2,7 +2,7 @@
 
 use crate::shell::{Shell, blocks};
 
-const GUIDE: &str = "docs/hardware-keys.md";
+const GUIDE: &str = "docs/terminals/hardware-keys.md";
 
 /// `agent NAME ARGUMENT...` runs a command on the terminal in the folder NAME.
 const FUNCTIONS: &str = r#"
@@ -88,7 +88,7 @@ fn shell_with(programs: &str) -> Option<Shell> {
 /// The commands of the getting-started guide, followed by those that create an authorizer's login.
 fn getting_started() -> String {
     let [nats, peers, api] = crate::support::ports_of_a_small_cluster();
-    (blocks("docs/getting-started.md", "sh").concat() + &blocks("docs/authorizer.md", "sh")[1])
+    (blocks("docs/operate/single-host.md", "sh").concat() + &blocks("docs/service/reverse-proxy.md", "sh")[1])
         .replace("127.0.0.1:4222", &format!("127.0.0.1:{nats}"))
         .replace("--nodes 1", &format!("--nodes 1 --peers-port {peers} --api-port {api}"))
 }

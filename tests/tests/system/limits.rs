@@ -80,7 +80,7 @@ fn product(text: &str) -> u64 {
 #[test]
 fn the_table_of_limits_has_the_values_of_the_constants() {
     let read = |file: &str| std::fs::read_to_string(tests::root().join(file)).unwrap();
-    let page = read("docs/limits.md");
+    let page = read("docs/reference/limits.md");
     let rows: Vec<_> =
         page.lines().filter(|line| line.starts_with("| ") && !line.contains("**")).skip(1).collect();
     assert_eq!(rows.len(), CONSTANTS.len());

@@ -36,7 +36,7 @@ impl AuthorizerPlan<'_> {
     fn settings(&self) -> String {
         let mode = if self.is_shadow { "shadow" } else { "enforce" };
         let text =
-            format!("# See docs/authorizer-reference.md.\ncontext = \"context.json\"\nmode = \"{mode}\"\n");
+            format!("# See docs/reference/authorizer.md.\ncontext = \"context.json\"\nmode = \"{mode}\"\n");
         let Some(upstream) = self.upstream.map(toml::Value::from) else { return text };
         format!("{text}\n[relay]\nupstream = {upstream}\n")
     }
@@ -82,7 +82,7 @@ pub fn add_authorizers(dir: &Path, plan: &AuthorizerPlan<'_>) -> Result<Vec<Stri
 
 pub fn add_console(dir: &Path, host: &str) -> Result<()> {
     let text = format!(
-        "# See docs/access.md.\nurl = \"https://{host}:{CONSOLE_PORT}\"\nlisten = \"{}:{CONSOLE_PORT}\"\n\
+        "# See docs/operate/access.md.\nurl = \"https://{host}:{CONSOLE_PORT}\"\nlisten = \"{}:{CONSOLE_PORT}\"\n\
          certificate = \"tls.pem\"\nkey = \"tls.key\"\n",
         any_address(host)
     );

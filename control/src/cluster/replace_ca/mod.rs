@@ -89,7 +89,7 @@ impl AuthorityReplacement {
         if !read(&replacement.file("pem"))?.iter().any(|ca| replacement.is_built_in(ca)) {
             let file = replacement.file("pem");
             return Err(usage(format!(
-                "{} has only your own CA, which this command cannot replace; see docs/certificates.md",
+                "{} has only your own CA, which this command cannot replace; see docs/operate/certificates.md",
                 file.display()
             )));
         }

@@ -158,7 +158,7 @@ mod tests {
         assert!(of_new(DAY, ConnectError::NoNode) > 5_000);
         for error in [ConnectError::Refused, ConnectError::Tls(String::new())] {
             let mut schedule = Schedule::new(2);
-            // docs/networks.md multiplies this by the bytes of one attempt.
+            // docs/terminals/networks.md multiplies this by the bytes of one attempt.
             assert!((150..=200).contains(&attempts_within(DAY, &mut schedule, &error)));
             schedule.hurry();
             assert!(attempts_within(minutes, &mut schedule, &error) > 20);

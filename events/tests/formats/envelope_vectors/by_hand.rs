@@ -1,4 +1,4 @@
-//! Reimplements the derivations and ciphers of `docs/protocol.md` on the underlying crates, without the code under
+//! Reimplements the derivations and ciphers of `docs/internals/protocol.md` on the underlying crates, without the code under
 //! test. It computes the intermediate values, and confirms them by decrypting the messages.
 
 use aes_gcm::aead::{Aead, KeyInit, Nonce, Payload};

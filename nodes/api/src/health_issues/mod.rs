@@ -8,7 +8,7 @@
 //!                                                              └─▶ the log
 //! ```
 //!
-//! Each entry has a section in `docs/troubles.md`. The alert rules are generated from the catalog; `docs/changing.md`
+//! Each entry has a section in `docs/troubles.md`. The alert rules are generated from the catalog; `docs/internals/contributing.md`
 //! says how.
 
 mod access;

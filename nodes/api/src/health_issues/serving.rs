@@ -46,7 +46,7 @@ troubles! {
     NATS_LOGIN_FLOOD {
         alert: warning("MusterNatsLoginFlood", "20m"),
         cause: "a NATS server is at or near its login rate limit, because of a flood of connections or a fleet that reconnects",
-        next_step: "unless terminals are returning after an outage, list the busy addresses on that host with `nft list set inet muster busy_v4`; if that fails, load the login rules (docs/nats.md)",
+        next_step: "unless terminals are returning after an outage, list the busy addresses on that host with `nft list set inet muster busy_v4`; if that fails, load the login rules (docs/operate/nats.md)",
     }
     /// The node has a connection, but two new ones in a row to a server of `nats.urls` failed.
     NATS_SERVER_FAILS {
@@ -113,7 +113,7 @@ troubles! {
     STOLEN_KEYS_ACCEPTED {
         is_confidential: true, alert: warning("MusterStolenKeysAccepted", "1m"),
         cause: "keys that were declared stolen are still accepted",
-        next_step: "run `muster keys status`, and finish the steps in docs/stolen-keyring.md",
+        next_step: "run `muster keys status`, and finish the steps in docs/operate/theft.md",
     }
     /// The state has secrets under a key that is not in the keyring.
     KEYS_LACKING {

@@ -1,5 +1,5 @@
 //! The P-384 implementation for nodes. Terminals use the pure Rust one in `events`; a node links aws-lc, which takes a
-//! fraction of the time (see docs/benchmark.md). `tests/node/p384_engines.rs` checks that both give the same results.
+//! fraction of the time (see docs/internals/benchmarks.md). `tests/node/p384_engines.rs` checks that both give the same results.
 
 mod aws_lc;
 

@@ -24,7 +24,7 @@ pub(in crate::api) fn require_open(state: &ApiState) -> Result<(), Refused> {
         Refused::new(
             RefusalCode::Unavailable,
             why.to_string(),
-            "use the current cluster; see docs/fencing.md",
+            "use the current cluster; see docs/reference/restore.md",
         )
     };
     state.deps.generations.fence.closed().map_or(Ok(()), |why| Err(refuse(why)))

@@ -93,7 +93,7 @@ fn refusal(error: &ManifestError, newest_key: u32) -> Refused {
     let what_to_do = if key > newest_key {
         "give every node the current keyring"
     } else {
-        "the key was retired: copy it back from an earlier keyring (docs/factory.md), and run \
+        "the key was retired: copy it back from an earlier keyring (docs/terminals/factory.md), and run \
          `muster station equip` with the current cluster file"
     };
     Refused::new(RefusalCode::Malformed, why, what_to_do)

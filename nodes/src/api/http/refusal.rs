@@ -43,7 +43,7 @@ impl Refused {
         Refused::new(RefusalCode::Declined, message, what_to_do).because(reason)
     }
 
-    /// Sets a reason that is more specific than the code. `docs/api.md` lists those that a shop can encounter.
+    /// Sets a reason that is more specific than the code. `docs/reference/api.md` lists those that a shop can encounter.
     pub(in crate::api) fn because(self, reason: &str) -> Self {
         Refused(Refusal { reason: reason.to_owned(), ..self.0 })
     }
@@ -125,7 +125,7 @@ impl Refused {
             }
             Decline::MemberConflict => {
                 "to move a member, set its new address in `[[members]]` of every node.toml \
-                 (docs/members.md); to add a node, use an id that no member has ever had: `muster cluster \
+                 (docs/operate/nodes.md); to add a node, use an id that no member has ever had: `muster cluster \
                  extend`"
             }
             Decline::MemberGone => {

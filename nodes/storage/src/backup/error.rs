@@ -111,7 +111,7 @@ pub enum BackupError {
     Rehearsal { dir: PathBuf },
     #[error(
         "no backup was made, because this node is fenced: generation {by} has replaced its history. Disable \
-         its backup timer (docs/fencing.md)"
+         its backup timer (docs/reference/restore.md)"
     )]
     Fenced { by: Generation },
     #[error("no backup was made, because the restored cluster is still waiting; run `muster status`")]

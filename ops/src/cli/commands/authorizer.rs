@@ -24,7 +24,7 @@ use tokio::signal::unix::{SignalKind, signal};
 /// The authorizer issues access tokens to terminals that may use the service, checks each request, and
 /// reports abuse to the cluster. It requires a context with the role `authorizer`, and runs until SIGTERM or
 /// Ctrl-C. SIGHUP reloads its settings. While the cluster is down, it serves from its cached state.
-/// See docs/authorizer.md.
+/// See docs/service/reverse-proxy.md.
 #[derive(Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct AuthorizerArguments {

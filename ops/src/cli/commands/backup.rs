@@ -22,7 +22,7 @@ pub(crate) enum BackupCommand {
     /// Make this cluster the current one, and fence every other cluster with the same ID
     ///
     /// Use it on a restored cluster that reports PREDECESSOR_RUNNING, or on the cluster that you want to keep
-    /// after TWO_CLUSTERS. The other cluster stops serving, and keeps its data. See docs/fencing.md.
+    /// after TWO_CLUSTERS. The other cluster stops serving, and keeps its data. See docs/reference/restore.md.
     TakeOver(fence::TakeOverArguments),
     /// Inspect or lift the fence of a cluster that a restore has replaced
     #[command(subcommand)]

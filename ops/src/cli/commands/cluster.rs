@@ -60,7 +60,7 @@ pub(crate) enum ClusterCommand {
 /// Each node's data directory contains a bootstrap file. The node deletes it on its first start, so that a
 /// node that has lost its data cannot start again with its old ID.
 ///
-/// With --bundles, continue with `muster cluster install` on each host (docs/production.md). Otherwise, copy
+/// With --bundles, continue with `muster cluster install` on each host (docs/operate/installation.md). Otherwise, copy
 /// `nodes/<n>`, `keyring.json`, `ca.pem` and, if they exist, `nats-ca.pem` and `nats.password` to each host, and
 /// run `muster node --config nodes/<n>/node.toml` there. Store `operator.token` (nodes know only its digest),
 /// `ca.key` and a copy of `keyring.json` somewhere other than these hosts.

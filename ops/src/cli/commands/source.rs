@@ -288,7 +288,7 @@ fn limit(global: &Global, arguments: &LimitArguments) -> Result<()> {
     global.print(&output, |_| {
         format!(
             "Restart the servers, one at a time: they reject a reload until they are restarted.\n\
-             Install and reload the new `logins.nft` on their hosts (\"Login floods\" in docs/nats.md).\n\
+             Install and reload the new `logins.nft` on their hosts (\"Login floods\" in docs/operate/nats.md).\n\
              On the region's nodes, set `logins_per_second` in `[limits]` to {limit} times the number of its servers"
         )
     })

@@ -1,4 +1,4 @@
-//! What a running service needs in order to use a changed file. See "When changed files take effect" in docs/certificates.md.
+//! What a running service needs in order to use a changed file. See "When changed files take effect" in docs/operate/certificates.md.
 
 use super::changes::Change;
 use super::diff::lines;

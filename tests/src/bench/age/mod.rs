@@ -1,5 +1,5 @@
 //! Measures whether operations slow down as the log grows. It runs the same jobs through the `muster` program on one
-//! fleet with a short and a long history. docs/benchmark.md describes the method.
+//! fleet with a short and a long history. docs/internals/benchmarks.md describes the method.
 //!
 //! ```text
 //!   `muster dev make-log` ─▶ a released node replays it ─▶ upgrade ─▶ derived data ─▶ commands ─▶ restart

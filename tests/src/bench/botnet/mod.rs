@@ -1,4 +1,4 @@
-//! Measures what paying terminals notice of a botnet. docs/benchmark.md describes the method.
+//! Measures what paying terminals notice of a botnet. docs/internals/benchmarks.md describes the method.
 //!
 //! | Module | Purpose |
 //! |---|---|

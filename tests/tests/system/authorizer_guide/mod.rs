@@ -1,4 +1,4 @@
-//! Follows docs/authorizer.md as written, with real nginx and a real agent. The shipped nginx snippets then protect a
+//! Follows docs/service/reverse-proxy.md as written, with real nginx and a real agent. The shipped nginx snippets then protect a
 //! second site, which has the settings that commonly break `auth_request`.
 
 mod playback;
@@ -10,7 +10,7 @@ use axum::http::HeaderMap;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-const GUIDE: &str = "docs/authorizer.md";
+const GUIDE: &str = "docs/service/reverse-proxy.md";
 
 /// `SITE`, `ORIGIN` and `AUTHORIZER` stand for addresses.
 const SECOND_SITE: &str = r#"
@@ -261,7 +261,7 @@ impl Guide {
                 .replace("127.0.0.1:8080", &site)
                 .replace("127.0.0.1:8081", &origin)
         };
-        let steps = [blocks("docs/getting-started.md", "sh"), blocks(GUIDE, "sh")].concat();
+        let steps = [blocks("docs/operate/single-host.md", "sh"), blocks(GUIDE, "sh")].concat();
         let mut steps: Vec<_> = steps.iter().map(localize).collect();
         let remaining_steps = steps.split_off(steps.len() - 3);
         let output = shell.run(&steps.concat());

@@ -20,7 +20,8 @@ const EXPORTS: [(&str, &str, &[u8]); 4] = [
 async fn real_layouts_import_once_with_the_documented_commands() {
     let business = Business::start(&tests::programs().agent).await;
     let dir = business.staged.dir.path();
-    let guide = std::fs::read_to_string(tests::root().join("docs/migrating.md")).unwrap().replace("\\\n", "");
+    let guide =
+        std::fs::read_to_string(tests::root().join("docs/service/migration.md")).unwrap().replace("\\\n", "");
     for (file, customer, bytes) in EXPORTS {
         std::fs::write(dir.join(file), bytes).unwrap();
         let line =

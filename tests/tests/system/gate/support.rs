@@ -97,7 +97,7 @@ impl World {
     }
 }
 
-/// Builds the login described in docs/protocol.md: the user, its public key, and a signature of the connection's nonce.
+/// Builds the login described in docs/internals/protocol.md: the user, its public key, and a signature of the connection's nonce.
 pub fn by_key(user: &str, key: &NatsKey) -> ConnectOptions {
     let (user, key) = (user.to_owned(), key.clone());
     by_auth(move |nonce| signed(&user, &key, nonce))

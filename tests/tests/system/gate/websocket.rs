@@ -30,7 +30,7 @@ async fn terminals_activate_and_send_heartbeats_over_wss_with_auth_callout_and_a
     cluster.stop(1).await.unwrap();
     drop(nats);
 
-    // The server as docs/nats.md sets it up.
+    // The server as docs/operate/nats.md sets it up.
     let id = ClusterId::from_bytes([7; 16]);
     let (authority, stranger) =
         (Authority::generate(id, 2026).unwrap(), Authority::generate(id, 2026).unwrap());

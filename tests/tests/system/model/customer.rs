@@ -1,4 +1,4 @@
-//! What each customer is owed, by the rules of docs/licenses.md and docs/subscriptions.md. It uses no code of the
+//! What each customer is owed, by the rules of docs/customers/licenses.md and docs/customers/codes.md. It uses no code of the
 //! product. Times are milliseconds since 1970.
 
 use super::action::{CUSTOMERS, Version};

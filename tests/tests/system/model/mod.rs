@@ -1,5 +1,5 @@
 //! The model test: random actions of shops, staff, customers and attackers meet in virtual time, and an independent
-//! model of each customer says what must follow. See "The model test" in docs/changing.md.
+//! model of each customer says what must follow. See "The model test" in docs/internals/contributing.md.
 
 mod action;
 mod attacks;

@@ -242,7 +242,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Follows docs/recovery.md. Agents and the authorizer keep their state.
+    /// Follows docs/operate/recovery.md. Agents and the authorizer keep their state.
     fn restore(&mut self) -> Outcome {
         let backup = self.cluster.backup.take().ok_or(Stop::Skipped)?;
         let before = self.books.clone();

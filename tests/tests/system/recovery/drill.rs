@@ -1,4 +1,4 @@
-//! The disaster drill: scheduled backups under load, one of them damaged, the loss of every node, and docs/recovery.md.
+//! The disaster drill: scheduled backups under load, one of them damaged, the loss of every node, and docs/operate/recovery.md.
 //!
 //! | variable | meaning |
 //! |---|---|
@@ -29,7 +29,7 @@ use testbed::programs::Programs;
 use testbed::service::{AuthorizerProcess, Identity, Player, Site};
 use testbed::{Chance, factory, wait};
 
-const RUNBOOK: &str = "docs/recovery.md";
+const RUNBOOK: &str = "docs/operate/recovery.md";
 const PATIENCE: Duration = Duration::from_secs(120);
 
 fn number(name: &str, default: u64) -> u64 {

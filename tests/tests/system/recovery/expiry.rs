@@ -1,4 +1,4 @@
-//! docs/retention.md with real processes.
+//! docs/operate/retention.md with real processes.
 
 use super::flip_bit;
 use super::site::{Shared, Site};

@@ -1,4 +1,4 @@
-//! Two clusters with one ID: docs/fencing.md.
+//! Two clusters with one ID: docs/reference/restore.md.
 
 use super::fencing_keys::{install, rotate};
 use super::site::{Shared, Site, reports, sell};

@@ -1,4 +1,4 @@
-//! Disaster recovery with real processes: docs/backups.md and docs/recovery.md.
+//! Disaster recovery with real processes: docs/operate/backup.md and docs/operate/recovery.md.
 
 mod checker;
 mod cold_storage;

@@ -1,4 +1,4 @@
-//! `muster backup replace`, from the files that docs/backups.md lists.
+//! `muster backup replace`, from the files that docs/operate/backup.md lists.
 
 use crate::support::{muster, muster_json};
 use control::config::read_node_config;
@@ -15,7 +15,7 @@ const HOSTS: &str = "--host a.example --host b.example --host b.example";
 
 /// Deletes everything in a cluster directory except the files in the guide's table of essential files.
 pub(super) fn keep_essential_files(dir: &Path) {
-    let guide = fs::read_to_string(tests::root().join("docs/backups.md")).unwrap();
+    let guide = fs::read_to_string(tests::root().join("docs/operate/backup.md")).unwrap();
     let table = guide.split_once("essential files:\n\n").unwrap().1.lines();
     let cells = table.map_while(|row| row.split('|').nth(1));
     let (kept, lost) = (dir.with_extension("kept"), dir.with_extension("lost"));

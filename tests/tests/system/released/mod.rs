@@ -1,5 +1,5 @@
 //! Backward compatibility tests. `tests/released` contains the stored files, requests and responses of each release.
-//! docs/releases.md describes how to record them.
+//! docs/internals/releases.md describes how to record them.
 
 mod authorizer;
 mod licenses;

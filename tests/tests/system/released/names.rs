@@ -89,9 +89,13 @@ fn every_released_command_takes_its_flags_and_needs_no_new_one() {
 /// Other tests compare these pages with the code.
 #[test]
 fn every_setting_metric_and_webhook_type_that_a_release_documented_still_exists() {
+    let book: toml::Table = text_of(tests::root().join("book.toml")).parse().unwrap();
     for release in releases_with("documented.txt") {
         let is_gone = |line: &&str| {
             let (page, name) = line.split_once(' ').unwrap();
+            let moved = book["output"]["html"]["redirect"].get(format!("/{}", page.replace(".md", ".html")));
+            let page =
+                moved.map_or_else(|| page.to_owned(), |to| to.as_str().unwrap().replace(".html", ".md"));
             !text_of(tests::root().join("docs").join(page)).contains(&format!("`{name}`"))
         };
         let names = text_of(release.join("documented.txt"));

@@ -108,7 +108,7 @@ impl Cluster {
         self.until("it answers", |all| all.iter().any(|status| status.node == node)).await;
     }
 
-    /// One step of docs/upgrading.md.
+    /// One step of docs/operate/upgrade.md.
     pub(crate) async fn restart_as(&mut self, node: NodeId, programs: &Programs) {
         self.stop(node).await;
         self.start_as(node, programs).await;

@@ -1,7 +1,7 @@
 //! Renders metrics as OpenMetrics text. Names include their unit. Labels have bounded cardinality, and none identifies
 //! a device, a license or a source.
 //!
-//! `docs/metrics.md` lists the metrics, and a test compares that list with what the node serves.
+//! `docs/reference/metrics.md` lists the metrics, and a test compares that list with what the node serves.
 
 use crate::api::monitoring::census::FleetCounts;
 use crate::api::monitoring::health_issues::readiness::hanging_disk;
@@ -220,7 +220,7 @@ fn serving(state: &ApiState, page: &mut Page) {
     page.gauge("api_watchers", "Clients subscribed to the event stream", state.places.watchers.taken());
     let IngressLevels { queued_heartbeats, queued_events, p384_running, p384_waiting } =
         (state.deps.ingress_levels)();
-    let help = "Current value; see docs/metrics.md";
+    let help = "Current value; see docs/reference/metrics.md";
     page.gauge("ingress_queued_heartbeats", help, queued_heartbeats);
     page.gauge("ingress_queued_events", help, queued_events);
     page.gauge("ingress_p384_running", help, p384_running);
@@ -263,9 +263,12 @@ fn counters(state: &ApiState, page: &mut Page) {
     for (name, count) in state.counters_by_name() {
         match name.strip_prefix("ingress_refused_") {
             Some(reason) => refused.push((reason.to_lowercase(), count)),
-            None => {
-                page.counters(&name, "Total since startup; see docs/metrics.md", UNLABELLED, [("", count)])
-            }
+            None => page.counters(
+                &name,
+                "Total since startup; see docs/reference/metrics.md",
+                UNLABELLED,
+                [("", count)],
+            ),
         }
     }
     page.counters("ingress_refused", "Messages rejected since startup", "reason", refused);

@@ -39,7 +39,7 @@ use std::time::{Duration, Instant};
 /// next run resumes it.
 ///
 /// The backup is encrypted and does not contain the keyring. The command exits with status 5 if the archive
-/// is not mounted, or if files are missing or damaged, and with status 4 on a fenced node. See docs/backups.md.
+/// is not mounted, or if files are missing or damaged, and with status 4 on a fenced node. See docs/operate/backup.md.
 #[derive(Args)]
 pub(crate) struct BackupArguments {
     /// Node configuration file (TOML)

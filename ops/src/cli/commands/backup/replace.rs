@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 ///
 /// You can use any number of new hosts. The cluster keeps its ID, keys, credentials and NATS servers. The
 /// nodes get new IDs, new certificates, and a configuration based on that of an old node. They can start only
-/// after `muster backup restore --until latest`. DIR is not modified. See docs/recovery.md.
+/// after `muster backup restore --until latest`. DIR is not modified. See docs/operate/recovery.md.
 ///
 /// If the nodes' certificates come from your own CA, the command writes keys and certificate signing requests
 /// instead of certificates.
@@ -62,7 +62,7 @@ pub(super) fn run(global: &Global, arguments: &ReplaceArguments) -> Result<()> {
     }
     if !certificate_requests.is_empty() {
         lines.push(
-            "The cluster uses your own CA. Have it sign these requests before you restore (docs/certificates.md):"
+            "The cluster uses your own CA. Have it sign these requests before you restore (docs/operate/certificates.md):"
                 .to_owned(),
         );
     }

@@ -41,7 +41,7 @@ use std::sync::Arc;
 /// backup; the surviving nodes keep their data. Then start all nodes in any order.
 ///
 /// The command first prints what will be kept and what will be lost. It never overwrites data. See
-/// docs/recovery.md.
+/// docs/operate/recovery.md.
 ///
 /// Exit status 2: the backup does not match the node, its history was replaced or is one of several, a file
 /// or key that the node needs is missing, the keyring was stolen, or the data directory is not empty.
@@ -427,7 +427,7 @@ fn check_majority(voters: &BTreeSet<NodeId>, without: &[NodeId], has_new_members
     let advice = if has_new_members { "" } else { ", and restore each of them with `--until latest`" };
     Err(usage(format!(
         "without these members, {left} of {} voters remain, which is too few to elect a leader. Create \
-         the nodes of a new cluster with `muster backup replace`{advice} (docs/recovery.md)",
+         the nodes of a new cluster with `muster backup replace`{advice} (docs/operate/recovery.md)",
         voters.len()
     )))
 }

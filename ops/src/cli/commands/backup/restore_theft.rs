@@ -55,7 +55,7 @@ impl TheftReport {
             "{cause} publish the newest trust bundle again (`muster keys bundle publish`), and repeat the later \
              revocations of members, stations, credentials and codes"
         );
-        let accepted = "the restored cluster will accept the stolen keys. Use the newest keyring, or follow docs/stolen-keyring.md";
+        let accepted = "the restored cluster will accept the stolen keys. Use the newest keyring, or follow docs/operate/theft.md";
         [repeat].into_iter().chain(self.accepts_stolen_keys.then(|| accepted.to_owned())).collect()
     }
 }

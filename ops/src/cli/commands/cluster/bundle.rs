@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 ///
 /// A bundle has the files of the host's node, nats-server, authorizer and console, including the node's
 /// keyring. It has no CA key and no bootstrap file. Run this command with --deploy after every change
-/// to the directory. See docs/production.md.
+/// to the directory. See docs/operate/installation.md.
 #[derive(Args)]
 pub(crate) struct BundleArguments {
     /// Directory from `muster cluster init`; the bundles are written to DIR/bundles

@@ -106,7 +106,7 @@ pub(super) fn run(global: &Global, arguments: &ExtendArguments) -> Result<()> {
         old.map(|old| format!("Remove the old node:\n  muster member remove {} --reason …\n", old.node)).unwrap_or_default(),
 format!("Add it:\n  muster member add {file}{learner} --reason …\n"),
 control::cluster::deploy_hint(&arguments.dir).unwrap_or_default(),
-String::from_iter(moves_nats.then_some("Point the old host name at the new host, or give the terminals the new one (docs/new-address.md)")),
+String::from_iter(moves_nats.then_some("Point the old host name at the new host, or give the terminals the new one (docs/operate/new-address.md)")),
     ];
     let (nats_servers, changed) = (if_any(&nats_configs), if_any(&changed));
     global.answer(

@@ -16,7 +16,7 @@ use std::path::PathBuf;
 ///
 /// Run it as root, after installing the package. It downloads nats-server if the host needs it. You can run it
 /// again at any time: it adds what is missing, and never overwrites a file or restarts a service. A new node
-/// then waits for `muster cluster bootstrap`. See docs/production.md.
+/// then waits for `muster cluster bootstrap`. See docs/operate/installation.md.
 ///
 /// With --update, it exits with status 4 if it needs your consent or would undo a key rotation, and with status 5
 /// after it has put the previous files back.

@@ -14,7 +14,7 @@ use std::path::PathBuf;
 ///
 /// The command updates cluster.toml, terminals.toml and the configurations that contain the name, and issues a
 /// certificate for both names. It requires `nats-ca.key`. Keep both names in DNS until the terminals have moved, and
-/// then run it again with --drop. See docs/nats.md.
+/// then run it again with --drop. See docs/operate/nats.md.
 #[derive(Args)]
 pub(crate) struct MoveNatsArguments {
     /// Directory from `muster cluster init`

@@ -15,7 +15,7 @@ use std::path::PathBuf;
 /// Replace a certificate authority and all of its certificates, without an outage
 ///
 /// Run the steps `trust`, `issue` and `drop` in this order. After each one, install the files that it lists, and run
-/// `check`. You can repeat a step. See docs/certificates.md.
+/// `check`. You can repeat a step. See docs/operate/certificates.md.
 #[derive(Args)]
 pub(crate) struct ReplaceCaArguments {
     /// Certificate authority to replace

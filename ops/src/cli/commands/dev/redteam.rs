@@ -21,7 +21,7 @@ pub(crate) enum RedteamCommand {
     /// Run attacks with simulated terminals against a temporary local cluster
     ///
     /// The command starts the cluster on the loopback interface and stops it afterward. It exits with status
-    /// 0 only if every attack was detected and no legitimate terminal was harmed. docs/red-team.md explains
+    /// 0 only if every attack was detected and no legitimate terminal was harmed. docs/internals/simulations.md explains
     /// the report.
     Run(RunArguments),
     /// Measure the latency from detecting a clone to delivering the command in a verdict

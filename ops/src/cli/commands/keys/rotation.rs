@@ -62,7 +62,7 @@ pub(crate) struct StageArguments {
     #[command(flatten)]
     rotate: RotateArguments,
     /// Declare all current keys stolen, and stage new keys for all purposes. Once a node has loaded the
-    /// keyring, this cannot be undone. See docs/stolen-keyring.md
+    /// keyring, this cannot be undone. See docs/operate/theft.md
     #[arg(long, group = "selection")]
     stolen: bool,
     /// With --stolen: the keys that were created after an earlier theft were stolen too
@@ -226,10 +226,10 @@ pub(super) async fn promote(global: &Global, arguments: &RotateArguments) -> Res
         return Err(usage(RotationError::NothingStaged));
     }
     let steps = lists.iter().filter_map(|list| match list {
-        KeyList::Cluster => Some("Give terminals the new key set (docs/trust-bundles.md). "),
+        KeyList::Cluster => Some("Give terminals the new key set (docs/operate/keys.md). "),
         KeyList::Import => Some("Give stations the output of `muster keys public`. "),
         KeyList::Ticket => {
-            Some("If NATS uses auth callout, switch it to the new ticket key (docs/nats.md). ")
+            Some("If NATS uses auth callout, switch it to the new ticket key (docs/operate/nats.md). ")
         }
         KeyList::Device | KeyList::Session | KeyList::Segment => None,
     });

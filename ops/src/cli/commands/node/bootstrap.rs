@@ -82,7 +82,7 @@ async fn wait(config: &NodeConfig, if_new: &str) -> Result<()> {
             "{} has no log and no bootstrap file: waiting.\nIf node {} is new, {if_new}.\nIf it has run before, \
              its data is lost and it must not start again: \
              replace it with `muster cluster extend`.\nIf a majority of the nodes is lost, run \
-             `muster backup restore` here (docs/recovery.md).",
+             `muster backup restore` here (docs/operate/recovery.md).",
             data.display(),
             config.node
         ));

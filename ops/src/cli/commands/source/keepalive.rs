@@ -10,7 +10,7 @@ use events::span::{self, Unit};
 /// Set how long a connection may be idle before the NATS server pings it
 ///
 /// An interval above the heartbeat interval saves a third of a terminal's traffic. A load balancer's idle timeout must be
-/// longer than the heartbeat interval then. See docs/networks.md.
+/// longer than the heartbeat interval then. See docs/terminals/networks.md.
 #[derive(Args)]
 pub(crate) struct KeepaliveArguments {
     #[command(flatten)]

@@ -17,7 +17,7 @@ const NAMED_MAX: usize = 10;
 ///
 /// Run this command once every node has the keyring from `muster keys promote`. It replaces the auth callout keys, the
 /// nodes' password, and the passwords that nodes verify, and prints which files to install where. Nodes need no
-/// restart. See docs/nats.md.
+/// restart. See docs/operate/nats.md.
 #[derive(Args)]
 pub(crate) struct RotateArguments {
     /// Directory from `muster cluster init --nats-host`, or from `muster source init`
