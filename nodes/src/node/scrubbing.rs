@@ -122,7 +122,7 @@ impl ScrubTask {
             match self.note_fetched(damage.clone()).await {
                 Ok(true) => tracing::error!(%damage, "fetched history is damaged; fetching it again"),
                 Ok(false) => {
-                    return tracing::error!(%damage, "fetched history cannot be read; see docs/operate/packages.md");
+                    return tracing::error!(%damage, "fetched history cannot be read; see docs/troubles.md");
                 }
                 Err(why) => {
                     return tracing::error!(%damage, %why, "fetched history is damaged, and the damage cannot be recorded");

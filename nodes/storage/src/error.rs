@@ -116,7 +116,7 @@ pub enum StorageError {
     ManifestMalformed { path: PathBuf, offset: u64, why: String },
     #[error(
         "the archive {archive} is mixed: {next} does not continue the previous segment. They belong to two \
-         histories, from before and after a restore (see docs/operate/packages.md)"
+         histories, from before and after a restore (see docs/troubles.md)"
     )]
     MixedArchive { archive: PathBuf, next: PathBuf },
     #[error("rejected entry {index}, which a peer sent to repair this log: {why}")]

@@ -59,18 +59,15 @@ pub(super) const SUPERSEDED: &[(&str, &str)] = &[
     ("source keepalive", "source set --keepalive"),
     ("source limit", "source set --logins-per-second"),
     ("source websocket", "source set --websocket"),
-    ("cluster restored", "backup restore"),
     ("log cat", "replay export"),
-    ("lot register", "manifest import"),
-    ("station register", "manifest import"),
     ("station list", "lot list"),
-    ("node token", "token create"),
     ("replay at device", "replay at --device"),
 ];
 
 /// Commands for maintainers, deployment scripts and rare repairs.
 pub(super) const TOOLS: &[&str] = &[
     "backup adopt-archive",
+    "cluster restored",
     "code find",
     "code reference",
     "dev fleet",
@@ -85,10 +82,12 @@ pub(super) const TOOLS: &[&str] = &[
     "log index",
     "log stat",
     "log tail",
+    "lot register",
     "manual",
     "node bootstrap",
     "node health",
     "node openapi",
+    "node token",
     "replay settings",
     "rule check",
     "source add",
@@ -96,6 +95,7 @@ pub(super) const TOOLS: &[&str] = &[
     "source list",
     "source remove",
     "station give-up",
+    "station register",
 ];
 
 pub(super) fn successor(path: &str) -> Option<&'static str> {

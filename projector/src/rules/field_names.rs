@@ -4,7 +4,8 @@ use std::ops::Range;
 use toml::de::{DeTable, DeValue};
 
 /// Each standard name with its released name.
-const NAMES: [(&str, &str); 5] = [
+const NAMES: [(&str, &str); 6] = [
+    ("rule", "scenario"),
     ("description", "says"),
     ("false_positives", "honest"),
     ("steps", "ladder"),
@@ -31,6 +32,9 @@ fn collect(text: &str, table: &DeValue<'_>, renamed: &mut Vec<(Range<usize>, &'s
     for (key, value) in table.as_table().into_iter().flatten() {
         let names = NAMES.into_iter().find(|(standard, _)| key.get_ref() == standard);
         renamed.extend(names.map(|(_, released)| (key.span(), released)));
+        if key.get_ref() == "when" {
+            collect(text, value.get_ref(), renamed);
+        }
         for item in value.get_ref().as_array().into_iter().flatten().filter(|it| it.get_ref().is_table()) {
             // Each header `[[policy.NAME.steps]]` repeats the key.
             let header =
@@ -65,6 +69,7 @@ mod tests {
                 "[[policy.steps.steps]]\nnotify = true\n[[policy.steps.steps]]\non_repeat = 'double'",
                 "[[policy.steps.ladder]]\nnotify = true\n[[policy.steps.ladder]]\nagain = 'double'",
             ),
+            ("[policy.a]\nwhen = { rule = 'b' }", "[policy.a]\nwhen = { scenario = 'b' }"),
             ("[policy.a]\nsteps = [", "[policy.a]\nsteps = ["),
         ] {
             assert_eq!(with_released_names(text), expected);

@@ -4,6 +4,7 @@
 use super::stage::Stage;
 use crate::programs::{Programs, on_path};
 use anyhow::{Context as _, Result};
+use control::output::shell_word;
 use events::ids::DeviceId;
 use std::path::Path;
 
@@ -32,7 +33,7 @@ pub(super) fn text(
     Ok(format!(
         "\nThe cluster is up. Try these commands in another shell:\n  \
          {muster} console{context}\n  \
-         {muster} cluster status{context}\n  \
+         {muster} status{context}\n  \
          {muster} device explain {explained}{context}\n  \
          {muster} replay --data {data}{context}\n\
          {other_modes}\
@@ -47,6 +48,21 @@ pub(super) fn text(
          {muster} device reinstate {device} --reason demo{context}\n\
          The files of this run are in {run_dir}. Ctrl-C stops it.\n",
     ))
+}
+
+/// Writes the shell variables of docs/start/tutorial.md to the file `env`.
+pub(super) fn write_variables(programs: &Programs, stage: &Stage, site: &str) -> Result<()> {
+    let (terminal, code) =
+        stage.burned.terminals.first().zip(stage.codes.first()).context("there is no agent")?;
+    let [muster, agent] =
+        [&programs.muster, &programs.agent].map(|program| shell_word(program.with_file_name("")));
+    let text = format!(
+        "export PATH={muster}:{agent}:\"$PATH\" MUSTER_CONTEXT={}\nsite={site}\nterminal={}\ndevice={}\ncode={code}\n",
+        shell_word(stage.dir.join("context.json")),
+        shell_word(&terminal.dir),
+        terminal.device
+    );
+    nodes_client::files::write_secret(&stage.dir.join("env"), text.as_bytes())
 }
 
 /// The suggestion that stays on the demo's page.

@@ -46,6 +46,7 @@ pub async fn run(plan: &DevPlan, demo: bool, say: &dyn Fn(&str)) -> Result<()> {
         site = ProtectedSite::start(&programs, &stage, &settings, say) => site?,
         () = &mut interrupted => return Ok(()),
     };
+    hints::write_variables(&programs, &stage, &site.demo.url())?;
     let shown = async {
         if demo {
             return show_demo(&programs, &mut stage, &mut site, say).await;

@@ -21,6 +21,8 @@ impl ProtectedSite {
         say("starting an authorizer and the demo service");
         let (context, dir) = (stage.cluster.authorizer_context(), stage.dir.join("authorizer"));
         let authorizer = AuthorizerProcess::start(&programs.muster, &context, &dir, settings).await?;
-        Ok(ProtectedSite { demo: DemoService::start(authorizer.address()).await?, authorizer })
+        let media = stage.dir.join("media");
+        control::dirs::create_dir(&media)?;
+        Ok(ProtectedSite { demo: DemoService::start(authorizer.address(), media).await?, authorizer })
     }
 }

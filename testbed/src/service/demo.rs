@@ -13,6 +13,7 @@ use axum::response::{IntoResponse as _, Response};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
@@ -30,15 +31,17 @@ pub struct DemoService {
 struct Proxy {
     authorizer: SocketAddr,
     http: reqwest::Client,
+    /// The files below `/media/`.
+    media: PathBuf,
     /// Requests that reached the content, by the header `Muster-Device`.
     served: Mutex<HashMap<String, u64>>,
 }
 
 impl DemoService {
-    pub async fn start(authorizer: SocketAddr) -> Result<Self> {
+    pub async fn start(authorizer: SocketAddr, media: PathBuf) -> Result<Self> {
         let address = *ports::free(1)?.first().context("no free port")?;
         let listener = TcpListener::bind(address).await.with_context(|| format!("listening on {address}"))?;
-        let proxy = Arc::new(Proxy { authorizer, http: http_client()?, served: Mutex::default() });
+        let proxy = Arc::new(Proxy { authorizer, http: http_client()?, media, served: Mutex::default() });
         let routes = Router::new().fallback(handle).with_state(proxy.clone());
         let server = axum::serve(listener, routes.into_make_service_with_connect_info::<SocketAddr>());
         Ok(DemoService { address, proxy, server: tokio::spawn(server.into_future()) })
@@ -111,6 +114,9 @@ impl Proxy {
         let (device, plan, entitlements) =
             (header("muster-device"), header("muster-plan"), header("muster-entitlements"));
         *self.served.lock().entry(device.to_owned()).or_default() += 1;
+        if let Some(name) = path.strip_prefix("/media/").filter(|name| !name.contains('/')) {
+            return std::fs::read(self.media.join(name)).map_err(|_| StatusCode::NOT_FOUND).into_response();
+        }
         format!("The demo service serves {path} to {device} (plan: {plan}; entitlements: {entitlements})\n")
             .into_response()
     }

@@ -88,7 +88,7 @@ fn the_commented_values_of_the_example_authorizer_settings_are_the_defaults() {
 fn no_guide_gives_the_operators_token_to_a_node() {
     let compose = text("ops/deploy/compose/compose.yaml");
     assert!(!compose.contains("operator.token"));
-    for guide in ["docs/operate/packages.md", "ops/deploy/systemd/muster-node.service"] {
+    for guide in ["docs/operate/installation.md", "ops/deploy/systemd/muster-node.service"] {
         for line in text(guide).lines().filter(|line| line.contains("operator.token")) {
             assert!(line.contains("Do not store these files on any node"), "{guide}: {line}");
         }

@@ -1,5 +1,6 @@
 //! Runs the commands of the guides as written.
 
+use crate::shell::{Shell, blocks};
 use std::process::Command;
 
 /// Every fenced `sh` block of a guide, in order, as one script.
@@ -70,4 +71,28 @@ fn the_first_guide_leads_from_scratch_to_an_activated_terminal() {
     let said = format!("{}\n{}", String::from_utf8_lossy(&ran.stdout), String::from_utf8_lossy(&ran.stderr));
     assert!(ran.status.success(), "{said}");
     assert!(said.contains(" is legitimate, licensed until "), "{said}");
+}
+
+/// The waits between the blocks replace the time that a person needs to read on.
+#[test]
+fn the_tutorial_plays_a_stream_and_stops_a_clone_in_twelve_commands() {
+    const TUTORIAL: &str = "docs/start/tutorial.md";
+    assert!(script(TUTORIAL).lines().count() <= 12);
+    if ["ffmpeg", "curl"].iter().any(|program| Command::new(program).output().is_err()) {
+        return eprintln!("SKIPPED: ffmpeg or curl is missing");
+    }
+    let [start, load, publish, proxy, play, clone, prove, explain] =
+        blocks(TUTORIAL, "sh").try_into().unwrap();
+    let mut shell = Shell::start();
+    shell
+        .run(&format!("{} >dev.log 2>&1 &\nuntil test -s run/env; do sleep 0.2; done\n{load}", start.trim()));
+    assert!(shell.run(&publish).starts_with("HTTP/1.1 401"));
+    shell.run(&format!("{proxy}\nuntil test -s run/url; do sleep 0.2; done"));
+    assert!(shell.run(&play).contains("frame=  100"));
+    shell.run(&format!("{clone}\n{prove}\nuntil grep -q Restricted clone.log; do sleep 0.2; done"));
+    assert!(shell.run(&play).contains("frame=  100"));
+    let history: serde_json::Value =
+        serde_json::from_str(&shell.run(&format!("{} --json 2>/dev/null", explain.trim()))).unwrap();
+    let terminals = history["explanation"]["holders"].as_array().unwrap();
+    assert_eq!(Vec::from_iter(terminals.iter().map(|it| &it["legitimacy"])), ["legitimate", "restricted"]);
 }

@@ -19,8 +19,8 @@ pub(crate) struct TokenArguments {
     /// Role for a service token [default: viewer]
     #[arg(long, value_name = "ROLE", value_parser = PossibleValuesParser::new(AccessRole::ALL.map(AccessRole::as_str)))]
     role: Option<String>,
-    /// Role (job) for a personal token; can be repeated
-    #[arg(long, visible_alias = "jobs", value_name = "JOB", value_delimiter = ',', conflicts_with = "role",
+    /// Role for a personal token; can be repeated
+    #[arg(long = "user-role", aliases = ["job", "jobs"], value_name = "ROLE", value_delimiter = ',', conflicts_with = "role",
         value_parser = PossibleValuesParser::new(Job::ALL.map(Job::as_str)))]
     job: Vec<String>,
 }
