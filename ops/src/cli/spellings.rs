@@ -67,6 +67,7 @@ pub(super) const SUPERSEDED: &[(&str, &str)] = &[
 /// Commands for maintainers, deployment scripts and rare repairs.
 pub(super) const TOOLS: &[&str] = &[
     "backup adopt-archive",
+    "backup fence lift",
     "cluster restored",
     "code find",
     "code reference",

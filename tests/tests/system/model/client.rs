@@ -19,7 +19,7 @@ pub enum Role {
     Approver,
 }
 
-/// The roles that have a permission, from docs/operate/access.md. The first one is the usual caller. Admins have all of them.
+/// The roles that have a permission, from docs/reference/roles.md. The first one is the usual caller. Admins have all of them.
 pub type Permission = &'static [Role];
 pub const LICENSE: Permission = &[Role::Shop, Role::Support, Role::Billing, Role::Operator];
 pub const LICENSE_BY_STAFF: Permission = &[Role::Operator, Role::Shop, Role::Support, Role::Billing];
