@@ -77,7 +77,7 @@ pub(crate) fn complete(advice: &str) -> String {
 
 fn complete_line(root: &Command, line: &str) -> String {
     let mut line = match Vec::from_iter(line.split(' '))[..] {
-        ["license", "renew", license] => format!("license pay {license} --reference … --for …"),
+        ["license", "renew", license] => format!("license pay {license} --reference … --until …"),
         _ => line
             .replace("license transfer", "license assign")
             .replace("operation approve", "approval approve"),

@@ -85,7 +85,7 @@ fn advice_gets_its_required_flags() {
         ("device reinstate dev_1", "device reinstate dev_1 --reason …"),
         ("license transfer", "license assign … --to … --reason …"),
         ("license reissue lic_1", "license reissue lic_1 --out … --reason …"),
-        ("license renew lic_1", "license pay lic_1 --reference … --for … --reason …"),
+        ("license renew lic_1", "license pay lic_1 --reference … --until … --reason …"),
     ] {
         assert_eq!(
             suggestions::complete(&format!("run `muster {advice}`.")),

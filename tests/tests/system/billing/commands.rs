@@ -12,9 +12,13 @@ async fn durations_and_codes_extend_a_license_and_a_repeated_payment_adds_nothin
         business.json(&format!("license statement {id}"))
     };
     let days = |license: Value| (license["ends"].as_u64().unwrap() - now().as_millis()).div_ceil(DAY_MILLIS);
-    let paid =
-        ["a", "b", "b", "a"].map(|invoice| days(change("pay", &format!("--reference {invoice} --for 30d"))));
-    assert_eq!(paid, [30, 60, 60, 60]);
+    let status =
+        |verb: &str, flags: &str| business.run(&format!("license {verb} {id} {flags} --reason test")).code;
+    assert_eq!(status("pay", "--reference a --for 60d"), 2);
+    let period = format!("--reference a --from {} --for 60d", now());
+    assert_eq!([(); 2].map(|()| days(change("pay", &period))), [60, 60]);
+    assert_eq!(["30d", "3d"].map(|length| status("set", &format!("--add-on kids --for {length}"))), [0, 2]);
+    assert_eq!(status("set", "--add-on kids --until yesterday"), 0);
     assert_eq!(days(change("hold", "pause --from 2d --for 5d")), 65);
     business.json("code issue --count 1 --top-up --for 10d --reference card --out card.csv");
     let codes = business.json("code list --reference card").to_string();

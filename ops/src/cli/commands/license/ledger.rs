@@ -2,7 +2,7 @@
 
 use super::statement::report;
 use crate::cli::shared::code_input::code_or_id;
-use crate::cli::shared::durations::{later_log_time, span};
+use crate::cli::shared::durations::span;
 use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
@@ -14,7 +14,6 @@ use nodes_api::billing::{LiftHold, PlaceHold, RecordPayment, RefundPayment, SetC
 use nodes_api::{SwitchLicense, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::usage;
-use projector::names::same;
 
 #[derive(Subcommand)]
 pub(crate) enum LedgerCommand {
@@ -32,7 +31,7 @@ pub(crate) enum LedgerCommand {
         /// Redeem an unused code: the one with this ID (lic_…), or else the one on standard input
         #[arg(long, value_name = "ID", num_args = 0..=1, action = clap::ArgAction::Set, conflicts_with_all = ["reference", "from", "plan", "goodwill"])]
         code: Option<Vec<LicenseId>>,
-        /// Length of the period, such as 30d. Without --from, it starts when the paid time ends
+        /// Length of the period that starts at --from, such as 30d
         #[arg(long = "for", value_name = "DURATION", value_parser = span(Unit::Days))]
         duration: Option<u64>,
         /// First day of the period, or an exact time [default: now]
@@ -142,7 +141,7 @@ pub(super) async fn run(global: &Global, api: &Api, command: LedgerCommand) -> R
         LedgerCommand::Pay {
             license,
             reference: Some(reference),
-            mut from,
+            from,
             duration,
             until,
             endless,
@@ -152,8 +151,11 @@ pub(super) async fn run(global: &Global, api: &Api, command: LedgerCommand) -> R
             signature: Signature { reason, by },
             ..
         } => {
+            // A guessed start would overlap another period, or leave a gap after a refund or a lifted pause.
             if duration.is_some() && from.is_none() {
-                from = Some(next_start(api, license, &reference).await?);
+                return Err(usage(
+                    "--for needs the period's first day in --from. To add time after all paid time, use --credit instead",
+                ));
             }
             let request = RecordPayment {
                 reference,
@@ -220,17 +222,6 @@ pub(super) async fn run(global: &Global, api: &Api, command: LedgerCommand) -> R
         }
     };
     report(global, &changed)
-}
-
-/// Where a period starts that extends the license. A repeated payment keeps its start, so that it is a duplicate.
-async fn next_start(api: &Api, license: LicenseId, reference: &str) -> Result<Timestamp> {
-    let details = api.get(endpoints::SHOW_LICENSE_DETAILS.at(license)).await?;
-    let recorded =
-        details.payments.iter().find(|it| it.reference.as_deref().is_some_and(|own| same(own, reference)));
-    let today = later_log_time(api).await.unwrap_or_else(now);
-    Ok(recorded
-        .and_then(|it| it.starts)
-        .unwrap_or(details.term.paid_until.map_or(today, |end| end.max(today))))
 }
 
 fn end_after(start: Option<Timestamp>, seconds: Option<u64>) -> Option<Timestamp> {

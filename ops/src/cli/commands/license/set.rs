@@ -7,9 +7,13 @@ use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
 use clap::{ArgGroup, Args};
+use control::times::now;
 use events::ids::LicenseId;
 use events::time::Timestamp;
+use nodes_api::endpoints;
 use nodes_client::Api;
+use nodes_client::exit::usage;
+use projector::names::same;
 
 /// Change a license's plan, add-ons or customer
 #[derive(Args)]
@@ -26,7 +30,7 @@ pub(crate) struct SetArguments {
     /// First day of the new plan, or an exact time [default: now]
     #[arg(long, value_name = "TIME", conflicts_with_all = ["add_on", "customer"])]
     on: Option<String>,
-    /// An entitlement in addition to the plan; can be repeated. These replace all add-ons, so pass "" for none
+    /// An entitlement in addition to the plan; can be repeated. These replace all permanent add-ons, so pass "" for none
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     add_on: Option<Vec<String>>,
     /// Give these add-ons until the end of this day or for a duration, and keep all others
@@ -46,6 +50,16 @@ pub(super) async fn run(global: &Global, api: &Api, arguments: SetArguments) -> 
     if let Some(plan) = plan {
         return change_plan(global, api, PlanArguments { license, plan, entitlement: None, on, signature })
             .await;
+    }
+    // A date in the past is the way to end an add-on.
+    if let Some(until) = until.filter(|until| *until > now()) {
+        let current = api.get(endpoints::SHOW_LICENSE_DETAILS.at(license)).await?.temporary_add_ons;
+        let is_named = |name: &str| add_on.iter().flatten().any(|given| same(given, name));
+        if let Some((name, end)) = current.iter().find(|(name, end)| is_named(name) && **end > until) {
+            return Err(usage(format!(
+                "{name} already lasts until {end}; to shorten it, first end it with --until yesterday"
+            )));
+        }
     }
     let customer = customer.filter(|it| !it.is_empty());
     let command = match add_on {
