@@ -182,7 +182,7 @@ impl Registry {
 
     /// Sets how many logins per second each server accepts.
     pub fn limit(&mut self, logins_per_second: u32) -> Result<()> {
-        let why = "nats-server limits only encrypted connections; run `muster source certify` first";
+        let why = "nats-server limits only encrypted connections; run `muster source set --tls-cert` first";
         self.tls.as_mut().ok_or_else(|| usage(why))?.logins_per_second = Some(logins_per_second);
         self.save()
     }
@@ -204,7 +204,9 @@ impl Registry {
                 )));
             }
             if self.tls.is_none() {
-                return Err(usage("WebSockets need a certificate; create one with `muster source certify`"));
+                return Err(usage(
+                    "WebSockets need a certificate; create one with `muster source set --tls-cert`",
+                ));
             }
         }
         self.websocket_allows_slow_links = listen.is_some();

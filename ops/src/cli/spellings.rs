@@ -130,5 +130,6 @@ pub fn resolve_alias(mut arguments: Vec<OsString>) -> Vec<OsString> {
     words.iter().rev().for_each(|at| drop(arguments.remove(*at)));
     let new = new.split(' ').filter(|word| help.is_none() || !word.starts_with('-'));
     arguments.splice(words[0]..words[0], help.map(|_| "help").into_iter().chain(new).map(OsString::from));
-    arguments
+    // The verb may be an alias too, as in `update devices`.
+    resolve_alias(arguments)
 }

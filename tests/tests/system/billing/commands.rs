@@ -11,7 +11,8 @@ async fn durations_and_codes_extend_a_license_and_a_repeated_payment_adds_nothin
         business.json(&format!("license {verb} {id} {flags} --reason test"));
         business.json(&format!("license statement {id}"))
     };
-    let days = |license: Value| (license["ends"].as_u64().unwrap() - now().as_millis()).div_ceil(DAY_MILLIS);
+    let days =
+        |license: Value| (license["term"]["ends"].as_u64().unwrap() - now().as_millis()).div_ceil(DAY_MILLIS);
     let status =
         |verb: &str, flags: &str| business.run(&format!("license {verb} {id} {flags} --reason test")).code;
     assert_eq!(status("pay", "--reference a --for 60d"), 2);
@@ -27,5 +28,5 @@ async fn durations_and_codes_extend_a_license_and_a_repeated_payment_adds_nothin
     assert_eq!(change("set", "--plan sports")["plan"], "sports");
     assert_eq!(change("set", "--add-on films")["add_ons"], json!(["films"]));
     assert_eq!(change("set", "--customer C-2")["customer"], "C-2");
-    assert_eq!(change("cancellation", "--now")["status"], "cancelled");
+    assert_eq!(change("cancellation", "--now")["term"]["status"], "cancelled");
 }
