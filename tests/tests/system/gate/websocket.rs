@@ -42,11 +42,7 @@ async fn terminals_activate_and_send_heartbeats_over_wss_with_auth_callout_and_a
     let source = |arguments: &[&str]| muster_json(dir, &[&["source"], arguments, &["--dir", "n"]].concat());
     source(&["init", "--listen", &listen]);
     let in_the_clear = muster(dir, &["source", "websocket", "--dir", "n"]);
-    assert!(
-        in_the_clear.code == 2 && in_the_clear.stderr.contains("source certify"),
-        "{}",
-        in_the_clear.stderr
-    );
+    assert!(in_the_clear.code == 2 && in_the_clear.stderr.contains("--tls-cert"), "{}", in_the_clear.stderr);
     source(&["certify", "--tls-cert", "tls.pem", "--tls-key", "tls.key"]);
     source(&["websocket", "--listen", &websocket.to_string()]);
     source(&["gate", "--keyring", cluster.files.keyring.to_str().unwrap()]);
