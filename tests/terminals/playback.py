@@ -145,14 +145,14 @@ class Rig:
         self.terminal.configure(top=settings)
         self.terminal.activate()
 
-    def compare(self, path, play=ffmpeg, meanwhile=lambda: None, delay=1):
+    def compare(self, path, play=ffmpeg, meanwhile=lambda: None):
         """Plays both ways at once. A quick run shares its machine, so only a full run compares the times."""
         with ThreadPoolExecutor() as pool:
             results = pool.map(play, [f"{self.direct}/{path}", f"{self.local}/{path}"])
             meanwhile()
             direct, proxied = results
         print(f"{path}: {direct.frames} after {direct.start:.1f} s directly, {proxied.frames} after {proxied.start:.1f} s through the proxy", flush=True)
-        if not (proxied.frames >= direct.frames > 0 and (QUICK or proxied.start <= direct.start + delay)):
+        if not (proxied.frames >= direct.frames > 0 and (QUICK or proxied.start <= direct.start + 1)):
             self.worse.append(path)
         return proxied
 

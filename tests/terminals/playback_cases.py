@@ -151,5 +151,5 @@ def case_cdn_edge():
     rig.direct, rig.local = "https://tv.free.example", rig.local.removesuffix("-2")
     muster("authorizer rotate-keys --revoke-previous --reason again")
     until("the site refuses the token", lambda: shell(f"{STATUS} --oauth2-bearer {token_file.read_text()} https://tv.paid.example/edge/0.ts").startswith("401"))
-    rig.compare("edge/v.m3u8", delay=5)
+    rig.compare("edge/v.m3u8")
     rig.assert_never_worse()
