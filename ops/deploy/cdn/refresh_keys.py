@@ -6,6 +6,7 @@ import base64
 import http.client
 import json
 import re
+import ssl
 import subprocess
 import sys
 import textwrap
@@ -13,7 +14,9 @@ import time
 import urllib.request
 from pathlib import Path
 
-INTERVAL_SECONDS = 2
+# After a key is revoked, players wait until the edge has its successor.
+INTERVAL_SECONDS = 0.2
+RETRY_SECONDS = 2
 KEY_FILES = 8
 # The DER encoding of a P-256 SubjectPublicKeyInfo, up to its coordinates (RFC 5480).
 SPKI_PREFIX = bytes.fromhex("3059301306072a8648ce3d020106082a8648ce3d03010703420004")
@@ -26,9 +29,9 @@ def pem(key: dict[str, str]) -> str:
     return f"-----BEGIN PUBLIC KEY-----\n{textwrap.fill(base64.b64encode(SPKI_PREFIX + point).decode(), 64)}\n-----END PUBLIC KEY-----\n"
 
 
-def fetch(site: str, directory: Path) -> dict[str, str]:
+def fetch(site: str, tls: ssl.SSLContext, directory: Path) -> dict[str, str]:
     """Returns the content of each file."""
-    with urllib.request.urlopen(site.rstrip("/") + "/muster/jwks.json", timeout=5) as response:
+    with urllib.request.urlopen(site.rstrip("/") + "/muster/jwks.json", timeout=5, context=tls) as response:
         keys = json.loads(response.read(1 << 20))["keys"][:KEY_FILES]
     files = {f"{number}.pem": pem(keys[min(number, len(keys) - 1)]) for number in range(KEY_FILES)}
     return files | {"keys.map": "".join(f"{key['kid']} {directory}/{number}.pem\n" for number, key in enumerate(keys))}
@@ -48,16 +51,20 @@ def main() -> None:
     parser.add_argument("--reload", default="systemctl reload-or-restart haproxy", help="the command to run after a change; default: %(default)s")
     arguments = parser.parse_args()
     loaded: dict[str, str] = {}
+    # Loading the trusted CAs costs more than a request.
+    tls = ssl.create_default_context()
     while True:
         try:
-            if (files := fetch(arguments.site, arguments.directory.absolute())) != loaded:
+            if (files := fetch(arguments.site, tls, arguments.directory.absolute())) != loaded:
                 install(files, arguments.directory)
                 subprocess.run(arguments.reload, shell=True, check=True)
                 loaded = files
                 print("loaded new keys", flush=True)
         except (OSError, ValueError, LookupError, TypeError, http.client.HTTPException, subprocess.CalledProcessError) as error:
             print(f"cannot refresh the keys: {error}", file=sys.stderr)
-        time.sleep(INTERVAL_SECONDS)
+            time.sleep(RETRY_SECONDS)
+        else:
+            time.sleep(INTERVAL_SECONDS)
 
 
 if __name__ == "__main__":
