@@ -1,5 +1,7 @@
 //! Permissions ([`Right`]), and the fixed sets of them: roles of tokens and certificates ([`AccessRole`]), and roles of
 //! users ([`Job`]).
+//!
+//! The tables in docs/reference/roles.md are generated from the doc comments, so links are relative to that page.
 
 use events::vocabulary::shared::OperationKind;
 use serde::{Deserialize, Serialize};
@@ -40,38 +42,39 @@ macro_rules! named {
 named! {
     /// A permission that a request requires.
     Right {
-        /// Read the caller's own name and permissions.
+        /// Read one's own name and permissions.
         Identify => "identify",
-        /// See the cluster's members and their health, but no device or customer data.
+        /// Read node status, metrics, lots and code batches.
         Look => "look",
         /// Read devices, licenses, flags, operations and the audit log.
         Read => "read",
-        /// Look up one device or case: why its service was reduced, and how to restore it.
+        /// Look up one device, case or ban.
         Support => "support",
-        /// Challenge or reinstate one device, mark it as stolen, end a ban, decide cases.
+        /// Challenge, re-key, reinstate, bind or unbind one device, or mark it as stolen; lift a ban; decide cases.
         Assist => "assist",
-        /// Transfer, renew, top up, pause, end, suspend, resume and reissue licenses, and change their plans.
+        /// Change licenses and their plans, and undo these changes; replace a code; void an order.
         License => "license",
         /// Void and restore codes.
         Void => "void",
         /// Issue codes.
         Sell => "sell",
-        /// Set labels and references of units, codes and licenses.
+        /// Set labels and references.
         Name => "name",
-        /// Confirm and clear flags; adopt scenarios and allowances.
+        /// Confirm and clear flags; adopt rules and allowances.
         Detect => "detect",
-        /// Restrict, revoke and ban; control automation and rollouts.
+        /// Restrict, revoke, retire and ban; remove a stolen mark; bind or unbind a list of devices; manage policies,
+        /// automation and rollouts.
         Operate => "operate",
-        /// Change more than a few devices with one request, or in one hour.
+        /// Change more than 25 devices or licenses at once, including by lifting a ban, or more than 200 per hour.
         Many => "many",
-        /// Register lots, stations and units.
+        /// Manage lots, stations and manifests.
         Provision => "provision",
-        /// Change members, transfer leadership, create snapshots, revoke logins.
+        /// Manage members, leadership, snapshots, keys, logins, tokens, retention and the heartbeat interval; erase
+        /// customers.
         Administer => "administer",
-        /// Fetch the authorizers' keys, follow the device authorization feed, and report usage.
+        /// Fetch access token keys, track which devices may play, and report usage and status.
         Authorize => "authorize",
-        /// Read licenses, codes and orders, and set their references, without the broader `Read` and `Name`
-        /// permissions.
+        /// Read licenses, codes and orders, and set their references. It is a subset of `read` and `name`.
         Sales => "sales",
     }
 }
@@ -79,23 +82,23 @@ named! {
 named! {
     /// The role of a token or a certificate.
     AccessRole {
-        /// Reads everything.
+        /// Dashboards.
         Viewer => "viewer",
-        /// Reads everything; issues commands, clears flags, transfers licenses.
+        /// Back-office systems.
         Operator => "operator",
-        /// Reads everything; changes whatever can be changed.
+        /// Administrators.
         Admin => "admin",
-        /// Lots, stations, manifests and codes, and nothing else.
+        /// The factory's server.
         Factory => "factory",
-        /// Issues and voids activation codes, and nothing else.
+        /// Clients that only sell codes.
         Seller => "seller",
-        /// Looks up the cases that customers read out, and nothing else.
+        /// Phone support tools.
         Support => "support",
-        /// `muster console --serve`: it may act on behalf of a user, and nothing else.
+        /// `muster console --serve`, which acts for a user (`Muster-Person`) and records logins (`POST /v1/accounts`).
         Console => "console",
-        /// `muster authorizer`, and nothing else.
+        /// `muster authorizer`.
         Authorizer => "authorizer",
-        /// Sells, renews, changes plans, cancels, refunds and reads sales. It cannot read or change devices.
+        /// [Shop integrations](../customers/billing.md).
         Shop => "shop",
     }
 }
@@ -103,11 +106,17 @@ named! {
 named! {
     /// A user's role. Every role can read everything.
     Job {
+        /// Staff who change nothing.
         Reader => "reader",
+        /// The help desk.
         Support => "support",
+        /// Billing staff.
         Billing => "billing",
+        /// Fraud analysts.
         Analyst => "analyst",
+        /// On-call staff.
         Operator => "operator",
+        /// Administrators.
         Admin => "admin",
     }
 }

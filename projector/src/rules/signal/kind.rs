@@ -1,4 +1,6 @@
 //! The kinds of signals and their fields. Scenarios can use only these.
+//!
+//! The tables in docs/reference/signals.md are generated from the doc comments, so links are relative to that page.
 
 use crate::features;
 use serde::{Deserialize, Serialize};
@@ -35,60 +37,72 @@ macro_rules! words {
 words! {
     /// The kinds of signals. Routine heartbeats produce none.
     SignalKind {
-        /// A code created a license, or the license's own code opened a new session.
+        /// An activation code starts a session. `minutes` is the time since provisioning.
         Activated => "activated",
-        /// An activation with a code that the device may not use, whether or not the code exists.
+        /// An activation is refused because of its code.
         CodeRefused => "code_refused",
-        /// The refused code exists, but it belongs to another device, is void, or cannot be used by this device now.
+        /// The refused code exists. `reason` is `used`, `void` or `not_now`; `batch` and `reseller` are the code's.
         CodeReused => "code_reused",
-        /// An operator transferred a license to another device; `device` is the new owner.
+        /// An operator moves a license to this device.
         LicenseMoved => "license_moved",
-        /// An operator suspended the device's license, for example after a chargeback.
+        /// An operator suspends this device's license.
         LicenseSuspended => "license_suspended",
+        /// A terminal resumes its session, for example after the agent restarts.
         Resumed => "resumed",
-        /// A fresh session without a code.
+        /// A new session starts without a code, as with an assigned license. The fields are those of `activated`.
         Rekeyed => "rekeyed",
-        /// A superseded session was resumed: two terminals may share one secret, or a flash write was lost.
+        /// A session continues from a superseded key: two terminals may share one secret, or a flash write was lost.
         Fork => "fork",
-        /// A message that was already answered arrived again.
+        /// A message is refused because it was already answered.
         Replayed => "replayed",
+        /// A message is refused because its authentication tag or signature is invalid.
         NotAuthentic => "not_authentic",
+        /// A message is refused because it is malformed.
         Malformed => "malformed",
-        /// A retired version or cipher suite was asked for.
+        /// A message is refused because it asks for a retired protocol version or cipher suite.
         DowngradeRefused => "downgrade_refused",
+        /// A sender exceeds its granted message rate. `device` is set only if its key was verified.
         RateExceeded => "rate_exceeded",
-        /// A device verified a command, but did not carry it out.
+        /// A device receives a command three times without executing it.
         Disobeyed => "disobeyed",
-        /// A boot check found altered hardware or an altered record.
+        /// A boot check reports altered hardware or an altered record.
         Tampered => "tampered",
-        /// A device connects from a different region than before, and the previous region is still online.
+        /// A device sends from another region while the previous region is still online. `minutes` is the time since it
+        /// was last seen there.
         Moved => "moved",
         /// A device runs older firmware than before.
         FirmwareLowered => "firmware_lowered",
-        /// A device has sent nothing for a long time.
+        /// A device misses 30 heartbeat intervals, and at least 30 minutes. `minutes` is how long it used its license
+        /// before it went silent.
         Silent => "silent",
+        /// A silent device sends again. `minutes` is the time since it was last seen.
         HeardAgain => "heard_again",
+        /// A device fails a [challenge](rule-language.md#challenges).
         ChallengeFailed => "challenge_failed",
+        /// A device passes a challenge.
         ChallengePassed => "challenge_passed",
-        /// A flag was raised, by the protocol's own proofs or by another scenario.
+        /// A flag is raised. The signal also has the subject's fields.
         Flag => "flag",
-        /// A hardware component of a device in use has started to differ from its factory record.
+        /// A component starts to differ from the provisioned value.
         PartExchanged => "part_exchanged",
-        /// Requests of a device exceeded its rate limit at the protected service.
+        /// A device exceeds the [authorizer's](authorizer.md#detection) rate limit by `amount` requests per minute.
         ServiceRateLimited => "service_rate_limited",
-        /// More players used a device's identity than are allowed.
+        /// Too many players use one device's identity. `reason` is `sessions` or `networks`; `amount` counts refused
+        /// requests per minute, or networks.
         ServiceShared => "service_shared",
-        /// A device uses the service and sends no heartbeats.
+        /// A device uses the service after missing three heartbeats. `amount` counts these devices at the address.
         ServiceWithoutHeartbeats => "service_without_heartbeats",
-        /// A client used a license token older than that of the terminal that sends the device's heartbeats.
+        /// A client presents an older license token than the terminal holds.
         ServiceOutdatedToken => "service_outdated_token",
-        /// A device is one of many that use the service from an address from which they send no heartbeats.
+        /// Ten or more devices use the service from an address that sends none of their heartbeats. `amount` counts
+        /// them.
         ServiceCrowdedAddress => "service_crowded_address",
-        /// A node closed a NATS connection, because the device held too many at one address.
+        /// A node closes a [leaked NATS connection](nats.md#leaked-connections). A copy may hold it, so there is no
+        /// `source`, `region` or `address`.
         ConnectionLeaked => "connection_leaked",
-        /// Any change of a license, by any route.
+        /// A [license changes](#license-changes), by any route.
         LicenseChanged => "license_changed",
-        /// A device connects for the first time, or from another address than before.
+        /// A device connects from [another address](#network-facts).
         NetworkChanged => "network_changed",
     }
 }
@@ -116,11 +130,11 @@ words! {
         Hour => "hour",
         Firmware => "firmware",
         BootCount => "boot_count",
-        /// Whether an optional component differs from the factory record.
+        /// An optional component differs from the provisioned value.
         Mismatched => "mismatched",
-        /// Whether a command is pending for the device.
+        /// A command is pending for the device.
         Directed => "directed",
-        /// Whether it is the device's first session.
+        /// The device had no earlier session.
         First => "first",
         /// Whether the device just came from an address that it had for a week or longer.
         NewAddress => "new_address",
@@ -128,21 +142,24 @@ words! {
         Reason => "reason",
         /// The command that the device was given.
         Operation => "operation",
-        /// What had to be proven.
+        /// What the device had to prove: `otp`, `hardware`, `signature` or `code`.
         Factor => "factor",
         /// Kind of the flag.
         Kind => "kind",
         /// The subject of the flag.
         Subject => "subject",
-        /// Whether the refused code exists. It is false before level 11.
+        /// The code exists, so it was not guessed.
+        ///
+        /// It is false before level 11.
         Known => "known",
-        /// Whether the terminal that owns the refused code, or that sends the device's heartbeats, is at another place.
+        /// The refused code's own terminal is online at another address, or the device's heartbeats came from another
+        /// network.
         Elsewhere => "elsewhere",
         /// The plan that the license, or the refused code, was sold with.
         Plan => "plan",
         /// The day of the week: in UTC, or by the scenario's offset.
         Weekday => "weekday",
-        /// The hardware component that was exchanged.
+        /// A [component](agent-settings.md) such as `emmc-cid` or `vendor-defined`.
         Part => "part",
         /// The amount that an authorizer reported: requests per minute, networks or devices.
         Amount => "amount",
@@ -172,25 +189,39 @@ words! {
 words! {
     /// What happened to a license.
     LicenseChangeKind {
+        /// A license is sold or imported, or its code is redeemed.
         Created => "created",
+        /// It gets a device.
         Attached => "attached",
+        /// It loses its device.
         Detached => "detached",
+        /// It goes from one device to another. `device` is the new one.
         Moved => "moved",
+        /// It gets a paid period.
         Paid => "paid",
+        /// It gets credit in days.
         Credited => "credited",
+        /// It gets a goodwill period.
         Goodwill => "goodwill",
+        /// A top-up code is redeemed.
         ToppedUp => "topped_up",
+        /// `license renew` sets its end date.
         Renewed => "renewed",
+        /// A payment or a card is refunded. `minutes` is the time since it was paid or redeemed.
         Refunded => "refunded",
+        /// A `hold` is placed: `unpaid`, `pause`, `fraud` or `suspension`.
         HoldPlaced => "hold_placed",
+        /// A `hold` is lifted.
         HoldLifted => "hold_lifted",
         Cancelled => "cancelled",
         CancellationWithdrawn => "cancellation_withdrawn",
+        /// Its service ends, for whatever reason.
         Expired => "expired",
         PlanChanged => "plan_changed",
         CustomerChanged => "customer_changed",
         CodeIssued => "code_issued",
         ConvertedToCode => "converted_to_code",
+        /// An earlier change is undone. That change stays counted.
         Undone => "undone",
     }
 }
