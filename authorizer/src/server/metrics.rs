@@ -1,4 +1,4 @@
-//! The authorizer's Prometheus metrics.
+//! The authorizer's Prometheus metrics. Their table in `docs/reference/metrics.md` is generated from this file.
 
 use crate::config::AuthorizerMode;
 use crate::decision::{Authorizer, Refusal};
@@ -12,9 +12,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Counters with one label, whose values are constants.
-type Labelled = Family<[(&'static str, &'static str); 1], Counter>;
-
 type ByReason = BTreeMap<&'static str, u64>;
 
 #[derive(Default)]
@@ -22,9 +19,9 @@ pub(super) struct Metrics {
     allowed: AtomicU64,
     refused: Mutex<ByReason>,
     would_refuse: Mutex<ByReason>,
-    sessions: Labelled,
-    reports: Labelled,
-    closed_streams: Labelled,
+    sessions: Mutex<ByReason>,
+    reports: Mutex<ByReason>,
+    closed_streams: Mutex<ByReason>,
     cache_failures: Arc<AtomicU64>,
     pub open_streams: Gauge,
     pub upstream_failures: Counter,
@@ -39,33 +36,39 @@ pub(super) struct Totals {
     pub would_refuse: ByReason,
 }
 
-/// A series that first appears with its first event has no increase, so an alert would miss that event. The values in
-/// `always` therefore start at zero.
-fn labelled(
-    label: &'static str,
-    always: &[&'static str],
-    counts: impl IntoIterator<Item = (&'static str, u64)>,
-) -> Labelled {
-    let family = Labelled::default();
-    for (value, count) in always.iter().map(|value| (*value, 0)).chain(counts) {
-        family.get_or_create(&[(label, value)]).inc_by(count);
+/// The values of one scrape.
+struct Page(Registry);
+
+impl Page {
+    fn gauge(&mut self, name: &str, help: &str, value: impl TryInto<u64>) {
+        self.0.register(name, help, ConstGauge::<u64>::new(value.try_into().unwrap_or(0)));
     }
-    family
+
+    fn counter(&mut self, name: &str, help: &str, count: u64) {
+        self.0.register(name, help, ConstCounter::new(count));
+    }
+
+    /// A series that first appears with its first event has no increase, so an alert would miss that event. The values
+    /// in `always` therefore start at zero.
+    fn counters(
+        &mut self,
+        name: &str,
+        help: &str,
+        label: &'static str,
+        always: &[&'static str],
+        counts: ByReason,
+    ) {
+        let family = Family::<[(&'static str, &'static str); 1], Counter>::default();
+        for (value, count) in always.iter().map(|value| (*value, 0)).chain(counts) {
+            family.get_or_create(&[(label, value)]).inc_by(count);
+        }
+        self.0.register(name, help, family);
+    }
 }
 
 impl Metrics {
     pub(super) fn new(cache_failures: Arc<AtomicU64>) -> Self {
-        Metrics {
-            sessions: labelled(
-                "result",
-                &["opened", "renewed", "too_many_sessions", "too_many_attempts", "busy"],
-                [],
-            ),
-            reports: labelled("result", &["sent", "failed"], []),
-            closed_streams: labelled("reason", &["token_expired", "too_many_streams"], []),
-            cache_failures,
-            ..Metrics::default()
-        }
+        Metrics { cache_failures, ..Metrics::default() }
     }
 
     pub(super) fn count_allowed(&self) {
@@ -83,7 +86,7 @@ impl Metrics {
     pub(super) fn count_closed_stream(&self, reason: Refusal, mode: AuthorizerMode) {
         match mode {
             AuthorizerMode::Enforce => {
-                self.closed_streams.get_or_create(&[("reason", reason.reason())]).inc();
+                *self.closed_streams.lock().entry(reason.reason()).or_default() += 1;
             }
             AuthorizerMode::Shadow => self.count_shadow_refusal(reason),
         }
@@ -95,80 +98,62 @@ impl Metrics {
     }
 
     pub(super) fn count_session(&self, result: &'static str) {
-        self.sessions.get_or_create(&[("result", result)]).inc();
+        *self.sessions.lock().entry(result).or_default() += 1;
     }
 
     pub(super) fn count_report(&self, is_sent: bool) {
-        self.reports.get_or_create(&[("result", if is_sent { "sent" } else { "failed" })]).inc();
+        *self.reports.lock().entry(if is_sent { "sent" } else { "failed" }).or_default() += 1;
     }
 
     pub(super) fn render(&self, authorizer: &Authorizer, is_connected: bool, now: Timestamp) -> String {
-        let (mut registry, counters) = (Registry::with_prefix("muster_authorizer"), &authorizer.counters);
-        let Totals { allowed, refused, would_refuse } = self.totals();
+        let mut page = Page(Registry::with_prefix("muster_authorizer"));
+        let counters = &authorizer.counters;
+        let Totals { allowed, refused: mut checks, would_refuse } = self.totals();
+        checks.insert("allowed", allowed);
         let always = ["rate_limited", "too_many_sessions", "not_ready", "state_too_old"];
-        let checks = labelled("result", &always, refused.into_iter().chain([("allowed", allowed)]));
-        registry.register("checks", "Checked requests, by result", checks);
-        let would_refuse = labelled("reason", &["no_token"], would_refuse);
-        registry.register("shadow_refusals", "Requests that only shadow mode allowed", would_refuse);
-        registry.register("open_streams", "Streams that the relay has open", self.open_streams.clone());
-        registry.register("closed_streams", "Streams that the relay closed", self.closed_streams.clone());
-        registry.register("upstream_failures", "Failed relayed requests", self.upstream_failures.clone());
-        registry.register("peer_failures", "Failed queries to peers", self.peer_failures.clone());
-        registry.register("reload_failed", "1 if the last reload was incomplete", self.reload_failed.clone());
-        registry.register("sessions", "Session requests, by result", self.sessions.clone());
-        registry.register("reports", "Usage reports, by result", self.reports.clone());
+        page.counters("checks", "Request checks: `allowed`, or the denial reason", "result", &always, checks);
+        let help = "Session requests: `opened`, `renewed`, or the denial reason";
+        let always = ["opened", "renewed", "too_many_sessions", "too_many_attempts", "busy"];
+        page.counters("sessions", help, "result", &always, self.sessions.lock().clone());
         let violations = [
             ("requests", &counters.request_violations),
             ("sessions", &counters.session_violations),
             ("failed_attempts", &counters.attempt_violations),
             ("streams", &counters.stream_violations),
         ];
-        let violations =
-            labelled("limit", &[], violations.map(|(limit, count)| (limit, count.load(Ordering::Relaxed))));
-        registry.register(
-            "limit_violations",
-            "Requests that exceeded a limit, whether or not it was enforced",
-            violations,
-        );
-        let failures = ConstCounter::new(self.cache_failures.load(Ordering::Relaxed));
-        registry.register("cache_write_failures", "Failed writes to the state directory", failures);
-        let gauges = [
-            (
-                "ready",
-                "1 if the authorizer is ready to authorize requests",
-                Some(authorizer.ready(now).is_ok().into()),
-            ),
-            (
-                "shadow_mode",
-                "1 in shadow mode",
-                Some((authorizer.config().mode == AuthorizerMode::Shadow).into()),
-            ),
-            ("connected", "1 if the last request to the cluster succeeded", Some(is_connected.into())),
-            (
-                "state_age_seconds",
-                "Time since the state was last known to be current",
-                authorizer.state_age(now),
-            ),
-            (
-                "max_state_age_seconds",
-                "Value of the max_state_age setting",
-                Some(authorizer.config().max_state_age.into()),
-            ),
-            ("devices", "Devices known to the authorizer", Some(authorizer.device_count() as u64)),
-            (
-                "active_devices",
-                "Devices with a session",
-                Some(counters.active_devices.load(Ordering::Relaxed)),
-            ),
-        ];
-        for (name, help, value) in gauges {
-            if let Some(value) = value {
-                registry.register(name, help, ConstGauge::<u64>::new(value));
-            }
+        let violations = violations.map(|(limit, count)| (limit, count.load(Ordering::Relaxed)));
+        let help =
+            "Violations of `requests`, `sessions`, `streams` or `failed_attempts`, counted in both modes";
+        page.counters("limit_violations", help, "limit", &[], violations.into());
+        let help = "Usage reports: `sent` or `failed`";
+        page.counters("reports", help, "result", &["sent", "failed"], self.reports.lock().clone());
+        page.gauge("shadow_mode", "1 in shadow mode", authorizer.config().mode == AuthorizerMode::Shadow);
+        let help = "Requests that would have been refused, and streams that would have been closed; \
+            they also count as `allowed`";
+        page.counters("shadow_refusals", help, "reason", &["no_token"], would_refuse);
+        page.gauge("open_streams", "Streams that the relay has open", self.open_streams.get());
+        let help = "Streams that the relay closed; see docs/reference/authorizer.md#when-a-stream-ends";
+        let always = ["token_expired", "too_many_streams"];
+        page.counters("closed_streams", help, "reason", &always, self.closed_streams.lock().clone());
+        let help = "Relayed requests without a response from the service";
+        page.counter("upstream_failures", help, self.upstream_failures.get());
+        page.counter("peer_failures", "Failed queries to `relay.peers`", self.peer_failures.get());
+        let help = "1 if the last reload did not apply every setting";
+        page.gauge("reload_failed", help, self.reload_failed.get());
+        page.gauge("ready", "1 while the authorizer can make decisions", authorizer.ready(now).is_ok());
+        page.gauge("connected", "1 if the last request to the cluster succeeded", is_connected);
+        if let Some(age) = authorizer.state_age(now) {
+            page.gauge("state_age_seconds", "Time since the state was last known to be current", age);
         }
+        page.gauge("max_state_age_seconds", "The `max_state_age` setting", authorizer.config().max_state_age);
+        page.gauge("devices", "Devices known to the authorizer", authorizer.device_count());
+        let active = counters.active_devices.load(Ordering::Relaxed);
+        page.gauge("active_devices", "Devices with a session, as of the last report", active);
+        let failures = self.cache_failures.load(Ordering::Relaxed);
+        page.counter("cache_write_failures", "Failed writes to `state_dir`", failures);
         let mut text = String::new();
         // Writing to a string cannot fail.
-        let _ = prometheus_client::encoding::text::encode(&mut text, &registry);
+        let _ = prometheus_client::encoding::text::encode(&mut text, &page.0);
         text
     }
 }

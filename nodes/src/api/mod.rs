@@ -53,6 +53,7 @@ use crate::raft::MusterRaft;
 use crate::raft::older_disk::DiskGuard;
 use crate::shared_projector::SharedProjector;
 use crate::supervisor::Supervisor;
+use crate::telemetry::counters::{NamedCounters, named_counters};
 use crate::telemetry::measures::Measures;
 use crate::tls::TlsError;
 use crate::webhooks::WebhookReadings;
@@ -68,7 +69,6 @@ use nodes_storage::disk_space::DiskSpace;
 use nodes_storage::node_history::NodeHistory;
 use openraft::async_runtime::watch::WatchReceiver;
 use projector::Projector;
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -111,7 +111,7 @@ pub struct ApiDeps {
     pub joined: watch::Receiver<bool>,
     pub measures: Arc<Measures>,
     /// Counters of other components, by name.
-    pub more_counters: Arc<dyn Fn() -> BTreeMap<String, u64> + Send + Sync>,
+    pub more_counters: Arc<dyn Fn() -> NamedCounters + Send + Sync>,
     pub gaps: Arc<nodes_storage::gaps::GapTracker>,
     /// Webhook delivery statistics.
     pub webhooks: WebhookReadings,
@@ -195,19 +195,18 @@ impl ApiState {
     }
 
     /// The counters of all components, by their names in status and metrics.
-    fn counters_by_name(&self) -> BTreeMap<String, u64> {
+    fn counters_by_name(&self) -> NamedCounters {
         let ApiCounters { requests, unauthorized, forbidden, busy, share_taken, timed_out } = &self.counters;
-        let own = [
-            ("api_requests", requests),
-            ("api_unauthorized", unauthorized),
-            ("api_forbidden", forbidden),
-            ("api_busy", busy),
-            ("api_share_taken", share_taken),
-            ("api_timed_out", timed_out),
-        ];
-        let own = own.map(|(name, counter)| (name, counter.load(Ordering::Relaxed)));
-        let all = own.into_iter().chain(self.deps.peer_counters.read());
-        all.map(|(name, count)| (name.to_owned(), count)).chain((self.deps.more_counters)()).collect()
+        let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        let own = named_counters([
+            ("api_requests", "Authenticated requests", read(requests)),
+            ("api_unauthorized", "Requests without valid credentials", read(unauthorized)),
+            ("api_forbidden", "Requests that the caller's role does not allow", read(forbidden)),
+            ("api_busy", "Requests rejected by the overall concurrency limit", read(busy)),
+            ("api_share_taken", "Requests rejected by the per-caller concurrency limit", read(share_taken)),
+            ("api_timed_out", "Requests that timed out", read(timed_out)),
+        ]);
+        own.into_iter().chain(self.deps.peer_counters.by_name()).chain((self.deps.more_counters)()).collect()
     }
 
     /// Waits briefly for this node to apply `index`, so that the response reflects the write.

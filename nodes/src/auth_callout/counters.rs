@@ -1,17 +1,14 @@
 //! Counters of the auth callout since the node started.
 
 use super::judge::LoginRefusal;
+use crate::telemetry::counters::{NamedCounters, named_counters};
 use prometheus_client::metrics::counter::Counter;
-use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]
 pub struct CalloutCounters {
     pub(super) admitted: Counter,
-    /// Not answered: the server had stopped waiting.
     pub(super) late: Counter,
-    /// Connections of banned sources that were closed.
     pub(super) cut: Counter,
-    /// Connections that were closed because a device or a lot had too many.
     pub(super) excess_closed: Counter,
     outside: [Counter; LoginRefusal::ALL.len()],
 }
@@ -23,16 +20,35 @@ impl CalloutCounters {
 
     /// Returns the counters by their names in `status` and metrics.
     #[must_use]
-    pub fn by_name(&self) -> BTreeMap<String, u64> {
-        let plain = [
-            ("gate_admitted", &self.admitted),
-            ("gate_late", &self.late),
-            ("gate_cut", &self.cut),
-            ("gate_excess_closed", &self.excess_closed),
-        ];
-        let plain = plain.into_iter().map(|(name, counter)| (name.to_owned(), counter.get()));
-        let outside = LoginRefusal::ALL.into_iter().zip(&self.outside);
-        let outside = outside.map(|(why, counter)| (format!("gate_refused_{}", why.as_str()), counter.get()));
-        plain.chain(outside).collect()
+    pub fn by_name(&self) -> NamedCounters {
+        let [nobody, unproven, unknown, banned] =
+            LoginRefusal::ALL.map(|why| self.outside[why as usize].get());
+        named_counters([
+            ("gate_admitted", "NATS logins that this node accepted", self.admitted.get()),
+            ("gate_refused_banned", "Logins rejected because the NATS user is banned", banned),
+            (
+                "gate_refused_nobody",
+                "Logins rejected because the credentials have no recognized format",
+                nobody,
+            ),
+            (
+                "gate_refused_unknown",
+                "Logins rejected for an unknown device or lot; check that its manifest is imported",
+                unknown,
+            ),
+            ("gate_refused_unproven", "Logins rejected for an invalid signature or password", unproven),
+            (
+                "gate_late",
+                "Logins not answered because the server had already timed out; terminals retry",
+                self.late.get(),
+            ),
+            ("gate_cut", "Connections of banned NATS users that were closed", self.cut.get()),
+            (
+                "gate_excess_closed",
+                "Leaked connections of devices and lots that this node closed; see \
+                 docs/reference/nats.md#leaked-connections",
+                self.excess_closed.get(),
+            ),
+        ])
     }
 }

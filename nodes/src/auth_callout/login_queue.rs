@@ -95,7 +95,7 @@ mod tests {
     }
 
     fn late(waiting: &LoginQueue<usize>) -> u64 {
-        waiting.counters.by_name()["gate_late"]
+        waiting.counters.by_name()["gate_late"].count
     }
 
     #[tokio::test]

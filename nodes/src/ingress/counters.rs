@@ -1,12 +1,14 @@
 //! Counters of ingress since the node started, for `status` and metrics.
 
+use crate::telemetry::counters::{CounterReading, NamedCounters, named_counters};
 use events::vocabulary::rejection::RejectionReason;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Declares each counter once, and generates the code that counts, reads and reports it as `ingress_<name>`.
+/// Declares each counter once, and generates the code that counts, reads and reports it as `ingress_<name>`. The doc
+/// comment is the help text of the metric.
 macro_rules! counters {
-    ($($(#[$doc:meta])* $name:ident,)+) => {
+    ($($(#[doc = $doc:literal])+ $name:ident,)+) => {
         /// Counters that tasks and threads share.
         #[derive(Default)]
         pub(super) struct Counters {
@@ -17,12 +19,10 @@ macro_rules! counters {
         /// The counters at one moment.
         #[derive(Clone, Debug, Default, PartialEq, Eq)]
         pub struct IngressCounters {
-            $($(#[$doc])* pub $name: u64,)+
+            $($(#[doc = $doc])+ pub $name: u64,)+
             /// By reason; reasons that never occurred are left out.
             pub refused: BTreeMap<&'static str, u64>,
-            /// Batches proposed.
             pub batches: u64,
-            /// Jobs begun on the P-384 threads.
             pub p384: u64,
         }
 
@@ -36,48 +36,68 @@ macro_rules! counters {
         }
 
         impl IngressCounters {
-            /// By the names that `status` and metrics give them.
-            #[must_use]
-            pub fn by_name(&self) -> BTreeMap<String, u64> {
-                let IngressCounters { $($name,)+ refused, batches, p384 } = self;
-                let plain = [$((stringify!($name), $name),)+ ("batches", batches), ("p384", p384)];
-                let plain = plain.map(|(name, count)| (format!("ingress_{name}"), *count));
-                let refused = refused.iter().map(|(why, count)| (format!("ingress_refused_{why}"), *count));
-                refused.chain(plain).collect()
+            fn declared(&self) -> NamedCounters {
+                named_counters([$((
+                    concat!("ingress_", stringify!($name)),
+                    concat!($($doc),+).trim().trim_end_matches('.'),
+                    self.$name,
+                ),)+])
             }
         }
     };
 }
 
 counters! {
+    /// Messages received from NATS.
     received,
-    /// Hellos answered with a ticket.
+    /// Hello messages answered with a ticket.
     tickets,
-    /// Granted activations. `resumes` likewise counts only granted ones.
+    /// Activations granted.
     activations,
+    /// Session resumptions granted.
     resumes,
+    /// Tamper reports accepted.
     tamper_reports,
-    /// Answered, with an offer or without.
+    /// Update requests answered, with or without an offer.
     update_requests,
-    /// Admitted as rows of a batch.
+    /// Heartbeats accepted as rows of a batch.
     heartbeats_routine,
-    /// Admitted as events.
+    /// Heartbeats accepted as individual events.
     heartbeats_irregular,
+    /// Verdicts encrypted and sent to NATS.
     verdicts,
-    /// Answered again from applied state, logged once.
+    /// Retried messages that were answered from the applied state.
     retries,
     /// Messages that waited for this node to catch up.
     parked,
-    /// Not answered, since it is unknown whether they were committed.
+    /// Messages left unanswered because their commit status was unknown.
     unanswered,
-    /// Secrets of devices and lots that were unwrapped, decoys included.
+    /// Cache misses that required decrypting a secret from the log, including decoys.
     unwrapped,
-    /// Session keys that were derived, decoys included.
+    /// Cache misses that required deriving a key, including decoys.
     derived,
-    /// Secrets that did not unwrap: this node's keyring lacks their key.
+    /// Secrets that could not be decrypted, because their key is retired or missing from the keyring.
     lacking,
-    /// Requests of bound devices without a valid signature of their hardware key.
+    /// Requests with the secrets of a bound device, but without a valid hardware key signature; see
+    /// docs/terminals/hardware-keys.md.
     key_refusals,
+}
+
+impl IngressCounters {
+    /// By the names that `status` and metrics give them.
+    #[must_use]
+    pub fn by_name(&self) -> NamedCounters {
+        let mut all = named_counters([
+            ("ingress_batches", "Batches proposed", self.batches),
+            ("ingress_p384", "Jobs started on the P-384 worker threads", self.p384),
+        ]);
+        all.extend(self.declared());
+        // These are exported as one labeled metric, which has its own help text.
+        for (reason, &count) in &self.refused {
+            all.insert(format!("ingress_refused_{reason}"), CounterReading { help: "", count });
+        }
+        all
+    }
 }
 
 #[derive(Debug, Default)]
@@ -96,13 +116,9 @@ impl Counter {
 /// How full the queues of ingress are at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct IngressLevels {
-    /// Heartbeats that wait for the next batch.
     pub queued_heartbeats: usize,
-    /// Events that wait for the next batch.
     pub queued_events: usize,
-    /// P-384 jobs at work.
     pub p384_running: usize,
-    /// P-384 jobs that wait for a thread.
     pub p384_waiting: usize,
 }
 

@@ -19,7 +19,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// The metrics of one node.
+/// The metrics of one node. `api::monitoring::metrics` describes those that it exports.
 #[derive(Debug)]
 pub struct Measures {
     /// The health issues that the node's components detected.
@@ -29,34 +29,22 @@ pub struct Measures {
     /// `None` without NATS auth callout.
     pub ticket_keys: Mutex<Option<nodes_api::TicketKeyUse>>,
     pub authorizers: Arc<AuthorizerRegistry>,
-    /// How long `fdatasync` took, in seconds.
     pub fsync_seconds: Histogram,
-    /// Bytes written to log and snapshots.
     pub written_bytes: Counter,
-    /// How long the projector took for one entry, in seconds.
     pub apply_seconds: Histogram,
-    /// Entries that the projector applied, without those that were written before this start.
     pub entries: Counter,
-    /// The number of events in those entries.
     pub events: Counter,
-    /// The number of heartbeats that those entries contained as rows.
     pub heartbeats: Counter,
     pub heartbeat_rate: Mutex<HeartbeatRate>,
-    /// Commands that the projector saw issued or completed.
     pub operations: Family<OperationLabels, Counter>,
-    /// The time from a heartbeat's arrival at this node to its encrypted verdict, in seconds.
     pub verdict_seconds: Histogram,
     /// The number of verdicts that took longer than a second.
     pub slow_verdicts: Counter,
-    /// Terms that began while this node ran.
     pub elections: Counter,
-    /// Segments in this node's archive, their bytes, and the last entry of its own log in it.
     pub archived_segments: Gauge,
     pub archived_bytes: Gauge,
     pub archived_through: Gauge,
-    /// 1 once a check found a damaged segment.
     pub damaged_segments: Gauge,
-    /// How often the archive could not be written.
     pub archive_failures: Counter,
     /// The result of the last archive check; `None` without retention.
     pub archive: Mutex<Option<ArchiveView>>,
@@ -66,9 +54,7 @@ pub struct Measures {
     pub backup_age_seconds: Mutex<Option<u64>>,
     /// The generation of the last new ticket that another cluster issued, and when a terminal presented it here.
     pub foreign_ticket: Mutex<Option<(events::ids::Generation, tokio::time::Instant)>>,
-    /// How often no snapshot was made because there was no room for it.
     pub snapshots_skipped: Counter,
-    /// How often history from peers contradicted a signed checkpoint.
     pub histories_disbelieved: Counter,
 }
 

@@ -3,6 +3,7 @@
 //! Logs go to standard error, as text or JSON. Traces are exported over OTLP if an endpoint is configured, and their
 //! context is propagated as a W3C `traceparent` ([`trace`]).
 
+pub mod counters;
 pub mod disk_calls;
 pub mod heartbeat_rate;
 pub mod measures;

@@ -103,7 +103,7 @@ pub(in crate::api) fn without_troubles(state: &ApiState, counted: &FleetCounts) 
         lacking_keys: counted.lacking.clone(),
         certificates: deps.measures.certificates.installed.lock().clone(),
         keys: loaded_keys(&deps.keyring.current()),
-        counters: state.counters_by_name(),
+        counters: state.counters_by_name().into_iter().map(|(name, it)| (name, it.count)).collect(),
         authorizers: Vec::new(),
         troubles: None,
     }

@@ -93,6 +93,7 @@ fn every_setting_metric_and_webhook_type_that_a_release_documented_still_exists(
     for release in releases_with("documented.txt") {
         let is_gone = |line: &&str| {
             let (page, name) = line.split_once(' ').unwrap();
+            let page = if name.starts_with("muster_authorizer_") { "reference/metrics.md" } else { page };
             let moved = book["output"]["html"]["redirect"].get(format!("/{}", page.replace(".md", ".html")));
             let page =
                 moved.map_or_else(|| page.to_owned(), |to| to.as_str().unwrap().replace(".html", ".md"));
