@@ -16,18 +16,29 @@ use std::path::{Path, PathBuf};
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Config {
+    /// `"shadow"` [allows every request](#shadow-mode), and counts the refusals.
     pub mode: AuthorizerMode,
+    /// The context file of a credential with the `authorizer` role. [unset: `--context`]
     pub context: Option<PathBuf>,
+    /// The address and port to listen on.
     pub listen: SocketAddr,
+    /// The cache of keys and device state; contains secrets, and must not be shared between authorizers.
     pub state_dir: PathBuf,
+    /// Addresses or CIDR ranges whose `X-Forwarded-For` header is trusted; the client is the last address in the header
+    /// that is not listed here.
     #[serde(deserialize_with = "ranges")]
     pub trusted_proxies: Vec<IpNet>,
+    /// The apps that may open sessions.
     pub apps: Vec<AppName>,
+    /// The `aud` claim; use one value per service, shared by all of its authorizers.
     pub audience: String,
+    /// The lifetime of an access token, from 2 seconds to 1 hour.
     #[serde(deserialize_with = "events::span::seconds")]
     pub token_lifetime: u32,
+    /// How long the authorizer keeps serving without contact with the cluster.
     #[serde(deserialize_with = "events::span::seconds")]
     pub max_state_age: u32,
+    /// From 1 second to 5 minutes; the default rules count reports, so this also scales their timing.
     #[serde(deserialize_with = "events::span::seconds")]
     pub report_interval: u32,
     pub limits: Limits,
@@ -38,7 +49,9 @@ pub struct Config {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Telemetry {
+    /// The OTLP/gRPC endpoint for [traces](../operate/monitoring.md).
     pub otlp_endpoint: Option<String>,
+    /// The CA of an `https://` endpoint, if the system does not trust it.
     pub ca_file: Option<PathBuf>,
 }
 
@@ -72,38 +85,50 @@ pub enum Mode {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct RequestLimit {
+    /// The request rate allowed per device; low-latency HLS with three tracks and 0.2 s parts needs 30.
     pub per_second: u32,
+    /// The burst size for that rate.
     pub burst: u32,
+    /// `"report"` counts and reports a violation but allows the request.
     pub mode: Mode,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct SessionLimit {
+    /// Concurrent sessions per device and app.
     pub per_app: u32,
+    /// The idle time after which a new session can replace an existing one.
     #[serde(deserialize_with = "events::span::seconds")]
     pub idle_after: u32,
+    /// `"report"` counts and reports a violation but allows the request.
     pub mode: Mode,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct AttemptLimit {
+    /// Failed session requests allowed per address (per /64 for IPv6).
     pub per_minute: u32,
+    /// The burst size for that rate.
     pub burst: u32,
+    /// `"report"` counts and reports a violation but allows the request.
     pub mode: Mode,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct NetworkLimit {
+    /// A device used from more networks (/24 or /48) at once is reported, but not denied.
     pub per_device: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct StreamLimit {
+    /// Open relayed streams per device.
     pub per_device: u32,
+    /// `"report"` counts and reports a violation but allows the request.
     pub mode: Mode,
 }
 

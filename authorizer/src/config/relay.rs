@@ -9,16 +9,23 @@ use std::net::{Ipv4Addr, SocketAddr};
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct RelayConfig {
+    /// The address and port of the relay.
     pub listen: SocketAddr,
+    /// The service behind the [stream relay](../service/streams.md), as `http://HOST:PORT`; without it or a route, the
+    /// relay is off.
     pub upstream: Option<HttpServer>,
-    /// Other upstreams, by path prefix.
+    /// Other services, by prefix of the normalized path; the longest prefix wins.
     pub routes: BTreeMap<String, HttpServer>,
-    /// The authorizers at which sessions may be renewed.
+    /// The `listen` addresses of the service's authorizers, optionally including this one; a host name stands for all
+    /// its addresses.
     pub peers: Vec<HttpServer>,
+    /// How long a stream outlasts the last access token of its session.
     #[serde(deserialize_with = "events::span::seconds")]
     pub grace: u32,
+    /// How long open streams continue after SIGTERM.
     #[serde(deserialize_with = "events::span::seconds")]
     pub drain: u32,
+    /// The total number of open streams.
     pub max_streams: u32,
 }
 

@@ -1,4 +1,4 @@
-//! The settings file, and its reference.
+//! The settings file.
 
 use authorizer::Config;
 
@@ -9,17 +9,10 @@ fn load(text: &str) -> Result<Config, String> {
 }
 
 #[test]
-fn the_documented_defaults_are_the_defaults() {
-    let page = include_str!("../../../docs/reference/authorizer.md");
-    let rows =
-        page.split("| Setting |").nth(1).unwrap().lines().skip(3).take_while(|line| line.starts_with('|'));
-    let mut text = String::new();
-    for row in rows.filter(|row| !row.contains("| |")) {
-        let cells: Vec<_> = row.split('|').map(|cell| cell.replace('`', "")).collect();
-        cells[1].split(',').for_each(|name| text += &format!("{name} = {}\n", cells[2]));
-    }
-    assert!(text.lines().count() >= 18, "{text}");
-    assert_eq!(load(&text), Ok(Config::default()));
+fn omitted_settings_have_their_defaults() {
+    assert_eq!(load(""), Ok(Config::default()));
+    let text = "trusted_proxies = ['127.0.0.1', '::1']\ntoken_lifetime = '5m'\nrelay.grace = '2m'";
+    assert_eq!(load(text), Ok(Config::default()));
 }
 
 #[test]

@@ -26,12 +26,15 @@ const GRACE_PERIOD: Duration = Duration::from_secs(30);
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HardwareKeyConfig {
-    /// A TPM 2.0 device such as `/dev/tpmrm0`, or the Unix socket of a software TPM.
+    /// A TPM 2.0 device, or the Unix socket of a software TPM.
     pub tpm: Option<PathBuf>,
-    /// A program with the commands `public` and `sign DIGEST`.
+    /// A [helper command](../terminals/hardware-keys.md#helper-command) and its arguments, in the same format as a
+    /// hook.
     pub helper: Option<HookCommand>,
+    /// The time limit for one signature.
     pub timeout_ms: Option<Millis>,
-    /// How long the chip may fail before that is reported.
+    /// How long the agent [retries a chip](../terminals/hardware-keys.md#slow-or-busy-chips) before it reports a
+    /// failure.
     pub grace_ms: Option<Millis>,
 }
 

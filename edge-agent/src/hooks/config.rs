@@ -15,15 +15,15 @@ pub struct HookCommand {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct HooksConfig {
-    /// Runs when the terminal has full service.
+    /// Runs when the terminal starts in, or changes to, the unrestricted state.
     pub full: Option<HookCommand>,
-    /// Runs when the terminal is restricted to software updates.
+    /// Runs when the terminal starts in, or changes to, the restricted state (software updates only).
     pub restricted: Option<HookCommand>,
-    /// Runs when the cluster offers a software update.
+    /// Runs when the cluster offers a software update; receives the version and URL if `[update] keys` is set.
     pub update: Option<HookCommand>,
-    /// Runs when the cluster sends a notice.
+    /// Runs when the screen must show a case or prompt for the activation code.
     pub notify: Option<HookCommand>,
-    /// The agent kills a hook that takes longer, with every process that it started.
+    /// The time after which the agent kills a hook and its child processes.
     pub timeout_ms: Millis,
 }
 

@@ -12,13 +12,14 @@ pub const LICENSE_SOCKET: &str = "/run/muster/license.sock";
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LicenseConfig {
-    /// The Unix socket for apps. Its directory must be writable only by the agent.
+    /// The Unix socket; its directory must be writable only by the agent.
     pub socket: PathBuf,
-    /// For each app, the user IDs that may request its token.
+    /// Maps each app to the user IDs that may request its token.
     pub apps: BTreeMap<AppName, Vec<u32>>,
-    /// User IDs that may submit an activation code.
+    /// The user IDs that may submit an activation code.
     pub may_activate: Vec<u32>,
-    /// License keys to accept in addition to the one in `cluster_file`, during key rotation (hexadecimal).
+    /// License keys (97 bytes, in hexadecimal) to trust in addition to the one in `cluster_file`; ignored for new
+    /// tokens after a [revocation](#trust).
     pub keys: Vec<PublicKey>,
 }
 

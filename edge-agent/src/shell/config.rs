@@ -52,40 +52,40 @@ fn advice(error: &std::io::Error) -> &'static str {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// Region whose nodes this terminal uses first.
+    /// The region whose NATS subjects the terminal uses; up to 32 characters from `a-z`, `0-9` and `-`.
     pub region: RegionName,
-    /// The NATS user (*source*) to which the server confines this connection. `None` for a terminal that logs in with
-    /// its factory-provisioned key.
+    /// The connection identity to which the NATS server confines this terminal.
     pub source: Option<SourceName>,
-    /// Version of the terminal's firmware.
+    /// The terminal's firmware version, reported in heartbeats; must never decrease.
     pub firmware: u32,
-    /// Folder of the state file, mode 0700. It must not be part of an image or of an A/B slot.
+    /// The agent's state directory; mode 0700, on flash that is not part of any image or A/B slot.
     pub state_dir: PathBuf,
-    /// Public keys of the cluster, pinned (JSON).
+    /// The cluster's public keys (JSON); anyone who can write this file controls the terminal.
     pub cluster_file: PathBuf,
-    /// The lot's data in the firmware: policy, lot secret, certificates (JSON, mode 0600).
+    /// The lot-specific data that is included in the firmware (JSON, secret).
     pub lot_firmware_file: PathBuf,
-    /// The HTTP proxy for all connections.
+    /// The [HTTP proxy](../terminals/networks.md#http-proxies) for all connections: `http://host:port` or
+    /// `http://user:password@host:port`.
     pub proxy: Option<Proxy>,
-    /// A file that contains the proxy URL, as an alternative to `proxy`.
+    /// An alternative to `proxy`: a file with the proxy URL, read for each connection.
     pub proxy_file: Option<PathBuf>,
-    /// The hosts that bypass the proxy.
+    /// [Hosts that bypass the proxy](../terminals/networks.md#http-proxies), also that of `[update]`.
     pub no_proxy: Option<NoProxy>,
     pub nats: NatsConfig,
     pub otp: OtpConfig,
-    /// Kind of component → file that holds its value.
+    /// The file with each component's identifier; see [components](#components).
     pub components: BTreeMap<ComponentKind, PathBuf>,
     #[serde(default)]
     pub timing: TimingConfig,
-    /// Cipher suites to offer; the cluster chooses.
+    /// Cipher suites to offer, from which the cluster chooses: `aes-256-gcm`, `chacha20-poly1305`. [unset: both]
     #[serde(default = "default_suites")]
     pub suites: Vec<Suite>,
     /// Send a W3C `traceparent` header with each request.
     #[serde(default)]
     pub traces: bool,
-    /// The file to which the agent writes a span per request, as a line of OTLP JSON. This also turns the headers on.
+    /// Send `traceparent` headers, and write a trace span for each request to this file.
     pub traces_file: Option<PathBuf>,
-    /// The file from which other programs read the terminal's service mode (JSON, mode 0644). Not written if unset.
+    /// A status file for other software on the terminal (JSON, mode 0644), such as `/run/muster/standing.json`.
     pub standing_file: Option<PathBuf>,
     #[serde(default)]
     pub license: LicenseConfig,
@@ -104,15 +104,17 @@ pub struct Config {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct OtpConfig {
-    /// An nvmem node or a file.
+    /// The nvmem node or file that contains the record.
     pub record: PathBuf,
-    /// First byte of the record in it.
+    /// The byte offset of the record.
     #[serde(default)]
     pub offset: u64,
+    /// `full`: the entire record is in OTP memory; `seed`: a secret is in fuses, and the record is stored elsewhere.
     #[serde(default)]
     pub profile: ProfileName,
+    /// For `seed`: the nvmem node or file that contains the 32-byte fuse secret.
     pub fuse_secret: Option<PathBuf>,
-    /// First byte of the secret in it [default: 0].
+    /// For `seed`: the byte offset of the secret, equal to the station's `--offset`.
     pub fuse_offset: Option<u64>,
 }
 
@@ -129,13 +131,23 @@ pub enum ProfileName {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TimingConfig {
+    /// How long to wait for a reply, in addition to the backoff, before resending a request.
     pub reply_timeout_ms: Option<Millis>,
+    /// The upper bound of the first backoff, which doubles with each attempt.
     pub backoff_first_ms: Option<Millis>,
+    /// The maximum backoff.
     pub backoff_max_ms: Option<Millis>,
+    /// The minimum time between re-keys that the agent initiates.
     pub rekey_interval_ms: Option<Millis>,
+    /// The maximum random delay before a re-key that the agent initiates.
     pub rekey_jitter_ms: Option<Millis>,
+    /// The minimum time between writes that only update the [time floor](../internals/agent.md#timekeeping), to limit
+    /// flash wear.
     pub time_floor_interval_ms: Option<Millis>,
+    /// The time between repeated reports of a failed boot check.
     pub tamper_interval_ms: Option<Millis>,
+    /// How long the boot check waits for unreadable hardware, such as a driver that is not yet probed; also the retry
+    /// interval afterward.
     pub hardware_patience_ms: Option<Millis>,
 }
 

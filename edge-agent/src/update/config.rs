@@ -14,29 +14,31 @@ use std::time::Duration;
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct UpdateConfig {
-    /// Public update keys, 97 bytes in hexadecimal, as `muster keys update` shows them. Without a key the terminal
-    /// refuses every offer.
+    /// Public update keys from `muster keys create --update-key` (97 bytes, in hexadecimal); an offer must be signed by
+    /// one of them.
     pub keys: Vec<PublicKey>,
-    /// Kind of artifact → the vendor's program that installs it, as a list of absolute path and arguments.
+    /// Maps each artifact kind to its install program, in the same format as a hook.
     pub install: BTreeMap<String, HookCommand>,
-    /// For each artifact kind, how its installer receives it [default: as a file].
+    /// Maps each artifact kind to a [delivery mode](../terminals/updates.md#delivery-modes-for-limited-flash): `file`
+    /// (default), `stream` or `url`.
     pub delivery: BTreeMap<String, Delivery>,
-    /// The agent kills a hook that takes longer, with every process that it started [default: 30 minutes].
+    /// The time after which the agent kills an install program and its child processes.
     pub install_timeout_ms: Option<Millis>,
-    /// The delay before the agent reruns a hook that answered "not now" [default: 15 minutes].
+    /// The delay before the agent reruns an install program that exited with status 75 ("not now").
     pub not_now_ms: Option<Millis>,
-    /// A URL with the same signed offer, for terminals that cannot reach NATS.
+    /// A public HTTP(S) URL, without credentials, that also serves the offer file from `muster rollout sign`.
     pub offer_url: Option<OfferUrl>,
-    /// How often a terminal that receives no verdicts asks for an offer [default: 6 hours].
+    /// How often a terminal that receives no verdicts checks for updates.
     pub ask_interval_ms: Option<Millis>,
-    /// Certificates against which HTTPS servers are checked (PEM) [default: those of the system].
+    /// CA certificates for verifying HTTPS servers (PEM). [unset: system CAs]
     pub ca_file: Option<PathBuf>,
-    /// The initial delay between download attempts. It doubles after each attempt, up to 300 times this value or 5
-    /// minutes, whichever is less [default: 1 s].
+    /// The first backoff for a download; doubles up to 300 times this value, and at most 5 minutes.
     pub retry_first_ms: Option<Millis>,
-    /// The HTTP proxy for offers and artifacts.
+    /// A separate [HTTP proxy](../terminals/networks.md#http-proxies) for offers and artifacts.
+    /// [unset: the top-level setting]
     pub proxy: Option<Proxy>,
-    /// A file that contains the proxy URL, as an alternative to `proxy`.
+    /// An alternative to `proxy`: a file with the proxy URL, read for each request; a missing or empty file means no
+    /// proxy.
     pub proxy_file: Option<PathBuf>,
     /// A copy of the top-level setting.
     #[serde(skip)]

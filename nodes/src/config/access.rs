@@ -85,8 +85,9 @@ pub struct ApiToken {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ApiClient {
-    /// A DNS name in the certificate.
+    /// A DNS name in the client certificate.
     pub name: String,
+    /// The client's role, as in `api.tokens.role`.
     pub role: AccessRole,
 }
 

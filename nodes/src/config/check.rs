@@ -223,7 +223,8 @@ impl Checker<'_> {
     }
 
     fn limits(&self, limits: Limits) -> Result<Limits, ConfigError> {
-        let (shortest, longest) = (u64::from(*HEARTBEAT_MS.start()), u64::from(*HEARTBEAT_MS.end()));
+        let shortest = u64::from(*HEARTBEAT_MS.start());
+        let longest = u64::from(*HEARTBEAT_MS.end());
         self.within("limits.heartbeat_ms", u64::from(limits.heartbeat_ms), shortest, longest)?;
         // A larger queue would never be used, since this is the maximum batch size.
         self.within("limits.queue_messages", limits.queue_messages as u64, 1, BATCH_HEARTBEATS_MAX as u64)?;

@@ -76,10 +76,13 @@ pub struct NodeConfig {
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PeersConfig {
+    /// The listen address for connections from other members.
     pub listen: SocketAddr,
-    /// The cluster's own CA; no other is trusted.
+    /// The cluster's CA certificate (PEM). No other CA is trusted for peers.
     pub authority: PathBuf,
+    /// This node's certificate (PEM), issued for `node-<id>.<cluster>.muster`.
     pub certificate: PathBuf,
+    /// The certificate's private key (PEM).
     pub key: PathBuf,
 }
 
@@ -87,10 +90,14 @@ pub struct PeersConfig {
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MemberConfig {
+    /// The member's node ID. It cannot change.
     pub id: NodeId,
+    /// A display name.
     pub name: String,
+    /// The member's region.
     pub region: RegionName,
-    /// The `host:port` at which its peers reach it.
+    /// The address that peers connect to. To change it, see [Moving a node](../operate/nodes.md#moving-a-node).
+    /// [type: host:port]
     pub address: String,
 }
 
@@ -98,7 +105,6 @@ pub struct MemberConfig {
 pub struct NatsConfig {
     /// This region's servers. A URL may include a user and a password.
     pub urls: Vec<String>,
-    /// Servers in other regions, nearest first. They are used only while none of `urls` is usable.
     pub far_urls: Vec<String>,
     pub login: NatsLogin,
     /// The CA of the servers' certificates. If set, TLS is always used. Otherwise the system's CAs are used when a
@@ -161,28 +167,17 @@ pub struct ApiConfig {
     pub limits: ApiLimits,
 }
 
-/// API limits, which keep it from slowing down device traffic.
+/// API limits, which keep it from slowing down device traffic. `ApiFile` describes the fields.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ApiLimits {
-    /// The maximum number of connections, at most half of them from one address. A further connection evicts the least
-    /// recently used one.
     pub connections: usize,
-    /// The maximum number of concurrent requests. More are rejected as `BUSY`, or as `SHARE_TAKEN` if one caller
-    /// exceeds a quarter of the limit.
     pub requests: usize,
-    /// The maximum number of event streams, enforced in the same way.
     pub watchers: usize,
-    /// With more devices than this, the node does not replay the log for requests that need the whole history.
     pub whole_story_devices: usize,
-    /// The request timeout, in milliseconds. A manifest import gets ten times as long.
     pub request_ms_max: u64,
-    /// A node that lags by more than this many entries is not ready.
     pub ready_lag_entries: u64,
-    /// How many terminals and codes one caller may affect per hour without a second approver.
     pub second_person_above: u32,
-    /// Whether that limit also applies to tokens and certificates. It always applies to users.
     pub second_person_for_tokens: bool,
-    /// Whether it applies to tokens and certificates other than admins when they take entitlements from many licenses.
     pub second_person_for_plans: bool,
 }
 
@@ -205,21 +200,16 @@ impl Default for ApiLimits {
 /// Raft timeouts, in milliseconds. Members follow a leader until `election_ms_max` after its last message; soon after
 /// that, one of them starts an election. A candidate that loses retries after a random time between `election_ms_min`
 /// and `election_ms_max`. The defaults are derived from the longest round trip between voters. On a LAN, a dead leader
-/// is replaced within a second.
+/// is replaced within a second. `RaftFile` describes the fields.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RaftTimers {
-    /// The planned round trip between the voters that are furthest apart; 0 is a LAN.
     pub round_trip_ms: u64,
     pub heartbeat_ms: u64,
     pub election_ms_min: u64,
     pub election_ms_max: u64,
-    /// The proposal timeout, after which the outcome is unknown.
     pub proposal_ms_max: u64,
-    /// The number of entries between snapshots.
     pub snapshot_entries: u64,
-    /// After a snapshot, this many entries are kept for peers that lag.
     pub keep_entries: u64,
-    /// Preferred regions for the leader, in order of preference. If empty, any region will do.
     pub leader_regions: Vec<RegionName>,
 }
 
@@ -227,37 +217,44 @@ pub struct RaftTimers {
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Limits {
-    /// The heartbeat interval assigned to devices, in milliseconds. It is read once, when the cluster is created.
+    /// The terminals' heartbeat interval. Read only at cluster creation; later, use
+    /// [`cluster set-heartbeat`](../operate/planning.md#changing-the-heartbeat-interval).
     #[serde(deserialize_with = "span::millis")]
     pub heartbeat_ms: u32,
-    /// Messages that may wait for admission; further ones are refused as `UNAVAILABLE`.
+    /// Heartbeats that can wait for admission; more are rejected with `UNAVAILABLE`. The maximum is one full batch.
+    /// [unit: messages]
     pub queue_messages: usize,
-    /// How many messages per source may wait for this node to catch up (protocol.md rule 9).
+    /// Messages per NATS user that can wait for this node to catch up. [unit: messages]
+    // See protocol.md rule 9.
     pub parked_per_source: usize,
-    /// Sessions whose keys are cached; up to twice as many are in memory.
+    /// The session key cache size. It holds up to twice this many, at 110 to 210 bytes each. See
+    /// [Large fleets](../operate/planning.md#large-fleets). [unit: sessions]
     pub sessions_kept: usize,
-    /// The maximum number of concurrent P-384 operations (protocol.md rule 15).
+    /// Concurrent P-384 operations for activations, and separately for each manifest import. [unit: operations]
+    // See protocol.md rule 15.
     pub activations_parallel: usize,
-    /// With less free disk space than this, in bytes, the node accepts no messages.
+    /// Free space below which the node rejects new requests and is not ready, so that the disk never fills completely.
+    /// [unit: bytes]
     pub disk_reserve_bytes: u64,
-    /// How often the leader signs a checkpoint, in milliseconds; 0 disables checkpoints.
+    /// How often the leader commits a signed checkpoint of the log. 0 disables periodic checkpoints.
     #[serde(deserialize_with = "span::millis")]
     pub checkpoint_ms: u64,
-    /// The shortest maximum age of history that the API accepts, in milliseconds.
+    /// The shortest [maximum age](../operate/retention.md) that an administrator can set through this node (30 days).
     #[serde(deserialize_with = "span::millis")]
     pub history_age_min_ms: u64,
-    /// How long a shorter maximum age waits before it takes effect, in milliseconds.
+    /// How long a new or shorter maximum age can be canceled before it takes effect (3 days).
     #[serde(deserialize_with = "span::millis")]
     pub expiry_delay_ms: u64,
-    /// Makes rejections name the check that failed. This helps when developing an agent, and must not be used where
-    /// attacks are possible.
+    /// Whether to tell terminals why a message was rejected. **For development only**.
     pub danger_explain_refusals: bool,
-    /// Keeps the node serving after a restore has replaced its history. Two clusters then confirm conflicting changes.
+    /// Whether to keep serving after a restore has [replaced this history](restore.md). **For tests only**.
     pub danger_disable_fencing: bool,
-    /// Whether a cluster that has never adopted policies starts with the shipped defaults.
+    /// Whether a cluster that has never adopted [policies](../fraud/policies.md) starts with the built-in ones.
+    /// `cluster init` enables this.
     pub adopt_shipped: bool,
-    /// The combined login throughput of this region's NATS servers. Defaults to the typical rate for each server in
-    /// `nats.urls`.
+    /// The total login rate of the region's NATS servers, which sets the
+    /// [login spread](nats.md#reconnecting-after-an-outage) and the threshold of `NATS_LOGIN_FLOOD`. If unset, 250 per
+    /// entry in `nats.urls`. [unit: logins/s]
     pub logins_per_second: Option<u32>,
 }
 
@@ -284,21 +281,23 @@ impl Default for Limits {
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TelemetryConfig {
-    /// The OTLP/gRPC endpoint for traces. If unset, traces are not exported.
+    /// The OTLP/gRPC endpoint for [traces](../operate/monitoring.md), such as `http://127.0.0.1:4317` or
+    /// `https://collector.example.net:4317`. [type: URL]
     pub otlp_endpoint: Option<String>,
-    /// The CA of an `https://` endpoint's certificate. Defaults to the system's CAs.
+    /// CA certificates (PEM) to trust for an `https://` endpoint instead of the system's.
     pub ca_file: Option<PathBuf>,
-    /// The share of traces that is exported, 0 to 1. It applies to traces that begin here and to those that a sender
-    /// marked as sampled; others are never exported.
+    /// The fraction of traces to sample. [unit: fraction] [range: 0 to 1]
     pub trace_ratio: f64,
+    /// The format of log lines on standard error.
     pub format: LogFormat,
-    /// Log filter directives as in `RUST_LOG`, which takes precedence if it is set.
+    /// The log filter, in `RUST_LOG` syntax.
     pub filter: String,
 }
 
 impl Default for TelemetryConfig {
     fn default() -> Self {
-        let (format, filter) = (LogFormat::default(), "info".to_owned());
+        let format = LogFormat::default();
+        let filter = "info".to_owned();
         TelemetryConfig { otlp_endpoint: None, ca_file: None, trace_ratio: 1.0, format, filter }
     }
 }
@@ -315,11 +314,14 @@ pub enum LogFormat {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct NetworksConfig {
-    /// MMDB files. A missing one does not stop the node.
+    /// MMDB files of at most 2 GiB. Each fact comes from the first file that has it, but any file can mark an address
+    /// as hosting.
     pub databases: Vec<PathBuf>,
-    /// These override the kind of network that the files give.
+    /// Providers whose addresses are `hosting`, whatever the files say.
     pub hosting_asns: Vec<u32>,
+    /// The same for `mobile`.
     pub mobile_asns: Vec<u32>,
+    /// The same for `fixed`.
     pub fixed_asns: Vec<u32>,
 }
 

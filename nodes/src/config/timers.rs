@@ -16,7 +16,7 @@ use super::file::RaftFile;
 use std::time::Duration;
 
 /// For a LAN, where a dead leader is replaced within a second.
-const HEARTBEAT_MS: u64 = 60;
+const LAN_HEARTBEAT_MS: u64 = 60;
 const ELECTION_MS_MIN: u64 = 200;
 /// Simultaneous candidates split the vote. If taking turns did not prevent that, a random delay with at least this
 /// range separates them.
@@ -41,7 +41,7 @@ impl RaftTimeouts {
     /// ones. A member that still follows a leader votes for no other, so the longest timeout would dominate.
     #[must_use]
     pub fn for_round_trip(round_trip_ms: u64) -> RaftTimeouts {
-        let heartbeat_ms = (round_trip_ms * 5).div_ceil(30).saturating_mul(10).max(HEARTBEAT_MS);
+        let heartbeat_ms = (round_trip_ms * 5).div_ceil(30).saturating_mul(10).max(LAN_HEARTBEAT_MS);
         let election_ms_min = (heartbeat_ms * 16 / 5).max(ELECTION_MS_MIN);
         let apart = round_trip_ms.max(ELECTION_MS_APART);
         RaftTimeouts { heartbeat_ms, election_ms_min, election_ms_max: election_ms_min + apart }
@@ -110,12 +110,12 @@ impl Checker<'_> {
         let election_ms_min = file.election_ms_min.unwrap_or(pace.election_ms_min.max(heartbeat_ms * 16 / 5));
         self.within("raft.election_ms_min", election_ms_min, 3 * heartbeat_ms, 100_000)?;
         let apart = ELECTION_MS_APART.max(2 * file.round_trip_ms).max(election_ms_min / 3);
-        let usual = match election_ms_min {
+        let derived_max = match election_ms_min {
             derived if derived == pace.election_ms_min => pace.election_ms_max,
             on_a_lan if file.round_trip_ms == 0 && on_a_lan < pace.election_ms_max => pace.election_ms_max,
             written => written + apart,
         };
-        let election_ms_max = file.election_ms_max.unwrap_or(usual);
+        let election_ms_max = file.election_ms_max.unwrap_or(derived_max);
         self.within("raft.election_ms_max", election_ms_max, election_ms_min + 1, 200_000)?;
         let proposal_ms_max = file.proposal_ms_max;
         self.within("raft.proposal_ms_max", proposal_ms_max, heartbeat_ms, 60_000)?;

@@ -13,18 +13,22 @@ use zeroize::Zeroizing;
 #[derive(Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NatsConfig {
+    /// One or more servers, each with a scheme (`nats://`, `tls://` or
+    /// [`wss://`](../operate/nats.md#websockets-on-port-443)), host and port.
     pub url: NatsServers,
-    /// The number of servers at the start of the list that belong to this region. The region's terminals are spread
-    /// across them.
+    /// How many servers at the start of `url` [share this region's terminals](nats.md#how-many-servers); the agent
+    /// shuffles them at each start.
     pub own_servers: Option<usize>,
+    /// The NATS user, which requires a password; if omitted, the terminal authenticates with its own key.
     pub user: Option<String>,
+    /// The password; if you use this field, set the configuration file's mode to 0640.
     #[serde(default, deserialize_with = "quoted_password")]
     pub password: Option<Zeroizing<String>>,
-    /// A file that contains the password, as an alternative to `password`.
+    /// A file that contains the password, read on each connection attempt; preferred over `password`.
     pub password_file: Option<PathBuf>,
-    /// Certificates against which a TLS server is checked (PEM).
+    /// CA certificates for verifying the server (PEM), read on each connection attempt; makes TLS mandatory.
     pub ca_file: Option<PathBuf>,
-    /// Disconnect between heartbeats if that saves traffic.
+    /// [Disconnect between heartbeats](../terminals/networks.md#metered-links) that are at least 25 minutes apart.
     #[serde(default)]
     pub metered: bool,
     /// CA certificates in DER from a trust bundle, which replace `ca_file`.

@@ -8,16 +8,22 @@ use serde::{Deserialize, Deserializer};
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct SpoolConfig {
+    /// The number of heartbeats to keep, from 8 to 512; `0` disables the spool.
     #[serde(deserialize_with = "bodies")]
     pub bodies: usize,
+    /// The minimum time between spooled heartbeats, which otherwise follow the granted interval.
     pub interval_min_ms: Option<Millis>,
+    /// The minimum time between writes that only update the spool, to limit flash wear.
     pub write_interval_ms: Option<Millis>,
 }
 
 impl Default for SpoolConfig {
     fn default() -> Self {
-        let bodies = Settings::default().spool_bodies;
-        SpoolConfig { bodies, interval_min_ms: None, write_interval_ms: None }
+        SpoolConfig {
+            bodies: Settings::default().spool_bodies,
+            interval_min_ms: None,
+            write_interval_ms: None,
+        }
     }
 }
 

@@ -7,11 +7,12 @@ use serde::Deserialize;
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TrustConfig {
-    /// The public keys of the signers. Without one, the agent ignores bundles.
+    /// Public keys (97 bytes, in hexadecimal) that may sign a bundle; without one, the agent ignores bundles.
     pub keys: Vec<PublicKey>,
-    /// A URL that serves the bundle file, for when NATS fails.
+    /// A public HTTP(S) URL, without credentials, that serves the file from `muster keys bundle sign`.
     pub url: Option<String>,
-    /// Take only the keys from a bundle, and keep the URLs and CAs of `[nats]`.
+    /// Take only the keys from a bundle, and keep `[nats] url` and `ca_file`; for terminals behind a site's own NATS
+    /// server.
     pub keep_endpoints: bool,
 }
 
