@@ -13,10 +13,8 @@ const CASES: &str = ".cases.toml";
 /// Reads one file, or all files of a folder and its subfolders, as one set.
 pub fn read(path: &Path) -> Result<ScenarioSet> {
     if holds_cases(path) && path.is_file() {
-        let what = format!(
-            "{} contains test cases; specify the file or directory of their scenarios",
-            path.display()
-        );
+        let what =
+            format!("{} contains test cases; specify the file or directory of their rules", path.display());
         return Err(usage(what));
     }
     let files: Vec<_> = files(path)?.into_iter().filter(|file| !holds_cases(file)).collect();
@@ -37,9 +35,9 @@ pub fn read(path: &Path) -> Result<ScenarioSet> {
     if set.is_empty() {
         let what = match files.len() {
             0 => "it contains no .toml file; run `muster rule copy` to get a starting set",
-            _ => "a scenario begins with [scenario.NAME]",
+            _ => "a rule begins with [rule.NAME]",
         };
-        return Err(usage(format!("{} has no scenario: {what}", path.display())));
+        return Err(usage(format!("{} has no rule: {what}", path.display())));
     }
     Ok(set)
 }

@@ -83,8 +83,9 @@ impl CalloutKeysFile {
 
     fn passwords(&self) -> Result<SourcePasswords> {
         let key = HEXLOWER.decode(self.passwords.as_bytes()).ok().and_then(|key| key.try_into().ok());
-        let key = key
-            .context("`gate.passwords` in the list is not a key; `muster source auth-callout` replaces it")?;
+        let key = key.context(
+            "`gate.passwords` in the list is not a key; `muster source set --auth-callout` replaces it",
+        )?;
         Ok(SourcePasswords::new(Zeroizing::new(key)))
     }
 }
@@ -199,7 +200,7 @@ impl Registry {
             let port = |listen: &str| listen.rsplit(':').next()?.parse::<u16>().ok();
             if port(listen) == port(&self.listen) {
                 return Err(usage(format!(
-                    "--listen: the server already uses this port, as {}",
+                    "WebSockets need their own port; the server already uses this port, as {}",
                     self.listen
                 )));
             }
@@ -359,7 +360,9 @@ fn check_listen(listen: &str) -> Result<()> {
     let fits = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | ':' | '[' | ']');
     let (host, port) = listen.rsplit_once(':').unwrap_or_default();
     if host.is_empty() || !host.chars().all(fits) || !port.parse::<u16>().is_ok_and(|port| port > 0) {
-        return Err(usage(format!("--listen: expected host:port such as 0.0.0.0:4222, got `{listen}`")));
+        return Err(usage(format!(
+            "invalid listen address: expected host:port such as 0.0.0.0:4222, got `{listen}`"
+        )));
     }
     Ok(())
 }

@@ -105,7 +105,7 @@ findings! {
     LicenseSocketMissing = "LICENSE_SOCKET_MISSING", Problem, "create the directory (systemd: RuntimeDirectory=muster, RuntimeDirectoryMode=0755)";
     HookUnusable = "HOOK_UNUSABLE", Problem, "install the hook, and make it executable and writable only by its owner";
     UpdateReady = "UPDATE_READY", Fine, "";
-    UpdateOff = "UPDATE_OFF", Warning, "in [update], list the public update keys (`muster keys update`) and an install hook for each kind of artifact; until then, a restricted terminal can be repaired only at its factory station";
+    UpdateOff = "UPDATE_OFF", Warning, "in [update], list the public update keys (`muster keys create --update-key`) and an install hook for each kind of artifact; until then, a restricted terminal can be repaired only at its factory station";
     UpdateHookUnusable = "UPDATE_HOOK_UNUSABLE", Problem, "install the hook, and make it executable and writable only by its owner; until then, offers of this kind fail on this terminal";
     UpdateCertificates = "UPDATE_CERTIFICATES", Problem, "set [update] ca_file to the PEM file of the CA that signs the update servers' certificates, or install the system CA certificates (`ca-certificates`); until then, every HTTPS download fails on this terminal";
     UpdateOfferUnreachable = "UPDATE_OFFER_UNREACHABLE", Warning, "check [update] offer_url; a terminal that cannot reach NATS needs it to get updates";
@@ -119,7 +119,7 @@ findings! {
     NatsTls = "NATS_TLS", Problem, "check [nats] ca_file, the server's certificate, and this terminal's clock; a server without TLS needs nats:// and no ca_file. If this happens in only one network, a captive portal or a firewall that inspects TLS is the likely cause";
     NatsRefused = "NATS_REFUSED", Problem, "check [nats] user and password with the operator. Without them, the terminal logs in with its factory-provisioned key: check that its manifest was imported (`muster device show`) and that it is not banned (`muster source bans`)";
     NatsForbidden = "NATS_FORBIDDEN", Problem, "the NATS user can publish only to muster.v1.<region>.up.<source>.> and subscribe only to _INBOX_<device>.>, so region, source and user must match; if there is no user, omit `source`";
-    NatsNoNode = "NATS_NO_NODE", Problem, "NATS is reachable, but no muster node is responding through it; ask the operator to check the cluster (`muster cluster status`)";
+    NatsNoNode = "NATS_NO_NODE", Problem, "NATS is reachable, but no muster node is responding through it; ask the operator to check the cluster (`muster status`)";
     NatsSilent = "NATS_SILENT", Problem, "NATS accepted the hello, but no node responded in time; the cluster might have lost its quorum";
 }
 

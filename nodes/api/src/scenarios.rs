@@ -13,7 +13,7 @@ use utoipa::ToSchema;
 
 /// What to do if no node can test scenarios on its log.
 pub const UNTESTED: &str = "test them on recent history (`--since 7d`) or on a node's files (`muster rule adopt --data DIR`), or \
-    adopt them without a test (`--blind`); experimental scenarios need no test";
+    adopt them without a test (`--skip-tests`); experimental rules need no test";
 
 /// The active detection rules (scenarios), and how often their flags were correct.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]

@@ -109,7 +109,7 @@ async fn a_released_cli_gets_placeholders_and_its_adoptions_keep_the_service_rul
     assert!(added.warning.is_none() && service_rules() == before);
     let edited = read.replace("a request limit that is too low", "a limit that is too low");
     let (_, refusal) = served.refused("/v1/scenarios", &signed(&edited)).await;
-    assert!(refusal.message.contains("can change the scenario service-flood"), "{}", refusal.message);
+    assert!(refusal.message.contains("can change the rule service-flood"), "{}", refusal.message);
     let replaced: Done = served.done("/v1/scenarios", &signed(own)).await;
     assert!(replaced.warning.unwrap().contains("service-flood") && service_rules() == before);
 }

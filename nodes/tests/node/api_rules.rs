@@ -63,7 +63,7 @@ async fn a_released_cli_reads_the_scenarios_and_keeps_new_fields_when_it_adds_on
     let _: Done = served.done("/v1/scenarios", &signed(&scenario("old", "stable"))).await;
     served.members.core(1).proposer().propose_events(&[LevelRaised { level: 11 }.into()]).await.unwrap();
     let status: nodes_api::Status = served.get("/v1/status").await;
-    assert!(status.harmful_rules[0].starts_with("scenario old counts voided"), "{:?}", status.harmful_rules);
+    assert!(status.harmful_rules[0].starts_with("rule old counts voided"), "{:?}", status.harmful_rules);
 
     let guesses = scenario("guesses", "stable") + "except = { known = true }\n";
     let _: Done = served.done("/v1/scenarios", &signed(&guesses)).await;
@@ -171,7 +171,7 @@ async fn a_back_test_refused_for_too_many_devices_lists_the_alternatives() {
     let text = json!({ "text": scenario("a", "stable") });
     let (status, refusal) = served.refused("/v1/scenarios/back-test", &text).await;
     assert_eq!((status, refusal.code), (StatusCode::CONFLICT, RefusalCode::Declined));
-    for way in ["--data DIR", "--blind", "experimental"] {
+    for way in ["--data DIR", "--skip-tests", "experimental"] {
         assert!(refusal.what_to_do.contains(way), "{refusal:?}");
     }
     let _: Done = served.done("/v1/scenarios", &signed(&scenario("a", "stable"))).await;

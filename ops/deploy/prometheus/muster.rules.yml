@@ -386,7 +386,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "GATE_FAILS at {{ $labels.instance }}: NATS auth callout is failing, so the node cannot authenticate terminals"
-          next_step: "configure nats-server with the output of `muster source auth-callout` for this keyring, and restart it"
+          next_step: "configure nats-server with the output of `muster source set --auth-callout` for this keyring, and restart it"
           runbook: docs/troubles.md#gate_fails
       - alert: MusterNatsClockOff
         expr: muster_trouble{code="NATS_CLOCK_OFF"} == 1
@@ -538,7 +538,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "BREAKER_OPEN: the circuit breaker stopped automation"
-          next_step: "review `muster case list` and `muster operation held`, then decide the stopped rule with `muster case decide --rule NAME`, or resume all automation with `muster operation reset-breaker --reason …`"
+          next_step: "review `muster case list` and `muster approval list`, then decide the stopped rule with `muster case decide --rule NAME`, or resume all automation with `muster operation reset-breaker --reason …`"
           runbook: docs/troubles.md#breaker_open
       - alert: MusterHarmfulRule
         expr: max(muster_trouble{code="HARMFUL_RULE"}) == 1

@@ -12,7 +12,7 @@
 use super::shared::short_ids::{self, ShortIds};
 use super::shared::value_parsers::with_readers;
 use super::spellings::{ALIASES, resolve_alias};
-use super::suggestions::by_meaning;
+use super::suggestions::{by_argument, by_meaning};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Command, Parser};
 use events::ids::{DeviceId, FlagId, LicenseId, LotId, RolloutId, StationId};
@@ -43,6 +43,7 @@ pub(super) fn parse<P: Parser>(command: fn() -> Command, arguments: impl IntoIte
             Guess::OneOf(commands) => {
                 // A similar spelling, such as `bind` for `ban`, may mean something else.
                 error.remove(ContextKind::SuggestedSubcommand);
+                error.remove(ContextKind::SuggestedArg);
                 let tips = commands.iter().map(|path| format!("did you mean `muster {path}`?").into());
                 error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips.collect()));
                 error.exit();
@@ -97,6 +98,17 @@ enum Guess {
 }
 
 fn guess(root: &Command, error: &clap::Error, arguments: &[OsString]) -> Guess {
+    if let (ErrorKind::UnknownArgument, Some(ContextValue::String(unknown))) =
+        (error.kind(), error.get(ContextKind::InvalidArg))
+    {
+        let mut command = root;
+        let path = Vec::from_iter(arguments.iter().skip(1).filter_map(|word| {
+            command = command.find_subcommand(word)?;
+            Some(command.get_name())
+        }));
+        let other = by_argument(root, &path.join(" "), unknown);
+        return other.map_or(Guess::Nothing, |other| Guess::OneOf(vec![other.to_owned()]));
+    }
     let (ErrorKind::InvalidSubcommand, Some(ContextValue::String(unknown))) =
         (error.kind(), error.get(ContextKind::InvalidSubcommand))
     else {
@@ -203,6 +215,8 @@ mod tests {
             ("muster device ban x", "device restrict, device revoke"),
             ("muster license extend x", "license pay"),
             ("muster device transfer x", "license assign"),
+            ("muster --json license renew --for 30d", "license pay"),
+            ("muster code show 10000-00000-00000-00000-2", "find"),
             ("muster approve x", "approval approve"),
         ] {
             assert_eq!(guessed(typed).unwrap_err().join(", "), suggested);

@@ -2,6 +2,7 @@
 
 use super::spellings::{command_of, successor};
 use clap::Command;
+use events::license::code::ActivationCode;
 
 /// Each command with the verbs that people try for it.
 pub(super) const SYNONYMS: &[(&str, &str)] = &[
@@ -64,6 +65,16 @@ pub(super) fn by_meaning(root: &Command, noun: &str, verb: &str) -> Vec<String> 
     paths.sort();
     paths.dedup();
     paths
+}
+
+/// The command that takes an argument which the command at `path` does not know.
+pub(super) fn by_argument(root: &Command, path: &str, argument: &str) -> Option<&'static str> {
+    if path == "code list" && argument.parse::<ActivationCode>().is_ok() {
+        return Some("find");
+    }
+    let flag = argument.strip_prefix("--")?;
+    successor(path)
+        .filter(|new| command_of(root, new).0.get_arguments().any(|it| it.get_long() == Some(flag)))
 }
 
 /// Completes the commands in the cluster's advice. The cluster keeps their released form, which older consoles parse.

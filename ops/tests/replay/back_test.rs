@@ -143,7 +143,7 @@ fn invalid_rules_are_refused_with_file_and_line_before_the_log_is_read() {
     let none = file(dir.path(), "none.toml", "# nothing yet\n");
     for (option, path_of, words) in [
         ("--scenarios", &unknown, "unknown.toml:5: `capacitance`"),
-        ("--scenarios", &empty, "has no scenario"),
+        ("--scenarios", &empty, "has no rule"),
         ("--scenarios", &nowhere, "nowhere"),
         ("--scenarios", &policy, "all.toml:1: `policy` is unknown here"),
         ("--policy", &policy, "all.toml:2: an empty list"),

@@ -49,7 +49,7 @@ pub enum Violation {
     Requests,
     #[error("rollout {rollout}: {rule}")]
     Rollout { rollout: u32, rule: &'static str },
-    #[error("the active scenarios cannot be parsed, or their state exceeds its limits")]
+    #[error("the active rules cannot be parsed, or their state exceeds its limits")]
     Scenarios,
     #[error("code batch {batch}: its counts differ from its codes")]
     CodeBatch { batch: u32 },

@@ -83,7 +83,8 @@ fn names_a_pattern(scenario: &Scenario) -> Option<Doubt> {
 
 fn shifts_no_time(scenario: &Scenario) -> Option<Doubt> {
     let names_time = scenario.fields_named().any(|field| matches!(field, Field::Hour | Field::Weekday));
-    let what = "`utc_offset` shifts `hour` and `weekday`, and this scenario names neither; name one, or leave it out";
+    let what =
+        "`utc_offset` shifts `hour` and `weekday`, and this rule names neither; name one, or leave it out";
     (scenario.utc_offset_minutes.is_some() && !names_time).then(|| ("utc_offset", what.to_owned()))
 }
 
@@ -103,7 +104,7 @@ fn counts_nothing(scenario: &Scenario) -> Option<Doubt> {
     let fields = scenario.on.fields();
     let field = fields.iter().find(none_counts)?;
     let what = format!(
-        "[scenario.{}] counts nothing: `where` and `except` together leave out each `{field}` that a `{}` signal can have",
+        "[rule.{}] counts nothing: `where` and `except` together leave out each `{field}` that a `{}` signal can have",
         scenario.name, scenario.on
     );
     let place = if named(&scenario.except, *field).is_some() { "except" } else { "where" };
@@ -120,7 +121,7 @@ fn leaves_out_no_number(scenario: &Scenario) -> Option<Doubt> {
     };
     let (field, _) = scenario.conditions.iter().find(takes_all)?;
     let what = format!(
-        "[scenario.{}] matches every value of `{field}`, because a list matches if any of its items does. For a range from 61 to 119, write \
+        "[rule.{}] matches every value of `{field}`, because a list matches if any of its items does. For a range from 61 to 119, write \
          where = {{ {field} = \">60\" }} and except = {{ {field} = \">119\" }}",
         scenario.name
     );
@@ -138,7 +139,7 @@ fn never_flows_over(scenario: &Scenario) -> Option<Doubt> {
     };
     let count = values.iter().filter(|value| is_counted(scenario, distinct, value)).count();
     let what = format!(
-        "[scenario.{}] can never raise a flag: its capacity is {capacity}, but there are only {count} different \
+        "[rule.{}] can never raise a flag: its capacity is {capacity}, but there are only {count} different \
          values of `{distinct}` to count",
         scenario.name
     );
@@ -164,7 +165,7 @@ fn finds_everybody(scenario: &Scenario) -> Option<Doubt> {
         ),
     };
     let what = format!(
-        "[scenario.{}] flags {whom} flagged on day {day}. Shorten `leak_every`, raise `capacity`, or narrow the \
+        "[rule.{}] flags {whom} flagged on day {day}. Shorten `leak_every`, raise `capacity`, or narrow the \
          rule with `where`",
         scenario.name
     );

@@ -13,6 +13,11 @@ const NAMES: [(&str, &str); 6] = [
     ("max_duration", "most"),
 ];
 
+/// The name of a field in messages.
+pub(super) fn standard_name(field: &str) -> &str {
+    NAMES.into_iter().find(|(_, released)| *released == field).map_or(field, |(standard, _)| standard)
+}
+
 /// Renames the fields, and keeps comments and line numbers. Invalid TOML is returned unchanged.
 #[must_use]
 pub fn with_released_names(text: &str) -> String {

@@ -1,6 +1,7 @@
 //! Strict parser for rule files: TOML with a table `[<noun>.NAME]` for each rule. Each error names the line, the value
 //! found there, and the allowed values.
 
+use super::field_names::standard_name;
 use crate::text::{excerpt, near};
 use events::span;
 use events::span::SpanError;
@@ -212,7 +213,7 @@ impl<'a> Reader<'a> {
     fn named<'b, 'i>(&self, noun: &str, key: &Name<'_>, value: &'b Item<'i>) -> Read<&'b DeTable<'i>> {
         let name = key.get_ref();
         let begins = format!("a {noun} begins with [{noun}.NAME]");
-        let is_noun = name == noun || (name.as_ref(), noun) == ("rule", "scenario");
+        let is_noun = standard_name(name) == noun;
         match value.get_ref() {
             DeValue::Table(table) if is_noun => Ok(table),
             DeValue::Array(_) if is_noun => {
@@ -335,7 +336,10 @@ impl<'a> Reader<'a> {
     pub(crate) fn known(&self, table: &DeTable<'_>, whose: &str, allowed: &[&str]) -> Read<()> {
         let is_unknown = |(key, _): &(&Name<'_>, &Item<'_>)| !allowed.contains(&key.get_ref().as_ref());
         let refused = |(key, _): (&Name<'_>, &Item<'_>)| {
-            let (name, hint) = (excerpt(key.get_ref()), near::hint(key.get_ref(), allowed.iter().copied()));
+            let mut allowed = Vec::from_iter(allowed.iter().copied().map(standard_name));
+            allowed.dedup();
+            let name = excerpt(standard_name(key.get_ref()));
+            let hint = near::hint(&name, allowed.iter().copied());
             let what =
                 format!("`{name}` is not a field of {whose}; allowed fields: {}{hint}", allowed.join(", "));
             RuleError::at(self.text, Some(key.span()), what)

@@ -47,6 +47,8 @@ pub struct TrialRules {
 pub struct BackTest {
     judged: Projector,
     instead: TrialRules,
+    /// The rules that the log adopted last.
+    adopted: Option<ScenarioSet>,
     /// When the rules under test took effect.
     from: Option<Timestamp>,
     signals: u64,
@@ -126,6 +128,9 @@ pub struct BackTestReport {
     pub until: Timestamp,
     pub signals: u64,
     pub scenarios: Vec<ScenarioHits>,
+    /// The number of adopted rules that the test left out.
+    #[serde(skip)]
+    pub dropped_rules: usize,
     /// The number of flags that only the tested rules raise. The first of them are listed.
     pub gained_count: u32,
     pub gained: Vec<FlagView>,
@@ -150,6 +155,7 @@ impl BackTest {
         BackTest {
             judged: Projector::without_log(),
             instead,
+            adopted: None,
             from: None,
             signals: 0,
             was: Side::default(),
@@ -161,7 +167,11 @@ impl BackTest {
     /// responses, instead of computing them from earlier notes.
     #[must_use]
     pub fn after(state: &Projector, rules: TrialRules) -> BackTest {
-        BackTest { judged: state.continued_without_log(), ..BackTest::new(rules) }
+        BackTest {
+            judged: state.continued_without_log(),
+            adopted: state.scenarios().cloned(),
+            ..BackTest::new(rules)
+        }
     }
 
     /// Applies the notes of the next entry. The caller may skip entries without notes.
@@ -184,6 +194,11 @@ impl BackTest {
             for noted in &notes {
                 self.signals += u64::from(matches!(noted, Note::Signal(_)));
                 self.was.take(index, stamp, noted);
+            }
+        }
+        for note in &notes {
+            if let Note::ScenariosAdopted { text } = note {
+                self.adopted = ScenarioSet::read_adopted(text).ok();
             }
         }
         let came = self.judged.take_noted(index, stamp, notes);
@@ -246,12 +261,14 @@ impl BackTest {
         let lost = || self.was.flags.iter().filter(|(key, _)| !self.would.flags.contains_key(*key));
         let count = |len: usize| u32::try_from(len).unwrap_or(u32::MAX);
         let lost_count = count(lost().count());
+        let is_dropped = |rule: &&Scenario| self.scenarios().is_some_and(|set| set.get(&rule.name).is_none());
         BackTestReport {
             through,
             from,
             until,
             signals: self.signals,
             scenarios: self.hits(from, days),
+            dropped_rules: self.adopted.iter().flat_map(ScenarioSet::iter).filter(is_dropped).count(),
             gained_count: count(self.judged.flags().filter(is_gained).count()),
             gained: self.judged.flags().filter(is_gained).take(LISTED_MAX).map(Into::into).collect(),
             lost_count,

@@ -13,7 +13,7 @@ impl Projector {
         let scenarios = self.scenarios().into_iter().flat_map(|set| set.iter());
         let scenarios = scenarios.filter(|scenario| takes_cards_for_guesses(scenario)).map(|scenario| {
             format!(
-                "scenario {} counts voided and used codes as guesses. Add `except = {{ known = true }}` to it, or \
+                "rule {} counts voided and used codes as guesses. Add `except = {{ known = true }}` to it, or \
                  replace all rules, including your own, with `muster rule adopt --shipped`",
                 scenario.name
             )

@@ -65,6 +65,23 @@ const fn words(harm: Harm, effect: &'static str, will: &'static str, did: &'stat
     Words { harm, effect, will, did, irreversible: None }
 }
 
+/// The plural phrases at the start of an effect's text, each with its singular.
+const SINGULARS: [(&str, &str); 13] = [
+    ("licenses are", "license is"),
+    ("licenses were", "license was"),
+    ("licenses without a device are", "license without a device is"),
+    ("licenses without a device were", "license without a device was"),
+    ("licenses without a device lose", "license without a device loses"),
+    ("licenses without a device lost", "license without a device lost"),
+    ("revoked terminals are", "revoked terminal is"),
+    ("revoked terminals were", "revoked terminal was"),
+    ("devices and sources get", "device or source gets"),
+    ("devices and sources were", "device or source was"),
+    ("codes become", "code becomes"),
+    ("codes became", "code became"),
+    ("units of", "unit of"),
+];
+
 const WORDS: [Words; 20] = [
     Words {
         irreversible: Some("retiring cannot be undone: the devices' keys are deleted"),
@@ -208,7 +225,10 @@ impl Impact {
         let clause = |ImpactEffect { effect, count, .. }: &ImpactEffect| {
             let known = WORDS.iter().find(|words| words.effect == effect);
             let words = known.map_or(effect.as_str(), |words| if is_past { words.did } else { words.will });
-            format!("{count} {}", words.replace("{}", &of_fleet))
+            match SINGULARS.into_iter().find(|(plural, _)| *count == 1 && words.starts_with(plural)) {
+                Some((plural, singular)) => format!("1 {}", words.replace(plural, singular)),
+                None => format!("{count} {}", words.replace("{}", &of_fleet)),
+            }
         };
         match self.effects.is_empty() {
             true => "it does not reduce anyone's service".to_owned(),
@@ -279,4 +299,24 @@ pub const fn is_harmful_undo(event: &Event) -> bool {
             | Event::PlanDefined(_)
             | Event::GracePeriodSet(_)
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_count_of_one_takes_the_singular() {
+        for (count, expected) in [(1, "1 license is created"), (2, "2 licenses are created")] {
+            let effects =
+                vec![ImpactEffect { effect: "license_created".to_owned(), count, irreversible: None }];
+            assert_eq!(Impact { effects, ..Impact::default() }.sentence(false), expected);
+        }
+        for text in WORDS.iter().flat_map(|words| [words.will, words.did]) {
+            assert!(
+                text.starts_with("{}") || SINGULARS.iter().any(|(plural, _)| text.starts_with(plural)),
+                "{text}"
+            );
+        }
+    }
 }

@@ -104,7 +104,7 @@ impl Case {
             }
         }
         if !passed && raises == NOTHING && flags.iter().all(FlagView::reports_only) {
-            why.push_str("; only experimental scenarios raised flags, so no policy would respond");
+            why.push_str("; only experimental rules raised flags, so no policy would respond");
         }
         CaseResult { name: self.name.clone(), passed, why, flags }
     }

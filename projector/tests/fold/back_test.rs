@@ -394,3 +394,20 @@ fn a_scenario_can_count_what_happens_at_night_only() {
     let never = ScenarioSet::read(&rule.replace("[22, 23, 0, 1, 2, 3]", "24")).unwrap_err();
     assert!(never.what.contains("`hour` must be 0 to 23"), "{never}");
 }
+
+#[test]
+fn a_back_test_counts_the_adopted_rules_that_it_drops() {
+    let rule = |name: &str| {
+        format!(
+            "[scenario.{name}]\non = 'replayed'\ngroup_by = 'source'\ncapacity = 3\nleak_every = '1h'\nraises = 'replay'\n"
+        )
+    };
+    let mut world = World::new();
+    let text = ["a", "b", "c"].map(rule).concat();
+    world.accept(ScenariosAdopted { text, by: "ada".to_owned(), reason: "a test".to_owned() });
+    for (name, beside, dropped) in [("a", false, 2), ("new", false, 3), ("new", true, 0)] {
+        let scenarios = Some(ScenarioSet::read(&rule(name)).unwrap());
+        let report = tried(&world, TrialRules { scenarios, beside, ..TrialRules::default() });
+        assert_eq!(report.dropped_rules, dropped, "{name}");
+    }
+}

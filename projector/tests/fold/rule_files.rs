@@ -46,7 +46,7 @@ fn a_field_that_is_missing_is_named_with_an_example() {
     ] {
         let without: String =
             GOOD.lines().filter(|line| !line.starts_with(field)).map(|l| format!("{l}\n")).collect();
-        refused(&without, 1, &["[scenario.a] lacks", example]);
+        refused(&without, 1, &["[rule.a] lacks", example]);
     }
 }
 
@@ -63,7 +63,7 @@ fn a_misspelled_word_is_rejected_with_a_suggestion() {
     ] {
         refused(&with(from, to), line, &[meant]);
     }
-    refused(&with("scenario.a", "scenario.Shop_7"), 1, &["a-z", "got `Shop_7`", "[scenario.shop-7]"]);
+    refused(&with("scenario.a", "scenario.Shop_7"), 1, &["a-z", "got `Shop_7`", "[rule.shop-7]"]);
 }
 
 #[test]
@@ -135,9 +135,10 @@ fn a_contradictory_or_empty_selection_is_rejected() {
 fn a_duplicate_or_misplaced_entry_is_rejected_with_its_line() {
     refused(&with("capacity = 3", "capacity = 3\ncapacity = 4"), 5, &["`capacity` is defined twice"]);
     refused(&format!("{GOOD}{GOOD}"), 7, &["`a` is defined twice"]);
-    refused(&format!("{GOOD}[rules.b]\n"), 7, &["`rules` is unknown here", "[scenario.NAME]"]);
-    refused(&with("[scenario.a]\n", ""), 1, &["`on` is outside of a scenario", "[scenario.NAME]"]);
-    refused(&with("[scenario.a]", "[scenario]"), 2, &["`on` is in a scenario without a name"]);
+    refused(&format!("{GOOD}descripton = 1"), 7, &["field of a rule", "did you mean `description`"]);
+    refused(&format!("{GOOD}[rules.b]\n"), 7, &["`rules` is unknown here", "[rule.NAME]"]);
+    refused(&with("[scenario.a]\n", ""), 1, &["`on` is outside of a rule", "[rule.NAME]"]);
+    refused(&with("[scenario.a]", "[scenario]"), 2, &["`on` is in a rule without a name"]);
     refused(&with("[scenario.a]", "[[scenario]]"), 1, &["with a name and single brackets"]);
     refused(&with("capacity = 3", "capacity 3"), 4, &["invalid TOML", "`capacity 3`"]);
     refused(&with("\"replay\"", "replay"), 6, &["needs quotes", "\"replay\""]);
@@ -170,7 +171,7 @@ fn all_errors_of_one_scenario_are_reported_together() {
 #[test]
 fn a_rule_in_the_format_of_another_program_is_rejected_with_the_expected_header() {
     for text in ["title: Odd activation\nlevel: high\n", "- rule: odd\n", "<rule id=\"7\">\n"] {
-        refused(text, 1, &["invalid TOML", "a scenario begins with [scenario.NAME]"]);
+        refused(text, 1, &["invalid TOML", "a rule begins with [rule.NAME]"]);
     }
     refused(&with("scenario.a", "scenario.Shop 7"), 1, &["a name may contain only a-z, 0-9 and `-`"]);
 }
@@ -194,8 +195,8 @@ fn too_many_scenarios_are_refused_at_the_first_one_too_many() {
     };
     assert_eq!(ScenarioSet::read(&of(RELEASED_SCENARIOS_MAX)).unwrap().len(), RELEASED_SCENARIOS_MAX);
     let line = RELEASED_SCENARIOS_MAX * GOOD.lines().count() + 1;
-    refused(&of(10_000), line, &["at most 64 scenarios", "[scenario.s64]", "there are 10000"]);
-    refused(&of(129).replace("raises", "#"), 128 * GOOD.lines().count() + 1, &["[scenario.s128]"]);
+    refused(&of(10_000), line, &["at most 64 rules", "[rule.s64]", "there are 10000"]);
+    refused(&of(129).replace("raises", "#"), 128 * GOOD.lines().count() + 1, &["[rule.s128]"]);
     let honest = format!("honest = [{}]\n", vec![format!("\"{}\"", "x".repeat(199)); 4].join(", "));
     let wordy: String = (0..RELEASED_SCENARIOS_MAX)
         .map(|at| with("scenario.a", &format!("scenario.s{at}")) + &honest)
@@ -209,7 +210,7 @@ fn a_name_defined_in_two_files_is_reported_with_the_other_file() {
     let files = [("one.toml", GOOD), ("two.toml", &format!("\n{GOOD}"))];
     let (file, error) = ScenarioSet::read_all(&files).unwrap_err();
     assert_eq!(file, 1);
-    is_said(&error, 2, &["[scenario.a] is also in one.toml"]);
+    is_said(&error, 2, &["[rule.a] is also in one.toml"]);
 }
 
 #[test]
@@ -224,12 +225,12 @@ fn a_scenario_that_counts_its_own_flags_is_rejected_with_its_line_and_the_cycle(
     refused(
         &format!("{GOOD}{}", on_flag("b", "tamper", "tamper")),
         7,
-        &["[scenario.b] raises itself", "`where`"],
+        &["[rule.b] raises itself", "`where`"],
     );
     let both = on_flag("a", "tamper", "lot_leak") + &on_flag("b", "lot_leak", "tamper");
-    refused(&both, 1, &["[scenario.a] raises itself", "counted by [scenario.b], whose `tamper` flags"]);
+    refused(&both, 1, &["[rule.a] raises itself", "counted by [rule.b], whose `tamper` flags"]);
     let all = on_flag("a", "tamper", "lot_leak").replace("where", "except");
-    refused(&all, 1, &["[scenario.a] raises itself"]);
+    refused(&all, 1, &["[rule.a] raises itself"]);
     assert!(
         ScenarioSet::read(&all.replace("\"tamper\"", "\"lot_leak\"")).is_ok(),
         "its own kind is left out"
@@ -305,7 +306,7 @@ fn a_scenario_that_every_legitimate_terminal_triggers_is_rejected_with_the_field
             "flags every lot: one with 10 legitimate",
         ),
     ] {
-        refused(&text, line, &["[scenario.a] flags every", says, "`where`"]);
+        refused(&text, line, &["[rule.a] flags every", says, "`where`"]);
         let in_force = ScenarioSet::read_adopted(&text).unwrap();
         assert_eq!(ScenarioSet::read_beside(&text, &in_force), Ok(in_force), "what is in force may stay");
     }

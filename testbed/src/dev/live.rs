@@ -51,6 +51,7 @@ pub async fn run(plan: &DevPlan, demo: bool, say: &dyn Fn(&str)) -> Result<()> {
         if demo {
             return show_demo(&programs, &mut stage, &mut site, say).await;
         }
+        sample_data::define_plans(&stage.cluster.api, &[sample_data::BASIC_PLAN]).await?;
         control::output::line(&hints::text(&programs, &stage, &site.demo.url(), None)?)?;
         show(&mut stage, &mut site.authorizer, &[Page::Commands, Page::Overview]).await
     };
@@ -145,7 +146,7 @@ fn view(statuses: &[Status], rate: Option<f64>) -> String {
     };
     let counts = &newest.counts;
     let devices: Vec<_> = counts.legitimacy.iter().map(|(state, count)| format!("{count} {state}")).collect();
-    let flags: Vec<_> = counts.flags.iter().map(|(kind, count)| format!("{count} {kind}")).collect();
+    let flags: Vec<_> = counts.flags_by_rule.iter().map(|(rule, count)| format!("{count} {rule}")).collect();
     format!(
         "nodes       {}\ndevices     {}\nheartbeats  {} committed, {:.0}/s\nflags       {}",
         nodes.join(", "),

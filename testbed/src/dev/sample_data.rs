@@ -16,8 +16,10 @@ use nodes_client::Api;
 use nodes_common::entropy::{EntropyRng, OsEntropy};
 
 const CODES_PER_ORDER: usize = 4;
+/// The plan of the development cluster's activation codes.
+pub(super) const BASIC_PLAN: (&str, &[&str]) = ("basic", &["tv"]);
 const PLANS: [(&str, &[&str]); 3] =
-    [("basic", &["tv"]), ("family", &["tv", "kids"]), ("premium", &["tv", "kids", "sports"])];
+    [BASIC_PLAN, ("family", &["tv", "kids"]), ("premium", &["tv", "kids", "sports"])];
 /// The owners of the first licenses, which include those of the real agents.
 const CUSTOMERS: [&str; 6] = ["ada", "ben", "chen", "dana", "emil", "fatima"];
 
@@ -25,7 +27,7 @@ pub(super) async fn add(stage: &Stage, say: &dyn Fn(&str)) -> Result<()> {
     say("adding labels, orders, plans, customers and a rollout");
     label_devices(stage).await?;
     create_orders(stage).await?;
-    define_plans(&stage.cluster.api).await?;
+    define_plans(&stage.cluster.api, &PLANS).await?;
     add_customers(&stage.cluster.api).await?;
     schedule_rollout(stage).await
 }
@@ -57,8 +59,8 @@ async fn create_orders(stage: &Stage) -> Result<()> {
     Ok(())
 }
 
-async fn define_plans(api: &Api) -> Result<()> {
-    for (name, entitlements) in PLANS {
+pub(super) async fn define_plans(api: &Api, plans: &[(&str, &[&str])]) -> Result<()> {
+    for &(name, entitlements) in plans {
         let entitlements = entitlements.iter().map(ToString::to_string).collect();
         let plan = DefinePlan {
             name: name.to_owned(),

@@ -58,7 +58,7 @@ troubles! {
     GATE_FAILS {
         alert: critical("MusterGateFails", "1m"),
         cause: "NATS auth callout is failing, so the node cannot authenticate terminals",
-        next_step: "configure nats-server with the output of `muster source auth-callout` for this keyring, and restart it",
+        next_step: "configure nats-server with the output of `muster source set --auth-callout` for this keyring, and restart it",
     }
     /// At its last login within an hour, a NATS server's clock was more than 10 s from the node's.
     NATS_CLOCK_OFF {
@@ -183,7 +183,7 @@ troubles! {
     BREAKER_OPEN {
         severity: Failure, seen: ByAllNodes, is_confidential: true, alert: warning("MusterBreakerOpen", "0s"),
         cause: "the circuit breaker stopped automation",
-        next_step: "review `muster case list` and `muster operation held`, then decide the stopped rule with `muster case decide --rule NAME`, or resume all automation with `muster operation reset-breaker --reason …`",
+        next_step: "review `muster case list` and `muster approval list`, then decide the stopped rule with `muster case decide --rule NAME`, or resume all automation with `muster operation reset-breaker --reason …`",
     }
     /// An adopted scenario or policy is of a kind that is known to harm legitimate customers.
     HARMFUL_RULE {

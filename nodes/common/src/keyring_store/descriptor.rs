@@ -91,7 +91,7 @@ pub(super) fn parse(text: &str, path: &Path, metadata: &Metadata) -> Result<Sour
 }
 
 fn invalid(why: impl std::fmt::Display) -> Error {
-    Error::other(format!("invalid keyring descriptor: {why} (docs/operate/keys.md#the-keyring-at-rest)"))
+    Error::other(format!("invalid keyring descriptor: {why} (docs/reference/keys.md#keyring-descriptors)"))
 }
 
 fn group_of(user: u32) -> u32 {

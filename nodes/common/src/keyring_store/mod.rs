@@ -138,7 +138,7 @@ impl KeyringStore {
         };
         Err(io::Error::other(format!(
             "the keyring is read-only, because {why}. Use a descriptor with `file`, `decrypt` and `encrypt` \
-             (docs/operate/keys.md#the-keyring-at-rest)"
+             (docs/reference/keys.md#keyring-descriptors)"
         )))
     }
 

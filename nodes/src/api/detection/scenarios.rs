@@ -82,25 +82,21 @@ pub(in crate::api) async fn adopt(
         levels::require(&state, 14, "a rule without `raises`, or with a newer signal or field")?;
     }
     if set.needs_level_12() {
-        levels::require(&state, 12, "a scenario on a `service_…` signal")?;
+        levels::require(&state, 12, "a rule on a `service_…` signal")?;
     }
     if set.needs_level_11() {
-        levels::require(
-            &state,
-            11,
-            "a scenario with `tell_customer`, `known`, `share` or another newer field",
-        )?;
+        levels::require(&state, 11, "a rule with `tell_customer`, `known`, `share` or another newer field")?;
     }
     if set.len() == kept.len() {
         let why = "the set contains no rule, so nothing would be detected";
-        return Err(Refused::new(RefusalCode::Malformed, why, "include the scenarios that should be active"));
+        return Err(Refused::new(RefusalCode::Malformed, why, "include the rules that should be active"));
     }
     let (by, reason) = author_and_reason(&caller, Some(adopt.by), adopt.reason)?;
     write_guard::note_hit_by_rules(&state, state.read(Projector::trial_copy).with_scenarios(&set).devices);
     let event = ScenariosAdopted { text: set.text(), by, reason }.into();
     let Json(done) = commit_unless_changed(&state, key, (WriteSubject::Scenarios, since), event).await?;
     let warning = (!kept.is_empty()).then(|| {
-        format!("these scenarios remain active; use `muster rule remove` to remove them: {}", kept.join(", "))
+        format!("these rules remain active; use `muster rule remove` to remove them: {}", kept.join(", "))
     });
     Ok(Json(Done { warning, ..done }))
 }
@@ -262,7 +258,7 @@ fn read(state: &ApiState, heads: &HeaderMap, text: &str) -> Result<(ScenarioSet,
     }
     .map_err(malformed)?;
     if let Some(name) = set.edited_placeholder(&in_force, level) {
-        return Err(Refused::malformed(format!("only a newer muster can change the scenario {name}")));
+        return Err(Refused::malformed(format!("only a newer muster can change the rule {name}")));
     }
     let kept = set.restore_newer(&in_force, level);
     if !kept.is_empty() {

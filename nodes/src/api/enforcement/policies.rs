@@ -51,7 +51,7 @@ pub(in crate::api) async fn adopt(
     }
     if policies.is_empty() {
         let why = "the file contains no policy, so automation would do nothing, even about proven clones";
-        let what_to_do = "add [policy.NAME] with `when` and `ladder`; to stop automation, run `muster operation trip-breaker`";
+        let what_to_do = "add [policy.NAME] with `when` and `steps`; to stop automation, run `muster operation trip-breaker`";
         return Err(Refused::new(RefusalCode::Malformed, why, what_to_do));
     }
     let AdoptionPreview { devices, allowed, .. } = copy.with_policies(&policies);

@@ -151,10 +151,10 @@ impl Refused {
             Decline::KeyReused => "use a new idempotency key for each new request",
             Decline::Malformed => "correct the request: check field lengths, and check for times in the past",
             Decline::UnknownLicense => {
-                "check the id: `muster license show --device …`; a license without a device needs the console or /v2/licenses"
+                "check the id: `muster license statement --device …`; a license without a device needs the console or /v2/licenses"
             }
-            Decline::LicenseElsewhere => "check which device has it: `muster license show …`",
-            Decline::LicenseEnded => "renew it first: `muster license renew …`",
+            Decline::LicenseElsewhere => "check which device has it: `muster license statement …`",
+            Decline::LicenseEnded => "renew it first: `muster license pay …`",
             Decline::EndsLater => {
                 "specify an end date that is not before the current one, or cancel the license"
             }
@@ -168,13 +168,13 @@ impl Refused {
             Decline::DeviceStolen => {
                 "if the terminal was recovered, an operator can remove the mark: `muster device mark-found …`"
             }
-            Decline::LicenseSuspended => "resume it first: `muster license resume …`",
+            Decline::LicenseSuspended => "lift its hold first: `muster license lift …`",
             Decline::LicenseCancelled => "undo the cancellation first: `muster license undo …`",
             Decline::LicenseEndless => "keep the code for another terminal; it is still unused",
             Decline::NoPaidTime => {
                 "nothing was changed; the license has ended, and its time was used or refunded"
             }
-            Decline::ChangedSince => "undo the later changes first: `muster license show …` lists them",
+            Decline::ChangedSince => "undo the later changes first: `muster license statement …` lists them",
             Decline::DeviceLicensed => "choose a device without a license, or whose license has ended",
             Decline::UnknownDevice => "check the id: `muster device list`, `muster find …`",
             Decline::NoProvenKey => {

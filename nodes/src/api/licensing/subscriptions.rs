@@ -88,7 +88,7 @@ pub(in crate::api) async fn undo(
     let event = LicenseChangeUndone { license, change: body.change, by, reason };
     commit(&state, key, license, event.into()).await.map_err(|refused| {
         refused
-            .with_advice(Decline::NothingToUndo, "see its changes with `muster license show …`")
+            .with_advice(Decline::NothingToUndo, "see its changes with `muster license statement …`")
             .with_advice(
                 Decline::CodeUsed,
                 "the code that holds its remaining time is in use, so the license cannot be reactivated",

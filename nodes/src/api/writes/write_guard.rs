@@ -154,7 +154,7 @@ pub(in crate::api) async fn require_passed(
         message: format!("the change is waiting for a second approver until {until}: {}", change.impact.says),
         what_to_do: format!(
             "nothing was changed yet; a second approver must approve it in the console, or with `muster \
-             bulk-change approve {id} --reason …`"
+             approval approve change-{id} --reason …`"
         ),
         large_change: Some(Box::new(change)),
         ..refusal

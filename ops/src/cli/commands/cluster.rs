@@ -113,7 +113,7 @@ pub(crate) struct InitArguments {
     /// Certificate authority of the NATS servers (PEM); nodes then use only encrypted connections to them
     #[arg(long, value_name = "FILE")]
     nats_ca: Option<PathBuf>,
-    /// Use NATS auth callout (`muster source auth-callout`): the NATS servers ask the nodes who may connect, so
+    /// Use NATS auth callout (`muster source set --auth-callout`): the NATS servers ask the nodes who may connect, so
     /// neither terminals nor nodes need a configured NATS user
     #[arg(long = "auth-callout", alias = "gate")]
     gate: bool,

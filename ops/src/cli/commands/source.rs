@@ -116,9 +116,9 @@ pub(crate) struct LimitArguments {
 /// NATS restricts the connection to the subjects of this source, so a client with the password can publish only as
 /// this source.
 ///
-/// With NATS auth callout (`muster source auth-callout`), only shops and gateways that serve many terminals need a source, and
-/// the server needs no reload. Without it, add one source per terminal and then reload the server (`nats-server
-/// --signal reload`, or SIGHUP).
+/// With NATS auth callout (`muster source set --auth-callout`), only shops and gateways that serve many terminals
+/// need a source, and the server needs no reload. Without it, add one source per terminal and then reload the server
+/// (`nats-server --signal reload`, or SIGHUP).
 #[derive(Args)]
 pub(crate) struct AddArguments {
     /// Name of the source

@@ -62,7 +62,7 @@ impl RulesInForce {
             let policies = now.policies.adopted.filter(|adopted| adopted.index > self.policies_since());
             let scenarios = now.scenarios.adopted.filter(|adopted| adopted.index > self.scenarios_since());
             let policies = policies.map(|adopted| ("policies", adopted.by));
-            let Some((rules, by)) = policies.or(scenarios.map(|adopted| ("scenarios", adopted.by))) else {
+            let Some((rules, by)) = policies.or(scenarios.map(|adopted| ("rules", adopted.by))) else {
                 return Ok(false);
             };
             say(&format!(

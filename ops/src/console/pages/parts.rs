@@ -126,7 +126,7 @@ pub(super) fn words(name: &str) -> String {
 }
 
 /// For each CLI command: the equivalent button or page, and its URL if it is on another page.
-const BUTTONS: [(&str, &str, &str); 24] = [
+const BUTTONS: [(&str, &str, &str); 27] = [
     ("muster license lift", "Resume", ""),
     ("muster device confirm-owner", "Confirm the owner", ""),
     ("muster case decide --rule", "its row in Cases", "/cases"),
@@ -142,12 +142,15 @@ const BUTTONS: [(&str, &str, &str); 24] = [
     // Released nodes use this name.
     ("muster update retry", "Retry the update", ""),
     ("muster rollout retry", "Retry the update", ""),
+    ("muster license pay", "Record a payment", ""),
     ("muster license renew", "Record a payment", ""),
     ("muster license top-up", "Apply the code", ""),
     ("muster device mark-found", "Mark as found", ""),
     ("muster license resume", "Resume", ""),
+    ("muster license statement", "History", ""),
     ("muster license show", "History", ""),
     ("muster operation reset-breaker", "Resume automation", "/#automation"),
+    ("muster approval list", "Held steps", "/cases#held"),
     ("muster operation held", "Held steps", "/cases#held"),
     ("muster operation approve", "Approve", ""),
     ("muster operation release", "Release", ""),

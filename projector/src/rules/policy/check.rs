@@ -34,7 +34,7 @@ pub(crate) fn alone(policy: &Policy) -> CheckResult {
         }
         let again = later.iter().position(|other| other.name() == rung.name());
         if let Some(again) = again.filter(|_| !takes(rung.kind)) {
-            let what = format!("`{}` appears twice in `ladder`; remove one", rung.name());
+            let what = format!("`{}` appears twice in `steps`; remove one", rung.name());
             return Err((at + 1 + again, what));
         }
         if let Some(next) = later.first().filter(|next| eases(rung, next)) {
@@ -90,7 +90,7 @@ pub(crate) fn together(policies: &[(usize, Policy)]) -> Option<(usize, String)> 
             if let Some(flag) = both.filter(|_| share_lots(one, other) && share_scenarios(one, other)) {
                 let what = format!(
                     "[policy.{}] and [policy.{}] contradict each other: both respond to `{flag}`. Only one policy may respond to a flag; \
-                     set simulate = true in one of them, or give each its own `lot` or `scenario`",
+                     set simulate = true in one of them, or give each its own `lot` or `rule`",
                     one.name, other.name
                 );
                 return Some((*first.max(second), what));

@@ -1,6 +1,7 @@
 //! Parses policies from TOML, strictly. Each error names the line and what is allowed.
 
 use super::{CONFINE, EscalationStep, POLICIES_MAX, Policy, STEPS_MAX, TEXT_BYTES_MAX, check};
+use crate::rules::field_names::standard_name;
 use crate::rules::file::{Item, Mistakes, Name, Read, Reader, RuleError};
 use crate::rules::scenario::limits::NAME_CHARS_MAX as SCENARIO_CHARS_MAX;
 use crate::text::{excerpt, near};
@@ -100,6 +101,7 @@ impl Reader<'_> {
         // Do not also report a misspelled field as missing.
         let mut need = |field: &str, such: &str| match table.get(field) {
             None if known.is_some() => {
+                let field = standard_name(field);
                 let what = format!("[policy.{name}] lacks `{field}`, such as {field} = {such}");
                 wrong.keep(self.refuse(&key.span(), what))
             }
@@ -128,7 +130,7 @@ impl Reader<'_> {
     fn when(&self, item: &Item<'_>) -> Read<Selector> {
         let table = self.table(item, "when", WHEN_EXAMPLE)?;
         self.known(table, "`when`", &WHEN_FIELDS)?;
-        let scenarios = table.get("scenario").map(|names| self.list(names, "scenario", scenario_named));
+        let scenarios = table.get("scenario").map(|names| self.list(names, "rule", scenario_named));
         let scenarios = scenarios.transpose()?;
         let Some(flags) = table.get("flag") else {
             if scenarios.is_some() {
@@ -175,11 +177,11 @@ impl Reader<'_> {
 
     fn ladder(&self, item: &Item<'_>) -> Read<Vec<EscalationStep>> {
         let Some(steps) = item.get_ref().as_array() else {
-            return self.wrong(item, "ladder", &format!("a list of steps, such as {LADDER_EXAMPLE}"));
+            return self.wrong(item, "steps", &format!("a list of steps, such as {LADDER_EXAMPLE}"));
         };
         if steps.is_empty() || steps.len() > STEPS_MAX {
             let what = format!(
-                "`ladder` must have 1 to {STEPS_MAX} steps, such as {LADDER_EXAMPLE}; got {}",
+                "`steps` must have 1 to {STEPS_MAX} steps, such as {LADDER_EXAMPLE}; got {}",
                 steps.len()
             );
             return self.refuse(&item.span(), what);
@@ -256,17 +258,17 @@ impl Reader<'_> {
         }
         rung.most_ms = match table.get("most") {
             Some(item) if !rung.doubles => {
-                let what =
-                    "`most` limits the duration of a repeated step: add again = \"double\", or remove `most`";
+                let what = "`max_duration` limits the duration of a repeated step: add on_repeat = \"double\", or remove `max_duration`";
                 return self.refuse(&item.span(), what);
             }
-            Some(item) => self.lasts(item, "most")?,
+            Some(item) => self.lasts(item, "max_duration")?,
             None => MOST_MS.max(rung.lasts_ms),
         };
         if let Some(most) = table.get("most").filter(|_| rung.most_ms < rung.lasts_ms) {
             let (most_got, lasts) = (self.got(most), self.got(value));
-            let what =
-                format!("`most` is shorter than the step itself: {most_got} is less than {name} = {lasts}");
+            let what = format!(
+                "`max_duration` is shorter than the step itself: {most_got} is less than {name} = {lasts}"
+            );
             return self.refuse(&most.span(), what);
         }
         Ok(rung)
@@ -278,7 +280,7 @@ impl Reader<'_> {
             Some(item) if item.get_ref().as_str() == Some("double") => Ok(true),
             Some(item) => {
                 let wanted = "\"double\", or omitted so that a repeat offense escalates to the next step";
-                self.wrong(item, "again", wanted)
+                self.wrong(item, "on_repeat", wanted)
             }
         }
     }
@@ -324,7 +326,7 @@ fn flag_named(text: &str) -> Result<FlagKind, String> {
 fn scenario_named(text: &str) -> Result<String, String> {
     let is_good = |char: char| char.is_ascii_lowercase() || char.is_ascii_digit() || char == '-';
     let is_name = !text.is_empty() && text.len() <= SCENARIO_CHARS_MAX && text.chars().all(is_good);
-    let wanted = || format!("a scenario's name, such as \"code-guessing-source\"; got {:?}", excerpt(text));
+    let wanted = || format!("a rule's name, such as \"code-guessing-source\"; got {:?}", excerpt(text));
     is_name.then(|| text.to_owned()).ok_or_else(wanted)
 }
 

@@ -80,7 +80,7 @@ impl PolicyTargets {
             Some(first) if !raised.is_empty() && !kinds.iter().any(is_raised) => {
                 let raised: Vec<_> = raised.iter().map(|kind| kind.as_str()).collect();
                 let what = format!(
-                    "this policy selects nothing: the scenarios that it names raise only {}; set `flag` to match, or omit it",
+                    "this policy selects nothing: the rules that it names raise only {}; set `flag` to match, or omit it",
                     raised.join(", ")
                 );
                 reader.refuse(&first.span(), what)
@@ -116,7 +116,7 @@ impl PolicyTargets {
                 let about: Vec<_> = about.iter().map(|about| about.as_str()).collect();
                 let what = format!(
                     "this policy does nothing: each of its flags is about one {}, to which no step here applies. Send a notification with \
-                     notify = true, or change the scenario's `group_by` to a subject that the step applies to",
+                     notify = true, or change the rule's `group_by` to a subject that the step applies to",
                     about.join(" or one ")
                 );
                 reader.refuse(&ladder.span(), what)
@@ -131,7 +131,7 @@ impl PolicyTargets {
             true => "none is adopted yet (`muster rule adopt`)".to_owned(),
             false => format!("there are {}", known.join(", ")),
         };
-        format!("no scenario `{}` is in force{}; {there}", excerpt(name), meant(name, known))
+        format!("no rule `{}` is in force{}; {there}", excerpt(name), meant(name, known))
     }
 }
 
@@ -207,7 +207,7 @@ mod tests {
         assert_eq!(line, 3);
         assert_eq!(
             what,
-            "no scenario `card-fram` is in force (did you mean `card-farm`?); there are card-farm, old-farm"
+            "no rule `card-fram` is in force (did you mean `card-farm`?); there are card-farm, old-farm"
         );
         let other = LotId::from_bytes([1, 2, 3, 5]);
         let (line, what) = checked(&format!("flag = \"clone\", lot = \"{other}\"")).unwrap_err();

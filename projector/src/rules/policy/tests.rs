@@ -42,13 +42,16 @@ fn an_error_names_its_line_and_the_allowed_values() {
         ("{ restrict = \"1M\" }", "a month is \"30d\""),
         ("{ restrict = \"soon\" }", "such as \"15m\""),
         ("{ restrict = \"3years\" }", "to a year"),
-        ("{ restrict = \"24h\", within = \"1h\" }", "allowed fields: restrict, again, most, approvals"),
+        (
+            "{ restrict = \"24h\", within = \"1h\" }",
+            "allowed fields: restrict, on_repeat, max_duration, approvals",
+        ),
         ("{ restrict = \"24h\", throttle = \"1h\" }", "got `throttle` and `restrict`: make two steps"),
         ("{ restrict = \"24h\", aproval = 1 }", "did you mean `approvals`"),
-        ("{ restrict = \"24h\", most = \"2d\" }", "again = \"double\""),
+        ("{ restrict = \"24h\", most = \"2d\" }", "on_repeat = \"double\""),
         ("{ restrict = \"24h\", approvals = 3 }", "1 or 2"),
         ("{ restrict = \"24h\", again = \"triple\" }", "\"double\""),
-        ("{ restrict = \"24h\", again = true }", "`again` must be \"double\""),
+        ("{ restrict = \"24h\", again = true }", "`on_repeat` must be \"double\""),
         ("{ restrict = \"24h\", again = \"double\", most = \"1h\" }", "shorter than the step itself: \"1h\""),
         ("{ restrict = \"24h\", approvals = \"two\" }", "1 or 2"),
         ("{ revoke = \"now\" }", "revoke = \"ask\""),
@@ -71,9 +74,10 @@ fn an_error_names_its_line_and_the_allowed_values() {
     let (line, what) = refused("[policy.clone]\nwhen = { flag = [\"clone\", \"clon\"] }\nladder = []");
     assert!(line == 2 && what.contains("did you mean `clone`"), "{what}");
     assert!(refused("[policies.clone]").1.contains("begins with [policy.NAME]"));
+    assert!(refused(CLONE).1.contains("lacks `steps`, such as steps = ["));
     assert!(refused("a = ").1.contains("invalid TOML"));
     assert!(refused("[scenario.x]").1.contains("[policy.NAME]"));
-    assert!(refused(&format!("{CLONE}step = []\nladder = []")).1.contains("when, ladder, quiet, simulate"));
+    assert!(refused(&format!("{CLONE}step = []\nladder = []")).1.contains("when, steps, quiet, simulate"));
 }
 
 #[test]
@@ -150,7 +154,7 @@ fn a_policy_for_one_scenario_coexists_with_the_policy_for_its_flag_kind() {
     );
     assert!(refused(&[own("own"), own("other")].concat()).1.contains("contradict each other"));
     let (line, what) = refused(&own("own").replace("card-farm", "Card farm"));
-    assert!(line == 2 && what.contains("a scenario's name"), "{what}");
+    assert!(line == 2 && what.contains("a rule's name"), "{what}");
 }
 
 #[test]

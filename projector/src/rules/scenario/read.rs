@@ -63,21 +63,21 @@ impl<'a> Fields<'a> {
 
     fn need(&self, key: &str) -> Read<&'a Item<'a>> {
         let example = FIELDS.iter().find(|(field, _)| *field == key).map_or("", |(_, example)| example);
-        let lacks = || format!("[scenario.{}] lacks `{key}`, such as {key} = {example}", self.name);
+        let lacks = || format!("[rule.{}] lacks `{key}`, such as {key} = {example}", self.name);
         self.get(key).map_or_else(|| self.reader.refuse(&self.at, lacks()), Ok)
     }
 }
 
 impl Reader<'_> {
     pub(crate) fn scenario(&self, key: &Name<'_>, value: &Item<'_>) -> Read<(usize, Scenario)> {
-        let (name, table) = self.rule(("scenario", key, NAME_CHARS_MAX), value)?;
+        let (name, table) = self.rule(("rule", key, NAME_CHARS_MAX), value)?;
         let fields = Fields { reader: self, name, at: key.span(), table };
         Ok((key.span().start, self.scenario_of(&fields)?))
     }
 
     fn scenario_of(&self, fields: &Fields<'_>) -> Read<Scenario> {
         let mut wrong = Mistakes::default();
-        let known = wrong.keep(self.known(fields.table, "a scenario", &FIELDS.map(|(field, _)| field)));
+        let known = wrong.keep(self.known(fields.table, "a rule", &FIELDS.map(|(field, _)| field)));
         // Do not also report a misspelled field as missing.
         let mut need = |key: &str| match known {
             Some(()) => wrong.keep(fields.need(key)),
@@ -169,7 +169,7 @@ impl Reader<'_> {
             return Ok(());
         }
         let what = format!(
-            "[scenario.{name}] matches everything: every legitimate device causes `{on}` signals. Give a `capacity` above 0, \
+            "[rule.{name}] matches everything: every legitimate device causes `{on}` signals. Give a `capacity` above 0, \
              or add `where`"
         );
         self.refuse(&capacity.span(), what)
@@ -220,13 +220,13 @@ impl Reader<'_> {
 
     /// Checks that the placeholders can be filled in.
     fn says(&self, item: &Item<'_>, group_by: Field) -> Read<String> {
-        let says = self.words(item, "says", "a description of the flag, in quotes")?;
+        let says = self.words(item, "description", "a description of the flag, in quotes")?;
         let allowed = [group_by.as_str(), "count"];
         for part in says.split('{').skip(1) {
             let place = part.split('}').next().unwrap_or_default();
             if !part.contains('}') || !allowed.contains(&place) {
                 let what = format!(
-                    "`says` may contain {{{group_by}}} and {{count}} in braces, since `group_by` is {group_by}; got `{{{}`",
+                    "`description` may contain {{{group_by}}} and {{count}} in braces, since `group_by` is {group_by}; got `{{{}`",
                     excerpt(part)
                 );
                 return self.refuse(&item.span(), what);
@@ -344,12 +344,14 @@ impl Reader<'_> {
 
     fn honest(&self, item: &Item<'_>) -> Read<Vec<String>> {
         let wanted = "a list of texts, such as [\"a batch of misprinted cards\"]";
-        let Some(items) = item.get_ref().as_array() else { return self.wrong(item, "honest", wanted) };
+        let Some(items) = item.get_ref().as_array() else {
+            return self.wrong(item, "false_positives", wanted);
+        };
         if items.len() > HONEST_MAX {
-            let what = format!("`honest` has at most {HONEST_MAX} texts; got {}", items.len());
+            let what = format!("`false_positives` has at most {HONEST_MAX} texts; got {}", items.len());
             return self.refuse(&item.span(), what);
         }
-        items.iter().map(|item| self.words(item, "honest", wanted)).collect()
+        items.iter().map(|item| self.words(item, "false_positives", wanted)).collect()
     }
 }
 

@@ -22,7 +22,7 @@ impl ScenarioSet {
     ) -> Result<ScenarioSet, (usize, RuleError)> {
         let mut all = Vec::new();
         for (file, (_, text)) in files.iter().enumerate() {
-            let read = Reader::rules(text, "scenario", |reader, name, value| {
+            let read = Reader::rules(text, "rule", |reader, name, value| {
                 let (offset, scenario) = reader.adopted(is_adopted).scenario(name, value)?;
                 let Some((field, what)) = doubt(&scenario) else { return Ok((offset, scenario)) };
                 let item = value.get_ref().as_table().and_then(|fields| fields.get(field));
@@ -38,7 +38,7 @@ impl ScenarioSet {
         let excess = all.iter().filter(|(_, one)| !one.has_own_flags).nth(RELEASED_SCENARIOS_MAX);
         if let Some((place, first)) = excess.or(all.get(SCENARIOS_MAX)) {
             let what = format!(
-                "a set has at most {RELEASED_SCENARIOS_MAX} scenarios with `raises` and {SCENARIOS_MAX} in all, and [scenario.{}] \
+                "a set has at most {RELEASED_SCENARIOS_MAX} rules with `raises` and {SCENARIOS_MAX} in all, and [rule.{}] \
                  exceeds that limit; there are {}. Merge rules that differ in only one value by using a list in `where`",
                 first.name,
                 all.len()
@@ -49,15 +49,15 @@ impl ScenarioSet {
         for (place, scenario) in all {
             if let Some((file, _)) = places.get(&scenario.name) {
                 let other = files.get(*file).map_or("", |(name, _)| *name);
-                let what = format!("[scenario.{}] is also in {other}; rename one of them", scenario.name);
+                let what = format!("[rule.{}] is also in {other}; rename one of them", scenario.name);
                 return Err(refuse(place, what));
             }
             // An empty line separates two scenarios.
             bytes += scenario.text().len() + usize::from(!set.is_empty());
             if bytes > TEXT_BYTES_MAX {
                 let what = format!(
-                    "with [scenario.{}] the set has {bytes} bytes, and at most {TEXT_BYTES_MAX} are allowed; shorten `says` and \
-                     `honest`, or lists in `where`",
+                    "with [rule.{}] the set has {bytes} bytes, and at most {TEXT_BYTES_MAX} are allowed; shorten `description` and \
+                     `false_positives`, or lists in `where`",
                     scenario.name
                 );
                 return Err(refuse(place, what));
@@ -73,19 +73,19 @@ impl ScenarioSet {
     }
 }
 
-/// Builds the error for a cycle: `[scenario.a] raises itself: …`
+/// Builds the error for a cycle: `[rule.a] raises itself: …`
 fn sets_itself_off(chain: &[&Scenario]) -> String {
     let Some(first) = chain.first() else { return String::new() };
     let mut what =
-        format!("[scenario.{}] raises itself: its `{}` flags are counted by", first.name, first.raises);
+        format!("[rule.{}] raises itself: its `{}` flags are counted by", first.name, first.raises);
     for scenario in chain.iter().skip(1) {
         what.push_str(&format!(
-            " [scenario.{}], whose `{}` flags are counted by",
+            " [rule.{}], whose `{}` flags are counted by",
             scenario.name, scenario.raises
         ));
     }
     what + &format!(
-        " [scenario.{}]. Name other kinds in `where`, such as where = {{ kind = [\"clone\"] }}",
+        " [rule.{}]. Name other kinds in `where`, such as where = {{ kind = [\"clone\"] }}",
         first.name
     )
 }

@@ -85,7 +85,7 @@ async fn a_fleet_ban_needs_its_count_and_a_second_approver_and_is_undone_from_th
     let pending = kim.run(&same_ban);
     assert_eq!(pending.code, 4);
     assert!(pending.stderr.starts_with("muster: the change is waiting for a second"), "{}", pending.stderr);
-    assert!(pending.stderr.contains(&format!("bulk-change approve {id} ")), "{}", pending.stderr);
+    assert!(pending.stderr.contains(&format!("approval approve change-{id} ")), "{}", pending.stderr);
     assert!(kim.run(&format!("{same_ban} --json")).stdout.contains(r#""code":"DECLINED""#));
     for not_a_second in [&kim, &sam, &program] {
         assert_eq!(not_a_second.run(&format!("large-change confirm {id} --reason ok --yes")).code, 4);

@@ -13,7 +13,7 @@ use nodes_api::{MarkStolen, SwitchLicense, endpoints};
 pub(crate) struct StolenArguments {
     /// The stolen device (dev_…)
     device: DeviceId,
-    /// Replacement device that receives the license. You can also transfer it later with `muster license transfer`
+    /// Replacement device that receives the license. You can also transfer it later with `muster license assign`
     #[arg(long, value_name = "DEVICE")]
     to: Option<DeviceId>,
     #[command(flatten)]

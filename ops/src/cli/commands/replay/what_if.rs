@@ -72,10 +72,10 @@ pub(super) fn run(global: &Global, files: &Files, arguments: &WhatIfArguments) -
         refuse_idle_in(&report, file, text)?;
     }
     refuse_nothing(*from, &report)?;
-    if scenarios.is_some() && !add {
+    if scenarios.is_some() && report.dropped_rules > 0 {
         nodes_client::stderr::say(&format!(
-            "note: only the {} of --rules ran, and all other adopted rules were dropped; --add keeps them",
-            control::output::counted(report.scenarios.len(), "rule")
+            "note: this test dropped {} that --rules lacks; --add keeps all adopted rules",
+            control::output::counted(report.dropped_rules, "adopted rule")
         ));
     }
     global.format().print(&report, human_report)
