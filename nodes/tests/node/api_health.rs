@@ -183,6 +183,7 @@ async fn metrics_are_openmetrics_text_with_help_texts_and_no_device_ids() {
     assert!(text.contains("\nmuster_raft_leads 1\n") && text.contains("\nmuster_node_ready "), "{text}");
     assert!(!text.contains("dev_") && !text.contains("lic_"), "{text}");
     assert!(text.contains("\n# HELP muster_ingress_received Messages received from NATS"), "{text}");
+    assert!(text.contains("\nmuster_backup_age_seconds -1\n"), "the alert for no backup needs -1: {text}");
     let served_names = families(&text);
     for name in [
         "muster_disk_fsync_seconds",

@@ -39,12 +39,7 @@ pub(super) fn text(state: &ApiState, counted: &FleetCounts) -> Result<String, fm
     if hanging_disk(state).is_none() {
         disk(&state.deps.config.data_directory, &mut page);
     }
-    let age = state
-        .deps
-        .measures
-        .backup_age_seconds
-        .lock()
-        .map_or(-1, |age| i64::try_from(age).unwrap_or(i64::MAX));
+    let age = state.deps.measures.backup_age_seconds.lock().map_or(-1, i128::from);
     let help = "Age of this node's last successful backup, or -1 if there is none";
     page.gauge("backup_age_seconds", help, age);
     let waiting = state.deps.measures.archive.lock().as_ref().map_or(0, |archive| archive.waiting_segments);
@@ -288,11 +283,11 @@ struct Metric {
     name: String,
     help: Text,
     label: Text,
-    values: Vec<(String, u64)>,
+    values: Vec<(String, i128)>,
 }
 
 impl Page {
-    fn gauge(&mut self, name: &str, help: Text, value: impl TryInto<u64>) {
+    fn gauge(&mut self, name: &str, help: Text, value: impl TryInto<i128>) {
         self.gauges(name, help, UNLABELLED, [("", value)]);
     }
 
@@ -301,7 +296,7 @@ impl Page {
         name: &str,
         help: Text,
         label: Text,
-        values: impl IntoIterator<Item = (impl ToString, impl TryInto<u64>)>,
+        values: impl IntoIterator<Item = (impl ToString, impl TryInto<i128>)>,
     ) {
         let values =
             values.into_iter().map(|(key, count)| (key.to_string(), count.try_into().unwrap_or(0))).collect();
@@ -319,7 +314,7 @@ impl Page {
         label: Text,
         values: impl IntoIterator<Item = (impl ToString, u64)>,
     ) {
-        let values = values.into_iter().map(|(key, count)| (key.to_string(), count)).collect();
+        let values = values.into_iter().map(|(key, count)| (key.to_string(), count.into())).collect();
         self.0.push(Metric { kind: MetricType::Counter, name: name.to_owned(), help, label, values });
     }
 }
@@ -328,8 +323,8 @@ impl Collector for Page {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
         for Metric { kind, name, help, label, values } in &self.0 {
             let mut metric = encoder.encode_descriptor(name, help, None, *kind)?;
-            let encode = |count: u64, into: MetricEncoder| match kind {
-                MetricType::Counter => ConstCounter::new(count).encode(into),
+            let encode = |count: i128, into: MetricEncoder| match kind {
+                MetricType::Counter => ConstCounter::new(count as u64).encode(into),
                 _ => ConstGauge::new(i64::try_from(count).unwrap_or(i64::MAX)).encode(into),
             };
             match &values[..] {
