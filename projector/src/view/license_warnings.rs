@@ -20,7 +20,9 @@ impl Projector {
         match event {
             // The warnings recommend routes that need this level.
             _ if !self.state.has_level(features::BILLING) => None,
-            Event::LedgerChanged(event) => self.ledger_warning(event),
+            Event::LedgerChanged(event) => {
+                joined([self.code_plan_warning(event), self.ledger_warning(event)])
+            }
             Event::LicenseCreated(event) => self.creation_warning(event),
             Event::SaleVoided(event) => event.codes.iter().find_map(|code| self.refund_warning(code)),
             Event::PlanSelected(event) => match &event.selection {
@@ -58,6 +60,15 @@ impl Projector {
                 )
             }),
         }
+    }
+
+    /// A code adds only time, whichever plan it was sold for.
+    fn code_plan_warning(&self, event: &LedgerChanged) -> Option<String> {
+        let LedgerChange::RedeemCode { code } = &event.change else { return None };
+        let license = self.state.licenses.get(self.state.license_by_id(&event.license)?)?;
+        let (sold, kept) = (self.code_batch_of(code)?.plan.name, &self.state.plan_of(license)?.name);
+        (catalog_key(&sold) != catalog_key(kept))
+            .then(|| format!("the code was sold for the plan {sold}, and the license keeps the plan {kept}"))
     }
 
     /// A pause moves paid time, but no dates.

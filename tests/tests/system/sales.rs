@@ -172,6 +172,13 @@ async fn a_terminal_stops_when_its_license_is_cancelled_or_its_order_voided_and_
     let sold = desk.done(&["code", "list", "--reference", "order 9"]);
     assert_eq!([&sold[0]["fate"], &sold[1]["redeemed"]["device"]], ["void", &device]);
     assert_eq!(reason(), Value::Null);
+
+    let renewed = sold[1]["license"].as_str().unwrap();
+    desk.license(&["pay", renewed, "--reference", "invoice", "--credit", "30d"]);
+    assert_eq!(desk.done(&["code", "void", "--order", "order 9", "--reason", "refund"])["licenses"], 0);
+    let statement = desk.done(&["license", "statement", renewed]);
+    assert_eq!(statement["payments"][0]["refunded"], true);
+    assert_eq!(statement["term"]["status"], "active");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -23,7 +23,7 @@ use events::ids::{CodeBatchId, LicenseId};
 use events::vocabulary::license::Plan;
 use nodes_api::{
     CodeFate, CodeFound, Done, FindCode, PlainCode, ROWS_MAX, RefusalCode, RowDone, RowsDone, VoidCode,
-    VoidCodes, endpoints,
+    VoidCodes, VoidSale, endpoints,
 };
 use nodes_client::Api;
 use nodes_client::confirmation::Confirmation;
@@ -76,16 +76,26 @@ pub(crate) enum CodeCommand {
     /// Void the codes of a list, order or batch, so that they cannot be redeemed
     Void {
         /// CSV file (mode 0600) with the columns code,reason
-        #[arg(long, value_name = "FILE", required_unless_present_any = ["reference", "id", "batch"])]
+        #[arg(long, value_name = "FILE", required_unless_present_any = ["order", "reference", "id", "batch"])]
         list: Option<PathBuf>,
-        /// Exact order reference. The order's unused codes are voided, and its licenses end immediately
-        #[arg(long, value_name = "TEXT", conflicts_with = "list", requires = "reason")]
+        /// Exact order reference. The order's licenses end too, unless they have other payments
+        #[arg(long, value_name = "TEXT", group = "sale", conflicts_with = "list", requires = "reason")]
+        order: Option<String>,
+        /// Like --order, but also ends the licenses that have other payments
+        #[arg(
+            long,
+            value_name = "TEXT",
+            group = "sale",
+            conflicts_with = "list",
+            requires = "reason",
+            hide = true
+        )]
         reference: Option<String>,
         /// ID of an unused code (lic_…), as shown by `muster code list`; can be repeated
-        #[arg(long, value_name = "ID", conflicts_with_all = ["list", "reference"], requires = "reason")]
+        #[arg(long, value_name = "ID", conflicts_with_all = ["list", "sale"], requires = "reason")]
         id: Vec<LicenseId>,
         /// All unused codes of this batch (cba_…)
-        #[arg(long, value_name = "BATCH", conflicts_with_all = ["list", "reference", "id"], requires = "reason")]
+        #[arg(long, value_name = "BATCH", conflicts_with_all = ["list", "sale", "id"], requires = "reason")]
         batch: Option<CodeBatchId>,
         /// Reason for voiding the codes, recorded in the log
         #[arg(long, value_name = "TEXT", conflicts_with = "list")]
@@ -208,14 +218,15 @@ pub(crate) async fn run(global: &Global, command: CodeCommand) -> Result<()> {
         CodeCommand::Replace(arguments) => sale::replace(global, arguments).await,
         CodeCommand::Void { list: Some(list), consent, .. } => void(global, &list, consent).await,
         CodeCommand::Void { reference: Some(reference), reason: Some(reason), consent, .. } => {
-            sale::void(global, reference, reason, consent).await
+            sale::void(global, VoidSale { reference, use_ledger: false, by: None, reason }, consent).await
+        }
+        CodeCommand::Void { order: Some(reference), reason: Some(reason), consent, .. } => {
+            sale::void(global, VoidSale { reference, use_ledger: true, by: None, reason }, consent).await
         }
         CodeCommand::Void { id, batch, reason: Some(reason), consent, .. } => {
             super::license::change_list::void_codes(global, (id, batch), consent, reason).await
         }
-        CodeCommand::Void { .. } => {
-            Err(usage("specify --list, or --reason with --reference, --id or --batch"))
-        }
+        CodeCommand::Void { .. } => Err(usage("specify --list, or --reason with --order, --id or --batch")),
         CodeCommand::Reference { list, consent } => naming::refer_to_codes(global, &list, consent).await,
     }
 }

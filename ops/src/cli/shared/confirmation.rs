@@ -93,6 +93,19 @@ pub(crate) async fn ask_if_warned<T>(write: impl Future<Output = Result<T>>) -> 
     Ok(())
 }
 
+/// Like [`ask_if_warned`], but outside an interactive shell, a write with a warning needs `--yes`.
+pub(crate) async fn refuse_if_warned<T>(write: impl Future<Output = Result<T>>) -> Result<()> {
+    if Confirmation::current() != Confirmation::Unasked {
+        return ask_if_warned(write).await;
+    }
+    if let (_, Some(Stop::DryRun(Impact { warning: Some(warning), .. }))) =
+        Confirmation::DryRun.during(write).await
+    {
+        bail!("nothing was changed: {warning}; to continue anyway, add --yes");
+    }
+    Ok(())
+}
+
 impl Consent {
     /// As [`send_in_parts`], for a destructive change. The operator types the device count of the whole list, or
     /// answers `question` if it affects only a few devices. Parts that need a second approver do not block the others.

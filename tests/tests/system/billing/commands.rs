@@ -21,10 +21,12 @@ async fn durations_and_codes_extend_a_license_and_a_repeated_payment_adds_nothin
     assert_eq!(["30d", "3d"].map(|length| status("set", &format!("--add-on kids --for {length}"))), [0, 2]);
     assert_eq!(status("set", "--add-on kids --until yesterday"), 0);
     assert_eq!(days(change("hold", "pause --from 2d --for 5d")), 65);
-    business.json("code issue --count 1 --top-up --for 10d --reference card --out card.csv");
+    business.json("code issue --count 1 --top-up --plan sports --for 10d --reference card --out card.csv");
     let codes = business.json("code list --reference card").to_string();
     let code = codes.split('"').find(|text| text.starts_with("lic_")).unwrap();
-    assert_eq!(days(change("pay", &format!("--code {code}"))), 75);
+    assert_eq!(status("pay", &format!("--code {code}")), 1, "the code is for another plan");
+    assert_eq!(business.json("code list --reference card").to_string(), codes);
+    assert_eq!(days(change("pay", &format!("--code {code} --yes"))), 75);
     assert_eq!(change("set", "--plan sports")["plan"], "sports");
     assert_eq!(change("set", "--add-on films")["add_ons"], json!(["films"]));
     assert_eq!(change("set", "--customer C-2")["customer"], "C-2");

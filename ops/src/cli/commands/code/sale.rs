@@ -65,17 +65,18 @@ async fn sold(api: &Api, reference: &str) -> Result<Vec<SoldCode>> {
     }
 }
 
-pub(super) async fn void(global: &Global, reference: String, reason: String, consent: Consent) -> Result<()> {
-    let api = global.api()?;
-    let sold = sold(&api, &reference).await?;
+pub(super) async fn void(global: &Global, sale: VoidSale, consent: Consent) -> Result<()> {
+    let (api, reference) = (global.api()?, &sale.reference);
+    let sold = sold(&api, reference).await?;
     let count = |fate, noun| counted(sold.iter().filter(|code| code.fate == fate).count(), noun);
     let (codes, licenses) = (count(CodeFate::Unused, "unused code"), count(CodeFate::Used, "license"));
-    consent.ask(
-        global,
-        &format!("{reference} has {codes} and {licenses}. Void the codes, and end the licenses now?"),
-    )?;
-    let done =
-        api.post(endpoints::VOID_SALE, &VoidSale { use_ledger: false, reference, by: None, reason }).await?;
+    let ended = match sale.use_ledger {
+        true => "the licenses that have no other payments",
+        false => "the licenses, even those with other payments (--order keeps them)",
+    };
+    consent
+        .ask(global, &format!("{reference} has {codes} and {licenses}. Void the codes, and end {ended}?"))?;
+    let done = api.post(endpoints::VOID_SALE, &sale).await?;
     pages::warn(done.warning.as_deref());
     global.print(&done, |done| {
         let mut what =

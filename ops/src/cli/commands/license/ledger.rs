@@ -2,6 +2,7 @@
 
 use super::statement::report;
 use crate::cli::shared::code_input::code_or_id;
+use crate::cli::shared::confirmation::refuse_if_warned;
 use crate::cli::shared::durations::span;
 use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::{Global, Signature};
@@ -136,7 +137,9 @@ pub(super) async fn run(global: &Global, api: &Api, command: LedgerCommand) -> R
     let changed = match command {
         LedgerCommand::Pay { license, reference: None, code, signature, .. } => {
             let request = code_or_id(code.into_iter().flatten().next(), signature)?;
-            api.post(endpoints::REDEEM_CODE.at(license), &request).await?
+            let send = || api.post(endpoints::REDEEM_CODE.at(license), &request);
+            refuse_if_warned(send()).await?;
+            send().await?
         }
         LedgerCommand::Pay {
             license,
