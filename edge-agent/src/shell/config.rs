@@ -69,7 +69,7 @@ pub struct Config {
     pub proxy: Option<Proxy>,
     /// An alternative to `proxy`: a file with the proxy URL, read for each connection.
     pub proxy_file: Option<PathBuf>,
-    /// [Hosts that bypass the proxy](../terminals/networks.md#http-proxies), also that of `[update]`.
+    /// [Hosts that bypass the proxy](../terminals/networks.md#http-proxies), including that of `[update]`.
     pub no_proxy: Option<NoProxy>,
     pub nats: NatsConfig,
     pub otp: OtpConfig,

@@ -122,10 +122,10 @@ pub(super) struct TokenFile {
     /// The caller's name, as recorded in the log.
     pub(super) name: String,
     /// For an API client: `viewer`, `operator`, `admin`, `factory`, `seller`, `shop`, `support`, `console` or
-    /// `authorizer` ([api.md](api.md)).
+    /// `authorizer` ([Roles](roles.md)).
     pub(super) role: Option<AccessRole>,
     /// For a user, instead of `role`: any of `reader`, `support`, `billing`, `analyst`, `operator` and `admin`
-    /// ([access.md](../operate/access.md)).
+    /// ([Roles](roles.md)).
     #[serde(default)]
     pub(super) jobs: Vec<Job>,
     /// `sha256:` followed by 64 hexadecimal digits. `muster node token` generates a token and its digest.
@@ -142,7 +142,7 @@ pub(super) struct WebhookFile {
     pub(super) url: String,
     /// The file with the signing secret. `muster webhook secret` generates one.
     pub(super) secret_file: PathBuf,
-    /// The event types to send, by name or as `noun.*`. By default, all are sent. [type: list of names]
+    /// The event types to send, by name or as `noun.*`. By default, all except `code.*`. [type: list of names]
     #[serde(default)]
     pub(super) events: Vec<String>,
     /// CA certificates (PEM) to trust instead of the system's.

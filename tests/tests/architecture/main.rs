@@ -5,6 +5,7 @@
 
 mod links;
 mod modules;
+mod reference;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,7 @@
 //! The tables of roles and permissions. The matrix comes from the functions that authorize requests.
 
-use super::signals::{code_list, descriptions, meanings};
-use super::{Table, row};
+use super::source::descriptions;
+use super::{Table, code_list, meanings, row};
 use nodes_api::roles::{AccessRole, Job, Right};
 
 const FILE: &str = "nodes/api/src/roles.rs";

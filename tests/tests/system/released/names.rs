@@ -86,7 +86,7 @@ fn every_released_command_takes_its_flags_and_needs_no_new_one() {
     }
 }
 
-/// Other tests compare these pages with the code.
+/// These pages are generated from the code, or compared with it.
 #[test]
 fn every_setting_metric_and_webhook_type_that_a_release_documented_still_exists() {
     let book: toml::Table = text_of(tests::root().join("book.toml")).parse().unwrap();
