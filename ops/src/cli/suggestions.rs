@@ -14,6 +14,7 @@ pub(super) const SYNONYMS: &[(&str, &str)] = &[
     ("device mark-stolen", "stolen lost report-stolen"),
     ("device label", "rename name tag"),
     ("manifest import", "register enroll"),
+    ("status", "health"),
     ("find", "search lookup find"),
     ("license pay", "extend prolong credit add-time topup payment"),
     ("license hold", "freeze block disable"),

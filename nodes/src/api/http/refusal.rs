@@ -163,7 +163,7 @@ impl Refused {
                  cancellation to a later date, undo it first: `muster license undo …`"
             }
             Decline::CodeVoid => {
-                "check the other codes sold under its reference: `muster code list --reference …`"
+                "check the other codes sold under its reference: `muster code list --order …`"
             }
             Decline::DeviceStolen => {
                 "if the terminal was recovered, an operator can remove the mark: `muster device mark-found …`"

@@ -55,8 +55,8 @@ pub(crate) enum CodeCommand {
         /// List resellers instead of batches
         #[arg(long, conflicts_with_all = ["reference", "batch", "reseller"])]
         resellers: bool,
-        /// Exact order or customer reference
-        #[arg(long, value_name = "TEXT")]
+        /// Exact order reference
+        #[arg(long = "order", alias = "reference", value_name = "TEXT")]
         reference: Option<String>,
         /// Batch ID (cba_…)
         #[arg(long, value_name = "BATCH", conflicts_with = "reference")]
@@ -152,8 +152,8 @@ pub(crate) struct IssueArguments {
     /// Reseller that sells the codes [default: direct]
     #[arg(long, value_name = "NAME")]
     reseller: Option<String>,
-    /// Customer or order reference; can be changed or erased later. It is also saved in FILE.reference, for --resume
-    #[arg(long, value_name = "TEXT")]
+    /// Order reference; can be changed or erased later. It is also saved in FILE.reference, for --resume
+    #[arg(long = "order", alias = "reference", value_name = "TEXT")]
     reference: Option<String>,
     /// Start the file with a byte-order mark, so that spreadsheets display characters such as ü correctly
     #[arg(long, conflicts_with = "resume")]
@@ -302,7 +302,7 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
     } else if needs_reference && saved.is_none() && !done.duplicate {
         say(&format!(
             "muster: warning: found no {} for these codes; if they were sold with a reference, run the command again \
-             with --reference",
+             with --order",
             ReferenceFile::path(&file).display()
         ));
     }
@@ -333,7 +333,7 @@ async fn warn_of_short_lease(api: &Api, plan: &Plan) {
 }
 
 fn how_to_resume(global: &Global, file: &Path, reference: Option<&str>) -> String {
-    let (file, reference) = (file.to_string_lossy(), reference.map(|text| format!("--reference={text}")));
+    let (file, reference) = (file.to_string_lossy(), reference.map(|text| format!("--order={text}")));
     let words: Vec<&str> =
         ["code", "issue", "--resume", &file].into_iter().chain(reference.as_deref()).collect();
     format!(

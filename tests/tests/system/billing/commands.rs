@@ -18,8 +18,13 @@ async fn durations_and_codes_extend_a_license_and_a_repeated_payment_adds_nothin
     assert_eq!(status("pay", "--reference a --for 60d"), 2);
     let period = format!("--reference a --from {} --for 60d", now());
     assert_eq!([(); 2].map(|()| days(change("pay", &period))), [60, 60]);
-    assert_eq!(["30d", "3d"].map(|length| status("set", &format!("--add-on kids --for {length}"))), [0, 2]);
-    assert_eq!(status("set", "--add-on kids --until yesterday"), 0);
+    assert_eq!(status("pay", "--reference b --from today --for 1month"), 2);
+    let overlapping = business.run(&format!("license pay {id} --reference b --until 9d --reason test"));
+    assert!(overlapping.code == 0 && overlapping.stderr.contains("warning"), "{}", overlapping.stderr);
+    change("refund", "--reference b");
+    let ends = ["--for 30d", "--for 30d", "--until 3d", "--until 40d"];
+    assert_eq!(ends.map(|end| status("set", &format!("--add-on kids {end}"))), [0, 2, 2, 0]);
+    assert_eq!(change("set", "--remove-add-on kids")["entitlements"], json!(["tv"]));
     assert_eq!(days(change("hold", "pause --from 2d --for 5d")), 65);
     business.json("code issue --count 1 --top-up --plan sports --for 10d --reference card --out card.csv");
     let codes = business.json("code list --reference card").to_string();
@@ -29,6 +34,8 @@ async fn durations_and_codes_extend_a_license_and_a_repeated_payment_adds_nothin
     assert_eq!(days(change("pay", &format!("--code {code} --yes"))), 75);
     assert_eq!(change("set", "--plan sports")["plan"], "sports");
     assert_eq!(change("set", "--add-on films")["add_ons"], json!(["films"]));
+    assert_eq!(change("set", "--add-on news")["add_ons"], json!(["films", "news"]));
+    assert_eq!(change("set", "--remove-add-on films")["add_ons"], json!(["news"]));
     assert_eq!(change("set", "--customer C-2")["customer"], "C-2");
     assert_eq!(change("cancellation", "--now")["term"]["status"], "cancelled");
 }

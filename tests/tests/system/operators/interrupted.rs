@@ -30,9 +30,8 @@ pub(super) async fn each_command_says_how_to_go_on(who: &Operator) {
     for (file, signal) in [("int.csv", Signal::INT), ("term.csv", Signal::TERM)] {
         let issue = ["code", "issue", "--count", "2", "--out", file, "--reference", "Kim's order"];
         let said = interrupt(who, &issue, signal).await;
-        let again = format!(
-            r"`muster code issue --resume {file} '--reference=Kim'\''s order' --context silent.json`"
-        );
+        let again =
+            format!(r"`muster code issue --resume {file} '--order=Kim'\''s order' --context silent.json`");
         assert!(said.contains("not be valid yet") && said.contains(&again), "{said}");
         let anew = who.run(&format!("code issue --count 2 --out {file}"));
         assert!(anew.code == 1 && anew.stderr.contains("--resume"), "{}", anew.stderr);

@@ -25,10 +25,10 @@ use zeroize::Zeroizing;
 /// sent again, so you can safely repeat an interrupted command. For a redeemed code, use `muster license reissue`.
 #[derive(Args)]
 pub(crate) struct ReplaceArguments {
-    /// Exact order or customer reference
-    #[arg(long, value_name = "TEXT")]
+    /// Exact order reference
+    #[arg(long = "order", alias = "reference", value_name = "TEXT")]
     reference: String,
-    /// ID (lic_…) of the code to replace if several are unused, as shown by `muster code list --reference`
+    /// ID (lic_…) of the code to replace if several are unused, as shown by `muster code list --order`
     #[arg(long, value_name = "LICENSE")]
     license: Option<LicenseId>,
     /// Output file for the code (CSV, mode 0600)
@@ -78,6 +78,9 @@ pub(super) async fn void(global: &Global, sale: VoidSale, consent: Consent) -> R
         .ask(global, &format!("{reference} has {codes} and {licenses}. Void the codes, and end {ended}?"))?;
     let done = api.post(endpoints::VOID_SALE, &sale).await?;
     pages::warn(done.warning.as_deref());
+    let advice =
+        "to keep a license's other payments, reverse this with `muster license undo`, and use --order";
+    pages::warn((done.warning.is_some() && !sale.use_ledger).then_some(advice));
     global.print(&done, |done| {
         let mut what =
             format!("{} void, {} ended", counted(done.codes, "code"), counted(done.licenses, "license"));
@@ -97,7 +100,7 @@ pub(super) async fn replace(global: &Global, arguments: ReplaceArguments) -> Res
     let mut meant = sold(&api, &reference).await?;
     meant.retain(|code| license.map_or(code.fate == CodeFate::Unused, |license| code.license == license));
     let [SoldCode { license, plan, reseller, .. }] = <[_; 1]>::try_from(meant).map_err(|meant| {
-        let how = "`muster code list --reference` lists all codes. Choose one with --license, or use `muster license reissue` for a redeemed code";
+        let how = "`muster code list --order` lists all codes. Choose one with --license, or use `muster license reissue` for a redeemed code";
         coded(REFUSED, format!("found {} for {reference}, expected exactly one; {how}", counted(meant.len(), "unused code")))
     })?;
     let code = PlainCode(Zeroizing::new(code_in(&file, SaleTerms { plan, reseller })?.to_string()));

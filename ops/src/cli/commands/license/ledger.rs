@@ -8,13 +8,15 @@ use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
 use clap::{ArgGroup, Subcommand};
+use control::listing::pages;
 use control::times::{self, TimeError, TimeRole, Unit, now};
 use events::ids::LicenseId;
-use events::time::Timestamp;
+use events::time::{DAY_MILLIS, Timestamp};
 use nodes_api::billing::{LiftHold, PlaceHold, RecordPayment, RefundPayment, SetCancellation};
 use nodes_api::{SwitchLicense, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::usage;
+use projector::view::PaymentView;
 
 #[derive(Subcommand)]
 pub(crate) enum LedgerCommand {
@@ -35,7 +37,7 @@ pub(crate) enum LedgerCommand {
         /// Length of the period that starts at --from, such as 30d
         #[arg(long = "for", value_name = "DURATION", value_parser = span(Unit::Days))]
         duration: Option<u64>,
-        /// First day of the period, or an exact time [default: now]
+        /// First day of the period, or an exact time; required with --for [default: now]
         #[arg(long, value_name = "TIME", value_parser = start, conflicts_with = "credit")]
         from: Option<Timestamp>,
         /// Last day of the period, or an exact time
@@ -160,6 +162,11 @@ pub(super) async fn run(global: &Global, api: &Api, command: LedgerCommand) -> R
                     "--for needs the period's first day in --from. To add time after all paid time, use --credit instead",
                 ));
             }
+            if duration.is_some_and(|seconds| seconds > 28 * 86_400 && seconds % 86_400 != 0) {
+                return Err(usage(
+                    "months and years differ in length: give --for in days, or the last day in --until",
+                ));
+            }
             let request = RecordPayment {
                 reference,
                 starts: from,
@@ -171,7 +178,9 @@ pub(super) async fn run(global: &Global, api: &Api, command: LedgerCommand) -> R
                 by: Some(by),
                 reason,
             };
-            api.post(endpoints::RECORD_PAYMENT.at(license), &request).await?
+            let changed = api.post(endpoints::RECORD_PAYMENT.at(license), &request).await?;
+            pages::warn(overlap_warning(&changed.license.payments, &request.reference).as_deref());
+            changed
         }
         LedgerCommand::Refund { license, reference, signature: Signature { reason, by }, .. } => {
             api.post(
@@ -227,7 +236,21 @@ pub(super) async fn run(global: &Global, api: &Api, command: LedgerCommand) -> R
     report(global, &changed)
 }
 
-fn end_after(start: Option<Timestamp>, seconds: Option<u64>) -> Option<Timestamp> {
+/// Periods do not add up, so an overlap with another payment for the same plan is probably a wrong date.
+fn overlap_warning(payments: &[PaymentView], reference: &str) -> Option<String> {
+    let paid = || payments.iter().filter(|it| !it.refunded && !it.superseded && !it.goodwill);
+    let new = paid().find(|it| it.reference.as_deref() == Some(reference))?;
+    paid().filter(|it| it.index != new.index && (new.plan.is_none() || it.plan == new.plan)).find_map(|other| {
+        let (from, to) = (new.starts?.max(other.starts?), new.until?.min(other.until?));
+        let name = other.reference.as_ref().filter(|_| to > from.plus_millis(DAY_MILLIS))?;
+        Some(format!(
+            "{name} already pays for the time from {from} to {to}, and periods do not add up; to correct the dates, \
+             undo this payment with `muster license undo`, and record it again"
+        ))
+    })
+}
+
+pub(super) fn end_after(start: Option<Timestamp>, seconds: Option<u64>) -> Option<Timestamp> {
     Some(start.unwrap_or_else(now).plus_millis(seconds?.saturating_mul(1_000)))
 }
 
@@ -239,6 +262,6 @@ pub(super) fn end(text: &str) -> Result<Timestamp, TimeError> {
     times::plausible(times::time(text, now(), TimeRole::End)?, now(), false)
 }
 
-fn future_end(text: &str) -> Result<Timestamp, TimeError> {
+pub(super) fn future_end(text: &str) -> Result<Timestamp, TimeError> {
     times::end(text, now(), false)
 }

@@ -1,24 +1,29 @@
 //! `muster license set`: changes the plan, the add-ons or the customer.
 
 use super::assignment::{self, AssignmentCommand};
-use super::ledger::end;
+use super::ledger::{end, end_after, future_end};
+use super::statement::report;
 use super::subscription::{PlanArguments, change_plan};
+use crate::cli::shared::confirmation::ask_if_warned;
+use crate::cli::shared::durations::span;
 use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::{Global, Signature};
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use clap::{ArgGroup, Args};
-use control::times::now;
+use control::times::Unit;
 use events::ids::LicenseId;
 use events::time::Timestamp;
+use nodes_api::billing::SetAddOns;
 use nodes_api::endpoints;
 use nodes_client::Api;
 use nodes_client::exit::usage;
 use projector::names::same;
+use projector::view::LicenseDetails;
 
 /// Change a license's plan, add-ons or customer
 #[derive(Args)]
 #[command(
-    group(ArgGroup::new("change").required(true).args(["plan", "add_on", "customer"])),
+    group(ArgGroup::new("change").required(true).args(["plan", "add_on", "remove_add_on", "customer"])),
     mut_arg("reason", |it| it.required(false).default_value("").hide_default_value(true).required_unless_present("customer"))
 )]
 pub(crate) struct SetArguments {
@@ -28,45 +33,84 @@ pub(crate) struct SetArguments {
     #[arg(long, value_name = "NAME")]
     plan: Option<String>,
     /// First day of the new plan, or an exact time [default: now]
-    #[arg(long, value_name = "TIME", conflicts_with_all = ["add_on", "customer"])]
+    #[arg(long, value_name = "TIME", conflicts_with_all = ["add_on", "remove_add_on", "customer"])]
     on: Option<String>,
-    /// An entitlement in addition to the plan; can be repeated. These replace all permanent add-ons, so pass "" for none
+    /// Add an entitlement to those of the plan; can be repeated
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
-    add_on: Option<Vec<String>>,
-    /// Give these add-ons until the end of this day or for a duration, and keep all others
-    #[arg(long, visible_alias = "for", value_name = "TIME", value_parser = end, conflicts_with_all = ["plan", "customer"])]
+    add_on: Vec<String>,
+    /// Last day of these add-ons, or an exact time [default: no end]
+    #[arg(long, value_name = "TIME", value_parser = future_end, conflicts_with_all = ["plan", "remove_add_on", "customer"])]
     until: Option<Timestamp>,
+    /// How long these add-ons last, such as 30d
+    #[arg(long = "for", value_name = "DURATION", value_parser = span(Unit::Days), conflicts_with_all = ["until", "plan", "remove_add_on", "customer"])]
+    duration: Option<u64>,
+    /// End this add-on now
+    #[arg(long, value_name = "NAME")]
+    remove_add_on: Option<String>,
     /// Your ID of the customer. Pass "" to erase it
     #[arg(long, value_name = "TEXT")]
     customer: Option<String>,
     #[command(flatten)]
-    consent: Consent,
+    _consent: Consent,
     #[command(flatten)]
     signature: Signature,
 }
 
 pub(super) async fn run(global: &Global, api: &Api, arguments: SetArguments) -> Result<()> {
-    let SetArguments { license, plan, on, add_on, until, customer, consent, signature } = arguments;
-    if let Some(plan) = plan {
-        return change_plan(global, api, PlanArguments { license, plan, entitlement: None, on, signature })
-            .await;
-    }
-    // A date in the past is the way to end an add-on.
-    if let Some(until) = until.filter(|until| *until > now()) {
-        let current = api.get(endpoints::SHOW_LICENSE_DETAILS.at(license)).await?.temporary_add_ons;
-        let is_named = |name: &str| add_on.iter().flatten().any(|given| same(given, name));
-        if let Some((name, end)) = current.iter().find(|(name, end)| is_named(name) && **end > until) {
-            return Err(usage(format!(
-                "{name} already lasts until {end}; to shorten it, first end it with --until yesterday"
-            )));
+    match arguments {
+        SetArguments { license, plan: Some(plan), on, signature, .. } => {
+            change_plan(global, api, PlanArguments { license, plan, entitlement: None, on, signature }).await
+        }
+        SetArguments { license, customer: Some(customer), .. } => {
+            let customer = Some(customer).filter(|it| !it.is_empty());
+            let command = AssignmentCommand::Customer { license, erase: customer.is_none(), customer };
+            assignment::run(global, api, command).await
+        }
+        SetArguments { license, .. } => {
+            let read = || api.get(endpoints::SHOW_LICENSE_DETAILS.at(license));
+            let before = read().await?;
+            let (add_ons, until) = requested_add_ons(&before, &arguments)?;
+            let Signature { reason, by } = arguments.signature;
+            let request = SetAddOns { add_ons, until, by: Some(by), reason };
+            let is_changed = || async { Ok(read().await?.version > before.version) };
+            let send = || {
+                api.post_unless_changed(
+                    endpoints::SET_ADD_ONS.at(license),
+                    &request,
+                    before.version,
+                    is_changed,
+                )
+            };
+            ask_if_warned(send()).await?;
+            report(global, &send().await?.context("the license has just changed; run the command again")?)
         }
     }
-    let customer = customer.filter(|it| !it.is_empty());
-    let command = match add_on {
-        Some(entitlement) => {
-            AssignmentCommand::AddOns { license, entitlement, until, _consent: consent, signature }
-        }
-        None => AssignmentCommand::Customer { license, erase: customer.is_none(), customer },
+}
+
+/// The API takes either all permanent add-ons, or some temporary ones with their end.
+fn requested_add_ons(
+    license: &LicenseDetails,
+    arguments: &SetArguments,
+) -> Result<(Vec<String>, Option<Timestamp>)> {
+    let temporary = |given: &String| license.temporary_add_ons.iter().find(|(name, _)| same(given, name));
+    if let Some(removed) = &arguments.remove_add_on {
+        return Ok(match temporary(removed) {
+            // Yesterday is in the past even if this machine's clock is ahead of the cluster's.
+            Some((name, _)) => (vec![name.clone()], Some(end("yesterday")?)),
+            None => (license.add_ons.iter().filter(|name| !same(removed, name)).cloned().collect(), None),
+        });
+    }
+    let Some(until) = arguments.until.or(end_after(None, arguments.duration)) else {
+        let new =
+            arguments.add_on.iter().filter(|given| !license.add_ons.iter().any(|name| same(given, name)));
+        return Ok((license.add_ons.iter().chain(new).cloned().collect(), None));
     };
-    assignment::run(global, api, command).await
+    // A duration counts from now, so it would overlap the time that is left.
+    let mut running = arguments.add_on.iter().filter_map(temporary);
+    match running.find(|(_, end)| arguments.duration.is_some() || **end > until) {
+        Some((name, end)) => Err(usage(format!(
+            "{name} already lasts until {end}; give a later day in --until, or end it with --remove-add-on"
+        ))),
+        None => Ok((arguments.add_on.clone(), Some(until))),
+    }
 }

@@ -13,6 +13,7 @@ use std::path::PathBuf;
 ///
 /// The command rewrites their configuration, and says whether they need a reload or a restart.
 #[derive(Args)]
+#[command(mut_arg("tls_key", |it| it.conflicts_with_all(["logins_per_second", "keepalive", "websocket", "auth_callout"])))]
 #[command(group(
     ArgGroup::new("setting").required(true).args(["logins_per_second", "keepalive", "websocket", "auth_callout", "tls_cert"])
 ))]
