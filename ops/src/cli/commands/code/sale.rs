@@ -2,6 +2,7 @@
 
 use crate::cli::commands::license::code_in;
 use crate::cli::shared::answer::fields;
+use crate::cli::shared::confirmation::ask_if_warned;
 use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::{Context as _, Result};
@@ -76,6 +77,9 @@ pub(super) async fn void(global: &Global, sale: VoidSale, consent: Consent) -> R
     };
     consent
         .ask(global, &format!("{reference} has {codes} and {licenses}. Void the codes, and end {ended}?"))?;
+    if sale.use_ledger {
+        ask_if_warned(api.post(endpoints::VOID_SALE, &sale)).await?;
+    }
     let done = api.post(endpoints::VOID_SALE, &sale).await?;
     pages::warn(done.warning.as_deref());
     let advice =

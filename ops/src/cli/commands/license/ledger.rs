@@ -2,7 +2,7 @@
 
 use super::statement::report;
 use crate::cli::shared::code_input::code_or_id;
-use crate::cli::shared::confirmation::refuse_if_warned;
+use crate::cli::shared::confirmation::{ask_despite, refuse_if_warned};
 use crate::cli::shared::durations::span;
 use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::{Global, Signature};
@@ -15,6 +15,7 @@ use events::time::{DAY_MILLIS, Timestamp};
 use nodes_api::billing::{LiftHold, PlaceHold, RecordPayment, RefundPayment, SetCancellation};
 use nodes_api::{SwitchLicense, endpoints};
 use nodes_client::Api;
+use nodes_client::confirmation::Confirmation;
 use nodes_client::exit::usage;
 use projector::view::PaymentView;
 
@@ -35,7 +36,7 @@ pub(crate) enum LedgerCommand {
         #[arg(long, value_name = "ID", num_args = 0..=1, action = clap::ArgAction::Set, conflicts_with_all = ["reference", "from", "plan", "goodwill"])]
         code: Option<Vec<LicenseId>>,
         /// Length of the period that starts at --from, such as 30d
-        #[arg(long = "for", value_name = "DURATION", value_parser = span(Unit::Days))]
+        #[arg(long = "for", value_name = "DURATION", value_parser = paid_length)]
         duration: Option<u64>,
         /// First day of the period, or an exact time; required with --for [default: now]
         #[arg(long, value_name = "TIME", value_parser = start, conflicts_with = "credit")]
@@ -162,11 +163,6 @@ pub(super) async fn run(global: &Global, api: &Api, command: LedgerCommand) -> R
                     "--for needs the period's first day in --from. To add time after all paid time, use --credit instead",
                 ));
             }
-            if duration.is_some_and(|seconds| seconds > 28 * 86_400 && seconds % 86_400 != 0) {
-                return Err(usage(
-                    "months and years differ in length: give --for in days, or the last day in --until",
-                ));
-            }
             let request = RecordPayment {
                 reference,
                 starts: from,
@@ -178,9 +174,16 @@ pub(super) async fn run(global: &Global, api: &Api, command: LedgerCommand) -> R
                 by: Some(by),
                 reason,
             };
-            let changed = api.post(endpoints::RECORD_PAYMENT.at(license), &request).await?;
-            pages::warn(overlap_warning(&changed.license.payments, &request.reference).as_deref());
-            changed
+            // The payment reports an unknown license or a missing permission itself.
+            if let Ok(before) = api.get(endpoints::SHOW_LICENSE_DETAILS.at(license)).await
+                && let Some(warning) = overlap_warning(&before.payments, &request)
+            {
+                match Confirmation::current() {
+                    Confirmation::AtTerminal => ask_despite(&warning)?,
+                    _ => pages::warn(Some(&warning)),
+                }
+            }
+            api.post(endpoints::RECORD_PAYMENT.at(license), &request).await?
         }
         LedgerCommand::Refund { license, reference, signature: Signature { reason, by }, .. } => {
             api.post(
@@ -236,18 +239,32 @@ pub(super) async fn run(global: &Global, api: &Api, command: LedgerCommand) -> R
     report(global, &changed)
 }
 
-/// Periods do not add up, so an overlap with another payment for the same plan is probably a wrong date.
-fn overlap_warning(payments: &[PaymentView], reference: &str) -> Option<String> {
-    let paid = || payments.iter().filter(|it| !it.refunded && !it.superseded && !it.goodwill);
-    let new = paid().find(|it| it.reference.as_deref() == Some(reference))?;
-    paid().filter(|it| it.index != new.index && (new.plan.is_none() || it.plan == new.plan)).find_map(|other| {
-        let (from, to) = (new.starts?.max(other.starts?), new.until?.min(other.until?));
+/// Periods do not add up, so an overlap of more than a day is either a plan change or a wrong date.
+fn overlap_warning(payments: &[PaymentView], new: &RecordPayment) -> Option<String> {
+    if new.goodwill || payments.iter().any(|it| it.reference.as_ref() == Some(&new.reference)) {
+        return None;
+    }
+    let paid = payments.iter().filter(|it| !it.refunded && !it.superseded && !it.goodwill);
+    let overlaps = Vec::from_iter(paid.filter_map(|other| {
+        let from = new.starts.unwrap_or_else(now).max(other.starts?);
+        let to = other.until.into_iter().fold(new.until?, Ord::min);
         let name = other.reference.as_ref().filter(|_| to > from.plus_millis(DAY_MILLIS))?;
-        Some(format!(
-            "{name} already pays for the time from {from} to {to}, and periods do not add up; to correct the dates, \
-             undo this payment with `muster license undo`, and record it again"
-        ))
-    })
+        let plan = other.plan.as_deref().unwrap_or("service");
+        Some(format!("{name} already pays for {plan} from {from} to {to}; "))
+    }));
+    (!overlaps.is_empty())
+        .then(|| overlaps.concat() + "periods do not add up, and the one that starts last decides the plan")
+}
+
+/// The length of paid time, in seconds. An average month or year could end before the calendar's does.
+pub(super) fn paid_length(text: &str) -> Result<u64, String> {
+    match span(Unit::Days)(text)? {
+        0 => Err("the duration must be more than 0".to_owned()),
+        seconds if seconds > 28 * 86_400 && seconds % 86_400 != 0 => {
+            Err("months and years differ in length; give days, or the last day in --until".to_owned())
+        }
+        seconds => Ok(seconds),
+    }
 }
 
 pub(super) fn end_after(start: Option<Timestamp>, seconds: Option<u64>) -> Option<Timestamp> {

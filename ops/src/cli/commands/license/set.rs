@@ -1,16 +1,14 @@
 //! `muster license set`: changes the plan, the add-ons or the customer.
 
 use super::assignment::{self, AssignmentCommand};
-use super::ledger::{end, end_after, future_end};
+use super::ledger::{end, end_after, future_end, paid_length};
 use super::statement::report;
 use super::subscription::{PlanArguments, change_plan};
 use crate::cli::shared::confirmation::ask_if_warned;
-use crate::cli::shared::durations::span;
 use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::{Context as _, Result};
 use clap::{ArgGroup, Args};
-use control::times::Unit;
 use events::ids::LicenseId;
 use events::time::Timestamp;
 use nodes_api::billing::SetAddOns;
@@ -42,7 +40,7 @@ pub(crate) struct SetArguments {
     #[arg(long, value_name = "TIME", value_parser = future_end, conflicts_with_all = ["plan", "remove_add_on", "customer"])]
     until: Option<Timestamp>,
     /// How long these add-ons last, such as 30d
-    #[arg(long = "for", value_name = "DURATION", value_parser = span(Unit::Days), conflicts_with_all = ["until", "plan", "remove_add_on", "customer"])]
+    #[arg(long = "for", value_name = "DURATION", value_parser = paid_length, conflicts_with_all = ["until", "plan", "remove_add_on", "customer"])]
     duration: Option<u64>,
     /// End this add-on now
     #[arg(long, value_name = "NAME")]
