@@ -127,6 +127,9 @@ def case_cdn_edge():
     def status(token, path="edge/0.ts"):
         return int(shell(f"{STATUS} --path-as-is -H 'Muster-Token: {token}' https://edge.paid.example/{path}").split()[0])
 
+    def is_cached(token):
+        return "\nage:" in shell(f"curl -fs -D - -o /dev/null -H 'Muster-Token: {token}' https://edge.paid.example/cached/0.ts").lower()
+
     until("the proxy has a token", lambda: shell(f"curl -fs {rig.local}/edge/v.m3u8"))
     first = token_file.read_text()
     statuses = [status(it) for it in [first, "", first[:-8] + "A" * 8, first.rpartition(".")[0] + "."]]
@@ -142,6 +145,7 @@ def case_cdn_edge():
         assert token_file.read_text().split(".")[0] != first.split(".")[0] and status(first) == 401, "another key signs, and tokens expire"
 
     stolen = token_file.read_text()
+    assert not is_cached(stolen)
     muster("authorizer rotate-keys --revoke-previous --reason test")
     report_time("the edge has the new key", until("it refuses the old one", lambda: status(stolen) == 401), 5)
     # Only the edge sees these requests, so the site does not prompt the renewal.
@@ -152,4 +156,5 @@ def case_cdn_edge():
     muster("authorizer rotate-keys --revoke-previous --reason again")
     until("the site refuses the token", lambda: shell(f"{STATUS} --oauth2-bearer {token_file.read_text()} https://tv.paid.example/edge/0.ts").startswith("401"))
     rig.compare("edge/v.m3u8")
+    assert is_cached(token_file.read_text()), "new keys do not empty the cache"
     rig.assert_never_worse()
