@@ -20,7 +20,7 @@ async fn durations_and_codes_extend_a_license_and_a_repeated_payment_adds_nothin
     assert_eq!([(); 2].map(|()| days(change("pay", &period))), [60, 60]);
     assert_eq!(status("pay", "--reference b --from today --for 1month"), 2);
     let overlapping = business
-        .run(&format!("license pay {id} --reference b --until 9d --plan sports --dry-run --reason test"));
+        .run(&format!("license pay {id} --reference b --until 9h --plan sports --dry-run --reason test"));
     assert!(overlapping.code == 0 && overlapping.stderr.contains("warning"), "{}", overlapping.stderr);
     let ends = ["--for 30d", "--for 30d", "--until 3d", "--until 40d"];
     assert_eq!(ends.map(|end| status("set", &format!("--add-on kids {end}"))), [0, 2, 2, 0]);

@@ -239,7 +239,7 @@ pub(super) async fn run(global: &Global, api: &Api, command: LedgerCommand) -> R
     report(global, &changed)
 }
 
-/// Periods do not add up, so an overlap of more than a day is either a plan change or a wrong date.
+/// Periods do not add up, so an overlap is either a plan change or a wrong date.
 fn overlap_warning(payments: &[PaymentView], new: &RecordPayment) -> Option<String> {
     if new.goodwill || payments.iter().any(|it| it.reference.as_ref() == Some(&new.reference)) {
         return None;
@@ -248,7 +248,9 @@ fn overlap_warning(payments: &[PaymentView], new: &RecordPayment) -> Option<Stri
     let overlaps = Vec::from_iter(paid.filter_map(|other| {
         let from = new.starts.unwrap_or_else(now).max(other.starts?);
         let to = other.until.into_iter().fold(new.until?, Ord::min);
-        let name = other.reference.as_ref().filter(|_| to > from.plus_millis(DAY_MILLIS))?;
+        // Consecutive invoices often share a day.
+        let tolerance = if new.plan.is_none() || new.plan == other.plan { DAY_MILLIS } else { 0 };
+        let name = other.reference.as_ref().filter(|_| to > from.plus_millis(tolerance))?;
         let plan = other.plan.as_deref().unwrap_or("service");
         Some(format!("{name} already pays for {plan} from {from} to {to}; "))
     }));
