@@ -113,7 +113,7 @@ class Rig:
         """The files of docs/service/streams.md."""
         config = (ROOT / "ops/deploy/cdn/haproxy.cfg").read_text()
         Path("haproxy.cfg").write_text(config.replace("/etc/haproxy", os.getcwd()).replace("edge.pem", "site.pem").replace(":443", f"{EDGE}:443"))
-        start("cache", f"haproxy -f '{ROOT}/ops/deploy/cdn/cache.cfg'")
+        self.cache = start("cache", f"haproxy -f '{ROOT}/ops/deploy/cdn/cache.cfg'")
         until_listening(8090)
         reload = "if [ -e haproxy.pid ]; then kill -USR2 $(cat haproxy.pid); else haproxy -W -D -f $PWD/haproxy.cfg -p $PWD/haproxy.pid; fi"
         start("edge", f"'{ROOT}/ops/deploy/cdn/refresh_keys.py' https://tv.paid.example --directory muster --reload '{reload}'")

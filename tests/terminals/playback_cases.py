@@ -128,7 +128,7 @@ def case_cdn_edge():
         return int(shell(f"{STATUS} --path-as-is -H 'Muster-Token: {token}' https://edge.paid.example/{path}").split()[0])
 
     def is_cached(token):
-        return "\nage:" in shell(f"curl -fs -D - -o /dev/null -H 'Muster-Token: {token}' https://edge.paid.example/cached/0.ts").lower()
+        return "\nage:" in shell(f"curl -fs -D - -o /dev/null 'https://edge.paid.example/cached/0.ts?access_token={token}'").lower()
 
     until("the proxy has a token", lambda: shell(f"curl -fs {rig.local}/edge/v.m3u8"))
     first = token_file.read_text()
@@ -156,5 +156,7 @@ def case_cdn_edge():
     muster("authorizer rotate-keys --revoke-previous --reason again")
     until("the site refuses the token", lambda: shell(f"{STATUS} --oauth2-bearer {token_file.read_text()} https://tv.paid.example/edge/0.ts").startswith("401"))
     rig.compare("edge/v.m3u8")
-    assert is_cached(token_file.read_text()), "new keys do not empty the cache"
+    assert is_cached(token_file.read_text()), "the cache outlasts keys and tokens"
+    stop(rig.cache)
+    assert status(token_file.read_text()) == 200, "the origin replaces a stopped cache"
     rig.assert_never_worse()
