@@ -8,6 +8,7 @@
 //! The requests are in the log, so a new leader continues a change that its predecessor started.
 
 use super::transfer;
+use crate::fence::Fence;
 use crate::peers::Roster;
 use crate::peers::watch::PeerReports;
 use crate::raft::MusterRaft;
@@ -35,6 +36,7 @@ pub struct MembershipKeeper {
     pub projector: SharedProjector,
     pub reports: watch::Receiver<Arc<PeerReports>>,
     pub roster: Arc<Roster>,
+    pub fence: Arc<Fence>,
 }
 
 /// Raft's membership, and the members that could form another one.
@@ -75,6 +77,8 @@ impl MembershipKeeper {
         let waits = RareLog::default();
         while self.reports.changed().await.is_ok() {
             let reports = self.reports.borrow_and_update().clone();
+            // A restored log lists the old cluster's members until the new generation removes them.
+            let is_restoring = self.fence.is_restoring();
             let decided: MemberDecisions = self
                 .projector
                 .read(|fold| fold.members().map(|(node, place)| (node, place.cloned())).collect());
@@ -86,6 +90,7 @@ impl MembershipKeeper {
             }
             match next(&decided, &now(&metrics, &reports)) {
                 NextStep::Nothing => {}
+                NextStep::Do(Step::Teach(..)) if is_restoring => {}
                 NextStep::Do(step) => self.take(step, &reports).await,
                 NextStep::NotWithout(node) => {
                     if let Some(more) = waits.may_speak() {

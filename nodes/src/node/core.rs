@@ -132,6 +132,7 @@ impl Core {
             projector: self.projector.clone(),
             reports: self.reports(),
             roster: self.roster.clone(),
+            fence: self.proposer.fence().clone(),
         };
         keep(self.supervisor.spawn("membership", keeper.run()));
         let serving = ServingMonitor {
