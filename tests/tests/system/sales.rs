@@ -91,7 +91,7 @@ async fn codes_that_are_registered_late_grant_the_sold_terms_and_licenses_can_be
     assert_eq!(desk.license(&["resume", id])["license"]["state"], "active");
 
     desk.refused(&["transfer", id, "--to", taken], "without a license");
-    desk.refused(&["transfer", id, "--from", &spare, "--to", &spare], "license show");
+    desk.refused(&["transfer", id, "--from", &spare, "--to", &spare], "license statement");
     let done = desk.license(&["transfer", id, "--to", &spare]);
     assert_eq!(done["license"]["device"], spare.as_str(), "{done}");
     assert_ne!(spare, owner);
