@@ -116,7 +116,7 @@ class Rig:
         self.cache = start("cache", f"haproxy -f '{ROOT}/ops/deploy/cdn/cache.cfg'")
         until_listening(8090)
         reload = "if [ -e haproxy.pid ]; then kill -USR2 $(cat haproxy.pid); else haproxy -W -D -f $PWD/haproxy.cfg -p $PWD/haproxy.pid; fi"
-        start("edge", f"'{ROOT}/ops/deploy/cdn/refresh_keys.py' https://tv.paid.example --directory muster --reload '{reload}'")
+        self.key_refresher = start("edge", f"'{ROOT}/ops/deploy/cdn/refresh_keys.py' https://tv.paid.example --directory muster --reload '{reload}'")
         until("the edge has its keys", self.edge_reloads)
 
     def edge_reloads(self):

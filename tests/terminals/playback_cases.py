@@ -4,6 +4,8 @@ import contextlib
 import http.client
 import re
 import shlex
+import signal
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -130,6 +132,11 @@ def case_cdn_edge():
     def is_cached(token):
         return "\nage:" in shell(f"curl -fs -D - -o /dev/null 'https://edge.paid.example/cached/0.ts?access_token={token}'").lower()
 
+    def revoke_key():
+        token = token_file.read_text()
+        muster("authorizer rotate-keys --revoke-previous --reason again")
+        until("the site refuses the token", lambda: shell(f"{STATUS} --oauth2-bearer {token} https://tv.paid.example/edge/0.ts").startswith("401"))
+
     until("the proxy has a token", lambda: shell(f"curl -fs {rig.local}/edge/v.m3u8"))
     first = token_file.read_text()
     statuses = [status(it) for it in [first, "", first[:-8] + "A" * 8, first.rpartition(".")[0] + "."]]
@@ -153,9 +160,12 @@ def case_cdn_edge():
     rig.compare("after-revocation/v.m3u8")
     # This time, the proxy gets the new key before the edge does, and must wait for the edge's next poll.
     rig.direct, rig.local = "https://tv.free.example", rig.local.removesuffix("-2")
-    muster("authorizer rotate-keys --revoke-previous --reason again")
-    until("the site refuses the token", lambda: shell(f"{STATUS} --oauth2-bearer {token_file.read_text()} https://tv.paid.example/edge/0.ts").startswith("401"))
+    revoke_key()
     rig.compare("edge/v.m3u8")
+    rig.key_refresher.send_signal(signal.SIGSTOP)
+    revoke_key()
+    threading.Timer(8, rig.key_refresher.send_signal, [signal.SIGCONT]).start()
+    assert ffmpeg(f"{rig.local}/edge/v.m3u8").frames == ffmpeg(f"{rig.direct}/edge/v.m3u8").frames > 0, "the proxy waits for a slow edge"
     assert is_cached(token_file.read_text()), "the cache outlasts keys and tokens"
     stop(rig.cache)
     assert status(token_file.read_text()) == 200, "the origin replaces a stopped cache"

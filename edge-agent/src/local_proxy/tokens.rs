@@ -20,7 +20,8 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 /// Applies instead while the origin refuses everything, so that a CDN's failure does not overload the authorizers.
 const FUTILE_REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 const REFRESH_WAIT: Duration = Duration::from_secs(5);
-const KEY_IS_NEW_FOR: Duration = Duration::from_secs(5);
+/// A busy edge needs several seconds to load a key. A longer time would delay more of the origins' own refusals.
+const KEY_IS_NEW_FOR: Duration = Duration::from_secs(15);
 
 #[derive(Default)]
 pub struct Tokens {
