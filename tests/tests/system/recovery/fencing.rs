@@ -106,6 +106,25 @@ async fn a_copy_beside_production_is_refused_or_waits_until_an_operator_takes_ov
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_copy_that_waits_for_its_takeover_adds_no_member_of_its_predecessor() {
+    let (_shared, mut production) = Shared::start(1, &tests::programs()).await;
+    production.add_member().await;
+    production.json(&production.backup("backups"));
+    let mut copy = production.replacement("copy", 1).await;
+    production.cut_power();
+    copy.restore("--from backups");
+    production.start().await;
+    copy.boot();
+    copy.until_all_report(&PREDECESSOR_RUNNING).await;
+    production.cut_power();
+    // The leader reconciles its membership after each round of peer reports.
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    copy.json("backup take-over");
+    copy.start().await;
+    copy.until("it is the only member", |all| all[0].members.len() == 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_recovery_during_a_nats_outage_does_not_fence_and_keeps_its_recovery_point_and_event_ids() {
     let (shared, mut old) = Shared::start(1, &tests::programs()).await;
     let device = shared.staged.stage.devices().next().unwrap();
