@@ -217,6 +217,7 @@ mod tests {
             ("muster device transfer x", "license assign"),
             ("muster --json license renew --for 30d", "license pay"),
             ("muster code show 10000-00000-00000-00000-2", "find"),
+            ("muster audit log", "audit"),
             ("muster approve x", "approval approve"),
         ] {
             assert_eq!(guessed(typed).unwrap_err().join(", "), suggested);

@@ -73,6 +73,9 @@ pub(super) fn by_argument(root: &Command, path: &str, argument: &str) -> Option<
     if path == "code list" && argument.parse::<ActivationCode>().is_ok() {
         return Some("find");
     }
+    if path == "audit" && ["log", "list", "show"].contains(&argument) {
+        return Some("audit");
+    }
     let flag = argument.strip_prefix("--")?;
     successor(path)
         .filter(|new| command_of(root, new).0.get_arguments().any(|it| it.get_long() == Some(flag)))

@@ -11,6 +11,7 @@ use clap::{ArgGroup, Subcommand};
 use control::listing::pages;
 use control::times::{self, TimeError, TimeRole, Unit, now};
 use events::ids::LicenseId;
+use events::span::SpanError;
 use events::time::{DAY_MILLIS, Timestamp};
 use nodes_api::billing::{LiftHold, PlaceHold, RecordPayment, RefundPayment, SetCancellation};
 use nodes_api::{SwitchLicense, endpoints};
@@ -260,12 +261,14 @@ fn overlap_warning(payments: &[PaymentView], new: &RecordPayment) -> Option<Stri
 
 /// The length of paid time, in seconds. An average month or year could end before the calendar's does.
 pub(super) fn paid_length(text: &str) -> Result<u64, String> {
-    match span(Unit::Days)(text)? {
-        0 => Err("the duration must be more than 0".to_owned()),
-        seconds if seconds > 28 * 86_400 && seconds % 86_400 != 0 => {
-            Err("months and years differ in length; give days, or the last day in --until".to_owned())
+    const ADVICE: &str = "give days, such as 30d, or the last day in --until";
+    match times::span(text, Unit::Days) {
+        Ok(0) => Err("the duration must be more than 0".to_owned()),
+        Ok(seconds) if seconds > 28 * 86_400 && seconds % 86_400 != 0 => {
+            Err(format!("months and years differ in length; {ADVICE}"))
         }
-        seconds => Ok(seconds),
+        Err(SpanError::Ambiguous { text, .. }) => Err(format!("`{text}` is ambiguous; {ADVICE}")),
+        result => result.map_err(|why| why.to_string()),
     }
 }
 
