@@ -119,7 +119,7 @@ async fn a_copy_that_waits_for_its_takeover_adds_no_member_of_its_predecessor() 
     production.cut_power();
     // The leader reconciles its membership after each round of peer reports.
     tokio::time::sleep(Duration::from_secs(3)).await;
-    copy.json("backup take-over");
+    copy.json("cluster take-over");
     copy.start().await;
     copy.until("it is the only member", |all| all[0].members.len() == 1).await;
 }
