@@ -54,10 +54,12 @@ pub(super) fn authorizer_settings() -> String {
 
 /// Tells the user how the run differs from a default installation.
 pub(super) fn changed_settings() -> [String; 2] {
+    let default = authorizer::Config::default().limits.requests;
     [
         "Shortened: heartbeats 60 s → 1 s, usage reports 30 s → 1 s, agents' retries,".to_owned(),
         format!(
-            "zombie rule 20 → {FLOOD_REPORTS} reports. Request limit 20/s → {REQUESTS_PER_SECOND}/s, burst 200 → {REQUEST_BURST}."
+            "zombie rule 20 → {FLOOD_REPORTS} reports. Request limit {}/s → {REQUESTS_PER_SECOND}/s, burst {} → {REQUEST_BURST}.",
+            default.per_second, default.burst
         ),
     ]
 }
