@@ -15,9 +15,17 @@ async fn concurrent_operators_lose_no_change() {
     let (kim, lee) = (office.operator("kim", &[1, 2, 3]), office.operator("lee", &[2, 3]));
     renewals_add_up(&kim, &lee);
     a_preview_is_shown_again(&kim, &lee);
+    interrupted::each_command_says_how_to_go_on(&kim).await;
+}
+
+/// Each preview simulates a fleet, which is too slow to share the time limit of the test above.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_edit_in_the_console_loses_no_concurrent_change() {
+    let office = CuttableCluster::open().await;
+    let (kim, lee) = (office.operator("kim", &[1, 2, 3]), office.operator("lee", &[2, 3]));
+    kim.json(&format!("scenario add {} --blind", kim.scenario_file("his")));
     let browser = console::Browser::behind_a_forwarded_port(&kim).await;
     browser.an_edit_does_not_undo_the_scenarios_of_another(&lee);
-    interrupted::each_command_says_how_to_go_on(&kim).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
