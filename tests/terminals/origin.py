@@ -115,6 +115,8 @@ class Origin(http.server.BaseHTTPRequestHandler):
                 self.reply(status=400)
             case "signed-url" | "redirects", _ if self.server_label == "tv":
                 self.reply(status=307, Location=f"{self.url('cdn')}{self.name}?signature=a%2Fb")
+            case "cached", _ if self.headers["Range"]:
+                self.reply(media(self.name), status=206)
             case "relayed", "channel.ts":
                 self.reply(Content_Length=None)
                 for number in range(SEGMENTS):
