@@ -130,7 +130,7 @@ def case_cdn_edge():
         return int(shell(f"{STATUS} --path-as-is -H 'Muster-Token: {token}' https://edge.paid.example/{path}").split()[0])
 
     def is_cached(token):
-        return "\nage:" in shell(f"curl -fs -D - -o /dev/null 'https://edge.paid.example/cached/0.ts?access_token={token}'").lower()
+        return "\nage:" in shell(f"curl -fs -r 0- -D - -o /dev/null 'https://edge.paid.example/cached/0.ts?access_token={token}'").lower()
 
     def revoke_key():
         token = token_file.read_text()
@@ -158,14 +158,16 @@ def case_cdn_edge():
     # Only the edge sees these requests, so the site does not prompt the renewal.
     rig.direct, rig.local = "https://edge.free.example", f"{rig.local}-2"
     rig.compare("after-revocation/v.m3u8")
-    # This time, the proxy gets the new key before the edge does, and must wait for the edge's next poll.
+    # This time, the proxy gets the new key before the edge does, which keeps its old keys.
     rig.direct, rig.local = "https://tv.free.example", rig.local.removesuffix("-2")
-    revoke_key()
-    rig.compare("edge/v.m3u8")
     rig.key_refresher.send_signal(signal.SIGSTOP)
     revoke_key()
+    rig.compare("edge/v.m3u8")
+    stop(rig.proxy)
+    token_file.unlink()
+    rig.start_proxy()
     threading.Timer(8, rig.key_refresher.send_signal, [signal.SIGCONT]).start()
-    assert ffmpeg(f"{rig.local}/edge/v.m3u8").frames == ffmpeg(f"{rig.direct}/edge/v.m3u8").frames > 0, "the proxy waits for a slow edge"
+    assert ffmpeg(f"{rig.local}/edge/v.m3u8").frames == ffmpeg(f"{rig.direct}/edge/v.m3u8").frames > 0, "a proxy without an earlier token waits"
     assert is_cached(token_file.read_text()), "the cache outlasts keys and tokens"
     stop(rig.cache)
     assert status(token_file.read_text()) == 200, "the origin replaces a stopped cache"

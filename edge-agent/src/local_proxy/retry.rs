@@ -80,8 +80,16 @@ impl Upstream {
                     }
                     continue;
                 }
-                // The edge may not have fetched the new key yet.
-                Next::DoubtToken if self.tokens.has_new_key() && request.is_safe_to_repeat() => {}
+                // An edge that has not fetched the new key yet still accepts the previous one.
+                Next::DoubtToken
+                    if request.is_safe_to_repeat()
+                        && let Some(previous) = self.tokens.previous() =>
+                {
+                    let second = Box::pin(self.pool.send(request, Some(&previous))).await;
+                    if second.as_ref().is_ok_and(|response| response.status().as_u16() < 400) {
+                        return second;
+                    }
+                }
                 Next::Finish if request.is_safe_to_repeat() && result.as_ref().is_ok_and(is_bare_error) => {
                     if Box::pin(self.is_authorizer_down(&request.origin)).await {
                         last_down = Some(Instant::now());
@@ -90,16 +98,23 @@ impl Upstream {
                         return result;
                     }
                 }
-                Next::DoubtToken if renewals == 0 => {
-                    renewals += 1;
-                    if self.tokens.refresh(token.as_ref(), &request.origin).await
-                        && request.is_safe_to_repeat()
-                    {
-                        continue;
+                Next::DoubtToken => {
+                    if renewals == 0 {
+                        renewals += 1;
+                        if self.tokens.refresh(token.as_ref(), &request.origin).await
+                            && request.is_safe_to_repeat()
+                        {
+                            continue;
+                        }
                     }
-                    return result;
+                    // The first token may have a key that the edge lacks. Other refusals must not delay each start.
+                    let awaits_key =
+                        self.tokens.has_new_key() && result.as_ref().is_ok_and(is_refused_by_edge);
+                    if !(awaits_key && request.is_safe_to_repeat()) {
+                        return result;
+                    }
                 }
-                Next::Finish | Next::RenewToken | Next::DoubtToken => return result,
+                Next::Finish | Next::RenewToken => return result,
                 Next::Throttle => self.throttle.refused(retry_after),
                 Next::Wait => {}
             }
@@ -147,6 +162,10 @@ impl Upstream {
 fn is_bare_error(response: &Response<SiteBody>) -> bool {
     matches!(response.status().as_u16(), 500 | 502 | 503)
         && ![SERVER, MUSTER_REASON].iter().any(|name| response.headers().contains_key(name))
+}
+
+fn is_refused_by_edge(response: &Response<SiteBody>) -> bool {
+    text(response.headers(), WWW_AUTHENTICATE).is_some_and(|it| it.contains(r#"realm="muster""#))
 }
 
 fn asks_for_password(headers: &HeaderMap) -> bool {

@@ -41,7 +41,10 @@ struct State {
     /// Like `is_rejected`, but the token stays in use if there is no other.
     is_doubted: bool,
     refreshed_at: Option<boot_clock::Instant>,
+    /// When the first token with the current signing key arrived.
     key_changed_at: Option<Instant>,
+    /// The last token with the previous signing key.
+    previous: Option<AccessToken>,
     /// The origin that caused the last refresh, until it accepts a request.
     refusing_origin: Option<String>,
     /// Why and when the last attempt failed.
@@ -141,7 +144,12 @@ impl Tokens {
         self.state.lock().token.as_ref() != refused
     }
 
-    /// Whether the signing key of the tokens has just changed.
+    /// The token from before a recent change of the signing key.
+    pub fn previous(&self) -> Option<AccessToken> {
+        self.has_new_key().then(|| self.state.lock().previous.clone())?
+    }
+
+    /// Whether the signing key of the tokens is new to this process.
     pub fn has_new_key(&self) -> bool {
         self.state.lock().key_changed_at.is_some_and(|at| at.elapsed() < KEY_IS_NEW_FOR)
     }
@@ -179,11 +187,9 @@ impl Tokens {
     pub fn publish(&self, token: Option<AccessToken>, problem: Option<Problem>) {
         let mut state = self.state.lock();
         // The header of a JWT names its key.
-        if let [Some(old), Some(new)] =
-            [&state.token, &token].map(|it| it.as_ref()?.as_str().split('.').next())
-            && old != new
-        {
-            state.key_changed_at = Some(Instant::now());
+        let [old, new] = [&state.token, &token].map(|it| it.as_ref()?.as_str().split('.').next());
+        if new.is_some() && old != new {
+            (state.key_changed_at, state.previous) = (Some(Instant::now()), state.token.take());
         }
         state.token = token.or(state.token.take());
         state.failure = problem.map(|problem| (problem, boot_clock::Instant::now()));
