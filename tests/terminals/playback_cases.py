@@ -169,6 +169,7 @@ def case_cdn_edge():
     threading.Timer(8, rig.key_refresher.send_signal, [signal.SIGCONT]).start()
     assert ffmpeg(f"{rig.local}/edge/v.m3u8").frames == ffmpeg(f"{rig.direct}/edge/v.m3u8").frames > 0, "a proxy without an earlier token waits"
     assert is_cached(token_file.read_text()), "the cache outlasts keys and tokens"
+    assert shell(f"{STATUS} -r 1-9 --oauth2-bearer {token_file.read_text()} https://edge.paid.example/cached/0.ts").startswith("206")
     stop(rig.cache)
     assert status(token_file.read_text()) == 200, "the origin replaces a stopped cache"
     rig.assert_never_worse()

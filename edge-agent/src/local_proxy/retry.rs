@@ -58,7 +58,7 @@ impl Upstream {
     pub async fn send(&self, request: &mut Outgoing) -> Result<Response<SiteBody>, Problem> {
         let deadline = Instant::now() + self.retry_for.unwrap_or(RETRY_FOR_DEFAULT);
         let (mut backoff, mut renewals) = (BACKOFF_FIRST, 0);
-        let mut last_down = None;
+        let (mut last_down, mut has_tried_previous) = (None, false);
         loop {
             timeout_at(deadline, self.throttle.wait()).await.map_err(|_| {
                 Problem::new(StatusCode::TOO_MANY_REQUESTS, "rate_limited", "the device has reached a limit")
@@ -83,8 +83,10 @@ impl Upstream {
                 // An edge that has not fetched the new key yet still accepts the previous one.
                 Next::DoubtToken
                     if request.is_safe_to_repeat()
+                        && !has_tried_previous
                         && let Some(previous) = self.tokens.previous() =>
                 {
+                    has_tried_previous = true;
                     let second = Box::pin(self.pool.send(request, Some(&previous))).await;
                     if second.as_ref().is_ok_and(|response| response.status().as_u16() < 400) {
                         return second;
@@ -107,7 +109,7 @@ impl Upstream {
                             continue;
                         }
                     }
-                    // The first token may have a key that the edge lacks. Other refusals must not delay each start.
+                    // The edge may be loading the key. Waiting after other refusals would delay a player's failover.
                     let awaits_key =
                         self.tokens.has_new_key() && result.as_ref().is_ok_and(is_refused_by_edge);
                     if !(awaits_key && request.is_safe_to_repeat()) {

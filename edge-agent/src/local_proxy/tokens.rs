@@ -20,8 +20,10 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 /// Applies instead while the origin refuses everything, so that a CDN's failure does not overload the authorizers.
 const FUTILE_REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 const REFRESH_WAIT: Duration = Duration::from_secs(5);
-/// A busy edge needs several seconds to load a key. A longer time would delay more of the origins' own refusals.
+/// A busy edge needs several seconds to load a key.
 const KEY_IS_NEW_FOR: Duration = Duration::from_secs(15);
+/// The default lifetime of a token.
+const PREVIOUS_TOKEN_FOR: Duration = Duration::from_secs(300);
 
 #[derive(Default)]
 pub struct Tokens {
@@ -146,7 +148,8 @@ impl Tokens {
 
     /// The token from before a recent change of the signing key.
     pub fn previous(&self) -> Option<AccessToken> {
-        self.has_new_key().then(|| self.state.lock().previous.clone())?
+        let state = self.state.lock();
+        (state.key_changed_at?.elapsed() < PREVIOUS_TOKEN_FOR).then(|| state.previous.clone())?
     }
 
     /// Whether the signing key of the tokens is new to this process.
