@@ -46,6 +46,10 @@ impl Requests<'_> {
     /// The response for a request that needs a token.
     async fn explain(&self, error: &AccessError) -> Problem {
         match error {
+            // The agent has renewed the lease during the exchange, or is about to.
+            AccessError::Refused(refusal) if refusal.reason == "license_token_expired" => {
+                Problem::unavailable("connecting", &refusal.message)
+            }
             AccessError::Refused(refusal) => match StatusCode::from_u16(refusal.status) {
                 Ok(status) if status.is_client_error() && !error.is_about_nonce() => {
                     Problem::new(status, &refusal.reason, &refusal.message)
@@ -59,6 +63,8 @@ impl Requests<'_> {
                 match reason.unwrap_or(&refused.to_string()).to_ascii_lowercase().as_str() {
                     // The cluster has not said that the license has ended, so the agent may be about to renew the lease.
                     "expired" if state["reason"].is_null() => Problem::unavailable("connecting", explained),
+                    // The license has arrived since the refusal.
+                    "no_license" if state["play"] == true => Problem::unavailable("connecting", explained),
                     reason @ "connecting" => Problem::unavailable(reason, explained),
                     reason => Problem::new(StatusCode::FORBIDDEN, reason, explained),
                 }

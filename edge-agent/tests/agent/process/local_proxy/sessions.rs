@@ -5,8 +5,11 @@ use super::{ok, refused};
 use crate::process::access_token::authorizer::{Authorizer, HANG, refusal};
 use crate::process::access_token::player::{Kind, Setup};
 use crate::process::access_token::{eventually, https_server};
+use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::fs::MetadataExt;
+use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
+use std::sync::mpsc::{Sender, channel};
 use std::time::{Duration, SystemTime};
 
 /// On a busy machine, the first request may be sent before the session is open.
@@ -72,6 +75,46 @@ async fn an_open_websocket_keeps_the_session_renewed_and_tls_uses_the_time_of_th
     assert_eq!(service.line(), "ping");
     drop(service);
     assert_eq!(player.rest().unwrap(), "hello\n");
+}
+
+/// Forwards `socket` to `agent`. Each reason that is sent to the channel refuses one session request.
+fn interpose(socket: &Path, agent: &Path) -> Sender<&'static str> {
+    let (listener, agent) = (UnixListener::bind(socket).unwrap(), agent.to_owned());
+    let (sender, reasons) = channel();
+    let respond = move |mut client: UnixStream| -> io::Result<()> {
+        let (mut request, mut response) = (String::new(), String::new());
+        BufReader::new(&client).read_line(&mut request)?;
+        if request.contains("nonce")
+            && let Ok(reason) = reasons.try_recv()
+        {
+            return writeln!(client, r#"{{"refused":"{reason}","explained":"as scripted"}}"#);
+        }
+        let mut agent = UnixStream::connect(&agent)?;
+        agent.write_all(request.as_bytes())?;
+        BufReader::new(agent).read_line(&mut response)?;
+        client.write_all(response.as_bytes())
+    };
+    std::thread::spawn(move || listener.incoming().for_each(|client| drop(respond(client.unwrap()))));
+    sender
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_refusal_from_just_before_a_new_lease_does_not_reach_the_player() {
+    let setup = Setup::new(Kind::Command, 554).await.unwrap();
+    let socket = setup.terminal.path("i.sock");
+    let agent_refusals = interpose(&socket, &setup.socket);
+    let rig = Rig::start(&socket, Authorizer::start(None), &[]);
+    for reason in ["license_token_expired", "EXPIRED", "NO_LICENSE"] {
+        let old = token(&rig);
+        let mut player = rig.get("/1.ts");
+        match reason {
+            "license_token_expired" => rig.authorizer.script("session", refusal(401, "", reason)),
+            _ => agent_refusals.send(reason).unwrap(),
+        }
+        rig.serve(&refused(401, "token_expired"));
+        assert_ne!(rig.serve(&ok("video")).header("Muster-Token"), old, "{reason}");
+        assert_eq!(player.message().body, "video", "{reason}");
+    }
 }
 
 #[test]
