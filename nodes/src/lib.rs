@@ -62,6 +62,7 @@ pub mod raft_format;
 pub mod raft_types;
 mod rare_log;
 pub mod shared_projector;
+mod state_digests;
 pub mod supervisor;
 pub mod telemetry;
 pub mod tls;

@@ -2,22 +2,19 @@
 
 use crate::applied_tree::AppliedTree;
 use crate::feed::{ChangeFeed, ChangedDevices, LastRestore};
+pub use crate::state_digests::LevelDigest;
+use crate::state_digests::StateDigests;
 use crate::telemetry::measures::Measures;
 use crate::telemetry::traced_batches::TracedBatches;
 use events::ids::LogIndex;
 use events::time::Timestamp;
-use nodes_api::DigestAt;
 use nodes_common::clock::Clock;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
 pub use projector::StateDigest;
 use projector::{ApplyError, Effect, Outcomes, Projector};
-use serde::{Deserialize, Serialize};
-use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::{broadcast, watch};
 
-/// Digests kept for comparison with peers that are behind or ahead.
-const DIGESTS_KEPT: usize = 64;
 /// The number of effects by which a slow reader may lag. The next verdict carries anything that it missed.
 const EFFECTS_KEPT: usize = 1024;
 
@@ -26,15 +23,6 @@ const EFFECTS_KEPT: usize = 1024;
 pub struct EntryEffect {
     pub index: LogIndex,
     pub effect: Effect,
-}
-
-/// A state digest. It is comparable only with another member's digest at the same feature level and index.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LevelDigest {
-    /// `Projector::level` of the program that made it.
-    pub level: u16,
-    pub index: LogIndex,
-    pub digest: StateDigest,
 }
 
 /// A handle to the projector; clones share it.
@@ -53,19 +41,11 @@ struct Inner {
     /// The node's clock, and its monotonic time at the start.
     started: Option<(Arc<dyn Clock>, u64)>,
     tree: AppliedTree,
-    /// Ascending by index.
-    digests: Mutex<VecDeque<LevelDigest>>,
+    digests: StateDigests,
     /// Whether there are peers that request digests. Computing a digest reads the whole state.
     has_peers: bool,
     /// Why an entry could not be applied.
     halt_cause: OnceLock<String>,
-}
-
-impl From<LevelDigest> for DigestAt {
-    fn from(at: LevelDigest) -> Self {
-        let LevelDigest { level, index, digest } = at;
-        DigestAt { level, index, digest }
-    }
 }
 
 impl SharedProjector {
@@ -116,7 +96,7 @@ impl SharedProjector {
             measures,
             started: clock.map(|clock| (clock.clone(), clock.monotonic_millis())),
             tree: AppliedTree::default(),
-            digests: Mutex::default(),
+            digests: StateDigests::default(),
             has_peers,
             halt_cause: OnceLock::new(),
         }))
@@ -168,10 +148,10 @@ impl SharedProjector {
         &self.0.tree
     }
 
-    /// State digests at the last fixed indices, ascending.
+    /// State digests at the last fixed indices, ascending. The latest appears some time after its entry was applied.
     #[must_use]
     pub fn digests(&self) -> Vec<LevelDigest> {
-        self.0.digests.lock().iter().copied().collect()
+        self.0.digests.finished()
     }
 
     /// Applies one committed entry. Only the state machine calls this.
@@ -182,7 +162,6 @@ impl SharedProjector {
         let mut fold = self.0.fold.write();
         let applied = fold.apply(index, payload)?;
         self.0.changed_devices.add(index, &applied.changed_devices);
-        self.note_digest(index, &mut fold);
         let (restore, now) = (LastRestore::of(&fold), fold.stamp());
         let (heartbeats, interval) = (fold.heartbeats(), fold.heartbeat_millis());
         drop(fold);
@@ -206,6 +185,7 @@ impl SharedProjector {
         }
         self.0.feed.tell(index, applied.outcomes.stamp, applied.changes);
         self.0.feed.tell_restore(restore);
+        self.start_digest();
         Ok(applied.outcomes)
     }
 
@@ -219,9 +199,8 @@ impl SharedProjector {
 
     /// Skips an entry that carries no batch (a new term or a membership change).
     pub(crate) fn skip(&self, index: LogIndex) -> Result<(), ApplyError> {
-        let mut fold = self.0.fold.write();
-        fold.skip(index)?;
-        self.note_digest(index, &mut fold);
+        self.0.fold.write().skip(index)?;
+        self.start_digest();
         Ok(())
     }
 
@@ -237,8 +216,8 @@ impl SharedProjector {
 
     /// Replaces the state by that of an installed snapshot.
     pub(crate) fn replace(&self, fold: Projector) {
+        self.0.digests.clear();
         let mut own = self.0.fold.write();
-        self.0.digests.lock().clear();
         self.0.feed.stand_at(fold.applied());
         self.0.changed_devices.restart_at(fold.applied());
         self.0.feed.tell_restore(LastRestore::of(&fold));
@@ -249,14 +228,11 @@ impl SharedProjector {
         drop(before);
     }
 
-    fn note_digest(&self, index: LogIndex, fold: &mut Projector) {
-        if !self.0.has_peers || !fold.digest_is_due() {
-            return;
+    /// Starts a digest of the current state, if one is due.
+    fn start_digest(&self) {
+        if self.0.has_peers && self.read(Projector::digest_is_due) {
+            let (level, index, state) = self.read(|fold| (fold.level(), fold.applied(), fold.freeze()));
+            self.0.digests.start(move || LevelDigest { level, index, digest: state.into_digest() });
         }
-        let mut digests = self.0.digests.lock();
-        if digests.len() == DIGESTS_KEPT {
-            digests.pop_front();
-        }
-        digests.push_back(LevelDigest { level: fold.level(), index, digest: fold.digest() });
     }
 }

@@ -23,7 +23,7 @@ async fn a_followers_proposal_is_committed_and_applied_identically_on_every_node
     for (node, core) in members.all() {
         assert_eq!(core.projector().read(|fold| fold.lots().count()), 64, "lots at node {node}");
     }
-    let digests = members.digests_at(DIGEST_INDEX_INTERVAL);
+    let digests = members.digests_at(DIGEST_INDEX_INTERVAL).await;
     assert!(digests[0].is_some());
     assert!(digests.iter().all(|digest| *digest == digests[0]), "{digests:?}");
 }

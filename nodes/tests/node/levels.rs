@@ -85,7 +85,7 @@ async fn a_snapshot_of_an_older_feature_level_plus_the_later_log_equals_a_full_r
     members.all_applied(last).await;
     let fixed = last / 64 * 64;
     let mut expected = folded(&members, 1, Projector::new(), fixed);
-    assert_eq!(members.digests_at(fixed), [Some(expected.digest())]);
+    assert_eq!(members.digests_at(fixed).await, [Some(expected.digest())]);
     assert_eq!(members.core(1).projector().read(|fold| fold.flags().count()), 0);
 
     let standing = members.core(1).projector().read(Projector::applied);
@@ -128,6 +128,6 @@ async fn a_member_with_incomplete_history_replays_it_from_its_peers() {
     let leader = members.leader().await;
     let last = propose_lots(&members, leader, 20..200).await;
     members.all_applied(last).await;
-    let digests = members.digests_at(last / 64 * 64);
+    let digests = members.digests_at(last / 64 * 64).await;
     assert!(digests.iter().all(|digest| digest.is_some() && *digest == digests[0]), "{digests:?}");
 }

@@ -3,7 +3,7 @@
 //! `cargo test --release -p nodes --test node -- --ignored --nocapture three_processes` prints the table.
 
 use crate::support::faulty::FaultyDisk;
-use crate::support::members::{config, lot_created, timers, wait_for_cluster};
+use crate::support::members::{config, digest_at, lot_created, timers, wait_for_cluster};
 use crate::whole::House;
 use events::batch::{Batch, BatchId};
 use events::ids::NodeId;
@@ -81,10 +81,8 @@ async fn the_process_that_is_one_node() {
                 format!("{reached} {}", node.core().projector().read(|fold| fold.lots().count()))
             }
             ["digest", index] => {
-                let index: u64 = index.parse().unwrap();
-                let digests = node.core().projector().digests();
-                let at = digests.iter().find(|at| at.index == index);
-                at.map_or("none".to_owned(), |at| at.digest.to_string())
+                let digest = digest_at(node.core(), index.parse().unwrap()).await;
+                digest.map_or("none".to_owned(), |digest| digest.to_string())
             }
             ["used"] => format!("{} {}", disk.syncs(), cpu_millis()),
             ["propose", boot, lanes, rounds] => {

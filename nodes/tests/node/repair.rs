@@ -91,7 +91,7 @@ async fn a_member_with_a_damaged_log_neither_votes_nor_acknowledges_until_repair
     let last = propose_lots(&members, leading, 150..200).await;
     members.all_applied(last).await;
     let fixed = last / 64 * 64;
-    let digests = members.digests_at(fixed);
+    let digests = members.digests_at(fixed).await;
     assert!(digests.iter().all(|digest| digest.is_some() && *digest == digests[0]), "{digests:?}");
     assert!(after < last && is_kept_as_damaged(&path));
 }

@@ -83,7 +83,7 @@ async fn a_member_that_lags_behind_the_purged_log_gets_a_snapshot() {
     let after = propose_lots(&members, leader, 80..200).await;
     members.all_applied(after).await;
     let fixed = after / 64 * 64;
-    let digests = members.digests_at(fixed);
+    let digests = members.digests_at(fixed).await;
     assert!(digests.iter().all(|digest| digest.is_some() && *digest == digests[0]), "{digests:?}");
 }
 

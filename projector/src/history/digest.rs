@@ -1,5 +1,6 @@
 //! The state's digest: equal on every node that applied the same log.
 
+use super::frozen::FrozenState;
 use crate::apply::projector::Projector;
 use crate::parallel::DoAll;
 use crate::state::State;
@@ -56,11 +57,26 @@ impl Projector {
     /// Pages that did not change since the last call are not hashed again.
     #[must_use]
     pub fn digest(&mut self) -> StateDigest {
-        #[allow(
-            clippy::expect_used,
-            reason = "postcard fails on maps of unknown length only; the state has none"
-        )]
-        StateDigest(digest(&mut self.state).expect("a state has an encoding"))
+        StateDigest::of(&mut self.state)
+    }
+}
+
+impl FrozenState {
+    /// The digest that [`Projector::digest`] would have given at that moment. The projector and its later copies reuse
+    /// the hashes of unchanged pages.
+    #[must_use]
+    pub fn into_digest(mut self) -> StateDigest {
+        StateDigest::of(&mut self.state)
+    }
+}
+
+impl StateDigest {
+    #[allow(
+        clippy::expect_used,
+        reason = "postcard fails on maps of unknown length only; the state has none"
+    )]
+    fn of(state: &mut State) -> StateDigest {
+        StateDigest(digest(state).expect("a state has an encoding"))
     }
 }
 
@@ -71,7 +87,7 @@ fn interval(devices: usize) -> u64 {
 }
 
 /// Hashes most of a state in advance, on all cores, so that the next digest, on one core, costs little.
-pub(crate) fn hash(state: &mut State, do_all: DoAll<'_>) -> Result<(), postcard::Error> {
+pub(crate) fn hash(state: &State, do_all: DoAll<'_>) -> Result<(), postcard::Error> {
     state.rows.hash_all(do_all)?;
     state.records.hash_all(do_all)?;
     state.codes.hash_all(do_all)?;
@@ -130,7 +146,7 @@ fn digest(state: &mut State) -> Result<[u8; 32], postcard::Error> {
     let device_facts = std::mem::take(&mut state.additions.device_facts);
     let billing = std::mem::take(&mut state.additions.billing);
     let last_changes = std::mem::take(&mut state.additions.last_changes);
-    let mut audit = std::mem::take(&mut state.additions.audit);
+    let audit = std::mem::take(&mut state.additions.audit);
     let State { members, detection, reactions, groups, bans, moves_seen, round, additions, .. } = &*state;
     let rest =
         postcard::to_stdvec(&(members, detection, reactions, groups, bans, moves_seen, round, additions));

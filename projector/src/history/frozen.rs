@@ -1,4 +1,4 @@
-//! A read-only copy of the state, from which a snapshot is made while apply continues.
+//! A read-only copy of the state, from which a snapshot or a digest is made while apply continues.
 //!
 //! It is cheap: it shares every page of devices, codes and flags with the projector (copy on write), and omits the index,
 //! which is rebuilt when the snapshot is read.

@@ -82,9 +82,9 @@ impl Projector {
             return Err(SnapshotError::Damaged);
         }
         let stored = state?;
-        let mut state = WorkingState { index: Index::of(&stored, do_all), stored, ..WorkingState::default() };
+        let state = WorkingState { index: Index::of(&stored, do_all), stored, ..WorkingState::default() };
         check_indexed(&state, do_all)?;
-        hash(&mut state, do_all).map_err(|e| SnapshotError::Malformed(e.to_string()))?;
+        hash(&state, do_all).map_err(|e| SnapshotError::Malformed(e.to_string()))?;
         Ok(Projector { state })
     }
 }

@@ -64,9 +64,9 @@ impl AuditTrail {
     }
 
     /// None while it is empty, as it is before feature level 11.
-    pub(crate) fn digest(&mut self) -> Result<Option<[u8; 32]>, postcard::Error> {
+    pub(crate) fn digest(&self) -> Result<Option<[u8; 32]>, postcard::Error> {
         let mut all = Sha256::new();
-        for (name, Login { last_revoked, is_revoked, older, newer }) in &mut self.logins {
+        for (name, Login { last_revoked, is_revoked, older, newer }) in &self.logins {
             all.update(postcard::to_stdvec(&(
                 name,
                 last_revoked,

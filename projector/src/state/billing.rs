@@ -68,7 +68,7 @@ pub(crate) fn same_entitlements(one: &[String], other: &[String]) -> bool {
 
 impl Billing {
     /// Empty while nothing is stored, as before feature level 13.
-    pub(crate) fn digest(&mut self) -> Result<Vec<u8>, postcard::Error> {
+    pub(crate) fn digest(&self) -> Result<Vec<u8>, postcard::Error> {
         if *self == Billing::default() {
             return Ok(Vec::new());
         }

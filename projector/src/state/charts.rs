@@ -77,7 +77,7 @@ impl Ring {
 }
 
 impl Charts {
-    pub(crate) fn digest(&mut self) -> Result<[u8; 32], postcard::Error> {
+    pub(crate) fn digest(&self) -> Result<[u8; 32], postcard::Error> {
         let now = postcard::to_stdvec(&(self.hour, &self.counted_before))?;
         let (hours, days) = (self.hours.0.digest()?, self.days.0.digest()?);
         Ok(Sha256::new().chain_update(now).chain_update(hours).chain_update(days).finalize().into())

@@ -36,7 +36,7 @@ impl Times {
 
 impl LastChanges {
     /// Empty before feature level 11.
-    pub(crate) fn digest(&mut self) -> Result<Vec<u8>, postcard::Error> {
+    pub(crate) fn digest(&self) -> Result<Vec<u8>, postcard::Error> {
         if self.all == Timestamp::ZERO {
             return Ok(Vec::new());
         }

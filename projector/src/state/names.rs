@@ -35,7 +35,7 @@ impl Names {
         true
     }
 
-    pub(crate) fn digest(&mut self) -> Result<[u8; 32], postcard::Error> {
+    pub(crate) fn digest(&self) -> Result<[u8; 32], postcard::Error> {
         self.texts.digest()
     }
 

@@ -4,6 +4,7 @@
 //! devices takes milliseconds. For the digest, items are hashed in parts, and only changed parts are hashed again.
 //! All nodes must use the same parts; the page size matters only to the allocator.
 
+use super::cached_digest::CachedDigest;
 use crate::parallel::{DoAll, in_parts};
 use serde::de::{SeqAccess, Visitor};
 use serde::ser::SerializeSeq;
@@ -34,14 +35,12 @@ pub(crate) struct Pages<T, const PAGE: usize = ITEMS> {
     tail: Arc<Vec<T>>,
     /// The digests of full parts. They are derived, so they are neither compared nor stored. They are kept outside the
     /// pages, so that hashing does not copy shared pages.
-    digests: Vec<[u8; 32]>,
-    /// Which parts have a valid digest.
-    hashed: Vec<bool>,
+    digests: Vec<CachedDigest>,
 }
 
 impl<T, const PAGE: usize> Default for Pages<T, PAGE> {
     fn default() -> Self {
-        Pages { full: Vec::new(), tail: Arc::default(), digests: Vec::new(), hashed: Vec::new() }
+        Pages { full: Vec::new(), tail: Arc::default(), digests: Vec::new() }
     }
 }
 
@@ -67,13 +66,14 @@ impl<T, const PAGE: usize> Pages<T, PAGE> {
         }
     }
 
-    /// Like [`Pages::get`], but also reads the page's reference count, so that everything that [`Pages::get_mut`] needs
-    /// is in the cache.
+    /// Like [`Pages::get`], but also reads the page's reference count and the part's digest, so that everything that
+    /// [`Pages::get_mut`] needs is in the cache.
     #[inline]
     pub(crate) fn prefetch(&self, index: u32) -> Option<(&T, bool)> {
         let (page, at) = Self::place(index);
+        let is_cached = self.digests.get(index as usize / PART).is_some_and(CachedDigest::prefetch);
         match self.full.get(page) {
-            Some(items) => Some((&items[at], items.is_unique())),
+            Some(items) => Some((&items[at], items.is_unique() & !is_cached)),
             None => Some((self.get(index)?, self.tail.is_unique())),
         }
     }
@@ -117,8 +117,8 @@ impl<T: Clone, const PAGE: usize> Pages<T, PAGE> {
         let ((page, at), full) = (Self::place(index), self.full.len());
         // Checked before the page is copied, so that a missing item costs no copy.
         let is_there = page < full || page == full && at < self.tail.len();
-        if let Some(hashed) = self.hashed.get_mut(index as usize / PART).filter(|_| is_there) {
-            *hashed = false;
+        if let Some(digest) = self.digests.get_mut(index as usize / PART).filter(|_| is_there) {
+            digest.invalidate();
         }
         match self.full.get_mut(page) {
             Some(items) => Some(&mut Arc::make_mut(items)[at]),
@@ -138,8 +138,7 @@ impl<T: Clone, const PAGE: usize> Pages<T, PAGE> {
             self.full.extend(full_page(items));
         }
         if self.len().is_multiple_of(PART) {
-            self.digests.push([0; 32]);
-            self.hashed.push(false);
+            self.digests.push(CachedDigest::default());
         }
         u32::try_from(index).unwrap_or(u32::MAX)
     }
@@ -153,42 +152,28 @@ fn full_page<T, const PAGE: usize>(items: Vec<T>) -> Option<Arc<[T; PAGE]>> {
 
 impl<T: Serialize, const PAGE: usize> Pages<T, PAGE> {
     /// SHA-256 over the number of items and the digests of the parts, each over its items' postcard bytes.
-    pub(crate) fn digest(&mut self) -> Result<[u8; 32], postcard::Error> {
+    pub(crate) fn digest(&self) -> Result<[u8; 32], postcard::Error> {
         let mut all = Sha256::new();
         all.update((self.len() as u64).to_le_bytes());
-        for part in 0..self.hashed.len() {
-            if !self.hashed[part] {
-                self.digests[part] = self.digest_of(part)?;
-                self.hashed[part] = true;
-            }
-            all.update(self.digests[part]);
-        }
-        if !self.len().is_multiple_of(PART) {
-            all.update(self.digest_of(self.hashed.len())?);
+        for part in 0..self.len().div_ceil(PART) {
+            all.update(self.digest_of(part)?);
         }
         Ok(all.finalize().into())
     }
 
     /// Hashes every full part, so that the next digest need not.
-    pub(crate) fn hash_all(&mut self, do_all: DoAll<'_>) -> Result<(), postcard::Error>
+    pub(crate) fn hash_all(&self, do_all: DoAll<'_>) -> Result<(), postcard::Error>
     where
         T: Send + Sync,
     {
-        let parts = self.hashed.len();
-        let hash = |parts: Range<u32>| -> Result<Vec<_>, postcard::Error> {
-            parts.map(|part| self.digest_of(part as usize)).collect()
-        };
-        let digests: Vec<Vec<_>> =
-            in_parts(parts, PARTS_AT_ONCE, do_all, hash).into_iter().collect::<Result<_, _>>()?;
-        self.digests = digests.concat();
-        self.hashed = vec![true; parts];
-        Ok(())
+        let hash = |mut parts: Range<u32>| parts.try_for_each(|part| self.digest_of(part as usize).map(drop));
+        in_parts(self.digests.len(), PARTS_AT_ONCE, do_all, hash).into_iter().collect()
     }
 
     fn digest_of(&self, part: usize) -> Result<[u8; 32], postcard::Error> {
         let indices = part * PART..self.len().min((part + 1) * PART);
-        let items: Vec<&T> = indices.filter_map(|index| self.get(index as u32)).collect();
-        Ok(Sha256::digest(postcard::to_stdvec(&items)?).into())
+        let items = || Vec::from_iter(indices.filter_map(|index| self.get(index as u32)));
+        self.digests.get(part).unwrap_or(&CachedDigest::default()).get_or_hash(items)
     }
 }
 
@@ -226,8 +211,9 @@ impl<'de, T: Deserialize<'de>, const PAGE: usize> Visitor<'de> for PagesVisitor<
             }
         }
         let parts = (full.len() * PAGE + tail.len()) / PART;
-        let (digests, hashed) = (vec![[0; 32]; parts], vec![false; parts]);
-        Ok(Pages { full, tail: Arc::new(tail), digests, hashed })
+        // Clones would share one cell.
+        let digests = std::iter::repeat_with(CachedDigest::default).take(parts).collect();
+        Ok(Pages { full, tail: Arc::new(tail), digests })
     }
 }
 
@@ -241,7 +227,8 @@ mod tests {
         fn a_digest_with_cached_pages_equals_one_made_from_scratch(
             changes in prop::collection::vec((any::<bool>(), any::<u16>(), any::<u32>()), 0..400),
         ) {
-            let mut pages: Pages<u32> = Pages::default();
+            let mut pages: Pages<u32> = numbers(130);
+            let mut copy = pages.clone();
             for (push, at, value) in changes {
                 match pages.get_mut(u32::from(at) % 300).filter(|_| !push) {
                     Some(item) => *item = value,
@@ -252,8 +239,13 @@ mod tests {
                 if value % 5 == 0 {
                     pages.digest().unwrap();
                 }
+                // A copy is hashed only after the original has changed further.
+                if value % 7 == 0 {
+                    prop_assert_eq!(copy.digest(), Ok(digest_of_list(&Vec::from_iter(copy.iter().copied()))));
+                    copy = pages.clone();
+                }
             }
-            let mut fresh: Pages<u32> =
+            let fresh: Pages<u32> =
                 postcard::from_bytes(&postcard::to_stdvec(&pages).unwrap()).unwrap();
             prop_assert_eq!(pages.digest().unwrap(), fresh.digest().unwrap());
         }
@@ -274,8 +266,8 @@ mod tests {
         for count in [0, 1, 62, 63, 64, 65, 126, 128, 200, 64 * 130 + 1] {
             let list: Vec<u32> = (0..count).collect();
             let stored = postcard::to_stdvec(&list).unwrap();
-            let mut pages: Pages<u32> = postcard::from_bytes(&stored).unwrap();
-            let mut small: Pages<u32, 18> = postcard::from_bytes(&stored).unwrap();
+            let pages: Pages<u32> = postcard::from_bytes(&stored).unwrap();
+            let small: Pages<u32, 18> = postcard::from_bytes(&stored).unwrap();
             small.hash_all(&|works| works.into_iter().rev().for_each(|work| work())).unwrap();
             let digests = [numbers(count).digest(), pages.digest(), small.digest()];
             assert!(digests.iter().all(|digest| *digest == Ok(digest_of_list(&list))), "{count} items");
@@ -318,7 +310,7 @@ mod tests {
         let copy = pages.clone();
         *pages.get_mut(3).unwrap() = 1_000;
         assert_ne!(pages.digest().unwrap(), shared);
-        assert_eq!(copy.clone().digest().unwrap(), shared);
+        assert_eq!(copy.digest().unwrap(), shared);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! Until an item is removed, its digest equals that of [`Pages`](super::pages::Pages), and so does its encoding below
 //! feature level 13.
 
+use super::cached_digest::CachedDigest;
 use super::level::Since;
 use serde::ser::SerializeSeq;
 use serde::{Deserialize, Serialize};
@@ -24,7 +25,7 @@ struct Part<T> {
     /// One bit for each number that has an item.
     present: u64,
     items: Arc<Vec<T>>,
-    digest: Option<[u8; 32]>,
+    digest: CachedDigest,
 }
 
 /// The next number, and the bits of each part. `None` if nothing was removed.
@@ -118,7 +119,7 @@ impl<T: Clone> SparseList<T> {
     pub(crate) fn get_mut(&mut self, number: u32) -> Option<&mut T> {
         let part = self.parts.get_mut(&(number / PART))?;
         let position = part.position(number)?;
-        part.digest = None;
+        part.digest.invalidate();
         Arc::make_mut(&mut part.items).get_mut(position)
     }
 
@@ -127,10 +128,11 @@ impl<T: Clone> SparseList<T> {
         let part = self.parts.entry(number / PART).or_insert_with(|| Part {
             present: 0,
             items: Arc::default(),
-            digest: None,
+            digest: CachedDigest::default(),
         });
         Arc::make_mut(&mut part.items).push(item);
-        (part.present, part.digest) = (part.present | 1 << (number % PART), None);
+        part.present |= 1 << (number % PART);
+        part.digest.invalidate();
         self.next += 1;
         number
     }
@@ -141,7 +143,8 @@ impl<T: Clone> SparseList<T> {
         let items = Arc::make_mut(&mut part.items);
         let item = items.remove(position);
         items.shrink_to(items.len().next_power_of_two());
-        (part.present, part.digest) = (part.present & !(1 << (number % PART)), None);
+        part.present &= !(1 << (number % PART));
+        part.digest.invalidate();
         if part.present == 0 {
             self.parts.remove(&(number / PART));
         }
@@ -150,13 +153,10 @@ impl<T: Clone> SparseList<T> {
 }
 
 impl<T: Serialize> SparseList<T> {
-    pub(crate) fn digest(&mut self) -> Result<[u8; 32], postcard::Error> {
+    pub(crate) fn digest(&self) -> Result<[u8; 32], postcard::Error> {
         let mut all = Sha256::new_with_prefix(u64::from(self.next).to_le_bytes());
-        for part in self.parts.values_mut() {
-            all.update(match part.digest {
-                Some(digest) => digest,
-                None => *part.digest.insert(Sha256::digest(postcard::to_stdvec(&*part.items)?).into()),
-            });
+        for part in self.parts.values() {
+            all.update(part.digest.get_or_hash(|| &*part.items)?);
         }
         all.update(postcard::to_stdvec(&self.layout())?);
         Ok(all.finalize().into())

@@ -27,6 +27,7 @@ const MODULES_IN_ORDER: [(&str, &[&str]); 7] = [
             "network_databases",
             "clock_guard",
             "applied_tree",
+            "state_digests",
             "shared_projector",
             "fence",
             "raft_types",

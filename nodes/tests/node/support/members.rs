@@ -278,11 +278,26 @@ impl Members {
     }
 
     /// The digests of all running members at one fixed index.
-    pub fn digests_at(&self, index: LogIndex) -> Vec<Option<StateDigest>> {
-        let at =
-            |core: &Core| core.projector().digests().iter().find(|at| at.index == index).map(|at| at.digest);
-        self.all().map(|(_, core)| at(core)).collect()
+    pub async fn digests_at(&self, index: LogIndex) -> Vec<Option<StateDigest>> {
+        let mut digests = Vec::new();
+        for (_, core) in self.all() {
+            digests.push(digest_at(core, index).await);
+        }
+        digests
     }
+}
+
+/// Waits until the member has computed its digests up to `index`.
+pub async fn digest_at(core: &Core, index: LogIndex) -> Option<StateDigest> {
+    in_time("a state digest", async {
+        loop {
+            match core.projector().digests().iter().find(|at| at.index >= index) {
+                Some(at) => return (at.index == index).then_some(at.digest),
+                None => tokio::time::sleep(std::time::Duration::from_millis(5)).await,
+            }
+        }
+    })
+    .await
 }
 
 /// Rejects requests from removed members, as the socket transport does.

@@ -102,3 +102,13 @@ fn a_frozen_state_does_not_change_while_the_projector_continues() {
     assert!(frozen.to_snapshot() == before, "the copy moved with the fold");
     assert!(projector.to_snapshot() != before, "the fold did go on");
 }
+
+#[test]
+fn a_late_digest_of_a_frozen_state_is_correct_and_leaves_no_stale_hashes() {
+    let (mut projector, mut reference) = (fleet(500), fleet(500));
+    let frozen = projector.freeze();
+    send_heartbeats(&mut projector, 200);
+    assert_eq!(frozen.into_digest(), fleet(500).digest());
+    send_heartbeats(&mut reference, 200);
+    assert_eq!(projector.digest(), reference.digest());
+}
