@@ -45,11 +45,10 @@ impl TokenConsumer for Requests<'_> {
 impl Requests<'_> {
     /// The response for a request that needs a token.
     async fn explain(&self, error: &AccessError) -> Problem {
+        let renewing = || Problem::unavailable("connecting", "the terminal is renewing its lease; try again");
         match error {
             // The agent has renewed the lease during the exchange, or is about to.
-            AccessError::Refused(refusal) if refusal.reason == "license_token_expired" => {
-                Problem::unavailable("connecting", &refusal.message)
-            }
+            AccessError::Refused(refusal) if refusal.reason == "license_token_expired" => renewing(),
             AccessError::Refused(refusal) => match StatusCode::from_u16(refusal.status) {
                 Ok(status) if status.is_client_error() && !error.is_about_nonce() => {
                     Problem::new(status, &refusal.reason, &refusal.message)
@@ -62,9 +61,9 @@ impl Requests<'_> {
                 let reason = state["reason"].as_str().or(state["why_not"].as_str());
                 match reason.unwrap_or(&refused.to_string()).to_ascii_lowercase().as_str() {
                     // The cluster has not said that the license has ended, so the agent may be about to renew the lease.
-                    "expired" if state["reason"].is_null() => Problem::unavailable("connecting", explained),
+                    "expired" if state["reason"].is_null() => renewing(),
                     // The license has arrived since the refusal.
-                    "no_license" if state["play"] == true => Problem::unavailable("connecting", explained),
+                    "no_license" if state["play"] == true => renewing(),
                     reason @ "connecting" => Problem::unavailable(reason, explained),
                     reason => Problem::new(StatusCode::FORBIDDEN, reason, explained),
                 }
