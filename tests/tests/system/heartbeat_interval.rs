@@ -35,4 +35,13 @@ async fn risky_intervals_and_leases_are_reported_before_they_harm_terminals() {
 
     let refused = run("cluster set-heartbeat 3h --reason test");
     assert!(refused.code == 4 && refused.stderr.contains("at most 1 hour 30 minutes"), "{}", refused.stderr);
+
+    let plan_warns = |lease: &str| {
+        let set = run(&format!("plan set p{lease} --entitlement tv --lease {lease} --reason test"));
+        assert_eq!(set.code, 0, "{}", set.stderr);
+        !set.stderr.is_empty()
+    };
+    assert_eq!(["3h", "4h"].map(plan_warns), [true, false]);
+    assert_eq!(run("cluster set-heartbeat 1s --reason test").code, 0);
+    assert_eq!(["59s", "60s"].map(plan_warns), [true, false]);
 }

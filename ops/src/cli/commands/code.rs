@@ -25,7 +25,6 @@ use nodes_api::{
     CodeFate, CodeFound, Done, FindCode, PlainCode, ROWS_MAX, RefusalCode, RowDone, RowsDone, VoidCode,
     VoidCodes, VoidSale, endpoints,
 };
-use nodes_client::Api;
 use nodes_client::confirmation::Confirmation;
 use nodes_client::exit::{INTERRUPTED, REFUSED, answered, catch_refusal, in_words, refusal_of, usage};
 use nodes_client::stderr::say;
@@ -307,7 +306,8 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
         ));
     }
     UnsentNote::remove(&file);
-    warn_of_short_lease(&api, &codes.sold.plan).await;
+    let remedy = "void these codes and issue others with a longer --lease";
+    super::plan::warn_of_short_lease(&api, codes.sold.plan.lease_seconds, remedy).await;
     let (batch, count, Done { index, duplicate, .. }) = (codes.batch, codes.codes.len(), done);
     let adds = codes.top_up.map(|_| {
         format!("\neach adds {} to the license of its terminal", sales::term_text(&codes.sold.plan))
@@ -316,20 +316,6 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
         format!("valid as of log index {index}\n{}{}", term_text(&codes.sold.plan), adds.unwrap_or_default());
     let text = format!("{} (batch {batch}) in {}; {valid}", counted(count, "code"), file.display());
     global.answer(fields! { batch, count, file, index, duplicate }, &text)
-}
-
-/// Only warns, because released versions accept any lease. There is no warning if the caller may not read the cluster
-/// status.
-async fn warn_of_short_lease(api: &Api, plan: &Plan) {
-    let interval = api.get(endpoints::STATUS).await.ok().and_then(|status| status.heartbeat_ms);
-    let needed_seconds = (2 * u64::from(interval.unwrap_or(0))).div_ceil(1_000);
-    if u64::from(plan.lease_seconds) < needed_seconds {
-        say(&format!(
-            "muster: warning: the lease is shorter than two heartbeat intervals ({}), so tokens may expire before they are renewed; \
-             shorten the interval, or void these codes and issue others with a longer --lease-hours",
-            times::in_words(needed_seconds)
-        ));
-    }
 }
 
 fn how_to_resume(global: &Global, file: &Path, reference: Option<&str>) -> String {

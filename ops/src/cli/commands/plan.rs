@@ -11,8 +11,13 @@ use control::views::ledger::grace_text;
 use control::views::sales::entitlements_text;
 use nodes_api::billing::{DefinePlan, PlanCatalog};
 use nodes_api::{Done, endpoints};
+use nodes_client::Api;
 use nodes_client::exit::usage;
+use nodes_client::stderr::say;
 use projector::view::PlanView;
+
+/// A terminal renews halfway through its lease, and a node grants it one renewal every 30 s.
+const SUSTAINABLE_LEASE_SECONDS_MIN: u64 = 60;
 
 #[derive(Subcommand)]
 pub(crate) enum PlanCommand {
@@ -72,6 +77,9 @@ pub(crate) async fn run(global: &Global, command: PlanCommand) -> Result<()> {
                 .unwrap_or_default();
             let what =
                 format!("the plan {name} has {grace}the entitlements: {}", entitlements_text(&entitlements));
+            if let Some(seconds) = lease_seconds {
+                warn_of_short_lease(&api, seconds, "set a longer --lease").await;
+            }
             let request =
                 DefinePlan { name, entitlements, lease_seconds, grace_seconds, by: Some(by), reason };
             global.print(&api.post(endpoints::DEFINE_PLAN, &request).await?, |done: &Done| {
@@ -81,5 +89,21 @@ pub(crate) async fn run(global: &Global, command: PlanCommand) -> Result<()> {
                 }
             })
         }
+    }
+}
+
+/// Only warns, because released versions accept any lease. The heartbeat interval is ignored if the caller may not read
+/// the cluster status.
+pub(super) async fn warn_of_short_lease(api: &Api, lease_seconds: u32, remedy: &str) {
+    let interval = api.get(endpoints::STATUS).await.ok().and_then(|status| status.heartbeat_ms);
+    let (needed_seconds, limit) = match (2 * u64::from(interval.unwrap_or(0))).div_ceil(1_000) {
+        ..SUSTAINABLE_LEASE_SECONDS_MIN => (SUSTAINABLE_LEASE_SECONDS_MIN, "the renewal rate limit allows"),
+        seconds => (seconds, "two heartbeat intervals"),
+    };
+    if u64::from(lease_seconds) < needed_seconds {
+        say(&format!(
+            "muster: warning: the lease is shorter than {limit} ({}), so tokens may expire before they are renewed; {remedy}",
+            in_words(needed_seconds)
+        ));
     }
 }
