@@ -24,7 +24,7 @@ fn checkpoint(dir: &Path, context: &[&str], out: &str) -> u64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_auditor_verifies_a_running_cluster_against_its_signed_checkpoints() {
-    let staged = tests::staged(10).await;
+    let mut staged = tests::staged(10).await;
     let dir = staged.dir.path();
     let file = staged.stage.context_file.display().to_string();
     let context = ["--context", file.as_str()];
@@ -74,4 +74,10 @@ async fn an_auditor_verifies_a_running_cluster_against_its_signed_checkpoints() 
     let keys = muster_json(dir, &[&["keys", "status"][..], &context].concat());
     let devices = keys.as_array().unwrap().iter().find(|key| key["purpose"] == "device").unwrap();
     assert!(devices["secrets"].as_u64().unwrap() >= 10, "{keys}");
+
+    // A node that is down fails the comparison, but says nothing about the log.
+    staged.stage.cluster.kill(3).unwrap();
+    let partial = muster(dir, &[&verify[..], &context].concat());
+    let output = partial.stdout + &partial.stderr;
+    assert_eq!((partial.code, output.to_lowercase().contains("damaged")), (5, false), "{output}");
 }

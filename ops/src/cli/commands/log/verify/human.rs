@@ -3,8 +3,12 @@
 use super::{Folder, VerifyReport};
 
 pub(super) fn human(report: &VerifyReport) -> String {
-    let heading =
-        |fault| if report.mixed.contains(fault) { "THE ARCHIVE IS MIXED" } else { "THE LOG IS DAMAGED" };
+    let heading = |fault| match report.nodes.iter().find(|node| node.fault().as_ref() == Some(fault)) {
+        Some(node) if node.differs_at.is_some() => "A NODE'S STATE DIFFERS FROM THE LOG",
+        Some(_) => "A NODE WAS NOT COMPARED",
+        None if report.mixed.contains(fault) => "THE ARCHIVE IS MIXED",
+        None => "THE LOG IS DAMAGED",
+    };
     let mut text = match report.archived_through {
         _ if !report.faults.is_empty() => {
             report.faults.iter().map(|fault| format!("{}: {fault}\n", heading(fault))).collect()
