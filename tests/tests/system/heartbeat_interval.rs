@@ -43,5 +43,5 @@ async fn risky_intervals_and_leases_are_reported_before_they_harm_terminals() {
     };
     assert_eq!(["3h", "4h"].map(plan_warns), [true, false]);
     assert_eq!(run("cluster set-heartbeat 1s --reason test").code, 0);
-    assert_eq!(["59s", "60s"].map(plan_warns), [true, false]);
+    assert_eq!(["239s", "240s"].map(plan_warns), [true, false]);
 }

@@ -16,8 +16,10 @@ use nodes_client::exit::usage;
 use nodes_client::stderr::say;
 use projector::view::PlanView;
 
-/// A terminal renews halfway through its lease, and a node grants it one renewal every 30 s.
-const SUSTAINABLE_LEASE_SECONDS_MIN: u64 = 60;
+/// The sustained rate at which a node lets a terminal renew its lease.
+const RENEWAL_INTERVAL_SECONDS_MIN: u64 = 30;
+/// A terminal renews at its first heartbeat after an eighth of the lease.
+const RENEWALS_PER_LEASE: u64 = 8;
 
 #[derive(Subcommand)]
 pub(crate) enum PlanCommand {
@@ -78,7 +80,9 @@ pub(crate) async fn run(global: &Global, command: PlanCommand) -> Result<()> {
             let what =
                 format!("the plan {name} has {grace}the entitlements: {}", entitlements_text(&entitlements));
             if let Some(seconds) = lease_seconds {
-                warn_of_short_lease(&api, seconds, "set a longer --lease").await;
+                let remedy =
+                    "set a longer --lease before you create licenses or codes, because they keep theirs";
+                warn_of_short_lease(&api, seconds, remedy).await;
             }
             let request =
                 DefinePlan { name, entitlements, lease_seconds, grace_seconds, by: Some(by), reason };
@@ -92,13 +96,15 @@ pub(crate) async fn run(global: &Global, command: PlanCommand) -> Result<()> {
     }
 }
 
-/// Only warns, because released versions accept any lease. The heartbeat interval is ignored if the caller may not read
+/// Only warns, because released versions accept any lease. A short heartbeat interval is assumed if the caller may not read
 /// the cluster status.
 pub(super) async fn warn_of_short_lease(api: &Api, lease_seconds: u32, remedy: &str) {
     let interval = api.get(endpoints::STATUS).await.ok().and_then(|status| status.heartbeat_ms);
-    let (needed_seconds, limit) = match (2 * u64::from(interval.unwrap_or(0))).div_ceil(1_000) {
-        ..SUSTAINABLE_LEASE_SECONDS_MIN => (SUSTAINABLE_LEASE_SECONDS_MIN, "the renewal rate limit allows"),
-        seconds => (seconds, "two heartbeat intervals"),
+    let interval_millis = u64::from(interval.unwrap_or(0));
+    let (needed_seconds, limit) = if interval_millis < RENEWAL_INTERVAL_SECONDS_MIN * 1_000 {
+        (RENEWALS_PER_LEASE * RENEWAL_INTERVAL_SECONDS_MIN, "the renewal rate limit allows")
+    } else {
+        ((2 * interval_millis).div_ceil(1_000), "two heartbeat intervals")
     };
     if u64::from(lease_seconds) < needed_seconds {
         say(&format!(
