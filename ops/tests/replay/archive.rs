@@ -107,6 +107,7 @@ fn a_log_whose_beginning_is_archived_is_not_reported_as_damaged() {
         let ran = muster(&with(&author, archive, &["log", "verify"]));
         assert!(ran.stdout.contains(says), "{says}: {}{}", ran.stdout, ran.stderr);
         assert_eq!(ran.code != 0, ran.stdout.contains("DAMAGED"), "{}", ran.stdout);
+        assert_eq!(ran.code != 0, ran.stdout.contains("repair"), "{}", ran.stdout);
         ran.code
     };
     assert_eq!(verify(None, "are archived. Signed checkpoints"), 0);
