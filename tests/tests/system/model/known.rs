@@ -31,6 +31,8 @@ fn defects_that_the_model_has_found_stay_fixed() {
         &[Buy(0), NodeClocks(5), Cancel(V1, 0)],
         &[Buy(30), Reset, Reset],
         &[Subscribe(30), Reset, Reset],
+        &[Buy(30), MarkStolen, Reset, Reset, MarkFound, Reset],
+        &[Buy(30), Restrict(0), Reset, Reset, Reinstate, Reset],
         &[Buy(30), ToggleAddOn, ChangePlan(V1, 0)],
         &[Buy(0), Cancel(V1, 10), Card(V1)],
         &[Buy(30), Suspend, Restrict(0), Reinstate],

@@ -133,8 +133,9 @@ impl World<'_> {
     fn reset(&mut self, terminal: usize) -> Outcome {
         self.watch(false)?;
         let device = self.cluster.fleet.device(terminal);
-        // The manual promises two resets in a row to a device that shows no sign of a copy.
+        // The manual promises two resets in a row to a legitimate device that shows no sign of a copy.
         let may_burst = self.books.level >= 14
+            && self.books.devices[terminal].is_free(self.cluster.now())
             && !self
                 .cluster
                 .fleet
