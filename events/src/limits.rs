@@ -115,6 +115,11 @@ pub const ALLOWANCES_MAX: usize = 1_024;
 /// The length of a node's rejection summary window, in milliseconds.
 pub const REJECTION_WINDOW_MILLIS: u64 = 2_000;
 
+/// A lease is renewed after an eighth of its time, so that several attempts may fail before it ends.
+pub const RENEWALS_PER_LEASE: u64 = 8;
+/// The sustained interval at which a device may resume its session, and so renew its lease, in milliseconds.
+pub const RESUME_INTERVAL_MILLIS_MIN: u64 = 30_000;
+
 /// Nodes compare their state digests at multiples of this index; in large fleets at larger intervals, which are
 /// multiples too.
 pub const DIGEST_INDEX_INTERVAL: u64 = 64;

@@ -28,6 +28,7 @@ use events::envelope::resume::{ReceivedResume, VerifiedResume};
 use events::envelope::{EnvelopeError, ResumptionSecret};
 use events::identity::key::PreSharedKey;
 use events::ids::{DeviceId, Epoch, Generation, LogIndex, Slot};
+use events::limits::RESUME_INTERVAL_MILLIS_MIN;
 use events::time::Timestamp;
 use events::vocabulary::challenge::extensions::READS_REFUSAL_PROOFS;
 use events::vocabulary::rejection::RejectionReason;
@@ -38,7 +39,7 @@ use projector::view::EpochTrust;
 use std::sync::Arc;
 
 /// The rate limit for authentic resumes of one device, which follow reboots and lost replies.
-const RATE: Rate = Rate { burst: 12, every_millis: 30_000 };
+const RATE: Rate = Rate { burst: 12, every_millis: RESUME_INTERVAL_MILLIS_MIN };
 /// The rate limit for duplicates of a resume, which anyone can send while its ticket is valid.
 const REPEATED_RATE: Rate = Rate { burst: 8, every_millis: 5_000 };
 const DEVICES_MAX: usize = 262_144;

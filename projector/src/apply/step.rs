@@ -17,14 +17,13 @@ use crate::state::row::marks;
 use crate::state::source::Source;
 use crate::vocabulary::LicenseState;
 use events::ids::{AddressDigest, BootId, DeviceId, LogIndex, Slot, SourceId};
+use events::limits::RENEWALS_PER_LEASE;
 use events::time::Timestamp;
 use events::vocabulary::network::NetworkFacts;
 use events::vocabulary::shared::Legitimacy;
 use events::vocabulary::{AbilitiesSeen, BundleVersionSeen, HardwareKeyProven, WriteAttributed};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A lease is renewed after an eighth of its time, so that several attempts may fail before it ends.
-pub(crate) const RENEWALS_PER_LEASE: u64 = 8;
 /// Each token costs a resume and a signature, so a million terminals get theirs within 33 minutes.
 pub(crate) const RENEWALS_APART_MILLIS: u64 = 2;
 

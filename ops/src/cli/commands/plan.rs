@@ -9,17 +9,13 @@ use control::output::{Column, table};
 use control::times::{Unit, in_words};
 use control::views::ledger::grace_text;
 use control::views::sales::entitlements_text;
+use events::limits::{RENEWALS_PER_LEASE, RESUME_INTERVAL_MILLIS_MIN};
 use nodes_api::billing::{DefinePlan, PlanCatalog};
 use nodes_api::{Done, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::usage;
 use nodes_client::stderr::say;
 use projector::view::PlanView;
-
-/// The sustained rate at which a node lets a terminal renew its lease.
-const RENEWAL_INTERVAL_SECONDS_MIN: u64 = 30;
-/// A terminal renews at its first heartbeat after an eighth of the lease.
-const RENEWALS_PER_LEASE: u64 = 8;
 
 #[derive(Subcommand)]
 pub(crate) enum PlanCommand {
@@ -101,8 +97,8 @@ pub(crate) async fn run(global: &Global, command: PlanCommand) -> Result<()> {
 pub(super) async fn warn_of_short_lease(api: &Api, lease_seconds: u32, remedy: &str) {
     let interval = api.get(endpoints::STATUS).await.ok().and_then(|status| status.heartbeat_ms);
     let interval_millis = u64::from(interval.unwrap_or(0));
-    let (needed_seconds, limit) = if interval_millis < RENEWAL_INTERVAL_SECONDS_MIN * 1_000 {
-        (RENEWALS_PER_LEASE * RENEWAL_INTERVAL_SECONDS_MIN, "the renewal rate limit allows")
+    let (needed_seconds, limit) = if interval_millis < RESUME_INTERVAL_MILLIS_MIN {
+        (RENEWALS_PER_LEASE * RESUME_INTERVAL_MILLIS_MIN / 1_000, "the renewal rate limit allows")
     } else {
         ((2 * interval_millis).div_ceil(1_000), "two heartbeat intervals")
     };

@@ -3,7 +3,7 @@
 use crate::apply::changes::Change;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::projector::Projector;
-use crate::apply::step::{RENEWALS_PER_LEASE, Step};
+use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
 use crate::rules::policy;
@@ -15,6 +15,7 @@ use crate::text::clip;
 use crate::vocabulary::LicenseState;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{Epoch, FlagId, Slot};
+use events::limits::RENEWALS_PER_LEASE;
 use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::OperationKind;

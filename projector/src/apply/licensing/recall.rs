@@ -1,11 +1,12 @@
 //! Recalls the token of a license that a device lost, since the token stays valid until its lease ends.
 
 use crate::apply::outcome::{Decline, Outcome};
-use crate::apply::step::{RENEWALS_PER_LEASE, Step};
+use crate::apply::step::Step;
 use crate::features;
 use crate::state::license::License;
 use crate::vocabulary::{DirectiveView, LicenseMove, LicenseState};
 use events::ids::{DeviceId, LicenseId, Slot};
+use events::limits::RENEWALS_PER_LEASE;
 use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::{DirectiveId, OperationKind};
