@@ -174,6 +174,7 @@ impl SharedProjector {
             // Nobody listens on a node without egress.
             let _ = self.0.effects.send(EntryEffect { index, effect });
         }
+        self.start_digest();
         let measures = &self.0.measures;
         measures.heartbeat_rate.lock().note(now, heartbeats, interval);
         if self.is_since_start(now) {
@@ -185,7 +186,6 @@ impl SharedProjector {
         }
         self.0.feed.tell(index, applied.outcomes.stamp, applied.changes);
         self.0.feed.tell_restore(restore);
-        self.start_digest();
         Ok(applied.outcomes)
     }
 
