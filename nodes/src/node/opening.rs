@@ -48,6 +48,7 @@ pub(super) async fn open_disk(
         let recovery = |error: std::io::Error| NodeError::Recovery(error.to_string());
         let refused = RefusedSnapshots::new(log.clone(), measures);
         let mut machine = Machine::open(projector, shelf.clone(), floor, refused).map_err(recovery)?;
+        machine.log_replay_through(log.standing().committed.map_or(0, |committed| committed.index));
         machine.reach_floor(&history).map_err(recovery)?;
         Ok::<_, NodeError>((log, machine, shelf, gaps))
     };

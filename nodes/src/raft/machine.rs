@@ -13,6 +13,7 @@ use super::snapshot_bytes::SnapshotBytes;
 use super::snapshotting::LogGrowth;
 use crate::applied_tree::with_frontier;
 use crate::raft_types::{EncodedOutcomes, EntryPayload, LogId, SnapshotMeta, StoredMembership, TypeConfig};
+use crate::rare_log::RareLog;
 use crate::shared_projector::SharedProjector;
 use bytes::Bytes;
 use events::ids::LogIndex;
@@ -41,6 +42,9 @@ pub struct Machine {
     membership: StoredMembership,
     /// There was no usable snapshot when it was opened.
     folds_anew: bool,
+    /// The last entry that Raft replays at startup.
+    replay_through: LogIndex,
+    replay_log: RareLog,
 }
 
 /// Returns the index up to which Raft's log is purged, or 0 if nothing is purged.
@@ -58,8 +62,18 @@ impl Machine {
         refused: RefusedSnapshots,
     ) -> Result<Self, io::Error> {
         let (applied, membership, grown) = (None, StoredMembership::default(), LogGrowth::default());
-        let mut machine =
-            Machine { projector, shelf, floor, refused, grown, applied, membership, folds_anew: true };
+        let mut machine = Machine {
+            projector,
+            shelf,
+            floor,
+            refused,
+            grown,
+            applied,
+            membership,
+            folds_anew: true,
+            replay_through: 0,
+            replay_log: RareLog::default(),
+        };
         if let Some(kept) = machine.last_of_this_level()? {
             let (fold, frontier) = snapshot::read(&kept)?;
             machine.stand_at(&kept, fold, frontier);
@@ -82,6 +96,11 @@ impl Machine {
             self.shelf.set_aside(&kept)?;
         }
         Ok(None)
+    }
+
+    /// Logs the progress of Raft's replay up to this index, which can take minutes after a bulk change.
+    pub fn log_replay_through(&mut self, committed: LogIndex) {
+        self.replay_through = committed;
     }
 
     /// How much the log grew since the last snapshot.
@@ -223,6 +242,9 @@ impl RaftStateMachine<TypeConfig> for Machine {
     {
         while let Some(entry) = entries.next().await {
             let (entry, responder) = entry?;
+            if entry.log_id.index < self.replay_through && self.replay_log.may_speak().is_some() {
+                tracing::info!(at = entry.log_id.index, through = self.replay_through, "replaying the log");
+            }
             let outcomes = self.apply_one(entry.log_id, entry.payload, responder.is_some());
             let outcomes = outcomes.inspect_err(|error| self.projector.halt(error))?;
             // Published before the answer, so that the receiver of an outcome can read it from the projector.

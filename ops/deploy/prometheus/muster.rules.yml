@@ -26,7 +26,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "NODE_AWAY at {{ $labels.instance }}: a node is not responding"
-          next_step: "check its address, its machine and its log; start it with `muster node --config …`"
+          next_step: "check its address, its machine and its log; if it is not running, start it with `muster node --config …`"
           runbook: docs/troubles.md#node_away
       - alert: MusterOutOfReach
         expr: absent(muster_raft_leads)

@@ -29,7 +29,7 @@ troubles! {
         severity: Outage, seen: FromOutside,
         alert: warning("MusterNodeAway", "2m"), expression: Some(r#"up{job="muster"} == 0"#),
         cause: "a node is not responding",
-        next_step: "check its address, its machine and its log; start it with `muster node --config …`",
+        next_step: "check its address, its machine and its log; if it is not running, start it with `muster node --config …`",
     }
     /// Half of the voters or fewer respond, and those report no problem with their leader.
     TOO_FEW_ANSWER {
