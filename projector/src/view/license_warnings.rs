@@ -21,7 +21,8 @@ impl Projector {
             // The warnings recommend routes that need this level.
             _ if !self.state.has_level(features::BILLING) => None,
             Event::LedgerChanged(event) => {
-                joined([self.code_plan_warning(event), self.ledger_warning(event)])
+                let of_plan = self.code_plan_warning(event).or_else(|| self.downgrade_warning(event));
+                joined([of_plan, self.ledger_warning(event)])
             }
             Event::LicenseCreated(event) => self.creation_warning(event),
             Event::SaleVoided(event) => event.codes.iter().find_map(|code| self.refund_warning(code)),
@@ -69,6 +70,26 @@ impl Projector {
         let (sold, kept) = (self.code_batch_of(code)?.plan.name, &self.state.plan_of(license)?.name);
         (catalog_key(&sold) != catalog_key(kept))
             .then(|| format!("the code was sold for the plan {sold}, and the license keeps the plan {kept}"))
+    }
+
+    /// The impact of a payment counts only the entitlements that are lost at once.
+    fn downgrade_warning(&self, event: &LedgerChanged) -> Option<String> {
+        let LedgerChange::RecordPeriod(period) = &event.change else { return None };
+        let state = &self.state;
+        let starts = period.starts.filter(|starts| *starts > state.stamp)?;
+        let next = state.catalog_plan(period.plan.as_ref()?)?;
+        let license = state.licenses.get(state.license_by_id(&event.license)?)?;
+        let current = state.plan_of(license).filter(|it| catalog_key(&it.name) != catalog_key(&next.name))?;
+        let add_ons = state.add_ons_in(license.subscription.plan);
+        let mut lost = current.entitlements.clone();
+        lost.retain(|it| !next.entitlements.contains(it) && !add_ons.contains(it));
+        (!lost.is_empty()).then(|| {
+            format!(
+                "the period from {starts} is for the plan {}, which does not include: {}",
+                next.name,
+                lost.join(", ")
+            )
+        })
     }
 
     /// A pause moves paid time, but no dates.

@@ -36,6 +36,12 @@ async fn durations_and_codes_extend_a_license_and_a_repeated_payment_adds_nothin
     assert_eq!(change("set", "--add-on films")["add_ons"], json!(["films"]));
     assert_eq!(change("set", "--add-on news")["add_ons"], json!(["films", "news"]));
     assert_eq!(change("set", "--remove-add-on films")["add_ons"], json!(["news"]));
+    let warning_for = |plan: &str| {
+        let period = format!("--reference c --from 60d --for 30d --plan {plan}");
+        business.json(&format!("license pay {id} {period} --dry-run --reason test"))["warning"].to_string()
+    };
+    let named = ["basic", "sports"].map(warning_for).map(|it| (it.contains("football"), it.contains("news")));
+    assert_eq!(named, [(true, false), (false, false)], "a later downgrade names what it removes");
     assert_eq!(change("set", "--customer C-2")["customer"], "C-2");
     assert_eq!(change("cancellation", "--now")["term"]["status"], "cancelled");
 }
