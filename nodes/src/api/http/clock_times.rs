@@ -94,6 +94,8 @@ pub(in crate::api) fn describe(schema: &mut Value) {
         Value::Array(items) => items.iter_mut().for_each(describe),
         Value::Object(fields) => {
             fields.values_mut().for_each(describe);
+            // Only the parts of a request reject unknown fields. Released documents list these fields there too.
+            let is_in_request = fields.get("additionalProperties") == Some(&Value::Bool(false));
             let Some(properties) = fields.get_mut("properties").and_then(Value::as_object_mut) else {
                 return;
             };
@@ -103,11 +105,14 @@ pub(in crate::api) fn describe(schema: &mut Value) {
                 .map(|(name, _)| name.clone())
                 .collect();
             for name in times {
-                let schema = serde_json::json!({
+                let mut schema = serde_json::json!({
                     "type": ["string", "null"],
                     "format": "date-time",
                     "description": format!("`{name}` in RFC 3339; null for 0"),
                 });
+                if is_in_request {
+                    schema["readOnly"] = true.into();
+                }
                 properties.insert(format!("{name}{ENDING}"), schema);
             }
         }
@@ -150,6 +155,13 @@ mod tests {
         expected["expires_time"] = Value::Null;
         assert_eq!(told, expected);
         assert_eq!(with_times(b"{\"stamp\":"), b"{\"stamp\":", "whatever it is");
+    }
+
+    #[test]
+    fn a_readable_time_in_a_request_is_read_only() {
+        let document = openapi::openapi();
+        let row = &document["components"]["schemas"]["PaymentRow"]["properties"];
+        assert_eq!(["starts", "starts_time"].map(|name| row[name]["readOnly"] == true), [false, true]);
     }
 
     #[test]
