@@ -1,6 +1,7 @@
 //! Prints the result of `muster log verify` for display.
 
 use super::{Folder, VerifyReport};
+use control::output::counted;
 
 pub(super) fn human(report: &VerifyReport) -> String {
     let heading = |fault| match report.nodes.iter().find(|node| node.fault().as_ref() == Some(fault)) {
@@ -37,8 +38,8 @@ pub(super) fn human(report: &VerifyReport) -> String {
     let held: Vec<_> = report.heads.iter().filter(|head| head.holds).collect();
     if let Some(last) = held.iter().max_by_key(|head| head.size) {
         text.push_str(&format!(
-            "{} signed checkpoints are valid, the largest with {} entries ({})\n",
-            held.len(),
+            "{}, the largest with {} entries ({})\n",
+            counted(held.len(), "valid signed checkpoint"),
             last.size,
             last.from
         ));
@@ -49,7 +50,7 @@ pub(super) fn human(report: &VerifyReport) -> String {
     }
     for node in report.nodes.iter().filter(|node| node.why.is_none()) {
         let number = node.node.unwrap_or_default();
-        text.push_str(&format!("node {number}: {} digests match the log\n", node.compared));
+        text.push_str(&format!("node {number}: matches the log in {}\n", counted(node.compared, "digest")));
     }
     std::iter::once(&report.folder)
         .chain(&report.others)
@@ -86,13 +87,13 @@ fn human_folder(folder: &Folder) -> String {
         ),
     };
     format!(
-        "{}: {} segments, {} frames, {} bytes, {} snapshots: {} committed entries, {range}; {} more not known \
+        "{}: {}, {}, {} bytes, {}: {} committed entries, {range}; {} more not known \
          to be committed; gaps: {}{tail}{unknown}\n",
         folder.data.display(),
-        folder.segments,
-        folder.frames,
+        counted(folder.segments, "segment"),
+        counted(folder.frames, "frame"),
         folder.bytes,
-        folder.snapshots,
+        counted(folder.snapshots, "snapshot"),
         folder.entries,
         folder.uncommitted,
         if gaps.is_empty() { "none".to_owned() } else { gaps.join(", ") },
