@@ -231,7 +231,7 @@ impl Impact {
             }
         };
         match self.effects.is_empty() {
-            true => "it does not reduce anyone's service".to_owned(),
+            true => "it does not reduce anyone's current service".to_owned(),
             false => self.effects.iter().map(clause).collect::<Vec<_>>().join(", and "),
         }
     }

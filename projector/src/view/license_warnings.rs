@@ -6,7 +6,7 @@ use crate::features;
 use crate::state::billing::catalog_key;
 use crate::state::ledger::{Fact, Hold, Ledger, LedgerStatus};
 use crate::state::license::{CodeStatus, LicenseChange, license_id};
-use crate::state::subscription::{ChangeDetail, ends_before};
+use crate::state::subscription::{ChangeDetail, Subscription, ends_before};
 use events::ids::{CodeDigest, LicenseId};
 use events::span::in_words;
 use events::time::Timestamp;
@@ -77,18 +77,25 @@ impl Projector {
         let LedgerChange::RecordPeriod(period) = &event.change else { return None };
         let state = &self.state;
         let starts = period.starts.filter(|starts| *starts > state.stamp)?;
-        let next = state.catalog_plan(period.plan.as_ref()?)?;
-        let license = state.licenses.get(state.license_by_id(&event.license)?)?;
-        let current = state.plan_of(license).filter(|it| catalog_key(&it.name) != catalog_key(&next.name))?;
-        let add_ons = state.add_ons_in(license.subscription.plan);
-        let mut lost = current.entitlements.clone();
-        lost.retain(|it| !next.entitlements.contains(it) && !add_ons.contains(it));
-        (!lost.is_empty()).then(|| {
-            format!(
-                "the period from {starts} is for the plan {}, which does not include: {}",
-                next.name,
-                lost.join(", ")
-            )
+        let at = state.license_by_id(&event.license)?;
+        let license = state.licenses.get(at)?;
+        let (before, after) = (state.ledger(at), state.ledger_after(at, event).ok()?);
+        let Subscription { plan, next_plan, .. } = license.subscription;
+        let context = state.plan_context(plan);
+        // A pause or an add-on can delay the loss, so the end of the period is checked too.
+        let last = period.until.time().map(|end| Timestamp::from_millis(end.as_millis().saturating_sub(1)));
+        last.into_iter().chain([starts]).find_map(|time| {
+            let is_scheduled = state.plan_in(next_plan).is_some_and(|(_, starts)| starts <= time);
+            let choice = if is_scheduled { next_plan } else { context.choice };
+            let (_, mut lost) = state.deciding_plan(license, choice, &before, time)?;
+            let (name, kept) = state.deciding_plan(license, choice, &after, time)?;
+            let is_add_on = |it: &String| {
+                state.add_ons_in(plan).contains(it)
+                    && context.add_on_ends.get(it).is_none_or(|end| *end > time)
+            };
+            lost.retain(|it| !kept.contains(it) && !is_add_on(it));
+            let lost = (!lost.is_empty()).then(|| lost.join(", "))?;
+            Some(format!("the period from {starts} is for the plan {name}, which does not include: {lost}"))
         })
     }
 

@@ -6,30 +6,42 @@ use crate::apply::working_state::WorkingState;
 use crate::features;
 use crate::state::billing::catalog_key;
 use crate::state::ledger::Ledger;
+use crate::state::license::License;
 use crate::state::subscription::{PlanContext, Subscription};
+use events::time::Timestamp;
 use events::vocabulary::billing::PlanSelection;
 
 impl WorkingState {
-    /// The plan that this ledger gives the license, unless it has that plan already. Of the deciding period and the last
-    /// explicit choice, the one that started later wins.
-    pub(crate) fn plan_due(&self, at: u32, ledger: &Ledger) -> Option<SelectedPlan> {
-        let license = self.licenses.get(at)?;
-        let choice = self.plan_context(license.subscription.plan).choice;
+    /// The name and entitlements of the plan at a time, without add-ons. Of the deciding period and the explicit
+    /// `choice`, the one that started later wins.
+    pub(crate) fn deciding_plan(
+        &self,
+        license: &License,
+        choice: Option<u32>,
+        ledger: &Ledger,
+        time: Timestamp,
+    ) -> Option<(&str, Vec<String>)> {
         let chosen = self.plan_with(license, Subscription { plan: choice, ..license.subscription })?;
         let chosen_at = self.plan_in(choice).map(|(_, starts)| starts);
         let size = |name: &str| self.catalog_plan(name).map_or(0, |plan| plan.entitlements.len());
-        let period = ledger
-            .deciding_period(self.stamp, size(&chosen.name), size)
-            .filter(|it| Some(it.starts) > chosen_at);
+        let period =
+            ledger.deciding_period(time, size(&chosen.name), size).filter(|it| Some(it.starts) > chosen_at);
         let due = period.and_then(|it| self.catalog_plan(it.terms.plan.as_ref()?)).unwrap_or(chosen);
-        let current = self.plan_of(license).filter(|it| catalog_key(&it.name) != catalog_key(&due.name))?;
         // A special order keeps its own entitlements.
         let base = match catalog_key(&due.name) == catalog_key(&chosen.name) {
             true => self.without_add_ons(chosen, self.add_ons_in(choice)),
             false => due.entitlements.clone(),
         };
-        self.select_plan(current, &due.name, &base, self.add_ons_in(license.subscription.plan), self.stamp)
-            .ok()
+        Some((&due.name, base))
+    }
+
+    /// The plan that this ledger gives the license, unless it has that plan already.
+    pub(crate) fn plan_due(&self, at: u32, ledger: &Ledger) -> Option<SelectedPlan> {
+        let license = self.licenses.get(at)?;
+        let choice = self.plan_context(license.subscription.plan).choice;
+        let (name, base) = self.deciding_plan(license, choice, ledger, self.stamp)?;
+        let current = self.plan_of(license).filter(|it| catalog_key(&it.name) != catalog_key(name))?;
+        self.select_plan(current, name, &base, self.add_ons_in(license.subscription.plan), self.stamp).ok()
     }
 }
 

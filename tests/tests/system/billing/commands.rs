@@ -36,12 +36,35 @@ async fn durations_and_codes_extend_a_license_and_a_repeated_payment_adds_nothin
     assert_eq!(change("set", "--add-on films")["add_ons"], json!(["films"]));
     assert_eq!(change("set", "--add-on news")["add_ons"], json!(["films", "news"]));
     assert_eq!(change("set", "--remove-add-on films")["add_ons"], json!(["news"]));
-    let warning_for = |plan: &str| {
-        let period = format!("--reference c --from 60d --for 30d --plan {plan}");
-        business.json(&format!("license pay {id} {period} --dry-run --reason test"))["warning"].to_string()
-    };
-    let named = ["basic", "sports"].map(warning_for).map(|it| (it.contains("football"), it.contains("news")));
-    assert_eq!(named, [(true, false), (false, false)], "a later downgrade names what it removes");
     assert_eq!(change("set", "--customer C-2")["customer"], "C-2");
     assert_eq!(change("cancellation", "--now")["term"]["status"], "cancelled");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_payment_for_a_later_period_names_the_entitlements_that_it_removes() {
+    let business = Business::start(&tests::programs().agent).await;
+    let day = |days: u64| now().plus_millis(days * DAY_MILLIS);
+    let (earlier, start) = (day(10), day(40));
+    let payment = format!("pay --reference next --from {start} --for 30d --plan basic");
+    let cases = [
+        ("sports", "set --add-on news".to_owned(), true),
+        ("basic", "set --add-on news".to_owned(), false),
+        ("sports", "set --add-on football".to_owned(), false),
+        ("sports", "set --add-on football --for 50d".to_owned(), true),
+        ("basic", format!("set --plan sports --on {earlier}"), true),
+        ("basic", format!("set --plan sports --on {start}"), false),
+        ("basic", format!("pay --reference last --from {earlier} --for 30d --plan sports"), true),
+        ("sports", payment.clone(), false),
+    ];
+    for (number, (plan, preparation, loses)) in cases.into_iter().enumerate() {
+        let created = business.json(&format!(
+            "license create --reference S-{number} --customer C-1 --plan {plan} --reason new"
+        ));
+        let id = created["license"]["license"].as_str().unwrap();
+        let run = |command: &str| business.json(&format!("license {command} --reason test {id}"));
+        run("pay --reference first --until 10d");
+        run(&preparation);
+        let warning = run(&format!("{payment} --dry-run"))["warning"].to_string();
+        assert_eq!(warning.contains("football"), loses, "{plan}, {preparation}: {warning}");
+    }
 }
