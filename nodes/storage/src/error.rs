@@ -130,9 +130,9 @@ pub enum StorageError {
 /// Durable data that differs from what was written.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error(
-    "{path} is corrupt at offset {offset}: {what}. Nothing was changed. Keep the damaged file, and restore \
-     it from a copy of this node's data directory. Otherwise this node is permanently lost, and the others \
-     continue without it (docs/operate/nodes.md)"
+    "{path} is corrupt at offset {offset}: {what}. Nothing was changed. A node with healthy peers tries to \
+     repair its own log when it restarts. Otherwise keep the damaged file and restore it from a copy, or \
+     replace the node (docs/operate/nodes.md)"
 )]
 pub struct Corruption {
     pub path: PathBuf,

@@ -20,9 +20,6 @@ pub(super) fn human(report: &VerifyReport) -> String {
             None => "The log is intact.\n".to_owned(),
         },
     };
-    if std::iter::once(&report.folder).chain(&report.others).any(is_repairable) {
-        text.push_str("If the other members are healthy, first restart the node: it tries to repair its log from them.\n");
-    }
     if let Some(last) = report.expired_through {
         text.push_str(&format!("Entries 0 to {last} have expired.\n"));
     }
@@ -50,17 +47,15 @@ pub(super) fn human(report: &VerifyReport) -> String {
     }
     for node in report.nodes.iter().filter(|node| node.why.is_none()) {
         let number = node.node.unwrap_or_default();
-        text.push_str(&format!("node {number}: matches the log in {}\n", counted(node.compared, "digest")));
+        text.push_str(&match node.compared {
+            0 => format!("node {number}: not compared, because it has no digest of this log and version\n"),
+            count => format!("node {number}: matches the log in {}\n", counted(count, "digest")),
+        });
     }
     std::iter::once(&report.folder)
         .chain(&report.others)
         .for_each(|folder| text.push_str(&human_folder(folder)));
     text.trim_end().to_owned()
-}
-
-/// Whether a node's own log is damaged, and not an archive.
-fn is_repairable(folder: &Folder) -> bool {
-    !folder.faults.is_empty() && folder.data.join(nodes_storage::LOG_FOLDER).is_dir()
 }
 
 fn human_folder(folder: &Folder) -> String {
