@@ -176,8 +176,13 @@ impl Repair {
         self.ranking.settle();
         let vote = self.vote(standings)?;
         let last_of_others = standings.values().filter_map(|standing| standing.last).max();
-        let (deps, options, need) =
-            (self.deps.clone(), self.options.clone(), self.need.clone().reaching(last_of_others));
+        let mut need = self.need.clone().reaching(last_of_others);
+        // The estimate for a large damaged range can be days ahead of the log. An entry beyond all other members' logs
+        // is committed without this node, and follows every entry that was committed with it.
+        if let Some(last) = last_of_others.filter(|_| standings.len() == self.peers.len()) {
+            need.acknowledged = need.acknowledged.min(Some(last.saturating_add(1)));
+        }
+        let (deps, options) = (self.deps.clone(), self.options.clone());
         Ok(blocking(move || Rebuild::begin(deps.disk, deps.entropy, options, need, vote)).await?)
     }
 

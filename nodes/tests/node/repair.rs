@@ -168,6 +168,38 @@ async fn a_member_resumes_an_interrupted_repair() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_repair_of_a_truncated_log_does_not_wait_for_entries_that_never_existed() {
+    let mut members = Members::start(3).await;
+    let leading = members.leader().await;
+    let damaged = members.a_follower().await;
+    let before = propose_lots(&members, leading, 0..100).await;
+    members.all_applied(before).await;
+    members.kill(damaged).await;
+    let path = segments(&members.data(damaged)).pop().unwrap();
+    std::fs::File::options().write(true).open(&path).unwrap().set_len(length(&path) / 10).unwrap();
+    let deps = members.core_deps(damaged);
+    let failed = Core::open(deps.clone()).await.err().unwrap();
+    let repair = Repair::after(failed, &deps).await.unwrap().unwrap();
+    let estimate = repair.need().acknowledged.unwrap();
+
+    let repairing = tokio::spawn(repair.run());
+    let mut last = before;
+    for lot in 100..160 {
+        if repairing.is_finished() {
+            break;
+        }
+        last = propose_lots(&members, leading, lot..lot + 1).await;
+        tokio::time::sleep(std::time::Duration::from_millis(250)).await;
+    }
+    in_time("the repair", repairing).await.unwrap().unwrap();
+    assert!(last < estimate, "{last} of {estimate}");
+    let acknowledged = ..=usize::try_from(before).unwrap();
+    assert_eq!(history(&members, damaged)[acknowledged], history(&members, leading)[acknowledged]);
+    members.open(damaged).await;
+    members.all_applied(last).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_member_without_peers_changes_nothing_and_says_what_is_damaged() {
     let mut members = Members::start(1).await;
     propose_lots(&members, members.leader().await, 0..10).await;
