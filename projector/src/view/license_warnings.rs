@@ -21,7 +21,7 @@ impl Projector {
             // The warnings recommend routes that need this level.
             _ if !self.state.has_level(features::BILLING) => None,
             Event::LedgerChanged(event) => {
-                let of_plan = self.code_plan_warning(event).or_else(|| self.downgrade_warning(event));
+                let of_plan = self.code_plan_warning(event).or_else(|| self.period_plan_warning(event));
                 joined([of_plan, self.ledger_warning(event)])
             }
             Event::LicenseCreated(event) => self.creation_warning(event),
@@ -57,7 +57,7 @@ impl Projector {
             )),
             None => earlier.iter().chain(&later).max().filter(is_other).map(|(_, plan)| {
                 format!(
-                    "the next invoice for {plan} will change the plan back; change the plan in your shop too"
+                    "an invoice for {plan} that starts after this change will change the plan back; change the plan in your shop too"
                 )
             }),
         }
@@ -72,31 +72,46 @@ impl Projector {
             .then(|| format!("the code was sold for the plan {sold}, and the license keeps the plan {kept}"))
     }
 
-    /// The impact of a payment counts only the entitlements that are lost at once.
-    fn downgrade_warning(&self, event: &LedgerChanged) -> Option<String> {
+    /// Names the entitlements that a period removes later, or pays for without effect. The impact of a payment counts
+    /// only those that are lost at once.
+    fn period_plan_warning(&self, event: &LedgerChanged) -> Option<String> {
         let LedgerChange::RecordPeriod(period) = &event.change else { return None };
         let state = &self.state;
-        let starts = period.starts.filter(|starts| *starts > state.stamp)?;
+        let paid = state.catalog_plan(period.plan.as_ref()?).filter(|_| !period.goodwill)?;
         let at = state.license_by_id(&event.license)?;
         let license = state.licenses.get(at)?;
         let (before, after) = (state.ledger(at), state.ledger_after(at, event).ok()?);
+        let starts = period.starts.unwrap_or(state.stamp).max(state.stamp);
+        if period.until <= End::At(starts) || after.is_refunded(&period.reference) {
+            return None;
+        }
         let Subscription { plan, next_plan, .. } = license.subscription;
         let context = state.plan_context(plan);
-        // A pause or an add-on can delay the loss, so the end of the period is checked too.
-        let last = period.until.time().map(|end| Timestamp::from_millis(end.as_millis().saturating_sub(1)));
-        last.into_iter().chain([starts]).find_map(|time| {
+        let plan_at = |ledger: &Ledger, time: Timestamp| {
             let is_scheduled = state.plan_in(next_plan).is_some_and(|(_, starts)| starts <= time);
-            let choice = if is_scheduled { next_plan } else { context.choice };
-            let (_, mut lost) = state.deciding_plan(license, choice, &before, time)?;
-            let (name, kept) = state.deciding_plan(license, choice, &after, time)?;
+            state.deciding_plan(license, if is_scheduled { next_plan } else { context.choice }, ledger, time)
+        };
+        let lacking = |mut wanted: Vec<String>, time: Timestamp| {
+            let (name, kept) = plan_at(&after, time)?;
             let is_add_on = |it: &String| {
                 state.add_ons_in(plan).contains(it)
                     && context.add_on_ends.get(it).is_none_or(|end| *end > time)
             };
-            lost.retain(|it| !kept.contains(it) && !is_add_on(it));
-            let lost = (!lost.is_empty()).then(|| lost.join(", "))?;
-            Some(format!("the period from {starts} is for the plan {name}, which does not include: {lost}"))
-        })
+            wanted.retain(|it| !kept.contains(it) && !is_add_on(it));
+            (!wanted.is_empty())
+                .then(|| format!("the plan {name}, which does not include: {}", wanted.join(", ")))
+        };
+        if let Some(other) = lacking(paid.entitlements.clone(), starts) {
+            return Some(format!(
+                "this pays for {}, but from {starts} the license has {other}; to change that, set its plan",
+                paid.name
+            ));
+        }
+        // A pause or an add-on can delay the loss, so the end of the period is checked too.
+        let last = period.until.time().map(|end| Timestamp::from_millis(end.as_millis().saturating_sub(1)));
+        let mut times = last.into_iter().chain([starts]).filter(|_| starts > state.stamp);
+        let smaller = times.find_map(|time| lacking(plan_at(&before, time)?.1, time))?;
+        Some(format!("the period from {starts} is for {smaller}"))
     }
 
     /// A pause moves paid time, but no dates.

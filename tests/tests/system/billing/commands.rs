@@ -66,5 +66,10 @@ async fn a_payment_for_a_later_period_names_the_entitlements_that_it_removes() {
         run(&preparation);
         let warning = run(&format!("{payment} --dry-run"))["warning"].to_string();
         assert_eq!(warning.contains("football"), loses, "{plan}, {preparation}: {warning}");
+        if number == 0 {
+            run(&format!("set --plan basic --on {start}"));
+            let overridden = run(&payment.replace("basic", "sports"));
+            assert!(overridden["warning"].to_string().contains("football"), "{overridden}");
+        }
     }
 }
