@@ -117,7 +117,8 @@ impl Survey {
                 if is_said || (trouble.of_cluster && Some(status.node) != newest) {
                     continue;
                 }
-                if trouble.not_ready.is_some() {
+                // Lost writes are a failure even while other nodes serve.
+                if trouble.not_ready.is_some() && trouble.code != health_issues::HISTORY_DIFFERS.code {
                     trouble.severity = trouble.severity.min(limit);
                 }
                 let node = (!trouble.of_cluster).then(|| status.name.clone());

@@ -47,7 +47,9 @@ fn each(mut statuses: Vec<Status>, change: impl Fn(&mut Status)) -> Vec<Status> 
 fn the_exit_code_ranks_outage_above_failure_above_warning() {
     assert_eq!(verdict(three([&[], &[], &[]])), "0");
     assert_eq!(verdict(three([&[&CLOCK_OFF], &[], &[]])), "0 CLOCK_OFF");
-    for failure in [&KEYS_LACKING, &ARCHIVE_MIXED, &BREAKER_OPEN, &TERMINALS_SILENT] {
+    for failure in
+        [&KEYS_LACKING, &ARCHIVE_MIXED, &BREAKER_OPEN, &TERMINALS_SILENT, &health_issues::HISTORY_DIFFERS]
+    {
         let failed = three([&[&CLOCK_OFF], &[], &[failure]]);
         assert_eq!(verdict(failed.clone()), format!("5 {}", failure.code));
         assert_eq!(verdict(each(failed, |status| status.leader = None)), "3 NO_LEADER");
