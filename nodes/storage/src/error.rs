@@ -130,9 +130,10 @@ pub enum StorageError {
 /// Durable data that differs from what was written.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error(
-    "{path} is corrupt at offset {offset}: {what}. Nothing was changed. A node with healthy peers tries to \
-     repair its own log when it restarts. Otherwise keep the damaged file and restore it from a copy, or \
-     replace the node (docs/operate/nodes.md)"
+    "{path} is corrupt at offset {offset}: {what}. Nothing was changed. Keep the file: an older copy of it may \
+     lack acknowledged writes. To repair a node's log, start all other nodes, and restart this one. If that \
+     fails, replace the node (docs/operate/nodes.md), or as a last resort restore a backup \
+     (docs/operate/recovery.md)"
 )]
 pub struct Corruption {
     pub path: PathBuf,

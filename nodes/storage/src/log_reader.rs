@@ -243,6 +243,13 @@ impl LogReader {
         (lacks > 0).then(|| StorageError::corrupt(&path, found, what))
     }
 
+    /// Whether the node closed this segment at its present length. Then damage at its end is no torn tail.
+    fn was_closed(&self, current: &SegmentStream) -> bool {
+        let end = (self.segment, Some(u64::from(current.offset) + current.bytes_left()));
+        let newest = || NewestSegment::examine(&*self.disk, &self.dir, &self.owner).ok().flatten();
+        self.checks_end && newest().is_some_and(|newest| (newest.segment, newest.closed_at) == end)
+    }
+
     /// Takes one step; `false` at the end of the log.
     fn read_on(&mut self) -> Result<bool, StorageError> {
         let Some(mut current) = self.current.take() else {
@@ -278,7 +285,7 @@ impl LogReader {
                 self.pause(current)?;
                 Ok(false)
             }
-            StreamItem::TornTail(_) if self.segment == self.last_segment => {
+            StreamItem::TornTail(_) if self.segment == self.last_segment && !self.was_closed(&current) => {
                 self.report.torn_tail = Some(tail(&current));
                 self.pause(current)?;
                 Ok(false)

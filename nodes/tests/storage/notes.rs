@@ -291,3 +291,19 @@ fn a_reader_reports_that_the_last_file_of_a_closed_log_was_replaced_by_an_older_
     let what = CorruptionKind::Length { expected: whole as u64, found: cut as u64 };
     assert_eq!((damage.path, damage.offset, damage.what), (last, cut as u64, what));
 }
+
+#[test]
+fn a_reader_reports_a_zeroed_end_as_damage_only_if_the_log_was_closed() {
+    let disk = log_with_a_vote_at_its_end();
+    let read = || {
+        let reader = LogReader::open(disk.as_disk(), PathBuf::from(LOG_DIR), keys()).unwrap();
+        reader.of_cluster(CLUSTER).checking_end().try_for_each(|item| item.map(drop))
+    };
+    let last = segments(&disk).pop().unwrap();
+    let from = crate::support::life::frames(&disk.bytes(&last))[1].start as usize;
+    disk.tamper(&last, |bytes| bytes[from..].fill(0));
+    let Err(StorageError::Corrupt(damage)) = read() else { panic!("no damage was reported") };
+    assert_eq!((damage.path, damage.offset), (last, from as u64));
+    disk.lose(&file("newest.json"));
+    read().unwrap();
+}

@@ -120,6 +120,9 @@ struct NodeComparison {
     node: Option<NodeId>,
     /// The number of indices for which both have a digest.
     compared: u64,
+    /// The last of these indices.
+    #[serde(skip)]
+    through: LogIndex,
     /// The first index at which they differ.
     differs_at: Option<LogIndex>,
     why: Option<String>,
@@ -393,7 +396,7 @@ fn compare(
         Ok(status) => status,
         Err(error) => {
             let why = Some(format!("it did not answer: {error:#}"));
-            return NodeComparison { url, node: None, compared: 0, differs_at: None, why };
+            return NodeComparison { url, node: None, compared: 0, through: 0, differs_at: None, why };
         }
     };
     let known = |index: LogIndex| digests.get(&index).filter(|digest| !digest.is_empty());
@@ -407,7 +410,8 @@ fn compare(
             at.index, at.digest
         )
     });
-    NodeComparison { url, node: Some(status.node), compared: both.len() as u64, differs_at, why }
+    let through = both.iter().map(|(at, _)| at.index).max().unwrap_or(0);
+    NodeComparison { url, node: Some(status.node), compared: both.len() as u64, through, differs_at, why }
 }
 
 impl NodeComparison {

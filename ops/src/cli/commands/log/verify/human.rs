@@ -47,9 +47,9 @@ pub(super) fn human(report: &VerifyReport) -> String {
     }
     for node in report.nodes.iter().filter(|node| node.why.is_none()) {
         let number = node.node.unwrap_or_default();
-        text.push_str(&match node.compared {
+        text.push_str(&match node.through {
             0 => format!("node {number}: not compared, because it has no digest of this log and version\n"),
-            count => format!("node {number}: matches the log in {}\n", counted(count, "digest")),
+            index => format!("node {number}: matches the log up to entry {index}\n"),
         });
     }
     std::iter::once(&report.folder)
