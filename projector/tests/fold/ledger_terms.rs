@@ -177,6 +177,14 @@ fn a_smaller_plan_waits_until_paused_time_is_used() {
             starts,
             until,
         }));
+        let goodwill = ServicePeriod {
+            reference: "apology".into(),
+            starts: Some(day(&world, 27)),
+            until: End::At(day(&world, 28)),
+            plan: None,
+            goodwill: true,
+        };
+        world.accept(by_shop(LedgerChange::RecordPeriod(Box::new(goodwill))));
         world.wait(changes * DAY - HOUR);
         assert_eq!(details(&world).plan, "basic");
         world.wait(2 * HOUR);

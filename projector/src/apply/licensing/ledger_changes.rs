@@ -4,6 +4,7 @@ use super::license_edit::LicenseEdit;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
+use crate::features;
 use crate::state::ledger::{Fact, HoldId, LEDGER_ENTRIES_MAX, Ledger, Origin, PeriodTerms};
 use crate::state::license::{CodeStatus, code_of};
 use crate::text::clip;
@@ -97,7 +98,7 @@ impl WorkingState {
         if self.converted_to(at).is_some() {
             return Err(Outcome::Declined(Decline::LicenseConverted));
         }
-        ledger.merge_old_entries(self.stamp);
+        ledger.merge_old_entries(self.stamp, self.has_level(features::SINGLE_LEDGER));
         if ledger.entries.len() > LEDGER_ENTRIES_MAX && !may_exceed_limit {
             return Err(Outcome::Declined(Decline::LedgerFull));
         }

@@ -3,6 +3,7 @@
 use super::license_edit::LicenseEdit;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
+use crate::features;
 use crate::state::device_history::HistoryEvent;
 use crate::state::ledger::{Entry, Fact, HoldId, Ledger, LedgerStatus, Origin};
 use crate::state::license::{License, NO_DEVICE};
@@ -64,7 +65,7 @@ impl Step<'_> {
         apply: impl FnOnce(&mut Self, &License, &LedgerStatus),
     ) {
         let Some(&license) = self.state.licenses.get(at) else { return };
-        ledger.merge_old_entries(self.now);
+        ledger.merge_old_entries(self.now, self.state.has_level(features::SINGLE_LEDGER));
         let status = self.state.status_with(at, &ledger);
         let plan_due = self.state.plan_due(at, &ledger);
         self.state.change_account(at, |account| account.ledger = ledger.pack());

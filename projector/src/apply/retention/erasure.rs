@@ -144,6 +144,7 @@ impl Step<'_> {
                 }
                 Fact::EndSet { .. }
                 | Fact::Balance { .. }
+                | Fact::SavedTime { .. }
                 | Fact::Cancellation { .. }
                 | Fact::CancellationAtPeriodEnd => None,
             });

@@ -3,14 +3,15 @@
 use super::status::BRIDGED_MILLIS;
 use super::{Entry, Fact, Ledger, Origin};
 use events::time::{DAY_MILLIS, Timestamp};
-use events::vocabulary::billing::End;
+use events::vocabulary::billing::{End, HoldName};
 use std::collections::BTreeSet;
 
 /// Entries are kept for more than 13 months after they were recorded, and after their time has ended.
 const KEPT_MILLIS: u64 = 400 * DAY_MILLIS;
 
 impl Ledger {
-    pub(crate) fn merge_old_entries(&mut self, now: Timestamp) {
+    /// `keeps_saved_time` is false before feature level 14, where neither grace nor plans depend on past pauses.
+    pub(crate) fn merge_old_entries(&mut self, now: Timestamp, keeps_saved_time: bool) {
         let horizon = Timestamp::from_millis(now.as_millis().saturating_sub(KEPT_MILLIS));
         let old = self.entries.iter().take_while(|entry| entry.recorded <= horizon).count();
         if old < 2 {
@@ -24,22 +25,28 @@ impl Ledger {
         let open_holds: BTreeSet<_> = self.open_holds(horizon).map(|hold| hold.position).collect();
         let last_cancellation =
             self.entries.iter().take(old).rposition(|entry| entry.fact.sets_cancellation());
-        let has_ended =
-            |until: End| until.time().is_some_and(|end| end.plus_millis(BRIDGED_MILLIS) < horizon);
         // Credit and renewals keep the plan of an old period for as long as they last.
         let plan_starts = self.deciding_period(horizon, 0, |_| 1).map(|period| period.starts);
-        let is_needed = |(position, entry): &(usize, Entry)| match entry.fact {
-            Fact::Period { starts, until, .. } => !has_ended(until) || Some(starts) == plan_starts,
+        let is_needed = |position: usize, entry: &Entry| match entry.fact {
+            Fact::Period { starts, until, .. } => !has_ended(until, horizon) || Some(starts) == plan_starts,
             Fact::HoldShortened { until, .. } => until > horizon,
-            Fact::EndSet { .. } => *position == basis.first_effective(),
-            Fact::Hold { .. } => open_holds.contains(position),
-            Fact::Cancellation { ends } => ends.is_some() && Some(*position) == last_cancellation,
-            Fact::CancellationAtPeriodEnd => Some(*position) == last_cancellation,
+            Fact::EndSet { .. } => position == basis.first_effective(),
+            Fact::Hold { .. } => open_holds.contains(&position),
+            Fact::Cancellation { ends } => ends.is_some() && Some(position) == last_cancellation,
+            Fact::CancellationAtPeriodEnd => Some(position) == last_cancellation,
             Fact::Refund { .. } => true,
-            Fact::Credit { .. } | Fact::Balance { .. } | Fact::Lift { .. } => false,
+            Fact::Credit { .. } | Fact::Balance { .. } | Fact::SavedTime { .. } | Fact::Lift { .. } => false,
         };
-        let mut kept: Vec<_> =
-            self.entries.drain(..old).enumerate().filter(is_needed).map(|(_, it)| it).collect();
+        let first_pause = self.first_awaited_pause(horizon).filter(|_| keeps_saved_time);
+        let mut kept = Vec::new();
+        for (position, entry) in self.entries.drain(..old).enumerate() {
+            if is_needed(position, &entry) {
+                kept.push(entry);
+            } else if entry.fact.is_about_pause() && first_pause.is_some_and(|first| first <= position) {
+                // Like every merged entry, it can no longer be undone.
+                kept.push(Entry { origin: Origin::Derived, ..entry });
+            }
+        }
         let payments = kept.iter().chain(&self.entries).filter_map(|entry| entry.fact.payment_reference());
         let payments: BTreeSet<_> = payments.map(str::to_owned).collect();
         kept.retain(|entry| {
@@ -47,8 +54,27 @@ impl Ledger {
         });
 
         let paid_until = coverage.stretches.last().map(|stretch| Timestamp::from_millis(stretch.end));
-        let fact = Fact::Balance { credit_millis: coverage.credit_millis, paid_until };
-        kept.push(Entry { index: 0, recorded: horizon, origin: Origin::Derived, fact });
+        let derived = |fact| Entry { index: 0, recorded: horizon, origin: Origin::Derived, fact };
+        kept.push(derived(Fact::Balance { credit_millis: coverage.credit_millis, paid_until }));
+        if keeps_saved_time && coverage.credit_millis > 0 {
+            let millis = basis.recurring().coverage(horizon.as_millis()).credit_millis;
+            kept.extend((millis > 0).then(|| derived(Fact::SavedTime { millis })));
+        }
         self.entries.splice(..0, kept);
     }
+
+    /// The position of the first pause in a period that is not merged yet. A smaller plan waits for the time that it saved.
+    fn first_awaited_pause(&self, horizon: Timestamp) -> Option<usize> {
+        let unfinished = self.periods().filter(|it| it.until != End::Never && !has_ended(it.until, horizon));
+        let from = unfinished.map(|it| End::At(it.starts)).min()?;
+        let mut pauses = self.holds().into_iter().filter(|hold| hold.id.name == HoldName::Pause);
+        pauses.find(|pause| pause.until > from).map(|pause| pause.position)
+    }
 }
+
+fn has_ended(until: End, horizon: Timestamp) -> bool {
+    until.time().is_some_and(|end| end.plus_millis(BRIDGED_MILLIS) < horizon)
+}
+
+#[cfg(test)]
+mod tests;

@@ -7,7 +7,7 @@ mod periods;
 mod status;
 
 pub(crate) use holds::{Hold, HoldId};
-pub(crate) use periods::{PeriodTerms, RENEWAL_PREFIX, is_import};
+pub(crate) use periods::{Period, PeriodTerms, RENEWAL_PREFIX, is_import};
 pub(crate) use status::LedgerStatus;
 
 use events::ids::LogIndex;
@@ -90,6 +90,11 @@ pub(crate) enum Fact {
     },
     /// A cancellation whose date follows the end of the paid time. Since feature level 14.
     CancellationAtPeriodEnd,
+    /// Follows a balance: the time that pauses had saved of recurring periods, which postpones the next invoice. Since
+    /// feature level 14.
+    SavedTime {
+        millis: u64,
+    },
 }
 
 impl Fact {
@@ -99,6 +104,10 @@ impl Fact {
 
     fn sets_cancellation(&self) -> bool {
         matches!(self, Fact::Cancellation { .. } | Fact::CancellationAtPeriodEnd)
+    }
+
+    fn is_about_pause(&self) -> bool {
+        matches!(self, Fact::Hold { id, .. } | Fact::Lift { id } | Fact::HoldShortened { id, .. } if id.name == HoldName::Pause)
     }
 
     pub(crate) fn payment_reference(&self) -> Option<&str> {

@@ -1,7 +1,7 @@
 //! What follows from a ledger's periods apart from paid time: the plan, the grace period, and the gaps between them.
 
 use super::status::BRIDGED_MILLIS;
-use super::{Fact, Ledger, LedgerStatus, Origin};
+use super::{Entry, Fact, Ledger, LedgerStatus, Origin};
 use events::time::Timestamp;
 use events::vocabulary::billing::End;
 use serde::{Deserialize, Serialize};
@@ -69,8 +69,10 @@ impl Ledger {
     /// When the time that was paused in the period before `starts` is used up, if it is used from `starts` on.
     fn after_saved_time(&self, starts: Timestamp) -> Timestamp {
         let pauses = self.pauses();
-        let before =
-            pauses.first().and_then(|_| self.periods().map(|it| it.starts).filter(|it| *it < starts).max());
+        let before = pauses.first().and_then(|_| {
+            let paid = self.periods().filter(|it| !it.is_refunded && !it.terms.is_goodwill);
+            paid.map(|it| it.starts).filter(|it| *it < starts).max()
+        });
         let mut end = starts.as_millis();
         for pause in pauses {
             let from = pause.start.max(before.unwrap_or(starts).as_millis());
@@ -147,26 +149,36 @@ impl Ledger {
         status
     }
 
-    /// When the recurring periods before `ends` run out, pauses included. `None` if the period after them was refunded.
-    fn payment_due(&self, ends: Timestamp) -> Option<Timestamp> {
+    /// The ledger without the payments after which no invoice is expected.
+    pub(super) fn recurring(&self) -> Ledger {
         let paid = Vec::from_iter(self.periods().filter(|it| it.is_recurring && !it.is_refunded));
-        let last_start = paid.iter().map(|it| it.starts).filter(|start| *start < ends).max()?;
         let is_paid = |position: usize| paid.binary_search_by_key(&position, |it| it.position).is_ok();
         let mut recurring = Ledger::default();
         for (position, entry) in self.entries.iter().enumerate() {
             let is_renewal = || paid.iter().any(|it| self.entries[it.position].index == entry.index);
             match entry.fact {
                 Fact::Credit { .. } | Fact::Balance { .. } => {}
+                Fact::SavedTime { millis } => {
+                    let fact = Fact::Balance { credit_millis: millis, paid_until: None };
+                    recurring.entries.push(Entry { fact, ..*entry });
+                }
                 Fact::Period { .. } if !is_paid(position) => {}
                 Fact::EndSet { .. } if !is_renewal() => recurring.entries.clear(),
                 _ => recurring.entries.push(entry.clone()),
             }
         }
-        let due = Timestamp::from_millis(recurring.coverage(ends.as_millis()).stretches.last()?.end);
+        recurring
+    }
+
+    /// When the recurring periods before `ends` run out, pauses included. `None` if the period after them was refunded.
+    fn payment_due(&self, ends: Timestamp) -> Option<Timestamp> {
+        let paid = self.periods().filter(|it| it.is_recurring && !it.is_refunded);
+        let last_start = paid.map(|it| it.starts).filter(|start| *start < ends).max();
+        let due = Timestamp::from_millis(self.recurring().coverage(ends.as_millis()).stretches.last()?.end);
         let is_refunded = self.periods().any(|it| {
             it.is_recurring
                 && it.is_refunded
-                && it.starts > last_start
+                && Some(it.starts) > last_start
                 && it.until > End::At(due.plus_millis(BRIDGED_MILLIS))
         });
         (!is_refunded).then_some(due)

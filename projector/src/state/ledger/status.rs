@@ -137,7 +137,8 @@ impl Ledger {
                 | Fact::Lift { .. }
                 | Fact::HoldShortened { .. }
                 | Fact::Cancellation { .. }
-                | Fact::CancellationAtPeriodEnd => {}
+                | Fact::CancellationAtPeriodEnd
+                | Fact::SavedTime { .. } => {}
             }
         }
         let periods = union(periods, BRIDGED_MILLIS);
