@@ -21,6 +21,8 @@ pub struct Books {
     pub spares: Range<usize>,
     pub plans_have_news: bool,
     pub grace: u64,
+    /// Level 13 has merged a pause into a balance, so that its time would not postpone a grace period.
+    pub has_merged_pause: bool,
     pub erased: Vec<String>,
     /// When each caller took the service of one customer in a bulk change, without a second approver.
     pub removals: Vec<(Role, u64)>,
@@ -111,6 +113,7 @@ impl Books {
             spares: CUSTOMERS..TERMINALS,
             plans_have_news: false,
             grace: 0,
+            has_merged_pause: false,
             erased: Vec::new(),
             removals: Vec::new(),
         }
@@ -222,10 +225,11 @@ impl License {
         self.holds.iter_mut().for_each(|hold| hold.keeps_paid_time = false);
     }
 
-    /// A renewal or a top-up of API version 1 withdraws a cancellation, and restarts an ended license without its suspension.
+    /// A renewal or a top-up of API version 1 withdraws a cancellation, and restarts an ended license without the
+    /// suspension and the pause of that version.
     pub fn restart(&mut self, now: u64) {
         let has_ended = self.service_ends(now) == now;
-        self.lift(now, |hold| has_ended && hold.name == "suspension");
+        self.lift(now, |hold| has_ended && (hold.name == "suspension" || hold.is_v1_pause()));
         self.cancels_at = None;
     }
 

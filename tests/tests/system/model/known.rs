@@ -1,7 +1,7 @@
 //! The shrunk sequences of defects that the model has found.
 
 use super::action::Action::{self, *};
-use super::action::Version::V1;
+use super::action::Version::{V1, V2};
 use super::action::{Review, Step};
 use super::client::Role;
 use super::search::Search;
@@ -41,6 +41,9 @@ fn defects_that_the_model_has_found_stay_fixed() {
         &[StartAtLevel(12), Buy(30), Pause(V1, 10), RaiseLevel, Wait(4), PayMany(1)],
         &[Buy(30), Pause(V1, 10), Renew(30), Resume],
         &[Buy(30), Hold("unpaid"), Cancel(V1, 3), VoidOrder, PayMany(1)],
+        &[Subscribe(30), SetGrace(30), Pause(V2, 10), PayMany(1), Wait(410), Wait(12), Wait(12)],
+        &[Buy(30), Pause(V1, 10), Cancel(V2, 0), Renew(30)],
+        &[StartAtLevel(13), Buy(30), Pause(V1, 10), Cancel(V2, 0), Card(V1)],
     ];
     assert_promises_kept(sequences);
 }

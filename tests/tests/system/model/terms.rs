@@ -11,7 +11,7 @@ use serde_json::json;
 
 impl<C: Cluster> Model<C> {
     pub fn set_grace(&mut self, days: Days) -> Outcome {
-        require(self.books.level >= 14 && self.role == Role::Usual)?;
+        require(self.books.level >= 14 && self.role == Role::Usual && !self.books.has_merged_pause)?;
         for (name, entitlements) in [false, true].map(|has_sports| self.books.plan(has_sports)) {
             let plan = json!({ "name": name, "entitlements": entitlements, "grace_seconds": days * 86_400 });
             if let Some(change) = pending_change(&self.submit(SELL, "/v2/plans", plan)?) {

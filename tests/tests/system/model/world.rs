@@ -164,10 +164,12 @@ impl World<'_> {
 
     fn raise_level(&mut self) -> Outcome {
         require(self.books.level < NEWEST_LEVEL)?;
-        let mut licenses = self.books.customers.iter().filter_map(|it| it.license.as_ref());
-        let has_credit = licenses.any(|it| it.holds.iter().any(|hold| hold.keeps_paid_time));
+        let holds = self.books.customers.iter().flat_map(|it| &it.license).flat_map(|it| &it.holds);
+        let first_pause = holds.filter(|hold| hold.keeps_paid_time).map(|hold| hold.time.start).min();
+        self.books.has_merged_pause =
+            first_pause.is_some_and(|start| start + 400 * DAY <= self.cluster.now());
         // Level 13 turns the time that an earlier pause has added into a period.
-        self.books.level = if has_credit { 14 } else { self.books.level + 1 };
+        self.books.level = if first_pause.is_some() { 14 } else { self.books.level + 1 };
         self.cluster.fleet.commit(&[LevelRaised { level: self.books.level }.into()]);
         self.use_level()
     }
