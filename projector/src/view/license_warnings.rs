@@ -4,7 +4,7 @@ use crate::apply::licensing::v1::request::Request;
 use crate::apply::projector::Projector;
 use crate::features;
 use crate::state::billing::catalog_key;
-use crate::state::ledger::{Fact, Hold, Ledger, LedgerStatus};
+use crate::state::ledger::{Fact, Hold, Ledger, LedgerStatus, Period};
 use crate::state::license::{CodeStatus, LicenseChange, license_id};
 use crate::state::subscription::{ChangeDetail, Subscription, ends_before};
 use events::ids::{CodeDigest, LicenseId};
@@ -51,7 +51,7 @@ impl Projector {
         let (later, earlier): (Vec<_>, Vec<_>) =
             named.partition(|(start, _)| *start > starts.max(self.state.stamp));
         let is_other = |(_, plan): &&(Timestamp, &String)| catalog_key(plan) != catalog_key(name);
-        match later.iter().filter(is_other).min() {
+        let reverted = match later.iter().filter(is_other).min() {
             Some((start, plan)) => Some(format!(
                 "the plan becomes {plan} at {start}, when an invoice for that plan starts; change the plan in your shop too"
             )),
@@ -60,7 +60,23 @@ impl Projector {
                     "an invoice for {plan} that starts after this change will change the plan back; change the plan in your shop too"
                 )
             }),
-        }
+        };
+        joined([self.downgrade_warning(&ledger, name, starts.max(self.state.stamp)), reverted])
+    }
+
+    /// Names the paid time during which a plan change removes entitlements.
+    fn downgrade_warning(&self, ledger: &Ledger, name: &str, starts: Timestamp) -> Option<String> {
+        let kept = &self.state.catalog_plan(name)?.entitlements;
+        let covering = |it: &Period<'_>| !it.is_refunded && it.starts <= starts && it.until > End::At(starts);
+        ledger.periods().filter(covering).find_map(|period| {
+            let paid = self.state.catalog_plan(period.terms.plan.as_ref()?)?;
+            let lost = paid.entitlements.iter().filter(|it| !kept.contains(it));
+            let lost = Vec::from_iter(lost.map(String::as_str)).join(", ");
+            let until = period.until.time().map_or("on".to_owned(), |until| format!("until {until}"));
+            (!lost.is_empty()).then(|| {
+                format!("the time from {starts} {until} is paid for {}, but loses: {lost}", paid.name)
+            })
+        })
     }
 
     /// A code adds only time, whichever plan it was sold for.
@@ -87,8 +103,9 @@ impl Projector {
         }
         let Subscription { plan, next_plan, .. } = license.subscription;
         let context = state.plan_context(plan);
+        let scheduled = state.plan_in(next_plan).map(|(_, starts)| starts);
         let plan_at = |ledger: &Ledger, time: Timestamp| {
-            let is_scheduled = state.plan_in(next_plan).is_some_and(|(_, starts)| starts <= time);
+            let is_scheduled = scheduled.is_some_and(|starts| starts <= time);
             state.deciding_plan(license, if is_scheduled { next_plan } else { context.choice }, ledger, time)
         };
         let lacking = |mut wanted: Vec<String>, time: Timestamp| {
@@ -101,11 +118,14 @@ impl Projector {
             (!wanted.is_empty())
                 .then(|| format!("the plan {name}, which does not include: {}", wanted.join(", ")))
         };
-        if let Some(other) = lacking(paid.entitlements.clone(), starts) {
-            return Some(format!(
-                "this pays for {}, but from {starts} the license has {other}; to change that, set its plan",
-                paid.name
-            ));
+        let within = scheduled.filter(|time| *time > starts && End::At(*time) < period.until);
+        for time in [starts].into_iter().chain(within) {
+            if let Some(other) = lacking(paid.entitlements.clone(), time) {
+                return Some(format!(
+                    "this pays for {}, but from {time} the license has {other}; to change that, set its plan",
+                    paid.name
+                ));
+            }
         }
         // A pause or an add-on can delay the loss, so the end of the period is checked too.
         let last = period.until.time().map(|end| Timestamp::from_millis(end.as_millis().saturating_sub(1)));

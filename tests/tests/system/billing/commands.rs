@@ -73,3 +73,24 @@ async fn a_payment_for_a_later_period_names_the_entitlements_that_it_removes() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_downgrade_within_a_paid_period_warns_whichever_is_entered_first() {
+    let business = Business::start(&tests::programs().agent).await;
+    let day = |days: u64| now().plus_millis(days * DAY_MILLIS);
+    let payment = format!("pay --reference first --until {} --plan sports", day(30));
+    for (number, (starts, loses)) in [(day(10), true), (day(31), false)].into_iter().enumerate() {
+        let downgrade = format!("set --plan basic --on {starts}");
+        for (order, [first, second]) in [[&payment, &downgrade], [&downgrade, &payment]].iter().enumerate() {
+            let created = business.json(&format!(
+                "license create --reference S-{number}-{order} --customer C-1 --plan sports --reason new"
+            ));
+            let id = created["license"]["license"].as_str().unwrap();
+            let run = |command: &str| business.json(&format!("license {command} --reason test {id}"));
+            run("pay --reference trial --until 2d");
+            run(first);
+            let warning = run(second)["warning"].to_string();
+            assert_eq!(warning.contains("football"), loses, "{first}, then {second}: {warning}");
+        }
+    }
+}
