@@ -117,8 +117,8 @@ impl Survey {
                 if is_said || (trouble.of_cluster && Some(status.node) != newest) {
                     continue;
                 }
-                // Lost writes are a failure even while other nodes serve.
-                if trouble.not_ready.is_some() && trouble.code != health_issues::HISTORY_DIFFERS.code {
+                let definition = health_issues::ALL.get(position(&trouble.code));
+                if trouble.not_ready.is_some() && !definition.is_some_and(|it| it.is_data_loss) {
                     trouble.severity = trouble.severity.min(limit);
                 }
                 let node = (!trouble.of_cluster).then(|| status.name.clone());

@@ -9,6 +9,7 @@ pub(super) const USUAL: HealthIssue = HealthIssue {
     code: "",
     severity: Warning,
     unready: None,
+    is_data_loss: false,
     seen: ByNode,
     is_confidential: false,
     alert: None,

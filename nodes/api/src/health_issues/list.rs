@@ -116,6 +116,7 @@ troubles! {
     /// The leader's log contradicts an entry that the node knows to be committed.
     HISTORY_DIFFERS {
         severity: Failure, unready: Some(NotReadyCode::Lagging), alert: critical("MusterHistoryDiffers", "0s"),
+        is_data_loss: true,
         cause: "the other members continued without entries that this node has, so it is not participating",
         next_step: "keep its data directory, which shows what was lost, and replace the node",
     }

@@ -34,6 +34,8 @@ pub struct HealthIssue {
     pub severity: Severity,
     /// If set, the issue makes a node not ready for this reason, and `severity` applies only while no node is serving.
     pub unready: Option<NotReadyCode>,
+    /// `severity` applies even while other nodes are serving.
+    pub is_data_loss: bool,
     pub seen: Seen,
     /// Health checks are unauthenticated, so they omit issues that would help an attacker.
     pub is_confidential: bool,
