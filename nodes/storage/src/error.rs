@@ -129,12 +129,7 @@ pub enum StorageError {
 
 /// Durable data that differs from what was written.
 #[derive(Debug, Clone, thiserror::Error)]
-#[error(
-    "{path} is corrupt at offset {offset}: {what}. Nothing was changed. Keep the file: an older copy of it may \
-     lack acknowledged writes. To repair a node's log, start all other nodes, and restart this one. If that \
-     fails, replace the node (docs/operate/nodes.md), or as a last resort restore a backup \
-     (docs/operate/recovery.md)"
-)]
+#[error("{path} is corrupt at offset {offset}: {what}. Nothing was changed. {}", self.advice())]
 pub struct Corruption {
     pub path: PathBuf,
     /// In bytes from the start of the file.
@@ -143,6 +138,16 @@ pub struct Corruption {
 }
 
 impl Corruption {
+    fn advice(&self) -> &'static str {
+        if self.path.parent().is_some_and(|folder| folder.ends_with(crate::LOG_FOLDER)) {
+            "Keep the file: an older copy of it may lack acknowledged writes. To repair a node's log, start all \
+             other nodes, and restart this one. If that fails, replace the node (docs/operate/nodes.md), or as a \
+             last resort restore a backup (docs/operate/recovery.md)"
+        } else {
+            "Keep the damaged file, and restore it from a copy, or replace the node (docs/operate/nodes.md)"
+        }
+    }
+
     /// Whether entries from peers can repair it. Data from a newer version is not damage, and must not be overwritten.
     #[must_use]
     pub fn is_repairable(&self) -> bool {
