@@ -191,3 +191,29 @@ fn a_smaller_plan_waits_until_paused_time_is_used() {
         assert_eq!(details(&world).plan, plan);
     }
 }
+
+#[test]
+fn the_grace_period_that_is_shown_allows_for_a_scheduled_plan_change() {
+    // `basic` has 7 days of grace after day 30, `movies` has 14, and `mini` has none.
+    for (plan, starts, ends) in
+        [("mini", 20, 30), ("mini", 33, 33), ("mini", 40, 37), ("movies", 30, 44), ("movies", 33, 44)]
+    {
+        let (mut world, terminal) = imported();
+        world.accept(signed!(GracePeriodSet { name: "movies".into(), grace_seconds: 14 * 86_400 }));
+        let license = details(&world).license;
+        let starts = day(&world, starts);
+        world.accept(signed!(PlanChanged { license, name: plan.into(), entitlements: Vec::new(), starts }));
+        let term = details(&world).term;
+        assert_eq!(term.grace_until.or(term.ends), Some(day(&world, ends)), "{plan} from {starts}");
+        assert_eq!(world.fold.license(&license).unwrap().grace_until, term.grace_until);
+        let end = day(&world, ends);
+        // A real cluster has log entries in between.
+        while world.now().plus_millis(DAY) < end {
+            world.wait(DAY / 2);
+        }
+        world.wait(end.millis_since(world.now()) - HOUR);
+        assert!(may_play(&world, &terminal), "{plan} from {starts}");
+        world.wait(2 * HOUR);
+        assert!(!may_play(&world, &terminal), "{plan} from {starts}");
+    }
+}

@@ -7,7 +7,9 @@ use crate::state::billing::{Grace, catalog_key};
 use crate::state::ledger::{Ledger, LedgerStatus};
 use crate::state::license::License;
 use events::limits::GRACE_SECONDS_MAX;
+use events::time::Timestamp;
 use events::vocabulary::GracePeriodSet;
+use events::vocabulary::billing::End;
 
 impl WorkingState {
     /// The present status of a license that has this ledger, with the grace period of its plan.
@@ -15,6 +17,24 @@ impl WorkingState {
         let due = self.plan_due(at, ledger);
         let plan = due.as_ref().map(|due| &due.plan).or_else(|| self.plan_of(self.licenses.get(at)?));
         ledger.status_with_grace(self.stamp, plan.map_or(0, |plan| self.grace_seconds(&plan.name)))
+    }
+
+    /// The end of the grace period once a scheduled plan change has taken effect. `present` is its end without that change.
+    pub(crate) fn expected_grace(
+        &self,
+        license: &License,
+        ledger: impl FnOnce() -> Ledger,
+        present: Option<Timestamp>,
+    ) -> Option<Timestamp> {
+        let Some((next, starts)) = self.plan_in(license.subscription.next_plan) else { return present };
+        let changed = ledger().status_with_grace(self.stamp, self.grace_seconds(&next.name));
+        if Some(End::At(starts)) <= changed.ends {
+            return changed.grace_until;
+        }
+        // The change falls into the present grace period, or after it.
+        present.map(
+            |until| if starts < until { changed.grace_until.unwrap_or(starts).max(starts) } else { until },
+        )
     }
 
     /// The licenses whose service ends at another time after this event, with their new status. It reads every license.
