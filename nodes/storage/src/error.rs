@@ -141,10 +141,12 @@ impl Corruption {
     fn advice(&self) -> &'static str {
         if self.path.parent().is_some_and(|folder| folder.ends_with(crate::LOG_FOLDER)) {
             "Keep the file: an older copy of it may lack acknowledged writes. To repair a node's log, start all \
-             other nodes, and restart this one. If that fails, replace the node (docs/operate/nodes.md), or as a \
-             last resort restore a backup (docs/operate/recovery.md)"
+             other nodes, and restart this one. If that fails, replace the node (docs/operate/nodes.md). Without \
+             other nodes, restore a backup, and pass the damaged directory in --also to keep its later writes \
+             (docs/troubles.md#peers-cannot-repair-the-damage)"
         } else {
-            "Keep the damaged file, and restore it from a copy, or replace the node (docs/operate/nodes.md)"
+            "Keep the damaged file. If it is a node's snapshot, restart the node, which tries to rebuild it. Otherwise \
+             restore it from a copy, or replace the node (docs/operate/nodes.md)"
         }
     }
 

@@ -62,6 +62,8 @@ pub struct LogReader {
     report: LogReport,
     ended: bool,
     past_damage: bool,
+    /// The entries at the end of the log are returned although no record says that they were committed.
+    includes_tail: bool,
     /// The record of the newest segment must still be compared with what was read.
     checks_end: bool,
     /// A part of this segment was skipped, so the log's state is unknown until the next header.
@@ -117,6 +119,7 @@ impl LogReader {
             report: LogReport::default(),
             ended: false,
             past_damage: false,
+            includes_tail: false,
             checks_end: false,
             lost: false,
         }
@@ -130,6 +133,12 @@ impl LogReader {
         keys: SegmentKeys,
     ) -> Result<LogReader, StorageError> {
         Ok(LogReader { past_damage: true, ..LogReader::open(disk, dir, keys)? })
+    }
+
+    /// For the log of a cluster's only node, which commits every entry that it has stored.
+    #[must_use]
+    pub(crate) fn including_tail(self, includes_tail: bool) -> LogReader {
+        LogReader { includes_tail, ..self }
     }
 
     /// Compares the end of the log with the node's record of it, since that is the only way to detect a lost last file.
@@ -296,6 +305,7 @@ impl LogReader {
 
     /// Uncommitted entries may have been replaced in the damaged part.
     fn lose_track(&mut self) {
+        self.release_tail();
         self.pending.clear();
         self.lost = true;
     }
@@ -315,7 +325,14 @@ impl LogReader {
     fn pause(&mut self, current: SegmentStream) -> Result<(), StorageError> {
         self.report.bytes += u64::from(current.offset);
         self.current = Some(current);
+        self.release_tail();
         self.release_archived()
+    }
+
+    fn release_tail(&mut self) {
+        if self.includes_tail && self.segment == self.last_segment {
+            self.release(LogIndex::MAX);
+        }
     }
 
     fn open_next(&mut self) -> Result<bool, StorageError> {

@@ -36,6 +36,7 @@ pub struct NodeHistory {
     starting_points: Option<ReplaySnapshots>,
     /// The log that this node is writing, if its newest entries are needed too.
     running: Option<Arc<DurableLog>>,
+    includes_tail: bool,
     /// Where the last range ended, since ranges are requested in order.
     reading: Mutex<Option<Cursor>>,
 }
@@ -54,12 +55,25 @@ type Read = (Vec<PlacedEntry>, Option<Cursor>);
 impl NodeHistory {
     #[must_use]
     pub fn new(disk: Arc<dyn Disk>, dirs: Vec<PathBuf>, keys: SegmentKeys) -> Self {
-        NodeHistory { disk, dirs, keys, starting_points: None, running: None, reading: Mutex::new(None) }
+        NodeHistory {
+            disk,
+            dirs,
+            keys,
+            starting_points: None,
+            running: None,
+            includes_tail: false,
+            reading: Mutex::new(None),
+        }
     }
 
     #[must_use]
     pub fn with_starting_points(self, points: ReplaySnapshots) -> Self {
         NodeHistory { starting_points: Some(points), ..self }
+    }
+
+    /// See [`LogReader::including_tail`].
+    pub(crate) fn including_tail(self, includes_tail: bool) -> Self {
+        NodeHistory { includes_tail, ..self }
     }
 
     #[must_use]
@@ -139,7 +153,8 @@ impl NodeHistory {
         bytes_max: usize,
     ) -> Result<Read, StorageError> {
         let reader = LogReader::open_past_damage(Arc::clone(&self.disk), dir.to_owned(), self.keys.clone())?;
-        Cursor { next: from, reader: reader.with_hint(hint).starting_near(from) }.read_on(bytes_max)
+        let reader = reader.including_tail(self.includes_tail).with_hint(hint).starting_near(from);
+        Cursor { next: from, reader }.read_on(bytes_max)
     }
 
     /// The index of this history's Merkle tree: in the data directory, with a copy in the archive.
@@ -165,7 +180,8 @@ impl NodeHistory {
     /// The same history, for another reader.
     #[must_use]
     pub fn again(&self) -> NodeHistory {
-        let again = NodeHistory::new(Arc::clone(&self.disk), self.dirs.clone(), self.keys.clone());
+        let again = NodeHistory::new(Arc::clone(&self.disk), self.dirs.clone(), self.keys.clone())
+            .including_tail(self.includes_tail);
         NodeHistory { running: self.running.clone(), starting_points: self.starting_points.clone(), ..again }
     }
 

@@ -102,6 +102,11 @@ impl<'a> RestorePlan<'a> {
             others.extend(HistorySource::all_at(path, backup)?);
         }
         others.iter().try_for_each(|source| source.check_readable(Some(config.cluster)))?;
+        // A power cut or damage can lose the record of an acknowledged write's commit. With peers, the entry may have
+        // been replaced instead.
+        if let [only] = &mut Vec::from_iter(others.iter_mut().filter(|it| it.is_data_directory()))[..] {
+            only.includes_tail = backup.history().members.len() == 1;
+        }
         let archives =
             config.retention.iter().flat_map(|retention| node_folders_in(&retention.archive_directory));
         let archives = archives_set_aside(config).into_iter().chain(archives);

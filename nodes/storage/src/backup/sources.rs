@@ -27,6 +27,8 @@ pub(super) struct HistorySource {
     /// Its folders that hold segments.
     dirs: Vec<PathBuf>,
     keys: SegmentKeys,
+    /// Whether its last entries count without a record of their commit.
+    pub includes_tail: bool,
 }
 
 impl HistorySource {
@@ -38,7 +40,12 @@ impl HistorySource {
             files::entries_of(dir).unwrap_or_default().iter().any(|file| segment_number_of(file).is_some())
         };
         let dirs: Vec<_> = dirs.filter(has_segments).collect();
-        (!dirs.is_empty()).then(|| HistorySource { path: path.to_owned(), dirs, keys: keys.clone() })
+        (!dirs.is_empty()).then(|| HistorySource {
+            path: path.to_owned(),
+            dirs,
+            keys: keys.clone(),
+            includes_tail: false,
+        })
     }
 
     /// Like [`HistorySource::at`]; `path` may also hold the archives or the backups of several nodes.
@@ -103,6 +110,7 @@ impl HistorySource {
 
     pub fn history(&self) -> NodeHistory {
         NodeHistory::new(Arc::new(OsDisk), self.dirs.clone(), self.keys.clone())
+            .including_tail(self.includes_tail)
     }
 
     /// Whether this is the same history up to `last`. A log that was restored earlier has other entries at the same indices.
@@ -151,6 +159,10 @@ impl HistorySource {
     /// Empty for an archive.
     pub fn record(&self) -> HistoryRecord {
         self.data().and_then(|data| HistoryRecord::read(&OsDisk, data).ok()).unwrap_or_default()
+    }
+
+    pub fn is_data_directory(&self) -> bool {
+        self.data() == Some(&self.path)
     }
 
     fn data(&self) -> Option<&Path> {

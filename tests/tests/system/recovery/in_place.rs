@@ -1,6 +1,8 @@
 //! What a restore in place keeps: the members, and the security changes that the operator selects.
 
-use super::site::{Shared, Site};
+use super::site::{Shared, Site, sell};
+use events::log::frame::Frame;
+use events::log::segment::{HEADER_BYTES, SealedHeader};
 use nodes_api::MembershipStatus;
 use serde_json::{Value, json};
 use std::fs;
@@ -122,4 +124,34 @@ async fn a_rollback_lists_net_effects_and_repeats_only_the_selected_ones() {
     site.cut_power();
     site.start().await;
     assert_eq!(site.json("retention status")["holds"], json!({}), "it is logged only once");
+}
+
+/// Zeroes the last intact frame of a segment.
+fn damage_last_frame(segment: &std::path::Path) {
+    let mut bytes = fs::read(segment).unwrap();
+    let identity = SealedHeader::parse(&bytes).unwrap().claims().identity;
+    let end_of = |start: &u32| Some(Frame::read(&identity, *start, &bytes[*start as usize..]).ok()?.end());
+    let boundaries = Vec::from_iter(std::iter::successors(Some(HEADER_BYTES as u32), end_of));
+    bytes[boundaries[boundaries.len() - 2] as usize..].fill(0);
+    fs::write(segment, bytes).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_single_node_keeps_an_acknowledged_write_whose_record_of_the_commit_is_damaged() {
+    let (_shared, mut site) = Shared::start(1, &tests::programs()).await;
+    site.json(&site.backup("backups"));
+    let sold = sell(&site.api(), "late").await.unwrap();
+    site.until("the commit is recorded", |all| all[0].applied > sold + 1).await;
+    site.cut_power();
+    let old = site.path("damaged");
+    fs::rename(site.path(&site.data()), &old).unwrap();
+    let files = fs::read_dir(old.join(nodes_storage::LOG_FOLDER)).unwrap().map(|file| file.unwrap().path());
+    let segment = files.max_by_key(|file| nodes_storage::segment_number_of(file)).unwrap();
+    while site.json("log stat --data damaged --keyring cluster/keyring.json")["last"].as_u64() >= Some(sold) {
+        damage_last_frame(&segment);
+    }
+
+    site.restore("--from backups --also damaged");
+    site.start().await;
+    assert!(site.has_sale("late"));
 }
