@@ -114,7 +114,7 @@ pub enum Decline {
     UnknownLicense,
     #[error("the license belongs to another device")]
     LicenseElsewhere,
-    #[error("the license ended")]
+    #[error("the license has ended, or has not started")]
     LicenseEnded,
     #[error("the license already ends later than the requested date")]
     EndsLater,

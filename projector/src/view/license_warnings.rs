@@ -4,7 +4,7 @@ use crate::apply::licensing::v1::request::Request;
 use crate::apply::projector::Projector;
 use crate::features;
 use crate::state::billing::catalog_key;
-use crate::state::ledger::{Fact, Hold, Ledger, LedgerStatus, Period};
+use crate::state::ledger::{Fact, Hold, Ledger, LedgerStatus};
 use crate::state::license::{CodeStatus, LicenseChange, license_id};
 use crate::state::subscription::{ChangeDetail, Subscription, ends_before};
 use events::ids::{CodeDigest, LicenseId};
@@ -43,7 +43,8 @@ impl Projector {
 
     /// A period that starts after an explicit plan change replaces it.
     fn plan_warning(&self, license: &LicenseId, name: &str, starts: Timestamp) -> Option<String> {
-        let ledger = self.state.ledger(self.state.license_by_id(license)?);
+        let at = self.state.license_by_id(license)?;
+        let ledger = self.state.ledger(at);
         let named = ledger
             .periods()
             .filter(|it| !it.is_refunded)
@@ -61,21 +62,22 @@ impl Projector {
                 )
             }),
         };
-        joined([self.downgrade_warning(&ledger, name, starts.max(self.state.stamp)), reverted])
+        joined([self.downgrade_warning(at, &ledger, name, starts.max(self.state.stamp)), reverted])
     }
 
     /// Names the paid time during which a plan change removes entitlements.
-    fn downgrade_warning(&self, ledger: &Ledger, name: &str, starts: Timestamp) -> Option<String> {
-        let kept = &self.state.catalog_plan(name)?.entitlements;
-        let covering = |it: &Period<'_>| !it.is_refunded && it.starts <= starts && it.until > End::At(starts);
-        ledger.periods().filter(covering).find_map(|period| {
-            let paid = self.state.catalog_plan(period.terms.plan.as_ref()?)?;
-            let lost = paid.entitlements.iter().filter(|it| !kept.contains(it));
-            let lost = Vec::from_iter(lost.map(String::as_str)).join(", ");
-            let until = period.until.time().map_or("on".to_owned(), |until| format!("until {until}"));
-            (!lost.is_empty()).then(|| {
-                format!("the time from {starts} {until} is paid for {}, but loses: {lost}", paid.name)
-            })
+    fn downgrade_warning(&self, at: u32, ledger: &Ledger, name: &str, starts: Timestamp) -> Option<String> {
+        let state = &self.state;
+        let license = state.licenses.get(at)?;
+        let until = ledger.status(starts).ends?.time().filter(|until| *until > starts)?;
+        let choice = state.plan_context(license.subscription.plan).choice;
+        let (paid, mut lost) = state.deciding_plan(license, choice, ledger, starts)?;
+        let kept = state.catalog_plan(name).filter(|_| catalog_key(paid) != catalog_key(name))?;
+        lost.retain(|it| {
+            !kept.entitlements.contains(it) && !state.add_ons_in(license.subscription.plan).contains(it)
+        });
+        (!lost.is_empty()).then(|| {
+            format!("the license is paid until {until}, and from {starts} it loses: {}", lost.join(", "))
         })
     }
 

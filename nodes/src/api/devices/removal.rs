@@ -6,7 +6,7 @@ use crate::api::http::extract::Write;
 use crate::api::http::freshness;
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::writes::write::{author, author_and_reason, commit, words};
-use crate::api::writes::write_guard::amend_impact;
+use crate::api::writes::write_guard::with_warning;
 use axum::Json;
 use events::vocabulary::retention::ReferenceKey;
 use events::vocabulary::{CustomerErased, DeviceRetired};
@@ -28,8 +28,7 @@ pub(in crate::api) async fn retire(
         format!("devices that are unknown or have paid time left will be refused, such as {first}")
     });
     let done = for_each_device(&state, key, body.devices, event, None).await;
-    let mut done =
-        done.map_err(|it| amend_impact(&state, it, |impact| impact.warning.clone_from(&warning)))?;
+    let mut done = done.map_err(|it| with_warning(&state, it, &warning))?;
     let licensed = Some(Refused::declined(projector::Decline::DeviceLicensed).0.reason);
     for device in done.devices.iter_mut().filter(|device| device.reason == licensed) {
         device.refused = Some(

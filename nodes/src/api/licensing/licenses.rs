@@ -11,6 +11,7 @@ use crate::api::writes::levels::all_know;
 use crate::api::writes::rows::commit_rows;
 use crate::api::writes::write;
 use crate::api::writes::write::{author_and_reason, commit_unless_changed, commit_with};
+use crate::api::writes::write_guard::with_warning;
 use axum::Json;
 use events::ids::LicenseId;
 use events::time::{DAY_MILLIS, Timestamp};
@@ -63,6 +64,7 @@ pub(in crate::api) async fn renew(
         state.read(|projector| projector.license_warning(&event)),
     ]);
     let done = commit_unless_changed(&state, key, (WriteSubject::License(license), since), event).await;
+    let done = done.map_err(|refused| with_warning(&state, refused, &warning));
     // Leave this check to the projector, since a retry may specify a time that has passed in the meantime.
     let Json(done) = done.map_err(|refused| match refused.is(Decline::Malformed) {
         true => Refused::out_of_bounds(format!(
@@ -266,7 +268,8 @@ async fn take_away(
     let recall = Event::from(recall);
     let recalled = all_know(state, recall.level());
     let warning = warning(state, &event);
-    let done = commit_with(state, key, event, recalled.then_some(recall)).await?;
+    let done = commit_with(state, key, event, recalled.then_some(recall)).await;
+    let done = done.map_err(|refused| with_warning(state, refused, &warning))?;
     let license = read(state, &license)?;
     let token = state.read(|projector| {
         let recall = |order: &&Command| order.directive.kind == OperationKind::SuspendLicense;
@@ -294,7 +297,8 @@ pub(in crate::api) async fn commit(
 ) -> ApiResult<LicenseDone> {
     let event = translated(state, event);
     let warning = warning(state, &event);
-    let done = write::commit(state, key, event).await;
+    let done =
+        write::commit(state, key, event).await.map_err(|refused| with_warning(state, refused, &warning));
     let Json(done) = done.map_err(|refused| refused.with_advice(Decline::DeviceLicensed, KEEP_PAID_TIME))?;
     Ok(Json(LicenseDone { warning, ..answer(state, license, done)?.0 }))
 }

@@ -9,7 +9,7 @@ use crate::api::http::extract::{QueryParams, Write};
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::http::{freshness, unknown_names};
 use crate::api::writes::write::{author_and_reason, commit, done, propose};
-use crate::api::writes::write_guard::amend_impact;
+use crate::api::writes::write_guard::with_warning;
 use axum::Json;
 use events::ids::{CodeDigest, LicenseId};
 use events::limits::{CODES_PER_EVENT_MAX, CODES_PER_ISSUE_MAX};
@@ -109,8 +109,7 @@ pub(in crate::api) async fn void(
     let warning = joined([refund_warning(&foreign, &converted), joined([kept, lost])]);
     let proposed = propose(&state, key, events).await;
     // Include the warning in dry runs and confirmation prompts too, before the paid time is lost.
-    let (index, outcomes) = proposed
-        .map_err(|refused| amend_impact(&state, refused, |impact| impact.warning.clone_from(&warning)))?;
+    let (index, outcomes) = proposed.map_err(|refused| with_warning(&state, refused, &warning))?;
     let mut answer = SaleDone { index, duplicate: true, codes: 0, licenses: 0, top_ups, warning };
     for outcome in &outcomes {
         answer.duplicate &= done(index, outcome)?.duplicate;

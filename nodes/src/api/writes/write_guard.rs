@@ -117,6 +117,11 @@ pub(in crate::api) fn amend_impact(
     refused
 }
 
+/// Adds the write's warning to its dry run, and to a request for confirmation.
+pub(in crate::api) fn with_warning(state: &ApiState, refused: Refused, warning: &Option<String>) -> Refused {
+    amend_impact(state, refused, |impact| impact.warning.clone_from(warning))
+}
+
 /// Fails unless the confirmed count covers the impact, and is at least `least`. The fleet changes while a user types,
 /// so the impact may exceed the count by 2%.
 pub(in crate::api) fn require_number(state: &ApiState, impact: &Impact, least: u32) -> Result<(), Refused> {

@@ -7,7 +7,7 @@ mod periods;
 mod status;
 
 pub(crate) use holds::{Hold, HoldId};
-pub(crate) use periods::{Period, PeriodTerms, RENEWAL_PREFIX, is_import};
+pub(crate) use periods::{PeriodTerms, RENEWAL_PREFIX, is_import};
 pub(crate) use status::LedgerStatus;
 
 use events::ids::LogIndex;

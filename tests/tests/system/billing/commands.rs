@@ -89,8 +89,28 @@ async fn a_downgrade_within_a_paid_period_warns_whichever_is_entered_first() {
             let run = |command: &str| business.json(&format!("license {command} --reason test {id}"));
             run("pay --reference trial --until 2d");
             run(first);
-            let warning = run(second)["warning"].to_string();
-            assert_eq!(warning.contains("football"), loses, "{first}, then {second}: {warning}");
+            for command in [format!("{second} --dry-run"), second.to_string()] {
+                let warning = run(&command)["warning"].to_string();
+                assert_eq!(warning.contains("football"), loses, "{first}, then {command}: {warning}");
+            }
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_downgrade_warns_of_time_that_a_pause_has_saved_of_a_payment_without_a_plan() {
+    let business = Business::start(&tests::programs().agent).await;
+    let day = |days: u64| now().plus_millis(days * DAY_MILLIS);
+    let created = business.json("license create --reference S-1 --customer C-1 --plan sports --reason new");
+    let id = created["license"]["license"].as_str().unwrap();
+    let run = |command: &str| business.json(&format!("license {command} --reason test"));
+    run(&format!("pay {id} --reference first --until {}", day(30)));
+    let warns = || {
+        run(&format!("set {id} --plan basic --on {} --dry-run", day(31)))["warning"]
+            .to_string()
+            .contains("football")
+    };
+    assert!(!warns());
+    run(&format!("hold {id} pause --from {} --for 14d", day(10)));
+    assert!(warns());
 }
