@@ -201,12 +201,13 @@ fn the_grace_period_that_is_shown_allows_for_a_scheduled_plan_change() {
         let (mut world, terminal) = imported();
         world.accept(signed!(GracePeriodSet { name: "movies".into(), grace_seconds: 14 * 86_400 }));
         let license = details(&world).license;
-        let starts = day(&world, starts);
+        let paid_until = details(&world).term.ends.unwrap().as_millis();
+        let [starts, end] =
+            [starts, ends].map(|day| Timestamp::from_millis(paid_until + day * DAY - 30 * DAY));
         world.accept(signed!(PlanChanged { license, name: plan.into(), entitlements: Vec::new(), starts }));
         let term = details(&world).term;
-        assert_eq!(term.grace_until.or(term.ends), Some(day(&world, ends)), "{plan} from {starts}");
+        assert_eq!(term.grace_until.or(term.ends), Some(end), "{plan} from {starts}");
         assert_eq!(world.fold.license(&license).unwrap().grace_until, term.grace_until);
-        let end = day(&world, ends);
         // A real cluster has log entries in between.
         while world.now().plus_millis(DAY) < end {
             world.wait(DAY / 2);
