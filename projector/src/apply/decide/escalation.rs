@@ -86,7 +86,14 @@ impl Step<'_> {
         let is_unsafe = |rung: &EscalationStep| {
             may_be_framed && rung.kind != OperationKind::Notify && rung.approvals == 0
         };
-        let mut steps = policy.ladder.iter().enumerate().skip(from);
+        // A copy can answer any challenge, which would reopen what support has decided.
+        let is_confirmed = self.state.slot_of_subject(&key.0).is_some_and(|slot| {
+            self.state.open_clone(slot) == Some(flag)
+                && self.state.confirmed_owner(slot).is_some()
+                && self.state.is_settled(slot)
+        });
+        let steps = policy.ladder.iter().enumerate().skip(from);
+        let mut steps = steps.filter(|(_, rung)| !is_confirmed || rung.kind != OperationKind::Challenge);
         let Some((at, _)) = steps.find(|(_, rung)| !is_unsafe(rung) && self.may_enter(&key.0, rung)) else {
             let left_out = policy.ladder.get(from..).unwrap_or_default();
             if left_out.iter().any(|rung| is_unsafe(rung) || self.needs_person(&key.0, rung))
