@@ -404,3 +404,29 @@ fn operators_can_decide_for_the_other_holder() {
         holders.iter().map(|holder| (holder.source.clone(), holder.proven.len() > 1)).collect();
     assert_eq!(proven, [(Some(honest.source.clone()), true), (Some(copy.source.clone()), false)]);
 }
+
+#[test]
+fn an_abandoned_session_that_the_code_opened_proves_nothing_for_a_copy() {
+    let (mut world, mut honest) = asking(ANSWERS_CHALLENGES);
+    let mut first = be_cloned(&mut world, &mut honest);
+    world.obey_wants();
+    both_speak(&mut world, &mut honest, &mut first, 1);
+    honest.activate(&mut world, code(1));
+    both_speak(&mut world, &mut honest, &mut first, 2);
+    world.obey_wants();
+    world.wait(2 * DAY);
+    assert_eq!(world.flags(), []);
+
+    honest.activate(&mut world, code(1));
+    assert_eq!(honest.beat(&mut world), COMMITTED);
+    let entropy = honest.entropy + 900_000;
+    let mut copy = Terminal { source: source("garage-9"), entropy, ..honest.clone() };
+    for terminal in [&mut honest, &mut copy] {
+        assert!(terminal.resume(&mut world));
+        assert_eq!(terminal.beat(&mut world), COMMITTED);
+    }
+    assert!(honest.resume(&mut world));
+    world.obey_wants();
+    both_speak(&mut world, &mut honest, &mut copy, 1);
+    assert_eq!([asks(&world, &honest), asks(&world, &copy)], [Factors::CODE; 2]);
+}

@@ -116,10 +116,15 @@ impl WorkingState {
 }
 
 /// Whether the terminal in the row is the only one that continues the session opened by the license's code. A copy of
-/// its flash would continue that session too.
-fn brought_code(record: &Record) -> bool {
-    let coded = record.incidents.contest.coded;
-    record.session.has_branch(coded) && record.sessions().filter(|other| other.has_branch(coded)).count() == 1
+/// its flash would continue that session too. The row also keeps superseded epochs, whichever terminal is in it, so with
+/// `is_strict` they do not count against a rival.
+fn brought_code(record: &Record, is_strict: bool) -> bool {
+    let (session, contest) = (&record.session, &record.incidents.contest);
+    let is_live =
+        session.current.iter().chain(session.pending.iter()).any(|link| link.branch == contest.coded);
+    session.has_branch(contest.coded)
+        && (is_live || !is_strict || contest.holders.is_empty())
+        && record.sessions().filter(|other| other.has_branch(contest.coded)).count() == 1
 }
 
 impl Step<'_> {
@@ -201,8 +206,9 @@ impl Step<'_> {
 
     pub(crate) fn require_proof(&mut self, slot: Slot, factors: Factors) {
         self.challenge_changed(slot);
+        let is_strict = self.state.has_level(features::LASTING_OWNERS);
         let Some(record) = self.state.records.get_mut(slot) else { return };
-        let proven = if brought_code(record) { Factors::CODE } else { Factors::NONE };
+        let proven = if brought_code(record, is_strict) { Factors::CODE } else { Factors::NONE };
         record.incidents.contest.proof = Proof { proven, ..Proof::asks(factors) };
     }
 

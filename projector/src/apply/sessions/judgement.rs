@@ -9,7 +9,7 @@ use crate::state::row::{HeardHeader, Row, marks};
 use crate::state::session::{EpochState, Link, Session, SupersededEpoch};
 use crate::state::window::SequenceStatus;
 use crate::vocabulary::subject::FlagSubject;
-use events::ids::{BootId, CodeDigest, Epoch, Generation, Slot};
+use events::ids::{BootId, CodeDigest, Epoch, Generation, LogIndex, Slot};
 use events::limits::{EPOCH_CLAIM_JUMP_MAX, REACTIVATIONS_MAX, REKEY_REST_MILLIS};
 use events::time::Timestamp;
 use events::vocabulary::rejection::RejectionReason;
@@ -144,12 +144,22 @@ impl WorkingState {
             None => self.rekey_cooldown_end(slot).is_some(),
             Some(_) => {
                 // Compared by branch, since a resume after a re-key forgets the re-key's epoch but not its branch.
-                let again = |link: &&Link| link.root != 0 && is_recent(link.granted_at);
+                let again = |link: &&Link| {
+                    link.root != 0 && is_recent(link.granted_at) && !self.predates_cooldown(link.root)
+                };
                 let roots = record.session.all().map(EpochState::link).filter(again).map(|link| link.root);
                 roots.collect::<BTreeSet<_>>().len() >= REACTIVATIONS_MAX
             }
         };
         if rests { Err(RejectionReason::RateExceeded) } else { Ok(()) }
+    }
+
+    /// Whether an activation is certainly older than one cooldown. A later resume of its session must not make it count
+    /// again. The margin covers the error of the log times.
+    fn predates_cooldown(&self, activation: LogIndex) -> bool {
+        let end =
+            self.additions.log_times.of(activation).map(|at| at.plus_millis(REKEY_REST_MILLIS * 31 / 30));
+        self.has_level(crate::features::LASTING_OWNERS) && end.is_some_and(|end| end <= self.stamp)
     }
 
     /// A device that shows no sign of a copy may re-key as often as the session keeps superseded epochs.
