@@ -7,6 +7,7 @@ use super::client::Role;
 use super::search::Search;
 
 const CLONE: Action = CloneTerminal { owner_reboots: false, review: Review::Keep };
+const CLONE_AT_REBOOT: Action = CloneTerminal { owner_reboots: true, review: Review::Keep };
 
 pub fn steps(actions: &[Action]) -> Vec<Step> {
     actions.iter().map(|action| Step(0, Role::Usual, *action)).collect()
@@ -44,6 +45,10 @@ fn defects_that_the_model_has_found_stay_fixed() {
         &[Subscribe(30), SetGrace(30), Pause(V2, 10), PayMany(1), Wait(410), Wait(12), Wait(12)],
         &[Buy(30), Pause(V1, 10), Cancel(V2, 0), Renew(30)],
         &[StartAtLevel(13), Buy(30), Pause(V1, 10), Cancel(V2, 0), Card(V1)],
+        &[Buy(30), LoseWrites, Reset, Suspend, Reset],
+        &[Buy(30), Suspend, Resume, CLONE],
+        &[Subscribe(365), CloneTerminal { owner_reboots: true, review: Review::Reject }, Wait(35), Chore(1)],
+        &[Buy(365), CLONE_AT_REBOOT, Wait(35), Reissue, CLONE_AT_REBOOT],
     ];
     assert_promises_kept(sequences);
 }

@@ -10,6 +10,7 @@ use super::simulated::Simulated;
 use events::keyring::rotation::KeyList;
 use events::log::horizon::Horizon;
 use events::log::merkle::{Frontier, TreeHash};
+use events::vocabulary::shared::Legitimacy;
 use events::vocabulary::{HorizonAdvanced, KeyringChanged, LevelRaised, SegmentBoundary};
 use nodes::api::ApiDeps;
 use nodes::leader::rewrap::Rewrapper;
@@ -57,7 +58,10 @@ impl World<'_> {
             RaiseLevel => self.raise_level().map(|()| self.repeat_after_restore(step)),
             _ => self.assist(action).map(|()| self.repeat_after_restore(step)),
         };
-        was_taken(outcome)?;
+        // Ending a suspension is a decision in the device's favor.
+        if was_taken(outcome)? && matches!(action, Resume | Undo | SuspendMany(..)) {
+            self.cluster.lenient_until = self.cluster.now() + 61 * MINUTE;
+        }
         self.cluster.pass(1);
         match action {
             Wait(_) | Restore | RaiseLevel => {
@@ -133,14 +137,14 @@ impl World<'_> {
     fn reset(&mut self, terminal: usize) -> Outcome {
         self.watch(false)?;
         let device = self.cluster.fleet.device(terminal);
+        let is_suspect = self.cluster.fleet.projector().read(|projector| {
+            let device = projector.device(projector.slot_of(&device).unwrap()).unwrap();
+            device.is_contested() || device.legitimacy() == Legitimacy::Suspect
+        });
         // The manual promises two resets in a row to a legitimate device that shows no sign of a copy.
         let may_burst = self.books.level >= 14
             && self.books.devices[terminal].is_free(self.cluster.now())
-            && !self
-                .cluster
-                .fleet
-                .projector()
-                .read(|it| it.device(it.slot_of(&device).unwrap()).unwrap().is_contested())
+            && !is_suspect
             && self.cluster.resets < 2;
         self.cluster.resets = if may_burst { self.cluster.resets + 1 } else { 1 };
         if !may_burst {
