@@ -131,7 +131,7 @@ impl<C: Cluster> Model<C> {
                 self.corrected_at_level_14(license.open_holds(now).any(|hold| hold.is_v1_pause()))?;
                 let may_undo = self.corrected_at_level_14(license.paid_again_at(now).is_some()).is_ok();
                 license.restart(now);
-                license.set_end(now, expires);
+                license.renew(now, expires);
                 license.add_invoice(None, now, now..expires, self.books.level >= 13);
                 Promise::PaidTime
                     .needs(self.change(V1, "renew", json!({ "expires": expires })))

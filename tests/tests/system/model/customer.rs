@@ -225,6 +225,15 @@ impl License {
         self.holds.iter_mut().for_each(|hold| hold.keeps_paid_time = false);
     }
 
+    /// Like [`License::set_end`]. If nothing would have moved that end, a pause after it still saves later payments.
+    pub fn renew(&mut self, now: u64, end: u64) {
+        self.add_goodwill(now, now..end);
+        let is_unmoved = self.paid_until(now) == end;
+        let later = Vec::from_iter(self.holds.extract_if(.., |hold| is_unmoved && hold.time.start >= end));
+        self.set_end(now, end);
+        self.holds.extend(later);
+    }
+
     /// A renewal or a top-up of API version 1 withdraws a cancellation, and restarts an ended license without the
     /// suspension and the pause of that version.
     pub fn restart(&mut self, now: u64) {
