@@ -6,6 +6,7 @@
 //! An archive directory is read like a log. Its manifest determines which entries of the last segment were committed.
 //! Each file must match its manifest line, and contain the history that the line describes.
 
+mod end_check;
 mod manifest_check;
 mod seek;
 
@@ -15,7 +16,6 @@ pub use seek::EntryLocation;
 use super::disk::Disk;
 use super::error::{CorruptionKind, StorageError};
 use super::files::{length_of, open_if_there};
-use super::newest_segment::NewestSegment;
 use super::retention::{Manifest, RetiredSegments};
 use super::segment_file::{Owner, SegmentFile, numbers_of_segments, segment_number_of, segment_path};
 use super::stream::{SegmentStream, StreamItem};
@@ -216,47 +216,6 @@ impl LogReader {
         }
         self.ended = false;
         Ok(())
-    }
-
-    fn check_end(&mut self) -> Result<(), StorageError> {
-        if !std::mem::take(&mut self.checks_end) || self.owner.cluster.is_none() {
-            return Ok(());
-        }
-        let mut newest = NewestSegment::examine(&*self.disk, &self.dir, &self.owner)?;
-        while let Some(said) = newest {
-            let Some(damage) = self.contradiction(&said) else { return Ok(()) };
-            // The node may be writing both files right now, and it writes this one first.
-            newest = NewestSegment::examine(&*self.disk, &self.dir, &self.owner)?;
-            if newest == Some(said) {
-                return Err(damage);
-            }
-        }
-        Ok(())
-    }
-
-    /// The damage that this record reveals, if any.
-    fn contradiction(&self, said: &NewestSegment) -> Option<StorageError> {
-        if said.segment < self.segment {
-            return None;
-        }
-        let path = segment_path(&self.dir, said.segment);
-        let Ok((file, header)) = SegmentFile::open_path(&*self.disk, &path, said.segment, &self.owner) else {
-            return Some(StorageError::corrupt(&path, 0, CorruptionKind::Missing));
-        };
-        if let Err(what) = said.check(&header) {
-            return Some(StorageError::corrupt(&path, 0, what));
-        }
-        let found = file.length().ok()?;
-        let lacks = said.lacks(said.segment, found);
-        let what = CorruptionKind::Length { expected: found + lacks, found };
-        (lacks > 0).then(|| StorageError::corrupt(&path, found, what))
-    }
-
-    /// Whether the node closed this segment at its present length. Then damage at its end is no torn tail.
-    fn was_closed(&self, current: &SegmentStream) -> bool {
-        let end = (self.segment, Some(u64::from(current.offset) + current.bytes_left()));
-        let newest = || NewestSegment::examine(&*self.disk, &self.dir, &self.owner).ok().flatten();
-        self.checks_end && newest().is_some_and(|newest| (newest.segment, newest.closed_at) == end)
     }
 
     /// Takes one step; `false` at the end of the log.
