@@ -154,7 +154,9 @@ impl Refused {
                 "check the id: `muster license statement --device …`; a license without a device needs the console or /v2/licenses"
             }
             Decline::LicenseElsewhere => "check which device has it: `muster license statement …`",
-            Decline::LicenseEnded => "renew it first: `muster license pay …`",
+            Decline::LicenseEnded => {
+                "if it has ended, renew it first: `muster license pay …`. To choose the plan of a later period, name it in that period's payment"
+            }
             Decline::EndsLater => {
                 "specify an end date that is not before the current one, or cancel the license"
             }

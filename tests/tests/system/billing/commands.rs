@@ -114,3 +114,18 @@ async fn a_downgrade_warns_of_time_that_a_pause_has_saved_of_a_payment_without_a
     run(&format!("hold {id} pause --from {} --for 14d", day(10)));
     assert!(warns());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plan_change_that_shortens_the_grace_period_names_the_end_that_it_replaces() {
+    let business = Business::start(&tests::programs().agent).await;
+    let today = now();
+    let day = |days: u64| today.plus_millis(days * DAY_MILLIS);
+    business.json("plan set tolerant --entitlement tv --grace 7d --reason new");
+    let created = business.json("license create --reference S-1 --customer C-1 --plan tolerant --reason new");
+    let id = created["license"]["license"].as_str().unwrap();
+    let run = |command: &str| business.json(&format!("license {command} --reason test {id}"));
+    run(&format!("pay --reference first --until {}", day(30)));
+    let changed = run(&format!("set --plan basic --on {}", day(33)));
+    assert_eq!(changed["license"]["grace_until"], day(33).as_millis());
+    assert!(changed["warning"].to_string().contains(&day(37).to_string()), "{changed}");
+}
