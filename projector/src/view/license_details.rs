@@ -317,9 +317,7 @@ impl Projector {
             credit_seconds: status.credit_millis / 1_000,
             cancels_at: status.cancelled_at,
             cancels_at_period_end: ledger.cancels_at_period_end(),
-            grace_until: self.state.licenses.get(at).and_then(|license| {
-                self.state.expected_grace(license, || ledger.clone(), status.grace_until)
-            }),
+            grace_until: status.grace_until,
         }
     }
 

@@ -62,7 +62,25 @@ impl Projector {
                 )
             }),
         };
-        joined([self.downgrade_warning(at, &ledger, name, starts.max(self.state.stamp)), reverted])
+        let starts = starts.max(self.state.stamp);
+        joined([
+            self.downgrade_warning(at, &ledger, name, starts),
+            self.grace_warning(at, &ledger, name, starts),
+            reverted,
+        ])
+    }
+
+    fn grace_warning(&self, at: u32, ledger: &Ledger, name: &str, starts: Timestamp) -> Option<String> {
+        let state = &self.state;
+        let before = state.status_with(at, ledger).grace_until?;
+        let changed =
+            state.status_with_plans(at, ledger, Some((name, starts)), |plan| state.grace_seconds(plan));
+        let after = changed.service_ends()?.time()?.max(state.stamp);
+        (after < before).then(|| {
+            format!(
+                "this shortens the grace period: without a payment, service ends {after} instead of {before}"
+            )
+        })
     }
 
     /// Names the paid time during which a plan change removes entitlements.
@@ -404,6 +422,6 @@ fn named_holds(verb: &str, holds: &[Hold]) -> Option<String> {
     (!holds.is_empty()).then(|| format!("{verb} {}", Vec::from_iter(names).join(", and ")))
 }
 
-fn joined(warnings: [Option<String>; 2]) -> Option<String> {
+fn joined(warnings: impl IntoIterator<Item = Option<String>>) -> Option<String> {
     warnings.into_iter().flatten().reduce(|first, second| format!("{first}; {second}"))
 }

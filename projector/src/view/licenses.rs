@@ -27,11 +27,7 @@ impl Projector {
             created: license.created,
             created_at: license.created_at,
             expires: license.expires,
-            grace_until: self.state.expected_grace(
-                license,
-                || self.state.ledger(at),
-                Some(license.grace_until).filter(|until| *until != Timestamp::ZERO),
-            ),
+            grace_until: Some(license.grace_until).filter(|until| *until != Timestamp::ZERO),
             leases: license.leases,
             moves: self.state.changes_of(at).map(Into::into).chain(self.unstored_change(at)).collect(),
             reference: self.state.references.get(license.code).map(ToOwned::to_owned),

@@ -6,7 +6,7 @@ use crate::terminal::Terminal;
 use crate::world::{DAY, HOUR, World};
 use events::ids::LicenseId;
 use events::time::Timestamp;
-use events::vocabulary::billing::{End, HoldName, LedgerChange, ServicePeriod};
+use events::vocabulary::billing::{End, HoldName, LedgerChange, PlanSelection, ServicePeriod};
 use events::vocabulary::*;
 use projector::{Decline, Outcome};
 
@@ -25,6 +25,11 @@ fn imported() -> (World, Terminal) {
     world.accept(signed!(GracePeriodSet { name: "basic".into(), grace_seconds: 7 * 86_400 }));
     world.accept(LicenseCreated { paid_until: Some(End::At(day(&world, 30))), ..sale(&terminal) });
     (world, terminal)
+}
+
+/// The date that support staff and the terminal see.
+fn service_end(world: &World, terminal: &Terminal) -> Option<Timestamp> {
+    world.fold.device(terminal.slot).unwrap().service().until
 }
 
 fn invoice(plan: &str, starts: Timestamp, until: Timestamp) -> LedgerChanged {
@@ -208,6 +213,7 @@ fn the_grace_period_that_is_shown_allows_for_a_scheduled_plan_change() {
         let term = details(&world).term;
         assert_eq!(term.grace_until.or(term.ends), Some(end), "{plan} from {starts}");
         assert_eq!(world.fold.license(&license).unwrap().grace_until, term.grace_until);
+        assert_eq!(service_end(&world, &terminal), Some(end), "{plan} from {starts}");
         // A real cluster has log entries in between.
         while world.now().plus_millis(DAY) < end {
             world.wait(DAY / 2);
@@ -217,4 +223,34 @@ fn the_grace_period_that_is_shown_allows_for_a_scheduled_plan_change() {
         world.wait(2 * HOUR);
         assert!(!may_play(&world, &terminal), "{plan} from {starts}");
     }
+}
+
+#[test]
+fn the_end_of_service_follows_an_edit_and_an_undo_of_the_scheduled_plan() {
+    let (mut world, terminal) = imported();
+    let license = details(&world).license;
+    let starts = details(&world).term.ends.unwrap();
+    world.accept(signed!(PlanChanged { license, name: "mini".into(), entitlements: Vec::new(), starts }));
+    let change = world.fold.applied();
+    world.accept(signed!(GracePeriodSet { name: "mini".into(), grace_seconds: 2 * 86_400 }));
+    assert_eq!(service_end(&world, &terminal), Some(starts.plus_millis(2 * DAY)));
+    world.accept(by_shop(LedgerChange::Undo { change }));
+    assert_eq!(service_end(&world, &terminal), Some(starts.plus_millis(7 * DAY)));
+}
+
+#[test]
+fn setting_the_plan_back_restores_a_grace_period_that_a_scheduled_plan_has_ended() {
+    let (mut world, terminal) = imported();
+    let license = details(&world).license;
+    let select = |name: &str, starts| {
+        let selection = PlanSelection::Plan { name: name.into(), entitlements: Vec::new(), starts };
+        signed!(PlanSelected { license, selection })
+    };
+    world.accept(select("mini", Some(day(&world, 31))));
+    for _ in 0..64 {
+        world.wait(DAY / 2);
+    }
+    assert!(!may_play(&world, &terminal));
+    world.accept(select("basic", None));
+    assert!(may_play(&world, &terminal));
 }

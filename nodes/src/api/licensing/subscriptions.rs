@@ -25,18 +25,10 @@ pub(in crate::api) async fn change_plan(
     let (name, entitlements) = codes::plan_for_change(&state, &license, body.name, body.entitlements)?;
     let starts = body.starts.unwrap_or_default();
     let event = PlanChanged { license, name, entitlements, starts, by, reason };
-    let grace_before = state.read(|projector| projector.license(&license)?.grace_until);
     let Json(done) = commit(&state, key, license, event.into()).await?;
-    let paid_until = done.license.expires;
-    let [before, after] = [grace_before, done.license.grace_until].map(|grace| grace.unwrap_or(paid_until));
-    let warning = if after < before {
-        Some(format!(
-            "this shortens the grace period: without a payment, service ends {after} instead of {before}"
-        ))
-    } else {
-        (after != Timestamp::ZERO && after <= starts)
-            .then(|| format!("the license ends {after}, so the plan starts only if it is renewed"))
-    };
+    let end = done.license.grace_until.unwrap_or(done.license.expires);
+    let warning = (end != Timestamp::ZERO && end <= starts)
+        .then(|| format!("the license ends {end}, so the plan starts only if it is renewed"));
     Ok(Json(LicenseDone { warning: joined([warning, done.warning.clone()]), ..done }))
 }
 

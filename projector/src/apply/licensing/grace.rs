@@ -12,29 +12,38 @@ use events::vocabulary::GracePeriodSet;
 use events::vocabulary::billing::End;
 
 impl WorkingState {
-    /// The present status of a license that has this ledger, with the grace period of its plan.
+    /// The present status of a license that has this ledger, with its grace period.
     pub(crate) fn status_with(&self, at: u32, ledger: &Ledger) -> LedgerStatus {
-        let due = self.plan_due(at, ledger);
-        let plan = due.as_ref().map(|due| &due.plan).or_else(|| self.plan_of(self.licenses.get(at)?));
-        ledger.status_with_grace(self.stamp, plan.map_or(0, |plan| self.grace_seconds(&plan.name)))
+        self.status_with_plans(at, ledger, self.scheduled_plan(at), |plan| self.grace_seconds(plan))
     }
 
-    /// The end of the grace period once a scheduled plan change has taken effect. `present` is its end without that change.
-    pub(crate) fn expected_grace(
+    fn scheduled_plan(&self, at: u32) -> Option<(&str, Timestamp)> {
+        let (plan, starts) = self.plan_in(self.licenses.get(at)?.subscription.next_plan)?;
+        Some((&plan.name, starts))
+    }
+
+    /// The grace period is that of the present plan until `next_plan` starts, and then that of `next_plan`.
+    pub(crate) fn status_with_plans(
         &self,
-        license: &License,
-        ledger: impl FnOnce() -> Ledger,
-        present: Option<Timestamp>,
-    ) -> Option<Timestamp> {
-        let Some((next, starts)) = self.plan_in(license.subscription.next_plan) else { return present };
-        let changed = ledger().status_with_grace(self.stamp, self.grace_seconds(&next.name));
-        if Some(End::At(starts)) <= changed.ends {
-            return changed.grace_until;
+        at: u32,
+        ledger: &Ledger,
+        next_plan: Option<(&str, Timestamp)>,
+        grace_seconds: impl Fn(&str) -> u32,
+    ) -> LedgerStatus {
+        let due = self.plan_due(at, ledger);
+        let plan = due.as_ref().map(|due| &due.plan).or_else(|| self.plan_of(self.licenses.get(at)?));
+        let present = ledger.status_with_grace(self.stamp, plan.map_or(0, |plan| grace_seconds(&plan.name)));
+        let next_plan = next_plan.filter(|(_, starts)| Some(End::At(*starts)) <= present.service_ends());
+        let Some((name, starts)) = next_plan else { return present };
+        let changed = ledger.status_with_grace(self.stamp, grace_seconds(name));
+        if starts <= self.stamp || Some(End::At(starts)) <= changed.service_ends() {
+            return changed;
         }
-        // The change falls into the present grace period, or after it.
-        present.map(
-            |until| if starts < until { changed.grace_until.unwrap_or(starts).max(starts) } else { until },
-        )
+        LedgerStatus {
+            grace_until: Some(starts),
+            next_change: present.next_change.min(Some(starts)),
+            ..present
+        }
     }
 
     /// The licenses whose service ends at another time after this event, with their new status. It reads every license.
@@ -42,9 +51,17 @@ impl WorkingState {
         &'a self,
         event: &'a GracePeriodSet,
     ) -> impl Iterator<Item = (u32, &'a License, LedgerStatus)> {
+        let is_changed = |plan: &str| plan.trim().eq_ignore_ascii_case(event.name.trim());
+        let grace_seconds =
+            move |plan: &str| if is_changed(plan) { event.grace_seconds } else { self.grace_seconds(plan) };
         self.licenses.numbered().filter_map(move |(at, license)| {
-            self.plan_of(license).filter(|plan| plan.name.trim().eq_ignore_ascii_case(event.name.trim()))?;
-            let status = self.stored_ledger(at)?.status_with_grace(self.stamp, event.grace_seconds);
+            let next_plan = self.scheduled_plan(at);
+            if !is_changed(&self.plan_of(license)?.name)
+                && !next_plan.is_some_and(|(name, _)| is_changed(name))
+            {
+                return None;
+            }
+            let status = self.status_with_plans(at, &self.stored_ledger(at)?, next_plan, grace_seconds);
             (status.grace_until.unwrap_or_default() != license.grace_until).then_some((at, license, status))
         })
     }
