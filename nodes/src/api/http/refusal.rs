@@ -155,7 +155,7 @@ impl Refused {
             }
             Decline::LicenseElsewhere => "check which device has it: `muster license statement …`",
             Decline::LicenseEnded => {
-                "if it has ended, renew it first: `muster license pay …`. To choose the plan of a later period, name it in that period's payment"
+                "renew it first: `muster license pay …`. To change only its plan, use `muster license set …`"
             }
             Decline::EndsLater => {
                 "specify an end date that is not before the current one, or cancel the license"

@@ -125,7 +125,20 @@ async fn a_plan_change_that_shortens_the_grace_period_names_the_end_that_it_repl
     let id = created["license"]["license"].as_str().unwrap();
     let run = |command: &str| business.json(&format!("license {command} --reason test {id}"));
     run(&format!("pay --reference first --until {}", day(30)));
-    let changed = run(&format!("set --plan basic --on {}", day(33)));
-    assert_eq!(changed["license"]["grace_until"], day(33).as_millis());
-    assert!(changed["warning"].to_string().contains(&day(37).to_string()), "{changed}");
+    let change = format!("set --plan basic --on {}", day(33));
+    let [preview, changed] = [run(&format!("{change} --dry-run")), run(&change)];
+    assert_eq!(changed["license"]["term"]["grace_until"], day(33).as_millis());
+    for answer in [preview, changed] {
+        assert!(answer["warning"].to_string().contains(&day(37).to_string()), "{answer}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_plan_can_change_before_the_paid_time_starts() {
+    let business = Business::start(&tests::programs().agent).await;
+    let created = business.json("license create --reference S-1 --customer C-1 --plan basic --reason new");
+    let id = created["license"]["license"].as_str().unwrap();
+    let run = |command: &str| business.json(&format!("license {command} --reason test {id}"));
+    run(&format!("pay --reference first --from {} --for 30d", now().plus_millis(10 * DAY_MILLIS)));
+    assert_eq!(run("set --plan sports")["license"]["plan"], "sports");
 }

@@ -3,7 +3,7 @@
 use super::assignment::{self, AssignmentCommand};
 use super::ledger::{end, end_after, future_end, paid_length};
 use super::statement::report;
-use super::subscription::{PlanArguments, change_plan};
+use super::subscription::plan_start;
 use crate::cli::shared::confirmation::ask_if_warned;
 use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::{Global, Signature};
@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result};
 use clap::{ArgGroup, Args};
 use events::ids::LicenseId;
 use events::time::Timestamp;
-use nodes_api::billing::SetAddOns;
+use nodes_api::billing::{SelectPlan, SetAddOns};
 use nodes_api::endpoints;
 use nodes_client::Api;
 use nodes_client::exit::usage;
@@ -57,7 +57,11 @@ pub(crate) struct SetArguments {
 pub(super) async fn run(global: &Global, api: &Api, arguments: SetArguments) -> Result<()> {
     match arguments {
         SetArguments { license, plan: Some(plan), on, signature, .. } => {
-            change_plan(global, api, PlanArguments { license, plan, entitlement: None, on, signature }).await
+            let Signature { reason, by } = signature;
+            let request = SelectPlan { plan, starts: plan_start(on)?, by: Some(by), reason };
+            let send = || api.post(endpoints::SELECT_PLAN.at(license), &request);
+            ask_if_warned(send()).await?;
+            report(global, &send().await?)
         }
         SetArguments { license, customer: Some(customer), .. } => {
             let customer = Some(customer).filter(|it| !it.is_empty());

@@ -12,6 +12,7 @@ use control::times::now;
 use control::views::ledger::hold_text;
 use control::views::sales::{entitlements_text, license_status};
 use events::ids::{LicenseId, LogIndex};
+use events::time::Timestamp;
 use nodes_api::{ChangePlan, PauseLicense, UndoLicenseChange, endpoints};
 use nodes_client::Api;
 use nodes_client::confirmation::Confirmation;
@@ -24,19 +25,19 @@ use projector::view::LicenseState;
 #[derive(Args)]
 pub(crate) struct PlanArguments {
     /// License ID (lic_…)
-    pub(super) license: LicenseId,
+    license: LicenseId,
     /// The name of the new plan
     #[arg(long, value_name = "NAME")]
-    pub(super) plan: String,
+    plan: String,
     /// An entitlement of the plan; can be repeated. Pass "" for none [default: those in the catalog, or else of
     /// the newest codes with this plan]
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
-    pub(super) entitlement: Option<Vec<String>>,
+    entitlement: Option<Vec<String>>,
     /// First day of the new plan, or an exact time [default: now]
     #[arg(long, value_name = "TIME")]
-    pub(super) on: Option<String>,
+    on: Option<String>,
     #[command(flatten)]
-    pub(super) signature: Signature,
+    signature: Signature,
 }
 
 /// Extend a license by the term of an unused code
@@ -82,11 +83,14 @@ pub(crate) struct UndoArguments {
     signature: Signature,
 }
 
+pub(super) fn plan_start(on: Option<String>) -> Result<Option<Timestamp>> {
+    on.map(|text| times::start(&text, now(), false)).transpose().map_err(|why| usage(format!("--on: {why}")))
+}
+
 pub(super) async fn change_plan(global: &Global, api: &Api, arguments: PlanArguments) -> Result<()> {
     let PlanArguments { license, plan: name, entitlement, on, signature: Signature { reason, by } } =
         arguments;
-    let starts = on.map(|text| times::start(&text, now(), false)).transpose();
-    let starts = starts.map_err(|why| usage(format!("--on: {why}")))?;
+    let starts = plan_start(on)?;
     let names = |given: Vec<String>| {
         given.iter().map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()).collect()
     };
