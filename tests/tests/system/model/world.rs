@@ -1,7 +1,7 @@
 //! Takes steps in the simulation. Faults and changes of the whole cluster are here; the other actions have own files.
 
 use super::action::Action::{self, *};
-use super::action::{CUSTOMERS, REGULARS, Step};
+use super::action::{CUSTOMERS, REGULARS, Review, Step};
 use super::client::{ADMINISTER, ASSIST, Role};
 use super::customer::{DAY, MINUTE};
 use super::office::{Cluster as _, Model};
@@ -32,6 +32,11 @@ impl World<'_> {
     fn step(&mut self, number: usize, step: Step) -> Outcome {
         self.begin(number, step);
         let Step(customer, _, action) = step;
+        let license = self.books.customers[customer].license.as_ref();
+        let ends_suspension = match action {
+            Resume => license.is_some_and(|it| it.has_hold("suspension", self.cluster.now())),
+            _ => matches!(action, SuspendMany(_, Review::Revert)),
+        };
         let outcome = match action {
             Watch => return self.watch(false),
             Browse => self.check_console(),
@@ -59,7 +64,7 @@ impl World<'_> {
             _ => self.assist(action).map(|()| self.repeat_after_restore(step)),
         };
         // Ending a suspension is a decision in the device's favor.
-        if was_taken(outcome)? && matches!(action, Resume | Undo | SuspendMany(..)) {
+        if was_taken(outcome)? && ends_suspension {
             self.cluster.lenient_until = self.cluster.now() + 61 * MINUTE;
         }
         self.cluster.pass(1);
