@@ -84,6 +84,34 @@ def slow_case_license_ends_in_standby():
     report_time("showing the reason", until("it is shown", lambda: terminal.state()["reason"] == "cancelled"), 5)
 
 
+def slow_case_license_dates_between_heartbeats():
+    """A player that is refused at a date which the agent knows must not wait for the next heartbeat."""
+    cluster = Cluster("--heartbeat-ms 3600000")
+    cluster.start_site()
+    terminal = Terminal()
+    muster("plan set basic --entitlement tv --reason test")
+    created = muster(f"license create --reference S-1 --customer C-1 --plan basic --device {terminal.device} --reason test")
+    started = int(time.time())
+
+    def change(verb, arguments, seconds):
+        end = time.strftime("%FT%TZ", time.gmtime(started + seconds))
+        muster(f"license {verb} {created['license']['license']} {arguments} --until {end} --reason test")
+
+    def expect_at(seconds, what, condition):
+        time.sleep(max(0, started + seconds - time.time()))
+        report_time(what, until(what, condition, 15), 15)
+
+    change("pay", "--reference first", 60)
+    terminal.start()
+    terminal.start_local_proxy()
+    change("pay", "--reference second", 90)
+    expect_at(61, "playing after a late payment", terminal.is_served)
+    change("hold", "pause", 120)
+    expect_at(91, "showing the pause", lambda: not terminal.is_served() and terminal.state()["reason"] == "paused")
+    expect_at(121, "playing after the pause", terminal.is_served)
+    cluster.assert_nobody_is_flagged()
+
+
 def case_forgetful_nat():
     Cluster()
     terminal = Terminal()

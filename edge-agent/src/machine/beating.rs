@@ -38,6 +38,8 @@ pub(super) struct Beating {
     /// The last acknowledged heartbeat. A second node may also reply to it, and the verdict with the higher index wins.
     answered: Option<Heartbeat>,
     stale_hints: u32,
+    /// The license date for which a heartbeat was last sent early.
+    checked_date: Option<Timestamp>,
 }
 
 /// A sealed heartbeat in flight.
@@ -74,11 +76,19 @@ impl Beating {
             awaited: None,
             answered: None,
             stale_hints: 0,
+            checked_date: None,
         }
     }
 
     pub fn without_delay(self, now: Now) -> Self {
         Beating { next_beat: now.monotonic_millis, ..self }
+    }
+
+    /// Sends the next heartbeat now, but only once for each date.
+    pub fn check_license_date(&mut self, date: Timestamp, now: Now) {
+        if self.checked_date.replace(date) != Some(date) {
+            self.next_beat = self.next_beat.min(now.monotonic_millis);
+        }
     }
 
     pub fn is_waiting(&self) -> bool {

@@ -4,6 +4,7 @@ use super::Machine;
 use super::core::Core;
 use super::effects::{AgentEvent, Standing};
 use super::now::Now;
+use super::phase::Phase;
 use events::envelope::GrantBody;
 use events::identity::key::{PublicKey, Signature};
 use events::ids::AppName;
@@ -131,6 +132,19 @@ impl Machine {
             }
             TokenRefusal::Token(_) | TokenRefusal::Foreign => LicenseRefusal::NotAuthentic,
         })
+    }
+
+    /// An app wants the token. If the license was due to end or resume, this asks the cluster without waiting for the
+    /// next heartbeat. Idle terminals do wait, because many licenses share a date.
+    pub fn handle_license_wanted(&mut self, now: Now) {
+        let date = match self.core.saved.service() {
+            Some(notice) => notice.reason.concerns_license().then_some(notice.until),
+            None => self.core.saved.license_end,
+        };
+        let has_passed = |date: &Timestamp| *date != Timestamp::ZERO && *date <= self.core.time.at_least(now);
+        if let (Some(date), Phase::Beating(beating)) = (date.filter(has_passed), &mut self.phase) {
+            beating.check_license_date(date, now);
+        }
     }
 
     /// The license token for `app`, with a proof over the app's own nonce. The shell has already checked that the

@@ -1,5 +1,7 @@
 //! The I/O driver for one state machine. It carries out the machine's requests in order.
 
+mod license;
+
 use super::boot::{self, BootError};
 use super::bus::{Address, Bus, BusError};
 use super::callout_login::CalloutLogin;
@@ -13,7 +15,7 @@ use super::storage_reporter::StorageReporter;
 use super::trust::{BUNDLE_REQUEST, BundleFollower, TrustStore};
 use crate::hardware_key::KeyDevice;
 use crate::hooks::TerminalStanding;
-use crate::machine::{AgentEvent, BootCheck, Command, HandedLicense, Machine, Now, RequestId, StateSummary};
+use crate::machine::{AgentEvent, BootCheck, Command, Machine, RequestId, StateSummary};
 use crate::platform::boot_clock::{Instant, sleep_until_some};
 use crate::platform::clock::Clock;
 use crate::platform::entropy::Entropy;
@@ -26,10 +28,7 @@ use crate::platform::trusted_clock::TrustedClock;
 use crate::update::UpdateIdentity;
 use bytes::Bytes;
 use events::envelope::UpdateReport;
-use events::ids::AppName;
 use events::keyring::ClusterPublic;
-use events::license::LicenseRefusal;
-use events::license::proof::NONCE_BYTES;
 use events::time::Timestamp;
 use events::update::UpdateFailure;
 use futures::future::OptionFuture;
@@ -422,39 +421,6 @@ impl Agent {
     #[must_use]
     pub fn machine(&self) -> &Machine {
         &self.machine
-    }
-
-    /// The end of the lease, if the stored token is valid now.
-    pub fn lease(&self) -> Result<Timestamp, LicenseRefusal> {
-        self.license().map(|claims| claims.expires)
-    }
-
-    /// The claims of the license token, if an app would get it now.
-    pub fn license(&self) -> Result<events::license::Claims, LicenseRefusal> {
-        self.machine.license(self.clock.now())
-    }
-
-    /// The license token, for an app whose identity the caller has checked.
-    pub fn hand_out_license(
-        &self,
-        app: &AppName,
-        nonce: [u8; NONCE_BYTES],
-    ) -> Result<HandedLicense, LicenseRefusal> {
-        self.machine.hand_out_license(app, nonce, self.clock.now())
-    }
-
-    /// Like [`Agent::hand_out_license`], for an authorizer, which checks the lease by its own time. So while the cluster is
-    /// unreachable, a wall clock that has jumped ahead does not end the service.
-    pub fn hand_out_for_session(
-        &self,
-        app: &AppName,
-        nonce: [u8; NONCE_BYTES],
-    ) -> Result<HandedLicense, LicenseRefusal> {
-        self.hand_out_license(app, nonce).or_else(|refused| {
-            self.machine
-                .hand_out_license(app, nonce, Now { wall: Timestamp::ZERO, ..self.clock.now() })
-                .or(Err(refused))
-        })
     }
 
     /// Shuts down gracefully.

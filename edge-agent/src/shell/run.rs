@@ -156,6 +156,7 @@ async fn live(
                 agent.detect_standby();
                 match asked {
                     LicenseRequest::Token { app, nonce, recipient, answer } => {
+                        agent.handle_license_wanted();
                         let _gone = answer.send(match recipient {
                             Recipient::App => agent.hand_out_license(&app, nonce),
                             Recipient::Authorizer => agent.hand_out_for_session(&app, nonce),
