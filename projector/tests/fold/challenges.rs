@@ -201,7 +201,7 @@ fn a_customer_types_the_code_although_nobody_asked_for_proof_before_the_restrict
     assert_eq!(standing(&world, &copy), Legitimacy::Restricted);
     let told = world.fold.device(honest.slot).unwrap().explain();
     assert!(told.sentence.ends_with("another terminal with its identity is restricted"), "{told:?}");
-    assert_eq!(told.next_step, Some(next), "who calls for the copy gets the same question");
+    assert!(told.next_step.unwrap().ends_with(&next), "who calls for the copy gets the same question");
 }
 
 #[test]

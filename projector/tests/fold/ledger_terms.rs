@@ -254,3 +254,12 @@ fn setting_the_plan_back_restores_a_grace_period_that_a_scheduled_plan_has_ended
     world.accept(select("basic", None));
     assert!(may_play(&world, &terminal));
 }
+
+#[test]
+fn the_explanation_names_the_start_of_future_paid_time() {
+    let (mut world, terminal) = subscriber();
+    let starts = day(&world, 10);
+    world.accept(invoice("basic", starts, day(&world, 40)));
+    let explanation = world.fold.device(terminal.slot).unwrap().explain();
+    assert!(explanation.sentence.contains(&starts.to_string()), "{explanation:?}");
+}

@@ -54,10 +54,14 @@ impl DeviceView<'_> {
         };
         let (holders, update) = (self.holders(), self.unfinished_update());
         let (sentence, next_step) = match holders.iter().any(HolderView::has_lost_service) {
-            true if next_step.is_none() => (
-                format!("{sentence}; another terminal with its identity is restricted"),
-                Some(self.by_code()),
-            ),
+            true if next_step.is_none() => {
+                let step = self.by_code();
+                let text = format!("if the customer's terminal plays, do nothing. Otherwise, {}", step.text);
+                (
+                    format!("{sentence}; another terminal with its identity is restricted"),
+                    Some(NextStep { text, ..step }),
+                )
+            }
             _ => (sentence, next_step),
         };
         let sentence = match update.as_ref().filter(|update| update.failure.is_some()) {

@@ -55,6 +55,7 @@ impl DeviceView<'_> {
     /// Why its license grants no service; `None` if the license is active, or the device has none.
     pub(super) fn without_service(&self) -> Option<Sentences> {
         let (at, id, license) = (self.record.license?, self.license()?, self.state.license_at(self.slot)?);
+        let paid_again_at = || self.state.ledger(at).status(self.state.stamp).paid_again_at;
         let (problem, next, action) = match license.state {
             LicenseState::Active => return None,
             LicenseState::Suspended if license.has_only_v2_holds => {
@@ -102,6 +103,13 @@ impl DeviceView<'_> {
                     )
                 }
             },
+            LicenseState::Expired if let Some(start) = paid_again_at() => (
+                format!("its license has no paid time until {start}"),
+                format!(
+                    "the time from then on is paid for. Only to play earlier: `muster license renew {id}`"
+                ),
+                RenewLicense,
+            ),
             LicenseState::Expired => match self.state.cancellation(at) {
                 Some(done) => (
                     format!(
