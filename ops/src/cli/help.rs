@@ -33,6 +33,15 @@ const GROUPS: [(&str, &[&str]); 7] = [
 
 pub(super) const WIDTH_MAX: usize = 110;
 
+/// The examples of a command, such as `license set`, or of one of its forms, such as `license set --plan`.
+pub(super) fn examples_of(root: &Command, form: &str) -> impl Iterator<Item = &'static str> {
+    let path = command_of(root, form).1;
+    EXAMPLES.lines().filter(move |line| {
+        command_of(root, line.trim_start_matches("muster ")).1 == path
+            && form.split(' ').all(|word| line.contains(word))
+    })
+}
+
 pub(super) fn with_examples(root: Command) -> Command {
     let examples = Vec::from_iter(
         EXAMPLES.lines().map(|line| (command_of(&root, line.trim_start_matches("muster ")).1, line)),

@@ -9,10 +9,12 @@
 //!   other unknown command, the error lists the commands that it may mean.
 //! - An ID may be shortened, and names are case-insensitive ([`super::shared::value_parsers`]).
 
+use super::help::examples_of;
 use super::shared::short_ids::{self, ShortIds};
 use super::shared::value_parsers::with_readers;
 use super::spellings::{ALIASES, resolve_alias};
 use super::suggestions::{by_argument, by_meaning};
+use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Command, Parser};
 use events::ids::{DeviceId, FlagId, LicenseId, LotId, RolloutId, StationId};
@@ -44,14 +46,51 @@ pub(super) fn parse<P: Parser>(command: fn() -> Command, arguments: impl IntoIte
                 // A similar spelling, such as `bind` for `ban`, may mean something else.
                 error.remove(ContextKind::SuggestedSubcommand);
                 error.remove(ContextKind::SuggestedArg);
-                let tips = commands.iter().map(|path| format!("did you mean `muster {path}`?").into());
-                error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips.collect()));
+                let tip = |path: &String| {
+                    with_example_lines(&command(), path, &format!("did you mean `muster {path}`?"))
+                };
+                error.insert(
+                    ContextKind::Suggested,
+                    ContextValue::StyledStrs(commands.iter().map(tip).collect()),
+                );
                 error.exit();
             }
-            Guess::Nothing => error.exit(),
+            Guess::Nothing => with_example_tip(&command(), error, &arguments).exit(),
         }
     }
     P::parse_from(arguments)
+}
+
+/// clap reports one mistake at a time, but an example shows everything that a command needs.
+fn with_example_tip(root: &Command, mut error: clap::Error, arguments: &[OsString]) -> clap::Error {
+    let path = path_in(root, arguments);
+    let is_about_flags = matches!(
+        error.kind(),
+        ErrorKind::UnknownArgument | ErrorKind::MissingRequiredArgument | ErrorKind::ArgumentConflict
+    );
+    if is_about_flags && examples_of(root, &path).next().is_some() {
+        let mut tips = match error.remove(ContextKind::Suggested) {
+            Some(ContextValue::StyledStrs(tips)) => tips,
+            _ => Vec::new(),
+        };
+        tips.push(with_example_lines(root, &path, "for example:"));
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips));
+    }
+    error
+}
+
+fn with_example_lines(root: &Command, path: &str, tip: &str) -> StyledStr {
+    examples_of(root, path).fold(tip.to_owned(), |text, line| format!("{text}\n    {line}")).into()
+}
+
+/// The command in these arguments, such as `device list`.
+fn path_in(root: &Command, arguments: &[OsString]) -> String {
+    let mut command = root;
+    let path = Vec::from_iter(arguments.iter().skip(1).filter_map(|word| {
+        command = command.find_subcommand(word)?;
+        Some(command.get_name())
+    }));
+    path.join(" ")
 }
 
 /// Removes copy-and-paste artifacts from an argument.
@@ -101,12 +140,7 @@ fn guess(root: &Command, error: &clap::Error, arguments: &[OsString]) -> Guess {
     if let (ErrorKind::UnknownArgument, Some(ContextValue::String(unknown))) =
         (error.kind(), error.get(ContextKind::InvalidArg))
     {
-        let mut command = root;
-        let path = Vec::from_iter(arguments.iter().skip(1).filter_map(|word| {
-            command = command.find_subcommand(word)?;
-            Some(command.get_name())
-        }));
-        let other = by_argument(root, &path.join(" "), unknown);
+        let other = by_argument(root, &path_in(root, arguments), unknown);
         return other.map_or(Guess::Nothing, |other| Guess::OneOf(vec![other.to_owned()]));
     }
     let (ErrorKind::InvalidSubcommand, Some(ContextValue::String(unknown))) =
@@ -218,6 +252,8 @@ mod tests {
             ("muster --json license renew --for 30d", "license pay"),
             ("muster code show 10000-00000-00000-00000-2", "find"),
             ("muster audit log", "audit"),
+            ("muster audit --license x", "license statement"),
+            ("muster device replace x y", "license assign, backup replace, code replace, token replace"),
             ("muster approve x", "approval approve"),
         ] {
             assert_eq!(guessed(typed).unwrap_err().join(", "), suggested);

@@ -52,7 +52,7 @@ pub(super) const SYNONYMS: &[(&str, &str)] = &[
     ("rollout abort", "stop cancel rollback"),
 ];
 
-/// The commands that an unknown verb may mean: those of the same noun, or else those of all nouns.
+/// The commands that an unknown verb may mean: those of the same noun, or else those of all nouns, synonyms first.
 pub(super) fn by_meaning(root: &Command, noun: &str, verb: &str) -> Vec<String> {
     let synonyms = SYNONYMS.iter().filter(|(_, verbs)| verbs.split(' ').any(|it| it == verb));
     let synonyms = Vec::from_iter(synonyms.map(|(path, _)| (*path).to_owned()));
@@ -61,10 +61,11 @@ pub(super) fn by_meaning(root: &Command, noun: &str, verb: &str) -> Vec<String> 
     if paths.is_empty() {
         let nouns = root.get_subcommands().filter(|noun| noun.find_subcommand(verb).is_some());
         let named = nouns.map(|noun| format!("{} {verb}", noun.get_name()));
-        paths.extend(named.map(|path| successor(&path).map_or(path, str::to_owned)).chain(synonyms));
+        paths.extend(named.map(|path| successor(&path).map_or(path, str::to_owned)).chain(synonyms.clone()));
     }
     paths.sort();
     paths.dedup();
+    paths.sort_by_key(|path| !synonyms.contains(path));
     paths
 }
 
@@ -75,6 +76,9 @@ pub(super) fn by_argument(root: &Command, path: &str, argument: &str) -> Option<
     }
     if path == "audit" && ["log", "list", "show"].contains(&argument) {
         return Some("audit");
+    }
+    if path == "audit" && ["--license", "--customer"].contains(&argument) {
+        return Some("license statement");
     }
     let flag = argument.strip_prefix("--")?;
     successor(path)

@@ -37,6 +37,14 @@ impl Person<'_> {
     }
 }
 
+#[test]
+fn a_usage_error_shows_a_complete_command() {
+    let folder = tempfile::tempdir().unwrap();
+    for line in ["license extend --days 30", "license pay --days 30", "license pay"] {
+        Person(folder.path()).sees(line, 2, &["muster license pay $license --reference"]);
+    }
+}
+
 fn text(value: &Value) -> &str {
     value.as_str().unwrap()
 }

@@ -68,6 +68,7 @@ pub(super) fn report(global: &Global, changed: &LicenseChanged) -> Result<()> {
 
 fn summary(license: &LicenseDetails) -> String {
     let term = &license.term;
+    let is_unpaid = term.status == "not_started" && term.paid_again_at.is_none();
     let facts = [
         ("customer", license.customer.clone()),
         ("reference", license.reference.clone()),
@@ -79,6 +80,7 @@ fn summary(license: &LicenseDetails) -> String {
         ("paid until", term.paid_until.filter(|paid| Some(*paid) != term.ends).map(|paid| paid.to_string())),
         ("paid again", term.paid_again_at.map(|start| format!("from {start}"))),
         ("successor", license.successor.map(|successor| successor.to_string())),
+        ("next step", is_unpaid.then(|| "record a payment with `muster license pay …`".to_owned())),
     ];
     let holds =
         license.holds.iter().filter(|hold| hold.is_open()).map(|hold| ("hold", Some(hold_text(hold))));
