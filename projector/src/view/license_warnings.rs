@@ -66,16 +66,34 @@ impl Projector {
         joined([
             self.downgrade_warning(at, &ledger, name, starts),
             self.grace_warning(at, &ledger, name, starts),
+            self.schedule_warning(at, name),
             reverted,
         ])
     }
 
+    /// Selecting the present plan is the way to withdraw a scheduled change, and needs no warning.
+    fn schedule_warning(&self, at: u32, name: &str) -> Option<String> {
+        let license = self.state.licenses.get(at)?;
+        let (next, starts) = self.state.plan_in(license.subscription.next_plan)?;
+        let is_other = |plan: &str| catalog_key(plan) != catalog_key(name);
+        (is_other(&next.name) && is_other(&self.state.plan_of(license)?.name))
+            .then(|| format!("this replaces the change to the plan {} at {starts}", next.name))
+    }
+
     fn grace_warning(&self, at: u32, ledger: &Ledger, name: &str, starts: Timestamp) -> Option<String> {
         let state = &self.state;
-        let before = state.status_with(at, ledger).grace_until?;
-        let changed =
-            state.status_with_plans(at, ledger, Some((name, starts)), |plan| state.grace_seconds(plan));
-        let after = changed.service_ends()?.time()?.max(state.stamp);
+        let grace_of = |plan: &str| state.grace_seconds(plan);
+        let present = state.status_with(at, ledger);
+        let (before, changed) = match present.paid_again_at.filter(|_| !present.is_running) {
+            None => {
+                (present.grace_until?, state.status_with_plans(at, ledger, Some((name, starts)), grace_of))
+            }
+            Some(start) => {
+                let status = |plan| ledger.status_with_grace(start, grace_of(plan));
+                (status(&state.plan_of(state.licenses.get(at)?)?.name).grace_until?, status(name))
+            }
+        };
+        let after = changed.service_ends()?.time()?.max(starts);
         (after < before).then(|| {
             format!(
                 "this shortens the grace period: without a payment, service ends {after} instead of {before}"

@@ -72,10 +72,13 @@ pub(crate) enum CodeCommand {
         signature: Signature,
     },
     Replace(sale::ReplaceArguments),
-    /// Void the codes of a list, order or batch, so that they cannot be redeemed
+    /// Void a code, or the codes of a list, order or batch, so that they cannot be redeemed
     Void {
+        /// An unused code
+        #[arg(conflicts_with_all = ["list", "sale", "id", "batch"], requires = "reason")]
+        code: Option<String>,
         /// CSV file (mode 0600) with the columns code,reason
-        #[arg(long, value_name = "FILE", required_unless_present_any = ["order", "reference", "id", "batch"])]
+        #[arg(long, value_name = "FILE", required_unless_present_any = ["code", "order", "reference", "id", "batch"])]
         list: Option<PathBuf>,
         /// Exact order reference. The order's licenses end too, unless they have other payments
         #[arg(long, value_name = "TEXT", group = "sale", conflicts_with = "list", requires = "reason")]
@@ -215,7 +218,16 @@ pub(crate) async fn run(global: &Global, command: CodeCommand) -> Result<()> {
             })
         }
         CodeCommand::Replace(arguments) => sale::replace(global, arguments).await,
-        CodeCommand::Void { list: Some(list), consent, .. } => void(global, &list, consent).await,
+        CodeCommand::Void { list: Some(list), consent, .. } => {
+            let orders = read_void_list(&list)?;
+            let count = counted(orders.len(), "code");
+            let question = format!("{} lists {count}. Void all of them?", list.display());
+            void(global, &orders, Some(question), consent).await
+        }
+        CodeCommand::Void { code: Some(code), reason: Some(reason), consent, .. } => {
+            let code = code.parse().map_err(|error| usage(format!("invalid activation code: {error}")))?;
+            void(global, &[VoidOrder { line: 1, code, reason }], None, consent).await
+        }
         CodeCommand::Void { reference: Some(reference), reason: Some(reason), consent, .. } => {
             sale::void(global, VoidSale { reference, use_ledger: false, by: None, reason }, consent).await
         }
@@ -225,7 +237,9 @@ pub(crate) async fn run(global: &Global, command: CodeCommand) -> Result<()> {
         CodeCommand::Void { id, batch, reason: Some(reason), consent, .. } => {
             super::license::change_list::void_codes(global, (id, batch), consent, reason).await
         }
-        CodeCommand::Void { .. } => Err(usage("specify --list, or --reason with --order, --id or --batch")),
+        CodeCommand::Void { .. } => {
+            Err(usage("specify --list, or --reason with a code, --order, --id or --batch"))
+        }
         CodeCommand::Reference { list, consent } => naming::refer_to_codes(global, &list, consent).await,
     }
 }
@@ -396,11 +410,13 @@ async fn find(global: &Global) -> Result<()> {
 }
 
 /// If the cluster refuses a code, the others are still voided. Every line gets a result.
-async fn void(global: &Global, list: &Path, consent: Consent) -> Result<()> {
+async fn void(
+    global: &Global,
+    orders: &[VoidOrder],
+    question: Option<String>,
+    consent: Consent,
+) -> Result<()> {
     let api = global.api()?;
-    let orders = read_void_list(list)?;
-    let count = counted(orders.len(), "code");
-    let question = Some(format!("{} lists {count}. Void all of them?", list.display()));
     let mut results = Vec::with_capacity(orders.len());
     let mut has_lists = true;
     let send = async |some: &[VoidOrder]| {

@@ -134,11 +134,31 @@ async fn a_plan_change_that_shortens_the_grace_period_names_the_end_that_it_repl
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_plan_can_change_before_the_paid_time_starts() {
+async fn the_plan_can_change_before_the_paid_time_starts_and_warns_of_what_it_replaces() {
     let business = Business::start(&tests::programs().agent).await;
-    let created = business.json("license create --reference S-1 --customer C-1 --plan basic --reason new");
+    let today = now();
+    let day = |days: u64| today.plus_millis(days * DAY_MILLIS);
+    business.json("plan set tolerant --entitlement tv --grace 7d --reason new");
+    let created = business.json("license create --reference S-1 --customer C-1 --plan tolerant --reason new");
     let id = created["license"]["license"].as_str().unwrap();
     let run = |command: &str| business.json(&format!("license {command} --reason test {id}"));
-    run(&format!("pay --reference first --from {} --for 30d", now().plus_millis(10 * DAY_MILLIS)));
-    assert_eq!(run("set --plan sports")["license"]["plan"], "sports");
+    run(&format!("pay --reference first --from {} --for 30d", day(10)));
+    let scheduled = run(&format!("set --plan basic --on {}", day(20)));
+    assert!(scheduled["warning"].to_string().contains(&day(47).to_string()), "{scheduled}");
+    let changed = run("set --plan sports");
+    assert_eq!(changed["license"]["plan"], "sports");
+    assert!(changed["warning"].to_string().contains(&day(20).to_string()), "{changed}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_code_can_be_voided_by_its_text() {
+    let business = Business::start(&tests::programs().agent).await;
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("codes.csv");
+    business.json(&format!("code issue --count 2 --out {}", file.display()));
+    let issued = provisioning::codes::IssuedCodes::read_csv(&file).unwrap();
+    for is_repeated in [false, true] {
+        let voided = business.json(&format!("code void {} --reason lost", issued.codes[0]));
+        assert_eq!(voided[0]["duplicate"], is_repeated, "{voided}");
+    }
 }
