@@ -13,7 +13,7 @@ use super::help::examples_of;
 use super::shared::short_ids::{self, ShortIds};
 use super::shared::value_parsers::with_readers;
 use super::spellings::{ALIASES, resolve_alias};
-use super::suggestions::{by_argument, by_meaning};
+use super::suggestions::{by_argument, by_meaning, for_mistaken_flag};
 use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Command, Parser};
@@ -69,11 +69,21 @@ fn with_example_tip(root: &Command, mut error: clap::Error, arguments: &[OsStrin
         ErrorKind::UnknownArgument | ErrorKind::MissingRequiredArgument | ErrorKind::ArgumentConflict
     );
     if is_about_flags && examples_of(root, &path).next().is_some() {
+        let mistake = match error.get(ContextKind::InvalidArg) {
+            Some(ContextValue::String(flag)) => for_mistaken_flag(&path, flag),
+            _ => None,
+        };
         let mut tips = match error.remove(ContextKind::Suggested) {
-            Some(ContextValue::StyledStrs(tips)) => tips,
+            Some(ContextValue::StyledStrs(tips)) if mistake.is_none() => tips,
             _ => Vec::new(),
         };
-        tips.push(with_example_lines(root, &path, "for example:"));
+        if mistake.is_none_or(|(_, other)| other != path) {
+            tips.push(with_example_lines(root, &path, "for example:"));
+        }
+        if let Some((advice, other)) = mistake {
+            error.remove(ContextKind::SuggestedArg);
+            tips.push(with_example_lines(root, other, &format!("{advice}:")));
+        }
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips));
     }
     error
@@ -254,6 +264,7 @@ mod tests {
             ("muster audit log", "audit"),
             ("muster audit --license x", "license statement"),
             ("muster device replace x y", "license assign, backup replace, code replace, token replace"),
+            ("muster license release x", "license detach, license lift"),
             ("muster approve x", "approval approve"),
         ] {
             assert_eq!(guessed(typed).unwrap_err().join(", "), suggested);

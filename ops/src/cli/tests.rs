@@ -77,6 +77,11 @@ fn hidden_commands_exist_and_are_on_the_compatibility_page() {
     for (path, _) in suggestions::SYNONYMS {
         assert_eq!(command_of(&root, path).1, *path);
     }
+    for (path, flags, _, other) in suggestions::MISTAKEN_FLAGS {
+        let is_listed = |flag: &str| flags.split(' ').any(|it| it == flag);
+        let mut accepted = command_of(&root, path).0.get_arguments().filter_map(|it| it.get_long());
+        assert!(is_current(&root, path) && is_current(&root, other) && !accepted.any(is_listed), "{path}");
+    }
 }
 
 #[test]

@@ -43,6 +43,13 @@ fn a_usage_error_shows_a_complete_command() {
     for line in ["license extend --days 30", "license pay --days 30", "license pay"] {
         Person(folder.path()).sees(line, 2, &["muster license pay $license --reference"]);
     }
+    for (line, example) in [
+        ("license create --months 1", "muster license pay $license"),
+        ("code issue --license x", "muster license reissue $license"),
+        ("plan set family --devices 3", "muster license create --reference"),
+    ] {
+        Person(folder.path()).sees(line, 2, &[example]);
+    }
 }
 
 fn text(value: &Value) -> &str {

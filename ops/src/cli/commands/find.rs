@@ -39,7 +39,9 @@ pub(crate) async fn run(global: &Global, arguments: FindArguments) -> Result<()>
     if !answer.found.is_empty() || !answer.licenses.is_empty() {
         return Ok(());
     }
-    Err(answered(CHECK_FAILED, answer.why.unwrap_or_else(|| "no match found".to_owned())))
+    let unknown =
+        "no match found; to find terminals by serial number, record it with `muster device label …`";
+    Err(answered(CHECK_FAILED, answer.why.unwrap_or_else(|| unknown.to_owned())))
 }
 
 /// If exactly one device matched: its state, the reason, and what to do.
