@@ -108,7 +108,7 @@ impl Refusal {
                 }
                 ServiceReason::Suspended => (403, "suspended", "the license is suspended"),
                 ServiceReason::Cancelled => (403, "cancelled", "the license was cancelled"),
-                ServiceReason::Expired => (403, "expired", "the license has expired"),
+                ServiceReason::Expired => (403, "expired", "the license has no paid time now"),
                 ServiceReason::NoLicense => (403, "no_license", "the device has no license"),
                 ServiceReason::Paused => (403, "paused", "the license is paused"),
                 ServiceReason::Stolen => (403, "stolen", "the device was reported stolen"),

@@ -171,6 +171,9 @@ fn describe_license(state: &StateSummary, token: Option<&Result<Claims, TokenErr
         (Some(Ok(Claims { plan, entitlements, expires, .. })), _) => {
             format!("token held until {expires}, plan {plan}, entitlements [{}]", entitlements.join(", "))
         }
+        (_, Some(ServiceReason::Expired)) if let Some(start) = state.service.and_then(|it| it.resumes_at) => {
+            format!("paid from {start}")
+        }
         (_, Some(ServiceReason::Expired)) => "ended: it has expired".to_owned(),
         (_, Some(ServiceReason::Cancelled)) => "ended: it was cancelled".to_owned(),
         (Some(Err(TokenError::Expired(end))), _) => format!("ended: its token expired at {end}"),

@@ -183,7 +183,7 @@ pub fn explain(refused: LicenseRefusal) -> &'static str {
              see `muster-agent status`"
         }
         LicenseRefusal::Expired => {
-            "the license has ended and must be renewed, or its lease ended while the terminal was offline"
+            "the license has no paid time now, or its lease ended while the terminal was offline; see `muster-agent status`"
         }
         LicenseRefusal::NotAuthentic => {
             "the token does not verify under the pinned keys; see `muster-agent doctor`"

@@ -201,7 +201,8 @@ fn a_customer_types_the_code_although_nobody_asked_for_proof_before_the_restrict
     assert_eq!(standing(&world, &copy), Legitimacy::Restricted);
     let told = world.fold.device(honest.slot).unwrap().explain();
     assert!(told.sentence.ends_with("another terminal with its identity is restricted"), "{told:?}");
-    assert!(told.next_step.unwrap().ends_with(&next), "who calls for the copy gets the same question");
+    let advice = format!("if the customer's terminal plays, do nothing. Otherwise, {next}");
+    assert_eq!(told.next_step, Some(advice), "who calls for the copy gets the same question");
 }
 
 #[test]

@@ -8,6 +8,7 @@ use events::ids::LicenseId;
 use events::time::Timestamp;
 use events::vocabulary::billing::{End, HoldName, LedgerChange, PlanSelection, ServicePeriod};
 use events::vocabulary::*;
+use projector::view::CustomerAction;
 use projector::{Decline, Outcome};
 
 fn day(world: &World, offset: i64) -> Timestamp {
@@ -262,4 +263,17 @@ fn the_explanation_names_the_start_of_future_paid_time() {
     world.accept(invoice("basic", starts, day(&world, 40)));
     let explanation = world.fold.device(terminal.slot).unwrap().explain();
     assert!(explanation.sentence.contains(&starts.to_string()), "{explanation:?}");
+}
+
+#[test]
+fn a_customer_with_future_paid_time_is_told_to_wait_and_not_to_pay_again() {
+    let (mut world, terminal) = subscriber();
+    let advice = |world: &World| {
+        let service = world.fold.device(terminal.slot).unwrap().service();
+        (service.action, service.until)
+    };
+    assert_eq!(advice(&world), (Some(CustomerAction::Renew), None));
+    let starts = day(&world, 10);
+    world.accept(invoice("basic", starts, day(&world, 40)));
+    assert_eq!(advice(&world), (Some(CustomerAction::Wait), Some(starts)));
 }

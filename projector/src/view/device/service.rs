@@ -219,11 +219,13 @@ impl<'a> DeviceView<'a> {
             is_unpaid: hold.id.name == HoldName::Unpaid,
         });
         let is_cancelled = status.cancelled_at.is_some_and(|end| end <= self.state.stamp);
+        let is_overdue = status.active_holds.iter().any(|hold| hold.id.name == HoldName::Unpaid);
         let ended = (!status.is_running).then(|| Obstacle {
             reason: if is_cancelled { ServiceReason::Cancelled } else { ServiceReason::Expired },
             until: status.paid_again_at.unwrap_or_default(),
             cause: None,
-            is_unpaid: true,
+            // A customer who has paid for a later period must not be asked to pay again.
+            is_unpaid: status.paid_again_at.is_none() || is_overdue,
         });
         holds.chain(ended).collect()
     }
