@@ -294,6 +294,12 @@ impl DrivenFleet {
         self.settle(terminal);
     }
 
+    /// A player asks the agent for the license token.
+    pub fn want_license(&mut self, terminal: usize) {
+        self.members[terminal].terminal.want_license(self.clock.monotonic_millis());
+        self.settle(terminal);
+    }
+
     /// The identity that the agent currently proves to an app, or `None` if the terminal is off or the agent refuses.
     /// Cloning it simulates an offline copy. The agent is queried only when its token or state has changed, which saves
     /// a verification.

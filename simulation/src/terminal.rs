@@ -202,6 +202,13 @@ impl Terminal {
         }
     }
 
+    pub fn want_license(&mut self, millis: u64) {
+        let now = self.now(millis);
+        if let Some(running) = &mut self.running {
+            running.driver.machine.handle_license_wanted(now);
+        }
+    }
+
     pub fn answer(&mut self, request: RequestId, bytes: &[u8], millis: u64, chance: &mut Chance) {
         let now = self.now(millis);
         if let Some(running) = &mut self.running {

@@ -42,16 +42,18 @@ pub struct LicenseSocketError {
 
 /// A request that passed access control, and the channel for its response.
 pub enum LicenseRequest {
-    Token {
-        app: AppName,
-        nonce: [u8; NONCE_BYTES],
-        recipient: Recipient,
-        answer: Answering<HandedLicense>,
-    },
+    Token(TokenRequest),
     State(Answering<TerminalState>),
     Activate(ActivationCode, Answering<TerminalState>),
     /// The hardware key failed to sign for an app.
     KeyFailed,
+}
+
+pub struct TokenRequest {
+    pub app: AppName,
+    pub nonce: [u8; NONCE_BYTES],
+    pub recipient: Recipient,
+    pub answer: Answering<HandedLicense>,
 }
 
 /// Who checks the token.
@@ -208,7 +210,8 @@ impl ConnectionHandler {
     ) -> Result<HandedLicense, LicenseRefusal> {
         let Question { app, nonce } = question;
         locked(&self.gate).ask(uid, &app, self.clock.now().monotonic_millis)?;
-        self.ask_the_loop(|answer| LicenseRequest::Token { app, nonce: nonce.0, recipient, answer }).await
+        let request = |answer| TokenRequest { app, nonce: nonce.0, recipient, answer };
+        self.ask_the_loop(|answer| LicenseRequest::Token(request(answer))).await
     }
 
     /// If the hardware key fails, the response has no hardware proof. An unbound device does not need one.

@@ -11,6 +11,7 @@ use super::core::{Core, World};
 use super::directive::{self, Consequence};
 use super::effects::{AgentEvent, RequestId, TransmitKind};
 use super::exchange::Exchange;
+use super::heartbeat_budget::HeartbeatBudget;
 use super::hello::{Hello, Purpose};
 use super::now::Now;
 use super::phase::Phase;
@@ -34,6 +35,7 @@ pub(super) struct Beating {
     seen: LogIndex,
     interval: u64,
     next_beat: u64,
+    budget: HeartbeatBudget,
     awaited: Option<Heartbeat>,
     /// The last acknowledged heartbeat. A second node may also reply to it, and the verdict with the higher index wins.
     answered: Option<Heartbeat>,
@@ -73,6 +75,7 @@ impl Beating {
             seen: granted.index,
             interval,
             next_beat: world.now.monotonic_millis + below(interval, world.rng),
+            budget: HeartbeatBudget::default(),
             awaited: None,
             answered: None,
             stale_hints: 0,
@@ -84,10 +87,13 @@ impl Beating {
         Beating { next_beat: now.monotonic_millis, ..self }
     }
 
-    /// Sends the next heartbeat now, but only once for each date.
-    pub fn check_license_date(&mut self, date: Timestamp, now: Now) {
-        if self.checked_date.replace(date) != Some(date) {
-            self.next_beat = self.next_beat.min(now.monotonic_millis);
+    /// Sends the next heartbeat as early as the budget allows, or now if `passed_date` is new.
+    pub fn check_license(&mut self, passed_date: Option<Timestamp>, now: Now) {
+        let now = now.monotonic_millis;
+        if passed_date.is_some_and(|date| self.checked_date.replace(date) != Some(date)) {
+            self.next_beat = self.next_beat.min(now);
+        } else if !self.is_waiting() {
+            self.next_beat = self.next_beat.min(self.budget.next_allowed(self.interval).max(now));
         }
     }
 
@@ -141,6 +147,7 @@ impl Beating {
         };
         self.sequence = sequence;
         self.awaited = Some(self.seal(core, world));
+        self.budget.spend(self.interval, world.now.monotonic_millis);
         // The next heartbeat is due one interval after this one was first sent, however long the reply takes.
         self.next_beat = world.now.monotonic_millis + self.interval;
         Phase::Beating(self)

@@ -134,16 +134,33 @@ impl Machine {
         })
     }
 
-    /// An app wants the token. If the license was due to end or resume, this asks the cluster without waiting for the
-    /// next heartbeat. Idle terminals do wait, because many licenses share a date.
-    pub fn handle_license_wanted(&mut self, now: Now) {
+    /// An app wants the token. If there is none, the customer may just have paid, so this asks the cluster without waiting
+    /// for the next heartbeat. Idle terminals do wait, because many licenses end at the same time.
+    ///
+    /// Returns whether the cluster's answer can be expected promptly.
+    pub fn handle_license_wanted(&mut self, now: Now) -> bool {
         let date = match self.core.saved.service() {
             Some(notice) => notice.reason.concerns_license().then_some(notice.until),
             None => self.core.saved.license_end,
         };
-        let has_passed = |date: &Timestamp| *date != Timestamp::ZERO && *date <= self.core.time.at_least(now);
-        if let (Some(date), Phase::Beating(beating)) = (date.filter(has_passed), &mut self.phase) {
-            beating.check_license_date(date, now);
+        let passed = date.filter(|date| *date != Timestamp::ZERO && *date <= self.core.time.at_least(now));
+        let is_missing =
+            matches!(self.license(now), Err(LicenseRefusal::Expired | LicenseRefusal::NoLicense));
+        match &mut self.phase {
+            Phase::Beating(beating) if is_missing || passed.is_some() => {
+                beating.check_license(passed, now);
+                beating.is_healthy() && self.is_awaiting_cluster(now)
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether a request to the cluster is due or in flight.
+    #[must_use]
+    pub fn is_awaiting_cluster(&self, now: Now) -> bool {
+        match &self.phase {
+            Phase::Beating(beating) => beating.is_waiting() || beating.due() <= now.monotonic_millis,
+            _ => true,
         }
     }
 

@@ -38,6 +38,7 @@ mod directive;
 mod effects;
 mod exchange;
 mod exchanged;
+mod heartbeat_budget;
 mod hello;
 mod key_change;
 mod known_time;

@@ -28,6 +28,7 @@ pub mod spans;
 mod storage;
 mod storage_reporter;
 pub mod supervisor;
+mod token_requests;
 pub mod traceparent;
 pub(crate) mod trust;
 mod wildcard;

@@ -8,7 +8,8 @@ use super::config::Config;
 use super::control::{self, ActivationOutcome, CodeRequest, ControlError, ControlSocket, LoopRequest};
 use super::lock::LockError;
 use super::supervisor::Supervisor;
-use crate::license::socket::{LicenseRequest, LicenseSocket, Recipient};
+use super::token_requests::TokenRequests;
+use crate::license::socket::{LicenseRequest, LicenseSocket};
 use crate::machine::{AgentEvent, Command, SessionOrigin};
 use crate::platform::boot_clock::{Instant, sleep, sleep_until_some};
 use crate::update::{JournalError, UpdateEffect, Updater};
@@ -108,6 +109,7 @@ async fn live(
     let hardware = boot::wait_for_hardware(config, agent.boot_check().clone());
     tokio::pin!(hardware);
     let (mut waiting, mut apps) = (None, AppAnswers::default());
+    let mut tokens = TokenRequests::default();
     let (mut updates, mut reopen_updates) = open_updates(config, &agent)?;
     announcer.standing(agent.standing());
     supervisor.ready();
@@ -126,6 +128,7 @@ async fn live(
             updates.unheard();
         }
 
+        tokens.answer_held(&agent);
         agent.tell_update_failure(updates.failure());
         // A hook may restart the terminal, so its cause must be durable.
         if !agent.is_saving() {
@@ -150,18 +153,13 @@ async fn live(
                 Err(error) => (updates, reopen_updates) = pause_updates(&error),
             },
             () = sleep_until_some(reopen_updates) => (updates, reopen_updates) = open_updates(config, &agent)?,
+            () = sleep_until_some(tokens.deadline()) => {}
             () = supervisor.due() => supervisor.alive(),
             _ = listen_again.tick(), if lacks_socket => licenses = listen_for_apps(config, &agent),
             Some(asked) = next_question(&mut licenses) => {
                 agent.detect_standby();
                 match asked {
-                    LicenseRequest::Token { app, nonce, recipient, answer } => {
-                        agent.handle_license_wanted();
-                        let _gone = answer.send(match recipient {
-                            Recipient::App => agent.hand_out_license(&app, nonce),
-                            Recipient::Authorizer => agent.hand_out_for_session(&app, nonce),
-                        });
-                    }
+                    LicenseRequest::Token (request) => tokens.request(&mut agent, request),
                     LicenseRequest::KeyFailed => agent.handle_key_failure(),
                     LicenseRequest::State(answer) => {
                         let _gone = answer.send(Ok(apps.state(&agent)));

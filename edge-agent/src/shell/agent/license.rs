@@ -41,8 +41,12 @@ impl Agent {
         })
     }
 
-    /// Sends a heartbeat early if the license was due to end or resume.
-    pub fn handle_license_wanted(&mut self) {
-        self.machine.handle_license_wanted(self.clock.now());
+    /// Sends a heartbeat early if there is no valid token. Returns whether the answer can be expected promptly.
+    pub fn handle_license_wanted(&mut self) -> bool {
+        self.machine.handle_license_wanted(self.clock.now())
+    }
+
+    pub fn is_awaiting_cluster(&self) -> bool {
+        self.machine.is_awaiting_cluster(self.clock.now())
     }
 }

@@ -74,6 +74,9 @@ impl World<'_> {
         let owed = self.books.entitlements(terminal, now);
         let screen = self.cluster.fleet.screen(terminal);
         let detail = self.get(&self.device_path(terminal, ""));
+        if screen.as_ref().is_some_and(|screen| !screen.play) {
+            self.cluster.fleet.want_license(terminal);
+        }
         let evidence = || {
             let refusal = session.as_ref().and_then(|session| session.as_ref().err());
             format!(

@@ -11,6 +11,7 @@ mod coverage;
 mod customer;
 mod desk;
 mod known;
+mod late_payment;
 mod live;
 mod office;
 mod promise;

@@ -29,7 +29,7 @@ impl World<'_> {
         (0..CUSTOMERS).try_for_each(|customer| self.check_paid_time(customer))
     }
 
-    fn step(&mut self, number: usize, step: Step) -> Outcome {
+    pub fn step(&mut self, number: usize, step: Step) -> Outcome {
         self.begin(number, step);
         let Step(customer, _, action) = step;
         let license = self.books.customers[customer].license.as_ref();
