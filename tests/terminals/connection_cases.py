@@ -109,7 +109,8 @@ def slow_case_license_dates_between_heartbeats():
     change("hold", "pause", 120)
     expect_at(91, "showing the pause", lambda: not terminal.is_served() and terminal.state()["reason"] == "paused")
     expect_at(121, "playing after the pause", terminal.is_served)
-    expect_at(125, "showing the end", lambda: not terminal.is_served() and terminal.state()["action"] == "renew")
+    # The pause has moved the end by a minute.
+    expect_at(151, "showing the end", lambda: not terminal.is_served() and terminal.state()["action"] == "renew")
     time.sleep(20)
     change("pay", "--reference third", 600)
     assert terminal.is_served(), "the first attempt after a payment was refused"
