@@ -9,6 +9,7 @@ mod spellings;
 mod suggestions;
 #[cfg(test)]
 mod tests;
+mod tips;
 
 use anyhow::Result;
 use clap::{CommandFactory, Parser, Subcommand};

@@ -9,12 +9,11 @@
 //!   other unknown command, the error lists the commands that it may mean.
 //! - An ID may be shortened, and names are case-insensitive ([`super::shared::value_parsers`]).
 
-use super::help::examples_of;
 use super::shared::short_ids::{self, ShortIds};
 use super::shared::value_parsers::with_readers;
 use super::spellings::{ALIASES, resolve_alias};
-use super::suggestions::{by_argument, by_meaning, for_mistaken_flag};
-use clap::builder::StyledStr;
+use super::suggestions::{by_argument, by_meaning};
+use super::tips::{path_in, with_tips};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Command, Parser};
 use events::ids::{DeviceId, FlagId, LicenseId, LotId, RolloutId, StationId};
@@ -36,71 +35,17 @@ pub(super) fn parse<P: Parser>(command: fn() -> Command, arguments: impl IntoIte
     let ids = ShortIds { context: short_ids::context(&arguments), only_reads: false };
     for _ in 0..GUESSES_MAX {
         let matches = with_readers(command(), &ids).try_get_matches_from(&arguments);
-        let mut error = match matches.and_then(|matches| P::from_arg_matches(&matches)) {
+        let error = match matches.and_then(|matches| P::from_arg_matches(&matches)) {
             Ok(parsed) => return parsed,
             Err(error) => error,
         };
         match guess(&command(), &error, &arguments) {
             Guess::This(instead) => arguments = instead,
-            Guess::OneOf(commands) => {
-                // A similar spelling, such as `bind` for `ban`, may mean something else.
-                error.remove(ContextKind::SuggestedSubcommand);
-                error.remove(ContextKind::SuggestedArg);
-                let tip = |path: &String| {
-                    with_example_lines(&command(), path, &format!("did you mean `muster {path}`?"))
-                };
-                error.insert(
-                    ContextKind::Suggested,
-                    ContextValue::StyledStrs(commands.iter().map(tip).collect()),
-                );
-                error.exit();
-            }
-            Guess::Nothing => with_example_tip(&command(), error, &arguments).exit(),
+            Guess::OneOf(commands) => with_tips(&command(), error, &arguments, &commands).exit(),
+            Guess::Nothing => with_tips(&command(), error, &arguments, &[]).exit(),
         }
     }
     P::parse_from(arguments)
-}
-
-/// clap reports one mistake at a time, but an example shows everything that a command needs.
-fn with_example_tip(root: &Command, mut error: clap::Error, arguments: &[OsString]) -> clap::Error {
-    let path = path_in(root, arguments);
-    let is_about_flags = matches!(
-        error.kind(),
-        ErrorKind::UnknownArgument | ErrorKind::MissingRequiredArgument | ErrorKind::ArgumentConflict
-    );
-    if is_about_flags && examples_of(root, &path).next().is_some() {
-        let mistake = match error.get(ContextKind::InvalidArg) {
-            Some(ContextValue::String(flag)) => for_mistaken_flag(&path, flag),
-            _ => None,
-        };
-        let mut tips = match error.remove(ContextKind::Suggested) {
-            Some(ContextValue::StyledStrs(tips)) if mistake.is_none() => tips,
-            _ => Vec::new(),
-        };
-        if mistake.is_none_or(|(_, other)| other != path) {
-            tips.push(with_example_lines(root, &path, "for example:"));
-        }
-        if let Some((advice, other)) = mistake {
-            error.remove(ContextKind::SuggestedArg);
-            tips.push(with_example_lines(root, other, &format!("{advice}:")));
-        }
-        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips));
-    }
-    error
-}
-
-fn with_example_lines(root: &Command, path: &str, tip: &str) -> StyledStr {
-    examples_of(root, path).fold(tip.to_owned(), |text, line| format!("{text}\n    {line}")).into()
-}
-
-/// The command in these arguments, such as `device list`.
-fn path_in(root: &Command, arguments: &[OsString]) -> String {
-    let mut command = root;
-    let path = Vec::from_iter(arguments.iter().skip(1).filter_map(|word| {
-        command = command.find_subcommand(word)?;
-        Some(command.get_name())
-    }));
-    path.join(" ")
 }
 
 /// Removes copy-and-paste artifacts from an argument.
@@ -262,7 +207,6 @@ mod tests {
             ("muster --json license renew --for 30d", "license pay"),
             ("muster code show 10000-00000-00000-00000-2", "find"),
             ("muster audit log", "audit"),
-            ("muster audit --license x", "license statement"),
             ("muster device replace x y", "license assign, backup replace, code replace, token replace"),
             ("muster license release x", "license detach, license lift"),
             ("muster approve x", "approval approve"),

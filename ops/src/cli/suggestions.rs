@@ -52,33 +52,6 @@ pub(super) const SYNONYMS: &[(&str, &str)] = &[
     ("rollout abort", "stop cancel rollback"),
 ];
 
-/// A command, flags that people try with it, what they need to know, and the command that does the job.
-pub(super) const MISTAKEN_FLAGS: &[(&str, &str, &str, &str)] = &[
-    (
-        "license create",
-        "for months days years term duration from until expires paid-until",
-        "create the license without a term, and then record its payment",
-        "license pay",
-    ),
-    ("code issue", "license customer device", "for the code of an existing license", "license reissue"),
-    ("plan set", "for months days term duration", "a plan has no term, but a payment has", "license pay"),
-    (
-        "plan set",
-        "devices max-devices terminals seats",
-        "each license covers one terminal, so create one for each",
-        "license create",
-    ),
-    ("device list", "customer serial", "to search for devices", "find"),
-    ("license pay", "amount price currency", "muster records the paid time, but no amounts", "license pay"),
-];
-
-/// What to do instead of passing `flag` to the command at `path`, and with which command.
-pub(super) fn for_mistaken_flag(path: &str, flag: &str) -> Option<(&'static str, &'static str)> {
-    let flag = flag.strip_prefix("--")?;
-    let row = MISTAKEN_FLAGS.iter().find(|row| row.0 == path && row.1.split(' ').any(|it| it == flag))?;
-    Some((row.2, row.3))
-}
-
 /// The commands that an unknown verb may mean: those of the same noun, or else those of all nouns, synonyms first.
 pub(super) fn by_meaning(root: &Command, noun: &str, verb: &str) -> Vec<String> {
     let synonyms = SYNONYMS.iter().filter(|(_, verbs)| verbs.split(' ').any(|it| it == verb));
@@ -103,9 +76,6 @@ pub(super) fn by_argument(root: &Command, path: &str, argument: &str) -> Option<
     }
     if path == "audit" && ["log", "list", "show"].contains(&argument) {
         return Some("audit");
-    }
-    if path == "audit" && ["--license", "--customer"].contains(&argument) {
-        return Some("license statement");
     }
     let flag = argument.strip_prefix("--")?;
     successor(path)

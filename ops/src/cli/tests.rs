@@ -1,7 +1,7 @@
 //! Checks the set of commands: its size, its examples, its aliases, and the commands that messages suggest.
 
 use super::spellings::{ALIASES, SUPERSEDED, TOOLS, command_of};
-use super::{command, help, resolve_alias, suggestions};
+use super::{command, help, resolve_alias, suggestions, tips};
 use clap::Command;
 use events::ids::{DeviceId, FlagId, LicenseId, RolloutId};
 use std::path::Path;
@@ -77,10 +77,13 @@ fn hidden_commands_exist_and_are_on_the_compatibility_page() {
     for (path, _) in suggestions::SYNONYMS {
         assert_eq!(command_of(&root, path).1, *path);
     }
-    for (path, flags, _, other) in suggestions::MISTAKEN_FLAGS {
-        let is_listed = |flag: &str| flags.split(' ').any(|it| it == flag);
+    for (path, flags, _, other) in tips::MISTAKES {
+        let is_listed = |flag: &str| flags.split(' ').any(|it| it.strip_prefix("--") == Some(flag));
         let mut accepted = command_of(&root, path).0.get_arguments().filter_map(|it| it.get_long());
-        assert!(is_current(&root, path) && is_current(&root, other) && !accepted.any(is_listed), "{path}");
+        assert!(
+            command_of(&root, path).1 == *path && is_current(&root, other) && !accepted.any(is_listed),
+            "{path}"
+        );
     }
 }
 

@@ -46,7 +46,11 @@ fn a_usage_error_shows_a_complete_command() {
     for (line, example) in [
         ("license create --months 1", "muster license pay $license"),
         ("code issue --license x", "muster license reissue $license"),
-        ("plan set family --devices 3", "muster license create --reference"),
+        ("plan create family --days 30 --devices 3", "muster license create --reference"),
+        ("audit --license x", "muster license statement $license"),
+        ("node list", "muster member list"),
+        ("rollout start 2.0 --percent 10", "muster rollout sign --key"),
+        ("license cancel --reason x", "muster license cancellation $license"),
     ] {
         Person(folder.path()).sees(line, 2, &[example]);
     }

@@ -76,7 +76,9 @@ impl ShortIds {
             .map_err(|error| format!("{wrong}; it could not be looked up: {}", in_words(&error)))?;
         let needs_care = name.is_some() && !self.only_reads;
         let id = candidates.the_one(needs_care, letters.len())?;
-        let id = id.ok_or_else(|| format!("{wrong}; no ID in the cluster starts with this prefix"))?;
+        let advice = if name.is_some() { "; look up the ID with `muster find …`" } else { "" };
+        let id =
+            id.ok_or_else(|| format!("{wrong}; no ID in the cluster starts with this prefix{advice}"))?;
         say(&format!("muster: `{text}` is {id}"));
         id.parse().map_err(|wrong: IdError| wrong.to_string())
     }

@@ -25,7 +25,7 @@ pub(crate) enum AssignmentCommand {
         /// Your ID of the subscription. The same reference always gives the same license
         #[arg(long, value_name = "TEXT")]
         reference: String,
-        /// Your ID of the customer
+        /// Your ID of the customer. It stays in the log, so do not use a name or an email address
         #[arg(long, value_name = "TEXT")]
         customer: String,
         /// A plan in the catalog
