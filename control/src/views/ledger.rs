@@ -11,6 +11,7 @@ pub fn status_text(term: &LicenseTerm) -> String {
     match term.status.as_str() {
         "on_hold" => "suspended".to_owned(),
         "active" if is_in_grace(term) => "in grace period".to_owned(),
+        "expired" | "not_started" if term.paid_again_at.is_some() => "starts later".to_owned(),
         status => status.replace('_', " "),
     }
 }
@@ -30,6 +31,7 @@ pub fn grace_text(seconds: u32) -> String {
 pub fn term_summary(term: &LicenseTerm) -> String {
     let status = status_text(term);
     match term.ends {
+        _ if let Some(start) = term.paid_again_at.filter(|_| has_ended(term)) => format!("paid from {start}"),
         Some(end) if has_ended(term) => format!("{status} since {end}"),
         Some(end) if let Some(until) = term.grace_until => {
             format!("{status}; its end date is {end}, and its grace period lasts until {until}")

@@ -484,7 +484,7 @@ fn human_voided(results: &[VoidResult]) -> String {
     let done: Vec<_> = results.iter().filter_map(|line| line.done.as_ref()).collect();
     let before = done.iter().filter(|done| done.duplicate).count();
     let refused = results.iter().filter_map(|line| Some((line.line, line.refused.as_deref()?)));
-    let mut lines = vec![format!("{} codes are void; {before} of them were already void", done.len())];
+    let mut lines = vec![format!("voided {}; already void: {before}", counted(done.len() - before, "code"))];
     lines.extend(lists::by_reason(refused));
     lines.join("\n")
 }
