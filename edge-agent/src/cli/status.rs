@@ -136,7 +136,9 @@ fn describe(status: &Status) -> String {
     }
     if let Some(ShownService { reason, action, resumes_at }) = state.service {
         let until = resumes_at.map(|until| format!(" until {until}")).unwrap_or_default();
-        text += &format!("service     unavailable: {reason}{until}; next step: {action}\n");
+        let has_token = reason.concerns_license() && matches!(status.token, Some(Ok(_)));
+        let availability = if has_token { "only until the token expires" } else { "unavailable" };
+        text += &format!("service     {availability}: {reason}{until}; next step: {action}\n");
         if reason == ServiceReason::HardwareKey {
             text += "            `muster-agent doctor` tests the chip; if it has failed, support must unbind the device\n";
         }

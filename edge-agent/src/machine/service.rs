@@ -32,6 +32,10 @@ impl SavedState {
 impl Core {
     /// Applies a verdict's service notice. A notice about the license deletes the token, as a recall does.
     pub fn learn_service(&mut self, notice: Option<ServiceNotice>) {
+        let notice = notice.map(|notice| match self.has_lost_payment(notice) {
+            true => ServiceNotice { action: CustomerAction::ContactSupport, ..notice },
+            false => notice,
+        });
         let news = notice.filter(|_| self.saved.service() != notice);
         if news.is_some_and(|news| news.reason.concerns_license() && !self.holds_lost_token(news.reason)) {
             self.delete_token();
@@ -55,6 +59,15 @@ impl Core {
     pub fn delete_token(&mut self) {
         (self.saved.license_token, self.saved.lease, self.lease_asked) = (None, 0, 0);
         self.must_persist();
+    }
+
+    /// Whether a restored cluster asks for a payment that the stored token proves, or proved before it expired.
+    fn has_lost_payment(&self, notice: ServiceNotice) -> bool {
+        let is_paid = |end: Timestamp| end == Timestamp::ZERO || end > self.time.at_least(self.now);
+        let known = ServiceNotice { action: CustomerAction::ContactSupport, ..notice };
+        (notice.reason, notice.action) == (ServiceReason::Expired, CustomerAction::Renew)
+            && self.saved.license_end.is_some_and(is_paid)
+            && (self.saved.service() == Some(known) || self.holds_lost_token(notice.reason))
     }
 
     /// Whether the stored token predates a restore. The restored cluster may have lost the activation or renewal that
