@@ -111,10 +111,31 @@ def slow_case_license_dates_between_heartbeats():
     expect_at(121, "playing after the pause", terminal.is_served)
     # The pause has moved the end by a minute.
     expect_at(151, "showing the end", lambda: not terminal.is_served() and terminal.state()["action"] == "renew")
-    time.sleep(20)
+    time.sleep(3)
     change("pay", "--reference third", 600)
     assert terminal.is_served(), "the first attempt after a payment was refused"
     cluster.assert_nobody_is_flagged()
+
+
+def slow_case_hold_lifted_while_idle():
+    """The access token outlasts the hold, so the player needs nothing from the agent, but the screen must still follow."""
+    cluster = Cluster("--heartbeat-ms 60000")
+    cluster.start_site()
+    terminal = Terminal()
+    muster("plan set basic --entitlement tv --reason test")
+    created = muster(f"license create --reference S-1 --customer C-1 --plan basic --device {terminal.device} --reason test")
+    license_id = created["license"]["license"]
+    muster(f"license pay {license_id} --reference first --for 30d --reason test")
+    terminal.start()
+    terminal.start_local_proxy()
+    until("it plays", terminal.is_served, 60)
+    # The proxy stops renewing a minute after the last request.
+    time.sleep(65)
+    muster(f"license hold {license_id} unpaid --reason test")
+    until("the hold is shown", lambda: terminal.state()["reason"] == "suspended", 70)
+    muster(f"license lift {license_id} unpaid --reason test")
+    until("it plays again", terminal.is_served, 15)
+    report_time("updating the screen", until("the screen follows", lambda: terminal.state()["play"], 15), 15)
 
 
 def case_forgetful_nat():

@@ -2,6 +2,7 @@
 
 use super::{AccessError, Current, TokenFile};
 use crate::platform::boot_clock::Instant;
+use events::service::ServiceReason;
 use std::convert::Infallible;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -43,12 +44,13 @@ pub(crate) async fn keep_fresh<C: TokenConsumer>(
     let (mut known_license, mut retry_at, mut is_first) = (None, None, true);
     loop {
         let demand = consumer.wait(due_in().min(POLL_INTERVAL)).await;
-        // Entering the activation code ends the sessions of the old license token.
+        // Entering the activation code ends the sessions of the old license token. If the agent has lost its license, the
+        // renewal makes it ask the cluster again, in case a hold was lifted while the access token was still valid.
         let license = file
             .exchange()
             .terminal_state()
             .await
-            .filter(|state| state.play)
+            .filter(|state| state.play || state.reason.is_some_and(ServiceReason::concerns_license))
             .map(|state| (state.until, state.ask_code, state.key_set));
         let has_new_license = license.is_some_and(|now| known_license.replace(now) != Some(now)) && !is_first;
         is_first = false;

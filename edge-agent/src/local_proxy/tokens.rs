@@ -195,7 +195,9 @@ impl Tokens {
             (state.key_changed_at, state.previous) = (Some(Instant::now()), state.token.take());
         }
         state.token = token.or(state.token.take());
-        state.failure = problem.map(|problem| (problem, boot_clock::Instant::now()));
+        // A refusal that no request has waited for is not reused, so a request that follows a payment asks again.
+        let is_relevant = |problem: &Problem| problem.is_transient() || state.open_requests > 0;
+        state.failure = problem.filter(is_relevant).map(|problem| (problem, boot_clock::Instant::now()));
         (state.is_rejected, state.is_doubted, state.woken_at) = (false, false, None);
         self.attempted.notify_waiters();
     }

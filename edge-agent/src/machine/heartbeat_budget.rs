@@ -2,8 +2,10 @@
 
 /// The cluster allows a burst of 32.
 const BURST: u64 = 24;
-/// Each missing token adds this to the pause between heartbeats, so a player that keeps retrying drains the bucket slowly.
-const PAUSE_PER_TOKEN_MILLIS: u64 = 1_000;
+/// So many heartbeats need no pause. That covers a few attempts to play, and the renewals that follow each of them.
+const BURST_WITHOUT_PAUSE: u64 = 14;
+/// Each further one adds this to the pause, so a player that keeps retrying drains the bucket slowly.
+const PAUSE_PER_TOKEN_MILLIS: u64 = 2_000;
 
 /// Times are monotonic milliseconds, and `interval` is the granted heartbeat interval.
 #[derive(Default)]
@@ -25,7 +27,8 @@ impl HeartbeatBudget {
         let refill = refill_millis(interval);
         let missing = (self.full_at - self.last_sent).div_ceil(refill);
         let has_token_at = self.full_at.saturating_sub((BURST - 1) * refill);
-        has_token_at.max(self.last_sent + missing * PAUSE_PER_TOKEN_MILLIS)
+        has_token_at
+            .max(self.last_sent + missing.saturating_sub(BURST_WITHOUT_PAUSE) * PAUSE_PER_TOKEN_MILLIS)
     }
 }
 

@@ -1,12 +1,13 @@
-//! A customer who pays after the license has ended does not wait for the next heartbeat.
+//! A customer who pays after the license has ended neither waits for the next heartbeat, nor is asked to pay again.
 
-use super::action::Action::{self, Command, Pay, Subscribe, Wait};
+use super::action::Action::{self, BackUp, Command, Pay, Subscribe, Wait};
 use super::action::Step;
 use super::client::Role;
 use super::known::steps;
 use super::office::Model;
 use super::simulated::{Rig, Simulated};
 use super::world::World;
+use projector::view::CustomerAction;
 
 fn after_the_end<'a>(rig: &'a mut Rig, more: &[Action]) -> World<'a> {
     let level = projector::SNAPSHOT_VERSION;
@@ -31,8 +32,11 @@ fn pay(world: &mut World<'_>) {
 fn the_first_attempt_after_a_payment_plays() {
     let mut rig = Rig::new();
     let mut world = after_the_end(&mut rig, &[]);
-    assert!(!try_to_play(&mut world));
-    world.cluster.pass(10);
+    // The local proxy repeats a refused request for a minute.
+    for pause in [1, 3, 7, 15, 0] {
+        assert!(!try_to_play(&mut world));
+        world.cluster.pass(pause);
+    }
     pay(&mut world);
     assert!(try_to_play(&mut world));
 }
@@ -47,5 +51,26 @@ fn a_player_that_retries_every_second_stays_within_the_rate_limit() {
         pay(&mut world);
         assert!((0..wait_max).any(|_| try_to_play(&mut world)));
         assert!(world.cluster.fleet.accepted_kinds().all(|kind| kind != "RejectionSummary"));
+    }
+}
+
+#[test]
+fn a_customer_whose_payment_a_restore_has_lost_is_sent_to_support() {
+    let mut rig = Rig::new();
+    let mut world = after_the_end(&mut rig, &[BackUp]);
+    pay(&mut world);
+    assert!(try_to_play(&mut world));
+    let (terminal, cluster) = (world.terminal(), &mut world.cluster);
+    cluster.pass(10);
+    cluster.fleet.restore(&cluster.backup.take().unwrap(), (cluster.now() / 1_000) as u32);
+    cluster.restart_api();
+    cluster.connect(terminal);
+    // The token lasts for three days, and the payment for 30.
+    for (days, action) in
+        [(0, None), (4, Some(CustomerAction::ContactSupport)), (30, Some(CustomerAction::Renew))]
+    {
+        cluster.fleet.sleep(days * 86_400);
+        cluster.pass(600);
+        assert_eq!(cluster.fleet.screen(terminal).unwrap().action, action, "after {days} more days");
     }
 }
