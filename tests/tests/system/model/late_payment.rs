@@ -4,7 +4,7 @@ use super::action::Action::{self, BackUp, Command, Pay, Subscribe, Wait};
 use super::action::Step;
 use super::client::Role;
 use super::known::steps;
-use super::office::Model;
+use super::office::{Cluster as _, Model};
 use super::simulated::{Rig, Simulated};
 use super::world::World;
 use projector::view::CustomerAction;
@@ -62,7 +62,8 @@ fn a_customer_whose_payment_a_restore_has_lost_is_sent_to_support() {
     assert!(try_to_play(&mut world));
     let (terminal, cluster) = (world.terminal(), &mut world.cluster);
     cluster.pass(10);
-    cluster.fleet.restore(&cluster.backup.take().unwrap(), (cluster.now() / 1_000) as u32);
+    let generation = (cluster.now() / 1_000) as u32;
+    cluster.fleet.restore(&cluster.backup.take().unwrap(), generation);
     cluster.restart_api();
     cluster.connect(terminal);
     // The token lasts for three days, and the payment for 30.
