@@ -119,13 +119,13 @@ def slow_case_license_dates_between_heartbeats():
 
 def slow_case_hold_lifted_while_idle():
     """The access token outlasts the hold, so the player needs nothing from the agent, but the screen must still follow."""
-    cluster = Cluster("--heartbeat-ms 60000")
+    cluster = Cluster()
     cluster.start_site()
     terminal = Terminal()
     muster("plan set basic --entitlement tv --reason test")
     created = muster(f"license create --reference S-1 --customer C-1 --plan basic --device {terminal.device} --reason test")
     license_id = created["license"]["license"]
-    muster(f"license pay {license_id} --reference first --for 30d --reason test")
+    muster(f"license pay {license_id} --reference first --endless --reason test")
     terminal.start()
     terminal.start_local_proxy()
     until("it plays", terminal.is_served, 60)
