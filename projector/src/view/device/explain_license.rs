@@ -13,6 +13,9 @@ use events::time::Timestamp;
 use events::vocabulary::billing::HoldName;
 use events::vocabulary::shared::OperationKind;
 
+/// For this long after a restore, a license may end because a monthly payment was lost.
+const LOST_PAYMENT_ADVICE_MILLIS: u64 = 45 * 86_400_000;
+
 impl DeviceView<'_> {
     pub(super) fn legitimate(&self) -> Sentences {
         if let Some((problem, next)) = self.without_service() {
@@ -121,12 +124,23 @@ impl DeviceView<'_> {
                 ),
                 None => (
                     format!("its license ended {}", license.expires),
-                    format!("renew it: `muster license renew {id}`"),
+                    format!(
+                        "renew it: `muster license renew {id}`{}",
+                        self.lost_payment_advice().unwrap_or_default()
+                    ),
                     RenewLicense,
                 ),
             },
         };
         Some((problem, Some(NextStep::new(next, &[action]))))
+    }
+
+    fn lost_payment_advice(&self) -> Option<String> {
+        let is_recent = |at: &Timestamp| self.state.stamp.millis_since(*at) < LOST_PAYMENT_ADVICE_MILLIS;
+        let at = self.state.restored_at().filter(is_recent)?;
+        Some(format!(
+            ". Before you charge the customer, check whether the restore at {at} lost a payment or a code"
+        ))
     }
 
     pub(super) fn stolen(&self, Theft { at, by, reason, .. }: &Theft) -> Sentences {
