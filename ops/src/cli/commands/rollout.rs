@@ -148,7 +148,8 @@ fn valid_for(text: &str) -> Result<u64, String> {
 }
 
 fn sign(global: &Global, arguments: SignArguments) -> Result<()> {
-    let key = load_update_key(&arguments.key)?;
+    let key = load_update_key(&arguments.key)
+        .context("cannot read the update key, which `muster keys create --update-key --dir …` creates")?;
     let (size, digest) = measure(&arguments.artifact)?;
     let mut id = [0; 16];
     OsEntropy.fill(&mut id);

@@ -63,7 +63,7 @@ fn term_facts(license: &LicenseDetails) -> Markup {
         dt { @if has_ended(term) && term.ends.is_some() { "Ended" } @else if is_in_grace(term) { "Ran out" } @else { "Ends" } } dd { strong { (end_date(term)) } }
         @if let Some(paid) = term.paid_until.filter(|paid| Some(*paid) != term.ends) { dt { "Paid until" } dd { (time(paid)) } }
         @if let Some(until) = term.grace_until { dt { "Grace period" } dd { "until " (time(until)) } }
-        @if let Some(start) = term.paid_again_at { dt { "Paid again from" } dd { (time(start)) } }
+        @if let Some(start) = term.ends.and(term.paid_again_at) { dt { "Paid again from" } dd { (time(start)) } }
         @if term.credit_seconds >= 60 { dt { "Unused credit" } dd { (credit_text(term.credit_seconds)) } }
         @if let Some((cancelled, end)) = license.cancellation.as_ref().zip(term.cancels_at) {
             dt { "Cancelled" } dd { @if Some(end) != term.ends { "as of " (time(end)) ", " } "by " bdi { (cancelled.by) } ": " bdi { (cancelled.reason) } }
@@ -92,7 +92,12 @@ fn sale_facts(license: &LicenseDetails) -> Markup {
 }
 
 pub(super) fn end_date(term: &LicenseTerm) -> Markup {
-    html! { @match term.ends { Some(end) => (time(end)), None if term.endless => "never", None => "no paid time yet" } }
+    match (term.ends, term.paid_again_at) {
+        (Some(end), _) => time(end),
+        (None, _) if term.endless => html! { "never" },
+        (None, Some(start)) => html! { "not started; paid from " (time(start)) },
+        (None, None) => html! { "no paid time yet" },
+    }
 }
 
 pub(super) fn term_badge(term: &LicenseTerm) -> Markup {

@@ -78,7 +78,7 @@ fn summary(license: &LicenseDetails) -> String {
         ("unused credit", (term.credit_seconds > 0).then(|| credit_text(term.credit_seconds))),
         ("cancelled", term.cancels_at.map(|end| format!("as of {end}"))),
         ("paid until", term.paid_until.filter(|paid| Some(*paid) != term.ends).map(|paid| paid.to_string())),
-        ("paid again", term.paid_again_at.map(|start| format!("from {start}"))),
+        ("next period", term.paid_again_at.map(|start| format!("from {start}"))),
         ("successor", license.successor.map(|successor| successor.to_string())),
         ("next step", is_unpaid.then(|| "record a payment with `muster license pay …`".to_owned())),
     ];
