@@ -129,13 +129,15 @@ def slow_case_hold_lifted_while_idle():
     terminal.start()
     terminal.start_local_proxy()
     until("it plays", terminal.is_served, 60)
-    # The proxy stops renewing a minute after the last request.
-    time.sleep(65)
-    muster(f"license hold {license_id} unpaid --reason test")
-    until("the hold is shown", lambda: terminal.state()["reason"] == "suspended", 70)
-    muster(f"license lift {license_id} unpaid --reason test")
-    until("it plays again", terminal.is_served, 15)
-    report_time("updating the screen", until("the screen follows", lambda: terminal.state()["play"], 15), 15)
+    # The proxy stops renewing a minute after the last request, and until then retries with backoff.
+    for idle_seconds, hold_seconds in [(65, 0), (0, 35)]:
+        time.sleep(idle_seconds)
+        muster(f"license hold {license_id} unpaid --reason test")
+        until("the hold is shown", lambda: terminal.state()["reason"] == "suspended", 70)
+        time.sleep(hold_seconds)
+        muster(f"license lift {license_id} unpaid --reason test")
+        until("it plays again", terminal.is_served, 15)
+        report_time("updating the screen", until("the screen follows", lambda: terminal.state()["play"], 15), 15)
 
 
 def case_forgetful_nat():

@@ -42,6 +42,8 @@ struct State {
     is_rejected: bool,
     /// Like `is_rejected`, but the token stays in use if there is no other.
     is_doubted: bool,
+    /// Whether the last renewal was refused, while the token is still valid.
+    outlives_refusal: bool,
     refreshed_at: Option<boot_clock::Instant>,
     /// When the first token with the current signing key arrived.
     key_changed_at: Option<Instant>,
@@ -158,7 +160,13 @@ impl Tokens {
     }
 
     pub fn record_success(&self, origin: &str) {
-        self.state.lock().refusing_origin.take_if(|it| it == origin);
+        let mut state = self.state.lock();
+        state.refusing_origin.take_if(|it| it == origin);
+        // The reason for the refusal has probably ended. A renewal makes the agent find out, and update the screen.
+        if state.outlives_refusal && state.refreshed_at.is_none_or(|at| at.elapsed() >= REFRESH_INTERVAL) {
+            (state.is_doubted, state.refreshed_at) = (true, Some(boot_clock::Instant::now()));
+            self.wanted.notify_one();
+        }
     }
 
     /// Whether the session should be kept alive. After `false`, the next request notifies `wanted`.
@@ -194,6 +202,7 @@ impl Tokens {
         if new.is_some() && old != new {
             (state.key_changed_at, state.previous) = (Some(Instant::now()), state.token.take());
         }
+        state.outlives_refusal = token.is_some() && problem.as_ref().is_some_and(|it| !it.is_transient());
         state.token = token.or(state.token.take());
         // A refusal that no request has waited for is not reused, so a request that follows a payment asks again.
         let is_relevant = |problem: &Problem| problem.is_transient() || state.open_requests > 0;

@@ -66,7 +66,7 @@ fn a_customer_whose_payment_a_restore_has_lost_is_sent_to_support() {
     cluster.fleet.restore(&cluster.backup.take().unwrap(), generation);
     cluster.restart_api();
     cluster.connect(terminal);
-    let explanation = world.get(&world.device_path(terminal, ""))["explanation"].to_string();
+    let explanation = world.get(&world.device_path(terminal, ""))["explanation"]["next_step"].to_string();
     let cluster = &mut world.cluster;
     assert!(explanation.contains("restore"), "{explanation}");
     // The token lasts for three days, and the payment for 30.
