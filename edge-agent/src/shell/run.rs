@@ -159,7 +159,7 @@ async fn live(
             Some(asked) = next_question(&mut licenses) => {
                 agent.detect_standby();
                 match asked {
-                    LicenseRequest::Token (request) => tokens.request(&mut agent, request),
+                    LicenseRequest::Token(request) => tokens.request(&mut agent, request),
                     LicenseRequest::KeyFailed => agent.handle_key_failure(),
                     LicenseRequest::State(answer) => {
                         let _gone = answer.send(Ok(apps.state(&agent)));
