@@ -105,7 +105,7 @@ async fn a_list_changes_the_listed_devices_and_unknown_ones_leave_nothing_in_the
     let rng = &mut nodes_common::entropy::EntropyRng(&nodes_common::entropy::OsEntropy);
     let stranger = events::license::code::ActivationCode::generate(rng);
     save(&format!("code,reference,reason\n{stranger},order 7,lost\n{last},order 7,lost\n"));
-    for (verb, done) in [("reference", "1 reference updated"), ("void", "1 code")] {
+    for (verb, done) in [("reference", "1 reference updated"), ("void", "voided 1 code")] {
         let ran = run(&["code", verb, "--list", "list.csv"]);
         let names_it =
             ran.stdout.lines().any(|line| line.starts_with("line 2: ") && line.contains("unknown"));
