@@ -42,7 +42,7 @@ struct State {
     is_rejected: bool,
     /// Like `is_rejected`, but the token stays in use if there is no other.
     is_doubted: bool,
-    /// Whether the last renewal was refused, while the token is still valid.
+    /// Whether the last renewal was refused. The origin may accept the last token again, even after a 403.
     outlives_refusal: bool,
     refreshed_at: Option<boot_clock::Instant>,
     /// When the first token with the current signing key arrived.
@@ -202,12 +202,33 @@ impl Tokens {
         if new.is_some() && old != new {
             (state.key_changed_at, state.previous) = (Some(Instant::now()), state.token.take());
         }
-        state.outlives_refusal = token.is_some() && problem.as_ref().is_some_and(|it| !it.is_transient());
         state.token = token.or(state.token.take());
+        state.outlives_refusal =
+            state.token.is_some() && problem.as_ref().is_some_and(|it| !it.is_transient());
         // A refusal that no request has waited for is not reused, so a request that follows a payment asks again.
         let is_relevant = |problem: &Problem| problem.is_transient() || state.open_requests > 0;
         state.failure = problem.filter(is_relevant).map(|problem| (problem, boot_clock::Instant::now()));
         (state.is_rejected, state.is_doubted, state.woken_at) = (false, false, None);
         self.attempted.notify_waiters();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_success_after_a_refusal_asks_for_a_renewal() {
+        let token = AccessToken::try_from("a.b.c".to_owned()).unwrap();
+        // The session drops its token after a 403, but keeps it if the agent has refused.
+        for kept in [None, Some(token.clone())] {
+            let tokens = Tokens::default();
+            tokens.adopt(token.clone());
+            tokens.record_success("origin");
+            assert!(tokens.demand() == Demand::None);
+            tokens.publish(kept, Some(Problem::new(hyper::StatusCode::FORBIDDEN, "suspended", "on hold")));
+            tokens.record_success("origin");
+            assert!(tokens.demand() == Demand::Renewal);
+        }
     }
 }
