@@ -22,7 +22,7 @@ use nodes_client::exit::usage;
 use nodes_common::entropy::{Entropy as _, OsEntropy};
 use projector::view::{RolloutStatus, RolloutView};
 use provisioning::armor::{self, Kind};
-use provisioning::ceremony::load_update_key;
+use provisioning::ceremony::{UPDATE_PUBLIC_FILE, load_update_key};
 use sha2::{Digest, Sha384};
 use std::io::{ErrorKind, Read as _};
 use std::path::{Path, PathBuf};
@@ -176,9 +176,10 @@ fn sign(global: &Global, arguments: SignArguments) -> Result<()> {
     let sha384 = data_encoding::HEXLOWER.encode(&digest);
     let text = format!(
         "{rollout} offers firmware {firmware} ({size} bytes, SHA-384 {sha384:.16}…) for {}, until {not_after}\n\
-         Next: muster rollout create {} --public-key update.pub --reason …",
+         Next: muster rollout create {} --public-key {} --reason …",
         in_words(arguments.days),
-        shell_word(&arguments.out)
+        shell_word(&arguments.out),
+        shell_word(arguments.key.with_file_name(UPDATE_PUBLIC_FILE))
     );
     global.answer(fields! { rollout, firmware, size, sha384, file: arguments.out }, &text)
 }

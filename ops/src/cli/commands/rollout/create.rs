@@ -22,7 +22,7 @@ use std::path::PathBuf;
 pub(crate) struct CreateArguments {
     /// Offer file written by `muster rollout sign`
     offer: PathBuf,
-    /// The public update key that the terminals pin
+    /// The public update key that the terminals pin: the file update.pub from `muster keys create --update-key`
     #[arg(long, value_name = "FILE")]
     public_key: PathBuf,
     /// A phase, as PERMILLE:DURATION. For example, 10:24h (or 1%:24h) offers the update to 1% of the terminals for one
