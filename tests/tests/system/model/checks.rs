@@ -39,6 +39,12 @@ impl World<'_> {
             let result = unchecked.iter().try_for_each(|terminal| {
                 self.check_terminal(*terminal).map(|()| unchecked = &unchecked[1..])
             });
+            if result.is_err()
+                && self.cluster.terminals[&unchecked[0]].may_need_code
+                && self.type_code_if_asked(unchecked[0])
+            {
+                continue;
+            }
             // A license token counts whole seconds, so it expires up to a second before its license.
             if result.is_ok()
                 || now >= self.cluster.heals_by
@@ -50,14 +56,15 @@ impl World<'_> {
         }
     }
 
-    fn type_code_if_asked(&mut self, terminal: usize) {
+    /// Returns whether the customer typed it.
+    fn type_code_if_asked(&mut self, terminal: usize) -> bool {
         let code = self.books.license_on(terminal).and_then(|license| license.code.clone());
         let is_asked = self.cluster.fleet.screen(terminal).is_some_and(|screen| screen.ask_code);
-        if let Some(code) =
-            code.filter(|_| is_asked && self.books.entitlements(terminal, self.cluster.now()).is_some())
-        {
-            self.type_code(terminal, &code);
-        }
+        let is_owed = self.books.entitlements(terminal, self.cluster.now()).is_some();
+        let Some(code) = code.filter(|_| is_asked && is_owed) else { return false };
+        self.cluster.terminal(terminal).may_need_code = false;
+        self.type_code(terminal, &code);
+        true
     }
 
     fn check_terminal(&mut self, terminal: usize) -> Outcome {

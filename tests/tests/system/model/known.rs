@@ -51,6 +51,7 @@ fn defects_that_the_model_has_found_stay_fixed() {
         &[StartAtLevel(13), Buy(0), VoidOrder, PauseLater, Renew(2), Pay { gap: 0, days: 30 }],
         &[Subscribe(365), CloneTerminal { owner_reboots: true, review: Review::Reject }, Wait(35), Chore(1)],
         &[Buy(365), CLONE_AT_REBOOT, Wait(35), Reissue, CLONE_AT_REBOOT],
+        &[Buy(30), CLONE, Suspend, Reset, Watch, Watch, Watch, Watch, Resume],
     ];
     assert_promises_kept(sequences);
 }

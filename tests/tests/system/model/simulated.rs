@@ -59,6 +59,8 @@ pub struct Terminal {
     pub copy_of: Option<usize>,
     /// A restore lost its license, and the token stays valid until this time.
     pub keeps_token_until: u64,
+    /// It was reset while its license granted no service, so it may ask for the code when service resumes.
+    pub may_need_code: bool,
 }
 
 /// Addresses are only values: nothing is sent to them.

@@ -168,7 +168,10 @@ impl World<'_> {
             was_taken(self.arrange(ASSIST, &self.device_path(terminal, "/confirm-owner"), json!({})))?;
         }
         self.cluster.heal_within(5 * MINUTE);
-        self.watch(false)
+        self.watch(false)?;
+        self.cluster.terminal(terminal).may_need_code = self.books.license_on(terminal).is_some()
+            && self.books.entitlements(terminal, self.cluster.now()).is_none();
+        Ok(())
     }
 
     fn raise_level(&mut self) -> Outcome {
