@@ -98,6 +98,9 @@ impl World<'_> {
             .check(includes(&served, &owed) && (owed.is_none() || request.is_ok()), evidence)?;
         Promise::NobodyElsePlays
             .check(includes(&owed, &served) && (owed.is_some() || request.is_err()), evidence)?;
+        if owed.is_some() {
+            self.cluster.terminal(terminal).may_need_code = false;
+        }
         if self.cluster.terminals[&terminal].copy_of.is_some() {
             return Ok(());
         }

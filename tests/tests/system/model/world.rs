@@ -169,7 +169,7 @@ impl World<'_> {
         }
         self.cluster.heal_within(5 * MINUTE);
         self.watch(false)?;
-        self.cluster.terminal(terminal).may_need_code = self.books.license_on(terminal).is_some()
+        self.cluster.terminal(terminal).may_need_code = self.books.devices[terminal].needs_code_after_reset
             && self.books.entitlements(terminal, self.cluster.now()).is_none();
         Ok(())
     }
