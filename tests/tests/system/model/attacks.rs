@@ -70,7 +70,7 @@ impl World<'_> {
             let _served_until_decided = self.cluster.play(copy);
             if let Some(code) = code.as_ref().filter(|_| self.cluster.fleet.asks_for_code(owner)) {
                 self.type_code(owner, code);
-                self.books.devices[owner].needs_code_after_reset = true;
+                self.books.devices[owner].has_proven_owner = true;
                 self.cluster.pass(5);
                 Promise::NobodyElsePlays.check(self.cluster.request(copy, copy).is_err(), || {
                     format!("the access token of terminal {owner}'s copy outlasts the code")

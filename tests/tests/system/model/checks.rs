@@ -56,6 +56,16 @@ impl World<'_> {
         }
     }
 
+    /// After a reset or a restore, an owner who has won against a clone enters the code if the terminal asks for it.
+    /// A terminal without service asks only when service resumes.
+    pub fn prove_ownership(&mut self, terminal: usize) {
+        if self.books.devices[terminal].has_proven_owner {
+            self.type_code_if_asked(terminal);
+            self.cluster.terminal(terminal).may_need_code =
+                self.books.entitlements(terminal, self.cluster.now()).is_none();
+        }
+    }
+
     /// Returns whether the customer typed it.
     fn type_code_if_asked(&mut self, terminal: usize) -> bool {
         let code = self.books.license_on(terminal).and_then(|license| license.code.clone());

@@ -44,8 +44,8 @@ pub struct Device {
     pub is_retired: bool,
     pub is_bound: bool,
     pub has_confirmed_owner: bool,
-    /// Its owner has won against a clone with the code, which a reset terminal needs from then on.
-    pub needs_code_after_reset: bool,
+    /// Its owner has won against a clone with the code, which a terminal without a session needs from then on.
+    pub has_proven_owner: bool,
 }
 
 #[derive(Clone, Debug, Default)]

@@ -52,6 +52,7 @@ fn defects_that_the_model_has_found_stay_fixed() {
         &[Subscribe(365), CloneTerminal { owner_reboots: true, review: Review::Reject }, Wait(35), Chore(1)],
         &[Buy(365), CLONE_AT_REBOOT, Wait(35), Reissue, CLONE_AT_REBOOT],
         &[Buy(30), CLONE, Suspend, Reset, Watch, Watch, Watch, Watch, Resume],
+        &[Buy(365), CLONE_AT_REBOOT, NodeClocks(1), Wait(4), Forge],
     ];
     assert_promises_kept(sequences);
 }

@@ -59,7 +59,7 @@ pub struct Terminal {
     pub copy_of: Option<usize>,
     /// A restore lost its license, and the token stays valid until this time.
     pub keeps_token_until: u64,
-    /// It was reset after a clone and without service, so it may ask for the code before it next plays.
+    /// It may have lost its session after a clone and without service, so it may ask for the code before it next plays.
     pub may_need_code: bool,
 }
 

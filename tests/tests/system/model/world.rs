@@ -169,8 +169,7 @@ impl World<'_> {
         }
         self.cluster.heal_within(5 * MINUTE);
         self.watch(false)?;
-        self.cluster.terminal(terminal).may_need_code = self.books.devices[terminal].needs_code_after_reset
-            && self.books.entitlements(terminal, self.cluster.now()).is_none();
+        self.prove_ownership(terminal);
         Ok(())
     }
 
@@ -298,6 +297,9 @@ impl World<'_> {
         self.follow_keyring();
         self.cluster.pass(4 * 60);
         self.play(&buyers)?;
+        for customer in 0..REGULARS {
+            self.prove_ownership(self.books.customers[customer].terminal);
+        }
         lost.into_iter().try_for_each(|(number, step)| self.step(number, step))?;
         self.cluster.heal_within(5 * MINUTE);
         self.back_up()
