@@ -276,6 +276,7 @@ fn client_level(heads: &HeaderMap) -> u16 {
         Some(agent) if agent == "muster/0.1.0" => 11,
         Some(agent) if agent == "muster/0.2.0" => 12,
         Some(agent) if agent == "muster/0.3.0" => 13,
+        Some(agent) if agent == "muster/0.4.0" => 14,
         Some(_) => projector::SNAPSHOT_VERSION,
     }
 }
