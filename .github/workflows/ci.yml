@@ -27,3 +27,15 @@ jobs:
       - run: rustup component add clippy rustfmt
       - run: apt-get update && apt-get install --yes --no-install-recommends python3-pip
       - run: .ci/run
+
+  # The job above runs in a container, which has no Docker engine.
+  containers:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install 1.95 --profile minimal --component clippy && rustup default 1.95
+      # The Kubernetes scene needs root to give volumes their owners.
+      - run: sudo env "PATH=$PATH" "HOME=$HOME" ./ops/test containers

@@ -34,6 +34,6 @@ jobs:
           commit=$(awk -F '|' '{ gsub(/[^0-9a-z]/, "", $3) } $3 ~ /^[0-9a-f]+$/ { print $3; exit }' docs/internals/releases.md)
           git -c safe.directory="$PWD" archive --prefix=release/ "$commit" | tar -x -C "$RUNNER_TEMP"
           cd "$RUNNER_TEMP/release"
-          cargo build --locked --bin muster --bin muster-agent
+          cargo build --locked --package muster --package muster-agent
           echo "MUSTER_RELEASED=$PWD/target/debug" >>"$GITHUB_ENV"
       - run: .ci/run ${{ matrix.suite }}

@@ -147,7 +147,7 @@ impl Authorizer {
     /// hardware-bound devices are omitted.
     fn sample_sessions(&self, crowds: &Crowds, since: u32, now: u32, into: &mut Vec<ReportedSession>) {
         let room = (SESSIONS_MAX - SUPERSEDED_MAX) as u64;
-        let [crowded, others] = crowds.totals();
+        let [crowded, others] = crowds.totals;
         let room_for = |rest: u64| (room / 2).max(room.saturating_sub(rest));
         let mut taken = HashMap::<Network, u32>::new();
         for shard in self.devices.shards() {
@@ -194,12 +194,14 @@ fn by_priority(mut violations: Vec<LimitViolation>) -> Vec<LimitViolation> {
 /// The number of active sessions in each network, in constant memory.
 struct Crowds {
     counters: Vec<u16>,
+    /// The number of sessions in crowded networks, and in all other networks.
+    totals: [u64; 2],
     hasher: std::hash::RandomState,
 }
 
 impl Default for Crowds {
     fn default() -> Self {
-        Crowds { counters: vec![0; NETWORK_COUNTERS], hasher: std::hash::RandomState::new() }
+        Crowds { counters: vec![0; NETWORK_COUNTERS], totals: [0; 2], hasher: std::hash::RandomState::new() }
     }
 }
 
@@ -210,19 +212,14 @@ impl Crowds {
 
     fn add(&mut self, network: Network) {
         let at = self.position(network);
-        self.counters[at] += u16::from(u32::from(self.counters[at]) < SESSIONS_OF_NETWORK_MAX);
+        let count = &mut self.counters[at];
+        let class = |count: u16| usize::from(usize::from(count) < CROWD_MIN);
+        self.totals[class(*count)] -= u64::from(*count);
+        *count += u16::from(u32::from(*count) < SESSIONS_OF_NETWORK_MAX);
+        self.totals[class(*count)] += u64::from(*count);
     }
 
     fn is_crowded(&self, network: Network) -> bool {
         usize::from(self.counters[self.position(network)]) >= CROWD_MIN
-    }
-
-    /// Returns the total number of sessions in crowded networks, and the total in all other networks.
-    fn totals(&self) -> [u64; 2] {
-        let mut totals = [0; 2];
-        for count in self.counters.iter().filter(|count| **count > 0) {
-            totals[usize::from(usize::from(*count) < CROWD_MIN)] += u64::from(*count);
-        }
-        totals
     }
 }

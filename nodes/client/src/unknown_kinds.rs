@@ -11,6 +11,7 @@ use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Value, json};
 use serde_path_to_error::{Path, Segment};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 /// A response or list item. Its JSON is kept intact, even if it contains unknown kinds.
@@ -59,25 +60,30 @@ impl<T: Serialize> Serialize for MaybeKnown<T> {
 impl<'de, T: DeserializeOwned> Deserialize<'de> for MaybeKnown<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let sent = Value::deserialize(deserializer)?;
-        if let Ok(known) = T::deserialize(&sent) {
-            return Ok(MaybeKnown { known: Some(known), unknown: Vec::new(), sent: Value::Null });
-        }
-        let (mut rest, mut unknown) = (sent.clone(), Vec::new());
-        loop {
-            let error = match serde_path_to_error::deserialize(&rest) {
-                Ok(known) => return Ok(MaybeKnown { known: Some(known), unknown, sent }),
-                Err(error) => error,
-            };
-            let Some(kind) = unknown_kind(error.inner()) else { return Err(D::Error::custom(error)) };
-            match take_out::<T>(&mut rest, error.path(), &kind) {
-                Some(text) => unknown.push(UnknownPart { kind, text }),
-                None => {
-                    let unknown = vec![UnknownPart { kind, text: in_words(&sent) }];
-                    return Ok(MaybeKnown { known: None, unknown, sent });
-                }
-            }
+        let mut known = None;
+        let mut parse = |value: &Value| serde_path_to_error::deserialize(value).map(|it| known = Some(it));
+        let unknown = unknown_parts(&sent, &mut parse).map_err(D::Error::custom)?;
+        let sent = if unknown.is_empty() { Value::Null } else { sent };
+        Ok(MaybeKnown { known, unknown, sent })
+    }
+}
+
+type ParseError = serde_path_to_error::Error<serde_json::Error>;
+/// Keeps the code below from being compiled for each response type.
+type Parse<'a> = dyn FnMut(&Value) -> Result<(), ParseError> + 'a;
+
+/// Removes parts until `parse` accepts the rest. If that is impossible, the whole value is the only part.
+fn unknown_parts(sent: &Value, parse: &mut Parse<'_>) -> Result<Vec<UnknownPart>, ParseError> {
+    let mut rest = Cow::Borrowed(sent);
+    let mut unknown = Vec::new();
+    while let Err(error) = parse(&rest) {
+        let Some(kind) = unknown_kind(error.inner()) else { return Err(error) };
+        match take_out(rest.to_mut(), error.path(), &kind, parse) {
+            Some(text) => unknown.push(UnknownPart { kind, text }),
+            None => return Ok(vec![UnknownPart { kind, text: in_words(sent) }]),
         }
     }
+    Ok(unknown)
 }
 
 /// serde reports this cause only in its error text.
@@ -87,7 +93,7 @@ fn unknown_kind(error: &serde_json::Error) -> Option<String> {
 }
 
 /// Removes the smallest part that contains `kind` at or below `path`, and returns its text.
-fn take_out<T: DeserializeOwned>(answer: &mut Value, path: &Path, kind: &str) -> Option<String> {
+fn take_out(answer: &mut Value, path: &Path, kind: &str, parse: &mut Parse<'_>) -> Option<String> {
     let step = |segment: &Segment| match segment {
         Segment::Seq { index } => Some(index.to_string()),
         Segment::Map { key } | Segment::Enum { variant: key } => Some(key.clone()),
@@ -107,7 +113,7 @@ fn take_out<T: DeserializeOwned>(answer: &mut Value, path: &Path, kind: &str) ->
         && let Some(entry) = table.remove(kind)
     {
         // The key may also be an enum variant's tag, which cannot be removed on its own.
-        if T::deserialize(&*answer).err().is_none_or(|error| unknown_kind(&error).is_some()) {
+        if parse(answer).err().is_none_or(|error| unknown_kind(error.inner()).is_some()) {
             return Some(format!("{place}: {}", in_words(&json!({ kind: entry }))));
         }
         answer.pointer_mut(&pointer(&steps))?[kind] = entry;

@@ -65,10 +65,15 @@ pub use running::{Node, NodeDeps};
 
 use crate::config::NodeConfig;
 use crate::telemetry::Telemetry;
+use futures::future::BoxFuture;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Runs a node in the foreground, until SIGTERM, Ctrl-C, or a failure. SIGHUP reloads the keyring.
-pub async fn run(config: NodeConfig) -> Result<(), NodeError> {
+pub fn run(config: NodeConfig) -> BoxFuture<'static, Result<(), NodeError>> {
+    Box::pin(run_until_stopped(config))
+}
+
+async fn run_until_stopped(config: NodeConfig) -> Result<(), NodeError> {
     let mut stop = StopSignal::listen()?;
     let mut hangup = signal(SignalKind::hangup()).map_err(NodeError::io)?;
     let _telemetry = Telemetry::start(&config.telemetry, "muster-node", &config.name)?;

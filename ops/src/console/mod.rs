@@ -35,6 +35,7 @@ use axum::middleware::from_fn_with_state;
 use axum::response::IntoResponse;
 use axum::routing::{get, post};
 use control::views::overview::OverviewReader;
+use futures::future::BoxFuture;
 use nodes_api::Identity;
 use nodes_api::roles::Right;
 use nodes_client::Api;
@@ -117,8 +118,8 @@ impl Console {
     }
 
     /// Serves until the task is dropped.
-    pub async fn serve(self: Arc<Self>, listener: TcpListener) -> Result<()> {
-        axum::serve(listener, self.router()).await.context("serving the console")
+    pub fn serve(self: Arc<Self>, listener: TcpListener) -> BoxFuture<'static, Result<()>> {
+        Box::pin(async { axum::serve(listener, self.router()).await.context("serving the console") })
     }
 
     fn router(self: Arc<Self>) -> Router {

@@ -1,6 +1,5 @@
 //! Tests that the images start and serve terminals that run in containers.
 
-use super::docker;
 use super::world::World;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -8,13 +7,12 @@ async fn a_cluster_of_containers_serves_terminals_in_containers() {
     let world = World::set_up(12).await;
     world.beats(30).await;
     for node in &world.nodes {
-        let name = &node.running.name;
         world
-            .until("its own health check calls a node healthy", async || docker::health(name) == "healthy")
+            .until("its own health check calls a node healthy", async || node.running.is_healthy().await)
             .await;
     }
     for agent in &world.agents {
-        world.until("an agent is answered", async || agent.acknowledged().len() > 2).await;
+        world.until("an agent is answered", async || agent.acknowledged().await.len() > 2).await;
     }
     world.nothing_is_lost().await;
 }

@@ -1,11 +1,14 @@
 //! Emulates a kubelet with Docker for a single-replica StatefulSet: volumes, then the init container, then the
 //! container.
 
-use super::docker::{Container, Network};
+use super::container::{Container, image};
+use super::network::Network;
 use serde_json::{Value, json};
 use std::os::unix::fs::{PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
-use tests::wait::block_until;
+use testcontainers::core::{AccessMode, Mount};
+use testcontainers::{Healthcheck, ImageExt as _, NetworkAttachment};
+use tests::wait::until_true;
 
 /// The part of Kubernetes that runs pods. Secrets and volumes are folders in `dir`.
 pub struct Kubelet {
@@ -21,41 +24,47 @@ pub struct Pod {
 
 impl Kubelet {
     /// Starts the first container of the StatefulSet `name`, as it was applied last.
-    pub fn create(&self, name: &str) -> Pod {
+    pub async fn create(&self, name: &str) -> Pod {
         let applied = std::fs::read_to_string(self.dir.join("applied.yaml")).unwrap();
         let objects: Vec<Value> = serde_saphyr::from_multiple(&applied).unwrap();
         let is_it = |it: &Value| it["kind"] == "StatefulSet" && it["metadata"]["name"] == name;
         let set = objects.into_iter().rfind(is_it).unwrap();
         let first = if spec(&set)["initContainers"].is_null() { "containers" } else { "initContainers" };
-        Pod { running: self.run(&set, first), set }
+        Pod { running: self.run(&set, first).await, set }
     }
 
     /// Waits for the success of the init container, and starts the container.
-    pub fn go_on(&self, Pod { set, running }: Pod) -> Pod {
-        block_until("the init container ends", || running.exit_code().is_some());
-        assert_eq!(running.exit_code(), Some(0));
-        Pod { running: self.run(&set, "containers"), set }
+    pub async fn go_on(&self, Pod { set, running }: Pod) -> Pod {
+        until_true("the init container ends", async || running.exit_code().await.unwrap().is_some()).await;
+        assert_eq!(running.exit_code().await.unwrap(), Some(0));
+        Pod { running: self.run(&set, "containers").await, set }
     }
 
     pub fn volume(&self, claim: &str) -> PathBuf {
         self.dir.join("volumes").join(claim)
     }
 
-    fn run(&self, set: &Value, kind: &str) -> Container {
+    async fn run(&self, set: &Value, kind: &str) -> Container {
         let (pod, container) = (spec(set), &spec(set)[kind][0]);
         let user = &pod["securityContext"];
-        let mut options = vec![
-            format!("--network={}", self.network.name),
-            format!("--network-alias={}", text(&set["spec"]["serviceName"])),
-            format!("--user={}:{}", user["runAsUser"], user["runAsGroup"]),
-            format!("--read-only={}", container["securityContext"]["readOnlyRootFilesystem"]),
-            format!("--cap-drop={}", text(&container["securityContext"]["capabilities"]["drop"][0])),
-            "--no-healthcheck".to_owned(),
-        ];
-        options.extend(container["workingDir"].as_str().map(|dir| format!("--workdir={dir}")));
-        options.extend(
-            each(&container["env"]).map(|it| format!("--env={}={}", text(&it["name"]), text(&it["value"]))),
-        );
+        let limits = &container["securityContext"];
+        let network =
+            NetworkAttachment::new(&self.network.name).with_alias(text(&set["spec"]["serviceName"]));
+        let image_name =
+            text(&container["image"]).strip_prefix("registry/").unwrap().strip_suffix(":tag").unwrap();
+        let mut request = image(image_name)
+            .with_cmd(each(&container["args"]).map(text))
+            .with_network(network)
+            .with_user(format!("{}:{}", user["runAsUser"], user["runAsGroup"]))
+            .with_readonly_rootfs(limits["readOnlyRootFilesystem"].as_bool().unwrap())
+            .with_cap_drop(text(&limits["capabilities"]["drop"][0]))
+            .with_health_check(Healthcheck::none());
+        if let Some(dir) = container["workingDir"].as_str() {
+            request = request.with_working_dir(dir);
+        }
+        for variable in each(&container["env"]) {
+            request = request.with_env_var(text(&variable["name"]), text(&variable["value"]));
+        }
         for mount in each(&container["volumeMounts"]) {
             let templates = each(&set["spec"]["volumeClaimTemplates"]).map(|it| &it["metadata"]["name"]);
             let claims = templates.map(|name| {
@@ -66,9 +75,9 @@ impl Kubelet {
             let volume = &volumes.find(|volume| volume["name"] == mount["name"]).unwrap();
             let mut source = self.prepare(volume, u32::try_from(user["fsGroup"].as_u64().unwrap()).unwrap());
             source.extend(mount["subPath"].as_str());
-            let (target, is_read_only) = (text(&mount["mountPath"]), mount["readOnly"] == true);
-            options
-                .push(format!("--mount=type=bind,src={},dst={target},ro={is_read_only}", source.display()));
+            let access = if mount["readOnly"] == true { AccessMode::ReadOnly } else { AccessMode::ReadWrite };
+            let bind = Mount::bind_mount(source.to_str().unwrap(), text(&mount["mountPath"]));
+            request = request.with_mount(bind.with_access_mode(access));
         }
         let name = format!(
             "{}-{}-0-{}",
@@ -76,10 +85,7 @@ impl Kubelet {
             text(&set["metadata"]["name"]),
             text(&container["name"])
         );
-        let image =
-            text(&container["image"]).strip_prefix("registry/").unwrap().strip_suffix(":tag").unwrap();
-        let options: Vec<&str> = options.iter().map(String::as_str).collect();
-        Container::run(&name, &options, image, &each(&container["args"]).map(text).collect::<Vec<_>>())
+        Container::run(&name, request).await
     }
 
     /// Volumes belong to root and the pod's group. A new one has a fresh file system.

@@ -1,7 +1,8 @@
 //! A complete muster deployment in containers. All files are in one directory that is mounted at the same path
 //! everywhere, so that configuration files work both inside and outside the containers, and the test can read the logs.
 
-use super::docker::{self, Container, Network};
+use super::container::{Container, Request, image};
+use super::network::Network;
 use control::cluster::{ClusterFiles, ClusterPlan, NatsAccess, NodePlan, init};
 use control::nats::{Permissions, config_text};
 use events::ids::{DeviceId, LogIndex, NodeId, RegionName};
@@ -20,6 +21,8 @@ use testbed::cluster::tap::HeartbeatName;
 use testbed::cluster::{evidence, sales, sources};
 use testbed::factory::{BurnedLot, burn_lot};
 use testbed::fleet::task::{FleetPlan, Login, SimulatedFleet};
+use testcontainers::ImageExt as _;
+use testcontainers::core::Mount;
 use tokio::sync::Mutex;
 use zeroize::Zeroizing;
 
@@ -65,8 +68,9 @@ impl World {
     pub async fn set_up(devices: u32) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let run = format!("muster-{}-{}", std::process::id(), run_number());
-        let [terminals, bus, peers] =
-            ["terminals", "bus", "peers"].map(|what| Network::create(&format!("{run}-{what}")));
+        let terminals = Network::create(&format!("{run}-terminals")).await;
+        let bus = Network::create(&format!("{run}-bus")).await;
+        let peers = Network::create(&format!("{run}-peers")).await;
         let region: RegionName = "home".parse().unwrap();
         let nats_name = format!("{run}-nats");
         let nats_url = format!("nats://{nats_name}:4222");
@@ -100,12 +104,13 @@ impl World {
         std::fs::write(&config, config_text("0.0.0.0:4222", region.as_str(), &users, None, None, None))
             .unwrap();
         let arguments = ["--config", config.to_str().unwrap()];
-        let nats = start("muster-nats", &nats_name, &[], &arguments, &bus, dir.path());
-        terminals.connect(&nats.name, 2);
+        let nats =
+            Container::run(&nats_name, request("muster-nats", &bus, dir.path()).with_cmd(arguments)).await;
+        terminals.connect(&nats, 2).await;
 
         let mut nodes = Vec::new();
         for (number, config) in (0..NODES).zip(&files.node_configs) {
-            nodes.push(Node::start(&run, number, config, &bus, &peers, dir.path()));
+            nodes.push(Node::start(&run, number, config, &bus, &peers, dir.path()).await);
         }
         wait_until_ready(&api).await;
         sales::import(&api, &burned).await.unwrap();
@@ -155,12 +160,12 @@ impl World {
     }
 
     /// Disconnects a node from the peer network, so that it cannot vote. It stays connected to NATS.
-    pub fn cut_off(&self, id: NodeId) {
-        self.peers.disconnect(&self.node(id).running.name);
+    pub async fn cut_off(&self, id: NodeId) {
+        self.peers.disconnect(&self.node(id).running).await;
     }
 
-    pub fn join_again(&self, id: NodeId) {
-        self.peers.connect(&self.node(id).running.name, host_number(id));
+    pub async fn join_again(&self, id: NodeId) {
+        self.peers.connect(&self.node(id).running, host_number(id)).await;
     }
 
     pub async fn statuses(&self) -> Vec<Status> {
@@ -227,8 +232,8 @@ impl World {
         let mut names: BTreeSet<HeartbeatName> = crowd.iter().map(|acknowledged| acknowledged.name).collect();
         let from_crowd = names.len();
         for agent in &self.agents {
-            docker::stop(&agent.running.name);
-            names.extend(agent.acknowledged());
+            agent.running.terminate().await;
+            names.extend(agent.acknowledged().await);
         }
         assert!(from_crowd > 20 && names.len() > from_crowd, "{from_crowd} and {}", names.len());
         let statuses = self.settled().await;
@@ -275,26 +280,21 @@ impl World {
 }
 
 /// The test's user owns the files, so the programs run as that user. The images' own user is equally unprivileged.
-fn start(
-    image: &str,
-    name: &str,
-    options: &[&str],
-    arguments: &[&str],
-    network: &Network,
-    dir: &Path,
-) -> Container {
-    let (volume, user) = (format!("{0}:{0}", dir.display()), docker_user(dir));
-    let common = ["--network", &network.name, "--volume", &volume, "--user", &user];
-    Container::run(name, &[&common, options].concat(), image, arguments)
+fn request(name: &str, network: &Network, dir: &Path) -> Request {
+    let path = dir.to_str().unwrap();
+    image(name)
+        .with_network(&network.name)
+        .with_mount(Mount::bind_mount(path, path))
+        .with_user(docker_user(dir))
 }
 
 impl Node {
-    fn start(run: &str, number: u8, config: &Path, bus: &Network, peers: &Network, dir: &Path) -> Self {
+    async fn start(run: &str, number: u8, config: &Path, bus: &Network, peers: &Network, dir: &Path) -> Self {
         let id = NodeId::from(number) + 1;
-        let variable = format!("MUSTER_NODE_CONFIG={}", config.display());
-        let running =
-            start("muster", &format!("{run}-node-{id}"), &["--env", &variable], &["node"], bus, dir);
-        peers.connect(&running.name, host_number(id));
+        let request =
+            request("muster", bus, dir).with_env_var("MUSTER_NODE_CONFIG", config.to_str().unwrap());
+        let running = Container::run(&format!("{run}-node-{id}"), request.with_cmd(["node"])).await;
+        peers.connect(&running, host_number(id)).await;
         let data = config.parent().unwrap().join("data");
         Node { id, running, data }
     }
@@ -310,28 +310,34 @@ impl Agent {
         terminals: &Network,
         dir: &Path,
     ) -> Self {
-        let variable = format!("MUSTER_AGENT_CONFIG={}", home.config().display());
+        let request = request("muster-agent", terminals, dir)
+            .with_env_var("MUSTER_AGENT_CONFIG", home.config().to_str().unwrap())
+            .with_cmd(["--json", "run"]);
         let name = format!("{run}-agent-{number}");
-        let running = start("muster-agent", &name, &["--env", &variable], &["--json", "run"], terminals, dir);
+        let running = Container::run(&name, request).await;
         let agent = Agent { device: home.device, running };
         let deadline = Instant::now() + PATIENCE;
-        while !agent.said().contains(&ReportedEvent::CodeNeeded) {
-            assert!(Instant::now() < deadline, "{name} asks for no code: {:?}", agent.said());
+        while !agent.said().await.contains(&ReportedEvent::CodeNeeded) {
+            assert!(Instant::now() < deadline, "{name} asks for no code: {:?}", agent.said().await);
             tokio::time::sleep(POLL).await;
         }
         let code_file = home.config().with_file_name("code.txt");
         std::fs::write(&code_file, code).unwrap();
         let code_file = code_file.display().to_string();
-        docker::docker(&["exec", &name, "/usr/bin/muster-agent", "activate", "--code-file", &code_file]);
+        agent
+            .running
+            .execute(&["/usr/bin/muster-agent", "activate", "--code-file", &code_file])
+            .await
+            .unwrap();
         agent
     }
 
-    fn said(&self) -> Vec<ReportedEvent> {
-        read_events(&docker::docker(&["logs", &self.running.name]))
+    async fn said(&self) -> Vec<ReportedEvent> {
+        read_events(&self.running.output().await)
     }
 
-    pub fn acknowledged(&self) -> BTreeSet<HeartbeatName> {
-        acknowledged(self.said(), self.device)
+    pub async fn acknowledged(&self) -> BTreeSet<HeartbeatName> {
+        acknowledged(self.said().await, self.device)
     }
 }
 

@@ -4,11 +4,14 @@ use super::extract::Write;
 use super::refusal::Refused;
 use crate::api::ApiState;
 use axum::Json;
+use axum::extract::{Request, State};
 use axum::handler::Handler;
 use axum::http::StatusCode;
 use axum::response::Response;
 use axum::routing::{MethodFilter, MethodRouter, on};
+use futures::future::BoxFuture;
 use nodes_api::endpoint::{Endpoint, NoBody, Route};
+use std::sync::Arc;
 
 pub(in crate::api) struct Binding {
     pub route: &'static Route,
@@ -19,15 +22,29 @@ pub(in crate::api) fn bind<I, R, Q, T: 'static>(
     Endpoint { route, .. }: Endpoint<I, NoBody, R, Q>,
     handler: impl Handler<T, ApiState> + Returns<T, R>,
 ) -> Binding {
-    let method = if route.method == "post" { MethodFilter::POST } else { MethodFilter::GET };
-    Binding { route, handler: on(method, handler) }
+    Binding::new(route, erased(handler))
 }
 
 pub(in crate::api) fn with_body<I, B, R, Q, T: EndsWithBody<B> + 'static>(
     Endpoint { route, .. }: Endpoint<I, B, R, Q>,
     handler: impl Handler<T, ApiState> + Returns<T, R>,
 ) -> Binding {
-    Binding { route, handler: on(MethodFilter::POST, handler) }
+    Binding::new(route, erased(handler))
+}
+
+/// One type for all handlers, so that axum's service layers are compiled once instead of for each endpoint.
+type ErasedHandler = Arc<dyn Fn(Request, ApiState) -> BoxFuture<'static, Response> + Send + Sync>;
+
+fn erased<T: 'static>(handler: impl Handler<T, ApiState>) -> ErasedHandler {
+    Arc::new(move |request, state| Box::pin(handler.clone().call(request, state)))
+}
+
+impl Binding {
+    fn new(route: &'static Route, handler: ErasedHandler) -> Self {
+        let method = if route.method == "post" { MethodFilter::POST } else { MethodFilter::GET };
+        let handler = move |State(state): State<ApiState>, request: Request| handler(request, state);
+        Binding { route, handler: on(method, handler) }
+    }
 }
 
 /// A handler's result with the body `R`.

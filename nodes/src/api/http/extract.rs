@@ -11,6 +11,7 @@ use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request};
 use axum::http::request::Parts;
 use events::ids::LogIndex;
 use events::vocabulary::WriteKeyed;
+use futures::future::BoxFuture;
 use nodes_api::endpoint::Limits;
 use nodes_api::{RefusalCode, UNCHANGED_SINCE_HEADER};
 use projector::names;
@@ -46,23 +47,16 @@ impl<T: Serialize + DeserializeOwned + Send + 'static, S: Send + Sync> FromReque
     type Rejection = Refused;
 
     async fn from_request(request: Request, _state: &S) -> Result<Self, Refused> {
-        let raw = RawWrite::read(request).await?;
-        let body = match &raw.large {
-            Some(place) if raw.bytes.len() > READ_AT_ONCE_MAX => {
-                let (place, bytes) = (place.clone(), raw.bytes.clone());
-                let parse: Parse = Box::new(move || Ok(Box::new(read::<T>(&bytes)?)));
-                let parsed = place.work(parse).await??;
-                *parsed.downcast().map_err(|_| Refused::malformed("cannot read the request body"))?
-            }
-            _ => read(&raw.bytes)?,
-        };
+        let (raw, parsed) =
+            RawWrite::read_and_parse(request, |bytes| Ok(Box::new(read::<T>(bytes)?))).await?;
+        let body: T = *parsed.downcast().map_err(|_| Refused::malformed("cannot read the request body"))?;
         let (key, seed) = raw.accept(&|| serde_json::to_vec(&body))?.unzip();
         Ok(Write { body, caller: raw.caller, key, seed, large: raw.large })
     }
 }
 
-/// Parses a body on another thread. It is type-erased so that tokio's task is compiled once, not once per route.
-type Parse = Box<dyn FnOnce() -> Result<Box<dyn Any + Send>, Refused> + Send>;
+/// A parsed body. Its type is erased so that the code that reads it is compiled once, not once per route.
+type AnyBody = Box<dyn Any + Send>;
 
 /// A write whose body is not parsed yet, with everything that does not depend on the body's type.
 struct RawWrite {
@@ -75,6 +69,21 @@ struct RawWrite {
 }
 
 impl RawWrite {
+    fn read_and_parse(
+        request: Request,
+        parse: fn(&[u8]) -> Result<AnyBody, Refused>,
+    ) -> BoxFuture<'static, Result<(Self, AnyBody), Refused>> {
+        Box::pin(async move {
+            let raw = RawWrite::read(request).await?;
+            let bytes = raw.bytes.clone();
+            let body = match raw.large.clone().filter(|_| bytes.len() > READ_AT_ONCE_MAX) {
+                Some(permit) => permit.work(move || parse(&bytes)).await?,
+                None => parse(&bytes),
+            };
+            Ok((raw, body?))
+        })
+    }
+
     async fn read(request: Request) -> Result<Self, Refused> {
         let what_to_do = "send a token as `Authorization: Bearer …`";
         let caller = request.extensions().get::<Caller>().cloned();

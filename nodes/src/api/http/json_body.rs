@@ -90,7 +90,8 @@ fn last_row(json: &[u8]) -> Option<usize> {
 fn read_without_nulls<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     let mut fields: serde_json::Map<String, Value> = serde_json::from_slice(bytes).ok()?;
     fields.retain(|_, value| !value.is_null());
-    serde_json::from_value(Value::Object(fields)).ok()
+    // `from_value` would compile a second parser for every request type.
+    serde_json::from_slice(&serde_json::to_vec(&fields).ok()?).ok()
 }
 
 #[cfg(test)]
