@@ -117,3 +117,11 @@ pub const TERMINAL_FAULTS: u16 = 14;
 pub const RESTORE_AUDIT: u16 = 14;
 /// Rules see license changes, customers and network facts, and can have flags of their own.
 pub const BUSINESS_RULES: u16 = 14;
+
+// Level 15
+
+/// Renewals, conversions, add-ons and later plans take nothing that is paid for, and a voided or canceled license does not
+/// start later.
+pub const EXACT_PAID_TIME: u16 = 15;
+/// Codes that name only a plan get the entitlements of its earlier codes, if the catalog lacks it.
+pub const PLANS_FROM_CODES: u16 = 15;

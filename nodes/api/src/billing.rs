@@ -293,7 +293,7 @@ pub struct SelectPlan {
 pub struct SetAddOns {
     /// All entitlements that the license has in addition to those of its plan. Temporary add-ons that it omits stay.
     pub add_ons: Vec<String>,
-    /// Give `add_ons` until this time, and keep all others. A time in the past ends them if they are temporary.
+    /// Give `add_ons` at least until this time, and keep all others. A time in the past ends them if they are temporary.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "moment::plausible")]
     pub until: Option<Timestamp>,
     #[serde(default, skip_serializing_if = "Option::is_none")]

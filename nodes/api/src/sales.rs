@@ -80,7 +80,7 @@ pub struct VoidSale {
     /// The complete reference. Case-insensitive.
     #[schema(min_length = 1, max_length = 64)]
     pub reference: String,
-    /// A license that has other payments is not ended, and only its code's payment is refunded.
+    /// A license that has other payments is not ended, and only the payments of this order are refunded.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub use_ledger: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -47,7 +47,8 @@ async fn paid_time_is_never_lost_silently() {
     );
     shop(&served, &path("cancel"), json!({})).await;
     let (_, shorter) = shop(&served, &path("renew"), json!({ "expires": paid - 314 * DAY })).await;
-    assert!(shorter["warning"].as_str().unwrap().contains("314 days less"), "{shorter}");
+    assert_eq!(shorter["license"]["expires"], paid);
+    assert!(shorter["warning"].is_string(), "{shorter}");
     let (_, whole) = shop(&served, &path("renew"), json!({ "expires": paid })).await;
     assert_eq!(whole["warning"], Value::Null);
 

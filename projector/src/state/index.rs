@@ -1,6 +1,7 @@
 //! The index of the state. It is derived, rebuilt when a snapshot is read, and neither stored nor compared.
 
 use super::State;
+use super::billing::catalog_key;
 use super::command::Command;
 use super::device::Records;
 use super::escalation::ReactionIndex;
@@ -37,6 +38,8 @@ pub(crate) struct Index {
     pub references: NameIndex,
     pub customers: NameIndex,
     pub code_batches: BTreeMap<CodeBatchId, u32>,
+    /// For each plan that the catalog lacks, the latest batch with entitlements, by name and by whether it has top-ups.
+    pub sold_plans: BTreeMap<(String, bool), u32>,
     /// How many codes of each batch were reissued. The stored counts include the additional codes.
     pub reissued: BTreeMap<u32, u32>,
     /// For each code that was voided since feature level 12, its last record.
@@ -109,7 +112,7 @@ impl Index {
         for row in state.rows.iter() {
             *index.legitimacy.entry(row.legitimacy).or_default() += 1;
         }
-        index.code_batches.extend(state.code_batches.numbered().map(|(at, batch)| (batch.batch, at)));
+        state.code_batches.numbered().for_each(|(at, _)| index.add_code_batch(state, at));
         index.sources.extend(state.sources.numbered().map(|(at, source)| (source.name.clone(), at)));
         for code in state.codes.iter().filter(|code| matches!(code.status, CodeStatus::Replaced(_))) {
             *index.reissued.entry(code.batch).or_default() += 1;
@@ -151,6 +154,18 @@ impl Index {
 
     pub(crate) fn add_code(&mut self, codes: &Pages<Code>, at: u32) {
         self.codes.insert(at, |at| codes.get(at).map(|code| code.digest));
+    }
+
+    pub(crate) fn add_code_batch(&mut self, state: &State, at: u32) {
+        let Some(batch) = state.code_batches.get(at) else { return };
+        self.code_batches.insert(batch.batch, at);
+        let name = catalog_key(&batch.plan.name);
+        if batch.kind.is_sold()
+            && !batch.plan.entitlements.is_empty()
+            && !state.additions.billing.catalog.contains_key(&name)
+        {
+            self.sold_plans.insert((name, batch.kind.is_top_up()), at);
+        }
     }
 
     pub(crate) fn add_flag(&mut self, at: u32, id: FlagId, subject: &FlagSubject) {

@@ -76,6 +76,9 @@ pub(crate) struct PlanContext {
     pub add_on_ends: BTreeMap<String, Timestamp>,
     /// A period or the end of an add-on caused the change, so it cannot be undone and blocks no undo.
     pub is_automatic: bool,
+    /// The change itself omits the add-ons that a plan outside the catalog includes anyway. They count again with the next plan.
+    #[serde(with = "Since::<15>")]
+    pub all_add_ons: Vec<String>,
 }
 
 impl ChangeDetail {

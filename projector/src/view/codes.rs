@@ -139,7 +139,7 @@ impl Projector {
         let batches = (0..self.code_batch_count()).rev().filter_map(|at| self.state.code_batches.get(at));
         let sold = batches.filter(|batch| batch.kind.is_sold() && same(&batch.plan.name, name));
         // Top-up codes are often issued without entitlements, so they count only if there are no others.
-        self.state.catalog_plan(name).or_else(|| Some(&sold.min_by_key(|batch| batch.kind.is_top_up())?.plan))
+        self.state.known_plan(name).or_else(|| Some(&sold.min_by_key(|batch| batch.kind.is_top_up())?.plan))
     }
 
     #[must_use]

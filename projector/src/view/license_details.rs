@@ -167,7 +167,7 @@ impl Projector {
         let slot = state.attached_slot(at);
         let payments = ledger.entries.iter().enumerate();
         let temporary_add_ons = state.plan_context(license.subscription.plan).add_on_ends;
-        let mut add_ons = state.add_ons_in(license.subscription.plan).to_vec();
+        let mut add_ons = state.add_ons_of(license);
         add_ons.retain(|name| !temporary_add_ons.contains_key(name));
         Some(LicenseDetails {
             license: state.id_of_license(at)?,
@@ -359,6 +359,7 @@ fn payment_view(ledger: &Ledger, position: usize, entry: &Entry) -> Option<Payme
             ("credit", None, None, Some(millis / 1_000))
         }
         Fact::EndSet { until } => ("end_set", None, until.time(), None),
+        Fact::Repaid { ends } => ("end_set", None, Some(*ends), None),
         Fact::Refund { reference } if ledger.payment(reference).is_none() => ("refund", None, None, None),
         _ => return None,
     };
@@ -379,6 +380,6 @@ fn payment_view(ledger: &Ledger, position: usize, entry: &Entry) -> Option<Payme
         refund_index: refund.map(|it| it.index),
         plan: terms.plan,
         goodwill: terms.is_goodwill,
-        superseded: position < ledger.first_effective(),
+        superseded: ledger.is_superseded(position),
     })
 }

@@ -205,6 +205,15 @@ impl Projector {
         let before = state.ledger(at);
         let after = state.ledger_after_request(at, license, request);
         let lost = match request {
+            Request::Renew(end) if state.has_level(features::EXACT_PAID_TIME) => {
+                let paid = after.status(state.stamp).paid_until.filter(|paid| *paid > End::from_expiry(end));
+                paid.map(|paid| match paid {
+                    End::At(paid) => {
+                        format!("the license keeps its paid time, and ends {paid} instead of {end}")
+                    }
+                    End::Never => format!("the license is paid without an end, and does not end {end}"),
+                })
+            }
             Request::Renew(end) => {
                 let replaced = before.first_effective()..after.first_effective();
                 let mut periods =
@@ -354,7 +363,7 @@ impl Projector {
         let is_pause = |change: &LicenseChange| matches!(change.detail, ChangeDetail::Pause { .. });
         let (what, route) = match event {
             Event::LicenseRenewed(event) if event.expires != license.expires => {
-                (self.renewal_warning(at)?, "payments")
+                (self.renewal_warning(at, event.expires)?, "payments")
             }
             Event::LicenseResumed(_)
                 if !state.maps_to_ledger() && license.is_paused() && self.was_renewed_after(at, is_pause) =>
@@ -397,9 +406,13 @@ impl Projector {
         Some(format!("{what}; consider /v2/licenses/{}/{route}", state.id_of_license(at)?))
     }
 
-    fn renewal_warning(&self, at: u32) -> Option<String> {
+    fn renewal_warning(&self, at: u32, end: Timestamp) -> Option<String> {
         let ledger = self.state.ledger(at);
         let status = ledger.status(self.state.stamp);
+        let license = self.state.licenses.get(at)?;
+        let after =
+            self.state.ledger_after_request(at, license, Request::Renew(end)).status(self.state.stamp);
+        let keeps_more = !ends_before(end, license.expires) && after.paid_until > Some(End::from_expiry(end));
         Some(match self.state.converted_to(at) {
             Some(successor) => {
                 format!("this license was converted to {successor}, and its former terminal now plays again")
@@ -407,6 +420,7 @@ impl Projector {
             None if self.state.is_repaid(at) => {
                 "this license was refunded, and its terminal now plays again".to_owned()
             }
+            None if keeps_more => return None,
             None if ledger.open_holds(self.state.stamp).any(|hold| hold.id.name == HoldName::Pause) => {
                 "the new end date includes the pause, which is no longer added to it".to_owned()
             }
@@ -421,9 +435,10 @@ impl Projector {
     }
 }
 
-/// Whether no `EndSet` has replaced this payment.
+/// Whether no later entry has replaced this payment.
 fn counts(ledger: &Ledger, reference: &str) -> bool {
-    ledger.facts().skip(ledger.first_effective()).any(|fact| fact.payment_reference() == Some(reference))
+    let mut facts = ledger.facts().enumerate();
+    facts.any(|(at, fact)| fact.payment_reference() == Some(reference) && !ledger.is_superseded(at))
 }
 
 fn named_holds(verb: &str, holds: &[Hold]) -> Option<String> {

@@ -28,7 +28,7 @@ use nodes_api::{
     RenewLicense, RowsDone, SwitchLicense, TokenLeft, TransferLicense,
 };
 use projector::view::{LicenseState, LicenseView};
-use projector::{Command, Decline};
+use projector::{Command, Decline, features};
 
 /// The advice for a license that has ended, and whose device has redeemed another code since.
 const KEEP_PAID_TIME: &str = "convert its remaining paid time to a code (`muster license cancel … --now --keep-code FILE`), and top up \
@@ -76,8 +76,11 @@ pub(in crate::api) async fn renew(
     Ok(Json(LicenseDone { warning, ..answer(&state, license, done)?.0 }))
 }
 
-/// Warns if renewing a canceled license sets an end date earlier than the one that was paid for.
+/// Before feature level 15, renewing a canceled license can set an end date earlier than the one that was paid for.
 fn lost_time(state: &ApiState, license: &LicenseId, expires: Timestamp) -> Option<String> {
+    if state.read(|projector| projector.has_level(features::EXACT_PAID_TIME)) {
+        return None;
+    }
     let paid = read(state, license).ok()?.paid_until().filter(|_| expires != Timestamp::ZERO)?;
     let (lost, restoring) = match paid {
         Timestamp::ZERO => ("it had no expiry before it was cancelled".to_owned(), "without end".to_owned()),

@@ -17,7 +17,7 @@ use events::vocabulary::billing::LedgerChange;
 use events::vocabulary::{CodeReplaced, Event, LedgerChanged, SaleVoided};
 use nodes_api::{CodeFate, CodeReplacement, ReplaceCode, SaleDone, SalePage, SaleQuery, SoldCode, VoidSale};
 use projector::names::same;
-use projector::view::{CodeBatchView, CodeState, CodeUse, LicenseOperation, LicenseView};
+use projector::view::{CodeBatchView, CodeKind, CodeState, CodeUse, LicenseOperation, LicenseView};
 use projector::{Decline, Projector};
 use std::collections::BTreeSet;
 
@@ -70,12 +70,15 @@ pub(in crate::api) async fn void(
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     freshness::require_current(&state).await?;
     let mut codes = codes_of(&state, &body.reference).await?;
-    let is_kept = |code: &mut CodeDigest| {
-        body.use_ledger && state.read(|projector| has_other_payments(projector, code))
-    };
-    let refunds = Vec::from_iter(codes.extract_if(.., is_kept).map(|code| {
-        let license = license_of(&code);
-        let change = LedgerChange::Refund { reference: license.to_string() };
+    let mut kept = Vec::new();
+    if body.use_ledger {
+        codes.retain(|code| {
+            let payments = state.read(|projector| payments_of_order(projector, code));
+            payments.map(|payments| kept.push((license_of(code), payments))).is_none()
+        });
+    }
+    let refund = |license, reference: &String| {
+        let change = LedgerChange::Refund { reference: reference.clone() };
         Event::from(LedgerChanged {
             license,
             change,
@@ -83,11 +86,12 @@ pub(in crate::api) async fn void(
             by: by.clone(),
             reason: reason.clone(),
         })
-    }));
-    Refused::unless_at_most("licenses with other payments", refunds.len(), nodes_api::ROWS_MAX)?;
-    let kept = (!refunds.is_empty()).then(|| {
-        format!("licenses with other payments ({}) lose only the time of their code", refunds.len())
-    });
+    };
+    let refunds =
+        Vec::from_iter(kept.iter().flat_map(|(license, all)| all.iter().map(|it| refund(*license, it))));
+    Refused::unless_at_most("refunds for licenses with other payments", refunds.len(), nodes_api::ROWS_MAX)?;
+    let kept = (!kept.is_empty())
+        .then(|| format!("licenses with other payments ({}) lose only the time of this order", kept.len()));
     let event = |some: &[CodeDigest]| {
         SaleVoided { codes: some.to_vec(), by: by.clone(), reason: reason.clone() }.into()
     };
@@ -127,22 +131,31 @@ pub(in crate::api) async fn void(
     Ok(Json(answer))
 }
 
-/// Whether the code has created a license for which the customer has also paid outside its order.
-fn has_other_payments(projector: &Projector, code: &CodeDigest) -> bool {
+/// The references of the payments that an order has made for this code's license, if the customer has also paid outside
+/// that order. A prepaid order has paid with its code, and a subscription with everything but cards.
+fn payments_of_order(projector: &Projector, code: &CodeDigest) -> Option<Vec<String>> {
     let id = license_of(code);
-    let Some(license) =
-        projector.license_details(&id).filter(|it| it.cancellation.as_ref().is_none_or(|it| !it.repaid))
-    else {
-        return false;
-    };
-    let is_of_order = |payment: &String| {
-        payment.parse().is_ok_and(|code| projector.reference(&code) == projector.reference(&id))
-    };
-    license.payments.iter().any(|it| it.reference == Some(id.to_string()))
-        && license
-            .payments
-            .iter()
-            .any(|it| !it.refunded && !it.goodwill && !it.reference.as_ref().is_some_and(is_of_order))
+    let license = projector
+        .license_details(&id)
+        .filter(|_| projector.license(&id).is_some_and(|it| !is_converted(&it)))?;
+    let is_subscription = projector.code_batch_of(code)?.kind == CodeKind::Direct;
+    // An end that was set has replaced the payments before it.
+    let replaced = license.payments.iter().rposition(|it| it.kind == "end_set").unwrap_or(0);
+    let mut own = Vec::new();
+    let mut has_others = false;
+    for payment in license.payments[replaced..].iter() {
+        let card = payment.reference.as_ref().and_then(|it| it.parse().ok());
+        match (&payment.reference, card) {
+            (Some(reference), None) if is_subscription => own.push(reference.clone()),
+            _ if payment.refunded => {}
+            (_, Some(card)) => has_others |= projector.reference(&card) != projector.reference(&id),
+            (None, _) if payment.until.is_some_and(|until| until <= projector.stamp()) => {}
+            // Only ending the license removes such time.
+            (None, _) if is_subscription && payment.kind == "end_set" => return None,
+            _ => has_others |= !payment.goodwill,
+        }
+    }
+    has_others.then(|| if own.is_empty() { vec![id.to_string()] } else { own })
 }
 
 /// Builds the warning for a refund. Each item is a (license, code) pair. `foreign` lists top-ups from other orders, and

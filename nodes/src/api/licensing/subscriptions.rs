@@ -75,7 +75,16 @@ pub(in crate::api) async fn convert_to_code(
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let (code, made) = codes::given_or_made(&state, body.code.as_ref(), seed.as_deref())?;
     let event = LicenseConvertedToCode { license, code, by, reason };
-    let Json(done) = commit(&state, key, license, event.into()).await?;
+    let Json(done) = commit(&state, key, license, event.into()).await.map_err(|refused| {
+        match refused.is(Decline::NotApplicable) {
+            true => Refused::conflict(
+                "not_applicable",
+                "the license gets a larger plan later, and a code has only one plan",
+                "keep the license, and give it a new code: `muster license detach … --code-out FILE`",
+            ),
+            false => refused,
+        }
+    })?;
     Ok(Json(LicenseDone { code: made.registered(done.index, done.duplicate)?.pop(), ..done }))
 }
 

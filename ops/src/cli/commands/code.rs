@@ -133,7 +133,7 @@ pub(crate) struct IssueArguments {
     /// The plan that each code grants [default: basic]
     #[arg(long, value_name = "NAME")]
     plan: Option<String>,
-    /// An entitlement of the plan; can be repeated [default: those in the catalog, or none]
+    /// An entitlement of the plan; can be repeated [default: those in the catalog, or else of the plan's latest codes]
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     entitlement: Option<Vec<String>>,
     /// License term from activation, such as 30d; a plain number means days, and 0 no end [default: 365d]

@@ -81,6 +81,7 @@ impl Step<'_> {
         if self.state.has_level(event.level) {
             return Outcome::Duplicate;
         }
+        let had_lasting_owners = self.state.has_level(features::LASTING_OWNERS);
         let had_change_times = self.state.has_level(features::CHANGE_TIMES);
         if !had_change_times {
             self.state.fill_in_level_11();
@@ -93,8 +94,11 @@ impl Step<'_> {
         }
         self.note(|| Note::LevelRaised(event.level));
         self.review_rollouts();
-        if self.state.has_level(features::LASTING_OWNERS) {
+        if !had_lasting_owners && self.state.has_level(features::LASTING_OWNERS) {
             self.upgrade_referrals();
+        }
+        if self.state.has_level(features::EXACT_PAID_TIME) {
+            self.upgrade_saved_plans();
         }
         Outcome::Accepted
     }

@@ -110,8 +110,9 @@ impl Step<'_> {
                 *redefined = Some(Box::new(plan));
             }
         }
-        let catalog = &mut self.state.additions.billing.catalog;
         let key = catalog_key(&plan.name);
+        self.state.index.sold_plans.retain(|(name, _), _| *name != key);
+        let catalog = &mut self.state.additions.billing.catalog;
         let (previous, grace) = catalog.remove(&key).map(|known| (known.plan, known.grace)).unzip();
         catalog
             .insert(key, CatalogPlan { plan, index: self.index, previous, grace: grace.unwrap_or_default() });

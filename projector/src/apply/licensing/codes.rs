@@ -5,6 +5,7 @@ use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
+use crate::state::billing::catalog_key;
 use crate::state::license::{Code, CodeBatch, CodeStatus, license_id};
 use crate::state::subscription::VoidedCode;
 use crate::text::clip;
@@ -17,6 +18,23 @@ pub(super) const NAME_BYTES_MAX: usize = 64;
 const ENTITLEMENTS_MAX: usize = 32;
 
 impl WorkingState {
+    /// The catalog's plan of this name, or else that of the latest codes that have it with entitlements.
+    pub(crate) fn known_plan(&self, name: &str) -> Option<&Plan> {
+        let sold =
+            |is_top_up| self.code_batches.get(*self.index.sold_plans.get(&(catalog_key(name), is_top_up))?);
+        self.catalog_plan(name).or_else(|| Some(&sold(false).or_else(|| sold(true))?.plan))
+    }
+
+    /// The plan whose entitlements codes get if they name none.
+    fn plan_for_codes(&self, event: &CodesIssued) -> Option<&Plan> {
+        if !self.has_level(features::PLANS_FROM_CODES) {
+            return self.catalog_plan(&event.plan.name);
+        }
+        // A retry must match its first attempt, whatever was sold in between.
+        let batch = self.index.code_batches.get(&event.batch).and_then(|at| self.code_batches.get(*at));
+        batch.map(|batch| &batch.plan).or_else(|| self.known_plan(&event.plan.name))
+    }
+
     /// Whether a void code can be restored, and the code that then becomes void in its place.
     pub(crate) fn restoration(&self, at: u32) -> Result<Option<u32>, Outcome> {
         let status = |code: u32| self.codes.get(code).map(|code| code.status);
@@ -40,9 +58,9 @@ impl WorkingState {
 impl Step<'_> {
     /// Idempotent for each code. A conflict changes nothing.
     pub(crate) fn codes_issued(&mut self, mut event: CodesIssued, kind: CodeKind) -> Outcome {
-        if let Some(defined) = self.state.catalog_plan(&event.plan.name)
-            && event.plan.entitlements.is_empty()
+        if event.plan.entitlements.is_empty()
             && kind.is_sold()
+            && let Some(defined) = self.state.plan_for_codes(&event)
         {
             event.plan.entitlements.clone_from(&defined.entitlements);
         }
@@ -88,7 +106,7 @@ impl Step<'_> {
             kind,
         };
         let at = self.state.code_batches.push(batch);
-        self.state.index.code_batches.insert(event.batch, at);
+        self.state.index.add_code_batch(&self.state.stored, at);
         at
     }
 

@@ -93,7 +93,7 @@ impl WorkingState {
         let reference = format!("import-{}", until.to_expiry().as_millis() / 1_000);
         // Repeating an import closes the gap that undoing an earlier one has left.
         let may_add = self.has_level(features::SINGLE_LEDGER)
-            && ledger.facts().all(|fact| !matches!(fact, Fact::Refund { .. } | Fact::EndSet { .. }));
+            && ledger.facts().all(|fact| fact.refund_reference().is_none() && !fact.replaces_payments());
         if ledger.payment(&reference).is_some() && !may_add {
             return Ok(None);
         }

@@ -4,7 +4,6 @@ use super::license_edit::LicenseEdit;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::ledger::{Fact, HoldId, LEDGER_ENTRIES_MAX, Ledger, Origin, PeriodTerms};
 use crate::state::license::{CodeStatus, code_of};
 use crate::text::clip;
@@ -98,7 +97,7 @@ impl WorkingState {
         if self.converted_to(at).is_some() {
             return Err(Outcome::Declined(Decline::LicenseConverted));
         }
-        ledger.merge_old_entries(self.stamp, self.has_level(features::SINGLE_LEDGER));
+        self.merge_old_entries(&mut ledger);
         if ledger.entries.len() > LEDGER_ENTRIES_MAX && !may_exceed_limit {
             return Err(Outcome::Declined(Decline::LedgerFull));
         }
@@ -236,7 +235,6 @@ impl WorkingState {
                 Outcome::Declined(Decline::NothingToUndo)
             });
         }
-        let first_effective = ledger.first_effective();
         for (position, entry) in ledger.entries.iter().enumerate().filter(|(_, entry)| entry.index == change)
         {
             match &entry.fact {
@@ -244,7 +242,7 @@ impl WorkingState {
                     return Err(Outcome::Declined(Decline::HoldNotOwned));
                 }
                 Fact::Period { .. } | Fact::Credit { .. } | Fact::Refund { .. }
-                    if position < first_effective =>
+                    if ledger.is_superseded(position) =>
                 {
                     return Err(Outcome::Declined(Decline::ChangedSince));
                 }

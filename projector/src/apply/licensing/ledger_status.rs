@@ -19,6 +19,12 @@ impl WorkingState {
         ledger.entries.push(Entry { index: self.applied, recorded: self.stamp, origin, fact });
     }
 
+    pub(super) fn merge_old_entries(&self, ledger: &mut Ledger) {
+        if !(self.has_level(features::EXACT_PAID_TIME) && ledger.needs_old_entries()) {
+            ledger.merge_old_entries(self.stamp, self.has_level(features::SINGLE_LEDGER));
+        }
+    }
+
     /// Whether a reinstatement of the device ends the suspension of its license. It ends only what a command has imposed.
     pub(crate) fn is_resumed_by_reinstatement(&self, slot: Slot) -> bool {
         let manual = HoldId::without_owner(HoldName::Suspension);
@@ -65,11 +71,12 @@ impl Step<'_> {
         apply: impl FnOnce(&mut Self, &License, &LedgerStatus),
     ) {
         let Some(&license) = self.state.licenses.get(at) else { return };
-        ledger.merge_old_entries(self.now, self.state.has_level(features::SINGLE_LEDGER));
+        self.state.merge_old_entries(&mut ledger);
         let status = self.state.status_with(at, &ledger);
         let plan_due = self.state.plan_due(at, &ledger);
+        let next_change = status.next_change.into_iter().chain(self.state.saved_plan_ends(at, &ledger)).min();
         self.state.change_account(at, |account| account.ledger = ledger.pack());
-        self.set_ledger_timer(at, status.next_change);
+        self.set_ledger_timer(at, next_change);
         if status.is_running && license.has_ended() {
             match self.state.attached_slot(at) {
                 Some(slot) => self.return_to_device(at, slot),

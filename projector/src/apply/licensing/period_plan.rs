@@ -5,15 +5,14 @@ use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
 use crate::state::billing::catalog_key;
-use crate::state::ledger::Ledger;
+use crate::state::ledger::{Ledger, RankedPlan};
 use crate::state::license::License;
 use crate::state::subscription::{PlanContext, Subscription};
 use events::time::Timestamp;
-use events::vocabulary::billing::PlanSelection;
+use events::vocabulary::billing::{End, HoldName, PlanSelection};
 
 impl WorkingState {
-    /// The name and entitlements of the plan at a time, without add-ons. Of the deciding period and the explicit
-    /// `choice`, the one that started later wins.
+    /// The name and entitlements of the plan at a time, without add-ons.
     pub(crate) fn deciding_plan(
         &self,
         license: &License,
@@ -22,10 +21,14 @@ impl WorkingState {
         time: Timestamp,
     ) -> Option<(&str, Vec<String>)> {
         let chosen = self.plan_with(license, Subscription { plan: choice, ..license.subscription })?;
-        let chosen_at = self.plan_in(choice).map(|(_, starts)| starts);
-        let size = |name: &str| self.catalog_plan(name).map_or(0, |plan| plan.entitlements.len());
-        let period =
-            ledger.deciding_period(time, size(&chosen.name), size).filter(|it| Some(it.starts) > chosen_at);
+        let named = self.named_plans(license, choice, ledger)?;
+        let period = if self.has_level(features::EXACT_PAID_TIME) {
+            ledger.saved_plan(time, &named).map_or_else(|| named(time).0, |saved| saved.period)
+        } else {
+            let period = ledger
+                .legacy_deciding_period(time, self.plan_rank(&chosen.name), |name| self.plan_rank(name));
+            period.filter(|it| Some(it.starts) > self.plan_in(choice).map(|(_, starts)| starts))
+        };
         let due = period.and_then(|it| self.catalog_plan(it.terms.plan.as_ref()?)).unwrap_or(chosen);
         // A special order keeps its own entitlements.
         let base = match catalog_key(&due.name) == catalog_key(&chosen.name) {
@@ -35,13 +38,67 @@ impl WorkingState {
         Some((&due.name, base))
     }
 
+    /// The plan for each time, apart from pauses. Of the latest period and the explicit `choice`, the one that started
+    /// later wins.
+    fn named_plans<'a>(
+        &'a self,
+        license: &License,
+        choice: Option<u32>,
+        ledger: &'a Ledger,
+    ) -> Option<impl Fn(Timestamp) -> RankedPlan<'a> + use<'a>> {
+        let chosen = self.plan_with(license, Subscription { plan: choice, ..license.subscription })?;
+        let chosen_rank = self.plan_rank(&chosen.name);
+        let chosen_at = self.plan_in(choice).map(|(_, starts)| starts);
+        Some(move |time| {
+            let rank = |name: &str| self.plan_rank(name);
+            let period =
+                ledger.latest_period(time, chosen_rank, rank).filter(|it| Some(it.starts) > chosen_at);
+            (period, period.and_then(|it| it.terms.plan.as_deref()).map_or(chosen_rank, rank))
+        })
+    }
+
+    fn plan_rank(&self, name: &str) -> usize {
+        self.catalog_plan(name).map_or(0, |plan| plan.entitlements.len())
+    }
+
+    /// When the paused time that now delays a smaller plan is used up, unless a pause intervenes.
+    pub(super) fn saved_plan_ends(&self, at: u32, ledger: &Ledger) -> Option<Timestamp> {
+        let license = self.licenses.get(at).filter(|_| self.has_level(features::EXACT_PAID_TIME))?;
+        let named = self.named_plans(license, self.plan_context(license.subscription.plan).choice, ledger)?;
+        let saved = ledger.saved_plan(self.stamp, named)?;
+        let pause = ledger
+            .open_holds(self.stamp)
+            .find(|it| it.id.name == HoldName::Pause && it.is_active(self.stamp));
+        Some(pause.and_then(|it| it.until.time()).unwrap_or(self.stamp).plus_millis(saved.millis))
+    }
+
+    /// Whether some of the paid time has a plan with an entitlement that the license lacks now.
+    pub(super) fn gains_entitlements(&self, at: u32, license: &License) -> bool {
+        let Subscription { plan, next_plan, .. } = license.subscription;
+        let ledger = self.ledger(at);
+        let scheduled = self.plan_in(next_plan).map(|(_, starts)| starts);
+        let is_new = |name: &String| self.plan_of(license).is_some_and(|it| !it.entitlements.contains(name));
+        let edges = ledger.periods().flat_map(|it| [Some(it.starts), it.until.time()]);
+        edges.chain([scheduled]).flatten().filter(|time| *time > self.stamp).any(|time| {
+            let choice = if scheduled.is_some_and(|starts| starts <= time) {
+                next_plan
+            } else {
+                self.plan_context(plan).choice
+            };
+            ledger.status(time).paid_until > Some(End::At(time))
+                && self
+                    .deciding_plan(license, choice, &ledger, time)
+                    .is_some_and(|(_, all)| all.iter().any(is_new))
+        })
+    }
+
     /// The plan that this ledger gives the license, unless it has that plan already.
     pub(crate) fn plan_due(&self, at: u32, ledger: &Ledger) -> Option<SelectedPlan> {
         let license = self.licenses.get(at)?;
         let choice = self.plan_context(license.subscription.plan).choice;
         let (name, base) = self.deciding_plan(license, choice, ledger, self.stamp)?;
         let current = self.plan_of(license).filter(|it| catalog_key(&it.name) != catalog_key(name))?;
-        self.select_plan(current, name, &base, self.add_ons_in(license.subscription.plan), self.stamp).ok()
+        self.select_plan(current, name, &base, &self.add_ons_of(license), self.stamp).ok()
     }
 }
 
@@ -54,6 +111,19 @@ impl Step<'_> {
         self.set_plan_context(change, PlanContext { is_automatic: true, ..context });
         self.change_subscription(at, |subscription| subscription.plan = Some(change));
         self.announce_plan(&edit);
+    }
+
+    /// Feature level 15 counts paused time differently. This reads every ledger.
+    pub(crate) fn upgrade_saved_plans(&mut self) {
+        let state = &*self.state;
+        let is_affected = |&at: &u32| {
+            state.stored_ledger(at).is_some_and(|it| {
+                state.plan_due(at, &it).is_some() || state.saved_plan_ends(at, &it).is_some()
+            })
+        };
+        for at in Vec::from_iter(state.licenses.numbered().map(|(at, _)| at).filter(is_affected)) {
+            self.recalculate(at);
+        }
     }
 
     pub(super) fn end_add_ons_when_due(&mut self, at: u32) {

@@ -7,7 +7,7 @@ use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
-use crate::state::billing::catalog_key;
+use crate::state::billing::{catalog_key, same_entitlements};
 use crate::state::device_history::HistoryEvent;
 use crate::state::license::License;
 use crate::state::subscription::{ChangeDetail, PlanContext};
@@ -26,6 +26,12 @@ pub(crate) struct SelectedPlan {
 }
 
 impl WorkingState {
+    /// Includes those that add nothing to the present plan.
+    pub(crate) fn add_ons_of(&self, license: &License) -> Vec<String> {
+        let change = license.subscription.plan;
+        with_add_ons(self.add_ons_in(change), &self.plan_context(change).all_add_ons)
+    }
+
     /// The plan changes that a selection makes, in order.
     pub(crate) fn selected_plans(
         &self,
@@ -50,7 +56,12 @@ impl WorkingState {
             PlanSelection::Plan { name, entitlements, starts } => {
                 let (name, base) =
                     self.catalog_plan(name).map_or((name, entitlements), |it| (&it.name, &it.entitlements));
-                let next = select(name, base, add_ons, starts.unwrap_or_default().max(self.stamp))?;
+                let next = select(
+                    name,
+                    base,
+                    &self.add_ons_of(license),
+                    starts.unwrap_or_default().max(self.stamp),
+                )?;
                 if scheduled == Some((&next.plan, next.starts)) {
                     Err(Outcome::Duplicate)
                 } else {
@@ -62,6 +73,8 @@ impl WorkingState {
                 let now = select(&current.name, &self.without_add_ons(current, add_ons), &names, self.stamp)?;
                 if now.plan == *current
                     && now.add_ons == add_ons
+                    && (!self.has_level(features::EXACT_PAID_TIME)
+                        || same_entitlements(&names, &self.add_ons_of(license)))
                     && ends == self.plan_context(license.subscription.plan).add_on_ends
                 {
                     return Err(Outcome::Duplicate);
@@ -86,7 +99,11 @@ impl WorkingState {
         let plan =
             fitting(Plan { name: name.to_owned(), entitlements: with_add_ons(base, add_ons), ..*current })?;
         // Without the catalog, nothing would tell later that such an entitlement is also part of the plan.
-        let is_add_on = |it: &&String| !base.contains(it) || self.followed_plan(&plan, add_ons).is_some();
+        let follows = self.followed_plan(&plan, add_ons).is_some_and(|defined| {
+            // A special order can look like the catalog's plan with this add-on.
+            !self.has_level(features::EXACT_PAID_TIME) || same_entitlements(&defined.entitlements, base)
+        });
+        let is_add_on = |it: &&String| !base.contains(it) || follows;
         let add_ons = add_ons.iter().filter(is_add_on).cloned().collect();
         Ok(SelectedPlan { plan, add_ons, starts })
     }
@@ -98,13 +115,18 @@ impl WorkingState {
         selection: &PlanSelection,
     ) -> (Vec<String>, BTreeMap<String, Timestamp>) {
         let mut ends = self.plan_context(license.subscription.plan).add_on_ends;
-        let mut names = self.add_ons_in(license.subscription.plan).to_vec();
+        let mut names = self.add_ons_of(license);
         names.retain(|name| !ends.contains_key(name));
         match selection {
             PlanSelection::Plan { .. } => {}
             PlanSelection::AddOns { entitlements } => names.clone_from(entitlements),
             PlanSelection::TemporaryAddOns { entitlements, until } => {
-                ends.extend(entitlements.iter().map(|name| (name.clone(), *until)))
+                // Only a time in the past asks to take an add-on away.
+                let only_extends = *until > self.stamp && self.has_level(features::EXACT_PAID_TIME);
+                for name in entitlements {
+                    let end = ends.entry(name.clone()).or_default();
+                    *end = if only_extends { (*end).max(*until) } else { *until };
+                }
             }
         }
         ends.retain(|name, until| *until > self.stamp && !names.contains(name));
@@ -114,8 +136,8 @@ impl WorkingState {
 
     /// The entitlements after a `PlanChanged` event that names these.
     pub(crate) fn changed_entitlements(&self, license: &License, named: &[String]) -> Vec<String> {
-        let kept = license.subscription.plan.filter(|_| self.has_level(features::SINGLE_LEDGER));
-        with_add_ons(named, self.add_ons_in(kept))
+        let kept = self.has_level(features::SINGLE_LEDGER).then(|| self.add_ons_of(license));
+        with_add_ons(named, &kept.unwrap_or_default())
     }
 
     pub(super) fn without_add_ons(&self, plan: &Plan, add_ons: &[String]) -> Vec<String> {
@@ -153,7 +175,7 @@ impl Step<'_> {
             }
             // Changing to the present plan only drops the scheduled change.
             let starts = if plan == *current { step.now } else { starts.max(step.now) };
-            let mut add_ons = step.state.add_ons_in(edit.license.subscription.plan).to_vec();
+            let mut add_ons = step.state.add_ons_of(&edit.license);
             add_ons.retain(|add_on| plan.entitlements.contains(add_on));
             step.set_plan(edit, plan, &add_ons, starts);
             step.recalculate(edit.at);
@@ -174,9 +196,10 @@ impl Step<'_> {
         edit: &LicenseEdit<'_>,
         selection: &PlanSelection,
     ) -> Result<(), Outcome> {
-        let (_, add_on_ends) = self.state.selected_add_ons(&edit.license, selection);
+        let (names, add_on_ends) = self.state.selected_add_ons(&edit.license, selection);
         let context = PlanContext {
             add_on_ends,
+            all_add_ons: if self.state.has_level(features::EXACT_PAID_TIME) { names } else { Vec::new() },
             is_automatic: edit.before.is_none(),
             ..self.state.plan_context(edit.license.subscription.plan)
         };
@@ -224,7 +247,7 @@ impl Step<'_> {
         let recorded = self.record_plan(edit, plan, add_ons, starts);
         let change = Some(recorded);
         let context = self.state.plan_context(edit.license.subscription.plan);
-        if !context.add_on_ends.is_empty() {
+        if !context.add_on_ends.is_empty() || !context.all_add_ons.is_empty() {
             self.set_plan_context(recorded, PlanContext { choice: change, ..context });
         }
         if starts > self.now {

@@ -143,6 +143,8 @@ impl Step<'_> {
                     id.reference.as_mut()
                 }
                 Fact::EndSet { .. }
+                | Fact::Renewal { .. }
+                | Fact::Repaid { .. }
                 | Fact::Balance { .. }
                 | Fact::SavedTime { .. }
                 | Fact::Cancellation { .. }

@@ -267,7 +267,10 @@ impl WorkingState {
 
     /// A cancellation at the end of the term removes no service.
     fn hit_by_end(&self, at: u32, ends: Timestamp) -> Option<(Slot, Harm)> {
-        let license = self.licenses.get(at).filter(|license| !license.has_ended())?;
+        let license = self.licenses.get(at)?;
+        if license.has_ended() {
+            return self.starts_again(at).then_some((license.slot, Harm::LosesServiceLater));
+        }
         let harm = if ends > self.stamp { Harm::LosesServiceLater } else { Harm::LosesService };
         (license.expires == Timestamp::ZERO || ends < license.service_ends()).then_some((license.slot, harm))
     }

@@ -17,20 +17,20 @@ impl Ledger {
         if old < 2 {
             return;
         }
-        // A recent `EndSet` can still be undone, so the balance must not depend on it.
+        // A recent `EndSet` or `Repaid` can still be undone, so the balance must not depend on it.
         let mut basis = self.clone();
-        basis.entries.retain(|entry| entry.recorded <= horizon || !matches!(entry.fact, Fact::EndSet { .. }));
+        basis.entries.retain(|entry| entry.recorded <= horizon || !entry.fact.replaces_payments());
         let coverage = basis.coverage(horizon.as_millis());
 
         let open_holds: BTreeSet<_> = self.open_holds(horizon).map(|hold| hold.position).collect();
         let last_cancellation =
             self.entries.iter().take(old).rposition(|entry| entry.fact.sets_cancellation());
         // Credit and renewals keep the plan of an old period for as long as they last.
-        let plan_starts = self.deciding_period(horizon, 0, |_| 1).map(|period| period.starts);
+        let plan_starts = self.latest_period(horizon, 0, |_| 1).map(|period| period.starts);
         let is_needed = |position: usize, entry: &Entry| match entry.fact {
             Fact::Period { starts, until, .. } => !has_ended(until, horizon) || Some(starts) == plan_starts,
-            Fact::HoldShortened { until, .. } => until > horizon,
-            Fact::EndSet { .. } => position == basis.first_effective(),
+            Fact::HoldShortened { until, .. } | Fact::Renewal { paid_until: until } => until > horizon,
+            Fact::EndSet { .. } | Fact::Repaid { .. } => position == basis.first_effective(),
             Fact::Hold { .. } => open_holds.contains(&position),
             Fact::Cancellation { ends } => ends.is_some() && Some(position) == last_cancellation,
             Fact::CancellationAtPeriodEnd => Some(position) == last_cancellation,

@@ -2,12 +2,15 @@
 //! [`Ledger::status`] derives the end date and the service status from them.
 
 mod holds;
+mod legacy;
 mod merge;
 mod periods;
+mod saved_plan;
 mod status;
 
 pub(crate) use holds::{Hold, HoldId};
 pub(crate) use periods::{PeriodTerms, RENEWAL_PREFIX, is_import};
+pub(crate) use saved_plan::RankedPlan;
 pub(crate) use status::LedgerStatus;
 
 use events::ids::LogIndex;
@@ -95,6 +98,16 @@ pub(crate) enum Fact {
     SavedTime {
         millis: u64,
     },
+    /// Follows the period of a renewal, whose date includes all that the license had until then: its credit, and the rest
+    /// of its pauses up to `paid_until`. Since feature level 15.
+    Renewal {
+        paid_until: Timestamp,
+    },
+    /// Removes all earlier payments with their plans, and ends the paid time. Earlier pauses still save later
+    /// payments. Since feature level 15.
+    Repaid {
+        ends: Timestamp,
+    },
 }
 
 impl Fact {
@@ -104,6 +117,16 @@ impl Fact {
 
     fn sets_cancellation(&self) -> bool {
         matches!(self, Fact::Cancellation { .. } | Fact::CancellationAtPeriodEnd)
+    }
+
+    pub(crate) fn replaces_payments(&self) -> bool {
+        matches!(self, Fact::EndSet { .. } | Fact::Repaid { .. })
+    }
+
+    /// Whether it can add time after a period.
+    pub(crate) fn may_give_credit(&self) -> bool {
+        self.is_about_pause()
+            || matches!(self, Fact::Credit { .. } | Fact::Balance { credit_millis: 1.., .. })
     }
 
     fn is_about_pause(&self) -> bool {
@@ -153,9 +176,21 @@ impl Ledger {
         self.entries.iter().any(|entry| entry.origin == Origin::Stated && entry.index == index)
     }
 
-    /// Payments and pauses before this position add no time.
+    /// Payments before this position add no time.
     pub(crate) fn first_effective(&self) -> usize {
-        self.entries.iter().rposition(|entry| matches!(entry.fact, Fact::EndSet { .. })).unwrap_or(0)
+        self.entries.iter().rposition(|entry| entry.fact.replaces_payments()).unwrap_or(0)
+    }
+
+    /// Whether a later entry has replaced the time of this payment.
+    pub(crate) fn is_superseded(&self, position: usize) -> bool {
+        position < self.first_effective()
+            || self.entries[position].fact.may_give_credit()
+                && self.entries[position..].iter().any(|it| self.is_paid_renewal(it))
+    }
+
+    fn is_paid_renewal(&self, entry: &Entry) -> bool {
+        matches!(entry.fact, Fact::Renewal { .. })
+            && !self.is_refunded(&format!("{RENEWAL_PREFIX}{}", entry.index))
     }
 
     /// Removes what one log entry has recorded. The time that was spent in a pause stays compensated.

@@ -2,6 +2,7 @@
 
 use super::status::BRIDGED_MILLIS;
 use super::{Entry, Fact, Ledger, LedgerStatus, Origin};
+use events::limits::GRACE_SECONDS_MAX;
 use events::time::Timestamp;
 use events::vocabulary::billing::End;
 use serde::{Deserialize, Serialize};
@@ -31,6 +32,7 @@ pub(crate) struct Period<'a> {
 impl Ledger {
     pub(crate) fn periods(&self) -> impl Iterator<Item = Period<'_>> {
         let refunded: BTreeSet<_> = self.facts().filter_map(Fact::refund_reference).collect();
+        let repaid = self.entries.iter().rposition(|entry| matches!(entry.fact, Fact::Repaid { .. }));
         self.entries.iter().enumerate().filter_map(move |(position, entry)| {
             let Fact::Period { reference, starts, until, terms } = &entry.fact else { return None };
             let is_billed = entry.origin == Origin::Stated || reference.starts_with(RENEWAL_PREFIX);
@@ -39,55 +41,22 @@ impl Ledger {
                 starts: *starts,
                 until: *until,
                 terms,
-                is_refunded: refunded.contains(reference.as_str()),
+                is_refunded: Some(position) < repaid || refunded.contains(reference.as_str()),
                 is_recurring: is_billed && !terms.is_goodwill,
             })
         })
-    }
-
-    /// The period whose plan applies. A smaller plan waits until the time that pauses have saved of the period before it is used.
-    pub(crate) fn deciding_period(
-        &self,
-        now: Timestamp,
-        sold: usize,
-        rank: impl Fn(&str) -> usize,
-    ) -> Option<Period<'_>> {
-        let latest = self.latest_period(now, sold, &rank)?;
-        if now >= self.after_saved_time(latest.starts) {
-            return Some(latest);
-        }
-        let earlier = self.latest_period(
-            Timestamp::from_millis(latest.starts.as_millis().saturating_sub(1)),
-            sold,
-            &rank,
-        );
-        let size =
-            |period: Option<Period<'_>>| period.and_then(|it| it.terms.plan.as_deref()).map_or(sold, &rank);
-        if size(earlier) > size(Some(latest)) { earlier } else { Some(latest) }
-    }
-
-    /// When the time that was paused in the period before `starts` is used up, if it is used from `starts` on.
-    fn after_saved_time(&self, starts: Timestamp) -> Timestamp {
-        let pauses = self.pauses();
-        let before = pauses.first().and_then(|_| {
-            let paid = self.periods().filter(|it| !it.is_refunded && !it.terms.is_goodwill);
-            paid.map(|it| it.starts).filter(|it| *it < starts).max()
-        });
-        let mut end = starts.as_millis();
-        for pause in pauses {
-            let from = pause.start.max(before.unwrap_or(starts).as_millis());
-            if from < end {
-                end = end.saturating_add(pause.end.saturating_sub(from));
-            }
-        }
-        Timestamp::from_millis(end)
     }
 
     /// Of the periods that cover the present and name a plan, the one that started last. Time
     /// without such a period continues the plan before it. `rank` orders the plans of periods that start together.
     /// `None` means the plan of the sale, whose rank is `sold`. A first import names that plan, and ties with all earlier periods,
     /// because the age of its export is unknown.
-    fn latest_period(&self, now: Timestamp, sold: usize, rank: impl Fn(&str) -> usize) -> Option<Period<'_>> {
+    pub(crate) fn latest_period(
+        &self,
+        now: Timestamp,
+        sold: usize,
+        rank: impl Fn(&str) -> usize,
+    ) -> Option<Period<'_>> {
         self.periods().find(|it| it.terms.plan.is_some())?;
         let mut begun = Vec::from_iter(self.periods().filter(|it| !it.is_refunded && !it.terms.is_goodwill));
         let mut before = now.plus_millis(1);
@@ -149,6 +118,14 @@ impl Ledger {
         status
     }
 
+    /// Whether it could play without a further payment: now, in a later period, or after its cancellation is withdrawn or
+    /// its grace period is extended.
+    pub(crate) fn could_play(mut self, now: Timestamp) -> bool {
+        self.entries.retain(|entry| !entry.fact.sets_cancellation());
+        let status = self.status_with_grace(now, GRACE_SECONDS_MAX);
+        status.is_running || status.paid_again_at.is_some()
+    }
+
     /// The ledger without the payments after which no invoice is expected.
     pub(super) fn recurring(&self) -> Ledger {
         let paid = Vec::from_iter(self.periods().filter(|it| it.is_recurring && !it.is_refunded));
@@ -164,6 +141,9 @@ impl Ledger {
                 }
                 Fact::Period { .. } if !is_paid(position) => {}
                 Fact::EndSet { .. } if !is_renewal() => recurring.entries.clear(),
+                Fact::Repaid { .. } => {
+                    recurring.entries.push(Entry { fact: Fact::Repaid { ends: Timestamp::ZERO }, ..*entry })
+                }
                 _ => recurring.entries.push(entry.clone()),
             }
         }

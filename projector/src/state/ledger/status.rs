@@ -42,6 +42,14 @@ pub(super) struct Coverage {
     unpaused_millis: u64,
 }
 
+/// A time in which the credit stays, or changes at a constant rate.
+pub(super) struct Span {
+    pub time: Range<u64>,
+    pub is_paused: bool,
+    /// At its end.
+    pub credit_millis: u64,
+}
+
 impl LedgerStatus {
     pub(crate) fn service_ends(&self) -> Option<End> {
         self.grace_until.map(End::At).or(self.ends)
@@ -102,37 +110,67 @@ impl Ledger {
         (paid != NEVER).then(|| Timestamp::from_millis(paid).max(entry.recorded))
     }
 
-    /// Ascending, and without overlaps.
+    /// The times in which pauses save paid time. Ascending, and without overlaps.
     pub(super) fn pauses(&self) -> Vec<Range<u64>> {
         let first = self.first_effective();
-        let pauses =
-            self.holds().into_iter().filter(|it| it.id.name == HoldName::Pause && it.position >= first);
-        union(pauses.map(|it| it.starts.as_millis()..millis(it.until)).collect(), 0)
+        let mut pauses = Vec::new();
+        let mut renewed = Vec::new();
+        for pause in self.holds().into_iter().filter(|it| it.id.name == HoldName::Pause) {
+            let mut time = pause.starts.as_millis()..millis(pause.until);
+            for entry in self.entries.iter().skip(first.max(pause.position)) {
+                let rest = time.start.max(entry.recorded.as_millis())..time.end;
+                match entry.fact {
+                    Fact::EndSet { .. } => time.end = 0,
+                    Fact::Renewal { paid_until } if !rest.is_empty() && self.is_paid_renewal(entry) => {
+                        renewed.push(rest.start..rest.end.min(paid_until.as_millis()))
+                    }
+                    _ => {}
+                }
+            }
+            pauses.push(time);
+        }
+        union(renewed, 0).iter().fold(union(pauses, 0), |pauses, cut| {
+            let around = |it: &Range<u64>| [it.start..it.end.min(cut.start), it.start.max(cut.end)..it.end];
+            pauses.iter().flat_map(around).filter(|it| !it.is_empty()).collect()
+        })
+    }
+
+    pub(super) fn coverage(&self, stop: u64) -> Coverage {
+        self.walk(stop, &mut drop)
     }
 
     /// Walks through time up to `stop`.
-    pub(super) fn coverage(&self, stop: u64) -> Coverage {
+    pub(super) fn walk(&self, stop: u64, visit: &mut dyn FnMut(Span)) -> Coverage {
         let first = self.first_effective();
         let refunded: BTreeSet<_> = self.facts().filter_map(Fact::refund_reference).collect();
         let mut coverage = Coverage::default();
         let mut start = 0;
         let mut periods = Vec::new();
         let mut credits = BTreeMap::<u64, u64>::new();
+        let mut repaid = None;
+        let mut renewals = BTreeSet::new();
         for entry in self.entries.iter().skip(first) {
             match entry.fact {
                 _ if entry.fact.payment_reference().is_some_and(|it| refunded.contains(it)) => {}
                 Fact::Period { starts, until, .. } => periods.push(starts.as_millis()..millis(until)),
                 Fact::EndSet { until } => periods.push(0..millis(until)),
+                Fact::Repaid { ends } => repaid = Some(0..ends.as_millis().min(stop)),
+                Fact::Renewal { .. } if self.is_paid_renewal(entry) => {
+                    renewals.insert(entry.recorded.as_millis());
+                    credits.insert(entry.recorded.as_millis(), 0);
+                }
                 Fact::Credit { millis, .. } => {
                     let sum = credits.entry(entry.recorded.as_millis()).or_default();
                     *sum = sum.saturating_add(millis);
                 }
                 Fact::Balance { credit_millis, paid_until } => {
+                    renewals.clear();
                     start = entry.recorded.as_millis();
                     coverage.credit_millis = credit_millis;
                     coverage.stretches.extend(paid_until.map(|end| 0..end.as_millis()));
                 }
                 Fact::Refund { .. }
+                | Fact::Renewal { .. }
                 | Fact::Hold { .. }
                 | Fact::Lift { .. }
                 | Fact::HoldShortened { .. }
@@ -147,9 +185,19 @@ impl Ledger {
         let edges = periods.iter().chain(&pauses).flat_map(|range| [range.start, range.end]);
         let edges: BTreeSet<_> = edges.chain(credits.keys().copied()).chain([stop]).collect();
         for &end in edges.range(start.min(stop)..=stop) {
-            coverage.advance(start..end, covers(&periods, start), covers(&pauses, start));
+            let is_paused = covers(&pauses, start);
+            coverage.advance(start..end, covers(&periods, start), is_paused);
+            visit(Span { time: start..end, is_paused, credit_millis: coverage.credit_millis });
+            if renewals.contains(&end) {
+                coverage.credit_millis = 0;
+            }
             coverage.credit_millis = coverage.credit_millis.saturating_add(credits.remove(&end).unwrap_or(0));
             start = end;
+        }
+        // That time is shown as past service, but is no payment that a pause could save.
+        if let Some(served) = repaid {
+            coverage.stretches.push(served);
+            coverage.stretches = union(coverage.stretches, 0);
         }
         coverage
     }

@@ -31,7 +31,7 @@ pub(super) fn check(catalog: &[PlanView], codes: &IssuedCodes) -> Result<Option<
     // Such a card only adds time, whatever its plan is called.
     if let Some(mut warning) = missing.filter(|_| !matches!(codes.top_up, Some(TopUpKind::AnyPlan))) {
         if plan.entitlements.is_empty() {
-            warning += ", so the codes grant no entitlement";
+            warning += ", so the codes grant no entitlement unless earlier codes of that plan do";
         }
         match Confirmation::current() {
             Confirmation::AtTerminal => ask_despite(&warning)?,

@@ -1,8 +1,11 @@
 //! Maps the requests of API version 1 to ledger entries.
 
+mod legacy;
+
 use super::pause::shifted;
 use super::request::Request;
 use crate::apply::working_state::WorkingState;
+use crate::features;
 use crate::state::ledger::{Entry, Fact, HoldId, Ledger, Origin, RENEWAL_PREFIX};
 use crate::state::license::{License, license_id};
 use crate::state::subscription::ChangeDetail;
@@ -25,13 +28,10 @@ impl WorkingState {
     pub(crate) fn ledger_after_request(&self, at: u32, license: &License, request: Request) -> Ledger {
         let now = self.stamp;
         let mut draft = Draft { state: self, at, license, ledger: self.ledger(at) };
+        let is_legacy = !self.has_level(features::EXACT_PAID_TIME);
         match request {
-            Request::Renew(expires) => {
-                let until = End::from_expiry(expires);
-                draft.add(Fact::period(format!("{RENEWAL_PREFIX}{}", self.applied), now, until));
-                draft.restart();
-                draft.set_end(until);
-            }
+            Request::Renew(expires) if is_legacy => draft.renew_by_setting_end(End::from_expiry(expires)),
+            Request::Renew(expires) => draft.renew(End::from_expiry(expires)),
             Request::TopUp(code) => {
                 self.code_at(&code)
                     .and_then(|code| self.code_payment(code))
@@ -43,7 +43,7 @@ impl WorkingState {
             Request::Cancel(ends) => draft.cancel(ends),
             Request::Repay(_) => {
                 let ends = if license.has_ended() { license.expires } else { now };
-                draft.add(Fact::EndSet { until: End::At(ends) });
+                draft.add(if is_legacy { legacy::repayment(ends) } else { Fact::Repaid { ends } });
                 draft.cancel(ends);
             }
             Request::Pause(until) => draft.add(Fact::Hold { id: PAUSE, starts: now, until: End::At(until) }),
@@ -98,6 +98,23 @@ impl Draft<'_> {
         if !self.is_paid_until(until) {
             self.add(Fact::EndSet { until });
         }
+    }
+
+    /// The date includes the time that the license has. Paid time and pauses after that time stay.
+    fn renew(&mut self, until: End) {
+        let now = self.state.stamp;
+        self.restart();
+        let paid = self.ledger.status(now).paid_until.unwrap_or(End::At(now));
+        if paid <= until {
+            self.add_renewal_period(until);
+            if let Some(paid_until) = paid.time().filter(|_| self.ledger.facts().any(Fact::may_give_credit)) {
+                self.add(Fact::Renewal { paid_until: paid_until.max(now) });
+            }
+        }
+    }
+
+    fn add_renewal_period(&mut self, until: End) {
+        self.add(Fact::period(format!("{RENEWAL_PREFIX}{}", self.state.applied), self.state.stamp, until));
     }
 
     /// A payment withdraws a cancellation, and a license that has ended starts again without its suspension.

@@ -137,6 +137,10 @@ impl Step<'_> {
             {
                 return Err(Outcome::Declined(Decline::LicenseSuspended));
             }
+            // A code has one plan.
+            if state.has_level(features::EXACT_PAID_TIME) && state.gains_entitlements(edit.at, &license) {
+                return Err(Outcome::Declined(Decline::NotApplicable));
+            }
             let ledger = state.stored_ledger(edit.at).filter(|ledger| ledger.last_stated().is_some());
             let unused = ledger.map(|ledger| ledger.status(step.now).unused_millis);
             let term_seconds = match state.paid_until(edit.at) {

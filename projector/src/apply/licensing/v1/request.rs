@@ -32,6 +32,19 @@ impl WorkingState {
         self.has_level(features::SINGLE_LEDGER) && self.trial.is_none()
     }
 
+    /// Whether the license is paid for a later period. Requests of version 1 ignore that before feature level 15.
+    pub(crate) fn starts_again(&self, at: u32) -> bool {
+        self.has_level(features::EXACT_PAID_TIME)
+            && self.stored_ledger(at).is_some_and(|it| it.status(self.stamp).paid_again_at.is_some())
+    }
+
+    fn has_time_to_repay(&self, at: u32, license: &License) -> bool {
+        license.grace_until > self.stamp
+            || ends_before(self.stamp, self.paid_until(at))
+            || self.has_level(features::EXACT_PAID_TIME)
+                && self.stored_ledger(at).is_some_and(|it| it.could_play(self.stamp))
+    }
+
     pub(crate) fn check_request(&self, at: u32, license: &License, request: Request) -> Result<(), Outcome> {
         let declined = |decline| Err(Outcome::Declined(decline));
         let has_ended = license.has_ended();
@@ -51,6 +64,13 @@ impl WorkingState {
             Request::Renew(end) if ends_before(end, license.expires) => declined(Decline::EndsLater),
             Request::Renew(_) => may_return(),
             Request::TopUp(code) => self.top_up_code(at, &code).and_then(|_| may_return()),
+            Request::Cancel(end) if has_ended && self.starts_again(at) => {
+                match self.ledger(at).cancelled_at() {
+                    Some(known) if known == end => Err(Outcome::Duplicate),
+                    Some(known) if known < end => declined(Decline::EndsEarlier),
+                    _ => Ok(()),
+                }
+            }
             Request::Cancel(end) if has_ended || is_cancelled && license.service_ends() == end => {
                 Err(Outcome::Duplicate)
             }
@@ -70,11 +90,7 @@ impl WorkingState {
                 Err(Outcome::Duplicate)
             }
             Request::Resume if license.v1_state() == LicenseState::Active => Err(Outcome::Duplicate),
-            Request::Repay(None)
-                if license.grace_until <= self.stamp && !ends_before(self.stamp, self.paid_until(at)) =>
-            {
-                Err(Outcome::Duplicate)
-            }
+            Request::Repay(None) if !self.has_time_to_repay(at, license) => Err(Outcome::Duplicate),
             _ => Ok(()),
         }
     }

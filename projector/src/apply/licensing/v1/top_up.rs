@@ -63,7 +63,7 @@ impl WorkingState {
         let at = self.records.get(slot)?.license?;
         let license = self.licenses.get(at).filter(|license| license.expires != Timestamp::ZERO)?;
         let has_same_plan = self.plan_of(license)?.name == batch.plan.name;
-        let fits = match license.has_ended() {
+        let fits = match license.has_ended() && !self.starts_again(at) {
             // After a cancellation the terminal may have a new owner.
             true => has_same_plan && self.cancellation(at).is_none(),
             false => has_same_plan || batch.kind == CodeKind::TopUp,

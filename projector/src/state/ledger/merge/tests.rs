@@ -56,7 +56,7 @@ fn service(ledger: &Ledger, now: Timestamp) -> (bool, Option<End>, Option<Timest
 }
 
 fn plan(ledger: &Ledger, now: Timestamp) -> Option<&str> {
-    ledger.deciding_period(now, 0, str::len)?.terms.plan.as_deref()
+    ledger.legacy_deciding_period(now, 0, str::len)?.terms.plan.as_deref()
 }
 
 /// A smaller plan waits only while the paid period before it is in the ledger.
