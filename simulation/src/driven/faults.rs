@@ -4,13 +4,30 @@ use super::DrivenFleet;
 use crate::chance::Chance;
 use crate::clock::WallClock;
 use crate::cluster::Cluster;
-use events::vocabulary::ClusterCreated;
+use events::batch::{Batch, BatchId, stamped};
+use events::time::Timestamp;
+use events::vocabulary::{ClusterCreated, Tick};
 use nodes::bus::Message;
 use nodes_common::clock::Clock as _;
 use projector::Projector;
 
 /// The cluster's state at one moment.
 pub struct Backup(Projector);
+
+impl Backup {
+    /// Lets time pass for this copy alone, without requests or messages.
+    #[allow(clippy::expect_used, reason = "the entry is the simulation's own")]
+    pub fn advance_to(&mut self, time: Timestamp) -> &Projector {
+        let index = self.0.applied() + 1;
+        let mut batch = Batch::new(BatchId { node: 0, boot: 0, counter: index });
+        batch.push(&Tick {}.into()).expect("a short event");
+        let _effects = self
+            .0
+            .apply(index, &stamped(time, &batch.encode().expect("a short batch")))
+            .expect("the next entry");
+        &self.0
+    }
+}
 
 impl DrivenFleet {
     #[must_use]

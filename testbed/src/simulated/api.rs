@@ -13,7 +13,7 @@ use nodes::api::{ApiDeps, ApiServer};
 use nodes::bus::MemBus;
 use nodes::config::NodeConfig;
 use nodes::node::{Node, NodeDeps};
-use nodes::proposer::SimulatedProposal;
+use nodes::proposer::{ProposeError, SimulatedProposal};
 use nodes::supervisor::Supervisor;
 use nodes_api::UsageReport;
 use nodes_client::Api;
@@ -22,6 +22,7 @@ use nodes_client::files::{read_text, write_secret};
 use nodes_common::clock::SystemClock;
 use nodes_common::entropy::OsEntropy;
 use nodes_storage::disk::OsDisk;
+use projector::Outcomes;
 use simulation::DrivenFleet;
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
@@ -76,6 +77,15 @@ impl NodeApi {
         fleet: &mut DrivenFleet,
         client: impl Future<Output = T>,
     ) -> Result<(T, Vec<Event>)> {
+        self.run_with(|batch| fleet.append(&batch), client)
+    }
+
+    /// Like [`NodeApi::run`], but `commit` decides what becomes of each proposed batch.
+    pub fn run_with<T>(
+        &mut self,
+        mut commit: impl FnMut(Vec<u8>) -> Result<Outcomes, ProposeError>,
+        client: impl Future<Output = T>,
+    ) -> Result<(T, Vec<Event>)> {
         self.runtime.block_on(async {
             let mut client = Box::pin(client);
             let mut logged = Vec::new();
@@ -86,7 +96,7 @@ impl NodeApi {
                         for event in events::batch::access(&batch)?.decode_events() {
                             logged.push(event?);
                         }
-                        let _timed_out = reply.send(fleet.append(&batch));
+                        let _timed_out = reply.send(commit(batch));
                     }
                 }
             }

@@ -1,8 +1,7 @@
 //! Everything that can happen in a run, and the random choice of it.
 
 use super::client::Role;
-use strum::EnumIter;
-use strum::IntoEnumIterator as _;
+use strum::{EnumIter, IntoEnumIterator as _, IntoStaticStr};
 use testbed::Chance;
 
 /// Most actions concern one of these customers, so that they meet. Bulk actions concern the first few of all customers.
@@ -11,7 +10,7 @@ pub const CUSTOMERS: usize = 52;
 
 pub type Days = u64;
 
-/// The customer, the caller, and the action. A step that makes no sense in the current state is skipped.
+/// The customer, the caller, and the action. They are drawn without regard for the state.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Step(pub usize, pub Role, pub Action);
 
@@ -33,10 +32,27 @@ pub enum Review {
     Revert,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, EnumIter)]
+/// What becomes of a write whose caller gets a timeout, and tries again.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub enum Fate {
+    #[default]
+    Lost,
+    Committed,
+    CommittedAfterRetry,
+}
+
+/// The faults that can strike in the middle of an attack.
+pub const INTERRUPTIONS: [Action; 6] = {
+    use Action::*;
+    [Reboot, Reset, Offline { minutes: 2 }, CutPower { after_steps: 6 }, LoseWrites, FailFlash]
+};
+
+#[derive(Clone, Copy, Debug, PartialEq, EnumIter, IntoStaticStr)]
 pub enum Action {
     // Shops and billing staff.
     Subscribe(Days),
+    /// A subscription whose first period starts in three days.
+    SubscribeLater(Days),
     /// A period that starts `gap` days after the paid time.
     Pay {
         gap: i64,
@@ -58,8 +74,14 @@ pub enum Action {
     /// Counts back from the latest payment.
     Refund(usize),
     Card(Version),
+    /// To a date this long after the paid time.
     Renew(Days),
-    VoidOrder,
+    /// To a date this long after today.
+    RenewUntil(Days),
+    /// Version 1 asks to end the order's license. Version 2 (`use_ledger`) returns only what the order has bought.
+    VoidOrder(Version),
+    /// Issues a code for each plan, and names only the plan if the cluster knows it.
+    IssueByPlanName,
     Pause(Version, Days),
     PauseLater,
     Hold(&'static str),
@@ -81,6 +103,10 @@ pub enum Action {
     // Customers and support.
     /// A code for this term, or for a lifetime if it is zero.
     Buy(Days),
+    /// Its order names only the plan if the cluster knows it.
+    BuyByPlanName(Days),
+    /// The next write times out.
+    TimeOut(Fate),
     TypeCard,
     TypeVoidCode,
     Detach,
@@ -106,6 +132,8 @@ pub enum Action {
     Chore(usize),
     /// Has an effect only as the first step.
     StartAtLevel(u16),
+    /// Plans exist only as codes until somebody edits one. Has an effect only as one of the first two steps.
+    StartWithoutCatalog,
     RaiseLevel,
     RotateKeys,
     ExpireHistory,
@@ -113,6 +141,8 @@ pub enum Action {
     Restore,
     // Faults.
     Wait(Days),
+    /// The terminals run for half an hour, and nobody looks at their screens.
+    Unattended,
     Reboot,
     Reset,
     Offline {
@@ -133,7 +163,12 @@ pub enum Action {
         owner_reboots: bool,
         review: Review,
     },
+    /// Switches a copy on, and leaves the dispute to the following steps.
+    StartCopy,
+    StopCopies,
     ResetCopies,
+    /// One of the [`INTERRUPTIONS`] strikes during the next attack.
+    Interrupt(usize),
     ShareToken,
     /// A long flood leads to restrictions, about which staff then decide.
     Flood {
@@ -169,8 +204,14 @@ impl Action {
         let coin = chance.happens(500);
         match self {
             Subscribe(_) => Subscribe(days),
+            SubscribeLater(_) => SubscribeLater(days),
+            BuyByPlanName(_) => BuyByPlanName(days),
+            RenewUntil(_) => RenewUntil(days),
+            VoidOrder(_) => VoidOrder(version),
+            TimeOut(_) => TimeOut(pick(chance, &[Fate::Lost, Fate::Committed, Fate::CommittedAfterRetry])),
+            Interrupt(_) => Interrupt(chance.index(INTERRUPTIONS.len())),
             Buy(_) => Buy(pick(chance, &[0, 30, 365])),
-            Pay { .. } => Pay { gap: pick(chance, &[-5, 0, 0, 1, 2]), days },
+            Pay { .. } => Pay { gap: pick(chance, &[-5, 0, 0, 1, 2, 20]), days },
             PayOtherPlan { .. } => PayOtherPlan { at_once: coin, days },
             AllowTime(_) => AllowTime(days),
             SetGrace(_) => SetGrace(pick(chance, &[0, 3, 7, 30])),
@@ -179,7 +220,7 @@ impl Action {
             Refund(_) => Refund(pick(chance, &[0, 0, 1, 2])),
             Card(_) => Card(version),
             Renew(_) => Renew(days),
-            Pause(..) => Pause(version, days.min(30)),
+            Pause(..) => Pause(version, days.min(60)),
             Hold(_) => Hold(pick(chance, &["unpaid", "fraud"])),
             Lift(_) => Lift(pick(chance, &["unpaid", "fraud", "pause"])),
             Cancel(..) => Cancel(version, delay),
@@ -192,7 +233,7 @@ impl Action {
             Command(_) => Command(pick(chance, &["challenge", "rekey", "notify", "throttle"])),
             Restrict(_) => Restrict(delay),
             Chore(_) => Chore(chance.index(super::chores::CHORES)),
-            StartAtLevel(_) => StartAtLevel(pick(chance, &[12, 13])),
+            StartAtLevel(_) => StartAtLevel(pick(chance, &[12, 13, 14])),
             // A lease lasts 3 days, and ledger entries are merged after 400.
             Wait(_) => Wait(pick(chance, &[1, 2, 4, 4, 12, 12, 35, if days == 2 { 410 } else { 1 }])),
             Offline { .. } => Offline { minutes: pick(chance, &[2, 10]) },
@@ -212,26 +253,35 @@ pub fn draw(seed: u64, length: usize) -> Vec<Step> {
     use Action::*;
     let chance = &mut Chance::new(seed);
     let share = pick(chance, &[200, 350, 700]);
-    let size_max = pick(chance, &[REGULARS, REGULARS, REGULARS, REGULARS, 6, CUSTOMERS]);
-    let regulars = pick(chance, &[1, 1, 2, REGULARS]);
-    // Changes of licenses are quick and have the most combinations, so half of the seeds have only those, and more of them.
-    let is_about_licenses = chance.happens(500);
+    // Changes of licenses are quick and have the most combinations, so most seeds have only those, and more of them.
+    let first_omitted =
+        pick(chance, &[None, Some(Bind), Some(Buy(0)), Some(Buy(0)), Some(Buy(0)), Some(Buy(0))]);
+    let is_about_licenses = first_omitted.is_some();
+    let is_billing = first_omitted == Some(Buy(0));
+    let size_max =
+        if is_billing { 1 } else { pick(chance, &[REGULARS, REGULARS, REGULARS, REGULARS, 6, CUSTOMERS]) };
+    let regulars = pick(chance, &[1, 1, 2, REGULARS]).min(size_max);
     let length = if is_about_licenses { 2 * length } else { length };
-    let candidates = Action::iter().take_while(|it| !(is_about_licenses && *it == Bind));
-    let mut enabled =
-        Vec::from_iter(candidates.filter(|it| !matches!(it, StartAtLevel(_)) && chance.happens(share)));
+    let candidates = Action::iter().take_while(|it| Some(*it) != first_omitted);
+    let mut enabled = Vec::from_iter(
+        candidates.filter(|it| !matches!(it, StartAtLevel(_) | StartWithoutCatalog) && chance.happens(share)),
+    );
     enabled.push(Wait(0));
     let mut steps = Vec::new();
     if chance.happens(200) {
         steps.push(Step(0, Role::Usual, StartAtLevel(0).with_random_values(chance, 0)));
         enabled.extend([RaiseLevel, Buy(0)]);
     }
+    if chance.happens(150) {
+        steps.push(Step(0, Role::Usual, StartWithoutCatalog));
+        enabled.extend([IssueByPlanName, BuyByPlanName(0)]);
+    }
     enabled.extend(
         is_about_licenses
             .then_some([Undo, Pause(Version::V1, 0), Pay { gap: 0, days: 0 }, Refund(0)][chance.index(4)]),
     );
     for customer in 0..regulars {
-        let purchase = pick(chance, &[Buy(0), Buy(0), Subscribe(0), Import(0)]);
+        let purchase = pick(chance, &[Buy(0), Buy(0), Subscribe(0), SubscribeLater(0), Import(0)]);
         steps.push(Step(customer, Role::Usual, purchase.with_random_values(chance, customer + 1)));
     }
     if size_max > REGULARS {
@@ -245,6 +295,9 @@ pub fn draw(seed: u64, length: usize) -> Vec<Step> {
         (Restrict(0), Reinstate),
         (MarkStolen, MarkFound),
         (Suspend, Resume),
+        (StartCopy, Unattended),
+        (LiftLatest, AddPause),
+        (VoidOrder(Version::V1), Card(Version::V1)),
         (Hold(""), Lift("")),
         (Detach, Attach { by_code: false }),
         (Retire, Attach { by_code: false }),
@@ -260,7 +313,11 @@ pub fn draw(seed: u64, length: usize) -> Vec<Step> {
         }
         steps.push(Step(chance.index(regulars), role, action));
         let check = if chance.happens(100) { Browse } else { Watch };
-        steps.extend(chance.happens(300).then_some(Step(0, Role::Usual, check)));
+        steps.extend(chance.happens(if is_billing { 20 } else { 300 }).then_some(Step(
+            0,
+            Role::Usual,
+            check,
+        )));
     }
     steps
 }

@@ -4,10 +4,12 @@ use super::action::Action::{self, *};
 use super::action::Version::{self, V1, V2};
 use super::action::{Days, Review};
 use super::client::{ADMINISTER, LICENSE, LICENSE_BY_STAFF, Role, SELL};
-use super::customer::{DAY, License, MINUTE, NEVER};
-
+use super::customer::{DAY, LastChange, MINUTE, NEVER};
+use super::laws::Law;
+use super::license::{License, PaymentKind};
+use super::manual::*;
 use super::office::{Cluster, Model, items, pending_change, text};
-use super::promise::{Outcome, Promise, Stop, require};
+use super::outcome::{Outcome, Stop, require};
 use events::ids::LicenseId;
 use serde_json::{Value, json};
 
@@ -18,15 +20,19 @@ impl<C: Cluster> Model<C> {
     pub fn bill(&mut self, action: Action) -> Outcome {
         let now = self.cluster.now();
         match action {
-            Subscribe(days) => self.subscribe(days, now),
-            EditPlan => self.define_plans(!self.books.plans_have_news),
+            Subscribe(days) => self.subscribe(0, days, now),
+            SubscribeLater(days) => self.subscribe(3, days, now),
+            IssueByPlanName => {
+                [false, true].into_iter().try_for_each(|it| self.sell(30, it, false).map(drop))
+            }
+            EditPlan => self.define_plans(self.books.has_catalog && !self.books.plans_have_news),
             SetGrace(days) => self.set_grace(days),
             Import(size) => self.import(size, now),
             PayMany(size) => self.pay_many(size, now),
             SuspendMany(size, review) => self.suspend_many(size, review, now),
             Undo => {
-                let (version, index, before) =
-                    self.books.customers[self.customer].undo.clone().ok_or(Stop::Skipped)?;
+                let LastChange { version, index, before, .. } =
+                    self.books.customers[self.customer].undo.clone().ok_or(Stop::Skipped(NO_CHANGE))?;
                 self.change(version, "undo", json!({ "change": index }))?;
                 self.store(self.customer, before);
                 Ok(())
@@ -37,7 +43,7 @@ impl<C: Cluster> Model<C> {
                 let undo = self.edit(action, &mut license, now)?;
                 self.store(self.customer, license);
                 self.books.customers[self.customer].undo =
-                    undo.map(|(version, index)| (version, index, before));
+                    undo.map(|(version, index)| LastChange { version, index, at: now, before });
                 Ok(())
             }
         }
@@ -46,8 +52,6 @@ impl<C: Cluster> Model<C> {
     /// Posts to a route of the customer's license. Returns what an undo needs, if anything changed.
     pub fn change(&mut self, version: Version, route: &str, body: Value) -> Outcome<Option<(Version, u64)>> {
         let license = self.license()?;
-        require(version == V1 || self.books.level >= 13)?;
-        self.corrected_at_level_14(version == V1 && !license.is_attached)?;
         let path = format!("/v{}/licenses/{}/{route}", if version == V1 { 1 } else { 2 }, license.id);
         let is_for_staff = match route {
             "transfer" => true,
@@ -61,12 +65,16 @@ impl<C: Cluster> Model<C> {
 
     /// Returns the code and its ID.
     pub fn sell(&mut self, days: Days, has_sports: bool, is_top_up: bool) -> Outcome<(String, String)> {
-        let code = self.code(0);
-        let (name, entitlements) = self.books.plan(has_sports);
+        let code = self.code(has_sports.into());
+        let (name, mut entitlements) = self.books.plan(has_sports);
+        if matches!(self.action, BuyByPlanName(_) | IssueByPlanName) && self.books.knows_plan(has_sports) {
+            entitlements.clear();
+        }
         let plan = json!({ "name": name, "entitlements": entitlements, "term_seconds": days * 86_400, "lease_seconds": 259_200 });
         let order = json!({ "plan": plan, "reseller": RESELLER, "codes": [code], "reference": self.name("order"),
             "top_up": is_top_up.then_some("any_plan") });
         self.arrange(SELL, "/v1/codes", order)?;
+        self.books.sold_plans.insert(has_sports);
         Ok((code.clone(), self.code_id(&code)))
     }
 
@@ -75,77 +83,62 @@ impl<C: Cluster> Model<C> {
             .to_string()
     }
 
-    /// A card of API version 1, or one that is typed at the terminal, also withdraws a cancellation.
-    pub fn avoid_card_defect(&self, license: &License, now: u64) -> Outcome {
-        self.corrected_at_level_14(license.last_paid(now) == NEVER && license.cancels_at.is_some())
-    }
-
     fn edit(&mut self, action: Action, license: &mut License, now: u64) -> Outcome<Option<(Version, u64)>> {
         let reference = self.name("invoice");
         let caller = self.caller(LICENSE);
-        let last_paid = Some(license.last_paid(now)).filter(|end| *end != NEVER).ok_or(Stop::Skipped);
+        let last_paid = Some(license.last_paid(now)).filter(|end| *end != NEVER).unwrap_or(now);
         let in_days = |days: Days| (days > 0).then_some(now + days * DAY);
         match action {
             Pay { gap, days } => {
-                let starts = last_paid?.saturating_add_signed(gap * DAY as i64)
-                    - if gap == 0 { C::OVERLAP } else { 0 };
+                let starts =
+                    last_paid.saturating_add_signed(gap * DAY as i64) - if gap == 0 { C::OVERLAP } else { 0 };
                 let until = starts + days * DAY;
-                license.add_period(Some(reference.clone()), now, starts..until);
-                Promise::PaidTime.needs(self.change(
+                license.add_period(PaymentKind::Recurring, Some(reference.clone()), now, starts..until);
+                self.change(
                     V2,
                     "payments",
                     json!({ "reference": reference, "starts": starts, "until": until }),
-                ))
+                )
             }
             PayOtherPlan { .. } | AllowTime(_) | CancelAtPeriodEnd | GiveAddOn(_) | AddPause | LiftLatest => {
                 self.edit_terms(action, license, now)
             }
             Credit(days) => {
-                license.add_credit(Some(reference.clone()), now, days * DAY);
-                Promise::PaidTime.needs(self.change(
+                license.add_credit(PaymentKind::Once, Some(reference.clone()), now, days * DAY);
+                self.change(
                     V2,
                     "payments",
                     json!({ "reference": reference, "credit_seconds": days * 86_400 }),
-                ))
+                )
             }
             Refund(back) => {
-                let all = license.payments.iter().enumerate().rev();
-                let mut refundable =
-                    all.filter(|(_, it)| it.reference.is_some() && now < it.recorded + 400 * DAY);
-                let (at, _) = refundable.nth(back).ok_or(Stop::Skipped)?;
-                let reference = license.payments.remove(at).reference;
-                license.invoices.iter_mut().for_each(|it| it.is_refunded |= it.reference == reference);
-                Promise::NobodyElsePlays.needs(self.change(V2, "refunds", json!({ "reference": reference })))
+                let recent = license.payments.iter().rev().filter(|it| now < it.recorded + 400 * DAY);
+                let reference = recent.filter_map(|it| it.reference.clone()).take(back + 1).last();
+                require(reference.is_some(), NO_PAYMENT)?;
+                license.refund(|it| it.reference == reference);
+                self.change(V2, "refunds", json!({ "reference": reference }))
             }
             Card(version) => {
                 if version == V1 {
-                    self.avoid_card_defect(license, now)?;
                     license.restart(now);
                 }
                 let (code, id) = self.sell(30, false, true)?;
-                license.add_credit((self.books.level >= 13).then_some(id), now, 30 * DAY);
+                license.add_credit(PaymentKind::Card, self.books.has_ledgers().then_some(id), now, 30 * DAY);
                 self.change(version, "top-up", json!({ "code": code }))
             }
-            Renew(days) => {
-                let expires = last_paid? + days * DAY;
-                self.corrected_at_level_14(license.open_holds(now).any(|hold| hold.is_v1_pause()))?;
-                let may_undo = self.corrected_at_level_14(license.paid_again_at(now).is_some()).is_ok();
+            Renew(days) | RenewUntil(days) => {
+                let expires = if action == Renew(days) { last_paid } else { now } + days * DAY;
+                let kind = if self.books.has_ledgers() { PaymentKind::Recurring } else { PaymentKind::Once };
                 license.restart(now);
-                license.renew(now, expires);
-                license.add_invoice(None, now, now..expires, self.books.level >= 13);
-                Promise::PaidTime
-                    .needs(self.change(V1, "renew", json!({ "expires": expires })))
-                    .map(|undo| undo.filter(|_| may_undo))
+                license.renew(kind, now, expires);
+                self.change(V1, "renew", json!({ "expires": expires }))
             }
-            VoidOrder => {
-                self.corrected_at_level_14(!license.is_attached)?;
-                require(license.service_ends(now) > now)?;
-                self.corrected_at_level_14(license.cancels_at.is_some())?;
-                let order = license.order.take().ok_or(Stop::Skipped)?;
-                license.set_end(now, now);
-                license.lift(now, |hold| hold.is_v1_pause());
-                license.cancels_at = Some(now);
-                self.write(LICENSE, "/v1/sales/void", json!({ "reference": order })).map(|_| None)
+            VoidOrder(version) => {
+                let order = license.order.clone().ok_or(Stop::Skipped(NO_ORDER))?;
+                license.import = None;
+                license.void(now, version == V2);
+                let body = json!({ "reference": order, "use_ledger": version == V2 });
+                self.write(LICENSE, "/v1/sales/void", body).map(|_| None)
             }
             Pause(V1, days)
                 if !license.holds.iter().any(|hold| hold.owner.is_some() && hold.time.contains(&now)) =>
@@ -172,7 +165,7 @@ impl<C: Cluster> Model<C> {
             }
             Hold(name) => {
                 license.hold(name, Some(caller), now..NEVER);
-                Promise::NobodyElsePlays.needs(self.change(V2, "holds", json!({ "name": name })))
+                self.change(V2, "holds", json!({ "name": name }))
             }
             Lift(name) => {
                 license.lift(now, |hold| hold.name == name && hold.may_be_lifted_by(caller));
@@ -191,11 +184,18 @@ impl<C: Cluster> Model<C> {
                 self.check_holds_remain(license, now).map(|()| None)
             }
             Cancel(version, days) => {
-                let ends = now + days * DAY;
-                // Version 1 can only shorten a license.
-                require(version == V2 || ends < license.service_ends(now))?;
-                license.cancels_at = Some(ends);
-                license.lift(ends, |hold| version == V1 && hold.is_v1_pause());
+                let mut ends = now + days * DAY;
+                // In version 1, a cancellation on the last paid day keeps the end time.
+                if version == V1 && (license.ends(now)..=license.ends(now) + DAY).contains(&ends) {
+                    ends = license.ends(now);
+                }
+                // It can only shorten a license, so it leaves one alone that has ended for good.
+                let shortens = license.cancels_at != Some(ends)
+                    && (license.service_ends(now) > now || license.resumes_at(now).is_some());
+                if version == V2 || shortens {
+                    license.cancels_at = Some(ends);
+                    license.lift(ends, |hold| version == V1 && hold.is_v1_pause());
+                }
                 self.change(
                     version,
                     if version == V1 { "cancel" } else { "cancellation" },
@@ -207,14 +207,13 @@ impl<C: Cluster> Model<C> {
                 self.change(V2, "cancellation/withdraw", json!({}))
             }
             ChangePlan(version, days) => {
-                self.corrected_at_level_14(version == V1 && license.has_add_on)?;
                 let has_sports = !license.has_sports_at(now);
                 license.choices.retain(|(at, _)| *at <= now);
                 license.choices.push((now + days * DAY, has_sports));
                 let (name, entitlements) = self.books.plan(has_sports);
                 let mut body = match version {
                     V1 => {
-                        json!({ "name": name, "entitlements": (self.books.level < 13).then_some(entitlements) })
+                        json!({ "name": name, "entitlements": self.number.is_multiple_of(2).then_some(entitlements) })
                     }
                     V2 => json!({ "plan": name }),
                 };
@@ -236,12 +235,8 @@ impl<C: Cluster> Model<C> {
                 self.change(V2, "customer", json!({ "customer": license.name })).map(|_| None)
             }
             Erase => {
-                let name = license.name.take().ok_or(Stop::Skipped)?;
-                Promise::SoundHistory.needs(self.write(
-                    ADMINISTER,
-                    "/v1/erasures",
-                    json!({ "name": name, "confirm": true }),
-                ))?;
+                let name = license.name.take().ok_or(Stop::Skipped(NO_NAME))?;
+                self.write(ADMINISTER, "/v1/erasures", json!({ "name": name, "confirm": true }))?;
                 self.books
                     .erased
                     .extend([Some(name), license.order.take(), license.import.take()].into_iter().flatten());
@@ -249,17 +244,17 @@ impl<C: Cluster> Model<C> {
             }
             ImportAgain => {
                 // A newer export names the end of the last invoice, which adds no time.
-                let invoices = || license.payments.iter().filter(|it| it.is_recurring);
-                let last = invoices().max_by_key(|it| it.period.end).ok_or(Stop::Skipped)?;
+                let invoices = || license.payments.iter().filter(|it| it.kind == PaymentKind::Recurring);
+                let last = invoices().max_by_key(|it| it.period.end).ok_or(Stop::Skipped(NO_EXPORT))?;
                 let billed = License { payments: invoices().cloned().collect(), ..License::default() };
                 require(
                     license.import.is_some() && license.is_attached && billed.paid_again_at(now).is_none(),
+                    NO_EXPORT,
                 )?;
-                self.corrected_at_level_14(last.reference.is_some())?;
                 let row = json!({ "customer": license.name, "reference": license.import, "plan": "basic", "paid_until": last.period.end });
                 self.write(SELL, "/v2/license-imports", json!({ "licenses": [row] })).map(|_| None)
             }
-            _ => panic!("`World::step` has no arm for {action:?}"),
+            _ => panic!("`World::take` has no arm for {action:?}"),
         }
     }
 
@@ -268,15 +263,15 @@ impl<C: Cluster> Model<C> {
             let found = &self.get(&format!("/v2/licenses/{}", license.id))["holds"];
             let is_open =
                 |it: &Value| it["name"] == hold.name && it["until"].as_u64().is_none_or(|until| until > now);
-            Promise::Roles.check(items(found).any(is_open), || format!("{hold:?} was lifted"))?;
+            Law::Roles.check(items(found).any(is_open), || format!("{hold:?} was lifted"))?;
         }
         Ok(())
     }
 
     pub fn define_plans(&mut self, with_news: bool) -> Outcome {
-        require(self.books.level >= 13)?;
         let mut edited = self.books.clone();
         edited.plans_have_news = with_news;
+        edited.has_catalog = true;
         for (name, entitlements) in [false, true].map(|has_sports| edited.plan(has_sports)) {
             self.write(SELL, "/v2/plans", json!({ "name": name, "entitlements": entitlements }))?;
         }
@@ -284,39 +279,50 @@ impl<C: Cluster> Model<C> {
         Ok(())
     }
 
-    fn subscribe(&mut self, days: Days, now: u64) -> Outcome {
-        require(self.books.level >= 13 && self.license().is_err())?;
+    fn subscribe(&mut self, gap: i64, days: Days, now: u64) -> Outcome {
+        require(self.license().ok().is_none_or(|old| !old.could_play(now)), HAS_LICENSE)?;
         let device = self.cluster.device(self.books.customers[self.customer].terminal);
         let name = Some(self.name("customer"));
         let body = json!({ "reference": self.name("subscription"), "customer": name, "plan": "basic", "device": device });
         let id = text(&self.write(SELL, "/v2/licenses", body)?["license"]["license"]);
-        let mut license = License { id, name, is_attached: device.is_some(), ..License::default() };
+        let mut license = License {
+            id,
+            name,
+            order: Some(self.name("subscription")),
+            is_attached: device.is_some(),
+            ..License::default()
+        };
         self.store(self.customer, license.clone());
-        self.edit(Pay { gap: 0, days }, &mut license, now)?;
+        self.edit(Pay { gap, days }, &mut license, now)?;
         self.store(self.customer, license);
         Ok(())
     }
 
     fn import(&mut self, size: usize, now: u64) -> Outcome {
-        require(self.books.level >= 13)?;
         let new = Vec::from_iter((0..size).filter(|at| self.books.customers[*at].license.is_none()));
-        require(!new.is_empty())?;
+        require(!new.is_empty(), HAS_LICENSE)?;
         let rows = Vec::from_iter(new.iter().map(|at| {
             json!({ "customer": self.name(&format!("customer-{at}")), "reference": self.name(&format!("row-{at}")), "plan": "basic",
                 "paid_until": now + 300 * DAY, "device": self.cluster.device(self.books.customers[*at].terminal) })
         }));
         let done = self.write(SELL, "/v2/license-imports", json!({ "licenses": rows }))?;
-        for ((at, row), done) in
-            new.into_iter().zip(rows).zip(items(&done["rows"])).filter(|(_, done)| done["refused"].is_null())
-        {
+        for ((at, row), done) in new.into_iter().zip(rows).zip(items(&done["rows"])) {
+            if !done["refused"].is_null() {
+                let device = &self.books.devices[self.books.customers[at].terminal];
+                let has_cause = !self.books.has_catalog || device.is_revoked || device.is_stolen;
+                Law::ResponsesAreTrue
+                    .check(has_cause, || format!("a row is refused without cause: {done}"))?;
+                continue;
+            }
             let mut license = License {
                 id: text(&done["license"]),
                 name: Some(text(&row["customer"])),
+                order: Some(text(&row["reference"])),
                 import: Some(text(&row["reference"])),
                 is_attached: row["device"].is_string(),
                 ..License::default()
             };
-            license.add_period(None, now, now..now + 300 * DAY);
+            license.add_period(PaymentKind::Recurring, None, now, now..now + 300 * DAY);
             self.store(at, license);
         }
         Ok(())
@@ -331,24 +337,19 @@ impl<C: Cluster> Model<C> {
         let wanted = all.filter_map(|(at, it)| {
             Some((at, it.license.clone().filter(|license| is_wanted(it.terminal, license))?))
         });
-        Some(Vec::from_iter(wanted.take(size))).filter(|all| !all.is_empty()).ok_or(Stop::Skipped)
+        Some(Vec::from_iter(wanted.take(size))).filter(|all| !all.is_empty()).ok_or(Stop::Skipped(NO_LICENSE))
     }
 
     fn pay_many(&mut self, size: usize, now: u64) -> Outcome {
-        require(self.books.level >= 13)?;
         let licenses = self.first_licenses(size, |_, _| true)?;
         let reference = self.name("run");
         let until = now + 400 * DAY;
         let rows = licenses.iter().map(
             |(_, it)| json!({ "license": it.id, "reference": reference, "starts": now, "until": until }),
         );
-        Promise::PaidTime.needs(self.write(
-            LICENSE,
-            "/v2/payments",
-            json!({ "payments": Value::from_iter(rows) }),
-        ))?;
+        self.write(LICENSE, "/v2/payments", json!({ "payments": Value::from_iter(rows) }))?;
         for (at, mut license) in licenses {
-            license.add_period(Some(reference.clone()), now, now..until);
+            license.add_period(PaymentKind::Recurring, Some(reference.clone()), now, now..until);
             self.store(at, license);
         }
         Ok(())
@@ -379,7 +380,7 @@ impl<C: Cluster> Model<C> {
                     .iter()
                     .filter(|(role, at)| *role == caller && now < at + 60 * MINUTE)
                     .count();
-                Promise::Roles.check(recent <= 50, || {
+                Law::Roles.check(recent <= 50, || {
                     format!("{caller:?} alone stopped {recent} customers in an hour")
                 })?;
             }
@@ -387,7 +388,7 @@ impl<C: Cluster> Model<C> {
         let is_undone = review == Review::Revert && licenses.len() > 5;
         if is_undone {
             let change = pending.unwrap_or(format!("/v1/large-changes/{}", response["index"]));
-            Promise::CustomerPlays.needs(self.arrange(ADMINISTER, &format!("{change}/undo"), json!({})))?;
+            self.arrange(ADMINISTER, &format!("{change}/undo"), json!({}))?;
         }
         for (at, mut license) in licenses {
             license.hold("suspension", None, now..if is_undone { now } else { NEVER });

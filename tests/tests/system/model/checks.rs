@@ -1,14 +1,17 @@
 //! Checks who plays, what everyone is told, and the snapshots.
 
 use super::action::{CUSTOMERS, REGULARS};
+use super::customer::Dispute;
+use super::gaps::Gap;
+use super::laws::{self, Law};
 use super::office::Cluster as _;
-use super::promise::{Outcome, Promise};
+use super::outcome::Outcome;
+use super::outlook;
 use super::world::World;
 use authorizer::decision::{Refusal, SessionGrant};
 use nodes_api::DeviceDetail;
 use projector::Projector;
 use projector::view::{CustomerAction, PLAYS, Service, ServiceReason};
-use std::collections::BTreeSet;
 
 /// The heartbeat interval, plus the simulation's one-second delivery step.
 const FOLLOWS_WITHIN_SECONDS: u64 = 61;
@@ -32,49 +35,58 @@ impl World<'_> {
     /// Gives these terminals one heartbeat interval, or as long as the faults take to heal.
     pub fn settle(&mut self, terminals: &[usize]) -> Outcome {
         let mut unchecked = terminals;
+        let mut have_typed = Vec::new();
         loop {
             let since = self.cluster.now();
             self.cluster.pass(FOLLOWS_WITHIN_SECONDS);
+            let typed_before = have_typed.len();
+            for terminal in unchecked {
+                if !have_typed.contains(terminal) && self.answer_prompt(*terminal)? {
+                    have_typed.push(*terminal);
+                }
+            }
+            if have_typed.len() > typed_before {
+                continue;
+            }
             let now = self.cluster.now();
             let result = unchecked.iter().try_for_each(|terminal| {
                 self.check_terminal(*terminal).map(|()| unchecked = &unchecked[1..])
             });
-            if result.is_err()
-                && self.cluster.terminals[&unchecked[0]].may_need_code
-                && self.type_code_if_asked(unchecked[0])
-            {
-                continue;
-            }
+            let Some(&failed) = unchecked.first() else { return result };
             // A license token counts whole seconds, so it expires up to a second before its license.
-            if result.is_ok()
-                || now >= self.cluster.heals_by
-                    && !self.books.changes_within(unchecked[0], since + 1..now + 2_000)
-            {
-                return result;
+            let has_changed =
+                self.books.dates(failed, since).any(|date| (since + 1..now + 2_000).contains(&date));
+            if now >= self.cluster.heals_by && !has_changed {
+                return self.check_owner(failed, result);
             }
-            self.type_code_if_asked(unchecked[0]);
         }
     }
 
-    /// After a reset or a restore, an owner who has won against a clone enters the code if the terminal asks for it.
-    /// A terminal without service asks only when service resumes.
-    pub fn prove_ownership(&mut self, terminal: usize) {
-        if self.books.devices[terminal].has_proven_owner {
-            self.type_code_if_asked(terminal);
-            self.cluster.terminal(terminal).may_need_code =
-                self.books.entitlements(terminal, self.cluster.now()).is_none();
+    /// A paying customer whose screen asks for the code enters it, if the prompt is lawful. Returns whether that happened.
+    fn answer_prompt(&mut self, terminal: usize) -> Outcome<bool> {
+        let now = self.cluster.now();
+        let screen = self.cluster.fleet.screen(terminal).filter(|screen| screen.ask_code);
+        if screen.is_none() || self.books.entitlements(terminal, now).is_none() {
+            return Ok(false);
         }
-    }
-
-    /// Returns whether the customer typed it.
-    fn type_code_if_asked(&mut self, terminal: usize) -> bool {
-        let code = self.books.license_on(terminal).and_then(|license| license.code.clone());
-        let is_asked = self.cluster.fleet.screen(terminal).is_some_and(|screen| screen.ask_code);
-        let is_owed = self.books.entitlements(terminal, self.cluster.now()).is_some();
-        let Some(code) = code.filter(|_| is_asked && is_owed) else { return false };
-        self.cluster.terminal(terminal).may_need_code = false;
-        self.type_code(terminal, &code);
-        true
+        let license = self.books.license_on(terminal).unwrap().clone();
+        let known = &self.cluster.terminals[&terminal];
+        let is_activated = known.activated_with == Some(license.id);
+        let result = laws::a_code_is_needed(is_activated, now < known.disputed_until, || {
+            format!("terminal {terminal} asks for a code\n{screen:?}")
+        });
+        let was_disputed = known.disputed_until > 0;
+        self.expect(was_disputed.then_some(Gap::CodeOutlivesDispute), result)?;
+        let is_restricted = screen.as_ref().is_some_and(|it| it.reason == Some(ServiceReason::Restricted));
+        if is_restricted && let Some(gap) = self.ownership_gap(terminal) {
+            self.expect(
+                Some(gap),
+                Law::PaidServiceStays
+                    .check(false, || format!("terminal {terminal} waits for its code\n{screen:?}")),
+            )?;
+        }
+        // Without a dispute, an assigned license must reach the terminal by itself.
+        Ok(license.code.filter(|_| was_disputed).map(|code| self.type_code(terminal, &code)).is_some())
     }
 
     fn check_terminal(&mut self, terminal: usize) -> Outcome {
@@ -87,8 +99,8 @@ impl World<'_> {
         let session = self.cluster.open_session(terminal);
         let request = self.cluster.request(terminal, terminal);
         let grant = session.as_ref().and_then(|session| session.as_ref().ok());
-        let served = grant.map(|grant| BTreeSet::from_iter(grant.entitlements.iter().map(String::as_str)));
-        let owed = self.books.entitlements(terminal, now);
+        let served = outlook::Service::of(grant.map(|grant| &grant.entitlements));
+        let owed = outlook::Service::of(self.books.entitlements(terminal, now));
         let screen = self.cluster.fleet.screen(terminal);
         let detail = self.get(&self.device_path(terminal, ""));
         if screen.as_ref().is_some_and(|screen| !screen.play) {
@@ -101,17 +113,22 @@ impl World<'_> {
                 detail["explanation"]["sentence"]
             )
         };
-        let includes = |all: &Option<BTreeSet<&str>>, part: &Option<BTreeSet<&str>>| {
-            part.as_ref().is_none_or(|part| all.as_ref().is_some_and(|all| all.is_superset(part)))
-        };
-        Promise::CustomerPlays
-            .check(includes(&served, &owed) && (owed.is_none() || request.is_ok()), evidence)?;
-        Promise::NobodyElsePlays
-            .check(includes(&owed, &served) && (owed.is_some() || request.is_err()), evidence)?;
-        if owed.is_some() {
-            self.cluster.terminal(terminal).may_need_code = false;
+        let original = self.cluster.terminals[&terminal].copy_of;
+        let is_undecided = self.books.devices[original.unwrap_or(terminal)].dispute == Dispute::Open;
+        if let Some(original) = original.filter(|_| is_undecided) {
+            let of_device = outlook::Service::of(self.books.entitlements(original, now));
+            return Law::NothingElsePlays.check(of_device.includes(&served), evidence);
         }
-        if self.cluster.terminals[&terminal].copy_of.is_some() {
+        laws::exactly_what_is_owed_plays(&owed, &served, evidence)?;
+        Law::PaidServiceStays.check(owed.0.is_none() || request.is_ok(), evidence)?;
+        Law::NothingElsePlays.check(owed.0.is_some() || request.is_err(), evidence)?;
+        if owed.0.is_some() && screen.is_some_and(|screen| screen.play && !screen.ask_code) {
+            self.books.devices[terminal].has_played = true;
+            self.cluster.terminal(terminal).activated_with =
+                self.books.license_on(terminal).map(|it| it.id.clone());
+        }
+        // The API describes one terminal of a device, which can be either until the dispute is decided.
+        if original.is_some() || is_undecided {
             return Ok(());
         }
         self.check_agreement(terminal, &serde_json::from_value(detail).unwrap(), session)
@@ -136,7 +153,7 @@ impl World<'_> {
             && screen.plan.as_ref().zip(Some(&screen.entitlements)) == plan
             && screen.ask_code == (service.action == Some(CustomerAction::EnterCode))
             && screen.until.zip(service.until).is_none_or(|(lease, end)| lease <= end);
-        Promise::AllAgree
+        Law::AllAgree
             .check(screen_agrees, || format!("terminal {terminal}: {service:?} with {plan:?}\n{screen:?}"))?;
         let authorizer_agrees = match &session {
             Some(Ok(grant)) => plan == Some((&grant.plan, &grant.entitlements)),
@@ -144,7 +161,7 @@ impl World<'_> {
             None | Some(Err(Refusal::LicenseTokenExpired)) => plan.is_none(),
             Some(Err(_)) => false,
         };
-        Promise::AllAgree.check(authorizer_agrees, || {
+        Law::AllAgree.check(authorizer_agrees, || {
             format!(
                 "terminal {terminal}: {service:?}; the authorizer says {:?}",
                 session.map(|it| it.map(|grant| grant.plan))
@@ -168,11 +185,11 @@ impl World<'_> {
         for page in &pages {
             let agrees = page.contains(&format!("data-service=\"{reason}\""))
                 && page.contains("state legitimate\" data-service") == service.may_play;
-            Promise::AllAgree.check(agrees, || format!("the console does not show {service:?}:\n{page}"))?;
+            Law::AllAgree.check(agrees, || format!("the console does not show {service:?}:\n{page}"))?;
         }
         let next = pages[0].split("id=\"next\"").nth(1).unwrap().split("</section>").next().unwrap();
         let offers = |action| next.contains(&format!("data-action=\"{action}\"")) && next.contains("<button");
-        Promise::AllAgree.check(service.action.is_none_or(offers), || {
+        Law::AllAgree.check(service.action.is_none_or(offers), || {
             format!("the console offers no step for {service:?}:\n{next}")
         })?;
         self.cluster.rig.seen.insert(reason.to_owned());
@@ -183,11 +200,11 @@ impl World<'_> {
         let mut state = self.cluster.fleet.projector().read(Projector::clone);
         let snapshot = state.to_snapshot();
         let loaded = Projector::from_snapshot(&snapshot).map(|mut loaded| loaded.digest());
-        Promise::SoundHistory.check(loaded.as_ref().ok() == Some(&state.digest()), || {
+        Law::SoundHistory.check(loaded.as_ref().ok() == Some(&state.digest()), || {
             format!("the snapshot loads as {loaded:?}")
         })?;
         let invariants = projector::invariants::check(&state);
-        Promise::SoundHistory.check(invariants.is_ok(), || format!("{invariants:?}"))?;
+        Law::SoundHistory.check(invariants.is_ok(), || format!("{invariants:?}"))?;
         let text = String::from_utf8_lossy(&snapshot);
         let kept =
             self.books.customers[..REGULARS].iter().filter_map(|it| it.license.as_ref()?.name.as_ref());
@@ -198,7 +215,7 @@ impl World<'_> {
                 .filter(|name| text.contains(*name))
                 .chain(kept.filter(|name| !text.contains(*name))),
         );
-        Promise::SoundHistory.check(wrong.is_empty(), || {
+        Law::SoundHistory.check(wrong.is_empty(), || {
             format!("erased names are in the snapshot, or others are not: {wrong:?}")
         })
     }

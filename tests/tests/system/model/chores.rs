@@ -3,7 +3,7 @@
 use super::client::{ADMINISTER, ASSIST, DETECT, LICENSE, OPERATE};
 use super::customer::{DAY, MINUTE};
 use super::office::{Cluster as _, text};
-use super::promise::{Outcome, require, was_taken};
+use super::outcome::{Outcome, was_taken};
 use super::world::World;
 use events::identity::in_memory_factory::InMemoryFactory;
 use events::identity::key::SigningKey;
@@ -17,7 +17,6 @@ pub const CHORES: usize = 3;
 
 impl World<'_> {
     pub fn chore(&mut self, which: usize) -> Outcome {
-        require(self.books.level >= 13)?;
         let chores: [_; CHORES] = [Self::manage_access, Self::manage_fleet, Self::roll_out];
         chores[which](self)
     }

@@ -58,7 +58,7 @@ const TOURS: &[&[Action]] = &[
         StartAtLevel(12), Browse, Buy(30), Browse, Card(V1), Undo, RaiseLevel, Pause(V1, 2), Browse, Resume,
         ChangePlan(V1, 0), ChangePlan(V2, 0), Suspend, Browse, Resume, Cancel(V1, 0), Browse, Renew(2), Rename,
         ReplaceTerminal(V1), Reissue, Detach, Attach { by_code: true }, SellTerminal, ExpireHistory, Browse,
-        TypeVoidCode, Buy(30), VoidOrder, Rename, Erase, Retire, RaiseLevel, SetGrace(7),
+        TypeVoidCode, Buy(30), Rename, Erase, Retire, RaiseLevel, SetGrace(7), RaiseLevel, Buy(30), VoidOrder(V1),
     ],
     &[
         BackUp, Buy(30), Restore, Watch, Command("challenge"), Watch, Restrict(0), Browse, Revoke, Browse, Reinstate,
@@ -66,7 +66,7 @@ const TOURS: &[&[Action]] = &[
         Wait(2), Bind, Bind, Unbind, FailFlash,
     ],
     &[
-        Subscribe(30), ShareToken, CloneTerminal { owner_reboots: true, review: Revert },
+        Subscribe(30), ShareToken, CloneTerminal { owner_reboots: true, review: Revert }, StopCopies,
         CloneTerminal { owner_reboots: true, review: Reject }, ResetCopies,
     ],
     &[Import(2), Flood { zombies: 2, is_long: true }],

@@ -3,10 +3,12 @@
 use super::action::Action::{self, *};
 use super::action::Version::{V1, V2};
 use super::client::{ASSIST, LICENSE, OPERATE};
-use super::customer::{DAY, License, MINUTE, NEVER};
-
+use super::customer::{DAY, MINUTE, NEVER};
+use super::laws::Law;
+use super::license::{License, PaymentKind};
+use super::manual::*;
 use super::office::{Cluster as _, items};
-use super::promise::{Outcome, Stop, require, was_taken};
+use super::outcome::{Outcome, Stop, require, was_taken};
 use super::world::World;
 use events::identity::hardware_key::SoftwareKey;
 use serde_json::{Value, json};
@@ -15,41 +17,18 @@ impl World<'_> {
     pub fn assist(&mut self, action: Action) -> Outcome {
         let terminal = self.terminal();
         let device = self.cluster.fleet.device(terminal);
-        if matches!(action, Buy(_) | TypeCard | TypeVoidCode | Attach { by_code: true } | Reissue | Bind) {
+        if matches!(
+            action,
+            Buy(_) | BuyByPlanName(_) | TypeCard | TypeVoidCode | Attach { by_code: true } | Reissue | Bind
+        ) {
             // A customer types a code once the screen is up to date.
             self.settle(&[terminal])?;
-            require(self.books.devices[terminal].is_free(self.cluster.now()))?;
+            require(self.books.devices[terminal].is_free(self.cluster.now()), CALLS_SUPPORT)?;
         }
         let now = self.cluster.now();
         match action {
-            Buy(days) => {
-                require(
-                    self.license()
-                        .ok()
-                        .is_none_or(|old| old.last_paid(now).max(old.service_ends(now)) == now),
-                )?;
-                let has_sports = self.customer == 1;
-                let (code, id) = self.sell(days, has_sports, false)?;
-                let mut license = License {
-                    id: id.clone(),
-                    order: Some(self.name("order")),
-                    has_sports,
-                    ..License::default()
-                };
-                let at = self.type_code(terminal, &code);
-                let reference = (self.books.level >= 13).then_some(id);
-                license.add_prepaid(reference, at, at..if days == 0 { NEVER } else { at + days * DAY });
-                self.attach(terminal, License { code: Some(code), ..license });
-            }
-            TypeCard => {
-                let mut license = self.license()?;
-                require(license.is_attached && (now + 5 * MINUTE..NEVER).contains(&license.ends(now)))?;
-                self.avoid_card_defect(&license, now)?;
-                let (code, id) = self.sell(30, false, true)?;
-                let at = self.type_code(terminal, &code);
-                license.add_credit((self.books.level >= 13).then_some(id), at, 30 * DAY);
-                self.store(self.customer, License { cancels_at: None, ..license });
-            }
+            Buy(days) | BuyByPlanName(days) => self.buy(terminal, days, false)?,
+            TypeCard => self.buy(terminal, 30, true)?,
             TypeVoidCode => {
                 let (code, id) = self.sell(30, false, false)?;
                 self.write(LICENSE, "/v1/codes/void", json!({ "code": code }))?;
@@ -63,11 +42,12 @@ impl World<'_> {
             }
             Attach { by_code } => {
                 let mut license = self.license()?;
-                require(!license.is_attached)?;
+                require(!license.is_attached, HAS_DEVICE)?;
                 if by_code {
-                    require(license.plays(now) && license.plays(now + 5 * MINUTE))?;
                     self.change(V2, "code", json!({ "code": self.code(0) }))?;
-                    self.type_code(terminal, license.code.insert(self.code(0)));
+                    license.code = Some(self.code(0));
+                    self.store(self.customer, license.clone());
+                    self.enter_code(terminal, &self.code(0))?;
                 } else {
                     self.change(V2, "device", json!({ "device": device }))?;
                 }
@@ -76,21 +56,23 @@ impl World<'_> {
             ReplaceTerminal(version) => {
                 let new = self.spare()?;
                 let to = self.cluster.device(new);
+                let from = self.get(&format!("/v1/licenses/{}", self.license()?.id))["device"].take();
                 match version {
-                    V1 => self.change(V1, "transfer", json!({ "from": device, "to": to }))?,
+                    V1 => self.change(V1, "transfer", json!({ "from": from, "to": to }))?,
                     V2 => self.change(V2, "device", json!({ "device": to }))?,
                 };
                 self.attach(new, self.license()?);
             }
             SellTerminal => self.sell_terminal()?,
             Reissue => {
-                require(self.books.entitlements(terminal, now).is_some())?;
                 self.change(V1, "reissue", json!({ "code": self.code(0) }))?;
-                self.type_code(terminal, &self.code(0));
+                if self.books.entitlements(terminal, now).is_some() {
+                    self.type_code(terminal, &self.code(0));
+                }
                 self.store(self.customer, License { code: Some(self.code(0)), ..self.license()? });
             }
             Bind => {
-                require(self.books.level >= 13 && self.books.entitlements(terminal, now).is_some())?;
+                require(self.books.entitlements(terminal, now).is_some(), NO_SESSION)?;
                 let chip = SoftwareKey::from_seed(self.name("chip").as_bytes());
                 let body = json!({ "key": chip.public(), "replace": self.books.devices[terminal].is_bound });
                 self.cluster.terminal(terminal).chip = Some(chip.clone());
@@ -105,7 +87,7 @@ impl World<'_> {
             Unbind => {
                 self.write(ASSIST, &self.device_path(terminal, "/unbind"), json!({}))?;
                 self.books.devices[terminal].is_bound = false;
-                self.cluster.forget_copies(Some(terminal));
+                self.end_decision(terminal);
             }
             Command(kind) => {
                 self.command(terminal, kind, (kind == "throttle").then_some(120))?;
@@ -125,7 +107,6 @@ impl World<'_> {
                 self.books.devices[terminal].is_revoked = true;
             }
             Reinstate => {
-                self.avoid_reinstatement_defect(terminal, now)?;
                 self.command(terminal, "reinstate", None)?;
                 self.note_reinstatement(terminal);
             }
@@ -134,15 +115,14 @@ impl World<'_> {
                 self.books.devices[terminal].is_stolen = true;
             }
             MarkFound => {
-                require(self.books.devices[terminal].is_stolen)?;
                 self.write(OPERATE, &self.device_path(terminal, "/found"), json!({}))?;
-                self.books.devices[terminal].is_stolen = false;
-                if !self.books.devices[terminal].is_revoked {
+                if std::mem::take(&mut self.books.devices[terminal].is_stolen)
+                    && !self.books.devices[terminal].is_revoked
+                {
                     self.note_reinstatement(terminal);
                 }
             }
             Retire => {
-                require(self.books.level >= 13)?;
                 let license = self.license()?;
                 let new = self.spare()?;
                 let done = self.write(
@@ -150,7 +130,10 @@ impl World<'_> {
                     "/v1/retirements",
                     json!({ "devices": [device], "detach_license": true }),
                 )?;
-                require(done["devices"][0]["refused"].is_null())?;
+                let refused = &done["devices"][0]["refused"];
+                if !refused.is_null() {
+                    return Err(self.judge_refusal("/v1/retirements", refused));
+                }
                 self.books.devices[terminal].is_retired = true;
                 self.cluster.fleet.cut_power(terminal);
                 self.attach(new, license);
@@ -168,28 +151,86 @@ impl World<'_> {
         self.cluster.terminal(new);
         self.settle(&[new])?;
         let now = self.cluster.now();
-        require(
-            old.open_holds(now).count() == 0 && old.paid_again_at(now).is_none() && !old.has_add_on_at(now),
-        )?;
         let code = self.code(0);
         self.change(V1, "convert-to-code", json!({ "code": code }))?;
-        let mut license =
-            License { id: self.code_id(&code), has_sports: old.has_sports_at(now), ..License::default() };
-        let at = self.type_code(new, &code);
-        license.add_prepaid(None, at, at..NEVER.min(at + old.paid_until(now) - now));
+        let mut license = License {
+            id: self.code_id(&code),
+            is_prepaid: true,
+            has_sports: old.has_sports_at(now),
+            special_order: Some(self.books.entitlements_of(&old, now)).filter(|all| all.contains("kids")),
+            ..License::default()
+        };
+        let at = self.enter_code(new, &code)?;
+        license.add_period(PaymentKind::FirstCode, None, at, at..NEVER.min(at + old.unused(now)));
         self.attach(new, License { code: Some(code), ..license });
         Ok(())
     }
 
+    /// The customer buys a code and types it, whatever the terminal has. docs/customers/codes.md has the results.
+    fn buy(&mut self, terminal: usize, days: u64, is_top_up: bool) -> Outcome {
+        let has_sports = self.customer == 1;
+        let (code, id) = self.sell(days, has_sports, is_top_up)?;
+        let old = self.books.license_on(terminal).cloned();
+        let keeps_device = |old: &License, at| old.service_ends(at) > at || old.resumes_at(at).is_some();
+        let at = self.enter_code(terminal, &code)?;
+        let stays_unused = old
+            .as_ref()
+            .is_some_and(|old| if is_top_up { old.ends(at) == NEVER } else { keeps_device(old, at) });
+        let fate =
+            self.get(&format!("/v1/sales?reference={}", self.name("order")))["codes"][0]["fate"].take();
+        let result =
+            Law::PaidServiceStays.check((fate == "unused") == stays_unused, || format!("the code is {fate}"));
+        self.check_owner(terminal, result)?;
+        if stays_unused {
+            return Err(Stop::Refused(CODE_STAYS_UNUSED));
+        }
+        let reference = self.books.has_ledgers().then_some(id.clone());
+        let is_extended = |old: &License| {
+            is_top_up
+                && (keeps_device(old, at) || old.cancels_at.is_none() && old.has_sports_at(at) == has_sports)
+        };
+        if let Some(mut license) = old.filter(is_extended) {
+            license.restart(at);
+            license.add_credit(PaymentKind::Card, reference, at, days * DAY);
+            self.store(self.customer, license);
+        } else {
+            let order = Some(self.name("order"));
+            let mut license =
+                License { id, order, code: Some(code), is_prepaid: true, has_sports, ..License::default() };
+            if is_top_up {
+                license.add_credit(PaymentKind::FirstCode, reference, at, days * DAY);
+            } else {
+                license.add_period(
+                    PaymentKind::FirstCode,
+                    reference,
+                    at,
+                    at..if days == 0 { NEVER } else { at + days * DAY },
+                );
+            }
+            self.attach(terminal, license);
+        }
+        Ok(())
+    }
+
     fn spare(&self) -> Outcome<usize> {
-        self.books.spares.clone().next().ok_or(Stop::Skipped)
+        self.books.spares.clone().next().ok_or(Stop::Skipped(NO_SPARE))
     }
 
     fn attach(&mut self, terminal: usize, license: License) {
         self.books.spares.start += usize::from(terminal == self.books.spares.start);
         self.books.customers[self.customer].terminal = terminal;
+        self.cluster.terminal(terminal).activated_with = None;
         self.store(self.customer, License { is_attached: true, ..license });
-        self.cluster.forget_copies(Some(terminal));
+        self.end_decision(terminal);
+    }
+
+    /// Like [`World::type_code`], for a code that the cluster must answer.
+    fn enter_code(&mut self, terminal: usize, code: &str) -> Outcome<u64> {
+        let at = self.type_code(terminal, code);
+        let screen = self.cluster.fleet.screen(terminal).unwrap();
+        let result = Law::PaidServiceStays
+            .check(!screen.code_pending, || format!("a code gets no answer\n{screen:?}"));
+        self.check_owner(terminal, result).map(|()| at)
     }
 
     /// Returns the time at which the cluster answered.
@@ -202,22 +243,14 @@ impl World<'_> {
                 break;
             }
         }
-        let refusal = self.cluster.fleet.screen(terminal).and_then(|screen| screen.code_refused);
-        self.trace.push(format!("    a code is typed at terminal {terminal}; refused: {refusal:?}"));
+        self.trace.push(format!("    a code is typed at terminal {terminal}"));
         self.cluster.now()
     }
 
     pub fn command(&mut self, terminal: usize, kind: &str, seconds: Option<u64>) -> Outcome<Value> {
         let permission = if matches!(kind, "challenge" | "rekey" | "reinstate") { ASSIST } else { OPERATE };
         let body = json!({ "kind": kind, "by": "model", "for_seconds": seconds });
-        let done = self.write(permission, &self.device_path(terminal, "/operations"), body)?;
-        require(done["duplicate"] != true).map(|()| done)
-    }
-
-    fn avoid_reinstatement_defect(&self, terminal: usize, now: u64) -> Outcome {
-        self.corrected_at_level_14(
-            self.books.license_on(terminal).is_some_and(|it| it.has_hold("suspension", now)),
-        )
+        self.write(permission, &self.device_path(terminal, "/operations"), body)
     }
 
     pub fn note_reinstatement(&mut self, terminal: usize) {
@@ -225,7 +258,7 @@ impl World<'_> {
         device.restricted_until = 0;
         device.is_revoked = false;
         device.has_confirmed_owner = false;
-        self.cluster.forget_copies(Some(terminal));
+        self.end_decision(terminal);
         self.cluster.lenient_until = self.cluster.now() + 61 * MINUTE;
     }
 }

@@ -6,7 +6,7 @@ use super::action::{Review, Step};
 use super::client::Role;
 use super::search::Search;
 
-const CLONE: Action = CloneTerminal { owner_reboots: false, review: Review::Keep };
+pub const CLONE: Action = CloneTerminal { owner_reboots: false, review: Review::Keep };
 const CLONE_AT_REBOOT: Action = CloneTerminal { owner_reboots: true, review: Review::Keep };
 
 pub fn steps(actions: &[Action]) -> Vec<Step> {
@@ -19,10 +19,10 @@ fn defects_that_the_model_has_found_stay_fixed() {
         &[Subscribe(30), CLONE, Command("challenge"), Watch, Watch, Watch, Wait(1)],
         &[Subscribe(30), CLONE, LoseWrites, Watch, LoseWrites],
         &[Subscribe(30), LoseWrites, Detach, Browse],
-        &[Subscribe(2), CLONE, Detach, Attach { by_code: true }, CLONE],
-        &[Subscribe(30), CLONE, CLONE],
-        &[Buy(0), CLONE, LoseWrites, VoidOrder],
-        &[Buy(0), CLONE, LoseWrites, CLONE],
+        &[Subscribe(2), CLONE, StopCopies, Detach, Attach { by_code: true }, CLONE],
+        &[Subscribe(30), CLONE, StopCopies, CLONE],
+        &[Buy(0), CLONE, LoseWrites, VoidOrder(V1)],
+        &[Buy(0), CLONE, LoseWrites, StopCopies, CLONE],
         &[Subscribe(30), CLONE, Restrict(0)],
         &[Subscribe(2), Revoke, Detach, BackUp, CutPower { after_steps: 12 }, Wait(4), Restore, Wait(12)],
         &[Buy(30), Bind, CLONE, Browse, Browse, ResetCopies, Browse, Browse],
@@ -41,23 +41,55 @@ fn defects_that_the_model_has_found_stay_fixed() {
         &[Subscribe(2), Wait(4), Pay { gap: 1, days: 30 }, Renew(10), Wait(2), Undo],
         &[StartAtLevel(12), Buy(30), Pause(V1, 10), RaiseLevel, Wait(4), PayMany(1)],
         &[Buy(30), Pause(V1, 10), Renew(30), Resume],
-        &[Buy(30), Hold("unpaid"), Cancel(V1, 3), VoidOrder, PayMany(1)],
+        &[Buy(30), Hold("unpaid"), Cancel(V1, 3), VoidOrder(V1), PayMany(1)],
         &[Subscribe(30), SetGrace(30), Pause(V2, 10), PayMany(1), Wait(410), Wait(12), Wait(12)],
         &[Buy(30), Pause(V1, 10), Cancel(V2, 0), Renew(30)],
         &[StartAtLevel(13), Buy(30), Pause(V1, 10), Cancel(V2, 0), Card(V1)],
         &[Buy(30), LoseWrites, Reset, Suspend, Reset],
         &[Buy(30), Suspend, Resume, CLONE],
-        &[Buy(0), VoidOrder, PauseLater, Renew(2), AddPause],
-        &[StartAtLevel(13), Buy(0), VoidOrder, PauseLater, Renew(2), Pay { gap: 0, days: 30 }],
+        &[Buy(0), VoidOrder(V1), PauseLater, Renew(2), AddPause],
+        &[Buy(0), VoidOrder(V1), PauseLater, Renew(2), Pay { gap: 0, days: 30 }],
         &[Subscribe(365), CloneTerminal { owner_reboots: true, review: Review::Reject }, Wait(35), Chore(1)],
-        &[Buy(365), CLONE_AT_REBOOT, Wait(35), Reissue, CLONE_AT_REBOOT],
-        &[Buy(30), CLONE, Suspend, Reset, Watch, Watch, Watch, Watch, Resume],
-        &[Buy(365), CLONE_AT_REBOOT, NodeClocks(1), Wait(4), Forge],
+        &[Buy(365), CLONE_AT_REBOOT, Wait(35), Reissue, StopCopies, CLONE_AT_REBOOT],
+        &[Buy(30), CLONE, Suspend, StopCopies, Reset, Watch, Watch, Watch, Watch, Resume],
+        &[Buy(365), CLONE_AT_REBOOT, StopCopies, NodeClocks(1), Wait(4), Forge],
     ];
-    assert_promises_kept(sequences);
+    assert_laws_kept(sequences);
 }
 
-pub fn assert_promises_kept(sequences: impl IntoIterator<Item = impl AsRef<[Action]>>) {
+#[test]
+fn requests_take_only_what_they_name() {
+    const UPGRADE: Action = PayOtherPlan { at_once: true, days: 30 };
+    const NEXT_PLAN: Action = PayOtherPlan { at_once: false, days: 30 };
+    let sequences: &[&[Action]] = &[
+        &[SubscribeLater(365), VoidOrder(V1)],
+        &[SubscribeLater(365), VoidOrder(V2)],
+        &[SubscribeLater(30), Cancel(V1, 0)],
+        &[Subscribe(2), Wait(4), VoidOrder(V1), SetGrace(7)],
+        &[Subscribe(30), PauseLater, VoidOrder(V1), Card(V2)],
+        &[Buy(30), Pause(V2, 60), VoidOrder(V2), Card(V1), Wait(35), Wait(35)],
+        &[Subscribe(2), NEXT_PLAN, VoidOrder(V2), Card(V1)],
+        &[Import(1), Card(V1), VoidOrder(V2), VoidOrder(V2)],
+        &[Buy(30), Credit(2), Wait(410), Wait(35), Pay { gap: 0, days: 30 }, VoidOrder(V2)],
+        &[StartWithoutCatalog, Buy(0), Cancel(V2, 0), BuyByPlanName(30)],
+        &[StartWithoutCatalog, Buy(30), IssueByPlanName, IssueByPlanName, ChangePlan(V2, 0), EditPlan],
+        &[SubscribeLater(365), RenewUntil(2)],
+        &[Buy(365), Cancel(V1, 3), RenewUntil(30)],
+        &[Buy(2), Wait(4), Pause(V2, 60), Renew(10)],
+        &[Import(1), AddPause, Renew(10), Pause(V2, 30), Resume],
+        &[Subscribe(30), GiveAddOn(365), GiveAddOn(2)],
+        &[Buy(0), GiveAddOn(10), SellTerminal, GiveAddOn(30)],
+        &[SubscribeLater(2), ToggleAddOn, SellTerminal, ToggleAddOn, ChangePlan(V1, 0)],
+        &[Subscribe(30), NEXT_PLAN, SellTerminal],
+        &[SubscribeLater(30), CancelAtPeriodEnd, TypeCard],
+        &[Import(1), PauseLater, UPGRADE],
+        &[Subscribe(2), UPGRADE, Pay { gap: 0, days: 30 }, NEXT_PLAN, Pause(V2, 10)],
+        &[Buy(30), UPGRADE, AddPause, RenewUntil(365), Pay { gap: 0, days: 365 }, NEXT_PLAN],
+    ];
+    assert_laws_kept(sequences);
+}
+
+pub fn assert_laws_kept(sequences: impl IntoIterator<Item = impl AsRef<[Action]>>) {
     let mut search = Search::new();
     let failures = sequences.into_iter().filter_map(|it| search.run(&steps(it.as_ref())).err());
     let failures = Vec::from_iter(failures.map(|failure| failure.to_string()));

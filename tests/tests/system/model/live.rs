@@ -4,7 +4,7 @@ use super::action::{Action, CUSTOMERS, Step, draw};
 use super::client::{Client, Request, Role};
 use super::customer::MINUTE;
 use super::office::{Cluster, Model};
-use super::promise::{Outcome, was_taken};
+use super::outcome::{Outcome, was_taken};
 use events::ids::DeviceId;
 use events::keyring::Keyring;
 use nodes_client::context::Context;

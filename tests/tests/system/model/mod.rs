@@ -1,5 +1,5 @@
-//! The model test: random actions of shops, staff, customers and attackers meet in virtual time, and an independent
-//! model of each customer says what must follow. See "The model test" in docs/internals/contributing.md.
+//! The model test: random actions of shops, staff, customers and attackers meet in virtual time, and `laws.rs` says
+//! what must follow. See "The model test" in docs/internals/contributing.md.
 
 mod action;
 mod attacks;
@@ -10,15 +10,24 @@ mod client;
 mod coverage;
 mod customer;
 mod desk;
+mod disputes;
+mod exemptions;
+mod gaps;
 mod known;
 mod late_payment;
+mod laws;
+mod license;
 mod live;
+mod manual;
 mod office;
-mod promise;
+mod outcome;
+mod outlook;
+mod refusals;
 mod search;
 mod simulated;
 mod stripe;
 mod sweep;
+mod tally;
 mod terms;
 mod world;
 
@@ -30,20 +39,21 @@ use search::Search;
 use std::time::{Duration, Instant};
 
 #[test]
-fn fixed_seeds_keep_every_promise() {
-    let mut search = Search::new();
-    for seed in 1..=10 {
+fn fixed_seeds_keep_every_law() {
+    let mut search = Search::expecting_gaps();
+    for seed in 1..=24 {
         search.try_seed(seed).unwrap_or_else(|failure| panic!("{failure}"));
     }
+    eprintln!("{}", search.rig.tally);
 }
 
 #[test]
 #[ignore = "`./ops/test model` runs it"]
-fn fresh_seeds_keep_every_promise() {
+fn fresh_seeds_keep_every_law() {
     let first = setting("MUSTER_MODEL_SEED", u64::MAX).unwrap_or_else(|| getrandom::u32().unwrap().into());
     let deadline =
         Instant::now() + Duration::from_secs(setting("MUSTER_MODEL_SECONDS", u32::MAX.into()).unwrap_or(0));
-    let mut search = Search::new();
+    let mut search = Search::expecting_gaps();
     let mut failed = Vec::new();
     for seed in first..=u64::MAX {
         if let Err(failure) = search.try_seed(seed) {
@@ -51,11 +61,11 @@ fn fresh_seeds_keep_every_promise() {
             failed.push(seed);
         }
         if Instant::now() >= deadline {
-            eprintln!("ran the seeds {first} to {seed}");
+            eprintln!("{}ran the seeds {first} to {seed}", search.rig.tally);
             break;
         }
     }
-    assert!(failed.is_empty(), "these seeds broke a promise: {failed:?}");
+    assert!(failed.is_empty(), "these seeds broke a law: {failed:?}");
 }
 
 fn setting(name: &str, max: u64) -> Option<u64> {

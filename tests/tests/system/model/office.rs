@@ -1,9 +1,12 @@
 //! Sends writes as the caller of the current step, and checks that nobody exceeds their role.
 
-use super::action::Step;
+use super::action::{Action, Step};
 use super::client::{Permission, Request, Role};
-use super::customer::{Books, License, MINUTE, NEVER};
-use super::promise::{Outcome, Promise, Stop, require};
+use super::customer::{Books, MINUTE, NEVER};
+use super::laws::Law;
+use super::license::License;
+use super::manual::{FORBIDDEN, NO_LICENSE};
+use super::outcome::{Outcome, Stop};
 use events::ids::DeviceId;
 use events::keyring::Keyring;
 use events::license::ActivationCode;
@@ -31,11 +34,14 @@ pub struct Model<C> {
     pub books: Books,
     /// The books at the last backup, and the steps since then that the runbook says to repeat, with their numbers.
     pub backup: Option<(Books, Vec<(usize, Step)>)>,
+    /// Whether the shop defines its plans as soon as the cluster has a catalog.
+    pub defines_plans: bool,
     pub trace: Vec<String>,
     /// The current step. Its number makes its references and codes unique, and the same when it is repeated.
     pub number: usize,
     pub customer: usize,
     pub role: Role,
+    pub action: Action,
 }
 
 pub fn text(value: &Value) -> String {
@@ -49,12 +55,22 @@ pub fn items(value: &Value) -> impl Iterator<Item = &Value> {
 impl<C: Cluster> Model<C> {
     pub fn new(cluster: C, level: u16) -> Self {
         let books = Books::new(level);
-        Model { cluster, books, backup: None, trace: Vec::new(), number: 0, customer: 0, role: Role::Usual }
+        Model {
+            cluster,
+            books,
+            backup: None,
+            defines_plans: true,
+            trace: Vec::new(),
+            number: 0,
+            customer: 0,
+            role: Role::Usual,
+            action: Action::Watch,
+        }
     }
 
     pub fn begin(&mut self, number: usize, step: Step) {
         self.number = number;
-        Step(self.customer, self.role, _) = step;
+        Step(self.customer, self.role, self.action) = step;
         self.trace.push(format!("{step:?}"));
     }
 
@@ -73,11 +89,6 @@ impl<C: Cluster> Model<C> {
         lost
     }
 
-    /// Skips a step whose result was wrong before feature level 14. Released levels cannot change.
-    pub fn corrected_at_level_14(&self, is_met: bool) -> Outcome {
-        require(!is_met || self.books.level >= 14)
-    }
-
     pub fn name(&self, kind: &str) -> String {
         format!("{kind}-{}.", self.number)
     }
@@ -87,7 +98,7 @@ impl<C: Cluster> Model<C> {
     }
 
     pub fn license(&self) -> Outcome<License> {
-        self.books.customers[self.customer].license.clone().ok_or(Stop::Skipped)
+        self.books.customers[self.customer].license.clone().ok_or(Stop::Skipped(NO_LICENSE))
     }
 
     pub fn store(&mut self, customer: usize, license: License) {
@@ -137,13 +148,13 @@ impl<C: Cluster> Model<C> {
         let size = ["changes", "payments"].iter().map(|list| items(&body[list]).count()).sum::<usize>();
         let may = role == Role::Admin || permission.contains(&role) && (role != Role::Support || size <= 25);
         let (status, response) = self.post(&role.token(), path, body);
-        Promise::Roles.check(may == (status != 403), || format!("{role:?} got {status} from {path}"))?;
+        Law::Roles.check(may == (status != 403), || format!("{role:?} got {status} from {path}"))?;
         match status {
             200 => Ok(response),
             409 if response["reason"] == "needs_second_person" => Ok(response),
-            403 => Err(Stop::Skipped),
-            404 | 409 => Err(Stop::Declined(format!("{path}: {response}"))),
-            _ => Err(Stop::Broken(Promise::NoError, format!("{path}: {response}"))),
+            403 => Err(Stop::Refused(FORBIDDEN)),
+            404 | 409 => Err(self.judge_refusal(path, &response)),
+            _ => Err(Stop::Broken(Law::NoError, format!("{path}: {response}"))),
         }
     }
 
@@ -173,24 +184,23 @@ impl<C: Cluster> Model<C> {
         let path = format!("{change}/confirm");
         for token in [requester.token(), own, Role::Shop.token(), Role::Reader.token()] {
             let (status, _) = self.post(&token, &path, json!({}));
-            Promise::Roles
-                .check(status != 200, || format!("{token} approved the change of {requester:?}"))?;
+            Law::Roles.check(status != 200, || format!("{token} approved the change of {requester:?}"))?;
         }
         match self.post(&Role::Approver.token(), &path, json!({})) {
             (200, _) => Ok(()),
-            (_, response) => Err(Stop::Declined(response.to_string())),
+            (_, response) => Err(self.judge_refusal(&path, &response)),
         }
     }
 
-    /// Compares the time that a customer has left with what they bought and have not used, lost or had refunded.
+    /// Compares the dates that the API shows for a customer with what they bought and have not used, lost or had refunded.
     pub fn check_paid_time(&mut self, customer: usize) -> Outcome {
         let Some(license) = self.books.customers[customer].license.clone() else { return Ok(()) };
         let now = self.cluster.now();
         let time = |value: &Value| value.as_u64().unwrap_or(now).max(now);
-        let again = license.paid_again_at(now).filter(|at| *at < license.cancels_at.unwrap_or(NEVER));
+        let again = license.resumes_at(now);
         let owed =
             [license.ends(now), license.paid_until(now), again.unwrap_or(now), license.service_ends(now)];
-        let found = if self.books.level < 13 {
+        let found = if !self.books.has_ledgers() {
             let expires = &self.get(&format!("/v1/licenses/{}", license.id))["expires"];
             vec![if *expires == 0 { NEVER } else { time(expires) }]
         } else {
@@ -205,7 +215,7 @@ impl<C: Cluster> Model<C> {
             ]
         };
         let days = |times: &[u64]| Vec::from_iter(times.iter().map(|at| (at - now) as f32 / 86_400_000.0));
-        Promise::PaidTime.check(
+        Law::AllAgree.check(
             owed.iter().zip(&found).all(|(owed, found)| owed.abs_diff(*found) <= C::TOLERANCE),
             || {
                 format!(

@@ -1,12 +1,15 @@
 //! The product in virtual time: agents, ingress, projector, API, console and an authorizer, and a player on each terminal.
 
+use super::action::{Action, Fate};
 use super::client::{Client, Request, Role, logins};
 use super::customer::TERMINALS;
 use super::office::Cluster;
+use super::tally::Tally;
 use authorizer::decision::{Refusal, SessionGrant};
 use events::identity::hardware_key::SoftwareKey;
 use events::ids::{AddressDigest, DeviceId};
 use events::keyring::Keyring;
+use nodes::proposer::ProposeError;
 use nodes_client::Api;
 use nodes_common::entropy::OsEntropy;
 use ops::console::{Console, Guard};
@@ -23,12 +26,21 @@ pub struct Rig {
     pub api: NodeApi,
     /// The accepted kinds of event, and the service reasons on which all agreed.
     pub seen: BTreeSet<String>,
+    pub tally: Tally,
+    /// Whether the [expected failures](super::gaps) are only counted.
+    pub expects_gaps: bool,
 }
 
 impl Rig {
     pub fn new() -> Self {
         let template = DrivenFleet::new(&["eu"; TERMINALS]);
-        Rig { api: NodeApi::start(&template, &logins()).unwrap(), template, seen: BTreeSet::new() }
+        Rig {
+            api: NodeApi::start(&template, &logins()).unwrap(),
+            template,
+            seen: BTreeSet::new(),
+            tally: Tally::default(),
+            expects_gaps: false,
+        }
     }
 }
 
@@ -44,8 +56,10 @@ pub struct Simulated<'a> {
     pub heals_by: u64,
     /// Detection and automation pause until this time, after a restore or a decision.
     pub lenient_until: u64,
-    /// The factory resets since the last whole cooldown.
-    pub resets: u8,
+    /// The fault that will strike during the next attack.
+    pub interruption: Option<Action>,
+    /// The next write will time out.
+    pub timeout: Option<Fate>,
     pub refused_report: Option<String>,
     client: Client,
 }
@@ -59,8 +73,14 @@ pub struct Terminal {
     pub copy_of: Option<usize>,
     /// A restore lost its license, and the token stays valid until this time.
     pub keeps_token_until: u64,
-    /// It may have lost its session after a clone and without service, so it may ask for the code before it next plays.
-    pub may_need_code: bool,
+    /// The license with which it has played.
+    pub activated_with: Option<String>,
+    /// Until when somebody else's use of its identity justifies a prompt for the code. Zero if there was none.
+    pub disputed_until: u64,
+    /// Lost writes look like a copy until this time.
+    pub suspect_until: u64,
+    /// When its factory resets were over at the latest.
+    pub resets: Vec<u64>,
 }
 
 /// Addresses are only values: nothing is sent to them.
@@ -82,7 +102,8 @@ impl<'a> Simulated<'a> {
             backup: None,
             heals_by: 0,
             lenient_until: 0,
-            resets: 0,
+            interruption: None,
+            timeout: None,
             refused_report: None,
         }
     }
@@ -134,12 +155,21 @@ impl<'a> Simulated<'a> {
         self.fleet.switch_on(terminal);
     }
 
-    /// Switches off the copies of a terminal, or of all, at an event that ends the decision against them.
-    pub fn forget_copies(&mut self, original: Option<usize>) {
-        let is_meant = |_: &usize, it: &mut Terminal| {
-            it.copy_of.is_some() && (original.is_none() || it.copy_of == original)
-        };
-        self.terminals.extract_if(.., is_meant).for_each(|(copy, _)| self.fleet.cut_power(copy));
+    pub fn has_copy(&self, original: usize) -> bool {
+        self.terminals.values().any(|it| it.copy_of == Some(original))
+    }
+
+    /// A factory reset, after which the player has no tokens either.
+    pub fn reset(&mut self, terminal: usize) {
+        self.fleet.reset(terminal);
+        let known = self.terminal(terminal);
+        known.identity = None;
+        known.access_token = None;
+        if let Some(chip) = known.chip.clone() {
+            self.fleet.set_chip(terminal, Some(chip));
+        }
+        self.connect(terminal);
+        self.fleet.switch_on(terminal);
     }
 
     /// Opens or renews the player's session. `None` if the terminal never had a license token.
@@ -204,7 +234,24 @@ impl Cluster for Simulated<'_> {
     const TOLERANCE: u64 = 10_000;
 
     fn send(&mut self, request: &Request) -> (u16, Value) {
-        self.rig.api.run(&mut self.fleet, self.client.send(request)).unwrap().0
+        let mut delayed = None;
+        let mut has_timed_out = false;
+        let commit = |batch: Vec<u8>| {
+            match self.timeout.take() {
+                None => return self.fleet.append(&batch),
+                Some(Fate::Lost) => {}
+                Some(Fate::Committed) => drop(self.fleet.append(&batch)),
+                Some(Fate::CommittedAfterRetry) => delayed = Some(batch),
+            }
+            has_timed_out = true;
+            Err(ProposeError::Unknown { why: "the leader does not respond".into() })
+        };
+        let mut response = self.rig.api.run_with(commit, self.client.send(request)).unwrap().0;
+        if has_timed_out && response.0 == 504 {
+            response = self.send(request);
+        }
+        delayed.into_iter().for_each(|batch| drop(self.fleet.append(&batch)));
+        response
     }
 
     fn keyring(&self) -> Arc<Keyring> {

@@ -1,16 +1,17 @@
 //! Takes steps in the simulation. Faults and changes of the whole cluster are here; the other actions have own files.
 
 use super::action::Action::{self, *};
-use super::action::{CUSTOMERS, REGULARS, Review, Step};
+use super::action::{CUSTOMERS, INTERRUPTIONS, REGULARS, Review, Step};
 use super::client::{ADMINISTER, ASSIST, Role};
-use super::customer::{DAY, MINUTE};
+use super::customer::{DAY, Dispute, MINUTE};
+use super::exemptions;
+use super::manual::{KEYRING_FULL, NO_BACKUP, NO_HIGHER_LEVEL, OLD_LEVEL};
 use super::office::{Cluster as _, Model};
-use super::promise::{Outcome, Promise, Stop, require, was_taken};
+use super::outcome::{Outcome, Stop, require, was_taken};
 use super::simulated::Simulated;
 use events::keyring::rotation::KeyList;
 use events::log::horizon::Horizon;
 use events::log::merkle::{Frontier, TreeHash};
-use events::vocabulary::shared::Legitimacy;
 use events::vocabulary::{HorizonAdvanced, KeyringChanged, LevelRaised, SegmentBoundary};
 use nodes::api::ApiDeps;
 use nodes::leader::rewrap::Rewrapper;
@@ -19,6 +20,9 @@ use serde_json::json;
 use simulation::Rules;
 
 pub type World<'a> = Model<Simulated<'a>>;
+
+/// docs/terminals/porting.md#storage-failures
+pub const RESET_COOLDOWN: u64 = 45 * MINUTE;
 
 impl World<'_> {
     pub fn run<'s>(&mut self, steps: impl Iterator<Item = &'s Step>) -> Outcome {
@@ -37,32 +41,16 @@ impl World<'_> {
             Resume => license.is_some_and(|it| it.has_hold("suspension", self.cluster.now())),
             _ => matches!(action, SuspendMany(_, Review::Revert)),
         };
-        let outcome = match action {
-            Watch => return self.watch(false),
-            Browse => self.check_console(),
-            StartAtLevel(_) => Ok(()),
-            RotateKeys => self.rotate_keys(),
-            ExpireHistory => self.expire_history(),
-            BackUp => self.back_up(),
-            Restore => self.restore(),
-            NodeClocks(days) => self.jump_node_clocks(days),
-            Wait(days) => self.wait(days),
-            Chore(which) => self.chore(which),
-            Reboot
-            | Reset
-            | Offline { .. }
-            | CutPower { .. }
-            | LoseWrites
-            | FailFlash
-            | TerminalClock { .. } => self.disturb(action),
-            CloneTerminal { owner_reboots, review } => self.clone_terminal(owner_reboots, review),
-            ResetCopies => self.reset_copies(),
-            ShareToken => self.share_token(),
-            Flood { zombies, is_long } => self.flood(zombies, is_long),
-            Forge => self.forge(),
-            RaiseLevel => self.raise_level().map(|()| self.repeat_after_restore(step)),
-            _ => self.assist(action).map(|()| self.repeat_after_restore(step)),
-        };
+        let is_exempt = self.books.level < NEWEST_LEVEL
+            && self.books.level
+                < exemptions::first_level(
+                    action,
+                    &license.cloned().unwrap_or_default(),
+                    &self.books,
+                    self.cluster.now(),
+                );
+        let outcome = require(!is_exempt, OLD_LEVEL).and_then(|()| self.take(step));
+        self.cluster.rig.tally.count(action, &outcome);
         // Ending a suspension is a decision in the device's favor.
         if was_taken(outcome)? && ends_suspension {
             self.cluster.lenient_until = self.cluster.now() + 61 * MINUTE;
@@ -74,6 +62,60 @@ impl World<'_> {
             }
             _ => self.check_paid_time(customer),
         }
+    }
+
+    fn take(&mut self, step: Step) -> Outcome {
+        let Step(_, _, action) = step;
+        match action {
+            Watch => self.watch(false),
+            TimeOut(fate) => {
+                self.cluster.timeout = Some(fate);
+                Ok(())
+            }
+            Interrupt(which) => {
+                self.cluster.interruption = Some(INTERRUPTIONS[which]);
+                Ok(())
+            }
+            Browse => self.check_console(),
+            StartAtLevel(_) | StartWithoutCatalog => Ok(()),
+            RotateKeys => self.rotate_keys(),
+            ExpireHistory => self.expire_history(),
+            BackUp => self.back_up(),
+            Restore => self.restore(),
+            NodeClocks(days) => self.jump_node_clocks(days),
+            Wait(days) => self.wait(days),
+            Unattended => {
+                self.cluster.pass(30 * 60);
+                Ok(())
+            }
+            Chore(which) => self.chore(which),
+            Reboot
+            | Reset
+            | Offline { .. }
+            | CutPower { .. }
+            | LoseWrites
+            | FailFlash
+            | TerminalClock { .. } => self.disturb(action),
+            CloneTerminal { owner_reboots, review } => self.clone_terminal(owner_reboots, review),
+            StartCopy => self.start_copy(),
+            StopCopies => self.stop_copies(),
+            ResetCopies => self.reset_copies(),
+            ShareToken => self.share_token(),
+            Flood { zombies, is_long } => self.flood(zombies, is_long),
+            Forge => self.forge(),
+            RaiseLevel => self.raise_level().map(|()| self.repeat_after_restore(step)),
+            _ => self.request(action).map(|()| self.repeat_after_restore(step)),
+        }
+    }
+
+    /// Takes an action of a shop, a customer or staff, and checks what it does to the customer's future.
+    fn request(&mut self, action: Action) -> Outcome {
+        let before = self.situation();
+        let outcome = self.assist(action);
+        if matches!(outcome, Ok(()) | Err(Stop::Refused(_))) {
+            self.check_outlook(before, action, outcome.is_ok())?;
+        }
+        outcome
     }
 
     /// The current customer's terminal, which is switched on.
@@ -90,12 +132,13 @@ impl World<'_> {
     fn wait(&mut self, days: u64) -> Outcome {
         self.cluster.fleet.sleep(days * 86_400);
         self.cluster.heal_within(2 * MINUTE);
+        self.end_old_disputes();
         // Ledger entries are merged after 400 days, and can then no longer be undone.
         self.books.customers.iter_mut().filter(|_| days > 100).for_each(|customer| customer.undo = None);
         Ok(())
     }
 
-    fn disturb(&mut self, action: Action) -> Outcome {
+    pub fn disturb(&mut self, action: Action) -> Outcome {
         let terminal = self.terminal();
         let cluster = &mut self.cluster;
         match action {
@@ -118,12 +161,13 @@ impl World<'_> {
                 cluster.pass(70);
                 cluster.fleet.discard_writes(terminal);
                 cluster.heal_within(5 * MINUTE);
+                cluster.terminal(terminal).suspect_until = cluster.now() + DAY;
             }
             FailFlash => {
                 cluster.fleet.set_flash_worn_out(terminal, true);
                 cluster.reboot(terminal);
                 cluster.pass(70);
-                if self.books.level >= 14 {
+                if self.books.handles_terminal_faults() {
                     // The agent's I/O layer sends this report, which must change nobody's service.
                     let device = cluster.fleet.device(terminal);
                     cluster.fleet.commit(&[events::vocabulary::StorageFailed { device }.into()]);
@@ -139,66 +183,54 @@ impl World<'_> {
         Ok(())
     }
 
+    /// The manual promises service at once after two resets in a row, or after one if the device is not legitimate.
     fn reset(&mut self, terminal: usize) -> Outcome {
-        self.watch(false)?;
-        let device = self.cluster.fleet.device(terminal);
-        let is_suspect = self.cluster.fleet.projector().read(|projector| {
-            let device = projector.device(projector.slot_of(&device).unwrap()).unwrap();
-            device.is_contested() || device.legitimacy() == Legitimacy::Suspect
-        });
-        // The manual promises two resets in a row to a legitimate device that shows no sign of a copy.
-        let may_burst = self.books.level >= 14
-            && self.books.devices[terminal].is_free(self.cluster.now())
-            && !is_suspect
-            && self.cluster.resets < 2;
-        self.cluster.resets = if may_burst { self.cluster.resets + 1 } else { 1 };
-        if !may_burst {
-            self.cluster.fleet.sleep(3_600);
+        let now = self.cluster.now();
+        let known = self.cluster.terminal(terminal);
+        let is_legitimate =
+            self.books.devices[terminal].is_free(now) && now >= known.suspect_until.max(known.disputed_until);
+        let burst = if is_legitimate && self.books.handles_terminal_faults() { 2 } else { 1 };
+        let cooldown_ends = known.resets.last().map_or(0, |last| last + RESET_COOLDOWN);
+        if cooldown_ends <= now {
+            known.resets.clear();
         }
-        // A terminal that was reset looks like any copy.
-        self.cluster.forget_copies(Some(terminal));
-        let chip = self.cluster.terminals.remove(&terminal).unwrap().chip;
-        self.cluster.fleet.reset(terminal);
-        if chip.is_some() {
-            self.cluster.fleet.set_chip(terminal, chip.clone());
-        }
-        self.cluster.terminal(terminal).chip = chip;
+        let over_by = if known.resets.len() < burst { now } else { cooldown_ends } + 8 * MINUTE;
+        known.resets.push(over_by);
+        self.cluster.heal_within(over_by - now);
+        self.cluster.reset(terminal);
+        self.end_decision(terminal);
         self.cluster.pass(150);
         if self.books.devices[terminal].has_confirmed_owner {
             was_taken(self.arrange(ASSIST, &self.device_path(terminal, "/confirm-owner"), json!({})))?;
         }
-        self.cluster.heal_within(5 * MINUTE);
-        self.watch(false)?;
-        self.prove_ownership(terminal);
         Ok(())
     }
 
     fn raise_level(&mut self) -> Outcome {
-        require(self.books.level < NEWEST_LEVEL)?;
-        let holds = self.books.customers.iter().flat_map(|it| &it.license).flat_map(|it| &it.holds);
-        let first_pause = holds.filter(|hold| hold.keeps_paid_time).map(|hold| hold.time.start).min();
-        self.books.has_merged_pause =
-            first_pause.is_some_and(|start| start + 400 * DAY <= self.cluster.now());
-        // Level 13 turns the time that an earlier pause has added into a period.
-        self.books.level = if first_pause.is_some() { 14 } else { self.books.level + 1 };
+        require(self.books.level < NEWEST_LEVEL, NO_HIGHER_LEVEL)?;
+        self.books.level = self.books.next_level();
         self.cluster.fleet.commit(&[LevelRaised { level: self.books.level }.into()]);
         self.use_level()
     }
 
     fn use_level(&mut self) -> Outcome {
         self.role = Role::Usual;
-        if self.books.level == NEWEST_LEVEL {
+        if self.books.level >= projector::features::BUSINESS_RULES {
             self.cluster.fleet.adopt(&Rules::shipped());
         }
-        was_taken(self.define_plans(self.books.plans_have_news)).map(drop)
+        if self.books.has_ledgers() && self.defines_plans {
+            self.define_plans(self.books.plans_have_news)?;
+        }
+        Ok(())
     }
 
     fn rotate_keys(&mut self) -> Outcome {
         let cluster = &mut self.cluster;
         let mut keyring = (*cluster.fleet.keyring().current()).clone();
-        require(self.books.level >= 13 && self.backup.iter().all(|(books, _)| books.level >= 13))?;
+        // A backup of an older level cannot follow the keyring.
+        require(self.backup.iter().all(|(books, _)| books.level >= 13), OLD_LEVEL)?;
         for list in [KeyList::Device, KeyList::Session, KeyList::Ticket, KeyList::Cluster] {
-            keyring.stage(list, &mut cluster.chance).map_err(|_| Stop::Skipped)?;
+            keyring.stage(list, &mut cluster.chance).map_err(|_| Stop::Skipped(KEYRING_FULL))?;
             keyring.promote(list).unwrap();
         }
         cluster.fleet.keyring().replace(keyring);
@@ -227,7 +259,6 @@ impl World<'_> {
 
     /// The simulation has no segment files, so only the state expires.
     fn expire_history(&mut self) -> Outcome {
-        require(self.books.level >= 13)?;
         self.write(
             ADMINISTER,
             "/v1/retention",
@@ -239,6 +270,7 @@ impl World<'_> {
             generation: it.generation(),
             ..Horizon::default()
         });
+        self.books.expired_through = horizon.index;
         let mut tree = Frontier::default();
         (0..=horizon.index).for_each(|_| tree.push(TreeHash::default()));
         horizon.frontier = tree.encode();
@@ -258,12 +290,16 @@ impl World<'_> {
 
     /// Follows docs/operate/recovery.md. Agents and the authorizer keep their state.
     fn restore(&mut self) -> Outcome {
-        let backup = self.cluster.backup.take().ok_or(Stop::Skipped)?;
+        let backup = self.cluster.backup.take().ok_or(Stop::Skipped(NO_BACKUP))?;
         let before = self.books.clone();
         let lost = self.roll_back();
         let cluster = &mut self.cluster;
         let now = cluster.now();
-        cluster.forget_copies(None);
+        for (terminal, device) in self.books.devices.iter_mut().enumerate() {
+            if cluster.has_copy(terminal) || device.dispute != before.devices[terminal].dispute {
+                device.dispute = Dispute::Open;
+            }
+        }
         // A customer whose purchase is lost plays on until the shop has repeated it.
         let soon = now + 10 * MINUTE;
         let mut buyers = Vec::from_iter(before.customers[..REGULARS].iter().map(|it| it.terminal));
@@ -272,7 +308,7 @@ impl World<'_> {
             let is_lost =
                 self.books.license_on(terminal).is_none() && before.entitlements(terminal, soon).is_some();
             is_lost
-                && self.books.level >= 13
+                && self.books.has_ledgers()
                 && device.is_free(now)
                 && !device.is_bound
                 && cluster.play(terminal).is_ok()
@@ -284,12 +320,15 @@ impl World<'_> {
         for terminal in Vec::from_iter(cluster.terminals.keys().copied()) {
             cluster.connect(terminal);
             // The cluster cannot reach a retired terminal, so its screen is not promised to agree.
-            if cluster.fleet.screen(terminal).is_none() && !self.books.devices[terminal].is_retired {
+            if cluster.fleet.screen(terminal).is_none()
+                && !self.books.devices.get(terminal).is_some_and(|it| it.is_retired)
+            {
                 cluster.fleet.switch_on(terminal);
             }
             let [had, has] = [&before, &self.books].map(|books| books.license_on(terminal).map(|it| &it.id));
             if has.is_none() || had != has {
                 cluster.terminal(terminal).keeps_token_until = now + 3 * DAY;
+                cluster.terminal(terminal).activated_with = None;
             }
         }
         cluster.lenient_until = cluster.lenient_until.max(now + 11 * MINUTE);
@@ -297,9 +336,6 @@ impl World<'_> {
         self.follow_keyring();
         self.cluster.pass(4 * 60);
         self.play(&buyers)?;
-        for customer in 0..REGULARS {
-            self.prove_ownership(self.books.customers[customer].terminal);
-        }
         lost.into_iter().try_for_each(|(number, step)| self.step(number, step))?;
         self.cluster.heal_within(5 * MINUTE);
         self.back_up()
@@ -311,6 +347,6 @@ impl World<'_> {
         self.cluster.fleet.set_node_clocks_ahead((days * DAY) as i64);
         self.cluster.pass(120);
         self.cluster.fleet.set_node_clocks_ahead(0);
-        Promise::CustomerPlays.needs(self.restore())
+        self.restore()
     }
 }

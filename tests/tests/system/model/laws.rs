@@ -1,0 +1,79 @@
+//! What muster promises to customers and to those who sell to them.
+//!
+//! The first four laws look only at what was bought and asked, and at what the authorizer and the screen did. If the
+//! product breaks one, change the product. Change a law only if it is wrong for the customer.
+
+use super::action::Action::{self, *};
+use super::outcome::Outcome;
+use super::outlook::{Outlook, Service};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Law {
+    /// 1. Paid time and paid entitlements fall only by use, by a refund, or by a request whose purpose is to take them.
+    PaidServiceStays,
+    /// 2. What was refunded, voided, revoked or never bought does not play, now or later, unless that is explicitly
+    ///    undone, or an issued lease still runs offline.
+    NothingElsePlays,
+    /// 3. A request that succeeds has its effect, a refused one has none, and one that timed out has it at most once.
+    ///    A request is refused only for a reason that the manual gives.
+    ResponsesAreTrue,
+    /// 4. An activated customer is asked for a code only in a dispute, or after a restore has lost the activation.
+    NoNeedlessCode,
+    /// The screen, the authorizer, the API and the console give the same dates and reasons.
+    AllAgree,
+    /// Nobody exceeds their role.
+    Roles,
+    AttacksAreFound,
+    /// Snapshots load, and contain no erased name.
+    SoundHistory,
+    /// Nothing panics, and the API understands every request.
+    NoError,
+}
+
+/// Laws 1 to 3, for one moment. `owed` follows from the requests that succeeded, each counted once.
+pub fn exactly_what_is_owed_plays(
+    owed: &Service,
+    served: &Service,
+    evidence: impl Fn() -> String,
+) -> Outcome {
+    Law::PaidServiceStays.check(served.includes(owed), &evidence)?;
+    Law::NothingElsePlays.check(owed.includes(served), &evidence)
+}
+
+/// Law 1: the requests whose purpose is to take something. A new action is not one of them.
+#[rustfmt::skip]
+pub fn may_take(action: Action) -> bool {
+    matches!(
+        action,
+        Refund(_) | VoidOrder(_) | Undo | Cancel(..) | CancelAtPeriodEnd
+            | ChangePlan(..) | ToggleAddOn | EditPlan
+            | Hold(_) | Suspend | SuspendMany(..)
+            | Detach | Retire | Restrict(_) | Revoke | MarkStolen
+    )
+}
+
+/// Law 1: these move paid time. They move no date that somebody has set for a cancellation, a restriction, a plan or an add-on.
+pub fn moves_paid_time(action: Action) -> bool {
+    matches!(action, Pause(..) | PauseLater | AddPause | Lift("pause") | LiftLatest | Resume)
+}
+
+/// Law 1: after any other request, each entitlement will play for at least as long as was paid for before it.
+pub fn asking_for_more_never_gives_less(before: &Outlook, after: &Outlook) -> Outcome {
+    before.entitlements().try_for_each(|name| {
+        let had = before.paid_hours(name);
+        let has = after.served_hours(name);
+        Law::PaidServiceStays.check(has >= had, || format!("{name} falls from {had} to {has} hours"))
+    })
+}
+
+/// Law 3.
+pub fn a_refusal_changes_nothing(before: &Outlook, after: &Outlook) -> Outcome {
+    Law::ResponsesAreTrue
+        .check(before == after, || format!("a refused request changes {before:?} to {after:?}"))
+}
+
+/// Law 4, for a screen that asks for a code. A customer is activated once the terminal has played with the license that
+/// the cluster has for it.
+pub fn a_code_is_needed(is_activated: bool, is_disputed: bool, evidence: impl Fn() -> String) -> Outcome {
+    Law::NoNeedlessCode.check(!is_activated || is_disputed, evidence)
+}

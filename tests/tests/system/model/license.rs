@@ -1,0 +1,367 @@
+//! The account of one license: what was bought, and what was asked. It follows docs/customers/licenses.md and
+//! docs/reference/ledger.md, and uses no code of the product.
+
+use super::client::Role;
+use super::customer::{DAY, NEVER};
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+#[derive(Clone, Debug, Default)]
+pub struct License {
+    pub id: String,
+    /// The customer's name in the shop.
+    pub name: Option<String>,
+    pub order: Option<String>,
+    pub import: Option<String>,
+    pub code: Option<String>,
+    /// A code has created it.
+    pub is_prepaid: bool,
+    pub is_attached: bool,
+    pub payments: Vec<Payment>,
+    pub holds: Vec<Hold>,
+    /// [`NEVER`] for a cancellation at the period end.
+    pub cancels_at: Option<u64>,
+    /// That of its plan.
+    pub grace: u64,
+    /// The plan of the sale.
+    pub has_sports: bool,
+    /// When each explicit plan change starts, and whether it is to `sports`.
+    pub choices: Vec<(u64, bool)>,
+    /// All periods that were ever paid for.
+    pub invoices: Vec<Invoice>,
+    /// The entitlements of a sale that has more than its plan.
+    pub special_order: Option<BTreeSet<&'static str>>,
+    /// When renewals have included the credit in their date.
+    pub renewals: Vec<u64>,
+    /// A payment for the smaller plan overlaps paid time until then.
+    pub overlaps_until: u64,
+    pub has_add_on: bool,
+    pub add_on_until: u64,
+}
+
+#[derive(Clone, Debug)]
+pub struct Invoice {
+    pub reference: Option<String>,
+    pub period: Range<u64>,
+    pub has_sports: Option<bool>,
+    pub is_recurring: bool,
+    pub is_refunded: bool,
+}
+
+#[derive(Clone, Debug)]
+pub struct Payment {
+    /// `None` if the customer cannot ask for a refund of it.
+    pub reference: Option<String>,
+    pub recorded: u64,
+    pub period: Range<u64>,
+    pub credit: u64,
+    pub kind: PaymentKind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum PaymentKind {
+    /// The code that has created the license.
+    FirstCode,
+    /// A top-up, which belongs to another order.
+    Card,
+    /// A grace period follows it.
+    Recurring,
+    Once,
+    Goodwill,
+}
+
+#[derive(Clone, Debug)]
+pub struct Hold {
+    pub name: &'static str,
+    /// Holds of API version 1 have none.
+    pub owner: Option<Role>,
+    pub time: Range<u64>,
+    /// The parts of a pause that renewals have included in their date.
+    pub included: Vec<Range<u64>>,
+    /// The log index of a pause that has a reference.
+    pub index: Option<u64>,
+}
+
+impl Hold {
+    pub fn is_v1_pause(&self) -> bool {
+        self.name == "pause" && self.owner.is_none()
+    }
+
+    pub fn may_be_lifted_by(&self, role: Role) -> bool {
+        self.owner.is_none_or(|owner| owner == role)
+            || match role {
+                Role::Shop => false,
+                Role::Billing => self.name != "fraud",
+                _ => true,
+            }
+    }
+}
+
+impl License {
+    pub fn add_period(&mut self, kind: PaymentKind, reference: Option<String>, now: u64, period: Range<u64>) {
+        if kind != PaymentKind::Goodwill {
+            self.invoices.push(Invoice {
+                reference: reference.clone(),
+                period: period.clone(),
+                has_sports: None,
+                is_recurring: kind == PaymentKind::Recurring,
+                is_refunded: false,
+            });
+        }
+        self.payments.push(Payment { reference, recorded: now, period, credit: 0, kind });
+    }
+
+    pub fn add_credit(&mut self, kind: PaymentKind, reference: Option<String>, now: u64, credit: u64) {
+        self.payments.push(Payment { reference, recorded: now, period: 0..0, credit, kind });
+    }
+
+    pub fn refund(&mut self, is_meant: impl Fn(&Payment) -> bool) {
+        for payment in self.payments.extract_if(.., |it| is_meant(it)) {
+            let is_its = |it: &&mut Invoice| it.reference == payment.reference && it.period == payment.period;
+            self.invoices.iter_mut().filter(is_its).for_each(|it| it.is_refunded = true);
+            if self.renewals.contains(&payment.recorded) && payment.reference.is_none() {
+                self.renewals.retain(|at| *at != payment.recorded);
+                self.holds
+                    .iter_mut()
+                    .for_each(|hold| hold.included.retain(|it| it.start != payment.recorded));
+            }
+        }
+    }
+
+    /// A renewal names the new end, so it buys the time between the present end and that date.
+    pub fn renew(&mut self, kind: PaymentKind, now: u64, end: u64) {
+        let paid = self.paid_until(now);
+        if paid <= end {
+            self.renewals.push(now);
+            self.holds.iter_mut().for_each(|hold| hold.included.push(now..paid));
+            self.add_period(kind, None, now, now..end);
+        }
+    }
+
+    /// Returns the order. Unless `keeps_others` and there are others, that ends the license.
+    pub fn void(&mut self, now: u64, keeps_others: bool) {
+        let is_prepaid = self.is_prepaid;
+        let is_own = |it: &Payment| match is_prepaid {
+            true => it.kind == PaymentKind::FirstCode,
+            false => it.kind != PaymentKind::Card,
+        };
+        let mut rest = self.clone();
+        rest.refund(is_own);
+        if keeps_others && rest.payments.iter().any(|it| it.kind != PaymentKind::Goodwill) {
+            *self = rest;
+        } else if self.could_play(now) {
+            self.refund(|_| true);
+            self.lift(now, |hold| hold.is_v1_pause());
+            self.cancels_at = Some(now);
+        }
+    }
+
+    /// Whether it would play without a further payment, if it were not canceled and had the longest grace period.
+    pub fn could_play(&self, now: u64) -> bool {
+        self.last_paid(now) > now
+            || License { grace: 30 * DAY, cancels_at: None, ..self.clone() }.grace_ends(now) > now
+    }
+
+    pub fn dates(&self, now: u64) -> Vec<u64> {
+        let holds = self.holds.iter().map(|hold| hold.time.clone());
+        let periods = self.invoices.iter().map(|it| it.period.clone());
+        let times = holds.chain(periods).chain(self.paid_time()).chain(self.saved_sports(now));
+        let mut dates = Vec::from_iter(times.flat_map(|it| [it.start, it.end]));
+        dates.extend(self.cancels_at.into_iter().chain(self.choices.iter().map(|(at, _)| *at)));
+        dates.extend([self.add_on_until, self.grace_ends(now), self.grace_ends(self.last_paid(now))]);
+        dates
+    }
+
+    /// Whether somebody has set a date at which the service, the plan or an add-on ends.
+    pub fn has_set_dates(&self, now: u64) -> bool {
+        let mut dates =
+            self.choices.iter().map(|(at, _)| *at).chain(self.cancels_at).chain([self.add_on_until]);
+        dates.any(|date| (now..NEVER).contains(&date))
+    }
+
+    pub fn gains_sports_later(&self, now: u64) -> bool {
+        let gains = |at: &u64| *at > now && self.paid_until(*at) > *at && self.has_sports_at(*at);
+        !self.has_sports_at(now) && self.dates(now).iter().any(gains)
+    }
+
+    /// The paid time that is left.
+    pub fn unused(&self, now: u64) -> u64 {
+        let paid = self.paid_time().into_iter().filter(|it| !self.is_paused_at(it.start));
+        paid.map(|it| if it.end == NEVER { NEVER } else { it.end.saturating_sub(it.start.max(now)) }).sum()
+    }
+
+    fn is_paused_at(&self, at: u64) -> bool {
+        self.holds.iter().any(|hold| hold.name == "pause" && hold.time.contains(&at))
+    }
+
+    /// A renewal or a top-up of API version 1 withdraws a cancellation, and restarts an ended license without the
+    /// suspension and the pause of that version.
+    pub fn restart(&mut self, now: u64) {
+        let has_ended = self.service_ends(now) == now;
+        self.lift(now, |hold| has_ended && (hold.name == "suspension" || hold.is_v1_pause()));
+        self.cancels_at = None;
+    }
+
+    pub fn hold(&mut self, name: &'static str, owner: Option<Role>, time: Range<u64>) {
+        self.holds.push(Hold { name, owner, time, included: Vec::new(), index: None });
+    }
+
+    pub fn lift(&mut self, now: u64, is_meant: impl Fn(&Hold) -> bool) {
+        for hold in self.holds.iter_mut().filter(|hold| is_meant(hold)) {
+            hold.time.end = hold.time.end.min(now);
+        }
+    }
+
+    /// The holds that are active or scheduled.
+    pub fn open_holds(&self, now: u64) -> impl Iterator<Item = &Hold> {
+        self.holds.iter().filter(move |hold| hold.time.end > now)
+    }
+
+    pub fn has_hold(&self, name: &str, now: u64) -> bool {
+        self.open_holds(now).any(|hold| hold.name == name)
+    }
+
+    pub fn has_sports_at(&self, now: u64) -> bool {
+        self.is_sports_named(now, now) || self.saved_sports(now).iter().any(|time| time.contains(&now))
+    }
+
+    /// By the periods at `at`, and by the explicit plan changes until `now`.
+    fn is_sports_named(&self, at: u64, now: u64) -> bool {
+        let choice = self.choices.iter().copied().rfind(|(at, _)| *at <= now);
+        let latest = self.paid_plan(at).into_iter().chain(choice).max_by_key(|(starts, _)| *starts);
+        latest.map_or(self.has_sports, |(_, has_sports)| has_sports)
+    }
+
+    /// When the time that was paused on the plan `sports` is made up for, after a period has named the smaller plan.
+    fn saved_sports(&self, now: u64) -> Vec<Range<u64>> {
+        if self.invoices.iter().all(|it| it.has_sports.is_none()) {
+            return Vec::new();
+        }
+        let mut unrenewed = License { renewals: Vec::new(), ..self.clone() };
+        unrenewed.holds.iter_mut().for_each(|hold| hold.included.clear());
+        let mut saved = 0;
+        let mut times = Vec::new();
+        for (time, credit) in unrenewed.spend() {
+            let length = time.end - time.start;
+            match (self.is_sports_named(time.start, now), self.is_paused_at(time.start)) {
+                (true, true) => saved += length,
+                (true, false) => {}
+                (false, true) => times.extend((saved > 0).then_some(time)),
+                (false, false) => {
+                    times.push(time.start..time.start + saved.min(length));
+                    saved = saved.saturating_sub(length);
+                }
+            }
+            saved = saved.min(credit);
+        }
+        times
+    }
+
+    /// The plan that the periods name for this time, and since when. Where none does, the plan before continues.
+    fn paid_plan(&self, at: u64) -> Option<(u64, bool)> {
+        let begun = || self.invoices.iter().filter(|it| !it.is_refunded && it.period.start <= at);
+        let covering = || begun().filter(|it| it.period.contains(&at));
+        covering().filter_map(|it| Some((it.period.start, it.has_sports?))).max().or_else(|| {
+            let edge =
+                covering().map(|it| it.period.start).max().or(begun().map(|it| it.period.end).max())?;
+            self.paid_plan(edge - 1)
+        })
+    }
+
+    pub fn has_add_on_at(&self, now: u64) -> bool {
+        self.has_add_on || now < self.add_on_until
+    }
+
+    pub fn service_ends(&self, now: u64) -> u64 {
+        self.ends(now).max(self.grace_ends(now))
+    }
+
+    /// Grace counts from the time at which the next invoice is due, unless that invoice was refunded.
+    fn grace_ends(&self, now: u64) -> u64 {
+        let ends = self.ends(now);
+        let mut billed = self.clone();
+        billed.payments.retain(|it| it.kind == PaymentKind::Recurring);
+        let Some(due) = billed.paid_time().iter().rfind(|it| it.start < ends).map(|it| it.end.min(ends))
+        else {
+            return 0;
+        };
+        let last = billed.payments.iter().map(|it| it.period.start).filter(|start| *start < ends).max();
+        let is_next =
+            |it: &Invoice| it.is_recurring && Some(it.period.start) > last && it.period.end > due + DAY;
+        match self.cancels_at == Some(NEVER) || self.invoices.iter().any(|it| it.is_refunded && is_next(it)) {
+            true => 0,
+            false => (due + self.grace).min(self.cancels_at.unwrap_or(NEVER)),
+        }
+    }
+
+    pub fn plays(&self, now: u64) -> bool {
+        self.service_ends(now) > now && !self.holds.iter().any(|hold| hold.time.contains(&now))
+    }
+
+    pub fn ends(&self, now: u64) -> u64 {
+        self.paid_until(now).min(self.cancels_at.unwrap_or(NEVER)).max(now)
+    }
+
+    /// The first unpaid moment from `now` on.
+    pub fn paid_until(&self, now: u64) -> u64 {
+        self.paid_time().iter().fold(now, |at, paid| if paid.contains(&at) { paid.end } else { at })
+    }
+
+    /// The start of the paid time after the next gap.
+    pub fn paid_again_at(&self, now: u64) -> Option<u64> {
+        let gap = self.paid_until(now);
+        self.paid_time().iter().map(|paid| paid.start).find(|start| *start > gap)
+    }
+
+    /// Like [`License::paid_again_at`], unless a cancellation comes first.
+    pub fn resumes_at(&self, now: u64) -> Option<u64> {
+        self.paid_again_at(now).filter(|at| *at < self.cancels_at.unwrap_or(NEVER))
+    }
+
+    /// The end of all paid time.
+    pub fn last_paid(&self, now: u64) -> u64 {
+        self.paid_time().last().map_or(now, |paid| paid.end.max(now))
+    }
+
+    fn paid_time(&self) -> Vec<Range<u64>> {
+        self.spend().into_iter().map(|(time, _)| time).collect()
+    }
+
+    /// Spends what was bought, in order. Each millisecond of it is served once: a pause moves it to the credit, and
+    /// credit is spent only where no period pays. Returns the paid times, each with the credit at its end.
+    fn spend(&self) -> Vec<(Range<u64>, u64)> {
+        let pauses = || self.holds.iter().filter(|hold| hold.name == "pause");
+        let mut moments = BTreeSet::from_iter(self.renewals.iter().copied().chain([NEVER]));
+        moments.extend(self.payments.iter().flat_map(|it| [it.recorded, it.period.start, it.period.end]));
+        moments.extend(
+            pauses().flat_map(|it| it.included.iter().chain([&it.time])).flat_map(|it| [it.start, it.end]),
+        );
+        let mut credit = 0;
+        let mut paid = Vec::new();
+        for (&from, &to) in moments.iter().zip(moments.iter().skip(1)) {
+            if self.renewals.contains(&from) {
+                credit = 0;
+            }
+            credit += self.payments.iter().filter(|it| it.recorded == from).map(|it| it.credit).sum::<u64>();
+            credit += if self.has_period_at(from) { to - from } else { 0 };
+            let is_included =
+                |it: &Hold| it.time.contains(&from) && it.included.iter().any(|part| part.contains(&from));
+            if credit > 0 && self.is_paused_at(from) && !pauses().any(is_included) {
+                paid.push((from..to, credit));
+            } else if credit > 0 {
+                let served = credit.min(to - from);
+                credit -= served;
+                paid.push((from..from + served, credit));
+            }
+        }
+        paid
+    }
+
+    /// Overlapping periods count once, and a gap of up to one day between two is free.
+    pub fn has_period_at(&self, at: u64) -> bool {
+        let periods = || self.payments.iter().map(|it| &it.period).filter(|period| !period.is_empty());
+        let mut ends = periods().map(|it| it.end);
+        periods().any(|it| it.contains(&at))
+            || ends.any(|end| end <= at && periods().any(|next| at < next.start && next.start <= end + DAY))
+    }
+}
