@@ -380,6 +380,6 @@ fn payment_view(ledger: &Ledger, position: usize, entry: &Entry) -> Option<Payme
         refund_index: refund.map(|it| it.index),
         plan: terms.plan,
         goodwill: terms.is_goodwill,
-        superseded: ledger.is_superseded(position),
+        superseded: position < ledger.first_effective(),
     })
 }

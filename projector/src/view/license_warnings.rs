@@ -4,7 +4,7 @@ use crate::apply::licensing::v1::request::Request;
 use crate::apply::projector::Projector;
 use crate::features;
 use crate::state::billing::catalog_key;
-use crate::state::ledger::{Fact, Hold, Ledger, LedgerStatus};
+use crate::state::ledger::{Fact, Hold, Ledger, LedgerStatus, RENEWAL_PREFIX};
 use crate::state::license::{CodeStatus, LicenseChange, license_id};
 use crate::state::subscription::{ChangeDetail, Subscription, ends_before};
 use events::ids::{CodeDigest, LicenseId};
@@ -109,9 +109,7 @@ impl Projector {
         let choice = state.plan_context(license.subscription.plan).choice;
         let (paid, mut lost) = state.deciding_plan(license, choice, ledger, starts)?;
         let kept = state.catalog_plan(name).filter(|_| catalog_key(paid) != catalog_key(name))?;
-        lost.retain(|it| {
-            !kept.entitlements.contains(it) && !state.add_ons_in(license.subscription.plan).contains(it)
-        });
+        lost.retain(|it| !kept.entitlements.contains(it) && !state.add_ons_of(license).contains(it));
         (!lost.is_empty()).then(|| {
             format!("the license is paid until {until}, and from {starts} it loses: {}", lost.join(", "))
         })
@@ -288,6 +286,7 @@ impl Projector {
                 "the end date was set explicitly after this payment, so the refund does not change it"
                     .to_owned(),
             ),
+LedgerChange::Refund { reference } if is_renewed(&ledger, reference, self.state.stamp) => Some("a later renewal covers the same time, so the license plays on; refund that too, or set a cancellation date".to_owned()),
             LedgerChange::Refund { .. } | LedgerChange::Undo { .. } => gap(),
             LedgerChange::LiftHold { name, .. } => {
                 let lifted = self.ended_holds(at, &ledger);
@@ -437,8 +436,18 @@ impl Projector {
 
 /// Whether no later entry has replaced this payment.
 fn counts(ledger: &Ledger, reference: &str) -> bool {
-    let mut facts = ledger.facts().enumerate();
-    facts.any(|(at, fact)| fact.payment_reference() == Some(reference) && !ledger.is_superseded(at))
+    ledger.facts().skip(ledger.first_effective()).any(|fact| fact.payment_reference() == Some(reference))
+}
+
+/// Whether a later renewal pays for the remaining time of this period too.
+fn is_renewed(ledger: &Ledger, reference: &str, now: Timestamp) -> bool {
+    let reference_of =
+        |position: usize| ledger.entries[position].fact.payment_reference().unwrap_or_default();
+    let mut periods = ledger.periods().filter(|it| it.until > End::At(now));
+    let Some(own) = periods.find(|it| reference_of(it.position) == reference) else { return false };
+    let renewals =
+        periods.filter(|it| !it.is_refunded && reference_of(it.position).starts_with(RENEWAL_PREFIX));
+    renewals.map(|it| it.until).max() >= Some(own.until)
 }
 
 fn named_holds(verb: &str, holds: &[Hold]) -> Option<String> {

@@ -79,7 +79,7 @@ pub(in crate::api) async fn convert_to_code(
         match refused.is(Decline::NotApplicable) {
             true => Refused::conflict(
                 "not_applicable",
-                "the license gets a larger plan later, and a code has only one plan",
+                "the plan or an add-on changes within the paid time, and a code has only one plan",
                 "keep the license, and give it a new code: `muster license detach … --code-out FILE`",
             ),
             false => refused,

@@ -322,6 +322,13 @@ async fn cancel(global: &Global, api: &Api, arguments: CancelArguments) -> Resul
     let ends = ends.map_err(|why| usage(format!("--on: {why}")))?;
     let done = change(api, license, endpoints::CANCEL_LICENSE, &CancelLicense { ends, by: Some(by), reason })
         .await?;
+    // The fields of version 1 do not describe a license that starts later.
+    if done.license.state == LicenseState::Expired
+        && !done.duplicate
+        && let Some(ends) = ends.filter(|ends| *ends > control::times::now())
+    {
+        return report(global, &done, &format!("{license} ends {} at the latest", when(ends)));
+    }
     let verb = if done.license.state == LicenseState::Expired { "ended" } else { "ends" };
     let paid = done.license.paid_until().map(|paid| match paid {
         Timestamp::ZERO => "; it had no end".to_owned(),

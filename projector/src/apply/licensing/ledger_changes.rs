@@ -82,6 +82,7 @@ impl WorkingState {
             return Err(Outcome::Duplicate);
         }
         facts.into_iter().for_each(|fact| self.add_entry(&mut ledger, Origin::Stated, fact));
+        ledger.take_refund_from_renewals();
         // A full ledger must keep nobody from restoring service.
         let is_exempt = ledger.open_holds(self.stamp).count() < open_holds
             || event.change == LedgerChange::WithdrawCancellation;

@@ -72,24 +72,23 @@ impl WorkingState {
         Some(pause.and_then(|it| it.until.time()).unwrap_or(self.stamp).plus_millis(saved.millis))
     }
 
-    /// Whether some of the paid time has a plan with an entitlement that the license lacks now.
-    pub(super) fn gains_entitlements(&self, at: u32, license: &License) -> bool {
+    /// Whether some of the paid time has another plan than the present, or lacks one of its add-ons.
+    pub(super) fn changes_within_paid_time(&self, at: u32, license: &License) -> bool {
         let Subscription { plan, next_plan, .. } = license.subscription;
         let ledger = self.ledger(at);
+        let context = self.plan_context(plan);
         let scheduled = self.plan_in(next_plan).map(|(_, starts)| starts);
-        let is_new = |name: &String| self.plan_of(license).is_some_and(|it| !it.entitlements.contains(name));
+        let add_on_ends = context.add_on_ends.values().copied().min();
+        let plan_at = |time| {
+            let choice =
+                if scheduled.is_some_and(|starts| starts <= time) { next_plan } else { context.choice };
+            self.deciding_plan(license, choice, &ledger, time)
+        };
         let edges = ledger.periods().flat_map(|it| [Some(it.starts), it.until.time()]);
-        edges.chain([scheduled]).flatten().filter(|time| *time > self.stamp).any(|time| {
-            let choice = if scheduled.is_some_and(|starts| starts <= time) {
-                next_plan
-            } else {
-                self.plan_context(plan).choice
-            };
-            ledger.status(time).paid_until > Some(End::At(time))
-                && self
-                    .deciding_plan(license, choice, &ledger, time)
-                    .is_some_and(|(_, all)| all.iter().any(is_new))
-        })
+        let edges = edges.chain([scheduled, add_on_ends, self.saved_plan_ends(at, &ledger)]).flatten();
+        let mut paid =
+            edges.filter(|time| *time > self.stamp && ledger.status(*time).paid_until > Some(End::At(*time)));
+        paid.any(|time| add_on_ends.is_some_and(|end| end <= time) || plan_at(time) != plan_at(self.stamp))
     }
 
     /// The plan that this ledger gives the license, unless it has that plan already.

@@ -144,6 +144,7 @@ impl Step<'_> {
                 }
                 Fact::EndSet { .. }
                 | Fact::Renewal { .. }
+                | Fact::RenewalShortened { .. }
                 | Fact::Repaid { .. }
                 | Fact::Balance { .. }
                 | Fact::SavedTime { .. }

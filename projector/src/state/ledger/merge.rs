@@ -8,8 +8,23 @@ use std::collections::BTreeSet;
 
 /// Entries are kept for more than 13 months after they were recorded, and after their time has ended.
 const KEPT_MILLIS: u64 = 400 * DAY_MILLIS;
+/// About ten years of monthly invoices.
+const UNMERGED_ENTRIES_MAX: usize = 128;
 
 impl Ledger {
+    /// Whether a merge should wait, because it keeps only the plan at its horizon. An earlier plan can still apply to paused
+    /// time, or return when a period inside a longer one ends.
+    pub(crate) fn needs_old_entries(&self) -> bool {
+        let has_nested_plan = || {
+            let named = Vec::from_iter(self.periods().filter(|it| it.terms.plan.is_some()));
+            let mut unnamed = self.periods().filter(|it| it.terms.plan.is_none());
+            named.len() > 1
+                && unnamed
+                    .any(|outer| named.iter().any(|it| outer.starts <= it.starts && it.until < outer.until))
+        };
+        self.entries.len() < UNMERGED_ENTRIES_MAX && (self.has_pauses_and_plans() || has_nested_plan())
+    }
+
     /// `keeps_saved_time` is false before feature level 14, where neither grace nor plans depend on past pauses.
     pub(crate) fn merge_old_entries(&mut self, now: Timestamp, keeps_saved_time: bool) {
         let horizon = Timestamp::from_millis(now.as_millis().saturating_sub(KEPT_MILLIS));
@@ -35,7 +50,11 @@ impl Ledger {
             Fact::Cancellation { ends } => ends.is_some() && Some(position) == last_cancellation,
             Fact::CancellationAtPeriodEnd => Some(position) == last_cancellation,
             Fact::Refund { .. } => true,
-            Fact::Credit { .. } | Fact::Balance { .. } | Fact::SavedTime { .. } | Fact::Lift { .. } => false,
+            Fact::Credit { .. }
+            | Fact::Balance { .. }
+            | Fact::SavedTime { .. }
+            | Fact::Lift { .. }
+            | Fact::RenewalShortened { .. } => false,
         };
         let first_pause = self.first_awaited_pause(horizon).filter(|_| keeps_saved_time);
         let mut kept = Vec::new();

@@ -5,6 +5,7 @@ mod holds;
 mod legacy;
 mod merge;
 mod periods;
+mod renewals;
 mod saved_plan;
 mod status;
 
@@ -108,6 +109,11 @@ pub(crate) enum Fact {
     Repaid {
         ends: Timestamp,
     },
+    /// Follows a refund of credit: by how much that has shortened the period of a renewal. Since feature level 15.
+    RenewalShortened {
+        renewal: LogIndex,
+        millis: u64,
+    },
 }
 
 impl Fact {
@@ -181,20 +187,9 @@ impl Ledger {
         self.entries.iter().rposition(|entry| entry.fact.replaces_payments()).unwrap_or(0)
     }
 
-    /// Whether a later entry has replaced the time of this payment.
-    pub(crate) fn is_superseded(&self, position: usize) -> bool {
-        position < self.first_effective()
-            || self.entries[position].fact.may_give_credit()
-                && self.entries[position..].iter().any(|it| self.is_paid_renewal(it))
-    }
-
-    fn is_paid_renewal(&self, entry: &Entry) -> bool {
-        matches!(entry.fact, Fact::Renewal { .. })
-            && !self.is_refunded(&format!("{RENEWAL_PREFIX}{}", entry.index))
-    }
-
     /// Removes what one log entry has recorded. The time that was spent in a pause stays compensated.
     pub(crate) fn remove_change(&mut self, change: LogIndex, now: Timestamp) {
+        self.restore_renewals(change);
         for hold in self.holds().into_iter().filter(|it| it.id.name == HoldName::Pause && it.starts < now) {
             if let Some(entry) = self.entries.get_mut(hold.position).filter(|it| it.index == change) {
                 // Its own reference keeps it from replacing an earlier pause.

@@ -6,9 +6,6 @@ use super::{Fact, Ledger};
 use events::time::Timestamp;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// About ten years of monthly invoices.
-const UNMERGED_ENTRIES_MAX: usize = 128;
-
 /// The period that names a plan, or `None` for the plan that was sold or chosen, and the number of its entitlements.
 pub(crate) type RankedPlan<'a> = (Option<Period<'a>>, usize);
 
@@ -19,12 +16,7 @@ pub(crate) struct SavedPlan<'a> {
 }
 
 impl Ledger {
-    /// A balance does not say on which plan its time was paused, and gives it the plan at the time of the merge.
-    pub(crate) fn needs_old_entries(&self) -> bool {
-        self.entries.len() < UNMERGED_ENTRIES_MAX && self.has_pauses_and_plans()
-    }
-
-    fn has_pauses_and_plans(&self) -> bool {
+    pub(super) fn has_pauses_and_plans(&self) -> bool {
         self.facts().any(|fact| fact.is_about_pause() || matches!(fact, Fact::SavedTime { .. }))
             && self.periods().any(|it| it.terms.plan.is_some())
     }

@@ -171,6 +171,7 @@ impl Ledger {
                 }
                 Fact::Refund { .. }
                 | Fact::Renewal { .. }
+                | Fact::RenewalShortened { .. }
                 | Fact::Hold { .. }
                 | Fact::Lift { .. }
                 | Fact::HoldShortened { .. }

@@ -88,3 +88,16 @@ async fn codes_get_the_lease_of_the_catalog_and_a_misspelled_plan_is_questioned(
         assert_eq!(codes[0]["plan"]["lease_seconds"], 5 * 3_600);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_renewal_by_days_does_not_count_a_later_period() {
+    let business = Business::start(&tests::programs().agent).await;
+    assert_eq!(business.import("customer,plan,ends,reference\nK-1,basic,2040-01-01,order-1\n", "").code, 0);
+    let before = business.licenses_of("K-1").await[0].take();
+    let license = before["license"].as_str().unwrap();
+    business
+        .json(&format!("license pay {license} --reference later --from 2040-01-10 --for 30d --reason paid"));
+    let renewed = business.json(&format!("license renew {license} --days 20 --reason paid"));
+    let added = renewed["license"]["expires"].as_u64().unwrap() - before["term"]["ends"].as_u64().unwrap();
+    assert_eq!(added, 50 * events::time::DAY_MILLIS);
+}

@@ -47,8 +47,9 @@ impl World<'_> {
         self.disturb(fault)?;
         while self.cluster.play(terminal).is_err() && self.cluster.now() < self.cluster.heals_by {
             self.cluster.pass(30);
+            self.answer_prompt(terminal)?;
         }
-        Ok(())
+        self.play(terminals)
     }
 
     /// The flags that have evidence against a device from this time on.

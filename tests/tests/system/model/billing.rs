@@ -115,7 +115,7 @@ impl<C: Cluster> Model<C> {
                 let recent = license.payments.iter().rev().filter(|it| now < it.recorded + 400 * DAY);
                 let reference = recent.filter_map(|it| it.reference.clone()).take(back + 1).last();
                 require(reference.is_some(), NO_PAYMENT)?;
-                license.refund(|it| it.reference == reference);
+                license.refund_one(&reference);
                 self.change(V2, "refunds", json!({ "reference": reference }))
             }
             Card(version) => {
@@ -193,8 +193,9 @@ impl<C: Cluster> Model<C> {
                 let shortens = license.cancels_at != Some(ends)
                     && (license.service_ends(now) > now || license.resumes_at(now).is_some());
                 if version == V2 || shortens {
+                    let shortens_pause = version == V1 && license.service_ends(now) > now;
                     license.cancels_at = Some(ends);
-                    license.lift(ends, |hold| version == V1 && hold.is_v1_pause());
+                    license.lift(ends, |hold| shortens_pause && hold.is_v1_pause());
                 }
                 self.change(
                     version,

@@ -63,7 +63,7 @@ impl World<'_> {
     }
 
     /// A paying customer whose screen asks for the code enters it, if the prompt is lawful. Returns whether that happened.
-    fn answer_prompt(&mut self, terminal: usize) -> Outcome<bool> {
+    pub fn answer_prompt(&mut self, terminal: usize) -> Outcome<bool> {
         let now = self.cluster.now();
         let screen = self.cluster.fleet.screen(terminal).filter(|screen| screen.ask_code);
         if screen.is_none() || self.books.entitlements(terminal, now).is_none() {

@@ -153,6 +153,9 @@ impl World<'_> {
         let now = self.cluster.now();
         let code = self.code(0);
         self.change(V1, "convert-to-code", json!({ "code": code }))?;
+        Law::NothingElsePlays.check(!old.changes_within_paid_time(now), || {
+            "the code has one plan for time that had two".into()
+        })?;
         let mut license = License {
             id: self.code_id(&code),
             is_prepaid: true,

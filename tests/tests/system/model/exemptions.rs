@@ -21,6 +21,7 @@ pub fn first_level(action: Action, license: &License, books: &Books, now: u64) -
     match action {
         // Wrong results that level 15 corrects.
         Renew(_) | RenewUntil(_) if is_paused || is_paid_later || was_paused && names_plans => 15,
+        Renew(_) | RenewUntil(_) if license.payments.iter().any(|it| it.credit > 0) => 15,
         RenewUntil(days) if now + days * DAY < license.paid_until(now) && license.cancels_at.is_some() => 15,
         Renew(_) if license.paid_until(now) == NEVER => 15,
         // What follows a void depends on it, so no case is safe.
@@ -30,7 +31,7 @@ pub fn first_level(action: Action, license: &License, books: &Books, now: u64) -
         GiveAddOn(_) | ToggleAddOn if license.special_order.is_some() => 15,
         PayOtherPlan { .. } if was_paused => 15,
         Pause(..) | PauseLater | AddPause if names_plans => 15,
-        SellTerminal if license.gains_sports_later(now) => 15,
+        SellTerminal if license.changes_within_paid_time(now) => 15,
         BuyByPlanName(_) | IssueByPlanName if !books.has_catalog => 15,
 
         // Wrong results that level 14 corrects.
@@ -48,8 +49,8 @@ pub fn first_level(action: Action, license: &License, books: &Books, now: u64) -
         // Features that level 14 adds.
         PayOtherPlan { .. } | AllowTime(_) | CancelAtPeriodEnd | SetGrace(_) | GiveAddOn(_) | AddPause | LiftLatest
             | StartCopy | CloneTerminal { .. } | ShareToken | Flood { .. } => 14,
-        // The shipped policies, which challenges and replaced restrictions need, come with that level too.
-        Command("challenge") => 14,
+        // The shipped policies, which these commands need, come with that level too.
+        Command("challenge" | "throttle") => 14,
         Restrict(_) if books.devices.iter().any(|it| it.restricted_until > now) => 14,
 
         // Features that level 13 adds.
@@ -74,7 +75,7 @@ impl Books {
         self.level >= 13
     }
 
-    /// Before level 14, every second reset waited, and terminals could not report a failure of their storage.
+    /// Before level 14, any reset could wait, and terminals could not report a failure of their storage.
     pub fn handles_terminal_faults(&self) -> bool {
         self.level >= 14
     }

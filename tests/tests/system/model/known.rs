@@ -78,7 +78,9 @@ fn requests_take_only_what_they_name() {
         &[Buy(2), Wait(4), Pause(V2, 60), Renew(10)],
         &[Import(1), AddPause, Renew(10), Pause(V2, 30), Resume],
         &[Subscribe(30), GiveAddOn(365), GiveAddOn(2)],
-        &[Buy(0), GiveAddOn(10), SellTerminal, GiveAddOn(30)],
+        &[Buy(0), ToggleAddOn, SellTerminal, GiveAddOn(30)],
+        &[Buy(0), GiveAddOn(10), SellTerminal],
+        &[Subscribe(2), Card(V2), Renew(2), Renew(10), Refund(0), Undo],
         &[SubscribeLater(2), ToggleAddOn, SellTerminal, ToggleAddOn, ChangePlan(V1, 0)],
         &[Subscribe(30), NEXT_PLAN, SellTerminal],
         &[SubscribeLater(30), CancelAtPeriodEnd, TypeCard],
@@ -87,6 +89,14 @@ fn requests_take_only_what_they_name() {
         &[Buy(30), UPGRADE, AddPause, RenewUntil(365), Pay { gap: 0, days: 365 }, NEXT_PLAN],
     ];
     assert_laws_kept(sequences);
+}
+
+/// The last payment is an expected failure of its own.
+#[test]
+fn a_plan_returns_after_the_periods_that_named_it_are_400_days_old() {
+    let other = PayOtherPlan { at_once: true, days: 10 };
+    let actions = [SubscribeLater(30), other, PayMany(1), Pay { gap: 20, days: 10 }, other];
+    Search::expecting_gaps().run(&steps(&actions)).unwrap_or_else(|failure| panic!("{failure}"));
 }
 
 pub fn assert_laws_kept(sequences: impl IntoIterator<Item = impl AsRef<[Action]>>) {

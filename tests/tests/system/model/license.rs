@@ -128,6 +128,31 @@ impl License {
         }
     }
 
+    /// Refunded credit is also taken from each renewal whose date has included it.
+    pub fn refund_one(&mut self, reference: &Option<String>) {
+        let before = self.clone();
+        self.refund(|it| it.reference == *reference);
+        let is_credit = before.payments.iter().any(|it| it.reference == *reference && it.credit > 0);
+        for &at in before.renewals.iter().filter(|_| is_credit) {
+            let included = before.just_before(at).unused(at).saturating_sub(self.just_before(at).unused(at));
+            let paid = self.payments.iter_mut().map(|it| (&it.reference, &mut it.period));
+            let billed = self.invoices.iter_mut().map(|it| (&it.reference, &mut it.period));
+            for (_, period) in
+                paid.chain(billed).filter(|(name, period)| name.is_none() && period.start == at)
+            {
+                period.end = (period.end - included).max(at);
+            }
+        }
+    }
+
+    fn just_before(&self, at: u64) -> License {
+        let mut earlier = self.clone();
+        earlier.payments.retain(|it| it.recorded < at);
+        earlier.renewals.retain(|it| *it < at);
+        earlier.holds.iter_mut().for_each(|hold| hold.included.retain(|it| it.start < at));
+        earlier
+    }
+
     /// A renewal names the new end, so it buys the time between the present end and that date.
     pub fn renew(&mut self, kind: PaymentKind, now: u64, end: u64) {
         let paid = self.paid_until(now);
@@ -146,12 +171,17 @@ impl License {
             false => it.kind != PaymentKind::Card,
         };
         let mut rest = self.clone();
+        self.payments
+            .iter()
+            .filter(|it| is_own(it) && it.credit > 0)
+            .for_each(|it| rest.refund_one(&it.reference));
         rest.refund(is_own);
         if keeps_others && rest.payments.iter().any(|it| it.kind != PaymentKind::Goodwill) {
             *self = rest;
         } else if self.could_play(now) {
+            let is_running = self.service_ends(now) > now;
             self.refund(|_| true);
-            self.lift(now, |hold| hold.is_v1_pause());
+            self.lift(now, |hold| is_running && hold.is_v1_pause());
             self.cancels_at = Some(now);
         }
     }
@@ -179,9 +209,9 @@ impl License {
         dates.any(|date| (now..NEVER).contains(&date))
     }
 
-    pub fn gains_sports_later(&self, now: u64) -> bool {
-        let gains = |at: &u64| *at > now && self.paid_until(*at) > *at && self.has_sports_at(*at);
-        !self.has_sports_at(now) && self.dates(now).iter().any(gains)
+    pub fn changes_within_paid_time(&self, now: u64) -> bool {
+        let terms = |at| (self.has_sports_at(at), self.has_add_on_at(at));
+        self.dates(now).into_iter().any(|at| at > now && self.paid_until(at) > at && terms(at) != terms(now))
     }
 
     /// The paid time that is left.

@@ -43,7 +43,7 @@ impl<C: Cluster> Model<C> {
             ("ends_later", Renew(_)) => (license.paid_until(now) == NEVER, V1_DATE),
             ("ends_earlier", Cancel(V1, days)) => (license.service_ends(now) < now + days * DAY, V1_DATE),
             ("no_paid_time", SellTerminal) => (license.unused(now) == 0, V1_CONVERSION),
-            ("not_applicable", SellTerminal) => (license.gains_sports_later(now), V1_CONVERSION),
+            ("not_applicable", SellTerminal) => (license.changes_within_paid_time(now), V1_CONVERSION),
             ("license_endless", Card(_)) => (license.ends(now) == NEVER, CODE_STAYS_UNUSED),
             ("hold_not_owned", Lift(_) | LiftLatest | Resume | Undo) => (
                 license.open_holds(now).any(|hold| !hold.may_be_lifted_by(self.caller(LICENSE))),

@@ -187,14 +187,17 @@ impl World<'_> {
     fn reset(&mut self, terminal: usize) -> Outcome {
         let now = self.cluster.now();
         let known = self.cluster.terminal(terminal);
-        let is_legitimate =
-            self.books.devices[terminal].is_free(now) && now >= known.suspect_until.max(known.disputed_until);
-        let burst = if is_legitimate && self.books.handles_terminal_faults() { 2 } else { 1 };
+        let burst = if now >= known.suspect_until.max(known.disputed_until) { 2 } else { 1 };
         let cooldown_ends = known.resets.last().map_or(0, |last| last + RESET_COOLDOWN);
         if cooldown_ends <= now {
             known.resets.clear();
         }
-        let over_by = if known.resets.len() < burst { now } else { cooldown_ends } + 8 * MINUTE;
+        let mut starts = if known.resets.len() < burst { now } else { cooldown_ends };
+        // The activation of a restricted device may count as its first reset.
+        if !self.books.devices[terminal].is_free(now) || !self.books.handles_terminal_faults() {
+            starts = starts.max(now + RESET_COOLDOWN);
+        }
+        let over_by = starts + 8 * MINUTE;
         known.resets.push(over_by);
         self.cluster.heal_within(over_by - now);
         self.cluster.reset(terminal);

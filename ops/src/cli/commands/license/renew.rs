@@ -12,10 +12,11 @@ use control::times::{self, Unit, now};
 use events::ids::{LicenseId, LogIndex};
 use events::time::Timestamp;
 use nodes_api::endpoint::Address;
-use nodes_api::{LicenseDone, MIN_INDEX, RenewLicense, endpoints};
+use nodes_api::{LicenseDone, MIN_INDEX, RefusalCode, RenewLicense, endpoints};
 use nodes_client::Api;
-use nodes_client::exit::{REFUSED, coded, usage};
+use nodes_client::exit::{REFUSED, coded, refusal_of, usage};
 use projector::view::{LicenseMove, LicenseState, LicenseView};
+use std::collections::BTreeSet;
 
 #[derive(Args)]
 pub(crate) struct RenewArguments {
@@ -90,7 +91,8 @@ async fn extend(
         }
         let log_time = if read.state == LicenseState::Expired { later_log_time(api).await } else { None };
         let (since, from) = (last_change(&read), paid.max(read.expires).max(log_time.unwrap_or_else(now)));
-        let request = request_for(from.plus_millis(millis))?;
+        let end = interrupt.or_result_of(after_unpaid_time(api, license, from, millis)).await?;
+        let request = request_for(end)?;
         let write = async {
             let is_changed = || async { Ok(last_change(&show(api, license).await?) > since) };
             let done = api
@@ -120,6 +122,29 @@ async fn extend(
             return Ok(LicenseDone { duplicate: !has_moved(&done), ..done });
         }
     }
+}
+
+/// The date that adds this much time after `from`. Later periods are paid already, and do not count.
+async fn after_unpaid_time(api: &Api, license: LicenseId, from: Timestamp, millis: u64) -> Result<Timestamp> {
+    let payments = match api.get(endpoints::SHOW_LICENSE_DETAILS.at(license)).await {
+        Ok(details) => details.payments,
+        // Older nodes have no ledgers.
+        Err(error) if code_of(&error) == REFUSED || refusal_of(&error) == Some(RefusalCode::NotFound) => {
+            Vec::new()
+        }
+        Err(error) => return Err(error),
+    };
+    let periods =
+        payments.iter().filter(|it| !it.refunded && !it.superseded).filter_map(|it| it.starts.zip(it.until));
+    let mut end = from.plus_millis(millis);
+    let mut covered = from;
+    for (starts, until) in BTreeSet::from_iter(periods.filter(|(starts, _)| *starts > from)) {
+        if starts < end {
+            end = end.plus_millis(until.millis_since(starts.max(covered)));
+            covered = covered.max(until);
+        }
+    }
+    Ok(end)
 }
 
 fn last_change(license: &LicenseView) -> LogIndex {

@@ -139,6 +139,7 @@ impl Draft<'_> {
     fn refund_top_up(&mut self, code: CodeDigest) {
         let Draft { state, at, license, .. } = *self;
         self.add(Fact::Refund { reference: license_id(&code).to_string() });
+        self.ledger.take_refund_from_renewals();
         let paid = state.end_without_top_up(at, license, code, state.paid_until(at));
         if self.ledger.last_stated().is_some() || self.is_paid_until(End::from_expiry(paid)) {
             return;

@@ -138,7 +138,8 @@ impl Step<'_> {
                 return Err(Outcome::Declined(Decline::LicenseSuspended));
             }
             // A code has one plan.
-            if state.has_level(features::EXACT_PAID_TIME) && state.gains_entitlements(edit.at, &license) {
+            if state.has_level(features::EXACT_PAID_TIME) && state.changes_within_paid_time(edit.at, &license)
+            {
                 return Err(Outcome::Declined(Decline::NotApplicable));
             }
             let ledger = state.stored_ledger(edit.at).filter(|ledger| ledger.last_stated().is_some());
