@@ -61,7 +61,9 @@ impl Ledger {
         for (position, entry) in self.entries.drain(..old).enumerate() {
             if is_needed(position, &entry) {
                 kept.push(entry);
-            } else if entry.fact.is_about_pause() && first_pause.is_some_and(|first| first <= position) {
+            } else if (entry.fact.is_about_pause() || matches!(entry.fact, Fact::Renewal { .. }))
+                && first_pause.is_some_and(|first| first <= position)
+            {
                 // Like every merged entry, it can no longer be undone.
                 kept.push(Entry { origin: Origin::Derived, ..entry });
             }

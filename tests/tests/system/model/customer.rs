@@ -65,6 +65,8 @@ pub struct Device {
     pub is_stolen: bool,
     pub is_retired: bool,
     pub is_bound: bool,
+    /// That looks like a copy.
+    pub has_lost_writes: bool,
     /// The cluster knows its terminal and what that supports.
     pub has_played: bool,
     pub has_confirmed_owner: bool,

@@ -298,6 +298,10 @@ impl License {
         })
     }
 
+    pub fn names_plan_at(&self, at: u64) -> bool {
+        self.invoices.iter().any(|it| !it.is_refunded && it.has_sports.is_some() && it.period.contains(&at))
+    }
+
     pub fn has_add_on_at(&self, now: u64) -> bool {
         self.has_add_on || now < self.add_on_until
     }
@@ -388,7 +392,7 @@ impl License {
     }
 
     /// Overlapping periods count once, and a gap of up to one day between two is free.
-    pub fn has_period_at(&self, at: u64) -> bool {
+    fn has_period_at(&self, at: u64) -> bool {
         let periods = || self.payments.iter().map(|it| &it.period).filter(|period| !period.is_empty());
         let mut ends = periods().map(|it| it.end);
         periods().any(|it| it.contains(&at))

@@ -40,7 +40,7 @@ pub struct Outlook(Vec<Span>);
 struct Span {
     time: Range<u64>,
     served: Service,
-    /// Grace is not paid for, and credit is paid only for what the license has from now until it is used.
+    /// Grace is not paid for, and time without a plan is paid only for what the license has from now until then.
     paid: Service,
 }
 
@@ -129,7 +129,7 @@ impl World<'_> {
                 let lasting = lasting.get_or_insert_with(|| named.clone());
                 lasting.retain(|it| named.contains(it));
                 (license.paid_until(at) > at)
-                    .then(|| if license.has_period_at(at) { named } else { lasting.clone() })
+                    .then(|| if license.names_plan_at(at) { named } else { lasting.clone() })
             });
             Span {
                 time: time.clone(),

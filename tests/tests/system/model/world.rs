@@ -160,6 +160,7 @@ impl World<'_> {
                 cluster.reboot(terminal);
                 cluster.pass(70);
                 cluster.fleet.discard_writes(terminal);
+                self.books.devices[terminal].has_lost_writes = true;
                 cluster.heal_within(5 * MINUTE);
                 cluster.terminal(terminal).suspect_until = cluster.now() + DAY;
             }
