@@ -164,7 +164,12 @@ impl World<'_> {
             ..License::default()
         };
         let at = self.enter_code(new, &code)?;
-        license.add_period(PaymentKind::FirstCode, None, at, at..NEVER.min(at + old.unused(now)));
+        // A renewal has paid until its date, so the code may also hold what ending the pauses would give.
+        let mut resumed = old.clone();
+        resumed.lift(now, |_| true);
+        let [least, most] = [&old, &resumed].map(|it| NEVER.min(at + it.unused(now)));
+        let ends = self.get(&format!("/v1/licenses/{}", license.id))["expires"].as_u64().unwrap_or_default();
+        license.add_period(PaymentKind::FirstCode, None, at, at..ends.min(most).max(least));
         self.attach(new, License { code: Some(code), ..license });
         Ok(())
     }
