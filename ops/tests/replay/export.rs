@@ -192,7 +192,13 @@ fn an_interrupted_export_leaves_no_partial_output_and_keeps_existing_files() {
     assert!(first.contains("% read"), "{first}");
     assert_eq!(std::fs::read_dir(&out).unwrap().count(), 2, "it writes beside the file");
     let pid = child.id().to_string();
-    assert!(std::process::Command::new("kill").args(["-INT", &pid]).status().unwrap().success());
+    assert!(
+        std::process::Command::new("sh")
+            .args(["-c", &format!("kill -INT {pid}")])
+            .status()
+            .unwrap()
+            .success()
+    );
     assert_eq!(child.wait().unwrap().code(), Some(130));
     assert!(said.any(|line| line.unwrap().contains("interrupted; nothing was written")));
     let left: Vec<_> = std::fs::read_dir(&out).unwrap().map(|entry| entry.unwrap().file_name()).collect();
@@ -211,7 +217,13 @@ fn an_interrupted_export_to_stdout_does_not_say_that_nothing_was_written() {
     rows.next().unwrap().unwrap();
     // The export is blocked on its reader, so it is still in progress.
     let pid = child.id().to_string();
-    assert!(std::process::Command::new("kill").args(["-INT", &pid]).status().unwrap().success());
+    assert!(
+        std::process::Command::new("sh")
+            .args(["-c", &format!("kill -INT {pid}")])
+            .status()
+            .unwrap()
+            .success()
+    );
     assert!(rows.count() > 0);
     let ended = child.wait_with_output().unwrap();
     let said = String::from_utf8_lossy(&ended.stderr);
@@ -224,7 +236,13 @@ fn an_interrupted_export_to_stdout_does_not_say_that_nothing_was_written() {
     let mut rows = BufReader::new(child.stdout.take().unwrap()).lines();
     rows.next().unwrap().unwrap();
     let pid = child.id().to_string();
-    assert!(std::process::Command::new("kill").args(["-TERM", &pid]).status().unwrap().success());
+    assert!(
+        std::process::Command::new("sh")
+            .args(["-c", &format!("kill -TERM {pid}")])
+            .status()
+            .unwrap()
+            .success()
+    );
     assert_eq!(child.wait().unwrap().code(), Some(130));
 }
 

@@ -149,7 +149,9 @@ impl Running {
     /// Sends a signal. `name` is any name that `kill` accepts.
     pub async fn signal(&self, name: &str) {
         let id = self.child.id().unwrap().to_string();
-        assert!(Command::new("kill").args([&format!("-{name}"), &id]).status().await.unwrap().success());
+        assert!(
+            Command::new("sh").args(["-c", &format!("kill -{name} {id}")]).status().await.unwrap().success()
+        );
     }
 
     pub async fn terminate(mut self) {
