@@ -80,7 +80,8 @@ pub struct VoidSale {
     /// The complete reference. Case-insensitive.
     #[schema(min_length = 1, max_length = 64)]
     pub reference: String,
-    /// A license that has other payments is not ended, and only the payments of this order are refunded.
+    /// A license that has other payments is not ended, and only the payments of this order are refunded. Without this field,
+    /// version 1 renewals count as payments of the order, and before feature level 15, all payments do.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub use_ledger: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 
 const DAY: u64 = 86_400_000;
 
-async fn wait_for_level_12(served: &Served) {
+async fn wait_for_levels(served: &Served) {
     let projector = served.members.core(1).projector();
     let mut applied = projector.applied();
-    in_time("the level", applied.wait_for(|_| projector.read(|fold| fold.has_level(12))))
+    in_time("the level", applied.wait_for(|_| projector.read(|fold| fold.has_level(15))))
         .await
         .map(drop)
         .unwrap();
@@ -35,7 +35,7 @@ async fn sell(served: &Served, name: &str, reference: &str) -> Value {
 #[tokio::test(flavor = "multi_thread")]
 async fn paid_time_is_never_lost_silently() {
     let served = served().await;
-    wait_for_level_12(&served).await;
+    wait_for_levels(&served).await;
     let (_, license) = customer(&served).await;
     let path = |verb: &str| format!("/v1/licenses/{license}/{verb}");
     let paid = served.get::<Value>(&format!("/v1/licenses/{license}")).await["expires"].as_u64().unwrap();
@@ -56,15 +56,16 @@ async fn paid_time_is_never_lost_silently() {
         shop(&served, &path("top-up"), json!({ "code": sell(&served, "sports", "order 2").await })).await;
     assert_eq!(topped["license"]["expires"], paid + 30 * DAY);
     let (_, dry) = shop(&served, "/v1/sales/void?dry_run=true", json!({ "reference": "order 1" })).await;
-    assert!(dry["warning"].as_str().unwrap().starts_with("top-ups from other orders"), "{dry}");
+    assert!(dry["warning"].is_string(), "{dry}");
     let (_, refund) = shop(&served, "/v1/sales/void", json!({ "reference": "order 1" })).await;
-    assert!(refund["warning"].as_str().unwrap().starts_with("top-ups from other orders"), "{refund}");
+    assert_eq!(refund["licenses"], 0, "the top-up of order 2 remains: {refund}");
+    assert_eq!(served.get::<Value>(&format!("/v1/licenses/{license}")).await["state"], "active");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_shop_cannot_control_devices_and_only_an_operator_lifts_a_stolen_mark() {
     let served = served().await;
-    wait_for_level_12(&served).await;
+    wait_for_levels(&served).await;
     let (device, license) = customer(&served).await;
     let transfer = json!({ "from": device, "to": events::ids::DeviceId::from_bytes([9; 16]) });
     assert_eq!(shop(&served, &format!("/v1/licenses/{license}/transfer"), transfer).await.0, 403);
@@ -105,7 +106,7 @@ async fn new_operations_reach_webhook_receivers_as_kinds_that_they_know() {
     let members =
         Members::telling(1, vec![all.webhook("all", &[]), codes.webhook("codes", &["code.*"])]).await;
     let served = served_by(members, |_| {}).await;
-    wait_for_level_12(&served).await;
+    wait_for_levels(&served).await;
     let (device, license) = customer(&served).await;
     let (spare, card) = (sell(&served, "sports", "order 2").await, sell(&served, "sports", "order 3").await);
     assert_eq!(shop(&served, "/v1/codes/void", json!({ "code": spare })).await.0, 200);
@@ -140,7 +141,7 @@ async fn new_operations_reach_webhook_receivers_as_kinds_that_they_know() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_top_up_does_not_redefine_a_plan_and_its_refund_names_the_code_that_has_its_time() {
     let served = served().await;
-    wait_for_level_12(&served).await;
+    wait_for_levels(&served).await;
     let (_, license) = customer(&served).await;
     let path = |verb: &str| format!("/v1/licenses/{license}/{verb}");
     let plan = served.get::<Value>(&format!("/v1/licenses/{license}")).await["plan"].take();
@@ -161,7 +162,7 @@ async fn a_top_up_does_not_redefine_a_plan_and_its_refund_names_the_code_that_ha
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refund_counts_the_top_ups_that_it_removes() {
     let served = served().await;
-    wait_for_level_12(&served).await;
+    wait_for_levels(&served).await;
     let (_, license) = customer(&served).await;
     let card = sell(&served, "sports", "order 2").await;
     shop(&served, &format!("/v1/licenses/{license}/top-up"), json!({ "code": card })).await;

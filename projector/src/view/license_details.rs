@@ -105,6 +105,15 @@ pub struct PaymentView {
     pub refund_index: Option<LogIndex>,
 }
 
+impl PaymentView {
+    /// Whether API version 1 recorded it, without a reference from the caller.
+    #[must_use]
+    pub fn is_renewal(&self) -> bool {
+        let renewal = format!("{}{}", crate::state::ledger::RENEWAL_PREFIX, self.index);
+        self.reference.as_ref().is_none_or(|reference| *reference == renewal)
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct HoldView {

@@ -175,10 +175,12 @@ async fn a_terminal_stops_when_its_license_is_cancelled_or_its_order_voided_and_
 
     let renewed = sold[1]["license"].as_str().unwrap();
     desk.license(&["pay", renewed, "--reference", "invoice", "--credit", "30d"]);
-    assert_eq!(desk.done(&["code", "void", "--order", "order 9", "--reason", "refund"])["licenses"], 0);
-    let statement = desk.done(&["license", "statement", renewed]);
-    assert_eq!(statement["payments"][0]["refunded"], true);
-    assert_eq!(statement["term"]["status"], "active");
+    for flag in ["--reference", "--order"] {
+        assert_eq!(desk.done(&["code", "void", flag, "order 9", "--reason", "refund"])["licenses"], 0);
+        let statement = desk.done(&["license", "statement", renewed]);
+        assert_eq!(statement["payments"][0]["refunded"], true);
+        assert_eq!(statement["term"]["status"], "active");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -21,7 +21,7 @@ use projector::view::{
     CodeBatchView, CodeKind, CodeState, CodeUse, LicenseDetails, LicenseMove, LicenseMoveView,
     LicenseOperation, LicenseView,
 };
-use projector::{Decline, Projector};
+use projector::{Decline, Projector, features};
 use std::collections::BTreeSet;
 
 pub(in crate::api) async fn list(
@@ -74,9 +74,9 @@ pub(in crate::api) async fn void(
     freshness::require_current(&state).await?;
     let mut codes = codes_of(&state, &body.reference).await?;
     let mut kept = Vec::new();
-    if body.use_ledger {
+    if body.use_ledger || state.read(|projector| projector.has_level(features::EXACT_PAID_TIME)) {
         codes.retain(|code| {
-            let payments = state.read(|projector| payments_of_order(projector, code));
+            let payments = state.read(|projector| payments_of_order(projector, code, body.use_ledger));
             payments.map(|payments| kept.push((license_of(code), payments))).is_none()
         });
     }
@@ -135,8 +135,9 @@ pub(in crate::api) async fn void(
 }
 
 /// The references of the payments that an order has made for this code's license, if the customer has also paid outside
-/// that order. A prepaid order has paid with its code, and a subscription with everything but cards.
-fn payments_of_order(projector: &Projector, code: &CodeDigest) -> Option<Vec<String>> {
+/// that order. A prepaid order has paid with its code, and a subscription with everything but cards. A renewal names no
+/// order, so only the caller knows whether it is another payment.
+fn payments_of_order(projector: &Projector, code: &CodeDigest, keeps_renewals: bool) -> Option<Vec<String>> {
     let id = license_of(code);
     let license = projector
         .license_details(&id)
@@ -149,7 +150,7 @@ fn payments_of_order(projector: &Projector, code: &CodeDigest) -> Option<Vec<Str
     for payment in license.payments[replaced..].iter() {
         // The opening balance of a license from before ledgers has a reference of its own.
         let is_first = license.payments.first() == Some(payment) && payment.recorded_at == license.created_at;
-        let is_own = is_subscription || is_first && !has_merged_payments(projector, &license);
+        let is_own = is_subscription || is_first && !has_merged_payments(projector, &license, keeps_renewals);
         let card = payment.reference.as_ref().and_then(|it| it.parse().ok());
         match (&payment.reference, card) {
             (Some(reference), None) if is_own => own.push(reference.clone()),
@@ -158,6 +159,7 @@ fn payments_of_order(projector: &Projector, code: &CodeDigest) -> Option<Vec<Str
             (None, _) if payment.until.is_some_and(|until| until <= projector.stamp()) => {}
             // Only ending the license removes such time.
             (None, _) if is_subscription && payment.kind == "end_set" => return None,
+            _ if payment.is_renewal() && !keeps_renewals => {}
             _ => has_others |= !payment.goodwill,
         }
     }
@@ -165,14 +167,17 @@ fn payments_of_order(projector: &Projector, code: &CodeDigest) -> Option<Vec<Str
 }
 
 /// Whether the license's opening balance includes a renewal, or a top-up of another order.
-fn has_merged_payments(projector: &Projector, license: &LicenseDetails) -> bool {
+fn has_merged_payments(projector: &Projector, license: &LicenseDetails, keeps_renewals: bool) -> bool {
     let is_merged = |change: &&LicenseMoveView| {
         license.changes.iter().all(|later| later.undoes != Some(change.index))
             && license.payments.iter().all(|payment| payment.index != change.index)
     };
     license.changes.iter().filter(is_merged).any(|change| match (change.operation, change.code) {
         (None, _) => {
-            matches!(change.what, LicenseMove::Renewed { .. }) && !change.cancelled && change.undoes.is_none()
+            keeps_renewals
+                && matches!(change.what, LicenseMove::Renewed { .. })
+                && !change.cancelled
+                && change.undoes.is_none()
         }
         (Some(LicenseOperation::ToppedUp), Some(card)) => {
             projector.code_use(&codes::of_id(&card)) == Some(CodeUse::Extended(license.license))

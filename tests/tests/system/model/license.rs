@@ -163,8 +163,8 @@ impl License {
         }
     }
 
-    /// Returns the order. Unless `keeps_others` and there are others, that ends the license.
-    pub fn void(&mut self, now: u64, keeps_others: bool) {
+    /// Returns the order, which ends a license without other payments. A renewal has no reference, so it may belong to the order.
+    pub fn void(&mut self, now: u64, keeps_renewals: bool) {
         let is_prepaid = self.is_prepaid;
         let is_own = |it: &Payment| match is_prepaid {
             true => it.kind == PaymentKind::FirstCode,
@@ -176,7 +176,12 @@ impl License {
             .filter(|it| is_own(it) && it.credit > 0)
             .for_each(|it| rest.refund_one(&it.reference));
         rest.refund(is_own);
-        if keeps_others && rest.payments.iter().any(|it| it.kind != PaymentKind::Goodwill) {
+        let is_other = |it: &Payment| match it.kind {
+            PaymentKind::Goodwill => false,
+            PaymentKind::Card => true,
+            _ => keeps_renewals || it.reference.is_some(),
+        };
+        if rest.payments.iter().any(is_other) {
             *self = rest;
         } else if self.could_play(now) {
             let is_running = self.service_ends(now) > now;

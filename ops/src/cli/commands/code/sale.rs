@@ -73,7 +73,7 @@ pub(super) async fn void(global: &Global, sale: VoidSale, consent: Consent) -> R
     let (codes, licenses) = (count(CodeFate::Unused, "unused code"), count(CodeFate::Used, "license"));
     let ended = match sale.use_ledger {
         true => "the licenses that have no other payments",
-        false => "the licenses, even those with other payments (--order keeps them)",
+        false => "the licenses, even those that were renewed (--order keeps them)",
     };
     consent
         .ask(global, &format!("{reference} has {codes} and {licenses}. Void the codes, and end {ended}?"))?;
@@ -82,9 +82,8 @@ pub(super) async fn void(global: &Global, sale: VoidSale, consent: Consent) -> R
     }
     let done = api.post(endpoints::VOID_SALE, &sale).await?;
     pages::warn(done.warning.as_deref());
-    let advice =
-        "to keep a license's other payments, reverse this with `muster license undo`, and use --order";
-    pages::warn((done.warning.is_some() && !sale.use_ledger).then_some(advice));
+    let advice = "to keep a license's renewals, reverse this with `muster license undo`, and use --order";
+    pages::warn((done.warning.is_some() && done.licenses > 0 && !sale.use_ledger).then_some(advice));
     global.print(&done, |done| {
         let mut what =
             format!("{} void, {} ended", counted(done.codes, "code"), counted(done.licenses, "license"));
