@@ -108,6 +108,14 @@ async fn clients_of_a_release_get_the_same_answers_webhooks_and_metrics() {
         tokio::spawn(axum::serve(listener, Router::new().fallback(receive)).into_future());
 
         for was in lines_of::<RecordedRequest>(release.join("requests.jsonl")) {
+            // Background tasks report some health issues shortly after the node has started.
+            if let Some(issues) = was.answer["troubles"].as_array().filter(|_| was.path == "/v1/status") {
+                tests::wait::until_true("the node has reported its health issues", async || {
+                    let status = stored.request("GET", &was.path).send().await.unwrap().text().await.unwrap();
+                    parsed(&status)["troubles"].as_array().is_some_and(|now| now.len() >= issues.len())
+                })
+                .await;
+            }
             let request = stored.request(&was.method, &was.path).body(was.body);
             let request =
                 was.heads.iter().fold(request, |request, (name, value)| request.header(name, value));

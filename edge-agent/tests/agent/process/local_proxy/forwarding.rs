@@ -181,12 +181,18 @@ fn what_is_not_understood_or_needs_no_rewriting_passes_unchanged() {
     }
 }
 
+/// Long titles keep the rewriting quick. The proxy streams a playlist that takes ten seconds, which a busy machine would need
+/// for many short lines.
+fn playlist_entries(kilobytes: usize) -> String {
+    format!("#EXTINF:2,{}\nlive/1.ts\n", "a".repeat(979)).repeat(kilobytes)
+}
+
 #[test]
 fn oversized_playlists_are_refused_before_their_end_also_when_compressed() {
     let rig = Rig::without_agent();
     let mut responses = vec![(head(200, "Content-Length: 5000000\r\n") + "#EXTM3U\n").into_bytes()];
     for start in ["#EXTM3U\n", "<MPD><BaseURL>/</BaseURL>"] {
-        let text = start.to_owned() + &"segment-1.ts\n".repeat(400_000);
+        let text = start.to_owned() + &playlist_entries(5_200);
         let mut compressed = head(200, "Content-Encoding: gzip\r\n").into_bytes();
         flate2::read::GzEncoder::new(text.as_bytes(), flate2::Compression::fast())
             .read_to_end(&mut compressed)
@@ -203,7 +209,7 @@ fn oversized_playlists_are_refused_before_their_end_also_when_compressed() {
 #[test]
 fn the_playlist_limit_can_be_raised() {
     let rig = Rig::without_agent_with(&["--max-playlist-mib=5"]);
-    let (list, mut player) = (format!("#EXTM3U\n{}", "live/1.ts\n".repeat(500_000)), rig.get("/all.m3u"));
+    let (list, mut player) = (format!("#EXTM3U\n{}", playlist_entries(5_000)), rig.get("/all.m3u"));
     rig.serve(&ok(&list));
     assert_eq!(player.message().body.len(), list.len());
 }
