@@ -12,7 +12,7 @@ use events::ids::Slot;
 use events::time::DAY_MILLIS;
 
 /// After a decision by the code, a new session needs the code until this long after the last sign of a copy.
-const RESERVED_MILLIS: u64 = 30 * DAY_MILLIS;
+pub(super) const RESERVED_MILLIS: u64 = 30 * DAY_MILLIS;
 
 impl WorkingState {
     /// Whether the code decides alone if it is entered on this terminal.

@@ -132,6 +132,9 @@ impl Step<'_> {
         let is_his = |link: &Link| link.parent == from;
         let asked: Vec<Link> = record.session.pending.iter().filter(|link| is_his(link)).cloned().collect();
         record.session.pending.retain(|link| !is_his(link));
+        if terminal.is_primary {
+            self.forget_owners_moves(slot, link.granted_at);
+        }
         let row = Row {
             epoch: link.epoch,
             window,

@@ -5,16 +5,16 @@
 
 use super::claimants::Claimant;
 use super::holder::HolderPosition;
+use super::ownership::Ownership;
 use crate::apply::changes::TerminalLocation;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
-use crate::state::holder::{Evidence, Sighting};
+use crate::state::holder::{Basis, Evidence, Location, Sighting};
 use crate::state::networks::Network;
-use crate::state::service_addresses::ServiceAddresses;
+use crate::state::service_addresses::{AddressUpdate, ServiceAddresses};
 use crate::state::session::{EpochState, Link};
 use events::ids::{AddressDigest, Slot};
-use events::limits::REKEY_REST_MILLIS;
 use events::time::{HOUR_MILLIS, Timestamp};
 use events::vocabulary::authorizer::AddressSeen;
 use std::borrow::Cow;
@@ -82,15 +82,23 @@ impl WorkingState {
         self.has_home_where(slot, |home| home == network)
     }
 
+    fn is_owners_network(&self, slot: Slot, network: &Network) -> bool {
+        self.records.get(slot).is_some_and(|it| it.incidents.service_addresses.is_owners(network, self.stamp))
+    }
+
+    fn counts_as_home(&self, slot: Slot, network: &Network) -> bool {
+        self.is_home(slot, network) || self.is_owners_network(slot, network)
+    }
+
     /// Whether the device's last login came from a home. Any of its terminals may have sent the request that follows it.
     pub(crate) fn has_logged_in_at_home(&self, slot: Slot) -> bool {
-        self.rows.get(slot).is_some_and(|row| self.is_home(slot, row.places.here()))
+        self.rows.get(slot).is_some_and(|row| self.counts_as_home(slot, row.places.here()))
     }
 
     /// A copy's re-keys must not delay a terminal at a home.
     pub(crate) fn login_ends_cooldown(&self, slot: Slot, network: &Network) -> bool {
         self.records.get(slot).is_some_and(|record| record.incidents.has_rekeyed_away)
-            && self.is_home(slot, network)
+            && self.counts_as_home(slot, network)
     }
 
     pub(super) fn roams(&self, slot: Slot) -> bool {
@@ -119,11 +127,26 @@ impl WorkingState {
         }
         let owns_token = |it: &Claimant<'_>| it.own_grants().any(|link| link.lease == seen.lease);
         let terminal = self.claimants(slot).into_iter().find(owns_token)?;
-        let is_news = terminal
-            .evidence
-            .sighting
-            .is_none_or(|it| !it.is_home && self.is_home(slot, seen.address.as_bytes()));
-        is_news.then_some(terminal.place)
+        let network = seen.address.as_bytes();
+        let is_news = terminal.evidence.sighting.is_none_or(|it| {
+            !it.is_home
+                && (self.is_home(slot, network) || !it.is_owners && self.is_owners_network(slot, network))
+        });
+        (is_news || self.owners_move(slot, terminal.place, network).is_some()).then_some(terminal.place)
+    }
+
+    /// Follows the terminal that a home has identified, so that it is recognized after a reset and in the next dispute.
+    fn owners_move(&self, slot: Slot, position: HolderPosition, network: &Network) -> Option<AddressUpdate> {
+        let incidents = &self.records.get(slot)?.incidents;
+        let is_owner = position == HolderPosition::Primary
+            && self.ownership(slot) == Ownership::Decided(Basis::Home)
+            && incidents.contest.evidence.location() == Location::Home
+            && !self.is_home(slot, network)
+            && self
+                .active_terminals(slot)
+                .iter()
+                .all(|it| it.place == position || !it.evidence.is_seen_at_home());
+        incidents.service_addresses.update_for_owner(*network, self.stamp).filter(|_| is_owner)
     }
 
     /// Empty unless this is an open clone flag.
@@ -182,7 +205,7 @@ impl Step<'_> {
     }
 
     /// Writing to `incidents` allocates them, so this writes only a change.
-    fn change_addresses(&mut self, slot: Slot, change: impl FnOnce(&mut ServiceAddresses)) {
+    pub(super) fn change_addresses(&mut self, slot: Slot, change: impl FnOnce(&mut ServiceAddresses)) {
         let Some(before) = self.state.records.get(slot).map(|it| &it.incidents.service_addresses) else {
             return;
         };
@@ -195,39 +218,20 @@ impl Step<'_> {
         }
     }
 
-    /// Derives homes, and the start of open disputes, from the state of an earlier feature level.
-    pub(crate) fn upgrade_homes(&mut self) {
-        for slot in 0..Slot::try_from(self.state.rows.len()).unwrap_or(Slot::MAX) {
-            let login = self.state.rows.get(slot).and_then(|row| Some((row.places.stay()?, row.last_heard)));
-            let is_contested = self.state.is_contested(slot);
-            self.change_addresses(slot, |known| {
-                known.upgrade();
-                if let Some(((network, since), until)) = login.filter(|_| !known.is_empty() && !is_contested)
-                {
-                    *known = known.with_login(network, since, until);
-                }
-            });
-            self.renew_code_reservation(slot);
-            self.keep_rekey_cooldown(slot);
-            if is_contested {
-                self.begin_dispute(slot, self.now);
-            }
+    /// The owner's session has forked, or another terminal is at the home, so the one that moved may have been a copy.
+    pub(super) fn forget_owners_moves(&mut self, slot: Slot, since: Timestamp) {
+        if self.state.ownership(slot) != Ownership::Decided(Basis::Home) {
+            return;
         }
-    }
-
-    /// A wait that was announced before the upgrade still ends at its time.
-    fn keep_rekey_cooldown(&mut self, slot: Slot) {
-        let is_waiting = self.state.records.get(slot).is_some_and(|it| {
-            let at = it.incidents.rekeyed_at;
-            it.incidents.rekey_burst == 0
-                && at > Timestamp::ZERO
-                && self.now < at.plus_millis(REKEY_REST_MILLIS)
-        });
-        if is_waiting
-            && !self.state.shows_no_copy(slot)
-            && let Some(record) = self.state.records.get_mut(slot)
-        {
-            record.incidents.rekey_burst = 1;
+        let since = since.max(self.state.course(slot).began);
+        self.change_addresses(slot, |known| known.forget_owners_moves(since));
+        let terminals = self.state.claimants(slot).into_iter();
+        let located = terminals.filter_map(|it| Some((it.place, it.evidence.sighting?)));
+        for (position, sighting) in Vec::from_iter(located) {
+            let is_owners = self.state.is_owners_network(slot, &sighting.network);
+            if let Some(evidence) = self.state.evidence_mut(slot, position) {
+                evidence.sighting = Some(Sighting { is_owners, ..sighting });
+            }
         }
     }
 
@@ -235,12 +239,21 @@ impl Step<'_> {
     pub(crate) fn locate(&mut self, slot: Slot, position: HolderPosition, seen: &AddressSeen) {
         let network = *seen.address.as_bytes();
         let facts = self.networks.get(&seen.address).copied().unwrap_or_default();
-        let sighting = Sighting { network, facts, is_home: self.state.is_home(slot, &network) };
+        if let Some(update) = self.state.owners_move(slot, position, &network) {
+            self.change_addresses(slot, |known| known.apply(&update));
+        }
+        let is_home = self.state.is_home(slot, &network);
+        if is_home && position != HolderPosition::Primary {
+            self.forget_owners_moves(slot, Timestamp::ZERO);
+        }
+        let is_owners = self.state.is_owners_network(slot, &network);
         let Some(evidence) = self.state.evidence_mut(slot, position) else { return };
-        evidence.sighting = Some(sighting);
+        if !evidence.is_seen_at_home() {
+            evidence.sighting = Some(Sighting { network, facts, is_home, is_owners });
+        }
         let has_code = evidence.code_entered_at > Timestamp::ZERO;
         self.device_changed(slot);
-        if has_code && sighting.is_home {
+        if has_code && is_home {
             self.accept_code_at_home(slot, position);
         }
         if !self.state.is_contested(slot) {

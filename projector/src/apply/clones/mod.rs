@@ -11,5 +11,6 @@ mod homes;
 pub(crate) mod ownership;
 mod review;
 mod ruling;
+mod upgrade;
 pub(super) mod usage_challenge;
 pub(super) mod without_code;

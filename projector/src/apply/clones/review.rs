@@ -52,7 +52,7 @@ impl WorkingState {
             < ACTIVE_MILLIS.max(3 * u64::from(self.heartbeat_millis))
     }
 
-    fn active_terminals(&self, slot: Slot) -> Vec<Claimant<'_>> {
+    pub(super) fn active_terminals(&self, slot: Slot) -> Vec<Claimant<'_>> {
         self.claimants(slot).into_iter().filter(|it| self.is_active(it)).collect()
     }
 
@@ -167,7 +167,10 @@ impl WorkingState {
         let mut terminals = self.claimants(slot);
         // The winner of a challenge stays first. A terminal that was reset leaves a silent record at its home.
         if !matches!(basis, Some(Basis::Challenge | Basis::Likely)) {
-            terminals.sort_by_key(|it| !self.is_active(it));
+            let silence = 2 * u64::from(self.heartbeat_millis);
+            terminals.sort_by_key(|it| {
+                (!self.is_active(it), self.stamp.millis_since(it.row.last_heard) > silence)
+            });
         }
         let situation = Situation {
             basis,
@@ -359,7 +362,8 @@ impl Step<'_> {
         if record.session.is_of(boot) {
             return;
         }
-        if evidence.is_seen_at_home() {
+        // Only the owner's terminal takes its standing along from a network that is no home.
+        if evidence.is_seen_at_home() || terminal.is_primary && evidence.location() == Location::Home {
             let evidence = Evidence { was_at_home: true, ..Evidence::since(self.now) };
             self.state
                 .evidence_mut(terminal.slot, HolderPosition::Primary)

@@ -69,8 +69,12 @@ mod tests {
     use crate::state::holder::Sighting;
 
     fn terminal(location: Location, code_entered_at: u64) -> Evidence {
-        let sighting =
-            Sighting { network: [1; 8], facts: Default::default(), is_home: location == Location::Home };
+        let sighting = Sighting {
+            network: [1; 8],
+            facts: Default::default(),
+            is_home: location == Location::Home,
+            is_owners: false,
+        };
         Evidence {
             sighting: (location != Location::Unknown).then_some(sighting),
             code_entered_at: Timestamp::from_millis(code_entered_at),

@@ -19,12 +19,14 @@ pub(crate) struct Evidence {
     pub has_failed: bool,
 }
 
-/// Where the terminal has used a token of its own: the first home, or else the first network.
+/// Where the terminal has used a token of its own: the first home, or else the owner's latest network, or else the first one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Sighting {
     pub network: Network,
     pub facts: NetworkFacts,
     pub is_home: bool,
+    /// The recognized owner has moved to this network. It counts as a home, but a code that is entered there does not decide.
+    pub is_owners: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,8 +58,8 @@ impl Evidence {
         match self.sighting {
             _ if self.was_at_home => Location::Home,
             None => Location::Unknown,
-            Some(Sighting { is_home: false, .. }) => Location::Away,
-            Some(Sighting { is_home: true, .. }) => Location::Home,
+            Some(sighting) if sighting.is_home || sighting.is_owners => Location::Home,
+            Some(_) => Location::Away,
         }
     }
 }

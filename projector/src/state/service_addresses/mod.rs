@@ -30,11 +30,21 @@ struct ServiceAddress {
     first_used: u32,
     #[serde(with = "Since::<15>")]
     is_home: bool,
+    /// The terminal that a home has identified as the owner's has moved here.
+    #[serde(with = "Since::<15>")]
+    is_owners: bool,
 }
 
 impl ServiceAddress {
     fn candidate(network: Network, recorded: Timestamp) -> Self {
-        ServiceAddress { network, recorded, is_confirmed: false, first_used: 0, is_home: false }
+        ServiceAddress {
+            network,
+            recorded,
+            is_confirmed: false,
+            first_used: 0,
+            is_home: false,
+            is_owners: false,
+        }
     }
 
     fn is_expired(&self, now: Timestamp) -> bool {
@@ -73,6 +83,10 @@ impl ServiceAddresses {
 
     pub(crate) fn homes(&self, now: Timestamp) -> impl Iterator<Item = &Network> {
         self.current(now).filter(|address| address.is_home).map(|address| &address.network)
+    }
+
+    pub(crate) fn is_owners(&self, network: &Network, now: Timestamp) -> bool {
+        self.current(now).any(|address| address.is_owners && address.network == *network)
     }
 
     /// Whether the device has used as many networks as are kept. Those of the last day do not count, because a copy may
@@ -119,7 +133,8 @@ impl ServiceAddresses {
     ) -> Option<AddressUpdate> {
         let Some(known) = self.current(now).find(|address| address.network == network) else {
             // Candidates go first, so that a copy cannot displace the owner's addresses by changing networks.
-            let oldest = self.current(now).filter(|it| !it.is_home).min_by_key(|it| it.is_confirmed);
+            let oldest =
+                self.current(now).filter(|it| !it.is_home).min_by_key(|it| it.is_confirmed || it.is_owners);
             let replaced = match self.current(now).count() < ADDRESSES_MAX {
                 true => None,
                 false => Some(oldest.filter(|it| now.millis_since(it.recorded) >= KEPT_MILLIS_MIN)?.network),
@@ -143,6 +158,23 @@ impl ServiceAddresses {
             replaced: Some(network),
             address: ServiceAddress { recorded: now, ..address },
         })
+    }
+
+    /// What changes if the recognized owner plays from this network.
+    pub(crate) fn update_for_owner(&self, network: Network, now: Timestamp) -> Option<AddressUpdate> {
+        let AddressUpdate { replaced, address } = match self.current(now).find(|it| it.network == network) {
+            Some(known) if known.is_home || known.is_owners => return None,
+            Some(known) => AddressUpdate { replaced: Some(network), address: *known },
+            None => self.update_for(network, now, now)?,
+        };
+        Some(AddressUpdate {
+            replaced,
+            address: ServiceAddress { recorded: now, is_owners: true, ..address },
+        })
+    }
+
+    pub(crate) fn forget_owners_moves(&mut self, since: Timestamp) {
+        self.0.iter_mut().filter(|it| it.recorded >= since).for_each(|it| it.is_owners = false);
     }
 
     pub(crate) fn apply(&mut self, update: &AddressUpdate) {

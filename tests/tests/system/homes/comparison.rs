@@ -84,7 +84,7 @@ fn play(scene: &Scene, level: u16) -> (u64, u64) {
 }
 
 #[test]
-#[ignore = "slow: docs/internals/simulations.md has the command"]
+#[ignore = "slow: cargo test --workspace --test system -- homes::comparison --ignored --nocapture"]
 fn an_owner_at_home_loses_no_minute() {
     let mut harmed = Vec::new();
     for scene in &SCENES {

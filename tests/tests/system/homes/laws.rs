@@ -54,6 +54,21 @@ fn a_second_copy_of_the_recognized_owner_does_not_take_its_place() {
 }
 
 #[test]
+fn a_copy_that_passes_for_a_moved_owner_protects_no_other_once_the_owner_returns() {
+    let (mut home, first) = with_refused_copy();
+    home.switch_off(OWNER);
+    home.start_copy(ABROAD);
+    home.pass(HOUR);
+    home.switch_on(first, ABROAD);
+    home.pass(5 * MINUTE);
+    home.switch_on(OWNER, HOME);
+    home.until_served(OWNER, true, 2 * MINUTE);
+    home.pass(REFUSED_WITHIN + MINUTE);
+    home.watch(10 * MINUTE, &[OWNER], &[first]);
+    assert!(home.asks_a_person(), "{}", home.history());
+}
+
+#[test]
 fn a_code_on_a_second_copy_of_the_recognized_owner_was_not_entered_at_home() {
     let (mut home, _) = with_refused_copy();
     let second = home.start_copy(ABROAD + 20);

@@ -59,6 +59,47 @@ fn the_owner_stays_the_owner_at_another_address() {
     home.watch(10 * MINUTE, &[OWNER], &[copy]);
 }
 
+/// The owner gets a new address while it runs, or is switched on at another one.
+const MOVES: [fn(&mut Household); 2] = [|home| home.log_in(OWNER, 50), |home| home.switch_on(OWNER, 50)];
+
+#[test]
+fn an_owner_that_has_moved_is_recognized_after_a_reset() {
+    for relocate in MOVES {
+        let (mut home, copy) = with_refused_copy();
+        relocate(&mut home);
+        home.pass(6 * MINUTE);
+        home.reset(OWNER);
+        home.until_served(OWNER, true, MINUTE);
+        home.watch(20 * MINUTE, &[OWNER], &[copy]);
+        assert_eq!(home.players[OWNER].prompted_seconds, 0);
+        assert!(!home.asks_a_person());
+    }
+}
+
+#[test]
+fn an_owner_that_has_moved_wins_the_next_dispute_too() {
+    for relocate in MOVES {
+        let (mut home, copy) = with_refused_copy();
+        home.standby(12 * HOUR);
+        relocate(&mut home);
+        home.pass(6 * MINUTE);
+        home.standby(13 * HOUR);
+        home.pass(10 * MINUTE);
+        home.reset(copy);
+        home.pass(10 * MINUTE);
+        home.watch(20 * MINUTE, &[OWNER], &[copy]);
+        home.assert_owner_noticed_nothing();
+    }
+}
+
+#[test]
+fn an_owner_that_was_reset_replaces_its_former_record() {
+    let (mut home, _) = with_refused_copy();
+    home.reset(OWNER);
+    home.pass(4 * MINUTE);
+    assert_eq!(Some(home.terminals()[0].epoch), home.fleet.epoch(OWNER), "{}", home.history());
+}
+
 #[test]
 fn a_code_on_the_copy_lets_both_play_until_a_new_code_decides() {
     let (mut home, copy) = with_refused_copy();
@@ -209,4 +250,16 @@ fn homes_count_from_the_day_of_an_upgrade() {
     home.until_served(copy, false, REFUSED_WITHIN);
     home.pass(20 * MINUTE);
     home.assert_owner_noticed_nothing();
+}
+
+#[test]
+fn an_upgrade_frees_an_owner_that_was_restricted_without_evidence() {
+    let mut home = Household::new(WithCode, 14);
+    home.start_copy(ABROAD);
+    home.pass(40 * MINUTE);
+    home.watch(MINUTE, &[], &[OWNER]);
+    home.fleet.commit(&[LevelRaised { level: 15 }.into()]);
+    home.until_served(OWNER, true, 6 * MINUTE);
+    home.watch(40 * MINUTE, &[OWNER], &[]);
+    assert!(home.asks_a_person(), "{}", home.history());
 }

@@ -1,0 +1,73 @@
+//! Derives homes and the course of disputes from the state of an earlier feature level.
+
+use super::code_entry::RESERVED_MILLIS;
+use crate::apply::step::Step;
+use crate::vocabulary::subject::FlagSubject;
+use events::ids::Slot;
+use events::limits::REKEY_REST_MILLIS;
+use events::time::Timestamp;
+use events::vocabulary::shared::FlagKind;
+
+impl Step<'_> {
+    pub(crate) fn upgrade_homes(&mut self) {
+        for slot in 0..Slot::try_from(self.state.rows.len()).unwrap_or(Slot::MAX) {
+            let login = self.state.rows.get(slot).and_then(|row| Some((row.places.stay()?, row.last_heard)));
+            let is_contested = self.state.is_contested(slot);
+            self.change_addresses(slot, |known| {
+                known.upgrade();
+                if let Some(((network, since), until)) = login.filter(|_| !known.is_empty() && !is_contested)
+                {
+                    *known = known.with_login(network, since, until);
+                }
+            });
+            self.limit_code_reservation(slot);
+            self.keep_rekey_cooldown(slot);
+            if is_contested {
+                self.upgrade_dispute(slot);
+            }
+        }
+    }
+
+    /// Earlier levels reserved the identity for the code without an end.
+    fn limit_code_reservation(&mut self, slot: Slot) {
+        let Some(device) = self.state.code_branch(slot).and(self.state.device_at(slot)) else { return };
+        let flags = self.state.flags_of(&FlagSubject::Device(device));
+        let signs = flags.filter(|flag| flag.kind == FlagKind::Clone || flag.is_about_usage());
+        let last_sign = signs.map(|flag| flag.raised_at.max(flag.seen_again)).max().unwrap_or_default();
+        self.state.reserve_code_branch_until(slot, last_sign.plus_millis(RESERVED_MILLIS));
+    }
+
+    /// A wait that was announced before the upgrade still ends at its time.
+    fn keep_rekey_cooldown(&mut self, slot: Slot) {
+        let is_waiting = self.state.records.get(slot).is_some_and(|it| {
+            let at = it.incidents.rekeyed_at;
+            it.incidents.rekey_burst == 0
+                && at > Timestamp::ZERO
+                && self.now < at.plus_millis(REKEY_REST_MILLIS)
+        });
+        if is_waiting
+            && !self.state.shows_no_copy(slot)
+            && let Some(record) = self.state.records.get_mut(slot)
+        {
+            record.incidents.rekey_burst = 1;
+        }
+    }
+
+    /// Earlier levels restricted all terminals without evidence. A copy that is still in use raises a new flag.
+    fn upgrade_dispute(&mut self, slot: Slot) {
+        self.begin_dispute(slot, self.now);
+        if self.state.clone_restriction(slot).is_none() {
+            return;
+        }
+        let case = self.state.open_clone(slot).and_then(|flag| self.state.case_of_flag(flag));
+        let is_reviewed = case.is_some_and(|(_, case)| {
+            case.decided.is_some()
+                || case.ask.as_ref().is_some_and(|ask| ask.given.len() >= usize::from(ask.needed))
+        });
+        if is_reviewed {
+            self.change_course(slot, |course| course.is_enforced_by_person = true);
+        } else if !self.state.ownership(slot).spares_primary() {
+            self.dismiss_contest(slot, "its restriction may have stopped the owner");
+        }
+    }
+}
