@@ -94,6 +94,9 @@ pub struct CaseDetail {
     pub legitimacy: Option<Legitimacy>,
     /// The next escalation step, by policy.
     pub ladders: Vec<EscalationView>,
+    /// The terminals that use the device's identity, while a clone's case is open.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub terminals: Vec<projector::view::HolderView>,
 }
 
 /// One decision for several cases.

@@ -63,7 +63,7 @@ async fn say(served: &Served, token: &str, path: &str) -> StatusCode {
 async fn a_restriction_has_a_case_number_that_support_looks_up_and_a_decision_restores_the_rights() {
     let served = served().await;
     let device = convicted(&served, "{ restrict = \"24h\" }").await;
-    let CaseDetail { case, legitimacy, ladders } = case_of(&served, device).await;
+    let CaseDetail { case, legitimacy, ladders, .. } = case_of(&served, device).await;
     assert_eq!((legitimacy, case.policy.as_deref()), (Some(Legitimacy::Restricted), Some("clone")));
     assert!(ladders[0].next.contains("it ends at"), "{ladders:?}");
     let story: DeviceHistory = served.get(&format!("/v1/devices/{device}/story")).await;

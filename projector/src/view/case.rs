@@ -2,6 +2,7 @@
 
 use super::case_words::{OWNER_SPARED, STOPS_ALL, STOPS_OTHERS, effect, way_back, way_back_after_all};
 use super::device::DeviceView;
+use super::scenario::{ObservationView, ScenarioFinding};
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
 use crate::state::case::{Ask, Case};
@@ -41,6 +42,9 @@ pub struct CaseView {
     pub reason: String,
     /// Log indices of its evidence.
     pub evidence: Vec<LogIndex>,
+    /// The latest signals that the flag's rule counted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub observations: Vec<ObservationView>,
     /// The automated step; null while automation is only requesting approval.
     pub step: Option<OperationKind>,
     /// The effect on the customer, in plain language; empty while automation is only requesting approval.
@@ -162,6 +166,11 @@ impl WorkingState {
             rule: flag.found.as_ref().map(|found| found.scenario.clone()),
             reason: flag.reason().to_owned(),
             evidence: flag.evidence.clone(),
+            observations: flag
+                .found
+                .as_deref()
+                .map(|it| ScenarioFinding::from(it).observations)
+                .unwrap_or_default(),
             step: case.step,
             effect: effect.to_owned(),
             policy: case.policy.clone(),

@@ -31,6 +31,11 @@ fn a_flood_shows_its_rates() {
         abuse(&mut world, &terminal, UsageKind::RateLimited, refused_in_30_seconds, 1);
     }
     assert_eq!(observed(&world, "amount"), json!([400, 600, 800]));
+
+    abuse(&mut world, &terminal, UsageKind::RateLimited, 400, 60);
+    world.obey_wants();
+    let flag = FlagView::from(world.fold.flags().next().unwrap());
+    assert_eq!(world.fold.cases_of(&flag.subject)[0].observations, flag.observations());
 }
 
 #[test]

@@ -66,9 +66,12 @@ pub(in crate::api) async fn show(state: ApiState, Id(number): Id<CaseNumber>) ->
     let found = state.read(|projector| {
         let case = projector.case(number)?;
         let slot = case.device.and_then(|device| projector.slot_of(&device));
-        let legitimacy = slot.and_then(|slot| projector.device(slot)).map(|device| device.legitimacy());
+        let device = slot.and_then(|slot| projector.device(slot));
+        let legitimacy = device.as_ref().map(|device| device.legitimacy());
+        let is_disputed = case.kind == FlagKind::Clone && case.standing != projector::CaseStatus::Ended;
+        let terminals = device.filter(|_| is_disputed).map(|it| it.explain().holders).unwrap_or_default();
         let ladders = projector.ladders_of(&case.subject);
-        Some(CaseDetail { case, legitimacy, ladders })
+        Some(CaseDetail { case, legitimacy, ladders, terminals })
     });
     found.map(Json).ok_or_else(|| Refused::not_found(format!("case {number}")))
 }

@@ -1,6 +1,7 @@
 //! `muster case`: shows why a device was restricted, and records an operator's decision.
 
 use crate::cli::shared::case_text::{human_ask, human_ladder, way_back};
+use crate::cli::shared::device_text::human_terminal;
 use crate::cli::shared::lists::{fail_if_refused, print_selection, send_in_parts};
 use crate::cli::shared::moments::moment;
 use crate::cli::shared::options::{Global, Signature};
@@ -353,6 +354,8 @@ fn human_detail(detail: &CaseDetail, now: Timestamp) -> String {
     if let Some((device, legitimacy)) = held_besides(detail) {
         say("note", &format!("the device is {legitimacy}: `muster device explain {device}` shows why"));
     }
+    case.observations.last().iter().for_each(|latest| say("counted", &latest.description));
+    detail.terminals.iter().for_each(|terminal| say("terminal", &human_terminal(terminal)));
     if case.asks.is_some() {
         say("approval", &human_ask(case));
     }
@@ -419,7 +422,7 @@ mod tests {
 
     fn text(changes: serde_json::Value) -> String {
         let (case, legitimacy) = (example_case(changes), Some(Legitimacy::Restricted));
-        human_detail(&CaseDetail { case, legitimacy, ladders: Vec::new() }, NOW)
+        human_detail(&CaseDetail { case, legitimacy, ladders: Vec::new(), terminals: Vec::new() }, NOW)
     }
 
     #[test]

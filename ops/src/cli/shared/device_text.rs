@@ -8,6 +8,7 @@ use control::views::holders::{location_of, proof_of};
 use control::views::sales::{entitlements_text, license_status};
 use control::views::search::service_text;
 use nodes_api::{DeviceDetail, DeviceHistory};
+use projector::view::HolderView;
 use projector::view::{DeviceHistoryLine, DeviceSummary, Explanation, FlagView, RefusedView, Service};
 
 /// The confirmed epoch. After activation, the first epoch is pending until a heartbeat or a resume confirms it.
@@ -139,30 +140,26 @@ fn human_explanation(summary: &DeviceSummary, explanation: &Explanation) -> Stri
     for RefusedView { reason, source, count, last } in refusals {
         say("rejected", format!("{} as {reason} at {source}, most recently {last}", counted(*count, "time")));
     }
-    for holder in holders {
-        let source = holder.source.as_ref().map_or("an unknown source", |source| source.as_str());
-        let now = match holder.legitimacy {
-            Some(standing) => {
-                let proof = proof_of(holder).map_or_else(String::new, |proof| format!("; {proof}"));
-                format!(", {standing}{proof}")
-            }
-            None if holder.is_current => ", has the current session".to_owned(),
-            None => String::new(),
-        };
-        say(
-            "terminal",
-            format!(
-                "at {source}, boot count {}, firmware {}; epoch {} since {}, last seen {}{now}; {}",
-                holder.boot_count,
-                holder.firmware,
-                holder.epoch,
-                holder.since,
-                holder.last_heard,
-                location_of(holder)
-            ),
-        );
-    }
+    holders.iter().for_each(|holder| say("terminal", human_terminal(holder)));
     text
+}
+
+/// One of the terminals that use an identity.
+pub(crate) fn human_terminal(holder: &HolderView) -> String {
+    let HolderView { boot_count, firmware, epoch, since, last_heard, .. } = holder;
+    let source = holder.source.as_ref().map_or("an unknown source", |source| source.as_str());
+    let state = match holder.legitimacy {
+        Some(legitimacy) => {
+            let proof = proof_of(holder).map_or_else(String::new, |proof| format!("; {proof}"));
+            format!(", {legitimacy}{proof}")
+        }
+        None if holder.is_current => ", has the current session".to_owned(),
+        None => String::new(),
+    };
+    format!(
+        "at {source}, boot count {boot_count}, firmware {firmware}; epoch {epoch} since {since}, last seen {last_heard}{state}; {}",
+        location_of(holder)
+    )
 }
 
 /// The lines of a history.

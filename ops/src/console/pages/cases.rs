@@ -262,7 +262,7 @@ fn one(item: &WithHistory<CaseView>, choice: &Choice, now: Timestamp) -> Markup 
                         p { strong { (sentence(&ask.effect)) } " " a href={ "/device/" (device) "#confirm-owner" } { "Choose the owner's terminal" } }
                     }
                 }
-                (evidence(item, &case.evidence, &[]))
+                (evidence(item, &case.evidence, &case.observations))
             }
         }
     }

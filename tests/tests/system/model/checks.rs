@@ -75,7 +75,7 @@ impl World<'_> {
             format!("terminal {terminal} asks for a code\n{screen:?}")
         });
         let was_disputed = known.disputed_until > 0;
-        if !was_disputed || self.books.protects_owner(terminal) {
+        if !was_disputed || self.books.protects_owners() {
             result?;
         }
         let is_restricted = screen.as_ref().is_some_and(|it| it.reason == Some(ServiceReason::Restricted));

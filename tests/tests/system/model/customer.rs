@@ -72,8 +72,6 @@ pub struct Device {
     pub has_confirmed_owner: bool,
     pub dispute: Dispute,
     pub home: Option<Home>,
-    /// It had a copy, or looked as if it had, before feature level 15.
-    pub was_disputed_at_old_level: bool,
 }
 
 /// A network from which the terminal has played on several days.

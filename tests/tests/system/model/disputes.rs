@@ -73,7 +73,7 @@ impl World<'_> {
         let known = &self.cluster.terminals[&terminal];
         let waits =
             now < known.suspect_until && known.resets.last().is_some_and(|last| now < last + RESET_COOLDOWN);
-        if self.may_lose_to_copy(terminal) || waits && !self.books.protects_owner(terminal) {
+        if self.may_lose_to_copy(terminal) || waits && !self.books.protects_owners() {
             return Err(Stop::Known);
         }
         Err(Stop::Broken(
@@ -90,7 +90,7 @@ impl World<'_> {
         let copies = self.cluster.terminals.values().filter(|it| it.copy_of == Some(terminal)).count();
         let days = (self.cluster.now() - self.cluster.terminals[&terminal].copied_at) / DAY;
         self.is_undecided(terminal)
-            && (!self.books.protects_owner(terminal)
+            && (!self.books.protects_owners()
                 || laws::a_copy_may_cost_service(self.is_at_home(terminal), copies, days))
     }
 
@@ -196,6 +196,11 @@ impl World<'_> {
         }
         self.flags_since(owner, began)?;
         let terminals = self.get(&self.device_path(owner, ""))["explanation"]["holders"].take();
+        let device = self.get(&self.device_path(owner, ""));
+        for case in items(&device["cases"]).filter(|it| it["kind"] == "clone" && it["standing"] != "ended") {
+            let shown = self.get(&format!("/v1/cases/{}", text(&case["case"])))["terminals"].take();
+            Law::AllAgree.check(items(&shown).eq(items(&terminals)), || format!("the case shows {shown}"))?;
+        }
         // A home decides only until there is other evidence, and the owner has done nothing.
         if items(&terminals).any(|it| it["at_home"] == true) {
             let is_refused = self.cluster.play(copy).is_err();

@@ -85,8 +85,8 @@ impl Books {
 
     /// Before level 15, a copy could cost its owner the service, the code was needed for ever after a dispute, and a suspect
     /// terminal could wait after its first reset.
-    pub fn protects_owner(&self, terminal: usize) -> bool {
-        self.level >= 15 && self.devices.get(terminal).is_none_or(|it| !it.was_disputed_at_old_level)
+    pub fn protects_owners(&self) -> bool {
+        self.level >= 15
     }
 
     fn has_pause(&self) -> bool {

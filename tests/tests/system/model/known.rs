@@ -67,6 +67,10 @@ fn copies_harm_no_owner() {
         &[Buy(0), Settle, StartCopy, Unattended, TypeCodeOnCopy, Watch, Wait(2), Unattended, Watch],
         &[Subscribe(365), Settle, BackUp, CLONE, Restore, Watch, Offline { minutes: 10 }, Watch, Move, Watch],
         &[Buy(0), Settle, Move, Watch, Reset, Settle, BackUp, Move, Restore, Watch],
+        &[StartAtLevel(14), Buy(0), CLONE, StopCopies, RaiseLevel, Wait(35), Reset],
+        &[StartAtLevel(14), Buy(0), CLONE, StopCopies, Wait(35), RaiseLevel, Reset],
+        &[StartAtLevel(14), Buy(0), StartCopy, Watch, RaiseLevel, Unattended, Watch],
+        &[StartAtLevel(14), Buy(0), Settle, StartCopy, Watch, RaiseLevel, Unattended, Watch, Wait(2), Watch],
     ];
     assert_laws_kept(sequences);
 }
@@ -84,6 +88,11 @@ fn requests_take_only_what_they_name() {
         &[Buy(30), Pause(V2, 60), VoidOrder(V2), Card(V1), Wait(35), Wait(35)],
         &[Subscribe(2), NEXT_PLAN, VoidOrder(V2), Card(V1)],
         &[Import(1), Card(V1), VoidOrder(V2), VoidOrder(V2)],
+        &[Buy(30), Card(V1), VoidOrder(V1)],
+        &[Buy(30), Card(V1), Renew(30), VoidOrder(V1)],
+        &[Buy(30), Renew(30), VoidOrder(V1)],
+        &[Buy(30), Pay { gap: 0, days: 30 }, Renew(30), VoidOrder(V1)],
+        &[Subscribe(30), Renew(30), Card(V2), VoidOrder(V1)],
         &[Buy(30), Credit(2), Wait(410), Wait(35), Pay { gap: 0, days: 30 }, VoidOrder(V2)],
         &[StartWithoutCatalog, Buy(0), Cancel(V2, 0), BuyByPlanName(30)],
         &[StartWithoutCatalog, Buy(30), IssueByPlanName, IssueByPlanName, ChangePlan(V2, 0), EditPlan],
@@ -117,6 +126,8 @@ fn a_void_finds_the_time_of_a_code_from_before_ledgers() {
         upgraded(&undone, &[Card(V1)]),
         upgraded(&undone, &[Pay { gap: 0, days: 30 }]),
         upgraded(&[Buy(30), Renew(30)], &[]),
+        upgraded(&[Buy(30), Renew(30)], &[VoidOrder(V1)]),
+        upgraded(&[Buy(30), Card(V1)], &[VoidOrder(V1)]),
         upgraded(&[Buy(30), Card(V1), Pause(V1, 10), Wait(12)], &[]),
     ]);
 }

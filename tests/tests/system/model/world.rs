@@ -217,11 +217,6 @@ impl World<'_> {
     fn raise_level(&mut self) -> Outcome {
         require(self.books.level < NEWEST_LEVEL, NO_HIGHER_LEVEL)?;
         self.books.level = self.books.next_level();
-        for (terminal, known) in &self.cluster.terminals {
-            if let Some(device) = self.books.devices.get_mut(*terminal) {
-                device.was_disputed_at_old_level |= known.disputed_until > 0;
-            }
-        }
         self.cluster.fleet.commit(&[LevelRaised { level: self.books.level }.into()]);
         self.use_level()
     }
