@@ -148,15 +148,18 @@ impl Activity {
         true
     }
 
-    /// Admits a session from the first network above the limit, up to twice that, while terminals elsewhere hold slots.
-    /// Otherwise copies that keep retrying would take every slot as soon as the owner's terminal is off.
-    pub(super) fn admit_above_limit(&mut self, new: Session, limit: SessionLimit) -> bool {
-        let is_first =
-            |session: &Session| self.first_network.is_some_and(|(_, it)| it.is_near(session.network));
+    /// Admits a session above the limit, up to twice that, while other terminals hold slots. It must have the token of the
+    /// recognized owner, or come from the first network. Otherwise copies that keep retrying would take every slot as
+    /// soon as the owner's terminal is off.
+    pub(super) fn admit_above_limit(&mut self, new: Session, limit: SessionLimit, owner_lease: u32) -> bool {
+        let is_owners = |session: &Session| {
+            owner_lease != 0 && session.lease == owner_lease
+                || self.first_network.is_some_and(|(_, it)| it.is_near(session.network))
+        };
         let of_app = || self.sessions.iter().filter(|known| known.app == new.app);
         let is_admitted = !new.is_exposed
-            && is_first(&new)
-            && !of_app().all(is_first)
+            && is_owners(&new)
+            && !of_app().all(is_owners)
             && of_app().count() < 2 * limit.per_app as usize;
         self.sessions.extend(is_admitted.then_some(new));
         is_admitted

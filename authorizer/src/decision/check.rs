@@ -102,7 +102,7 @@ impl Authorizer {
             || activity.confinement.get_or_insert_default().check(&claims, fingerprint, network, now)?;
         let is_proved = device.is_confined || claims.covers(network);
         activity.first_network = first.or(activity.first_network);
-        self.admit(&config, activity, session, standing.min_lease)?;
+        self.admit(&config, activity, session, standing.min_lease, device.owner_lease)?;
         if counts_network {
             activity.networks.record(network, seconds(now), &config);
         }
@@ -153,6 +153,7 @@ impl Authorizer {
         activity: &mut Activity,
         session: Session,
         min_lease: u32,
+        owner_lease: u32,
     ) -> Result<(), Refusal> {
         let limit = config.limits.sessions;
         if activity.admit(session, limit, min_lease) {
@@ -164,7 +165,7 @@ impl Authorizer {
             violations.sessions = violations.sessions.saturating_add(1);
         }
         self.counters.session_violations.fetch_add(1, Ordering::Relaxed);
-        if session.lease >= min_lease && activity.admit_above_limit(session, limit) {
+        if session.lease >= min_lease && activity.admit_above_limit(session, limit, owner_lease) {
             return Ok(());
         }
         enforce(limit.mode, Refusal::TooManySessions)

@@ -43,6 +43,8 @@ pub(super) struct Device {
     /// The listing in progress has not included this device yet.
     is_unlisted: bool,
     pub is_confined: bool,
+    pub is_disputed: bool,
+    pub owner_lease: u32,
     pub hardware_key: Option<Box<HardwareKey>>,
     pub activity: Option<Box<Activity>>,
 }
@@ -60,6 +62,8 @@ impl Default for Device {
             min_lease_to_continue: 0,
             is_unlisted: false,
             is_confined: false,
+            is_disputed: false,
+            owner_lease: 0,
             hardware_key: None,
             activity: None,
         }
@@ -149,6 +153,8 @@ impl DeviceTable {
                 (activity.networks, activity.confinement) = Default::default();
             }
             device.refusal = row.refusal;
+            device.is_disputed = row.disputed;
+            device.owner_lease = row.owner_lease;
             device.license = row.license.unwrap_or(device.license);
             device.plan = row.plan.and_then(|at| plans.get(at as usize).copied()).unwrap_or(NO_PLAN);
             (device.min_lease_to_open, device.min_lease_to_continue) =
@@ -196,6 +202,8 @@ impl DeviceTable {
                     min_lease_to_continue: device.min_lease_to_continue,
                     hardware_key: device.hardware_key.as_deref().copied(),
                     confined: device.is_confined,
+                    disputed: device.is_disputed,
+                    owner_lease: device.owner_lease,
                 }
             };
             let devices = shard.lock().iter().map(row).collect();

@@ -142,8 +142,8 @@ impl Authorizer {
     }
 
     /// Adds the sessions that were used in the window. If they do not fit, each report takes a new sample of whole
-    /// networks, and crowded networks get half of the space. The cluster uses the sessions to detect clones, so
-    /// hardware-bound devices are omitted.
+    /// networks, and crowded networks get half of the space. Disputed devices are in every sample. The cluster uses the
+    /// sessions to detect clones, so hardware-bound devices are omitted.
     fn sample_sessions(&self, crowds: &Crowds, since: u32, now: u32, into: &mut Vec<ReportedSession>) {
         let room = (SESSIONS_MAX - REFUSED_MAX) as u64;
         let [crowded, others] = crowds.totals;
@@ -151,8 +151,8 @@ impl Authorizer {
         let mut taken = HashMap::<Network, u32>::new();
         for shard in self.devices.shards() {
             let unbound = shard.iter().filter(|(_, device)| device.hardware_key.is_none());
-            for (device, activity) in
-                unbound.filter_map(|(id, device)| Some((*id, device.activity.as_ref()?)))
+            for (device, is_disputed, activity) in
+                unbound.filter_map(|(id, device)| Some((*id, device.is_disputed, device.activity.as_ref()?)))
             {
                 for session in activity.sessions.iter().filter(|it| it.used >= since && !it.is_exposed) {
                     let (all, room) = match crowds.is_crowded(session.network) {
@@ -160,19 +160,23 @@ impl Authorizer {
                         false => (others, room_for(crowded)),
                     };
                     if into.len() == SESSIONS_MAX
-                        || all > room && self.hasher.hash_one((session.network, now)) % all >= room
+                        || !is_disputed
+                            && all > room
+                            && self.hasher.hash_one((session.network, now)) % all >= room
                     {
                         continue;
                     }
                     let taken = taken.entry(session.network).or_default();
                     *taken += 1;
-                    into.extend((*taken <= SESSIONS_OF_NETWORK_MAX).then(|| ReportedSession {
-                        device,
-                        address: session.network.address(),
-                        lease: session.lease,
-                        age_seconds: now.saturating_sub(activity.since),
-                        renewed_seconds_ago: now.saturating_sub(session.renewed),
-                        refused: false,
+                    into.extend((is_disputed || *taken <= SESSIONS_OF_NETWORK_MAX).then(|| {
+                        ReportedSession {
+                            device,
+                            address: session.network.address(),
+                            lease: session.lease,
+                            age_seconds: now.saturating_sub(activity.since),
+                            renewed_seconds_ago: now.saturating_sub(session.renewed),
+                            refused: false,
+                        }
                     }));
                 }
             }

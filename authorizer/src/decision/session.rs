@@ -295,11 +295,13 @@ impl Authorizer {
             network,
         };
         let mut shard = self.devices.shard_of(&device);
+        let known = shard.entry(device).or_default();
         let admitted = self.admit(
             &config,
-            shard.entry(device).or_default().activity.get_or_insert_default(),
+            known.activity.get_or_insert_default(),
             session,
             standing.min_lease,
+            known.owner_lease,
         );
         if config.mode == AuthorizerMode::Enforce {
             // An owner whose copies hold all sessions can still show that it is at home.

@@ -81,3 +81,24 @@ fn a_report_lists_each_violation_once_and_reduces_addresses_to_networks() {
     let report = authorizer.take_report("a", world.now());
     assert!(report.violations.is_empty() && report.sessions.is_empty(), "{report:?}");
 }
+
+#[test]
+fn a_disputed_device_is_reported_although_its_network_has_too_many_sessions() {
+    let world = World::new();
+    let terminals = Vec::from_iter((1..=254).map(|number| world.terminal(number)));
+    let authorizer = world.authorizer(Config::default(), &Vec::from_iter(&terminals));
+    for terminal in terminals.iter().chain(&terminals) {
+        world.open(&authorizer, terminal).unwrap();
+    }
+    let with_omitted_session = || {
+        let sessions = authorizer.take_report("a", world.now()).sessions;
+        let reported = |device| sessions.iter().filter(|it| it.device == device).count();
+        Vec::from_iter(terminals.iter().filter(|it| reported(it.id) < 2))
+    };
+    let omitted = with_omitted_session();
+    assert!(!omitted.is_empty());
+    for terminal in &omitted {
+        world.change(&authorizer, nodes_api::DeviceAuthorization { disputed: true, ..terminal.row() });
+    }
+    assert!(with_omitted_session().iter().all(|it| omitted.iter().all(|disputed| disputed.id != it.id)));
+}

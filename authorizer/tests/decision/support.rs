@@ -45,6 +45,8 @@ impl Terminal {
         DeviceAuthorization {
             hardware_key: None,
             confined: false,
+            disputed: false,
+            owner_lease: 0,
             device: self.id,
             refusal: None,
             license: Some(self.license),

@@ -131,6 +131,12 @@ pub struct DeviceAuthorization {
     /// Its access tokens are valid only in the networks from which their session has proved the device key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub confined: bool,
+    /// Its owner is identified by where its terminals play, so every report must list its sessions.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub disputed: bool,
+    /// In a dispute, the `lctr` of the terminal at a home. Its sessions are admitted although copies hold all slots.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub owner_lease: u32,
 }
 
 fn is_zero(number: &u32) -> bool {

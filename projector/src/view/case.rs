@@ -1,6 +1,6 @@
 //! Read models for cases.
 
-use super::case_words::{OWNER_SPARED, STOPS_ALL, STOPS_OTHERS, effect, way_back, way_back_after_all};
+use super::case_words::{OWNER_SPARED, STOPS_ALL, effect, stops_others, way_back, way_back_after_all};
 use super::device::DeviceView;
 use super::scenario::{ObservationView, ScenarioFinding};
 use crate::apply::projector::Projector;
@@ -151,8 +151,11 @@ impl WorkingState {
         };
         let effect = if spares_owner { OWNER_SPARED } else { case.step.map_or("", effect) };
         let stops = |ask: &Ask| {
-            slot.filter(|slot| !ask.settled && self.open_clone(*slot) == Some(case.flag))?;
-            Some(if self.spares(&flag.subject, ask.kind) { STOPS_OTHERS } else { STOPS_ALL })
+            let slot = slot.filter(|slot| !ask.settled && self.open_clone(*slot) == Some(case.flag))?;
+            Some(match self.spares(&flag.subject, ask.kind) {
+                true => stops_others(self.claimants(slot).first().and_then(|it| it.location())),
+                false => STOPS_ALL.to_owned(),
+            })
         };
         Some(CaseView {
             case: CaseNumber::of(at),
@@ -182,7 +185,7 @@ impl WorkingState {
             asks: case
                 .ask
                 .as_ref()
-                .map(|ask| AskView { effect: stops(ask).unwrap_or_default().to_owned(), ..ask.into() }),
+                .map(|ask| AskView { effect: stops(ask).unwrap_or_default(), ..ask.into() }),
             decision: case.decided.as_ref().map(Into::into),
             confirmed: flag.confirmed.is_some(),
         })

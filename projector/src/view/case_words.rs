@@ -1,6 +1,7 @@
 //! Texts that describe a step's effect on the customer, and how to lift it. The reasons are in `events::case_notice`,
 //! because terminals show them too.
 
+use crate::apply::changes::TerminalLocation;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::LicenseId;
 use events::vocabulary::shared::{FlagKind, OperationKind};
@@ -22,13 +23,24 @@ pub(crate) const fn effect(step: OperationKind) -> &'static str {
 }
 
 /// The effect of a restriction that spares the owner's terminal.
-pub(crate) const OWNER_SPARED: &str =
-    "the owner's terminal keeps working, and only the other one with its identity is restricted";
+pub(crate) const OWNER_SPARED: &str = "the terminal that is taken to be the owner's keeps working, and only others with its identity are restricted";
 
 /// The effects of an approval for a cloned identity.
 pub(crate) const STOPS_ALL: &str = "an approval stops all terminals, including the customer's";
-pub(crate) const STOPS_OTHERS: &str = "an approval stops all terminals except the one that was recognized as the customer's. If the caller has \
-     another one, run `muster device confirm-owner` instead";
+
+pub(crate) fn stops_others(spared: Option<TerminalLocation>) -> String {
+    let spared = spared.map_or("the first one".to_owned(), |TerminalLocation { epoch, at_home, .. }| {
+        let location = match at_home {
+            Some(true) => "which is at a home",
+            Some(false) => "which is at no home",
+            None => "whose location is unknown",
+        };
+        format!("that of epoch {epoch}, {location}")
+    });
+    format!(
+        "an approval stops all terminals except {spared}. If the customer has another one, run `muster device confirm-owner` instead"
+    )
+}
 
 /// How the owner of a cloned identity regains service while the copies stay restricted.
 const BY_CODE: &str = "ask the customer to enter the activation code at the terminal. This restores service to that terminal, but not \

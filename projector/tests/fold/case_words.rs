@@ -52,7 +52,7 @@ fn the_owner_of_a_cloned_terminal_is_told_to_type_the_code_and_nothing_more_afte
     assert_eq!(standing(&world, &honest), Legitimacy::Legitimate);
     let case = the_case(&world, &honest);
     assert_eq!((case.standing, case.way_back.as_str()), (CaseStatus::InForce, ""));
-    assert!(case.effect.contains("only the other one"), "{case:?}");
+    assert!(case.effect.contains("only others"), "{case:?}");
 }
 
 #[test]

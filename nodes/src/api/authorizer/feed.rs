@@ -206,6 +206,8 @@ impl<'a> PageBuilder<'a> {
             min_lease_to_continue: authorization.min_lease_to_continue,
             hardware_key: device.bound_key(),
             confined: authorization.confined,
+            disputed: authorization.disputed,
+            owner_lease: authorization.owner_lease,
         });
     }
 }

@@ -60,23 +60,27 @@ pub(in crate::api) async fn report(
     let select = move || {
         let (entries, addresses) = usage_entries(&projector, &keyring, &report);
         let mut devices = BTreeSet::from_iter(entries.iter().map(|entry| entry.device));
-        projector.read(|projector| {
+        let sightings = projector.read(|projector| {
             let is_contested = |device: &DeviceId| {
                 projector
                     .slot_of(device)
                     .and_then(|slot| projector.device(slot))
                     .is_some_and(|it| it.is_contested())
             };
-            devices.extend(addresses.iter().map(|seen| seen.device).filter(is_contested));
+            let contested = Vec::from_iter(addresses.iter().map(|seen| seen.device).filter(is_contested));
+            devices.extend(&contested);
+            contested.len()
         });
-        (facts_of(&devices, &report, &keyring, &databases), entries, addresses)
+        (facts_of(&devices, &report, &keyring, &databases), entries, addresses, sightings)
     };
-    let (facts, mut entries, mut addresses) = match large {
+    let (facts, mut entries, mut addresses, sightings) = match large {
         Some(place) => place.work(select).await?,
         None => select(),
     };
     let (now, has_rules) = state
         .read(|projector| (projector.stamp(), projector.scenarios().is_some_and(|set| set.needs_level_12())));
+    // Sightings come first in the list and in the budget, because an owner's service may depend on them.
+    let sightings = state.usage_budgets.take(&caller.name, &instance, sightings, now);
     let reported = entries.len();
     let mut excess = entries.split_off(state.usage_budgets.take(&caller.name, &instance, reported, now));
     let devices = state.read(|projector| {
@@ -88,7 +92,8 @@ pub(in crate::api) async fn report(
     let receipt =
         UsageReceipt { logged: count(entries.len()), dropped: count(reported - entries.len()), has_rules };
     // An address that does not fit is selected again from a later report.
-    addresses.truncate(state.usage_budgets.take_spare(&caller.name, &instance, addresses.len(), now));
+    let spare = state.usage_budgets.take_spare(&caller.name, &instance, addresses.len() - sightings, now);
+    addresses.truncate(USAGE_ENTRIES_MAX.min(sightings + spare));
     let mut dropped = receipt.dropped;
     let mut events = Vec::<Event>::new();
     let has_facts = state.read(|projector| projector.has_level(features::BUSINESS_RULES));

@@ -163,6 +163,7 @@ fn open_case(forms: &Forms, device: DeviceId, case: &CaseView) -> Markup {
             p { strong { (case.reason) } }
             @if !case.effect.is_empty() { p { (sentence(&case.effect)) " " (ends(case.until)) } }
             @if let Some(ask) = ask { p { "Approval needed: " strong { (words(ask.kind.as_str())) } ". The request expires at " (time(ask.until)) "." } }
+            @if let Some(ask) = ask.filter(|ask| !ask.effect.is_empty()) { p { strong { (sentence(&ask.effect)) } } }
             @if !case.way_back.is_empty() && !is_copied { p { "To restore service: " (prose(&case.way_back)) "." } }
             @if let Some(decision) = &case.decision { p { (decided(decision)) } }
             @if (ask.is_some() || case.decision.is_none()) && forms.may(right) {

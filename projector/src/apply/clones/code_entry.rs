@@ -53,10 +53,13 @@ impl Step<'_> {
                 self.decide(slot, Basis::CodeElsewhere);
             }
         }
+        // Entries in one batch have the same time, but one of them must be the latest.
+        let latest = self.state.claimants(slot).iter().map(|it| it.evidence.code_entered_at).max();
+        let code_entered_at = now.max(latest.unwrap_or_default().plus_millis(1));
         if let Some(evidence) = self.state.evidence_mut(slot, position) {
             // It may have been taken home since it was located.
             *evidence =
-                Evidence { code_entered_at: now, was_at_home: evidence.was_at_home, ..Evidence::since(now) };
+                Evidence { code_entered_at, was_at_home: evidence.was_at_home, ..Evidence::since(now) };
         }
         false
     }

@@ -15,7 +15,7 @@ use crate::state::networks::Network;
 use crate::state::service_addresses::{AddressUpdate, ServiceAddresses};
 use crate::state::session::{EpochState, Link};
 use events::ids::{AddressDigest, Slot};
-use events::time::{HOUR_MILLIS, Timestamp};
+use events::time::{HOUR_MILLIS, MINUTE_MILLIS, Timestamp};
 use events::vocabulary::authorizer::AddressSeen;
 use std::borrow::Cow;
 
@@ -122,17 +122,32 @@ impl WorkingState {
 
     /// The terminal that this session locates, if that is news.
     pub(crate) fn located_by(&self, slot: Slot, seen: &AddressSeen) -> Option<HolderPosition> {
-        if !self.locates_terminals() || !self.is_contested(slot) && !self.awaits_code_location(slot) {
+        if !self.locates_terminals() || !self.needs_locations(slot) {
             return None;
         }
         let owns_token = |it: &Claimant<'_>| it.own_grants().any(|link| link.lease == seen.lease);
-        let terminal = self.claimants(slot).into_iter().find(owns_token)?;
         let network = seen.address.as_bytes();
+        let Some(terminal) = self.claimants(slot).into_iter().find(owns_token) else {
+            let is_news = self.is_home(slot, network)
+                && self.since_unknown_use_of_home(slot).is_some_and(|millis| millis >= MINUTE_MILLIS);
+            return is_news.then_some(HolderPosition::Unknown);
+        };
         let is_news = terminal.evidence.sighting.is_none_or(|it| {
             !it.is_home
                 && (self.is_home(slot, network) || !it.is_owners && self.is_owners_network(slot, network))
         });
         (is_news || self.owners_move(slot, terminal.place, network).is_some()).then_some(terminal.place)
+    }
+
+    /// `None` if a known terminal is at a home, or if homes no longer matter.
+    fn since_unknown_use_of_home(&self, slot: Slot) -> Option<u64> {
+        (self.follows_evidence(slot) && self.active_at_home(slot) == 0)
+            .then(|| self.stamp.millis_since(self.course(slot).home_used_at))
+    }
+
+    /// Many copies can push the owner's session out, and use up the re-keys. The owner then depends on its earlier token.
+    pub(super) fn may_have_untracked_owner(&self, slot: Slot) -> bool {
+        self.since_unknown_use_of_home(slot).is_some_and(|millis| millis < 3 * MINUTE_MILLIS)
     }
 
     /// Follows the terminal that a home has identified, so that it is recognized after a reset and in the next dispute.
@@ -157,10 +172,13 @@ impl WorkingState {
         slot.iter().flat_map(|slot| self.claimants(*slot)).filter_map(|it| it.location()).collect()
     }
 
-    fn awaits_code_location(&self, slot: Slot) -> bool {
-        self.records
-            .get(slot)
-            .is_some_and(|it| it.incidents.contest.evidence.code_entered_at > Timestamp::ZERO)
+    /// Whether a decision may depend on where the device's terminals play.
+    pub(crate) fn needs_locations(&self, slot: Slot) -> bool {
+        self.has_level(features::HOME_NETWORKS) && self.is_contested(slot)
+            || self
+                .records
+                .get(slot)
+                .is_some_and(|it| it.incidents.contest.evidence.code_entered_at > Timestamp::ZERO)
     }
 }
 
@@ -235,8 +253,19 @@ impl Step<'_> {
         }
     }
 
-    /// Records where a terminal has used its own token.
+    /// Records where a terminal has used its own token, or that an unknown one plays at a home.
     pub(crate) fn locate(&mut self, slot: Slot, position: HolderPosition, seen: &AddressSeen) {
+        if position == HolderPosition::Unknown {
+            let now = self.now;
+            self.change_course(slot, |course| course.home_used_at = now);
+            // It may be waiting for a re-key.
+            self.state
+                .records
+                .get_mut(slot)
+                .into_iter()
+                .for_each(|it| it.incidents.rekeyed_at = Timestamp::ZERO);
+            return;
+        }
         let network = *seen.address.as_bytes();
         let facts = self.networks.get(&seen.address).copied().unwrap_or_default();
         if let Some(update) = self.state.owners_move(slot, position, &network) {

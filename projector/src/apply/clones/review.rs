@@ -56,7 +56,7 @@ impl WorkingState {
         self.claimants(slot).into_iter().filter(|it| self.is_active(it)).collect()
     }
 
-    fn active_at_home(&self, slot: Slot) -> usize {
+    pub(super) fn active_at_home(&self, slot: Slot) -> usize {
         self.active_terminals(slot).iter().filter(|it| it.evidence.location() == Location::Home).count()
     }
 
@@ -72,7 +72,9 @@ impl WorkingState {
             Ownership::Disputed(Stage::Inconclusive) => self.restricting_escalation(slot).is_some(),
             Ownership::Disputed(Stage::Open) => self.challenge_at(slot).is_none() && asks_person(),
             Ownership::Decided(_) => {
-                self.is_provisional(slot) && self.active_at_home(slot) > 1 && asks_person()
+                let at_home =
+                    self.active_terminals(slot).into_iter().filter(|it| it.evidence.is_seen_at_home());
+                self.is_provisional(slot) && at_home.count() > 1 && asks_person()
             }
             Ownership::Sole | Ownership::Suspected => false,
         }
@@ -165,18 +167,20 @@ impl WorkingState {
         let ownership = self.ownership(slot);
         let basis = if let Ownership::Decided(basis) = ownership { Some(basis) } else { None };
         let mut terminals = self.claimants(slot);
-        // The winner of a challenge stays first. A terminal that was reset leaves a silent record at its home.
+        // The winner of a challenge stays first. A terminal that was reset leaves a silent record at its home. One
+        // that has left its home may be a copy that has taken over the owner's session.
         if !matches!(basis, Some(Basis::Challenge | Basis::Likely)) {
             let silence = 2 * u64::from(self.heartbeat_millis);
             terminals.sort_by_key(|it| {
-                (!self.is_active(it), self.stamp.millis_since(it.row.last_heard) > silence)
+                let is_silent = self.stamp.millis_since(it.row.last_heard) > silence;
+                (!self.is_active(it), is_silent, it.evidence.sighting.is_some_and(|it| !it.is_home))
             });
         }
         let situation = Situation {
             basis,
             roams: self.roams(slot),
             is_tied: ownership != Ownership::Disputed(Stage::Open),
-            is_overdue: self.course(slot).is_overdue,
+            is_overdue: self.course(slot).is_overdue && !self.may_have_untracked_owner(slot),
         };
         let evidence = Vec::from_iter(terminals.iter().map(|it| *it.evidence));
         (terminals.iter().map(|it| it.place).collect(), rule(&evidence, situation))
@@ -189,7 +193,8 @@ impl Step<'_> {
         if !self.state.has_level(features::HOME_NETWORKS) {
             return;
         }
-        self.change_course(slot, |course| *course = Course { began, ..Course::NONE });
+        self.change_course(slot, |course| *course = Course { began, home_used_at: began, ..Course::NONE });
+        self.device_changed(slot);
         let others = self.state.claimants(slot).into_iter().map(|it| it.place);
         for position in Vec::from_iter(others) {
             self.state.evidence_mut(slot, position).into_iter().for_each(|it| *it = Evidence::since(began));
@@ -381,6 +386,7 @@ impl Step<'_> {
     /// Forgets what is known about the terminal in the device's row.
     pub(crate) fn reset_evidence(&mut self, slot: Slot, since: Timestamp) {
         if self.state.has_level(features::HOME_NETWORKS) {
+            self.device_changed(slot);
             self.state
                 .evidence_mut(slot, HolderPosition::Primary)
                 .into_iter()
@@ -448,7 +454,7 @@ impl Step<'_> {
             .any(|it| it.evidence.was_at_home && !it.evidence.is_seen_at_home());
         let others_are_ready = self.now >= contest.course.floor_due
             || !may_miss_owner && contest.holders.iter().all(|it| is_bound(it) || it.held.lease >= awaited);
-        if record.held.lease >= awaited && others_are_ready {
+        if record.held.lease >= awaited && others_are_ready && !self.state.may_have_untracked_owner(slot) {
             self.change_floor(slot, |floor| {
                 (floor.to_open, floor.to_continue, floor.awaited) = (awaited, awaited, 0)
             });

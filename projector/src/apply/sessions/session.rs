@@ -279,6 +279,9 @@ impl Step<'_> {
         if is_other_terminal && self.state.is_contested(slot) {
             self.reset_evidence(slot, self.state.course(slot).began);
         }
+        if terminal.is_primary && self.state.needs_locations(slot) {
+            self.device_changed(slot);
+        }
         self.lease_arrived(terminal, lease);
         self.keep_other_starts(terminal, others);
         if is_same_boot {

@@ -77,6 +77,8 @@ pub(crate) struct Course {
     pub is_enforced_by_person: bool,
     /// The lease floor waits for the new tokens of secondary terminals until this time.
     pub floor_due: Timestamp,
+    /// When a terminal last played at a home without a token of its own, while none was known to be there.
+    pub home_used_at: Timestamp,
 }
 
 impl Course {
@@ -86,5 +88,6 @@ impl Course {
         is_overdue: false,
         is_enforced_by_person: false,
         floor_due: Timestamp::ZERO,
+        home_used_at: Timestamp::ZERO,
     };
 }

@@ -2,6 +2,7 @@
 
 use super::DeviceView;
 use crate::apply::projector::Projector;
+use crate::state::holder::Location;
 use crate::state::usage::AuthorizerKeyNumbers;
 use crate::view::explanation::UsageView;
 use events::ids::LicenseId;
@@ -21,6 +22,10 @@ pub struct Authorization<'a> {
     pub min_lease_to_continue: u32,
     /// Its access tokens are valid only in the networks from which their session has proved the device key.
     pub confined: bool,
+    /// Its owner is identified by where its terminals play, so every report must list its sessions.
+    pub disputed: bool,
+    /// In a dispute, the lease counter of the terminal at a home; otherwise zero.
+    pub owner_lease: u32,
 }
 
 impl<'a> DeviceView<'a> {
@@ -29,12 +34,15 @@ impl<'a> DeviceView<'a> {
         let license = self.state.license_at(self.slot);
         let plan = license.and_then(|license| self.state.plan_of(license));
         let floor = license.map(|license| license.floor).unwrap_or_default();
+        let is_at_home = self.record.incidents.contest.evidence.location() == Location::Home;
         Authorization {
             refusal: self.service().reason,
             license: self.license().zip(plan),
             min_lease_to_open: floor.to_open,
             min_lease_to_continue: floor.to_continue,
             confined: self.state.is_confined(self.slot),
+            disputed: self.state.needs_locations(self.slot),
+            owner_lease: if is_at_home { self.record.held.lease } else { 0 },
         }
     }
 

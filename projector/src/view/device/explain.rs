@@ -127,7 +127,7 @@ impl DeviceView<'_> {
             sentence += "; it is confined, so its access tokens are valid only in their own networks";
         }
         if self.state.ownership(self.slot) == Ownership::Decided(Basis::Home) {
-            sentence += "; several terminals use its identity, and the one at its home network is taken to be the owner's";
+            sentence += "; several terminals use its identity, and the one that has played at its home network is taken to be the owner's";
         }
         if self.state.escalations_of(&subject).any(|(key, it)| self.state.is_referred(key, it)) {
             next_step.get_or_insert_with(|| self.by_support());

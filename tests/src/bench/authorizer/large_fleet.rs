@@ -99,6 +99,8 @@ fn synthetic(number: u32) -> Licensee {
 fn write_cache(dir: &Path, issuer: &Issuer, fleet: &[Licensee]) -> Result<u64> {
     let row = |licensee: &Licensee| DeviceAuthorization {
         confined: false,
+        disputed: false,
+        owner_lease: 0,
         hardware_key: None,
         device: licensee.device,
         refusal: None,

@@ -4,7 +4,7 @@ use events::ids::LicenseId;
 use events::license::ActivationCode;
 use events::time::DAY_MILLIS;
 use events::vocabulary::billing::End;
-use events::vocabulary::{LicenseCreated, LicenseReissued, OwnerConfirmed, PlanDefined};
+use events::vocabulary::{LicenseCreated, LicenseReissued, OwnerConfirmed, PlanDefined, StepApproved};
 use projector::view::{FlagSubject, HolderView};
 use projector::{CaseStatus, CaseView, DeviceView};
 use simulation::{Chance, DrivenFleet, Identity, Rules};
@@ -210,6 +210,11 @@ impl Household {
         let (device, epoch) = (self.fleet.device(OWNER), self.fleet.epoch(terminal));
         self.fleet
             .commit(&[OwnerConfirmed { device, epoch, by: "support".into(), reason: "call".into() }.into()]);
+    }
+
+    pub fn approve(&mut self) {
+        let [approver, by, reason] = ["analyst"; 3].map(str::to_owned);
+        self.fleet.commit(&[StepApproved { case: 0, approver, by, reason }.into()]);
     }
 
     pub fn pass(&mut self, seconds: u64) {

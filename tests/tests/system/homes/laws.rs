@@ -57,7 +57,7 @@ fn a_second_copy_of_the_recognized_owner_does_not_take_its_place() {
 fn a_copy_that_passes_for_a_moved_owner_protects_no_other_once_the_owner_returns() {
     let (mut home, first) = with_refused_copy();
     home.switch_off(OWNER);
-    home.start_copy(ABROAD);
+    let second = home.start_copy(ABROAD);
     home.pass(HOUR);
     home.switch_on(first, ABROAD);
     home.pass(5 * MINUTE);
@@ -66,6 +66,47 @@ fn a_copy_that_passes_for_a_moved_owner_protects_no_other_once_the_owner_returns
     home.pass(REFUSED_WITHIN + MINUTE);
     home.watch(10 * MINUTE, &[OWNER], &[first]);
     assert!(home.asks_a_person(), "{}", home.history());
+
+    home.approve();
+    home.until_served(second, false, 7 * MINUTE);
+    home.watch(5 * MINUTE, &[OWNER], &[first, second]);
+    assert_eq!(home.players[OWNER].prompted_seconds, 0);
+}
+
+#[test]
+fn a_recognized_owner_gets_a_session_although_copies_hold_all_slots() {
+    let mut home = Household::settled(WithCode);
+    let copies = [ABROAD, ABROAD + 20].map(|network| home.start_copy(network));
+    home.pass(10 * MINUTE);
+    home.switch_off(OWNER);
+    home.standby(HOUR);
+    // After a restart, each copy plays until it is located again.
+    home.switch_on(copies[0], ABROAD);
+    home.switch_on(copies[1], ABROAD + 20);
+    home.watch(4, &copies, &[]);
+    home.switch_on(OWNER, HOME);
+    home.watch(5 * MINUTE, &[OWNER], &[]);
+}
+
+#[test]
+fn a_dozen_copies_with_the_code_take_nothing_from_a_home() {
+    let mut home = Household::settled(WithCode);
+    let copies = Vec::from_iter((0..12).map(|_| home.copy()));
+    home.switch_on(OWNER, HOME);
+    copies.iter().zip(ABROAD..).for_each(|(copy, network)| home.switch_on(*copy, network));
+    for _ in 0..20 {
+        home.pass(MINUTE);
+        for &copy in &copies {
+            if home.fleet.asks_for_code(copy) {
+                home.fleet.type_code(copy);
+            }
+        }
+    }
+    home.assert_owner_lost_nothing();
+
+    home.live(1);
+    home.pass(5 * MINUTE);
+    home.assert_owner_lost_nothing();
 }
 
 #[test]

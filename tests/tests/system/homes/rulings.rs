@@ -2,7 +2,7 @@
 
 use super::household::Customer::{WithCode, WithoutCode};
 use super::household::{ABROAD, HOME, HOUR, Household, MINUTE, OWNER, address};
-use events::vocabulary::{CustomerSet, LevelRaised, StepApproved};
+use events::vocabulary::{CustomerSet, LevelRaised};
 use testbed::simulated::network_digest;
 
 /// Two heartbeats prove the clone, a report locates both, and a further heartbeat delivers the owner's new token.
@@ -40,6 +40,7 @@ fn a_copy_that_stays_is_refused_with_nobody_at_the_console() {
         home.watch(20 * MINUTE, &[OWNER], &[copy]);
         home.assert_owner_noticed_nothing();
         assert!(!home.asks_a_person());
+        assert!(home.device(|device| device.authorization().disputed));
 
         let screen = home.fleet.screen(copy).unwrap();
         assert_eq!(
@@ -143,8 +144,7 @@ fn an_approval_stops_the_terminal_that_only_entered_the_code() {
     let (mut home, copy) = with_refused_copy();
     home.fleet.type_code(copy);
     home.pass(5 * MINUTE);
-    let [approver, by, reason] = ["analyst"; 3].map(str::to_owned);
-    home.fleet.commit(&[StepApproved { case: 0, approver, by, reason }.into()]);
+    home.approve();
     home.until_served(copy, false, 7 * MINUTE);
     home.watch(5 * MINUTE, &[OWNER], &[copy]);
     home.assert_owner_noticed_nothing();
