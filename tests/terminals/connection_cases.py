@@ -148,6 +148,23 @@ def case_forgetful_nat():
     report_time("a code on a dead connection", terminal.enter_code(), 30)
 
 
+def case_new_address():
+    Cluster().start_site()
+    terminal = Terminal()
+    terminal.activate()
+    terminal.start_local_proxy()
+    old = terminal.wire.address
+
+    def connections_to_the_site():
+        return shell(f"ss -Htn state established src {old} dport = 8080", terminal.wire.enter)
+
+    terminal.wire.remove_address()
+    throughout(3, "a connection waits for its address to return", connections_to_the_site)
+    terminal.wire.add_address(old.removesuffix("2") + "3")
+    until("the proxy drops the dead connection", lambda: not connections_to_the_site(), 10)
+    report_time("playing from the new address", until("it plays", terminal.is_served), 2)
+
+
 def case_silent_cluster():
     """Nobody could log in again, so a terminal must keep its connection."""
     cluster, terminal = Cluster("--heartbeat-ms 3000" if QUICK else ""), Terminal()

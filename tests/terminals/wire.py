@@ -26,7 +26,7 @@ def tun(name: str) -> int:
 
 class Wire:
     def __init__(self, number: int) -> None:
-        self.address = f"198.18.{number}.2"
+        self.link = f"terminal{number}"
         self.round_trip = 0.0
         self.open_ports: set[int] | None = None
         self.bytes = 0
@@ -36,11 +36,22 @@ class Wire:
         holder = subprocess.Popen(["unshare", "--net", "sh", "-c", "echo; exec sleep infinity"], stdout=subprocess.PIPE)
         assert holder.stdout and holder.stdout.readline()
         self.enter = ["nsenter", "--net", "--target", str(holder.pid)]
-        self.inner, self.outer = tun("uplink"), tun(f"terminal{number}")
-        shell(f"ip link set uplink netns {holder.pid}; ip link set terminal{number} up; ip route add {self.address} dev terminal{number}")
-        shell(f"ip link set lo up; ip link set uplink up; ip address add {self.address} dev uplink", self.enter)
-        self.set_route(True)
+        self.inner, self.outer = tun("uplink"), tun(self.link)
+        shell(f"ip link set uplink netns {holder.pid}; ip link set {self.link} up")
+        shell("ip link set lo up; ip link set uplink up", self.enter)
+        self.add_address(f"198.18.{number}.2")
         threading.Thread(target=self.forward, daemon=True).start()
+
+    def add_address(self, address: str) -> None:
+        self.address = address
+        shell(f"ip route add {address} dev {self.link}")
+        shell(f"ip address add {address} dev uplink", self.enter)
+        self.set_route(True)
+
+    def remove_address(self) -> None:
+        """The default route goes with it."""
+        shell(f"ip address del {self.address}/32 dev uplink", self.enter)
+        shell(f"ip route del {self.address}")
 
     def set_route(self, exists: bool) -> None:
         shell(f"ip route {'add' if exists else 'del'} default dev uplink", self.enter)

@@ -203,21 +203,23 @@ impl Pool {
             self.clock.set(now, false);
             result = http.connect(origin, options).await;
         }
-        let Transport { stream, proxy } = result.map_err(|error| match error.is_about_certificate() {
-            true => Problem::bad_gateway("invalid_certificate", format!("{origin}: {error}")),
-            false => unreachable(origin, error),
-        })?;
+        let Transport { stream, proxy, route } =
+            result.map_err(|error| match error.is_about_certificate() {
+                true => Problem::bad_gateway("invalid_certificate", format!("{origin}: {error}")),
+                false => unreachable(origin, error),
+            })?;
         let handshake = http1::Builder::new()
             .max_buf_size(BUFFER_BYTES)
             .title_case_headers(true)
             .handshake(TokioIo::new(stream));
         let (sender, driver) = handshake.await.map_err(|error| unreachable(origin, error))?;
-        // A connection rarely survives standby, and the player would wait for it to time out.
+        // A connection rarely survives standby, and never a new address. The player would wait for it to time out.
         tokio::spawn(async move {
             let standby = StandbyDetector::start();
             tokio::select! {
                 _ = driver.with_upgrades() => {}
                 () = standby.woken() => {}
+                () = route.replaced() => {}
             }
         });
         Ok(Connection { origin: origin.to_owned(), sender, proxy })

@@ -264,7 +264,7 @@ impl Response {
 }
 
 async fn exchange(transport: Transport, uri: &Uri, request: Builder, body: Bytes) -> Result<Sent, HttpError> {
-    let Transport { stream, proxy } = transport;
+    let Transport { stream, proxy, .. } = transport;
     let (mut sender, connection) = within(http1::handshake(TokioIo::new(stream))).await?.map_err(broke)?;
     let connection = Connection(tokio::spawn(async move {
         if let Err(error) = connection.await {

@@ -1,7 +1,7 @@
 //! Opens a connection to a server: directly or through the proxy, and with TLS if the URL requires it.
 
 use super::{Endpoint, HttpClient, HttpError, place_of, within};
-use crate::net::{DialError, Dialed, Dialer, Proxy, Reach, Stream};
+use crate::net::{DialError, Dialed, Dialer, Proxy, Reach, Route, Stream};
 use std::io;
 use std::time::Duration;
 use tokio::net::TcpStream;
@@ -18,6 +18,7 @@ pub(crate) struct Transport {
     pub stream: Box<dyn Stream>,
     /// The proxy that reads the requests, if they do not go straight to the server.
     pub proxy: Option<Proxy>,
+    pub route: Route,
 }
 
 impl HttpClient {
@@ -50,10 +51,14 @@ impl HttpClient {
         if let Err(error) = set_options(&stream) {
             tracing::debug!(%error, "cannot set socket options");
         }
+        let route = Route::of(&stream).map_err(HttpError::Connect)?;
         let Some(name) = place.tls.clone() else {
-            return Ok((Transport { stream: Box::new(stream), proxy: proxy.filter(|_| !tunnels) }, reached));
+            return Ok((
+                Transport { stream: Box::new(stream), proxy: proxy.filter(|_| !tunnels), route },
+                reached,
+            ));
         };
         let stream = within(self.connector()?.connect(name, stream)).await?.map_err(HttpError::Connect)?;
-        Ok((Transport { stream: Box::new(stream), proxy: None }, reached))
+        Ok((Transport { stream: Box::new(stream), proxy: None, route }, reached))
     }
 }
