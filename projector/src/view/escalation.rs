@@ -178,6 +178,12 @@ impl WorkingState {
             }
             Phase::Running => format!("under `{kind}`{time}"),
             Phase::Asking if self.is_referred(key, escalation) => {
+                if self.spares(&key.0, rung.kind) {
+                    return format!(
+                        "a second terminal keeps playing, so `{kind}` is waiting for approval; `muster device \
+                         confirm-owner` chooses the terminal that it spares"
+                    );
+                }
                 let cause = match self.slot_of_subject(&key.0).is_none_or(|slot| self.lacks_code(slot)) {
                     true => "the customer has no activation code",
                     false => "nothing proves which terminal is the owner's",

@@ -155,7 +155,9 @@ impl SessionSurvey {
         }
         let due = |kind, elsewhere| {
             let entry = UsageEntry { device, kind, amount: 1, lease, address, elsewhere };
-            state.is_signal_due(slot, &entry, window_seconds).then_some(entry)
+            let is_urgent =
+                kind == UsageKind::OutdatedToken && state.is_locked_out_at_home(slot, lease, address);
+            (is_urgent || state.is_signal_due(slot, &entry, window_seconds)).then_some(entry)
         };
         if state.is_outdated_token(slot, session) {
             self.outdated.extend(due(UsageKind::OutdatedToken, elsewhere));

@@ -8,7 +8,7 @@ use crate::features;
 use crate::rules::signal::{Detail, SharingReason, Signal, SignalKind};
 use crate::state::networks::Network;
 use crate::state::usage::UsageRecord;
-use events::ids::Slot;
+use events::ids::{AddressDigest, Slot};
 use events::limits::{USAGE_ENTRIES_MAX, USAGE_WINDOW_SECONDS_MAX};
 use events::time::{MINUTE_MILLIS, Timestamp};
 use events::vocabulary::UsageReported;
@@ -34,6 +34,13 @@ impl WorkingState {
         known.find(|usage| usage.kind == entry.kind).is_none_or(|usage| {
             self.stamp.millis_since(usage.signalled_at) >= signal_gap(entry, window_seconds)
         })
+    }
+
+    /// Whether a token that has lost no decision is refused at a home. The terminal that sends the heartbeats, and whose
+    /// token has superseded this one, may be a copy.
+    pub(crate) fn is_locked_out_at_home(&self, slot: Slot, lease: u32, address: AddressDigest) -> bool {
+        self.license_at(slot).is_some_and(|it| (it.floor.to_continue..it.floor.to_open).contains(&lease))
+            && self.is_home(slot, address.as_bytes())
     }
 
     /// The latest lease that the device is known to hold, and when it was granted, provided that only one terminal uses
@@ -69,6 +76,11 @@ impl Step<'_> {
         // The owner must not be blamed if copies use a token that is now rejected.
         if entry.kind != UsageKind::OutdatedToken && entry.lease < floor.to_continue {
             return;
+        }
+        if entry.kind == UsageKind::OutdatedToken
+            && self.state.is_locked_out_at_home(slot, entry.lease, entry.address)
+        {
+            return self.change_floor(slot, |floor| floor.to_open = entry.lease);
         }
         let is_at_home = self.state.is_home(slot, entry.address.as_bytes());
         let may_be_copy = self.state.has_home(slot) && !is_at_home;

@@ -29,7 +29,9 @@ impl DeviceView<'_> {
                  0.2.0: restart the terminal",
             );
         }
-        if self.is_silent() && self.ban().is_none() {
+        // A terminal that was reset during a dispute leaves a silent record.
+        let has_successor = || self.holders().iter().any(|it| it.last_heard > self.last_heard());
+        if self.is_silent() && self.ban().is_none() && !has_successor() {
             let silent =
                 format!("legitimate, but silent: no message was received since {}", self.last_heard());
             return match self.record.directives.iter().any(|open| open.view.kind == OperationKind::Reinstate)

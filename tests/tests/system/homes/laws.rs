@@ -89,6 +89,23 @@ fn a_recognized_owner_gets_a_session_although_copies_hold_all_slots() {
 }
 
 #[test]
+fn an_owner_at_home_keeps_its_older_token_while_a_copy_sends_the_heartbeats() {
+    let mut home = Household::settled(WithCode);
+    let [online, offline] = [(); 2].map(|()| home.copy());
+    // The owner's agent cannot get a session, as when copies have used up the re-keys.
+    home.switch_off(OWNER);
+    home.players[OWNER].is_modified = true;
+    home.switch_on(online, ABROAD);
+    home.standby(10 * HOUR);
+    home.pass(2 * MINUTE);
+    (home.players[offline].network, home.players[offline].is_playing) = (ABROAD + 20, true);
+    home.pass(MINUTE);
+    home.players[OWNER].is_playing = true;
+    home.until_served(OWNER, true, MINUTE);
+    home.watch(25 * MINUTE, &[OWNER], &[]);
+}
+
+#[test]
 fn a_dozen_copies_with_the_code_take_nothing_from_a_home() {
     let mut home = Household::settled(WithCode);
     let copies = Vec::from_iter((0..12).map(|_| home.copy()));
