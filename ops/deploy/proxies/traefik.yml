@@ -24,6 +24,11 @@ http:
       rule: PathRegexp(`(?i)^/sports/live($|[/;])`) && !PathRegexp(`(?i)%2f|%5c|\x5c|;.*/|/\.\.;`)
       middlewares: [require-sports, next-relay]
       service: relay
+    # For an API whose route in authorizer.toml has a `capacity`:
+    # api:
+    #   rule: PathRegexp(`(?i)^/api($|[/;])`) && !PathRegexp(`(?i)%2f|%5c|\x5c|;.*/|/\.\.;`)
+    #   middlewares: [next-relay]
+    #   service: relay
     site:
       rule: PathPrefix(`/`) && !PathRegexp(`(?i)%2f|%5c|\x5c|;.*/|/\.\.;`)
       priority: 1
@@ -34,15 +39,18 @@ http:
     # The expression removes every matching header of the client, and then copies those of the authorizer.
     # It includes Muster_Device and Muster.Device, which CGI-style services read as Muster-Device.
     # With `?cookies`, an authorizer of 0.4.0 or later returns the client's cookies without the token.
+    # The check gets no other header of the client, because X-Original-URI would choose the path that the limits see.
     muster:
       forwardAuth:
         address: http://127.0.0.1:7600/check?cookies
+        authRequestHeaders: [Muster-Token, Authorization, Cookie]
         authResponseHeadersRegex: (?i)^(Muster[^a-z0-9]|Cookie$)
         trustForwardHeader: false
         maxResponseBodySize: 4096
     muster-sports:
       forwardAuth:
         address: http://127.0.0.1:7600/check/sports?cookies
+        authRequestHeaders: [Muster-Token, Authorization, Cookie]
         authResponseHeadersRegex: (?i)^(Muster[^a-z0-9]|Cookie$)
         trustForwardHeader: false
         maxResponseBodySize: 4096
@@ -57,9 +65,9 @@ http:
     # A player must have time to try again after an authorizer that hangs.
     authorizer:
       forwardingTimeouts: { dialTimeout: 1s, responseHeaderTimeout: 3s }
-    # Raise this timeout if the service takes longer to start a response, as with long polling.
+    # The timeout includes 5 seconds in the relay's queue. Raise it if the service takes longer to start a response, as with long polling.
     relay:
-      forwardingTimeouts: { dialTimeout: 1s, responseHeaderTimeout: 10s }
+      forwardingTimeouts: { dialTimeout: 1s, responseHeaderTimeout: 15s }
 
   services:
     authorizer:

@@ -28,7 +28,8 @@ pub(super) const AUTHORIZER_CONFIG: &str = "/etc/muster-authorizer/authorizer.to
 pub(super) const NATS_SERVER: &str = "/usr/local/bin/nats-server";
 const LOGIN_RULES: &str = "/etc/muster-nats-logins.nft";
 const NGINX_DIR: &str = "/etc/nginx";
-const NGINX_SNIPPETS: [(&str, &str); 4] = [
+const NGINX_SNIPPETS: [(&str, &str); 5] = [
+    ("muster-front.conf", include_str!("../../deploy/proxies/nginx/muster-front.conf")),
     ("muster-headers.conf", include_str!("../../deploy/proxies/nginx/muster-headers.conf")),
     ("muster-http.conf", include_str!("../../deploy/proxies/nginx/muster-http.conf")),
     ("muster-relay.conf", include_str!("../../deploy/proxies/nginx/muster-relay.conf")),

@@ -1,6 +1,9 @@
 //! Follows docs/service/reverse-proxy.md as written, with real nginx and a real agent. The shipped nginx snippets then protect a
 //! second site, which has the settings that commonly break `auth_request`.
 
+mod existing_site;
+mod failures;
+mod migration;
 mod playback;
 
 use crate::shell::{Shell, blocks};
@@ -144,7 +147,7 @@ impl Site {
         let part = self.request("/vod/film.mp4", &format!("{TOKEN} --range 2-4"));
         assert_eq!((part.status, &*part.body), (206, "234"));
         self.request("/vod/film.mp4?access_token=a.b.c", "--range 2-4").assert_refused(401, "invalid_token");
-        self.request("/vod/film.mp4", r#"-H $'Cookie: a=\x01'"#).assert_refused(400, "malformed");
+        self.request("/vod/film.mp4", r#"-H $'Cookie: a=\x01'"#).assert_refused(401, "no_token");
         for path in ["/private/", "/vod/"] {
             let own = self.request(path, TOKEN);
             assert_eq!((own.status, own.headers("muster-reason")), (403, vec![]), "{own:?}");
@@ -230,6 +233,7 @@ fn start_origin(runtime: &tokio::runtime::Runtime) -> String {
 struct Guide {
     shell: Shell,
     authorizer: String,
+    relay: String,
     site: String,
     remaining_steps: Vec<String>,
 }
@@ -266,7 +270,7 @@ impl Guide {
         let remaining_steps = steps.split_off(steps.len() - 3);
         let output = shell.run(&steps.concat());
         assert!(output.ends_with(&blocks(GUIDE, "text")[0]), "{output}");
-        Some(Guide { shell, authorizer, site, remaining_steps })
+        Some(Guide { shell, authorizer, relay, site, remaining_steps })
     }
 }
 
