@@ -4,7 +4,7 @@
 //! while it renews, so that simultaneous first calls open only one session.
 
 use super::session::Session;
-use super::{AccessError, AccessToken, Exchange, Grant};
+use super::{AccessError, Exchange, Grant};
 use crate::platform::boot_clock::{BootTime, UPTIME_FILE};
 use data_encoding::HEXLOWER;
 use fileio::atomic_file;
@@ -102,10 +102,10 @@ impl TokenFile {
         }
     }
 
-    /// The stored token if it is valid, without a renewal.
-    pub(crate) fn stored(&self) -> Option<AccessToken> {
+    /// The stored grant if it is valid, without a renewal.
+    pub(crate) fn stored(&self) -> Option<Grant> {
         let (session, now) = self.load().ok()?;
-        Some(session.valid_grant(now)?.access_token.clone())
+        Some(current(&session, now)?.grant)
     }
 
     /// Makes the next call renew the token, which stays in use until then.

@@ -1,7 +1,8 @@
 //! A player sees all origins as one host, so each cookie is confined to the local path of the origin that set it. The proxy
 //! adds it to the requests for other origins in its domain (RFC 6265).
 
-use super::headers::{TOKEN_COOKIE, replace_cookies, text};
+use super::cookie_prefixes;
+use super::headers::{TOKEN_COOKIE, change_cookies, replace_cookies, text};
 use super::origins::{is_shared, is_within};
 use super::routes::Links;
 use crate::platform::boot_clock::Instant;
@@ -34,6 +35,7 @@ struct Shared {
 
 impl SharedCookies {
     pub fn add_to_request(&self, headers: &mut HeaderMap, links: &Links) {
+        change_cookies(headers, cookie_prefixes::without_marker);
         let (cookies, mount) = (self.0.lock(), links.routes.mount_of(&links.base).unwrap_or_default().0);
         let mut matching = Vec::from_iter(cookies.iter().filter(|it| it.applies_to(&links.base)));
         // The player's cookies of these names are replaced, because another origin may have renewed them.
@@ -54,7 +56,9 @@ impl SharedCookies {
         for line in lines {
             let decoded = String::from_utf8_lossy(line.as_bytes());
             let cookie = Cookie::parse(&*decoded).ok();
-            if cookie.as_ref().is_some_and(|it| it.name() == TOKEN_COOKIE) {
+            if cookie.as_ref().is_some_and(|it| it.name() == TOKEN_COOKIE)
+                || !cookie_prefixes::is_allowed(&decoded, &links.base)
+            {
                 continue;
             }
             let directory = links.base.path().rsplit_once('/').map(|(directory, _)| directory);
@@ -139,7 +143,8 @@ impl Shared {
 fn confine(line: &HeaderValue, local_path: &str, is_browser: bool) -> Option<HeaderValue> {
     let mut parts = line.as_bytes().split(|byte| *byte == b';').map(<[u8]>::trim_ascii);
     let path = format!("Path={local_path}");
-    let mut kept = vec![parts.next()?, path.as_bytes()];
+    let pair = cookie_prefixes::for_player(parts.next()?, is_browser);
+    let mut kept = vec![&pair[..], path.as_bytes()];
     for attribute in parts {
         match &attribute.split(|byte| *byte == b'=').next()?.trim_ascii().to_ascii_lowercase()[..] {
             b"domain" | b"path" => {}

@@ -2,7 +2,7 @@
 //! interrupted body is continued with a range request if the site confirms that the file has not changed.
 
 use super::body::{self, Body};
-use super::headers::text;
+use super::headers::{RESUME, text};
 use super::pool::{Outgoing, SiteBody};
 use super::problem::Problem;
 use super::retry::Upstream;
@@ -106,6 +106,22 @@ impl Download {
         self.request.headers = original;
         let (head, body) = response.ok()?.into_parts();
         (Span::of(&head) == Some(*span) && validator(&head.headers) == Some(expected)).then_some(body)
+    }
+
+    /// Requests a response of unknown length again. Returns `None` if the site does not serve it any more.
+    pub async fn reconnect(&mut self) -> Option<()> {
+        self.request.headers.insert(RESUME, 1.into());
+        sleep(RESUME_PAUSE).await;
+        let (head, body) = self.upstream.send(&mut self.request).await.ok()?.into_parts();
+        (head.status == StatusCode::OK).then(|| self.body = body)
+    }
+
+    /// Whether the response may be endless, and can be requested again.
+    pub fn can_reconnect(&self, head: &Parts) -> bool {
+        head.status == StatusCode::OK
+            && !head.headers.contains_key(CONTENT_LENGTH)
+            && self.request.method == Method::GET
+            && self.request.is_safe_to_repeat()
     }
 
     /// Abandons the response.

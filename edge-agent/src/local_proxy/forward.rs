@@ -11,6 +11,7 @@ use super::problem::Problem;
 use super::redirects::Redirects;
 use super::retry::Upstream;
 use super::routes::{Links, Routes};
+use super::transport_stream;
 use bytes::Bytes;
 use hyper::body::Incoming;
 use hyper::header::{CONTENT_ENCODING, LOCATION, ORIGIN, RANGE};
@@ -116,7 +117,11 @@ impl Forwarder {
             let may_restart = restarts < RESTARTS_MAX && download.request.is_safe_to_repeat();
             match playlist::inspect(&mut head, &mut download, links, &self.playlists).await {
                 Ok(Content::Opaque(start)) if !is_unreadable => {
-                    return Ok(Response::from_parts(head, download.into_body(start)));
+                    let body = match download.can_reconnect(&head) {
+                        true => transport_stream::into_body(download, start),
+                        false => download.into_body(start),
+                    };
+                    return Ok(Response::from_parts(head, body));
                 }
                 Ok(Content::Rewritten(start, remainder)) => {
                     let mut response = Response::new(match remainder {

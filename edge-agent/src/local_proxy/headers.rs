@@ -1,11 +1,14 @@
 //! Translates the headers of requests and responses. Pure.
 
+use super::origins::origin_of;
 use super::routes::Links;
 use crate::access::AccessToken;
 use hyper::header::{self, AsHeaderName, HeaderMap, HeaderName, HeaderValue};
 use url::Position;
 
 const MUSTER_TOKEN: HeaderName = HeaderName::from_static("muster-token");
+/// Tells the relay not to replace another stream with this one.
+pub const RESUME: HeaderName = HeaderName::from_static("x-muster-resume");
 pub const TOKEN_COOKIE: &str = "muster_token";
 const HOP_BY_HOP: [&str; 9] = [
     "connection",
@@ -59,7 +62,7 @@ pub fn for_site(headers: &mut HeaderMap, links: &Links) {
         let line = Vec::from_iter(cookies(headers).filter(|it| !links.contains_secret(it))).join(&b"; "[..]);
         set(headers, header::COOKIE, line);
     }
-    // The secret is usually in `Referer`.
+    translate_page(headers, links);
     let leaks = headers.iter().filter(|(_, value)| links.contains_secret(value.as_bytes()));
     for name in leaks.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
         headers.remove(name);
@@ -67,6 +70,24 @@ pub fn for_site(headers: &mut HeaderMap, links: &Links) {
     set(headers, header::HOST, &links.base[Position::BeforeHost..Position::AfterPort]);
     // Any response may turn out to be a playlist, which the proxy has to read.
     set_accepts_gzip(headers, accepts_gzip(headers));
+}
+
+/// Names a page that was loaded through the proxy by its real URL. Any other page keeps its `Origin`, so that the service
+/// can refuse it.
+fn translate_page(headers: &mut HeaderMap, links: &Links) {
+    let local = format!("http://{}", links.host);
+    let page = text(headers, header::REFERER)
+        .and_then(|referer| links.routes.resolve(referer.strip_prefix(&local)?));
+    // A WebSocket has no `Referer`.
+    let origin = origin_of(page.as_ref().unwrap_or(&links.base));
+    if text(headers, header::ORIGIN) == Some(&local) {
+        set(headers, header::ORIGIN, origin);
+    }
+    if let Some(page) = &page {
+        // As in browsers, another origin does not learn the path.
+        let end = if origin == origin_of(&links.base) { page.as_str().len() } else { origin.len() + 1 };
+        set(headers, header::REFERER, &page.as_str()[..end]);
+    }
 }
 
 pub fn accepts_gzip(headers: &HeaderMap) -> bool {
@@ -97,6 +118,14 @@ fn cookies(request: &HeaderMap) -> impl Iterator<Item = &[u8]> {
         .filter(|it| !it.is_empty())
 }
 
+/// Replaces each `name=value` pair of a request for which `change` returns another.
+pub fn change_cookies(headers: &mut HeaderMap, change: fn(&[u8]) -> Option<&[u8]>) {
+    if cookies(headers).any(|pair| change(pair).is_some()) {
+        let line = Vec::from_iter(cookies(headers).map(|pair| change(pair).unwrap_or(pair))).join(&b"; "[..]);
+        set(headers, header::COOKIE, line);
+    }
+}
+
 /// Adds cookies to a request, in place of those with the same names.
 pub fn replace_cookies(headers: &mut HeaderMap, new: &[(&str, &str)]) {
     let is_replaced = |cookie: &[u8]| {
@@ -118,7 +147,8 @@ pub fn for_player(headers: &mut HeaderMap, links: &Links) {
     {
         set(headers, header::CONTENT_LOCATION, local);
     }
-    set(headers, header::REFERRER_POLICY, "no-referrer");
+    // The URL contains the secret. With `no-referrer`, a browser would submit forms with `Origin: null`.
+    set(headers, header::REFERRER_POLICY, "same-origin");
 }
 
 /// The response headers for an OPTIONS request, if it is a CORS preflight.

@@ -5,6 +5,7 @@
 //!   server.rs ──▶ forward.rs ──▶ download.rs ──▶ retry.rs ──▶ pool.rs ──▶ the site
 //!   (admission)    │              (resume)        ├─ tokens.rs ◀── renewal.rs
 //!                  ├─ playlist/                   └─ throttle.rs
+//!                  ├─ transport_stream.rs
 //!                  └─ headers.rs, cookies.rs, redirects.rs
 //! ```
 //!
@@ -15,6 +16,7 @@
 //! - The site decides who may play: a request is sent even if there is no token.
 
 mod body;
+mod cookie_prefixes;
 mod cookies;
 mod download;
 mod forward;
@@ -30,6 +32,7 @@ mod routes;
 mod server;
 mod throttle;
 mod tokens;
+mod transport_stream;
 mod url_file;
 
 pub use origins::{Origin, WildcardOrigin};

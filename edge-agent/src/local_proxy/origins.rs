@@ -1,7 +1,9 @@
 //! The origins that may receive the token. Pure.
 
 use crate::access::Site;
+use hyper::http::uri::Authority;
 use std::fmt;
+use std::net::IpAddr;
 use std::str::FromStr;
 use url::{Position, Url};
 
@@ -89,6 +91,13 @@ fn is_label(text: &str) -> bool {
 
 pub fn origin_of(url: &Url) -> &str {
     &url[..Position::BeforePath]
+}
+
+/// `host` may have a port.
+pub fn is_loopback(host: &str) -> bool {
+    let Ok(authority) = host.parse::<Authority>() else { return false };
+    let name = authority.host().trim_matches(['[', ']']);
+    name.eq_ignore_ascii_case("localhost") || name.parse().is_ok_and(|address: IpAddr| address.is_loopback())
 }
 
 pub fn is_within(host: &str, domain: &str) -> bool {

@@ -69,7 +69,8 @@ impl Outgoing {
 
     /// Whether the request may be repeated even if the service has received it.
     pub fn is_safe_to_repeat(&self) -> bool {
-        self.method.is_safe() && matches!(self.body, Upload::Buffered(_))
+        matches!(self.method, Method::GET | Method::HEAD | Method::OPTIONS)
+            && matches!(self.body, Upload::Buffered(_))
     }
 }
 

@@ -25,15 +25,15 @@ impl TokenConsumer for Requests<'_> {
             self.tokens.wanted.notified().await;
         }
         // The file may have a token from before a restart, or from another process that shares the session.
-        if let Some(token) = self.file.stored() {
-            self.tokens.adopt(token);
+        if let Some(grant) = self.file.stored() {
+            self.tokens.adopt(grant.into());
         }
         self.tokens.demand()
     }
 
     async fn receive(&mut self, result: Result<Current, AccessError>) -> Result<(), Infallible> {
         let (token, error) = match result {
-            Ok(current) => (Some(current.grant.access_token), current.renewal_error),
+            Ok(current) => (Some(current.grant.into()), current.renewal_error),
             Err(error) => (None, Some(error)),
         };
         let problem = OptionFuture::from(error.as_ref().map(|error| self.explain(error))).await;

@@ -1,7 +1,7 @@
 //! Decides whether and when a request is sent again.
 
 use super::body::Upload;
-use super::headers::text;
+use super::headers::{RESUME, text};
 use super::origins::origin_of;
 use super::pool::{Outgoing, Pool, SiteBody};
 use super::problem::{MUSTER_REASON, Problem};
@@ -9,7 +9,7 @@ use super::throttle::Throttle;
 use super::tokens::Tokens;
 use crate::access::{Exchange, Site};
 use crate::platform::entropy::jitter;
-use hyper::header::{HeaderMap, SERVER, WWW_AUTHENTICATE};
+use hyper::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderMap, SERVER, WWW_AUTHENTICATE};
 use hyper::{Response, StatusCode};
 use std::sync::Arc;
 use std::time::Duration;
@@ -63,15 +63,25 @@ impl Upstream {
             timeout_at(deadline, self.throttle.wait()).await.map_err(|_| {
                 Problem::new(StatusCode::TOO_MANY_REQUESTS, "rate_limited", "the device has reached a limit")
             })?;
-            let token = self.tokens.current().await;
+            let token = match request.body {
+                // There is no second attempt after a 401.
+                Upload::Streamed(..) => self.tokens.fresh(deadline).await,
+                _ => self.tokens.current().await,
+            };
             let result = self.pool.send(request, token.as_ref()).await;
+            if !request.is_safe_to_repeat() && result.as_ref().is_ok_and(is_refused_after_service) {
+                return Err(Problem::bad_gateway(
+                    "upstream_failed",
+                    "the service has received the request, but the site refused its response",
+                ));
+            }
             let is_spent = matches!(request.body, Upload::Spent);
             let retry_after =
                 result.as_ref().ok().and_then(|response| self.pool.http.retry_after(response.headers()));
             if result.as_ref().is_ok_and(|response| response.status().is_success()) {
                 self.tokens.record_success(&request.origin);
             }
-            match self.next(&result, request.is_safe_to_repeat(), token.is_some()) {
+            match self.next(&result, request, token.is_some()) {
                 Next::RenewToken if renewals < RENEWALS_MAX => {
                     renewals += 1;
                     self.tokens.replace(token.as_ref(), deadline).await?;
@@ -130,16 +140,28 @@ impl Upstream {
         }
     }
 
+    /// A route of the authorizer, if `origin` is that of the site.
+    fn probe_url(&self, origin: &str) -> Option<Url> {
+        Url::parse(&self.site.route("jwks.json")).ok().filter(|url| origin_of(url) == origin)
+    }
+
     async fn is_authorizer_down(&self, origin: &str) -> bool {
-        let url = Url::parse(&self.site.route("jwks.json")).ok().filter(|url| origin_of(url) == origin);
-        let Some(mut probe) = url.as_ref().and_then(Outgoing::get) else { return false };
+        let Some(mut probe) = self.probe_url(origin).as_ref().and_then(Outgoing::get) else { return false };
         matches!(timeout(PROBE_TIMEOUT, self.pool.send(&mut probe, None)).await, Ok(Ok(response)) if response.status().is_server_error())
     }
 
     /// A 401, 429 or 503 with `Muster-Reason` did not reach the service. Any other response may have.
-    fn next(&self, result: &Result<Response<SiteBody>, Problem>, is_safe: bool, has_token: bool) -> Next {
-        // Players have their own retries and failover for the failures of an origin.
-        let retries_origins = self.retry_for.is_some();
+    fn next(
+        &self,
+        result: &Result<Response<SiteBody>, Problem>,
+        request: &Outgoing,
+        has_token: bool,
+    ) -> Next {
+        let is_safe = request.is_safe_to_repeat();
+        let is_resumed = request.headers.contains_key(RESUME);
+        // Players have their own retries and failover for the failures of an origin, but not within a relayed stream.
+        let retries_origins =
+            self.retry_for.is_some() || is_resumed && self.probe_url(&request.origin).is_some();
         match result {
             Err(problem) if problem.is_transient() && (retries_origins || self.pool.awaits_agent()) => {
                 Next::Wait
@@ -152,12 +174,24 @@ impl Upstream {
                 (401, Some(_)) => Next::RenewToken,
                 (401 | 403, None) if !asks_for_password(response.headers()) => Next::DoubtToken,
                 (429, Some("rate_limited" | "too_many_sessions")) => Next::Throttle,
+                // A newer stream has replaced this one.
+                (429, Some("too_many_streams")) if is_resumed => Next::Finish,
                 (429 | 503, Some(_)) => Next::Wait,
                 (429 | 502..=504, _) if is_safe && retries_origins => Next::Wait,
                 _ => Next::Finish,
             },
         }
     }
+}
+
+/// The nginx snippets of 0.4.0 check a request again after the service's `X-Accel-Redirect`, and refuse it as they would
+/// the first time. Only the headers that nginx keeps from the service's response tell the two apart.
+fn is_refused_after_service(response: &Response<SiteBody>) -> bool {
+    let headers = response.headers();
+    matches!(response.status().as_u16(), 401 | 429 | 503)
+        && headers.contains_key(MUSTER_REASON)
+        && (headers.contains_key(CONTENT_DISPOSITION)
+            || text(headers, CONTENT_TYPE).is_some_and(|kind| !kind.starts_with("application/json")))
 }
 
 /// Traefik answers like this while the authorizer restarts, but also for the service.

@@ -6,11 +6,11 @@
 use super::body::Body;
 use super::forward::Forwarder;
 use super::headers::text;
+use super::origins::is_loopback;
 use super::problem::Problem;
 use super::routes::Links;
 use hyper::body::Incoming;
 use hyper::header::{CONNECTION, HOST, HeaderValue};
-use hyper::http::uri::Authority;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode, Version};
@@ -19,7 +19,7 @@ use socket2::SockRef;
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -141,6 +141,7 @@ impl Client {
             let message = "the proxy does not support CONNECT or TRACE";
             return Err(Problem::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", message));
         }
+        // Any other name may belong to a web page that uses DNS rebinding.
         let host = text(request.headers(), HOST).filter(|host| is_loopback(host));
         let host = host.filter(|_| request.uri().authority().is_none()).ok_or_else(|| {
             Problem::new(
@@ -165,11 +166,4 @@ impl Client {
         }
         Ok(Links { routes, base, host: host.to_owned() })
     }
-}
-
-/// Any other name may belong to a web page that uses DNS rebinding.
-fn is_loopback(host: &str) -> bool {
-    let Ok(authority) = host.parse::<Authority>() else { return false };
-    let name = authority.host().trim_matches(['[', ']']);
-    name.eq_ignore_ascii_case("localhost") || name.parse().is_ok_and(|address: IpAddr| address.is_loopback())
 }

@@ -1,7 +1,7 @@
 //! The access token in memory, shared between the requests and the task that renews it (`renewal.rs`).
 
 use super::problem::Problem;
-use crate::access::{AccessToken, Demand};
+use crate::access::{AccessToken, Demand, Grant};
 use crate::platform::boot_clock;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -24,6 +24,23 @@ const REFRESH_WAIT: Duration = Duration::from_secs(5);
 const KEY_IS_NEW_FOR: Duration = Duration::from_secs(15);
 /// The default lifetime of a token.
 const PREVIOUS_TOKEN_FOR: Duration = Duration::from_secs(300);
+/// A request may need this long to reach the authorizer.
+const TRANSIT_SECONDS: u32 = 30;
+
+pub struct ValidToken {
+    token: AccessToken,
+    /// Until then, a request that starts with the token arrives before it expires.
+    fresh_until: boot_clock::Instant,
+}
+
+impl From<Grant> for ValidToken {
+    fn from(grant: Grant) -> Self {
+        let seconds =
+            grant.renew_in.min(grant.expires_in).max(grant.expires_in.saturating_sub(TRANSIT_SECONDS));
+        let fresh_until = boot_clock::Instant::now() + Duration::from_secs(seconds.into());
+        ValidToken { token: grant.access_token, fresh_until }
+    }
+}
 
 #[derive(Default)]
 pub struct Tokens {
@@ -38,6 +55,7 @@ pub struct Tokens {
 struct State {
     /// The last token, which may have expired.
     token: Option<AccessToken>,
+    fresh_until: Option<boot_clock::Instant>,
     /// Whether a request is waiting for another token.
     is_rejected: bool,
     /// Like `is_rejected`, but the token stays in use if there is no other.
@@ -53,7 +71,7 @@ struct State {
     refusing_origin: Option<String>,
     /// Why and when the last attempt failed.
     failure: Option<(Problem, boot_clock::Instant)>,
-    /// When an idle period ended, until the first attempt after it.
+    /// When an idle period ended or an upload found no fresh token, until the first attempt after it.
     woken_at: Option<Instant>,
     is_renewing: bool,
     open_requests: usize,
@@ -90,6 +108,29 @@ impl Tokens {
             let _ = timeout_at(woken_at + WAKE_UP_WAIT, attempted).await;
         }
         self.state.lock().token.clone()
+    }
+
+    /// Waits for a token that is not about to expire. If the terminal cannot get one, returns the last one.
+    pub async fn fresh(&self, deadline: Instant) -> Option<AccessToken> {
+        let started = Instant::now();
+        loop {
+            let attempted = self.attempted.notified();
+            {
+                let mut state = self.state.lock();
+                // The agent may be renewing its lease, or the authorizer may be restarting.
+                let is_patient = state.token.is_some() && started.elapsed() < REFRESH_WAIT;
+                let has_failed = state.failure.as_ref().is_some_and(|(problem, at)| {
+                    at.elapsed() < REFUSAL_LIFETIME && !(is_patient && problem.is_transient())
+                });
+                let is_fresh = state.fresh_until.is_some_and(|until| boot_clock::Instant::now() < until);
+                if is_fresh || has_failed || Instant::now() >= deadline {
+                    return state.token.clone();
+                }
+                state.woken_at.get_or_insert(started);
+            }
+            self.wanted.notify_one();
+            let _ = timeout_at(deadline, attempted).await;
+        }
     }
 
     /// Waits for a token other than `rejected`, or returns the reason why there is none.
@@ -188,15 +229,17 @@ impl Tokens {
     }
 
     /// Uses a token that this process did not request.
-    pub fn adopt(&self, token: AccessToken) {
-        if self.state.lock().token.as_ref() != Some(&token) {
-            self.publish(Some(token), None);
+    pub fn adopt(&self, valid: ValidToken) {
+        if self.state.lock().token.as_ref() != Some(&valid.token) {
+            self.publish(Some(valid), None);
         }
     }
 
     /// Records the result of an attempt. A failed renewal can leave a token that is still valid.
-    pub fn publish(&self, token: Option<AccessToken>, problem: Option<Problem>) {
+    pub fn publish(&self, valid: Option<ValidToken>, problem: Option<Problem>) {
         let mut state = self.state.lock();
+        state.fresh_until = valid.as_ref().map(|valid| valid.fresh_until);
+        let token = valid.map(|valid| valid.token);
         // The header of a JWT names its key.
         let [old, new] = [&state.token, &token].map(|it| it.as_ref()?.as_str().split('.').next());
         if new.is_some() && old != new {
@@ -220,10 +263,11 @@ mod tests {
     #[test]
     fn a_success_after_a_refusal_asks_for_a_renewal() {
         let token = AccessToken::try_from("a.b.c".to_owned()).unwrap();
+        let valid = || ValidToken { token: token.clone(), fresh_until: boot_clock::Instant::now() };
         // The session drops its token after a 403, but keeps it if the agent has refused.
-        for kept in [None, Some(token.clone())] {
+        for kept in [None, Some(valid())] {
             let tokens = Tokens::default();
-            tokens.adopt(token.clone());
+            tokens.adopt(valid());
             tokens.record_success("origin");
             assert!(tokens.demand() == Demand::None);
             tokens.publish(kept, Some(Problem::new(hyper::StatusCode::FORBIDDEN, "suspended", "on hold")));

@@ -41,6 +41,15 @@ fn a_post_is_repeated_only_if_it_did_not_reach_the_service() {
         (refused(502, "upstream_failed"), (502, "upstream_failed")),
         (refused(504, "upstream_timeout"), (504, "upstream_timeout")),
         (String::new(), (502, "upstream_failed")),
+        // The nginx snippets of 0.4.0, after the service's `X-Accel-Redirect`.
+        (
+            response(503, "Muster-Reason: unavailable\r\nContent-Type: text/html\r\n", ""),
+            (502, "upstream_failed"),
+        ),
+        (
+            response(429, "Muster-Reason: rate_limited\r\nContent-Disposition: inline\r\n", ""),
+            (502, "upstream_failed"),
+        ),
     ] {
         let mut player = rig.post("sale");
         rig.serve(&first);
@@ -54,6 +63,24 @@ fn a_post_is_repeated_only_if_it_did_not_reach_the_service() {
     let mut player = rig.post(&large);
     assert!(rig.serve(&refused(503, "unavailable")).body == large);
     assert_eq!(player.message().outcome(), (503, "unavailable"));
+}
+
+#[test]
+fn a_write_is_not_repeated_when_a_reused_connection_is_lost() {
+    let rig = Rig::without_agent_with(&["--retry-for=30"]);
+    for method in ["POST", "PUT", "DELETE"] {
+        let mut player = rig.get("/");
+        let mut service = rig.accept().0.send(&(head(200, "Content-Length: 3\r\n") + "one"));
+        player.message();
+        let mut player = rig.request(method, "/pay", "");
+        // On a busy machine, the proxy may find the connection too old, and open another.
+        service.0.get_ref().set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+        if service.0.read(&mut [0; 1]).is_err() {
+            rig.accept();
+        }
+        drop(service);
+        assert_eq!(player.message().outcome(), (502, "upstream_failed"));
+    }
 }
 
 #[test]

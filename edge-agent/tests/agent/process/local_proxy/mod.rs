@@ -1,8 +1,10 @@
 //! `muster-agent proxy`, between a scripted player and a scripted service.
 
+mod browsers;
 mod forwarding;
 mod rig;
 mod sessions;
+mod transport_streams;
 
 use super::access_token::authorizer::response;
 

@@ -117,6 +117,27 @@ async fn a_refusal_from_just_before_a_new_lease_does_not_reach_the_player() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_large_upload_waits_for_a_slow_renewal() {
+    let setup = Setup::new(Kind::Command, 555).await.unwrap();
+    let rig = Rig::start(&setup.socket, Authorizer::start(None), &[]);
+    rig.authorizer.state().expires_in = 1;
+    let (large, mut expired) = ("a".repeat(100_000), String::new());
+    // First without a token, then with an expired one.
+    for _ in 0..2 {
+        // The authorizer answers nothing while its state is locked.
+        let paused = rig.authorizer.state();
+        std::thread::sleep(Duration::from_millis(1500));
+        let mut player = rig.post(&large);
+        std::thread::sleep(Duration::from_millis(1500));
+        drop(paused);
+        let request = rig.serve(&ok("paid"));
+        assert!(![&*expired, ""].contains(&request.header("Muster-Token")) && request.body == large);
+        assert_eq!(player.message().body, "paid");
+        expired = request.header("Muster-Token").to_owned();
+    }
+}
+
 #[test]
 fn without_a_token_the_site_decides() {
     for (is_frozen, reason) in [(true, "unavailable"), (false, "agent_unavailable")] {
