@@ -11,6 +11,7 @@ use std::time::Duration;
 use testbed::programs::{Programs, find_nats_server};
 use tests::bench::age::{self, AgePlan, ExpiryPlan};
 use tests::bench::authorizer::{self, AuthorizerPlan};
+use tests::bench::botnet::api::{self, ApiPlan};
 use tests::bench::botnet::{self, BotnetPlan};
 use tests::bench::frauds::{self, FraudPlan};
 use tests::bench::logins::{self, LoginsPlan};
@@ -54,7 +55,8 @@ struct Arguments {
     /// The nodes' `limits.sessions_kept` in the part `fleet`
     #[arg(long, value_name = "N")]
     sessions_kept: Option<u32>,
-    /// Also measure the fleets, the failover and `cost` with this `muster` program, such as that of the last release
+    /// Also measure the fleets, the failover, `cost` and the checks of `botnet` with this `muster` program, such as that of
+    /// the last release
     #[arg(long, value_name = "FILE")]
     baseline: Option<PathBuf>,
     /// Only these parts
@@ -72,6 +74,9 @@ struct Arguments {
     /// Run as the auth endpoint that always answers 200 (`authorizer` starts this itself)
     #[arg(long, hide = true, value_name = "ADDRESS")]
     always_allow: Option<SocketAddr>,
+    /// The body of that endpoint's responses
+    #[arg(long, hide = true, value_name = "TEXT", default_value = "")]
+    response_body: String,
 }
 
 #[derive(Args)]
@@ -131,8 +136,8 @@ enum Command {
     /// revocation, a flood, memory and restart with 1,000,000 devices, the local proxy and the stream relay; takes about
     /// seven minutes
     Authorizer(Authorizer),
-    /// Measure what paying terminals notice of zombies that flood the service, reconnect in a loop and leak connections;
-    /// runs in its own network namespace, needs root, nginx, nftables and iproute2, and takes six minutes or more
+    /// Measure what paying terminals notice of zombies that flood the service, reconnect in a loop and leak connections,
+    /// and of zombies that overload an API; needs root, nginx, nftables and iproute2, and takes ten minutes or more
     Botnet(Botnet),
     /// Measure the memory and CPU time of nats-server and the nodes, and activations, beside --baseline; takes ten minutes
     Cost,
@@ -192,6 +197,13 @@ struct Botnet {
     /// Connections to nats-server without a login, per second and zombie [default: 3; 20 in a debug build]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=50))]
     connection_rate: Option<u32>,
+    /// Measure only the overloaded API, the relay's throughput, and the cost of path and channel limits; needs nginx but
+    /// not root, and takes about three minutes
+    #[arg(long, conflicts_with_all = ["carrier", "request_rate", "connection_rate"])]
+    only_api: bool,
+    /// Interleaved rounds for the relay's throughput and the cost of limits; the medians count [default: 7]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=50))]
+    rounds: Option<u8>,
 }
 
 #[derive(Args)]
@@ -255,7 +267,7 @@ async fn main() -> Result<()> {
         return judge(url).await;
     }
     if let Some(address) = arguments.always_allow {
-        return authorizer::always_allow(address).await;
+        return authorizer::always_allow(address, &arguments.response_body).await;
     }
     let (say, json) = (|text: &str| eprintln!("bench: {text}"), arguments.common.json);
     if let Some(task) = &arguments.fold {
@@ -313,9 +325,19 @@ async fn main() -> Result<()> {
             show(json, &authorizer::run(&plan, &say).await?, |report| report.text())
         }
         Some(Command::Botnet(flags)) => {
-            let report =
-                botnet::run(&botnet_plan_of(Programs::of(muster, nats_server)?, smoke, flags), &say)?;
+            let plan = botnet_plan_of(Programs::of(muster, nats_server)?, smoke, flags);
+            let mut api_plan = ApiPlan::new(&plan, plan_of(&arguments)?);
+            api_plan.rounds = flags.rounds.map_or(api_plan.rounds, usize::from);
+            if flags.only_api {
+                let report = api::run(&api_plan, &say).await?;
+                show(json, &report, |report| report.text())?;
+                return if smoke { report.check_smoke() } else { Ok(()) };
+            }
+            let mut report = botnet::run(&plan, &say)?;
+            // If the second part fails, the results of the first are still printed.
+            let api_result = api::run(&api_plan, &say).await.map(|api| report.api = Some(api));
             show(json, &report, |report| report.text())?;
+            api_result?;
             if smoke { report.check_smoke() } else { Ok(()) }
         }
         Some(Command::Licenses { rows, nodes }) => {

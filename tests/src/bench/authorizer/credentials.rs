@@ -1,6 +1,6 @@
 //! License tokens, proofs and access tokens, made with the cluster's keys instead of by agents.
 
-use super::http;
+use super::{CHECK_PATH, http};
 use anyhow::{Context as _, Result, anyhow};
 use authorizer::Config;
 use authorizer::decision::{Authorizer, KeySet, NONCE_RANDOM_BYTES, Refusal, SessionRequest};
@@ -48,6 +48,13 @@ impl Player {
     /// A request with its access token.
     pub fn request(&self, method: &str, path: &str, body: &str) -> Bytes {
         http::request(method, path, &self.licensee.address().to_string(), Some(&self.access_token), body)
+    }
+
+    /// The check that a reverse proxy sends when this player requests `uri`.
+    pub fn check(&self, uri: &str) -> Bytes {
+        let request = self.request("GET", CHECK_PATH, "");
+        let headers = &request[..request.len() - "\r\n".len()];
+        [headers, b"X-Original-URI: ", uri.as_bytes(), b"\r\n\r\n"].concat().into()
     }
 }
 

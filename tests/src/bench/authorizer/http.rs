@@ -101,7 +101,7 @@ impl ResponseHead {
             status: text.get(9..12).and_then(|status| status.parse().ok()).ok_or_else(invalid)?,
             bytes: end + 4,
             body_bytes: length.and_then(|length| length.parse().ok()).ok_or_else(invalid)?,
-            closes: text.contains("Connection: close"),
+            closes: text.lines().any(|line| line.eq_ignore_ascii_case("Connection: close")),
         }))
     }
 }
@@ -186,17 +186,20 @@ pub async fn send(address: SocketAddr, connections: usize, requests: &Arc<[Bytes
     Run { responses: responses.into_iter().flatten().collect(), seconds }
 }
 
-/// The baseline auth endpoint: answers every request without a body with 200, until the process is killed.
-pub async fn always_allow(address: SocketAddr) -> Result<()> {
+/// The baseline auth endpoint, and the minimal origin: answers every request that has no body with 200 and `body`, until
+/// the process is killed.
+pub async fn always_allow(address: SocketAddr, body: &str) -> Result<()> {
+    let response = Bytes::from(format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len()));
     let listener = TcpListener::bind(address).await.with_context(|| format!("listening on {address}"))?;
     loop {
         let (mut stream, _) = listener.accept().await.context("accepting a connection")?;
+        let response = response.clone();
         tokio::spawn(async move {
             let mut buffer = Vec::with_capacity(BUFFER_BYTES);
             while read_more(&mut stream, &mut buffer).await.is_ok() {
                 if buffer.ends_with(b"\r\n\r\n") {
                     buffer.clear();
-                    let _ = stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n").await;
+                    let _ = stream.write_all(&response).await;
                 }
             }
         });

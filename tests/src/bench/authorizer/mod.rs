@@ -13,17 +13,17 @@
 //! The authorizers are `muster authorizer` processes. Except in `large_fleet`, they follow a real cluster with activated
 //! terminals.
 
-mod credentials;
+pub(super) mod credentials;
 mod flood;
 pub(super) mod http;
 mod large_fleet;
 pub(super) mod nginx;
 pub mod playback;
 mod report;
-mod resources;
+pub(super) mod resources;
 mod revocation;
 mod sessions;
-mod throughput;
+pub(super) mod throughput;
 
 pub use http::always_allow;
 pub use report::AuthorizerReport;
@@ -34,19 +34,19 @@ use super::{Plan, activations};
 use anyhow::{Result, ensure};
 use authorizer::cluster::fetch_keys;
 use control::offline::read_keyring;
-use credentials::{Issuer, Licensee};
+use credentials::{Issuer, Licensee, Player};
 use nginx::{NginxProgram, SERVICE_PATH};
 use nodes_api::endpoint::Address;
 use nodes_api::{AuthorizationPage, endpoints};
 use nodes_client::Api;
 use nodes_client::context::Context;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use testbed::service::AuthorizerProcess;
 
 const CHECK_PATH: &str = "/check";
 /// A few thousand devices cannot saturate nginx within the default limit. The limit is still evaluated for each request.
-const HIGH_LIMIT: &str = "limits.requests = { per_second = 10000, burst = 100000 }";
+pub(super) const HIGH_LIMIT: &str = "limits.requests = { per_second = 10000, burst = 100000 }";
 
 /// The size of the measurement.
 #[derive(Clone, Debug)]
@@ -108,20 +108,41 @@ impl AuthorizerPlan {
     }
 }
 
+/// A cluster of three nodes whose terminals are activated and have access tokens.
+pub(super) struct Fleet {
+    pub stage: Stage,
+    /// The context file for authorizers.
+    pub context: PathBuf,
+    pub issuer: Issuer,
+    pub players: Vec<Player>,
+}
+
+impl Fleet {
+    pub async fn start(plan: &Plan, dir: &Path, say: &dyn Fn(&str)) -> Result<Self> {
+        let terminals = plan.terminals;
+        say(&format!("starting three nodes and activating {terminals} terminals"));
+        let mut stage = Stage::set_up(plan, dir).await?;
+        activations::activate(&mut stage).await?;
+        stage.cluster.settle().await?;
+        let context = stage.cluster.authorizer_context();
+        let api = Api::of(&Context::load(Some(&context))?)?;
+        let keyring = read_keyring(&stage.cluster.files.keyring)?;
+        let issuer = Issuer::new(fetch_keys(&api, keyring.cluster).await?, keyring.license_key().clone())?;
+        let players = issuer.players(&licensees(&api).await?)?;
+        ensure!(
+            players.len() == terminals as usize,
+            "only {} of {terminals} terminals may play",
+            players.len()
+        );
+        Ok(Fleet { stage, context, issuer, players })
+    }
+}
+
 /// Measures everything. `say` reports the progress.
 pub async fn run(plan: &AuthorizerPlan, say: &dyn Fn(&str)) -> Result<AuthorizerReport> {
     let (machine, folder, program) = (Machine::this(), super::own_folder()?, NginxProgram::find(&plan.nginx));
     let (dir, muster, terminals) = (folder.path(), &plan.cluster.muster, plan.cluster.terminals);
-    say(&format!("starting three nodes and activating {terminals} terminals"));
-    let mut stage = Stage::set_up(&plan.cluster, dir).await?;
-    activations::activate(&mut stage).await?;
-    stage.cluster.settle().await?;
-    let context = stage.cluster.authorizer_context();
-    let api = Api::of(&Context::load(Some(&context))?)?;
-    let keyring = read_keyring(&stage.cluster.files.keyring)?;
-    let issuer = Issuer::new(fetch_keys(&api, keyring.cluster).await?, keyring.license_key().clone())?;
-    let players = issuer.players(&licensees(&api).await?)?;
-    ensure!(players.len() == terminals as usize, "only {} of {terminals} terminals may play", players.len());
+    let Fleet { stage, context, issuer, players } = Fleet::start(&plan.cluster, dir, say).await?;
     // The revoked players are not used in the flood.
     let (others, revoked) = players.split_at(players.len() - plan.revocations);
 
@@ -189,6 +210,6 @@ async fn licensees(api: &Api) -> Result<Vec<Licensee>> {
     }
 }
 
-fn cores() -> usize {
+pub(super) fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }

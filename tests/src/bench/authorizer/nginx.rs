@@ -13,7 +13,9 @@ use testbed::{ports, wait};
 pub const SERVICE_PATH: &str = "/live/segment.ts";
 const HTTP_SNIPPET: &str = include_str!("../../../../ops/deploy/proxies/nginx/muster-http.conf");
 const SERVER_SNIPPET: &str = include_str!("../../../../ops/deploy/proxies/nginx/muster-server.conf");
+const RELAY_SNIPPET: &str = include_str!("../../../../ops/deploy/proxies/nginx/muster-relay.conf");
 const SNIPPET_UPSTREAM: &str = "127.0.0.1:7600";
+const SNIPPET_RELAY: &str = "127.0.0.1:7601";
 const READY_WITHIN: Duration = Duration::from_secs(60);
 
 pub struct NginxProgram {
@@ -86,6 +88,19 @@ location / {{ empty_gif; }}
 {more_locations}
 }}"
     ))
+}
+
+/// A protected site that passes the path prefixes in `relayed` to the relay at `relay`.
+pub fn relayed_site(
+    address: SocketAddr,
+    endpoint: SocketAddr,
+    relay: SocketAddr,
+    relayed: &[&str],
+) -> Result<String> {
+    ensure!(HTTP_SNIPPET.contains(SNIPPET_RELAY), "muster-http.conf does not name {SNIPPET_RELAY}");
+    let locations: Vec<_> =
+        relayed.iter().map(|prefix| format!("location ^~ {prefix} {{\n{RELAY_SNIPPET}}}")).collect();
+    Ok(protected_site(address, endpoint, &locations.join("\n"))?.replace(SNIPPET_RELAY, &relay.to_string()))
 }
 
 fn config(site: &str) -> String {

@@ -9,7 +9,7 @@ use crate::bench::report::percentile;
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use serde::Serialize;
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
@@ -39,6 +39,17 @@ pub struct Throughput {
 /// An auth endpoint and the nginx that asks it.
 pub type Site<'a> = (&'a Child, &'a Nginx);
 
+/// Starts a process that answers every request with 200 and `body`.
+pub async fn start_always_200(dir: &Path, body: &str) -> Result<(SocketAddr, Child)> {
+    let address = *ports::free(1)?.first().context("no free port")?;
+    let mut command = Command::new(std::env::current_exe().context("finding this program")?);
+    command.args(["--always-allow", &address.to_string(), "--response-body", body]);
+    let mut endpoint = spawn("the baseline endpoint", command, &dir.join("always-200.log"))?;
+    let listens = || endpoint.still_running().map(|()| TcpStream::connect(address).is_ok());
+    wait::until("the baseline endpoint listens", READY_WITHIN, listens).await?;
+    Ok((address, endpoint))
+}
+
 pub async fn measure(
     plan: &AuthorizerPlan,
     program: &NginxProgram,
@@ -46,12 +57,7 @@ pub async fn measure(
     authorizer: Site<'_>,
     players: &[Player],
 ) -> Result<Vec<ThroughputRound>> {
-    let address = *ports::free(1)?.first().context("no free port")?;
-    let mut command = Command::new(std::env::current_exe().context("finding this program")?);
-    command.args(["--always-allow", &address.to_string()]);
-    let mut endpoint = spawn("the baseline endpoint", command, &dir.join("always-200.log"))?;
-    let listens = || endpoint.still_running().map(|()| TcpStream::connect(address).is_ok());
-    wait::until("the baseline endpoint listens", READY_WITHIN, listens).await?;
+    let (address, endpoint) = start_always_200(dir, "").await?;
     let always_200 = (&endpoint, &program.start(&dir.join("nginx-always-200"), address).await?);
 
     let (requests, mut rounds) = (requests(players, SERVICE_PATH), Vec::new());

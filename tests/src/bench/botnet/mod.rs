@@ -8,7 +8,9 @@
 //! | `viewer` | ffmpeg on a real agent |
 //! | `phase`, `detection` | The measurements |
 //! | `report` | The targets and the output |
+//! | `api` | A separate run: zombies that stay below the request limit, and overload an API |
 
+pub mod api;
 mod crowd;
 mod detection;
 mod network;
@@ -213,6 +215,7 @@ async fn run_in(
         phases: Phases { calm, carrier, carrier_without_rules, attack, attack_without_rules },
         detection,
         playback,
+        api: None,
     };
     Ok(report.judged())
 }

@@ -1,6 +1,7 @@
 //! Compares the measurements with the targets, and formats both.
 
 use super::BotnetPlan;
+use super::api::ApiReport;
 use super::detection::Detection;
 use super::phase::{Phase, Reconnect};
 use super::viewer::Playback;
@@ -22,6 +23,8 @@ pub struct BotnetReport {
     pub(super) detection: Detection,
     /// `None` without ffmpeg.
     pub(super) playback: Option<Playback>,
+    /// The caller adds the result of [`super::api::run`].
+    pub api: Option<ApiReport>,
 }
 
 #[derive(Serialize)]
@@ -35,11 +38,11 @@ pub struct Phases {
 
 #[derive(Serialize)]
 pub struct Target {
-    name: &'static str,
-    target: &'static str,
-    measured: String,
+    pub name: &'static str,
+    pub target: &'static str,
+    pub measured: String,
     /// `None` if the run cannot tell.
-    met: Option<bool>,
+    pub met: Option<bool>,
 }
 
 impl Phases {
@@ -158,7 +161,7 @@ impl BotnetReport {
                 "{name}: terminals did not reconnect"
             );
         }
-        Ok(())
+        self.api.as_ref().map_or(Ok(()), ApiReport::check_smoke)
     }
 
     fn reconnect(&self, carrier: Reconnect) -> String {
@@ -178,12 +181,7 @@ impl BotnetReport {
             "{machine}; profile {profile}{}\n{paying} paying terminals, {carrier} more behind one carrier address, and {zombies} zombies\n\n",
             if *smoke { "; a smoke test with short timers, which does not measure performance" } else { "" }
         );
-        text += &markdown(self.targets.iter().map(|it| {
-            Row::new("goal", it.name)
-                .text("target", it.target)
-                .text("measured", &it.measured)
-                .text("met", it.met.map_or("unknown", |met| if met { "yes" } else { "NO" }))
-        }));
+        text += &target_table(&self.targets);
         text += &markdown(self.phases.named().map(|(name, phase)| {
             Row::new("phase", name)
                 .number("seconds", 0, phase.seconds)
@@ -206,14 +204,24 @@ impl BotnetReport {
         let cores =
             self.phases.attack.cpu_cores.iter().map(|(process, cores)| format!("{process} {cores:.2}"));
         let cores = Vec::from_iter(cores).join(", ");
+        let api = self.api.as_ref().map_or(String::new(), |api| format!("\n\n{}", api.text()));
         format!(
-            "{text}\nCommands for zombies: {}\nCores during the attack: {cores}",
+            "{text}\nCommands for zombies: {}\nCores during the attack: {cores}{api}",
             listed(&self.detection.zombie_commands)
         )
     }
 }
 
-fn listed(counts: &BTreeMap<String, u64>) -> String {
+pub fn target_table(targets: &[Target]) -> String {
+    markdown(targets.iter().map(|it| {
+        Row::new("goal", it.name)
+            .text("target", it.target)
+            .text("measured", &it.measured)
+            .text("met", it.met.map_or("unknown", |met| if met { "yes" } else { "NO" }))
+    }))
+}
+
+pub fn listed(counts: &BTreeMap<String, u64>) -> String {
     let parts: Vec<_> = counts.iter().map(|(name, count)| format!("{count} ({name})")).collect();
     if parts.is_empty() { "0".to_owned() } else { parts.join(", ") }
 }
