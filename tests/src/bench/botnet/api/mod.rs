@@ -95,7 +95,8 @@ impl ApiPlan {
             control: Duration::from_millis(100),
             rounds: 1,
             round_for: Duration::from_millis(30),
-            invented_paths: 4_000,
+            // Enough for each paying terminal to use up its burst of channels.
+            invented_paths: 6_000,
             ..full
         }
     }
