@@ -9,7 +9,7 @@ use super::throttle::Throttle;
 use super::tokens::Tokens;
 use crate::access::{Exchange, Site};
 use crate::platform::entropy::jitter;
-use hyper::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderMap, SERVER, WWW_AUTHENTICATE};
+use hyper::header::{CACHE_CONTROL, CONTENT_DISPOSITION, HeaderMap, SERVER, WWW_AUTHENTICATE};
 use hyper::{Response, StatusCode};
 use std::sync::Arc;
 use std::time::Duration;
@@ -190,8 +190,7 @@ fn is_refused_after_service(response: &Response<SiteBody>) -> bool {
     let headers = response.headers();
     matches!(response.status().as_u16(), 401 | 429 | 503)
         && headers.contains_key(MUSTER_REASON)
-        && (headers.contains_key(CONTENT_DISPOSITION)
-            || text(headers, CONTENT_TYPE).is_some_and(|kind| !kind.starts_with("application/json")))
+        && (headers.contains_key(CONTENT_DISPOSITION) || headers.get_all(CACHE_CONTROL).iter().count() > 1)
 }
 
 /// Traefik answers like this while the authorizer restarts, but also for the service.

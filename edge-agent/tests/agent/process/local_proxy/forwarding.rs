@@ -43,7 +43,11 @@ fn a_post_is_repeated_only_if_it_did_not_reach_the_service() {
         (String::new(), (502, "upstream_failed")),
         // The nginx snippets of 0.4.0, after the service's `X-Accel-Redirect`.
         (
-            response(503, "Muster-Reason: unavailable\r\nContent-Type: text/html\r\n", ""),
+            response(
+                503,
+                "Muster-Reason: unavailable\r\nCache-Control: private\r\nCache-Control: no-store\r\n",
+                "",
+            ),
             (502, "upstream_failed"),
         ),
         (
