@@ -54,7 +54,7 @@ const REQUESTS: [(&str, &str); 14] = [
     ("/sports/", "--head"),
     ("/form", "--data a=b"),
     ("/upload", "-X PUT --data-binary @upload"),
-    ("/odd", r"-H $'Muster-Token: \x01'"),
+    ("/odd", r"-H $'Authorization: Other \x01'"),
     ("/401", ""),
     ("/404", ""),
     ("/503", "-X PUT"),
@@ -129,7 +129,12 @@ fn responses_stay_the_same(existing: &mut ExistingSite) {
         let relayed = (settings == SATISFY_ANY_IN_A_LOCATION).then(|| with_relay_in_front(settings));
         for changed in [in_place, Some(with_front_server(settings)), relayed].into_iter().flatten() {
             for (after, before) in observe(existing, &changed).iter().zip(&expected) {
-                assert_eq!(after, before, "{changed}");
+                // The relay itself refuses an invalid header, so the site's `Server` header is missing.
+                if changed.contains("muster-relay.conf") && before.contains("/odd") {
+                    assert!([before, after].iter().all(|it| it.contains("400 bad request")), "{after}");
+                } else {
+                    assert_eq!(after, before, "{changed}");
+                }
             }
             existing.run("muster-agent --config terminal/agent.toml access-token --url $site --file terminal/token --renew");
             let output = probe(existing, &original, &changed);
