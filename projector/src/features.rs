@@ -134,3 +134,5 @@ pub const INFERRED_FIXED_LINES: u16 = 15;
 pub const IMPORT_SIGNALS: u16 = 15;
 /// A flag keeps the values of the signals that its rule counted.
 pub const FLAG_OBSERVATIONS: u16 = 15;
+/// Authorizers report devices that a queue refuses while they are far above their share of the service.
+pub const FAIR_SHARES: u16 = 15;

@@ -20,6 +20,12 @@ impl Rules {
         Rules { scenarios: shipped(), policies: Some(policy::SHIPPED.to_owned()) }
     }
 
+    /// Without the rules that need a higher feature level.
+    #[must_use]
+    pub fn shipped_for(level: u16) -> Self {
+        Rules { scenarios: shipped().for_level(level), ..Rules::shipped() }
+    }
+
     pub(crate) fn adoptions(&self) -> Vec<Event> {
         let (by, reason) = (|| "muster".to_owned(), || "a simulation".to_owned());
         let scenarios = (!self.scenarios.is_empty())

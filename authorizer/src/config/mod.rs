@@ -1,15 +1,19 @@
 //! The settings of an authorizer.
 
+mod paths;
+mod ranges;
 mod relay;
+mod route;
 
+pub use paths::{ChannelLimit, ChannelPattern, LimitedPath, PathLimit, PathPrefix};
 pub use relay::{HttpServer, RelayConfig};
+pub use route::Route;
 
 use events::ids::AppName;
-use events::limits::{ACCESS_TOKEN_SECONDS_MAX, USAGE_WINDOW_SECONDS_MAX};
 use ipnet::IpNet;
 use serde::{Deserialize, Deserializer};
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
 /// Times are in seconds.
@@ -63,19 +67,23 @@ pub enum AuthorizerMode {
     Shadow,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Limits {
     pub requests: RequestLimit,
+    /// [Rates per device below a path](#limits-by-path), by prefix.
+    pub paths: BTreeMap<PathPrefix, PathLimit>,
+    pub channels: ChannelLimit,
     pub sessions: SessionLimit,
     pub failed_attempts: AttemptLimit,
     pub networks: NetworkLimit,
     pub streams: StreamLimit,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Mode {
+    #[default]
     Enforce,
     /// A violation is counted and reported, but the request is allowed.
     #[serde(alias = "report-only", alias = "report_only")]
@@ -108,7 +116,7 @@ pub struct SessionLimit {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct AttemptLimit {
-    /// Failed session requests allowed per address (per /64 for IPv6).
+    /// Failed session requests allowed per address (per /64 for IPv6), and separately for each licensed device there.
     pub per_minute: u32,
     /// The burst size for that rate.
     pub burst: u32,
@@ -235,56 +243,5 @@ impl Config {
             ("relay.listen", keep(&mut self.relay.listen, &running.relay.listen)),
         ];
         differences.into_iter().filter_map(|(name, differs)| differs.then_some(name)).collect()
-    }
-
-    /// Returns the first setting that is out of range, together with its allowed values.
-    fn check(&self) -> Result<(), (&'static str, String)> {
-        let Limits { requests, sessions, failed_attempts, networks, streams } = self.limits;
-        let relay = &self.relay;
-        if let Some(prefix) = relay.routes.keys().find(|prefix| !prefix.starts_with('/')) {
-            return Err((
-                "relay.routes",
-                format!("a table of paths that start with a slash; got {prefix:?}"),
-            ));
-        }
-        if self
-            .telemetry
-            .otlp_endpoint
-            .as_ref()
-            .is_some_and(|url| !url.starts_with("http://") && !url.starts_with("https://"))
-        {
-            return Err(("telemetry.otlp_endpoint", "a URL such as http://127.0.0.1:4317".to_owned()));
-        }
-        let own = relay.listen.to_string();
-        if relay.routes.values().chain(&relay.upstream).any(|server| server.host_and_port() == own) {
-            return Err(("relay.upstream", format!("the service, but {own} is the relay itself")));
-        }
-        let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
-        let lifetime_max = u32::try_from(ACCESS_TOKEN_SECONDS_MAX).unwrap_or(u32::MAX);
-        let ranges: [(_, u32, RangeInclusive<u32>, _); 17] = [
-            ("apps", count(self.apps.len()), 1..=16, " names"),
-            ("audience", count(self.audience.trim().len()), 1..=128, " bytes"),
-            ("token_lifetime", self.token_lifetime, 2..=lifetime_max, " seconds"),
-            ("max_state_age", self.max_state_age, 5..=366 * 86_400, " seconds"),
-            ("report_interval", self.report_interval, 1..=USAGE_WINDOW_SECONDS_MAX, " seconds"),
-            ("limits.requests.per_second", requests.per_second, 1..=1_000_000, ""),
-            ("limits.requests.burst", requests.burst, 1..=1_000_000, ""),
-            ("limits.sessions.per_app", sessions.per_app, 1..=64, ""),
-            ("limits.sessions.idle_after", sessions.idle_after, 1..=3_600, " seconds"),
-            ("limits.failed_attempts.per_minute", failed_attempts.per_minute, 1..=1_000_000, ""),
-            ("limits.failed_attempts.burst", failed_attempts.burst, 1..=1_000_000, ""),
-            ("limits.networks.per_device", networks.per_device, 1..=32, ""),
-            ("limits.streams.per_device", streams.per_device, 1..=4_096, ""),
-            ("relay.peers", count(relay.peers.len()), 0..=64, " addresses"),
-            ("relay.grace", relay.grace, 1..=3_600, " seconds"),
-            ("relay.drain", relay.drain, 0..=86_400, " seconds"),
-            ("relay.max_streams", relay.max_streams, 1..=1_000_000, ""),
-        ];
-        match ranges.into_iter().find(|(_, value, range, _)| !range.contains(value)) {
-            Some((field, value, range, unit)) => {
-                Err((field, format!("from {} to {}{unit}; got {value}", range.start(), range.end())))
-            }
-            None => Ok(()),
-        }
     }
 }

@@ -1,5 +1,7 @@
 //! The settings of the stream relay.
 
+use super::Route;
+use super::paths::normalized;
 use hyper::Uri;
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -14,8 +16,9 @@ pub struct RelayConfig {
     /// The service behind the [stream relay](../service/streams.md), as `http://HOST:PORT`; without it or a route, the
     /// relay is off.
     pub upstream: Option<HttpServer>,
-    /// Other services, by prefix of the normalized path; the longest prefix wins.
-    pub routes: BTreeMap<String, HttpServer>,
+    /// Services by prefix of the normalized path, each a URL or a [table with a capacity](#fair-queuing); the longest
+    /// prefix wins.
+    pub routes: BTreeMap<String, Route>,
     /// The `listen` addresses of the service's authorizers, optionally including this one; a host name stands for all
     /// its addresses.
     pub peers: Vec<HttpServer>,
@@ -50,36 +53,25 @@ impl RelayConfig {
         (self.upstream.is_some() || !self.routes.is_empty()).then_some(self.listen)
     }
 
-    /// The longest matching prefix wins.
+    /// The route with the longest matching prefix.
     #[must_use]
-    pub fn upstream_for(&self, path: &str) -> Option<&HttpServer> {
+    pub fn route_for(&self, path: &str) -> Option<(&str, &Route)> {
         let path = normalized(path);
-        let routes = self.routes.iter().map(|(prefix, upstream)| (normalized(prefix), upstream));
-        let route =
-            routes.filter(|(prefix, _)| path.starts_with(prefix)).max_by_key(|(prefix, _)| prefix.len());
-        route.map(|(_, upstream)| upstream).or(self.upstream.as_ref())
+        let routes = self.routes.iter().map(|(prefix, route)| (normalized(prefix), (prefix.as_str(), route)));
+        routes
+            .filter(|(prefix, _)| path.starts_with(prefix))
+            .max_by_key(|(prefix, _)| prefix.len())
+            .map(|it| it.1)
     }
-}
 
-/// The path by which a reverse proxy chooses its location: decoded, and without empty segments and dot segments.
-fn normalized(path: &str) -> Vec<u8> {
-    let decoded = Vec::from_iter(percent_encoding::percent_decode_str(path));
-    let mut segments = Vec::new();
-    let mut is_directory = false;
-    for segment in decoded.split(|byte| *byte == b'/') {
-        is_directory = matches!(segment, b"" | b"." | b"..");
-        if segment == b".." {
-            segments.pop();
-        } else if !is_directory {
-            segments.push(segment);
-        }
+    /// All services behind the relay.
+    pub fn upstreams(&self) -> impl Iterator<Item = &HttpServer> {
+        self.routes.values().map(|route| &route.upstream).chain(&self.upstream)
     }
-    segments.extend(is_directory.then_some(&b""[..]));
-    segments.join(&b'/')
 }
 
 /// A plain HTTP server, written as `http://HOST[:PORT]` or `HOST:PORT`.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Deserialize)]
 #[serde(try_from = "String")]
 pub struct HttpServer(String);
 

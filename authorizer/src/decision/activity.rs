@@ -1,10 +1,10 @@
 //! Tracks one device's activity at this authorizer: its sessions, its request rate, and the networks that it is used
 //! from.
 
+use super::allowance::Allowance;
 use super::confinement::Confinement;
 use super::network::Network;
 use super::network_usage::NetworkUsage;
-use super::rate::Bucket;
 use super::rotation::{KeyOrigin, Rotation};
 use super::token::SessionId;
 use crate::config::SessionLimit;
@@ -19,9 +19,9 @@ const HANDOVER_SESSIONS_MAX: usize = 4;
 /// Times are seconds since 1970.
 #[derive(Default)]
 pub(super) struct Activity {
-    pub requests: Bucket,
+    pub allowance: Allowance,
     /// Exposed sessions have their own allowance, so that a thief cannot use up that of a terminal with new keys.
-    pub exposed_requests: Bucket,
+    pub exposed_allowance: Allowance,
     /// An exposed session was seen since the last report.
     pub was_exposed: bool,
     pub sessions: Vec<Session>,
@@ -72,6 +72,8 @@ pub(super) struct Handover {
 pub(super) struct Violations {
     pub requests: u32,
     pub sessions: u32,
+    /// Refused by a queue while the device was far above its share.
+    pub over_share: u32,
     /// The highest lease counter among the violating requests, and the network of the last one.
     pub lease: u32,
     pub network: Network,
@@ -209,9 +211,9 @@ impl Activity {
 
     pub(super) fn violations(&mut self, session: &Session) -> &mut Violations {
         let Session { lease, network, .. } = *session;
-        let violations = self
-            .violations
-            .get_or_insert_with(|| Box::new(Violations { requests: 0, sessions: 0, lease, network }));
+        let violations = self.violations.get_or_insert_with(|| {
+            Box::new(Violations { requests: 0, sessions: 0, over_share: 0, lease, network })
+        });
         (violations.lease, violations.network) = (violations.lease.max(lease), network);
         violations
     }

@@ -3,6 +3,7 @@
 
 use super::rate::{Bucket, Rate};
 use crate::config::AttemptLimit;
+use events::ids::DeviceId;
 use events::time::Timestamp;
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -22,7 +23,10 @@ pub(super) struct AttemptKey {
 pub(super) enum Scope {
     /// Failed requests for a new session.
     NewSessions,
-    /// Failed renewals of one session. They have their own bucket, because a carrier's address is shared with attackers.
+    /// Those in the name of one licensed device. They have their own bucket, because a carrier's address is shared with
+    /// attackers.
+    Device(DeviceId),
+    /// Failed renewals of one session.
     Renewals(u64),
     /// Verified requests with one license token, by its fingerprint, whether or not they got a session.
     LicenseToken(u64),

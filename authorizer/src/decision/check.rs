@@ -1,9 +1,9 @@
 //! Authorizes one request to the protected service.
 
 use super::activity::{Activity, Session};
+use super::allowance::Target;
 use super::devices::Licensed;
 use super::network::Network;
-use super::rate::Rate;
 use super::refusal::Refusal;
 use super::token::{Claims, ParsedToken, SessionId};
 use super::{Authorizer, seconds};
@@ -36,7 +36,7 @@ pub(super) struct Checked {
 }
 
 impl Authorizer {
-    /// Decides on a request from `client`, for a location that may require an entitlement.
+    /// [`Authorizer::check_target`] for a request whose URI is unknown.
     pub fn check(
         &self,
         access_token: Option<&str>,
@@ -44,11 +44,24 @@ impl Authorizer {
         client: IpAddr,
         now: Timestamp,
     ) -> Result<Allowed, Refusal> {
-        self.check_token(access_token, entitlement, client, now).map(|checked| checked.allowed)
+        self.check_target(Target::default(), access_token, entitlement, client, now)
+    }
+
+    /// Decides on a request from `client`, for a location that may require an entitlement.
+    pub fn check_target(
+        &self,
+        target: Target<'_>,
+        access_token: Option<&str>,
+        entitlement: Option<&str>,
+        client: IpAddr,
+        now: Timestamp,
+    ) -> Result<Allowed, Refusal> {
+        self.check_token(target, access_token, entitlement, client, now).map(|checked| checked.allowed)
     }
 
     pub(super) fn check_token(
         &self,
+        target: Target<'_>,
         access_token: Option<&str>,
         entitlement: Option<&str>,
         client: IpAddr,
@@ -106,19 +119,11 @@ impl Authorizer {
         if counts_network {
             activity.networks.record(network, seconds(now), &config);
         }
-        let limit = config.limits.requests;
-        let requests =
-            if session.is_exposed { &mut activity.exposed_requests } else { &mut activity.requests };
-        if !requests.take(Rate::new(limit.per_second, 1, limit.burst), now) {
-            let violations = activity.violations(&session);
-            violations.requests = violations.requests.saturating_add(1);
-            self.counters.request_violations.fetch_add(1, Ordering::Relaxed);
-            enforce(limit.mode, Refusal::RateLimited)?;
-        }
-        drop(shard);
         let plan = standing.plan.unwrap_or_else(|| {
             Arc::new(AuthorizedPlan { name: claims.plan, entitlements: claims.entitlements })
         });
+        self.charge(&config.limits, (activity, &session), (target, &plan.name), now)?;
+        drop(shard);
         require(&plan, entitlement)?;
         Ok(Checked {
             allowed: Allowed { device: id, session: sid, plan },

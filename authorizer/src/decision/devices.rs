@@ -52,6 +52,12 @@ pub(super) struct Device {
 const NO_LICENSE: LicenseId = LicenseId::from_bytes([0; LicenseId::BYTES]);
 const NO_PLAN: u32 = u32::MAX;
 
+impl Device {
+    pub(super) fn has_license(&self, license: LicenseId) -> bool {
+        license != NO_LICENSE && license == self.license
+    }
+}
+
 impl Default for Device {
     fn default() -> Self {
         Device {

@@ -5,10 +5,13 @@
 //! - Memory use is bounded by the fleet size and by constants, regardless of what clients send.
 
 mod activity;
+mod allowance;
 mod attempts;
+mod channels;
 mod check;
 mod confinement;
 mod devices;
+mod fair_queue;
 mod keys;
 mod network;
 mod network_usage;
@@ -22,14 +25,16 @@ mod session;
 mod streams;
 mod token;
 
+pub use allowance::Target;
 pub use check::Allowed;
+pub use fair_queue::{FairQueue, QueueLimits};
 pub use keys::KeySet;
 pub use nonce::{NONCE_RANDOM_BYTES, NONCE_SECONDS};
 pub use refusal::Refusal;
 pub use renewals::RENEWALS_BYTES_MAX;
 pub use rotation::Rotation;
 pub use session::{PendingSession, SESSION_BYTES_MAX, SessionGrant, SessionRequest};
-pub use streams::{Stream, StreamKind};
+pub use streams::{Stream, StreamKind, StreamRequest};
 
 use crate::config::{AuthorizerMode, Config};
 use activity::Activity;
@@ -73,6 +78,9 @@ pub struct Authorizer {
 #[derive(Default)]
 pub struct Counters {
     pub request_violations: AtomicU64,
+    pub path_violations: AtomicU64,
+    pub channel_violations: AtomicU64,
+    pub share_violations: AtomicU64,
     pub session_violations: AtomicU64,
     pub attempt_violations: AtomicU64,
     pub stream_violations: AtomicU64,
@@ -120,6 +128,12 @@ impl Authorizer {
                     since: seconds(now),
                     ..Activity::default()
                 };
+            });
+        }
+        if running.limits.paths != config.limits.paths {
+            self.for_each_activity(|activity| {
+                activity.allowance.refill_paths();
+                activity.exposed_allowance.refill_paths();
             });
         }
         if running.apps != config.apps {

@@ -28,7 +28,11 @@ impl Bucket {
     }
 
     pub(super) fn is_empty(self, rate: Rate, now: Timestamp) -> bool {
-        self.used(rate, now) + rate.interval_micros > rate.burst_micros
+        !self.has_more_than(0, rate, now)
+    }
+
+    pub(super) fn has_more_than(self, requests: u32, rate: Rate, now: Timestamp) -> bool {
+        self.used(rate, now) + (u64::from(requests) + 1) * rate.interval_micros <= rate.burst_micros
     }
 
     pub(super) fn is_full(self, rate: Rate, now: Timestamp) -> bool {

@@ -27,8 +27,14 @@ pub enum Refusal {
     NotFound,
     MethodNotAllowed,
     Timeout,
-    TooLarge,
+    TooLarge(&'static str),
     RateLimited,
+    PathLimited {
+        retry_after: u32,
+    },
+    TooManyChannels,
+    /// The request's turn did not come in time, or too many were waiting.
+    OverCapacity,
     TooManySessions,
     TooManyAttempts,
     TooManyStreams,
@@ -41,6 +47,9 @@ pub enum Refusal {
 }
 
 impl Refusal {
+    pub const SESSION_TOO_LARGE: Refusal =
+        Refusal::TooLarge("the body is too large; a session request may have 4096 bytes");
+
     /// The HTTP status.
     #[must_use]
     pub const fn status(self) -> u16 {
@@ -64,7 +73,9 @@ impl Refusal {
     pub const fn retry_after(self) -> Option<u32> {
         match self {
             Refusal::RateLimited | Refusal::Busy => Some(1),
+            Refusal::PathLimited { retry_after } => Some(retry_after),
             Refusal::NotReady | Refusal::RelayFull => Some(2),
+            Refusal::TooManyChannels | Refusal::OverCapacity => Some(3),
             Refusal::TooManySessions
             | Refusal::TooManyStreams
             | Refusal::TooManyAttempts
@@ -140,11 +151,18 @@ impl Refusal {
             Refusal::MethodNotAllowed => {
                 (405, "method_not_allowed", "this route does not support this HTTP method")
             }
-            Refusal::Timeout => (408, "timeout", "the body did not arrive within 5 seconds"),
-            Refusal::TooLarge => {
-                (413, "too_large", "the body is too large; a session request may have 4096 bytes")
-            }
+            Refusal::Timeout => (408, "timeout", "the body did not arrive in time"),
+            Refusal::TooLarge(why) => (413, "too_large", why),
             Refusal::RateLimited => (429, "rate_limited", "the device is sending too many requests"),
+            Refusal::PathLimited { .. } => {
+                (429, "path_limited", "the device is sending too many requests to this path")
+            }
+            Refusal::TooManyChannels => {
+                (429, "too_many_channels", "the device is following too many channels")
+            }
+            Refusal::OverCapacity => {
+                (429, "over_capacity", "the service is busy, and has not received this request")
+            }
             Refusal::TooManySessions => (
                 429,
                 "too_many_sessions",
@@ -157,9 +175,7 @@ impl Refusal {
                 (429, "too_many_streams", "other sessions use all streams of this device")
             }
             Refusal::UpstreamFailed => (502, "upstream_failed", "the service did not send a valid response"),
-            Refusal::UpstreamTimeout => {
-                (504, "upstream_timeout", "the service did not accept the connection")
-            }
+            Refusal::UpstreamTimeout => (504, "upstream_timeout", "the service did not answer in time"),
             Refusal::RelayFull => (503, "busy", "the relay has reached its `max_streams` setting"),
             Refusal::NotReady => (503, "not_ready", "the authorizer has not reached the cluster yet"),
             Refusal::StateTooOld => {

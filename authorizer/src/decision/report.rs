@@ -1,6 +1,7 @@
 //! Ends a reporting window: collects violations and active sessions, and forgets what is no longer in use.
 
 use super::activity::Activity;
+use super::check::Allowed;
 use super::network::Network;
 use super::network_usage::OPEN_ENDED_REPORTS;
 use super::{Authorizer, seconds};
@@ -43,6 +44,18 @@ impl RefusedSessions {
 }
 
 impl Authorizer {
+    /// Records that a queue has refused a request of a device that is far above its share.
+    pub fn count_over_share(&self, request: &Allowed) {
+        self.counters.share_violations.fetch_add(1, Ordering::Relaxed);
+        let mut shard = self.devices.shard_of(&request.device);
+        if let Some(activity) = shard.get_mut(&request.device).and_then(|device| device.activity.as_mut())
+            && let Some(session) = activity.sessions.iter().find(|it| it.id == request.session).copied()
+        {
+            let violations = activity.violations(&session);
+            violations.over_share = violations.over_share.saturating_add(1);
+        }
+    }
+
     /// The report about the window that ends now. Call it once in each `report_interval`.
     pub fn take_report(&self, instance: &str, now: Timestamp) -> UsageReport {
         let config = self.config();
@@ -133,6 +146,7 @@ impl Authorizer {
         if let Some(seen) = activity.violations.take() {
             add(DeviceLimit::Requests, seen.requests, seen.lease, seen.network);
             add(DeviceLimit::Sessions, seen.sessions, seen.lease, seen.network);
+            add(DeviceLimit::Share, seen.over_share, seen.lease, seen.network);
         }
         if let Some(networks) = networks
             && let Some(newest) = activity.sessions.iter().max_by_key(|session| session.lease)

@@ -51,6 +51,8 @@ pub struct PendingSession {
     proof: Signature,
     hardware_proof: Option<HardwareSignature>,
     client: IpAddr,
+    /// The bucket that a failure is charged to.
+    scope: Scope,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -71,9 +73,7 @@ impl PendingSession {
     }
 
     fn failures(&self) -> AttemptKey {
-        let scope =
-            if self.is_renewal() { Scope::Renewals(self.nonce.session.0) } else { Scope::NewSessions };
-        AttemptKey::new(self.client, scope)
+        AttemptKey::new(self.client, self.scope)
     }
 }
 
@@ -125,7 +125,7 @@ impl Authorizer {
         now: Timestamp,
     ) -> Result<PendingSession, Refusal> {
         if body.len() > SESSION_BYTES_MAX {
-            return Err(Refusal::TooLarge);
+            return Err(Refusal::SESSION_TOO_LARGE);
         }
         let request: SessionRequest = serde_json::from_slice(body).map_err(|_| {
             Refusal::Malformed(
@@ -145,7 +145,18 @@ impl Authorizer {
         if self.used_nonces.contains(&nonce) {
             return Err(Refusal::NonceUsed);
         }
-        Ok(PendingSession { request, nonce, device_key, proof, hardware_proof, client })
+        let scope = match nonce.is_renewal {
+            true => Scope::Renewals(nonce.session.0),
+            false => self.claimed_device(&request.token).map_or(Scope::NewSessions, Scope::Device),
+        };
+        Ok(PendingSession { request, nonce, device_key, proof, hardware_proof, client, scope })
+    }
+
+    /// The device that an unverified license token names, if it also names that device's license. A stranger knows
+    /// neither ID.
+    fn claimed_device(&self, token: &str) -> Option<DeviceId> {
+        let license::Claims { device, license, .. } = license::token::unverified_claims(token)?;
+        self.devices.shard_of(&device).get(&device).filter(|it| it.has_license(license)).map(|_| device)
     }
 
     fn uses_of_token(&self, pending: &PendingSession) -> AttemptKey {

@@ -3,6 +3,7 @@
 //! The table of streams is always locked before a shard of the device table.
 
 use super::activity::Session;
+use super::allowance::Target;
 use super::check::{Allowed, Checked, enforce, require};
 use super::devices::{Device, Licensed};
 use super::network::Network;
@@ -31,6 +32,20 @@ const UNCOUNTED_MAX: usize = 128;
 pub enum StreamKind {
     Response,
     WebSocket,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct StreamRequest<'a> {
+    pub kind: StreamKind,
+    pub path: Option<&'a str>,
+    /// It continues a stream that has ended. It replaces no other, or the streams of a device would replace each other forever.
+    pub is_resumed: bool,
+}
+
+impl From<StreamKind> for StreamRequest<'_> {
+    fn from(kind: StreamKind) -> Self {
+        StreamRequest { kind, path: None, is_resumed: false }
+    }
 }
 
 /// The relay's handle of an open stream. Dropping it frees the stream's slot.
@@ -107,20 +122,20 @@ impl Authorizer {
     /// [`Authorizer::open_response`] for a response that is known to be long.
     pub fn open_stream(
         &self,
-        kind: StreamKind,
+        request: StreamRequest<'_>,
         access_token: Option<&str>,
         entitlements: &[String],
         client: IpAddr,
         now: Timestamp,
     ) -> Result<(Allowed, Arc<Stream>), Refusal> {
-        self.open_response(kind, access_token, entitlements, client, now)
+        self.open_response(request, access_token, entitlements, client, now)
             .inspect(|(allowed, stream)| self.count_stream(allowed.device, stream))
     }
 
     /// Decides on a request like [`Authorizer::check`], and tracks the response. It may be short, so it replaces no stream yet.
     pub fn open_response(
         &self,
-        kind: StreamKind,
+        request: StreamRequest<'_>,
         access_token: Option<&str>,
         entitlements: &[String],
         client: IpAddr,
@@ -128,16 +143,20 @@ impl Authorizer {
     ) -> Result<(Allowed, Arc<Stream>), Refusal> {
         // Read first, so that a revocation during the check ends the stream.
         let key_revocations = self.key_revocations.load(Ordering::Acquire);
+        let target = Target { uris: [request.path.map(str::as_bytes), None], is_recheck: false };
+        let kind = request.kind;
         let Checked { allowed, licensed, session, is_proved, counts_network } =
-            self.check_token(access_token, None, client, now)?;
+            self.check_token(target, access_token, None, client, now)?;
         entitlements.iter().try_for_each(|name| require(&allowed.plan, Some(name)))?;
         let (limit, handle) = (self.config().limits.streams, Arc::default());
         let mut table = self.streams.0.lock();
         let streams = table.entry(allowed.device).or_default();
         streams.retain(|stream| stream.handle.strong_count() > 0);
         let uncounted = streams.iter().filter(|it| it.session == session.id && it.uncounted.is_some());
+        let counted = streams.iter().filter(|it| it.uncounted.is_none());
         if streams.len() >= limit.per_device as usize
             && (uncounted.count() >= UNCOUNTED_MAX
+                || request.is_resumed && counted.count() >= limit.per_device as usize
                 || replaceable(&Vec::from_iter(&*streams), kind, &session, &self.rotation()).is_none())
         {
             enforce(limit.mode, Refusal::TooManyStreams).inspect_err(|_| {

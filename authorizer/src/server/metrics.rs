@@ -24,6 +24,7 @@ pub(super) struct Metrics {
     closed_streams: Mutex<ByReason>,
     cache_failures: Arc<AtomicU64>,
     pub open_streams: Gauge,
+    pub queued_requests: Gauge,
     pub upstream_failures: Counter,
     pub peer_failures: Counter,
     pub reload_failed: Gauge,
@@ -110,20 +111,32 @@ impl Metrics {
         let counters = &authorizer.counters;
         let Totals { allowed, refused: mut checks, would_refuse } = self.totals();
         checks.insert("allowed", allowed);
-        let always = ["rate_limited", "too_many_sessions", "not_ready", "state_too_old"];
-        page.counters("checks", "Request checks: `allowed`, or the denial reason", "result", &always, checks);
+        let always = [
+            "rate_limited",
+            "path_limited",
+            "too_many_channels",
+            "over_capacity",
+            "too_many_sessions",
+            "not_ready",
+            "state_too_old",
+        ];
+        let help =
+            "Request checks: `allowed`, or the denial reason; `over_capacity` also counts as `allowed`";
+        page.counters("checks", help, "result", &always, checks);
         let help = "Session requests: `opened`, `renewed`, or the denial reason";
         let always = ["opened", "renewed", "too_many_sessions", "too_many_attempts", "busy"];
         page.counters("sessions", help, "result", &always, self.sessions.lock().clone());
         let violations = [
             ("requests", &counters.request_violations),
+            ("paths", &counters.path_violations),
+            ("channels", &counters.channel_violations),
+            ("share", &counters.share_violations),
             ("sessions", &counters.session_violations),
             ("failed_attempts", &counters.attempt_violations),
             ("streams", &counters.stream_violations),
         ];
         let violations = violations.map(|(limit, count)| (limit, count.load(Ordering::Relaxed)));
-        let help =
-            "Violations of `requests`, `sessions`, `streams` or `failed_attempts`, counted in both modes";
+        let help = "Violations of `requests`, `paths`, `channels`, `share`, `sessions`, `streams` or `failed_attempts`, counted in both modes";
         page.counters("limit_violations", help, "limit", &[], violations.into());
         let help = "Usage reports: `sent` or `failed`";
         page.counters("reports", help, "result", &["sent", "failed"], self.reports.lock().clone());
@@ -132,6 +145,11 @@ impl Metrics {
             they also count as `allowed`";
         page.counters("shadow_refusals", help, "reason", &["no_token"], would_refuse);
         page.gauge("open_streams", "Streams that the relay has open", self.open_streams.get());
+        page.gauge(
+            "queued_requests",
+            "Requests that are waiting for a route's `capacity`",
+            self.queued_requests.get(),
+        );
         let help = "Streams that the relay closed; see docs/reference/authorizer.md#when-a-stream-ends";
         let always = ["token_expired", "too_many_streams"];
         page.counters("closed_streams", help, "reason", &always, self.closed_streams.lock().clone());

@@ -1,7 +1,7 @@
 //! Finds the access token and the client's address in a request. Headers are read as bytes, because another cookie or
 //! parameter may contain anything.
 
-use crate::decision::Refusal;
+use crate::decision::{Refusal, Target};
 use hyper::HeaderMap;
 use hyper::header::{AUTHORIZATION, COOKIE, HeaderName, HeaderValue};
 use ipnet::IpNet;
@@ -35,6 +35,14 @@ pub(super) fn access_token<'a>(
     let mut tokens = in_header.into_iter().chain(bearer_token(headers)).chain(in_url).chain(in_cookie);
     let first = tokens.next()?;
     if is_ours(&first) { Some(first) } else { tokens.find(|token| is_ours(token)).or(Some(first)) }
+}
+
+/// What the request that a reverse proxy asks about is for. `query` is that of the check.
+pub(super) fn target<'a>(headers: &'a HeaderMap, query: Option<&str>) -> Target<'a> {
+    // A proxy that does not replace a client's header appends its own.
+    let uris =
+        ORIGINAL_URI.map(|name| headers.get_all(name).into_iter().next_back().map(HeaderValue::as_bytes));
+    Target { uris, is_recheck: query == Some("recheck") }
 }
 
 /// The `Cookie` header for the service, which does not get the token.

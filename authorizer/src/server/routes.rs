@@ -1,7 +1,7 @@
 //! The authorizer's routes.
 
 use super::Shared;
-use super::request::{access_token, bearer_token, client_address, other_cookies};
+use super::request::{access_token, bearer_token, client_address, other_cookies, target};
 use super::response::{self, Response};
 use crate::config::AuthorizerMode;
 use crate::decision::{NONCE_RANDOM_BYTES, NONCE_SECONDS, RENEWALS_BYTES_MAX, Refusal, SESSION_BYTES_MAX};
@@ -28,8 +28,14 @@ pub(super) async fn answer(shared: &Shared, peer: IpAddr, request: Request<Incom
         // `/check/` requires the empty entitlement, which no plan has. So an unset variable in a proxy's configuration fails safe.
         let entitlement = entitlement.map(|name| percent_decode_str(name).decode_utf8_lossy());
         let token = access_token(request.headers(), None, |token| shared.authorizer.recognizes(token));
-        let checked =
-            shared.authorizer.check(token.as_deref(), entitlement.as_deref(), client, shared.clock.now());
+        let target = target(request.headers(), request.uri().query());
+        let checked = shared.authorizer.check_target(
+            target,
+            token.as_deref(),
+            entitlement.as_deref(),
+            client,
+            shared.clock.now(),
+        );
         return match shared.apply_mode(checked, token.as_deref()) {
             Ok(mut identity) => {
                 // Traefik cannot remove one cookie, but it can replace the header.
@@ -94,11 +100,11 @@ async fn renewals(shared: &Shared, body: Incoming) -> Result<Response, Refusal> 
 
 pub(super) async fn read_body(body: Incoming, bytes_max: usize) -> Result<bytes::Bytes, Refusal> {
     if body.size_hint().lower() > bytes_max as u64 {
-        return Err(Refusal::TooLarge);
+        return Err(Refusal::SESSION_TOO_LARGE);
     }
     match tokio::time::timeout(BODY_WITHIN, Limited::new(body, bytes_max).collect()).await {
         Ok(Ok(body)) => Ok(body.to_bytes()),
-        Ok(Err(error)) if error.is::<LengthLimitError>() => Err(Refusal::TooLarge),
+        Ok(Err(error)) if error.is::<LengthLimitError>() => Err(Refusal::SESSION_TOO_LARGE),
         Ok(Err(_)) => Err(Refusal::Malformed("the body is incomplete")),
         Err(_) => Err(Refusal::Timeout),
     }

@@ -168,7 +168,8 @@ fn the_networks_in_a_token_cannot_be_removed() {
 fn a_confinement_ends_only_the_streams_to_other_homes() {
     let owner = Owner::new();
     let (relay, now) = (&owner.authorizers[0], owner.world.now());
-    let open = |from| relay.open_stream(StreamKind::Response, Some(&owner.token), &[], from, now).unwrap().1;
+    let open =
+        |from| relay.open_stream(StreamKind::Response.into(), Some(&owner.token), &[], from, now).unwrap().1;
     let streams = [HOME, network(1)].map(open);
     owner.confine(true);
     relay.review_streams(owner.world.now());

@@ -84,8 +84,9 @@ fn retiring_a_key_ends_its_sessions_and_streams_unless_they_were_renewed() {
         let (mut world, old, authorizer) = start();
         let (token, request) =
             (world.open(&authorizer, &old).unwrap(), world.request(&authorizer, &old, None));
-        let (_, stream) =
-            authorizer.open_stream(StreamKind::Response, Some(&token), &[], HOME, world.now()).unwrap();
+        let (_, stream) = authorizer
+            .open_stream(StreamKind::Response.into(), Some(&token), &[], HOME, world.now())
+            .unwrap();
         stage(&mut world);
         promote(&mut world);
         sync(&world, &authorizer);

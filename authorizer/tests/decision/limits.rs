@@ -1,6 +1,6 @@
 //! The local limits.
 
-use crate::support::{HOME, World, network};
+use crate::support::{HOME, Terminal, World, network};
 use authorizer::Config;
 use authorizer::config::Mode;
 use authorizer::decision::Refusal;
@@ -102,20 +102,29 @@ fn the_owner_displaces_copies_with_a_superseded_token_at_once() {
 }
 
 #[test]
-fn failed_attempts_block_new_sessions_from_their_address_but_no_renewals() {
+fn failed_attempts_block_strangers_at_their_address_but_no_licensed_terminal() {
     let world = World::new();
-    let (playing, booting) = (world.terminal(1), world.terminal(2));
-    let authorizer = world.authorizer(Config::default(), &[&playing, &booting]);
+    let [playing, booting, stolen, stranger] = [1, 2, 3, 4].map(|number| world.terminal(number));
+    let authorizer = world.authorizer(Config::default(), &[&playing, &booting, &stolen]);
     let token = world.open(&authorizer, &playing).unwrap();
     let statuses: Vec<_> = (0..61)
         .map(|_| authorizer.begin_session(b"junk", HOME, world.now()).err().unwrap().status())
         .collect();
     assert_eq!(statuses, [vec![400; 60], vec![429]].concat());
-    assert_eq!(world.open(&authorizer, &booting), Err(Refusal::TooManyAttempts));
-    assert!(world.renew(&authorizer, &playing, &token).is_ok());
-    assert!(world.post(&authorizer, &world.request(&authorizer, &booting, None), network(1)).is_ok());
-    world.wait(1_000);
+    let with_wrong_key = |of: &Terminal| Terminal { key: stranger.key.clone(), ..of.clone() };
+    let statuses = Vec::from_iter(
+        (0..61).map(|_| world.open(&authorizer, &with_wrong_key(&stolen)).unwrap_err().status()),
+    );
+    assert_eq!(statuses, [vec![401; 60], vec![429]].concat());
+    let guessed_license = world.with_lease(&Terminal { license: stranger.license, ..booting.clone() }, 1);
+    for terminal in [&stranger, &with_wrong_key(&guessed_license)] {
+        assert_eq!(world.open(&authorizer, terminal), Err(Refusal::TooManyAttempts));
+    }
     assert!(world.open(&authorizer, &booting).is_ok());
+    assert!(world.renew(&authorizer, &playing, &token).is_ok());
+    assert!(world.post(&authorizer, &world.request(&authorizer, &stolen, None), network(1)).is_ok());
+    world.wait(1_000);
+    assert!(world.open(&authorizer, &stolen).is_ok());
 }
 
 #[test]

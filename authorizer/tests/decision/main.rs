@@ -4,9 +4,11 @@
 
 mod cache;
 mod confinement;
+mod fair_queue;
 mod hardware_keys;
 mod key_rotation;
 mod limits;
+mod paths;
 mod reports;
 mod sessions;
 mod settings;

@@ -53,7 +53,7 @@ fn a_forged_request_is_refused_and_not_charged_to_the_named_device() {
         (SessionRequest { nonce: with_stolen_token.nonce.clone(), ..real.clone() }, Refusal::InvalidProof),
         (SessionRequest { nonce: "00".repeat(32), ..real.clone() }, Refusal::InvalidNonce),
         (SessionRequest { device_key: "04".repeat(97), ..real.clone() }, Refusal::InvalidProof),
-        (SessionRequest { token: "a".repeat(4_000), ..real.clone() }, Refusal::TooLarge),
+        (SessionRequest { token: "a".repeat(4_000), ..real.clone() }, Refusal::SESSION_TOO_LARGE),
         (
             SessionRequest { device_key: real.device_key.clone(), ..with_stolen_token.clone() },
             Refusal::InvalidProof,

@@ -2,7 +2,7 @@
 
 use authorizer::Config;
 
-fn load(text: &str) -> Result<Config, String> {
+pub fn load(text: &str) -> Result<Config, String> {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("authorizer.toml"), text).unwrap();
     Config::load(&dir.path().join("authorizer.toml")).map_err(|error| format!("{error:#}"))
@@ -30,6 +30,14 @@ fn an_invalid_setting_is_refused_with_its_line_and_the_allowed_values() {
         ("[relay]\nupstream = \"http://tv.example:99999\"", "line 2"),
         ("[relay]\nupstream = \"127.0.0.1:7601\"", "line 2: `relay.upstream`"),
         ("[relay]\nroutes = { chat = \"chat:80\" }", "line 2: `relay.routes`"),
+        ("[relay.routes.'/']\nupstream = 'api:80'\ncapacity = 0", "capacity from 1"),
+        ("[relay.routes.'/']\nupstream = 'api:80'\ncapasity = 8", "line 3"),
+        ("[relay.routes.'/']\nupstream = 'api:80'\nwait = '9s'", "`capacity`"),
+        ("\n[limits.paths.'/a.b']\nper_minute = 1\nburst = 11", "line 2: `limits.paths`"),
+        ("[limits.paths.'/api/*']\nper_minute = 1", "wildcard"),
+        ("[limits.channels]\npaths = ['/live/']", "{channel}"),
+        ("[limits.channels]\npaths = ['/live*/{channel}/']", "line 2"),
+        ("[limits.channels]\nplans = { basic = 0 }", "line 2: `limits.channels.plans`"),
         ("lissen = \"127.0.0.1:1\"", "lissen"),
     ] {
         let error = load(text).unwrap_err();
@@ -41,8 +49,9 @@ fn an_invalid_setting_is_refused_with_its_line_and_the_allowed_values() {
 fn the_longest_route_chooses_the_upstream() {
     let text = r#"relay = { upstream = "http://tv/", routes = { "/a" = "[::1]:81", "/a/b" = "ws://b:82" } }"#;
     let relay = load(text).unwrap().relay;
-    let chosen = ["/", "/a/c", "/a/b/c"].map(|path| relay.upstream_for(path).unwrap().host_and_port());
-    assert_eq!(chosen, ["tv:80", "[::1]:81", "b:82"]);
+    let chosen =
+        ["/", "/a/c", "/a/b/c"].map(|path| relay.route_for(path).map(|(_, it)| it.upstream.host_and_port()));
+    assert_eq!(chosen, [None, Some("[::1]:81"), Some("b:82")]);
 }
 
 #[test]

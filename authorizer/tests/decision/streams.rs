@@ -2,7 +2,7 @@
 
 use crate::support::{Terminal, World, network};
 use authorizer::Config;
-use authorizer::decision::{Authorizer, KeySet, Refusal, Stream, StreamKind};
+use authorizer::decision::{Authorizer, KeySet, Refusal, Stream, StreamKind, StreamRequest};
 use nodes_api::{DeviceAuthorization, DeviceLimit};
 use projector::AuthorizerKeyNumbers;
 use projector::view::ServiceReason;
@@ -27,7 +27,7 @@ impl Viewer {
     /// Sessions are opened and renewed from home 0.
     fn stream(&self, home: u8) -> Arc<Stream> {
         self.relay
-            .open_stream(StreamKind::Response, Some(&self.token), &[], network(home), self.world.now())
+            .open_stream(StreamKind::Response.into(), Some(&self.token), &[], network(home), self.world.now())
             .unwrap()
             .1
     }
@@ -59,7 +59,7 @@ fn a_stream_ends_when_a_new_request_would_be_refused() {
         world.change(relay, DeviceAuthorization { plan: Some(1), ..terminal.row() });
         let (_, stream) = relay
             .open_stream(
-                StreamKind::Response,
+                StreamKind::Response.into(),
                 Some(token),
                 &["live".into(), "sports".into()],
                 network(0),
@@ -176,7 +176,8 @@ fn changing_channels_replaces_the_sessions_oldest_stream_and_is_not_reported() {
 fn changing_channels_does_not_close_the_apps_websocket() {
     let viewer = Viewer::new(Config::default());
     let (token, now) = (Some(viewer.token.as_str()), viewer.world.now());
-    let (_, socket) = viewer.relay.open_stream(StreamKind::WebSocket, token, &[], network(0), now).unwrap();
+    let (_, socket) =
+        viewer.relay.open_stream(StreamKind::WebSocket.into(), token, &[], network(0), now).unwrap();
     let channels = [0; 9].map(|home| viewer.stream(home));
     assert_eq!(
         [&socket, &channels[5]].map(|stream| stream.end_reason()),
@@ -192,7 +193,7 @@ fn a_session_cannot_take_the_only_stream_of_another() {
     let (stream, other) = (viewer.stream(0), viewer.world.open(&viewer.relay, &viewer.terminal).unwrap());
     let refusal = viewer
         .relay
-        .open_stream(StreamKind::Response, Some(&other), &[], network(1), viewer.world.now())
+        .open_stream(StreamKind::Response.into(), Some(&other), &[], network(1), viewer.world.now())
         .err();
     assert_eq!((refusal, stream.end_reason()), (Some(Refusal::TooManyStreams), None));
 }
@@ -227,7 +228,7 @@ fn a_response_replaces_a_stream_only_once_it_counts_and_never_its_successor() {
     let viewer = Viewer::new(Config::default());
     let open = || {
         viewer.relay.open_response(
-            StreamKind::Response,
+            StreamKind::Response.into(),
             Some(&viewer.token),
             &[],
             network(0),
@@ -248,6 +249,18 @@ fn a_high_stream_limit_can_be_used_at_once() {
     let mut config = Config::default();
     config.limits.streams.per_device = 150;
     let Viewer { relay, token, world, .. } = Viewer::new(config);
-    let open = || relay.open_response(StreamKind::Response, Some(&token), &[], network(0), world.now()).ok();
+    let open =
+        || relay.open_response(StreamKind::Response.into(), Some(&token), &[], network(0), world.now()).ok();
     assert_eq!(Vec::from_iter(std::iter::from_fn(open)).len(), 150);
+}
+
+#[test]
+fn a_resumed_stream_replaces_no_other() {
+    let viewer = Viewer::new(Config::default());
+    let request = StreamRequest { is_resumed: true, ..StreamKind::Response.into() };
+    let resume =
+        || viewer.relay.open_stream(request, Some(&viewer.token), &[], network(0), viewer.world.now());
+    let streams = [(); 4].map(|()| resume().unwrap().1);
+    assert_eq!(resume().err(), Some(Refusal::TooManyStreams));
+    assert!(streams.iter().all(|stream| stream.end_reason().is_none()));
 }

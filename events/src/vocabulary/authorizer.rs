@@ -46,6 +46,8 @@ plain_enum! {
         OutdatedToken = 5 => "outdated_token",
         /// It is one of `amount` devices at one address whose heartbeats come from other places.
         CrowdedAddress = 6 => "crowded_address",
+        /// A queue refused `amount` of its requests, while it used far more service time than other devices.
+        OverShare = 7 => "over_share",
     }
 }
 

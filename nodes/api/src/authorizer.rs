@@ -180,6 +180,8 @@ pub enum DeviceLimit {
     Requests,
     Sessions,
     Networks,
+    /// Requests that a queue refused while the device was far above its share. See `accepts_share`.
+    Share,
 }
 
 /// A session that was used during the window.
@@ -209,6 +211,9 @@ pub struct UsageReceipt {
     pub dropped: u32,
     /// Whether any adopted scenario counts usage reports.
     pub has_rules: bool,
+    /// Whether all nodes accept the limit `share`, which needs feature level 15.
+    #[serde(default)]
+    pub accepts_share: bool,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize, utoipa::IntoParams)]

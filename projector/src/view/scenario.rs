@@ -73,7 +73,7 @@ impl ObservationView {
             {
                 "networks at once"
             }
-            Some(SignalKind::ServiceShared) => "refused requests per minute",
+            Some(SignalKind::ServiceShared | SignalKind::ServiceOverShare) => "refused requests per minute",
             _ => "devices at the address",
         };
         let values = [

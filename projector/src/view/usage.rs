@@ -80,6 +80,7 @@ impl Projector {
     pub fn is_unflagged_violation(&self, entry: &UsageEntry) -> bool {
         let signal = match entry.kind {
             UsageKind::RateLimited => SignalKind::ServiceRateLimited,
+            UsageKind::OverShare => SignalKind::ServiceOverShare,
             UsageKind::TooManySessions | UsageKind::ManyNetworks => SignalKind::ServiceShared,
             UsageKind::WithoutHeartbeats | UsageKind::OutdatedToken | UsageKind::CrowdedAddress => {
                 return false;

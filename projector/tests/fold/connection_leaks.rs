@@ -38,7 +38,8 @@ fn a_lasting_leak_flags_only_the_device_and_never_restricts_or_bans_it() {
 #[test]
 fn the_report_and_its_rule_need_level_14() {
     let mut world = World::of_level(13);
-    let adoption = ScenariosAdopted { text: shipped().text(), by: "ada".into(), reason: "a test".into() };
+    let adoption =
+        ScenariosAdopted { text: shipped().for_level(14).text(), by: "ada".into(), reason: "a test".into() };
     let events = [leaked(&[]).into(), adoption.into()];
     assert_eq!(world.commit(&events), vec![Outcome::Declined(Decline::Malformed); 2]);
     world.accept(LevelRaised { level: 14 });

@@ -27,7 +27,7 @@ pub(crate) fn travel(world: &mut World, terminal: &Terminal, kind: Option<Networ
 
 fn flagged_at(level: u16, kind: Option<NetworkKind>, stays: &[Stay]) -> Vec<String> {
     let (mut world, terminal) = subscriber_at(level);
-    world.adopt(&shipped().text(), policy::SHIPPED);
+    world.adopt(&shipped().for_level(level).text(), policy::SHIPPED);
     travel(&mut world, &terminal, kind, stays);
     world.fold.flags().map(|flag| flag.rule().to_owned()).collect()
 }

@@ -71,7 +71,7 @@ fn a_node_that_has_not_applied_the_binding_cannot_get_a_grant_for_a_copy() {
 #[test]
 fn copies_of_the_session_keys_never_get_the_original_restricted_whether_it_is_on_or_off() {
     let is_restricted = |mut world: World, is_bound: bool, is_on: bool| {
-        world.adopt(&projector::scenario::shipped().text(), projector::policy::SHIPPED);
+        world.adopt(&projector::scenario::shipped().for_level(14).text(), projector::policy::SHIPPED);
         let mut original = with_proven_key(&mut world, 1);
         if is_bound {
             world.accept(binding(&original, key(1)));

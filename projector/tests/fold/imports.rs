@@ -16,7 +16,7 @@ const STAFF_IMPORTS: &str = "[rule.staff-imports]\non = 'license_changed'\nwhere
 
 pub(crate) fn with_shipped_rules(level: u16) -> World {
     let (mut world, _) = subscriber_at(level);
-    world.adopt(&shipped().text(), policy::SHIPPED);
+    world.adopt(&shipped().for_level(level).text(), policy::SHIPPED);
     world
 }
 

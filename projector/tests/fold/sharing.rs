@@ -94,7 +94,7 @@ fn an_operator_can_hold_and_end_a_confinement() {
     assert_eq!((is_confined(&world, &owner), cases(&world, &owner)), (false, vec![]));
     world.accept(BreakerReset { by: "kim".into(), reason: "checked".into() });
     for (text, confines) in [(policy::SHIPPED, true), (&without_confine(), false), (policy::SHIPPED, true)] {
-        world.adopt(&shipped().text(), text);
+        world.adopt(&shipped().for_level(14).text(), text);
         world.obey_wants();
         assert_eq!(is_confined(&world, &owner), confines);
     }
@@ -111,7 +111,7 @@ fn an_upgrade_shows_a_waiting_case_and_confines_only_after_an_adoption() {
     world.accept(LevelRaised { level: 14 });
     share(&mut world, &owner, 8);
     assert_eq!((is_confined(&world, &owner), cases(&world, &owner)), (false, vec![CaseStatus::Asks]));
-    world.adopt(&shipped().text(), policy::SHIPPED);
+    world.adopt(&shipped().for_level(14).text(), policy::SHIPPED);
     world.obey_wants();
     assert_eq!((is_confined(&world, &owner), cases(&world, &owner)), (true, vec![CaseStatus::Ended]));
 }
@@ -150,11 +150,11 @@ fn a_confirmation_refuses_a_reset_copy_but_not_an_owner_whose_session_a_restore_
 #[test]
 fn adopting_confinement_ends_a_request_for_the_code() {
     let mut world = World::new();
-    world.adopt(&shipped().text(), &without_confine());
+    world.adopt(&shipped().for_level(14).text(), &without_confine());
     let owner = customer(&mut world, 1);
     share(&mut world, &owner, 4);
     assert!(is_asked_for_code(&world, &owner));
-    world.adopt(&shipped().text(), policy::SHIPPED);
+    world.adopt(&shipped().for_level(14).text(), policy::SHIPPED);
     world.obey_wants();
     assert!(is_confined(&world, &owner) && !is_asked_for_code(&world, &owner));
 }

@@ -75,6 +75,7 @@ const fn brings(signal: SignalKind) -> &'static str {
         SignalKind::ChallengeFailed => "use of the licenses, on terminals that are marked as suspect",
         SignalKind::PartExchanged => "a replaced component in a terminal that keeps working",
         SignalKind::ServiceRateLimited => "nothing, since requests above the limit are refused",
+        SignalKind::ServiceOverShare => "the service time that other devices leave unused",
         SignalKind::ServiceShared | SignalKind::ServiceOutdatedToken => "at most the sessions of one device",
         SignalKind::ServiceWithoutHeartbeats | SignalKind::ServiceCrowdedAddress => {
             "use of each license, until its license token expires"

@@ -80,7 +80,7 @@ pub(crate) async fn console_with(api: Api) -> String {
 
 /// Clones two terminals, the first one alongside other attacks. Returns them once both are restricted.
 async fn cloned(stage: &Stage) -> [DeviceId; 2] {
-    crate::shorten_challenges(stage).await;
+    crate::restrict_clones_at_once(stage).await;
     let attacks = attacks::prepare(stage, Duration::from_secs(20), &|_| {}).await.unwrap().await.unwrap();
     let others = stage.agents.iter().map(|(home, _)| home);
     let other = others.clone().find(|home| home.device != attacks.copied).unwrap();
@@ -93,8 +93,7 @@ async fn cloned(stage: &Stage) -> [DeviceId; 2] {
 }
 
 async fn restricted(stage: &Stage, clone: DeviceId) {
-    let wait_for_code = Duration::from_secs(60);
-    let deadline = Instant::now() + wait_for_code + Duration::from_secs(60);
+    let deadline = Instant::now() + Duration::from_secs(120);
     loop {
         let found: DeviceDetail = stage.cluster.api.get(&format!("/v1/devices/{clone}")).await.unwrap();
         if found.summary.legitimacy == Legitimacy::Restricted {

@@ -199,11 +199,10 @@ async fn the_update_broke_it(desk: &mut InBrowser, calls: &Calls, staged: &mut T
 
 /// A pirate and the owner both call, and say that the box is theirs.
 async fn a_caller_lies(desk: &mut InBrowser, calls: &Calls, staged: &TemporaryStage) {
-    crate::shorten_challenges(&staged.stage).await;
+    crate::restrict_clones_at_once(&staged.stage).await;
     let (owner, _) = &staged.stage.agents[0];
     let copy = owner.copy_to(&staged.stage.dir.join("copy"), &staged.stage.users[GATE]).unwrap();
     let _running = copy.run().unwrap();
-    finds(desk, &label(0), "both play until").await;
     until_true("the restriction", async || !calls.may_play(0).await).await;
     let page = finds(desk, &label(0), "This device is restricted").await;
     says(&page, "Please type your activation code at the terminal.");

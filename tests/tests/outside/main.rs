@@ -11,9 +11,10 @@ mod glewlwyd;
 mod prometheus;
 mod steering;
 
-/// Adopts the shipped policies with the shortest time for a challenge, after which a full clone is restricted.
-async fn shorten_challenges(stage: &testbed::dev::stage::Stage) {
-    let text = projector::policy::SHIPPED.replace("within = \"15m\"", "within = \"1m\"");
-    let request = serde_json::json!({ "text": text, "by": "a test", "reason": "a shorter wait" });
+/// After a challenge, terminals without a home would be restricted only on the second day.
+async fn restrict_clones_at_once(stage: &testbed::dev::stage::Stage) {
+    let text =
+        projector::policy::SHIPPED.replace("{ challenge = [\"otp\", \"signature\"], within = \"15m\" },", "");
+    let request = serde_json::json!({ "text": text, "by": "a test", "reason": "no wait" });
     let _: nodes_api::Done = stage.cluster.api.post("/v1/policies", &request).await.unwrap();
 }

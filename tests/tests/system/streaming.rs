@@ -45,11 +45,23 @@ pub struct Connection {
 
 impl Connection {
     pub fn get(address: impl std::fmt::Display, path: &str, headers: &str) -> Self {
-        let mut socket = TcpStream::connect(address.to_string()).unwrap();
+        Connection::get_on(TcpStream::connect(address.to_string()).unwrap(), address, path, headers)
+    }
+
+    /// Reuses the connection after a response without a body.
+    pub fn get_next(self, path: &str, headers: &str) -> Self {
+        let socket = self.input.into_inner();
+        let address = socket.peer_addr().unwrap();
+        Connection::get_on(socket, address, path, headers)
+    }
+
+    fn get_on(mut socket: TcpStream, host: impl std::fmt::Display, path: &str, headers: &str) -> Self {
+        socket.write_all(format!("GET {path} HTTP/1.1\r\nHost: {host}\r\n{headers}\r\n").as_bytes()).unwrap();
+        Connection::response_on(socket)
+    }
+
+    pub fn response_on(socket: TcpStream) -> Self {
         socket.set_read_timeout(Some(PATIENCE)).unwrap();
-        socket
-            .write_all(format!("GET {path} HTTP/1.1\r\nHost: {address}\r\n{headers}\r\n").as_bytes())
-            .unwrap();
         let mut input = BufReader::new(socket);
         Connection { head: read_head(&mut input).unwrap_or_default(), input }
     }

@@ -3,10 +3,14 @@
 use crate::config::HttpServer;
 use crate::server::request::other_cookies;
 use crate::server::response::{DEVICE, SHADOW_REASON};
+use hyper::body::Body;
 use hyper::header::{
     CONNECTION, CONTENT_LENGTH, COOKIE, HOST, HeaderName, HeaderValue, TRANSFER_ENCODING, UPGRADE,
 };
 use hyper::{HeaderMap, Method, Request, Response, StatusCode, Version};
+
+/// Marks a request that continues a broken stream.
+pub(super) const RESUME: HeaderName = HeaderName::from_static("x-muster-resume");
 
 /// These apply to one connection only (RFC 9110, section 7.6.1).
 const HOP_BY_HOP: [&str; 6] =
@@ -18,11 +22,16 @@ pub(super) fn is_websocket<B>(request: &Request<B>) -> bool {
     protocol.is_some_and(|name| name.as_bytes().eq_ignore_ascii_case(b"websocket"))
 }
 
-pub(super) fn prepare_request<B>(request: &mut Request<B>, server: &HttpServer, identity: &HeaderMap) {
+pub(super) fn prepare_request<B: Body>(request: &mut Request<B>, server: &HttpServer, identity: &HeaderMap) {
     let is_websocket = is_websocket(request);
     *request.version_mut() = Version::HTTP_11;
+    // A service that ignores an unexpected body would read it as a further request, which nobody has checked.
+    let has_unexpected_body = !request.body().is_end_stream()
+        && ![Method::POST, Method::PUT, Method::PATCH].contains(request.method());
     let headers = request.headers_mut();
-    prepare(headers, is_websocket);
+    prepare(headers, is_websocket && !has_unexpected_body);
+    headers.extend(has_unexpected_body.then(|| (CONNECTION, HeaderValue::from_static("close"))));
+    headers.remove(RESUME);
     match other_cookies(headers) {
         Some(cookies) => headers.insert(COOKIE, cookies),
         None => headers.remove(COOKIE),
@@ -56,8 +65,10 @@ fn prepare(headers: &mut HeaderMap, is_websocket: bool) {
     for name in Vec::from_iter(listed.chain(reserved.cloned())) {
         headers.remove(name);
     }
-    headers.insert(CONNECTION, HeaderValue::from_static(if is_websocket { "Upgrade" } else { "close" }));
-    headers.extend(is_websocket.then(|| (UPGRADE, HeaderValue::from_static("websocket"))));
+    if is_websocket {
+        headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
+        headers.insert(UPGRADE, HeaderValue::from_static("websocket"));
+    }
 }
 
 /// Includes names such as `Muster_Device`, which CGI-style services read as `Muster-Device`.

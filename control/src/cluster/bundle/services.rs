@@ -20,6 +20,7 @@ pub(in crate::cluster) const AUTHORIZERS_FOLDER: &str = "authorizers";
 pub(in crate::cluster) const CONSOLES_FOLDER: &str = "consoles";
 pub(super) const AUTHORIZER_FILE: &str = "authorizer.toml";
 pub(super) const AUTHORIZER_PORT: u16 = 7600;
+const CHANNEL_LIMIT: &str = "limits.channels.paths = [\"/live/{channel}/\", \"/sports/live/{channel}/\"]\n";
 const CONSOLE_PORT: u16 = 8443;
 /// In a service's directory: the certificate and key of the last bundle.
 const ISSUED_FILE: &str = ".issued.json";
@@ -35,8 +36,9 @@ impl AuthorizerPlan<'_> {
     /// The text of `authorizer.toml`.
     fn settings(&self) -> String {
         let mode = if self.is_shadow { "shadow" } else { "enforce" };
-        let text =
-            format!("# See docs/reference/authorizer.md.\ncontext = \"context.json\"\nmode = \"{mode}\"\n");
+        let text = format!(
+            "# See docs/reference/authorizer.md.\ncontext = \"context.json\"\nmode = \"{mode}\"\n{CHANNEL_LIMIT}"
+        );
         let Some(upstream) = self.upstream.map(toml::Value::from) else { return text };
         format!("{text}\n[relay]\nupstream = {upstream}\n")
     }

@@ -89,8 +89,13 @@ pub(in crate::api) async fn report(
     });
     entries.extend(&excess[..state.usage_budgets.take_reserve(devices, excess.len(), now)]);
     let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
-    let receipt =
-        UsageReceipt { logged: count(entries.len()), dropped: count(reported - entries.len()), has_rules };
+    let accepts_share = state.read(|projector| projector.has_level(features::FAIR_SHARES));
+    let receipt = UsageReceipt {
+        logged: count(entries.len()),
+        dropped: count(reported - entries.len()),
+        has_rules,
+        accepts_share,
+    };
     // An address that does not fit is selected again from a later report.
     let spare = state.usage_budgets.take_spare(&caller.name, &instance, addresses.len() - sightings, now);
     addresses.truncate(USAGE_ENTRIES_MAX.min(sightings + spare));
@@ -176,6 +181,7 @@ pub fn usage_entries(
                 DeviceLimit::Requests => UsageKind::RateLimited,
                 DeviceLimit::Sessions => UsageKind::TooManySessions,
                 DeviceLimit::Networks => UsageKind::ManyNetworks,
+                DeviceLimit::Share => UsageKind::OverShare,
             },
             amount: violation.amount,
             lease: violation.lease,
@@ -183,7 +189,11 @@ pub fn usage_entries(
             elsewhere: false,
         });
     let mut entries: Vec<_> = violations.collect();
-    projector.read(|projector| entries.retain(|entry| projector.slot_of(&entry.device).is_some()));
+    projector.read(|projector| {
+        // An older member could not read such an entry.
+        let is_known = |kind| kind != UsageKind::OverShare || projector.has_level(features::FAIR_SHARES);
+        entries.retain(|entry| is_known(entry.kind) && projector.slot_of(&entry.device).is_some());
+    });
     let addresses = survey.addresses();
     entries.extend(survey.entries(&projector.read(Projector::silent_regions)));
     // Rules count a device's reports, so among similar amounts the same devices must come first each time.

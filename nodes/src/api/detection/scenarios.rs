@@ -86,7 +86,11 @@ pub(in crate::api) async fn adopt(
         levels::require(&state, 14, "a rule without `raises`, or with a newer signal or field")?;
     }
     if set.is_newer_than(14) {
-        levels::require(&state, 15, "a rule with a newer signal or value, such as `imported`")?;
+        levels::require(
+            &state,
+            15,
+            "a rule with a newer signal or value, such as `service_over_share` or `imported`",
+        )?;
     }
     if set.needs_level_12() {
         levels::require(&state, 12, "a rule on a `service_…` signal")?;

@@ -147,7 +147,7 @@ fn human_explanation(summary: &DeviceSummary, explanation: &Explanation) -> Stri
 /// One of the terminals that use an identity.
 pub(crate) fn human_terminal(holder: &HolderView) -> String {
     let HolderView { boot_count, firmware, epoch, since, last_heard, .. } = holder;
-    let source = holder.source.as_ref().map_or("an unknown source", |source| source.as_str());
+    let source = holder.source.as_ref().map_or("unknown", |source| source.as_str());
     let state = match holder.legitimacy {
         Some(legitimacy) => {
             let proof = proof_of(holder).map_or_else(String::new, |proof| format!("; {proof}"));
@@ -157,7 +157,7 @@ pub(crate) fn human_terminal(holder: &HolderView) -> String {
         None => String::new(),
     };
     format!(
-        "at {source}, boot count {boot_count}, firmware {firmware}; epoch {epoch} since {since}, last seen {last_heard}{state}; {}",
+        "NATS user {source}, boot count {boot_count}, firmware {firmware}; epoch {epoch} since {since}, last seen {last_heard}{state}; {}",
         location_of(holder)
     )
 }

@@ -59,7 +59,7 @@ pub(super) fn in_unit(service: Service) -> Result<Command> {
 pub(super) async fn check_upstreams(old_and_new: [&[u8]; 2]) -> Result<()> {
     let [old, new] = old_and_new.map(|contents| {
         let relay = super::actions::authorizer_settings(contents).unwrap_or_default().relay;
-        Vec::from_iter(relay.routes.into_values().chain(relay.upstream))
+        Vec::from_iter(relay.upstreams().cloned())
     });
     for server in
         new.iter().filter(|server| !old.is_empty() && !old.contains(server)).map(|it| it.host_and_port())

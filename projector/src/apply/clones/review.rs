@@ -194,7 +194,6 @@ impl Step<'_> {
             return;
         }
         self.change_course(slot, |course| *course = Course { began, home_used_at: began, ..Course::NONE });
-        self.device_changed(slot);
         let others = self.state.claimants(slot).into_iter().map(|it| it.place);
         for position in Vec::from_iter(others) {
             self.state.evidence_mut(slot, position).into_iter().for_each(|it| *it = Evidence::since(began));

@@ -19,7 +19,10 @@ fn signal_gap(entry: &UsageEntry, window_seconds: u32) -> u64 {
     // A little less than a window, because reports do not arrive exactly on time.
     let window = u64::from(window_seconds) * 750;
     match entry.kind {
-        UsageKind::RateLimited | UsageKind::TooManySessions | UsageKind::ManyNetworks => window,
+        UsageKind::RateLimited
+        | UsageKind::TooManySessions
+        | UsageKind::ManyNetworks
+        | UsageKind::OverShare => window,
         UsageKind::WithoutHeartbeats if entry.elsewhere => 5 * window,
         UsageKind::WithoutHeartbeats => 60 * MINUTE_MILLIS,
         UsageKind::OutdatedToken => 10 * MINUTE_MILLIS,
@@ -87,7 +90,7 @@ impl Step<'_> {
         // The dispute deals with what the copies do.
         let is_of_dispute = match entry.kind {
             UsageKind::TooManySessions | UsageKind::ManyNetworks => true,
-            UsageKind::RateLimited => may_be_copy,
+            UsageKind::RateLimited | UsageKind::OverShare => may_be_copy,
             UsageKind::WithoutHeartbeats | UsageKind::OutdatedToken | UsageKind::CrowdedAddress => false,
         };
         if is_of_dispute && self.state.follows_evidence(slot) {
@@ -103,6 +106,7 @@ impl Step<'_> {
                 }
                 (SignalKind::ServiceRateLimited, None)
             }
+            UsageKind::OverShare => (SignalKind::ServiceOverShare, None),
             UsageKind::TooManySessions => (SignalKind::ServiceShared, Some(SharingReason::Sessions)),
             UsageKind::ManyNetworks => (SignalKind::ServiceShared, Some(SharingReason::Networks)),
             UsageKind::WithoutHeartbeats => (SignalKind::ServiceWithoutHeartbeats, None),
@@ -152,7 +156,7 @@ impl Step<'_> {
         let before = if is_recent { usage.pending } else { 0 };
         usage.pending = match entry.kind {
             // Each authorizer sees only some of the requests.
-            UsageKind::RateLimited | UsageKind::TooManySessions => {
+            UsageKind::RateLimited | UsageKind::TooManySessions | UsageKind::OverShare => {
                 before.saturating_add(entry.amount.saturating_mul(60).div_ceil(window_seconds))
             }
             _ => before.max(entry.amount),

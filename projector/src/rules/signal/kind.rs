@@ -85,7 +85,7 @@ words! {
         Flag => "flag",
         /// A component starts to differ from the provisioned value.
         PartExchanged => "part_exchanged",
-        /// A device exceeds the [authorizer's](authorizer.md#detection) rate limit by `amount` requests per minute.
+        /// A device exceeds the [authorizer's](authorizer.md#detection) rate, path or channel limits by `amount` requests per minute.
         ServiceRateLimited => "service_rate_limited",
         /// Too many players use one device's identity. `reason` is `sessions` or `networks`; `amount` counts refused
         /// requests per minute, or networks.
@@ -104,6 +104,9 @@ words! {
         LicenseChanged => "license_changed",
         /// A device connects from [another address](#network-facts).
         NetworkChanged => "network_changed",
+        /// A [queue](authorizer.md#fair-queuing) refuses `amount` requests per minute of a device that uses far more
+        /// service time than others.
+        ServiceOverShare => "service_over_share",
     }
 }
 
@@ -323,7 +326,9 @@ impl SignalKind {
             SignalKind::PartExchanged => {
                 &[Device, Source, Region, Address, Lot, Station, Reseller, Batch, Hour, Plan, Weekday, Part]
             }
-            SignalKind::ServiceRateLimited | SignalKind::ServiceCrowdedAddress => {
+            SignalKind::ServiceRateLimited
+            | SignalKind::ServiceCrowdedAddress
+            | SignalKind::ServiceOverShare => {
                 &[Device, Source, Region, Address, Lot, Station, Reseller, Batch, Plan, Amount]
             }
             SignalKind::ServiceShared => {
@@ -374,6 +379,7 @@ impl SignalKind {
                 | SignalKind::ServiceWithoutHeartbeats
                 | SignalKind::ServiceOutdatedToken
                 | SignalKind::ServiceCrowdedAddress
+                | SignalKind::ServiceOverShare
         )
     }
 
@@ -382,6 +388,7 @@ impl SignalKind {
         match self {
             SignalKind::ConnectionLeaked => level >= features::CONNECTION_LEAKS,
             SignalKind::LicenseChanged | SignalKind::NetworkChanged => level >= features::BUSINESS_RULES,
+            SignalKind::ServiceOverShare => level >= features::FAIR_SHARES,
             _ => level >= 12 || !self.is_usage(),
         }
     }

@@ -53,6 +53,7 @@ impl<'a> DeviceView<'a> {
             let summary = match usage.kind {
                 UsageKind::RateLimited => format!("{amount} requests a minute above its rate limit"),
                 UsageKind::TooManySessions => format!("{amount} requests a minute above its session limit"),
+                UsageKind::OverShare => format!("{amount} requests a minute above its share of the service"),
                 UsageKind::ManyNetworks => format!("used from {amount} networks at the same time"),
                 UsageKind::WithoutHeartbeats => "used while it sent no heartbeats".to_owned(),
                 UsageKind::OutdatedToken => "a copy presented an outdated license token".to_owned(),

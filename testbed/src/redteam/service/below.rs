@@ -2,11 +2,12 @@
 
 use super::legitimate::Legitimate;
 use super::people::Owner;
-use super::player::{Player, Proofs, Tally};
+use super::player::{AccessToken, Player, Proofs, Tally};
 use super::report::AttackOutcome;
 use super::simulator::copies_of;
 use super::world::{Layout, MINUTE, World};
 use super::{START, Script};
+use authorizer::decision::{FairQueue, QueueLimits};
 use events::ids::DeviceId;
 use events::vocabulary::authorizer::UsageKind;
 use projector::scenario::shipped;
@@ -14,6 +15,7 @@ use projector::view::FlagSubject;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::ops::Range;
+use std::time::Duration;
 
 const DEADLINE: u32 = START + 20 * MINUTE;
 /// The node treats an address as crowded from this many devices on.
@@ -23,6 +25,8 @@ const CROWD: usize = projector::view::CROWD_MIN;
 enum Abuse {
     /// 40 requests a second, twice the limit.
     Flood,
+    /// 16 searches of one second each, every second, at a service with 16 workers.
+    Search,
     /// An access token is used from six networks.
     Share,
     /// The terminal relays proofs to five players, which confinement does not stop. It counts from the moment when the
@@ -36,9 +40,10 @@ enum Abuse {
     SilentCopies,
 }
 
-const PROBES: [(&str, Abuse); 7] = [
+const PROBES: [(&str, Abuse); 8] = [
     ("service-flood", Abuse::Flood),
     ("service-flood-continues", Abuse::Flood),
+    ("service-over-share", Abuse::Search),
     ("service-shared-identity", Abuse::Share),
     ("service-shared-again", Abuse::ShareAfterCode),
     ("service-simulator", Abuse::OutdatedCopies),
@@ -65,6 +70,7 @@ struct Probe {
     players: Vec<Player>,
     owner: Owner,
     is_at_threshold: bool,
+    queue: FairQueue<()>,
 }
 
 pub(super) struct BelowThresholds(Vec<Probe>);
@@ -74,7 +80,7 @@ impl BelowThresholds {
         let rules = shipped();
         let probe = |(scenario, abuse)| {
             let (terminals, guests) = match abuse {
-                Abuse::Flood => (1, 0),
+                Abuse::Flood | Abuse::Search => (1, 0),
                 Abuse::Share | Abuse::ShareAfterCode => (1, 5),
                 Abuse::OutdatedCopies | Abuse::SilentCopies => (CROWD, 0),
                 Abuse::FewSilentCopies => (CROWD - 1, 0),
@@ -85,7 +91,18 @@ impl BelowThresholds {
             players.extend((0..guests).map(|number| Player::new(proofs(), layout.ipv4(), number)));
             let capacity = rules.get(scenario).map_or(0, |scenario| scenario.capacity as usize);
             let (machine, owner) = (layout.ipv4(), Owner::default());
-            Probe { scenario, capacity, abuse, terminals, machine, players, owner, is_at_threshold: false }
+            let queue = FairQueue::new(QueueLimits { capacity: 16, waiting: 1_000, waiting_per_device: 32 });
+            Probe {
+                scenario,
+                capacity,
+                abuse,
+                terminals,
+                machine,
+                players,
+                owner,
+                is_at_threshold: false,
+                queue,
+            }
         };
         BelowThresholds(PROBES.into_iter().map(probe).collect())
     }
@@ -100,6 +117,7 @@ impl Probe {
         }
         match self.abuse {
             Abuse::Flood => self.players[0].send(world, 40),
+            Abuse::Search => self.search(world),
             Abuse::Share | Abuse::ShareAfterCode => {
                 for at in 0..self.players.len() {
                     if self.abuse == Abuse::Share {
@@ -110,6 +128,23 @@ impl Probe {
                 self.owner.step(world, self.terminals.start);
             }
             Abuse::OutdatedCopies | Abuse::FewSilentCopies | Abuse::SilentCopies => self.play_copies(world),
+        }
+    }
+
+    fn search(&mut self, world: &mut World) {
+        self.players[0].send(world, 16);
+        let (player, authorizer) = (&self.players[0], &world.edge.authorizer);
+        let identify = |token: &AccessToken| authorizer.identify(&token.text, world.fleet.now());
+        let Some(allowed) = player.token.as_ref().and_then(identify) else { return };
+        self.queue.advance(Duration::from_secs(world.second.into()));
+        for _ in 0..16 {
+            if self.queue.push(allowed.device, ()).is_some() && self.queue.is_far_above_share(allowed.device)
+            {
+                authorizer.count_over_share(&allowed);
+            }
+        }
+        for _ in 0..std::iter::from_fn(|| self.queue.pop()).count() {
+            self.queue.finish(allowed.device, Some(Duration::from_secs(1)));
         }
     }
 
@@ -132,6 +167,7 @@ impl Probe {
             self.terminals.clone().map(|terminal| world.fleet.device(terminal)).collect();
         let (kind, since) = match self.abuse {
             Abuse::Flood => (UsageKind::RateLimited, 0),
+            Abuse::Search => (UsageKind::OverShare, 0),
             Abuse::Share => (UsageKind::ManyNetworks, 0),
             Abuse::ShareAfterCode => (UsageKind::TooManySessions, self.owner.typed.unwrap_or(u32::MAX)),
             Abuse::OutdatedCopies => (UsageKind::OutdatedToken, 0),

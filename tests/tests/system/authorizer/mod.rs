@@ -1,5 +1,6 @@
 //! `muster authorizer` with real nodes and agents.
 
+mod api;
 mod changes;
 mod keyring;
 mod outages;

@@ -10,9 +10,13 @@ use testbed::wait;
 impl Protected {
     /// Restarts both authorizers with more settings. The first relays streams, at the returned address.
     async fn with_relay(settings: &str) -> (Self, SocketAddr) {
+        Protected::with_routes(settings, "").await
+    }
+
+    pub(super) async fn with_routes(settings: &str, routes: &str) -> (Self, SocketAddr) {
         let (mut site, free) = (Protected::start(1).await, testbed::ports::free(2).unwrap());
         let relay = format!(
-            "relay.listen = '{}'\nrelay.upstream = '{}'\nrelay.routes = {{ '/down/' = '{}' }}\nrelay.peers = ['{}']",
+            "relay.listen = '{}'\nrelay.upstream = '{}'\nrelay.routes = {{ '/down/' = '{}', {routes} }}\nrelay.peers = ['{}']",
             free[0],
             start_service(),
             free[1],
@@ -26,13 +30,13 @@ impl Protected {
         (site, free[0])
     }
 
-    fn reload(&self, old: &str, new: &str) {
+    pub(super) fn reload(&self, old: &str, new: &str) {
         let file = self.authorizers[0].config();
         std::fs::write(&file, std::fs::read_to_string(&file).unwrap().replace(old, new)).unwrap();
         self.authorizers[0].process().unwrap().signal(libc::SIGHUP);
     }
 
-    async fn expect_metric(&self, sample: &str) {
+    pub(super) async fn expect_metric(&self, sample: &str) {
         let anybody = self.site(0).player(Identity::Agent("".into()), [198, 18, 99, 1].into());
         let has_sample = async || {
             let metrics = anybody.get_without_renewal("/metrics").await?.body;
@@ -46,7 +50,7 @@ impl Protected {
     }
 }
 
-fn token_of(player: &Player) -> String {
+pub(super) fn token_of(player: &Player) -> String {
     format!("Muster-Token: {}\r\n", player.access_token.as_ref().unwrap())
 }
 
@@ -62,7 +66,7 @@ async fn the_relay_passes_requests_on_refuses_bad_ones_and_closes_revoked_stream
     let (token, of_neighbor) = (token_of(&site.player(0).await), token_of(&site.player(1).await));
     let get = |path, headers: &str| Connection::get(relay, path, &format!("{token}{headers}"));
 
-    let own = "Authorization: Bearer own\r\nMuster_Plan: forged\r\nConnection: Muster-Device, Upgrade\r\nUpgrade: h2c\r\n";
+    let own = "Authorization: Bearer own\r\nMuster_Plan: forged\r\nConnection: Muster-Device, Upgrade, close\r\nUpgrade: h2c\r\n";
     let seen = get("/a%2fb?c", own).rest();
     for expected in
         ["get /a%2fb?c ", "authorization: bearer own", &format!("muster-device: {}", site.device(0))]

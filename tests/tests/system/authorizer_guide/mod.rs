@@ -3,6 +3,7 @@
 
 mod existing_site;
 mod failures;
+mod json_api;
 mod migration;
 mod playback;
 
@@ -241,9 +242,14 @@ struct Guide {
 impl Guide {
     /// `settings` go at the top of the authorizer's file. Returns none if a program is missing.
     fn set_up(settings: &str) -> Option<Self> {
+        Guide::follow(GUIDE, settings, 3)
+    }
+
+    /// Follows any guide that begins with the single-host setup, except for its last steps.
+    fn follow(guide: &str, settings: &str, steps_left: usize) -> Option<Self> {
         let mut shell = Shell::start();
-        if !shell.run("type nginx curl ffmpeg >/dev/null || echo missing").is_empty() {
-            eprintln!("SKIPPED: a program is missing, so {GUIDE} was not tested (Debian: nginx curl ffmpeg)");
+        if !shell.run("type nginx curl ffmpeg python3 >/dev/null || echo missing").is_empty() {
+            eprintln!("SKIPPED: a program is missing, so {guide} was not tested (Debian: nginx curl ffmpeg python3)");
             return None;
         }
         // Other tests and programs use the usual ports, so the commands and a copy of the examples get free ones.
@@ -265,11 +271,12 @@ impl Guide {
                 .replace("127.0.0.1:8080", &site)
                 .replace("127.0.0.1:8081", &origin)
         };
-        let steps = [blocks("docs/operate/single-host.md", "sh"), blocks(GUIDE, "sh")].concat();
+        let steps = [blocks("docs/operate/single-host.md", "sh"), blocks(guide, "sh")].concat();
         let mut steps: Vec<_> = steps.iter().map(localize).collect();
-        let remaining_steps = steps.split_off(steps.len() - 3);
+        let remaining_steps = steps.split_off(steps.len() - steps_left);
         let output = shell.run(&steps.concat());
-        assert!(output.ends_with(&blocks(GUIDE, "text")[0]), "{output}");
+        let expected = blocks(guide, "text")[0].replace("dev_…", &shell.run("printf %s \"$device\""));
+        assert!(output.ends_with(&expected), "{output}");
         Some(Guide { shell, authorizer, relay, site, remaining_steps })
     }
 }

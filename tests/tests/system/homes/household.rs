@@ -75,7 +75,7 @@ impl Household {
         let early_policy = "[policy.clone]\nwhen = { flag = \"clone\" }\n\
              ladder = [{ challenge = [\"otp\", \"signature\"], within = \"15m\" }, { restrict = \"30m\", again = \"double\", most = \"30d\" }]";
         fleet.adopt(&match level {
-            14.. => Rules::shipped(),
+            14.. => Rules::shipped_for(level),
             _ => Rules { scenarios: Default::default(), policies: Some(early_policy.to_owned()) },
         });
         let mut household = Household {

@@ -270,3 +270,24 @@ fn moves_resets_and_restores_without_a_copy_cause_no_prompt() {
         assert!(home.cases().is_empty());
     }
 }
+
+#[test]
+fn support_is_told_about_the_restriction_of_an_owner_who_was_reset_elsewhere() {
+    let (mut home, copy) = with_refused_copy();
+    home.switch_off(copy);
+    home.switch_off(OWNER);
+    home.players[OWNER].network = 50;
+    home.reset(OWNER);
+    home.pass(10 * MINUTE);
+    let explanation = home.device(|device| device.explain());
+    assert!(
+        explanation
+            .holders
+            .iter()
+            .any(|it| it.has_lost_service() && Some(it.epoch) == home.fleet.epoch(OWNER))
+    );
+    assert!(
+        explanation.next_step.as_ref().is_some_and(|step| step.contains("activation code")),
+        "{explanation:?}"
+    );
+}

@@ -224,7 +224,7 @@ impl World<'_> {
     fn use_level(&mut self) -> Outcome {
         self.role = Role::Usual;
         if self.books.level >= projector::features::BUSINESS_RULES {
-            self.cluster.fleet.adopt(&Rules::shipped());
+            self.cluster.fleet.adopt(&Rules::shipped_for(self.books.level));
         }
         if self.books.has_ledgers() && self.defines_plans {
             self.define_plans(self.books.plans_have_news)?;
