@@ -90,7 +90,8 @@ impl ApiPlan {
             search_time: Duration::from_millis(100),
             sale_period: Duration::from_millis(500),
             report_interval_seconds: 1,
-            calm: Duration::from_millis(200),
+            // As in the full plan, each paying terminal is served before the attack.
+            calm: Duration::from_millis(600),
             attack: Duration::from_millis(300),
             control: Duration::from_millis(100),
             rounds: 1,
