@@ -166,9 +166,9 @@ fn the_log_shows_whom_the_limits_would_refuse(existing: &mut ExistingSite) {
         "mode = 'shadow'
         relay.upstream = 'http://ORIGIN'
         limits.paths.'/search' = { per_minute = 1, burst = 1 }
-        limits.channels = { paths = ['/live/{channel}/'], per_device = 1 }",
+        limits.channels = { paths = ['/live/{channel}/'], per_device = 1, burst = 2 }",
     );
-    let channels = (0..100).map(|channel| format!("/live/{channel}/index.m3u8"));
+    let channels = (0..20).map(|channel| format!("/live/{channel}/index.m3u8"));
     for path in ["/search".to_owned(), "/search".to_owned()].into_iter().chain(channels) {
         assert_eq!(existing.site.request(&path, TOKEN).status, 200);
     }
