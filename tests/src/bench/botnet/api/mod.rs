@@ -85,9 +85,9 @@ impl ApiPlan {
             return full;
         }
         ApiPlan {
-            workers: 2,
+            workers: 4,
             sale_time: Duration::from_millis(1),
-            search_time: Duration::from_millis(100),
+            search_time: Duration::from_millis(200),
             sale_period: Duration::from_millis(500),
             report_interval_seconds: 1,
             // As in the full plan, each paying terminal is served before the attack.
