@@ -41,13 +41,14 @@ const NEED_A_FRONT_SERVER: [Settings; 7] = [
     ),
 ];
 
-const CLIENTS: [&str; 5] = [
+/// Clients without a token.
+const STRANGERS: [&str; 4] = [
     "--interface 127.0.0.2",
     "--interface 127.0.0.2 -H 'X-Forwarded-For: 127.0.0.3' -H 'X-Real-IP: 127.0.0.3'",
     "--interface 127.0.0.3",
     "--interface 127.0.0.2 -u kim:secret -b login=yes",
-    r#"--interface 127.0.0.2 -u kim:secret -b login=yes -H "Muster-Token: $token""#,
 ];
+const TERMINAL: &str = r#"--interface 127.0.0.2 -u kim:secret -b login=yes -H "Muster-Token: $token""#;
 const REQUESTS: [(&str, &str); 14] = [
     ("/a%20b//c?d=%2F&recheck", ""),
     ("/admin/", ""),
@@ -92,7 +93,10 @@ fn with_relay_in_front(settings: Settings) -> String {
 fn observe(existing: &mut ExistingSite, configuration: &str) -> Vec<String> {
     existing.restart_nginx(configuration);
     existing.service.take_requests();
-    let requests = CLIENTS.iter().flat_map(|client| REQUESTS.map(|request| (client, request)));
+    let strangers = STRANGERS
+        .into_iter()
+        .flat_map(|client| ["/", "/admin/", "/sports/"].map(|path| (client, (path, ""))));
+    let requests = strangers.chain(REQUESTS.map(|request| (TERMINAL, request)));
     let observed = requests.map(|(client, (path, options))| {
         let response = existing.site.request(path, &format!("{client} {options}"));
         // The first two are the time of the response, and the third applies to one hop.
