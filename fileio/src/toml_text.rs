@@ -90,7 +90,11 @@ fn lines_in_tables(text: &str) -> impl Iterator<Item = (&str, &str)> {
 
 /// The table that a line opens, if it opens one.
 fn table_of(line: &str) -> Option<&str> {
-    bare_name(line.trim().strip_prefix('[')?.trim_start_matches('[').split(']').next()?)
+    let name = line.trim().strip_prefix('[')?.trim_start_matches('[').split(']').next()?.trim();
+    // Its last key may be a path.
+    let parent =
+        name.split_once(".\"/").or_else(|| name.split_once(".'/")).map_or(name, |(parent, _)| parent);
+    bare_name(parent).map(|_| name)
 }
 
 fn key_of(line: &str) -> Option<&str> {

@@ -212,7 +212,9 @@ impl Config {
     pub fn load(path: &Path) -> anyhow::Result<Self> {
         let mut config: Config = nodes_client::files::load_toml(path)?;
         if let Err((field, expected)) = config.check() {
-            let line = fileio::toml_text::line_of(&nodes_client::files::read_toml(path)?, field);
+            // A key in a field's name has double quotes.
+            let text = nodes_client::files::read_toml(path)?.replace('\'', "\"");
+            let line = fileio::toml_text::line_of(&text, &field);
             return Err(nodes_client::exit::usage(format!(
                 "{}, line {line}: `{field}` must be {expected}",
                 path.display()

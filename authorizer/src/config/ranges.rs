@@ -5,7 +5,7 @@ use events::limits::{ACCESS_TOKEN_SECONDS_MAX, USAGE_WINDOW_SECONDS_MAX};
 use std::ops::RangeInclusive;
 
 /// A setting, and what it must be.
-type Invalid = (&'static str, String);
+type Invalid = (String, String);
 
 impl Config {
     /// Returns the first setting that is out of range, together with its allowed values.
@@ -14,7 +14,7 @@ impl Config {
         let relay = &self.relay;
         if let Some(prefix) = relay.routes.keys().find(|prefix| !prefix.starts_with('/')) {
             return Err((
-                "relay.routes",
+                "relay.routes".to_owned(),
                 format!("a table of paths that start with a slash; got {prefix:?}"),
             ));
         }
@@ -24,11 +24,14 @@ impl Config {
             .as_ref()
             .is_some_and(|url| !url.starts_with("http://") && !url.starts_with("https://"))
         {
-            return Err(("telemetry.otlp_endpoint", "a URL such as http://127.0.0.1:4317".to_owned()));
+            return Err((
+                "telemetry.otlp_endpoint".to_owned(),
+                "a URL such as http://127.0.0.1:4317".to_owned(),
+            ));
         }
         let own = relay.listen.to_string();
         if relay.upstreams().any(|server| server.host_and_port() == own) {
-            return Err(("relay.upstream", format!("the service, but {own} is the relay itself")));
+            return Err(("relay.upstream".to_owned(), format!("the service, but {own} is the relay itself")));
         }
         let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
         let lifetime_max = u32::try_from(ACCESS_TOKEN_SECONDS_MAX).unwrap_or(u32::MAX);
@@ -55,9 +58,8 @@ impl Config {
             ("relay.drain", relay.drain, 0..=86_400, " seconds"),
             ("relay.max_streams", relay.max_streams, 1..=1_000_000, ""),
         ])?;
-        for (plan, count) in &channels.plans {
-            check_ranges([("channels", *count, 1..=1_000, "")])
-                .map_err(in_table("limits.channels.plans", plan))?;
+        for count in channels.plans.values() {
+            check_ranges([("limits.channels.plans", *count, 1..=1_000, " for each plan")])?;
         }
         for (prefix, PathLimit { per_minute, burst, .. }) in paths {
             // The authorizer forgets a device after ten idle minutes, so its bucket must be full by then.
@@ -90,7 +92,7 @@ fn check_ranges<const N: usize>(
 ) -> Result<(), Invalid> {
     match ranges.into_iter().find(|(_, value, range, _)| !range.contains(value)) {
         Some((field, value, range, unit)) => {
-            Err((field, format!("from {} to {}{unit}; got {value}", range.start(), range.end())))
+            Err((field.to_owned(), format!("from {} to {}{unit}; got {value}", range.start(), range.end())))
         }
         None => Ok(()),
     }
@@ -98,5 +100,5 @@ fn check_ranges<const N: usize>(
 
 /// For a setting below a key that the operator has chosen.
 fn in_table(table: &'static str, key: &str) -> impl FnOnce(Invalid) -> Invalid {
-    move |(field, expected)| (table, format!("a table in which {key:?} has {field} {expected}"))
+    move |(field, expected)| (format!("{table}.{key:?}.{field}"), expected)
 }

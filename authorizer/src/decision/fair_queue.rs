@@ -23,10 +23,18 @@ pub struct FairQueue<T> {
     waiting: u32,
     arrivals: u64,
     decayed_at: Duration,
-    /// The mean of the devices' request times, which is assumed for a device that has not been served yet.
-    typical_request: f64,
-    /// The median usage, without the heaviest device.
-    typical_usage: f64,
+    typical: Typical,
+}
+
+/// Times are in seconds.
+#[derive(Clone, Copy, Default)]
+struct Typical {
+    /// The mean of the devices' request times.
+    request: f64,
+    /// A moving average of the first requests of devices.
+    first_request: f64,
+    /// The median, without the heaviest device.
+    usage: f64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -50,15 +58,20 @@ struct Flow<T> {
 }
 
 impl<T> Flow<T> {
-    /// Requests in service count before their time is known. So does one of several waiting requests, because
-    /// otherwise each terminal of a new botnet would go before all that are already in use.
-    fn load(&self, typical_request: f64) -> f64 {
-        let expected = self.in_service + u32::from(self.waiting.len() > 1);
-        self.usage + f64::from(expected) * self.request_time.unwrap_or(typical_request)
+    /// Requests in service count before their time is known, and so does one of several waiting requests.
+    ///
+    /// A device that has not been served is assumed to be like other newcomers, or each terminal of a new botnet would
+    /// go before all that are in use. That stays below the usage of devices that keep the service busy.
+    fn load(&self, typical: Typical) -> f64 {
+        let expected = f64::from(self.in_service + u32::from(self.waiting.len() > 1));
+        match self.request_time {
+            Some(time) => self.usage + expected * time,
+            None => (typical.first_request / 2.0).min(2.0 * typical.request) + expected * typical.request,
+        }
     }
 
-    fn update_rank(&mut self, device: DeviceId, typical_request: f64, backlog: &mut BTreeSet<Rank>) {
-        let micros = (self.load(typical_request) * 1e6) as u64;
+    fn update_rank(&mut self, device: DeviceId, typical: Typical, backlog: &mut BTreeSet<Rank>) {
+        let micros = (self.load(typical) * 1e6) as u64;
         let rank = self.waiting.front().map(|(arrival, _)| (micros, *arrival, device));
         if let Some(old) = std::mem::replace(&mut self.rank, rank) {
             backlog.remove(&old);
@@ -78,8 +91,7 @@ impl<T> FairQueue<T> {
             waiting: 0,
             arrivals: 0,
             decayed_at: Duration::ZERO,
-            typical_request: 0.0,
-            typical_usage: 0.0,
+            typical: Typical::default(),
         }
     }
 
@@ -130,20 +142,23 @@ impl<T> FairQueue<T> {
 
     /// Frees a request's place. It has no service time if it was never sent.
     pub fn finish(&mut self, device: DeviceId, service_time: Option<Duration>) {
-        self.change(device, |flow| {
+        let average = |mean: f64, seconds: f64| mean + (seconds - mean) / 4.0;
+        let first_request = self.change(device, |flow| {
             flow.in_service = flow.in_service.saturating_sub(1);
-            if let Some(seconds) = service_time.map(|time| time.as_secs_f64()) {
-                flow.usage += seconds;
-                flow.request_time =
-                    Some(flow.request_time.map_or(seconds, |mean| mean + (seconds - mean) / 4.0));
-            }
+            let seconds = service_time?.as_secs_f64();
+            flow.usage += seconds;
+            let time = flow.request_time.map_or(seconds, |mean| average(mean, seconds));
+            flow.request_time.replace(time).is_none().then_some(seconds)
         });
+        if let Some(seconds) = first_request {
+            self.typical.first_request = average(self.typical.first_request, seconds);
+        }
     }
 
     /// It compares a device with the others, because a slow service raises the usage of all.
     #[must_use]
     pub fn is_far_above_share(&self, device: DeviceId) -> bool {
-        let typical = self.typical_usage.max(self.typical_request);
+        let typical = self.typical.usage.max(self.typical.request);
         typical > 0.0 && self.flows.get(&device).is_some_and(|flow| flow.usage > FAR_ABOVE * typical)
     }
 
@@ -156,18 +171,18 @@ impl<T> FairQueue<T> {
         self.decayed_at = now;
         let request_times = || self.flows.values().filter_map(|flow| flow.request_time);
         let round: f64 = request_times().sum();
-        self.typical_request = round / request_times().count().max(1) as f64;
+        self.typical.request = round / request_times().count().max(1) as f64;
         // A device's last request must still count when all others have had their turn.
         let half_life = (2.0 * round / f64::from(self.limits.capacity)).clamp(HALF_LIFE_MIN, HALF_LIFE_MAX);
         let factor = 0.5_f64.powf(elapsed.as_secs_f64() / half_life);
         self.flows.retain(|device, flow| {
             flow.usage *= factor;
-            flow.update_rank(*device, self.typical_request, &mut self.backlog);
+            flow.update_rank(*device, self.typical, &mut self.backlog);
             let is_recent = flow.usage > NEGLIGIBLE * flow.request_time.unwrap_or(0.0);
             is_recent || flow.in_service > 0 || !flow.waiting.is_empty()
         });
         let mut usages = Vec::from_iter(self.flows.values().map(|flow| flow.usage));
-        self.typical_usage = match usages.len().checked_sub(2) {
+        self.typical.usage = match usages.len().checked_sub(2) {
             Some(last_of_others) => *usages.select_nth_unstable_by(last_of_others / 2, f64::total_cmp).1,
             None => 0.0,
         };
@@ -183,7 +198,7 @@ impl<T> FairQueue<T> {
         let result = change(flow);
         self.in_service += flow.in_service;
         self.waiting += flow.waiting.len() as u32;
-        flow.update_rank(device, self.typical_request, &mut self.backlog);
+        flow.update_rank(device, self.typical, &mut self.backlog);
         result
     }
 }

@@ -117,8 +117,11 @@ fn a_botnet_that_asks_for_ten_times_the_capacity_gets_only_what_is_left() {
 #[test]
 fn tills_that_are_in_use_lose_no_sale_when_a_botnet_starts() {
     let tills = Group { devices: 100, period: 6_000, service_time: 20, starts: 0 };
-    let botnet = Group { devices: 200, period: 1_250, service_time: 1_000, starts: 30_000 };
-    assert_eq!(run([tills, botnet], 30_000..60_000)[0].refused, 0);
+    for zombies in [200, 2_000] {
+        let botnet =
+            Group { devices: zombies, period: zombies * 1_000 / 160, service_time: 1_000, starts: 30_000 };
+        assert_eq!(run([tills, botnet], 30_000..90_000)[0].refused, 0, "{zombies}");
+    }
 }
 
 #[test]

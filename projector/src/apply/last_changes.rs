@@ -27,6 +27,11 @@ impl Step<'_> {
         self.note_time(|changes, now| changes.devices.set(slot, now));
     }
 
+    /// Tells only the authorizers, because the change does not show in the device's summary.
+    pub(crate) fn authorization_changed(&mut self, slot: Slot) {
+        self.changed_devices.slots.push(slot);
+    }
+
     /// The `service.action` of a restricted device depends on whether its challenge asks for the code.
     pub(crate) fn challenge_changed(&mut self, slot: Slot) {
         self.proof_changed(Terminal::primary(slot));

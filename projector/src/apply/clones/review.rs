@@ -194,6 +194,7 @@ impl Step<'_> {
             return;
         }
         self.change_course(slot, |course| *course = Course { began, home_used_at: began, ..Course::NONE });
+        self.authorization_changed(slot);
         let others = self.state.claimants(slot).into_iter().map(|it| it.place);
         for position in Vec::from_iter(others) {
             self.state.evidence_mut(slot, position).into_iter().for_each(|it| *it = Evidence::since(began));

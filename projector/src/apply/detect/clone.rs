@@ -24,9 +24,6 @@ impl Step<'_> {
         let began = forks.iter().filter(|fork| !fork.healed).map(|fork| fork.stamp).max().unwrap_or(self.now);
         if self.raise(FlagKind::Clone, FlagSubject::Device(device), evidence, 1) {
             self.begin_dispute(slot, began);
-            if self.state.needs_locations(slot) {
-                self.device_changed(slot);
-            }
             self.forget_confirmation(slot);
             let wanted = decide::wanted_for(self.state, &FlagSubject::Device(device));
             self.effects.extend(wanted.map(Effect::Want));

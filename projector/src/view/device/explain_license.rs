@@ -29,9 +29,7 @@ impl DeviceView<'_> {
                  0.2.0: restart the terminal",
             );
         }
-        // A terminal that was reset during a dispute leaves a silent record.
-        let has_successor = || self.holders().iter().any(|it| it.last_heard > self.last_heard());
-        if self.is_silent() && self.ban().is_none() && !has_successor() {
+        if self.are_all_terminals_silent() && self.ban().is_none() {
             let silent =
                 format!("legitimate, but silent: no message was received since {}", self.last_heard());
             return match self.record.directives.iter().any(|open| open.view.kind == OperationKind::Reinstate)
@@ -55,6 +53,11 @@ impl DeviceView<'_> {
             Some(Timestamp::ZERO) | None => (format!("legitimate, and {heard}"), None),
             Some(until) => (format!("legitimate, licensed until {until}, and {heard}"), None),
         }
+    }
+
+    /// A terminal that was reset during a dispute leaves a silent record in the device's row.
+    pub(super) fn are_all_terminals_silent(&self) -> bool {
+        self.is_silent() && self.holders().iter().all(|it| it.last_heard <= self.last_heard())
     }
 
     /// Why its license grants no service; `None` if the license is active, or the device has none.

@@ -35,7 +35,7 @@ impl DeviceView<'_> {
                 format!(
                     "it has used up its re-keys, so a terminal that has lost its state, in a reset or on a full partition, waits until {at}, or for `muster device rekey`"
                 ),
-                self.is_silent().then(|| NextStep::new(text, &[])),
+                self.are_all_terminals_silent().then(|| NextStep::new(text, &[])),
             )
         } else {
             return (sentence, next_step);

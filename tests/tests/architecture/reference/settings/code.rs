@@ -171,7 +171,9 @@ impl Visit<'_> for Code {
             syn::Item::Const(it) => self.define(&it.ident, &it.expr),
             syn::Item::Fn(it) if it.sig.inputs.is_empty() => self.define_result(&it.sig.ident, &it.block),
             syn::Item::Struct(it)
-                if matches!(it.fields, syn::Fields::Named(_)) && derives_deserialize(it) =>
+                if matches!(it.fields, syn::Fields::Named(_))
+                    && derives_deserialize(it)
+                    && serde_option(&it.attrs, "try_from").is_none() =>
             {
                 self.structs.insert(it.ident.to_string(), it.clone());
             }
