@@ -127,6 +127,11 @@ impl Step<'_> {
                 self.react(at);
             }
             self.review_confinement(at);
+            // The first policies turn open clone flags into disputes.
+            let slot = self.state.subject_of(at).and_then(|subject| self.state.slot_of_subject(&subject));
+            if let Some(slot) = slot.filter(|slot| self.state.needs_locations(*slot)) {
+                self.authorization_changed(slot);
+            }
         }
     }
 }
