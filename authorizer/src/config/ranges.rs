@@ -1,6 +1,7 @@
 //! Checks the values of settings.
 
-use super::{Config, Limits, PathLimit};
+use super::route::MAX_BODY;
+use super::{ChannelLimit, Config, Limits, PathLimit};
 use events::limits::{ACCESS_TOKEN_SECONDS_MAX, USAGE_WINDOW_SECONDS_MAX};
 use std::ops::RangeInclusive;
 
@@ -28,6 +29,16 @@ impl Config {
                 "telemetry.otlp_endpoint".to_owned(),
                 "a URL such as http://127.0.0.1:4317".to_owned(),
             ));
+        }
+        let mut queued = relay.routes.iter().filter(|(_, route)| route.capacity.is_some());
+        if let Some((prefix, _)) = queued.find(|(prefix, _)| prefix.contains(['*', '{', '?'])) {
+            let expected = "below the start of a path, without a wildcard or query";
+            return Err(in_table("relay.routes", prefix)(("capacity".to_owned(), expected.to_owned())));
+        }
+        if channels.paths.is_empty() && *channels != ChannelLimit::default() {
+            let expected =
+                "set together with the other settings of the limit, such as [\"/live/{channel}/\"]";
+            return Err(("limits.channels.paths".to_owned(), expected.to_owned()));
         }
         let own = relay.listen.to_string();
         if relay.upstreams().any(|server| server.host_and_port() == own) {
@@ -77,7 +88,7 @@ impl Config {
                 ("capacity", route.capacity.unwrap_or(1), 1..=100_000, ""),
                 ("wait", route.wait, 1..=300, " seconds"),
                 ("timeout", route.timeout, 1..=3_600, " seconds"),
-                ("max_body", route.max_body, 0..=32 << 20, " bytes"),
+                ("max_body", route.max_body, 0..=MAX_BODY, " bytes"),
                 ("max_waiting", route.max_waiting, 1..=100_000, ""),
                 ("max_waiting_per_device", route.max_waiting_per_device, 1..=128, ""),
             ])

@@ -29,7 +29,7 @@ pub struct Route {
 
 const WAIT: u32 = 5;
 const TIMEOUT: u32 = 60;
-const MAX_BODY: u32 = 1 << 20;
+pub(super) const MAX_BODY: u32 = 32 << 20;
 const MAX_WAITING: u32 = 1_000;
 const MAX_WAITING_PER_DEVICE: u32 = 32;
 

@@ -45,27 +45,30 @@ impl Allowance {
 #[derive(Default)]
 struct Verdict {
     is_violation: bool,
+    /// What a path or channel limit would have refused, if its mode were not `report`.
+    overruled: Option<Refusal>,
 }
 
 impl Verdict {
     fn exceeds(&mut self, counter: &AtomicU64, mode: Mode, refusal: Refusal) -> Result<(), Refusal> {
         self.is_violation = true;
+        self.overruled = Some(refusal).filter(|it| *it != Refusal::RateLimited);
         counter.fetch_add(1, Ordering::Relaxed);
         enforce(mode, refusal)
     }
 }
 
 impl Authorizer {
-    /// Charges a request to its device's limits.
+    /// Charges a request to its device's limits. Returns the refusal of a path or channel limit in the mode `report`.
     pub(super) fn charge(
         &self,
         limits: &Limits,
         (activity, session): (&mut Activity, &Session),
         (target, plan): (Target<'_>, &str),
         now: Timestamp,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Option<Refusal>, Refusal> {
         if target.is_recheck {
-            return Ok(());
+            return Ok(None);
         }
         let allowance =
             if session.is_exposed { &mut activity.exposed_allowance } else { &mut activity.allowance };
@@ -103,7 +106,7 @@ impl Authorizer {
             let violations = activity.violations(session);
             violations.requests = violations.requests.saturating_add(1);
         }
-        result
+        result.map(|()| verdict.overruled)
     }
 
     /// Every matching prefix applies. A request that one refuses uses up none of the others.

@@ -22,6 +22,8 @@ pub struct Allowed {
     pub device: DeviceId,
     pub session: SessionId,
     pub plan: Arc<AuthorizedPlan>,
+    /// The refusal of a path or channel limit that only reports.
+    pub overruled: Option<Refusal>,
 }
 
 /// An allowed request, with what a stream needs to know about its token.
@@ -122,11 +124,11 @@ impl Authorizer {
         let plan = standing.plan.unwrap_or_else(|| {
             Arc::new(AuthorizedPlan { name: claims.plan, entitlements: claims.entitlements })
         });
-        self.charge(&config.limits, (activity, &session), (target, &plan.name), now)?;
+        let overruled = self.charge(&config.limits, (activity, &session), (target, &plan.name), now)?;
         drop(shard);
         require(&plan, entitlement)?;
         Ok(Checked {
-            allowed: Allowed { device: id, session: sid, plan },
+            allowed: Allowed { device: id, session: sid, plan, overruled },
             licensed,
             session,
             is_proved,
@@ -147,7 +149,7 @@ impl Authorizer {
         let Claims { sub, sid, .. } =
             ParsedToken::new(access_token, &keys, &self.config().audience, now).ok()?.claims;
         let plan = self.devices.shard_of(&sub).get(&sub).and_then(|device| self.devices.plan_of(device));
-        Some(Allowed { device: sub, session: sid, plan: plan.unwrap_or_default() })
+        Some(Allowed { device: sub, session: sid, plan: plan.unwrap_or_default(), overruled: None })
     }
 
     /// Applies the session limit. Checks do that too, because the session may have been opened at another authorizer, or may

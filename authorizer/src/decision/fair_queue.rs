@@ -103,6 +103,11 @@ impl<T> FairQueue<T> {
             && self.flows.get(&device).is_none_or(|it| it.in_service < capacity.div_ceil(2))
     }
 
+    #[must_use]
+    pub fn has_backlog(&self) -> bool {
+        self.waiting > 0
+    }
+
     /// Records that a request was sent to the service without waiting.
     pub fn start(&mut self, device: DeviceId) {
         self.change(device, |flow| flow.in_service += 1);

@@ -60,7 +60,8 @@ pub(super) fn identity(allowed: &Allowed) -> HeaderMap {
         (ENTITLEMENTS, entitlements),
         (SESSION, allowed.session.to_string()),
     ];
-    values.into_iter().filter_map(|(name, value)| Some((name, value.try_into().ok()?))).collect()
+    let values = values.into_iter().filter_map(|(name, value)| Some((name, value.try_into().ok()?)));
+    values.chain(allowed.overruled.map(|it| (SHADOW_REASON, HeaderValue::from_static(it.reason())))).collect()
 }
 
 /// The headers of a request that only shadow mode allows. If the device is unknown they are empty, not absent, so that they

@@ -116,6 +116,10 @@ fn report_mode_serves_everything_and_released_settings_limit_nothing() {
         assert_eq!(client.served("/api/search/", 20), 20);
         assert!((0..150).all(|channel| client.plays(channel)));
         assert_eq!(client.violations(), expected);
+        let target = Target { uris: [Some(b"/api/search"), None], is_recheck: false };
+        let allowed =
+            client.authorizer.check_target(target, Some(&client.token), None, HOME, client.world.now());
+        assert_eq!(allowed.unwrap().overruled.is_some(), !expected.is_empty());
     }
 }
 

@@ -37,7 +37,12 @@ fn an_invalid_setting_is_refused_with_its_line_and_the_allowed_values() {
         ("[limits.paths.'/api/*']\nper_minute = 1", "wildcard"),
         ("[limits.channels]\npaths = ['/live/']", "{channel}"),
         ("[limits.channels]\npaths = ['/live*/{channel}/']", "line 2"),
-        ("[limits.channels]\nplans = { basic = 0 }", "line 2: `limits.channels.plans`"),
+        ("[limits.channels]\nper_device = 2", "`limits.channels.paths`"),
+        ("[relay.routes.'/api/*']\nupstream = 'api:80'\ncapacity = 8", "line 3"),
+        (
+            "[limits.channels]\nplans = { basic = 0 }\npaths = ['/{channel}/']",
+            "line 2: `limits.channels.plans`",
+        ),
         ("lissen = \"127.0.0.1:1\"", "lissen"),
     ] {
         let error = load(text).unwrap_err();

@@ -114,7 +114,7 @@ fn a_flood_is_flagged_after_three_windows_and_restricted_if_it_goes_on() {
     let usage = world.fold.device(zombie.slot).unwrap().explain().usage;
     assert_eq!(
         (usage[0].summary.as_str(), usage[0].reports),
-        ("10800 requests a minute above its rate limit", 3)
+        ("10800 requests a minute above its rate, path or channel limits", 3)
     );
     world.wait(HOUR);
     assert_eq!(

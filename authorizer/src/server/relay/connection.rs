@@ -2,8 +2,7 @@
 //! if the client has stopped reading.
 
 use super::Relay;
-use super::forward::Forwarded;
-use super::upstream::UpstreamBody;
+use super::forward::{Forwarded, ServiceBody};
 use crate::decision::{Refusal, Stream};
 use crate::server::routes::RENEWALS_ROUTE;
 use crate::server::{IDLE_TIMEOUT, response};
@@ -51,7 +50,7 @@ struct Connection {
 }
 
 struct ResponseBody {
-    body: UpstreamBody,
+    body: ServiceBody,
     /// Cleared when the body ends. A WebSocket outlasts its body, and has none.
     must_end: Option<MustEnd>,
 }
@@ -159,12 +158,12 @@ impl Connection {
 
 impl Body for ResponseBody {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = <ServiceBody as Body>::Error;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         context: &mut Context,
-    ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         Pin::new(&mut self.body).poll_frame(context)
     }
 

@@ -1,6 +1,7 @@
 //! Passes a request on to its service, through the route's queue if it has one.
 
 use super::admission::admit;
+use super::buffers::{BufferedBody, SMALL_BYTES};
 use super::queue::Queue;
 use super::upstream::{self, RequestBody, UpstreamBody};
 use super::{Relay, headers};
@@ -9,18 +10,20 @@ use crate::decision::{Allowed, Refusal, Stream};
 use crate::server::response::SHADOW_REASON;
 use futures::future::BoxFuture;
 use http_body_util::{Either, Full};
-use hyper::body::Incoming;
-use hyper::header::HeaderValue;
+use hyper::body::{Body as _, Incoming};
+use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::upgrade::Upgraded;
 use hyper::{Method, Request, Response, StatusCode};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-type Sent = Result<(Response<UpstreamBody>, Option<Upgraded>), Refusal>;
+pub(super) type ServiceBody = Either<UpstreamBody, BufferedBody>;
+/// The response, and the connection of a WebSocket.
+type Sent<B = ServiceBody> = Result<(Response<B>, Option<Upgraded>), Refusal>;
 
 pub(super) struct Forwarded {
-    pub response: Response<UpstreamBody>,
+    pub response: Response<ServiceBody>,
     /// The connection to the service, if it has accepted a WebSocket.
     pub websocket: Option<Upgraded>,
     pub stream: Option<Arc<Stream>>,
@@ -83,9 +86,10 @@ impl Relay {
                     let (claim, has_room) = queue.bypass(allowed.device);
                     _claim = Some(claim);
                     // Other devices would only have waited for a moment.
-                    if !has_room && self.count_if_over_share(&queue, &allowed) && route.mode == Mode::Enforce
-                    {
-                        self.shared.metrics.count_shadow_refusal(Refusal::OverCapacity);
+                    if !has_room && self.count_if_over_share(&queue, &allowed) {
+                        if route.mode == Mode::Enforce {
+                            self.shared.metrics.count_shadow_refusal(Refusal::OverCapacity);
+                        }
                         identity
                             .insert(SHADOW_REASON, HeaderValue::from_static(Refusal::OverCapacity.reason()));
                     }
@@ -93,7 +97,9 @@ impl Relay {
                 headers::prepare_request(&mut request, server, &identity);
                 tokio::select! {
                     biased;
-                    sent = self.send(server, request.map(Either::Left), stream.clone()) => sent?,
+                    sent = self.send(server, request.map(Either::Left), stream.clone()) => {
+                        sent.map(|(response, websocket)| (response.map(Either::Left), websocket))?
+                    }
                     // After a reset, the reverse proxy might repeat a request that the service has acted on.
                     () = &mut must_end => return Err(Refusal::UpstreamFailed),
                 }
@@ -122,15 +128,21 @@ impl Relay {
     ) -> Sent {
         let [wait, timeout] = [route.wait, route.timeout].map(|seconds| Duration::from_secs(seconds.into()));
         let (head, body) = request.into_parts();
-        let (body, _upload) = self.uploads.read(allowed.device, body, route).await?;
+        let (body, _upload) = self.buffers.read_request(allowed.device, body, route).await?;
         let claim = queue.wait(allowed.device, wait, &self.shared.metrics.queued_requests).await;
         let claim = claim.ok_or(Refusal::OverCapacity)?;
         let request = Request::from_parts(head, Either::Right(Full::new(body)));
         let (relay, server) = (self.clone(), route.upstream.clone());
         let send = async move {
             let sent = tokio::time::timeout(timeout, relay.send(&server, request, stream)).await;
-            drop(claim);
-            sent.unwrap_or_else(|elapsed| Err(relay.count_failure(&server, &elapsed.into())))
+            let (response, websocket) =
+                sent.unwrap_or_else(|elapsed| Err(relay.count_failure(&server, &elapsed.into())))?;
+            let keeps_place = keeps_service_busy(&response);
+            let body = |body| match keeps_place {
+                true => Either::Right(relay.buffers.read_response(body, claim, timeout)),
+                false => Either::Left(body),
+            };
+            Ok((response.map(body), websocket))
         };
         Uncancellable(Some(Box::pin(send))).run().await
     }
@@ -140,7 +152,7 @@ impl Relay {
         server: &HttpServer,
         request: Request<RequestBody>,
         stream: Option<Arc<Stream>>,
-    ) -> Sent {
+    ) -> Sent<UpstreamBody> {
         let is_websocket = headers::is_websocket(&request);
         let send = async {
             let mut response = self.pool.send(server, request, stream).await?;
@@ -170,4 +182,11 @@ impl Relay {
             Refusal::UpstreamFailed
         }
     }
+}
+
+/// A small body fits into the socket's buffer. An event stream is meant to stay open, and is mostly idle.
+fn keeps_service_busy(response: &Response<UpstreamBody>) -> bool {
+    let is_small = response.body().size_hint().exact().is_some_and(|bytes| bytes <= SMALL_BYTES as u64);
+    let kind = response.headers().get(CONTENT_TYPE);
+    !is_small && !kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream"))
 }

@@ -5,17 +5,17 @@
 //!   connection   one connection from the reverse proxy
 //!   admission    decides on a request, and on when its response must end
 //!   forward      passes a request on, through its route's queue if it has one
-//!   queue, uploads, upstream, headers   what forwarding uses
+//!   queue, buffers, upstream, headers   what forwarding uses
 //!   peers        renewals at other authorizers
 //! ```
 
 mod admission;
+mod buffers;
 mod connection;
 mod forward;
 mod headers;
 mod peers;
 mod queue;
-mod uploads;
 mod upstream;
 
 use super::{Shared, listener};
@@ -33,7 +33,7 @@ struct Relay {
     shared: Arc<Shared>,
     pool: upstream::Pool,
     queues: queue::Queues,
-    uploads: uploads::Uploads,
+    buffers: buffers::Buffers,
 }
 
 /// Relays streams until the authorizer drains, and then lets the open ones continue for the configured time.
@@ -42,7 +42,7 @@ pub(super) async fn run(shared: Arc<Shared>, listener: TcpListener) {
         shared: shared.clone(),
         pool: upstream::Pool::default(),
         queues: queue::Queues::default(),
-        uploads: uploads::Uploads::default(),
+        buffers: buffers::Buffers::default(),
     });
     let accept = async {
         let connections_max = || shared.authorizer.config().relay.max_streams as usize + SPARE_CONNECTIONS;

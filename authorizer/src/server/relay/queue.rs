@@ -100,6 +100,17 @@ impl Queue {
     }
 }
 
+impl Claim {
+    pub(super) fn device(&self) -> DeviceId {
+        self.device
+    }
+
+    /// Whether other requests are waiting.
+    pub(super) fn has_backlog(&self) -> bool {
+        self.queue.lock().has_backlog()
+    }
+}
+
 /// A claim withdraws its request under the lock before it drops the receiver, so every message arrives.
 fn dispatch(requests: &mut FairQueue<oneshot::Sender<()>>) {
     while let Some(next) = requests.pop() {

@@ -51,7 +51,9 @@ impl<'a> DeviceView<'a> {
         let views = self.record.incidents.usage.iter().map(|usage| {
             let amount = usage.amount;
             let summary = match usage.kind {
-                UsageKind::RateLimited => format!("{amount} requests a minute above its rate limit"),
+                UsageKind::RateLimited => {
+                    format!("{amount} requests a minute above its rate, path or channel limits")
+                }
                 UsageKind::TooManySessions => format!("{amount} requests a minute above its session limit"),
                 UsageKind::OverShare => format!("{amount} requests a minute above its share of the service"),
                 UsageKind::ManyNetworks => format!("used from {amount} networks at the same time"),

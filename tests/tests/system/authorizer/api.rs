@@ -29,10 +29,20 @@ impl Api {
                 socket.read_exact(&mut body)?;
                 let path = request.target().to_owned();
                 api.seen.lock().push((request.number, path.clone(), body.len()));
+                if let Some(megabytes) = path.strip_prefix("/large/") {
+                    let bytes = megabytes.parse::<u64>().unwrap() << 20;
+                    socket.write_all(http::head(200, &format!("Content-Length: {bytes}\r\n")).as_bytes())?;
+                    std::io::copy(&mut std::io::repeat(b'a').take(bytes), socket)?;
+                    api.seen.lock().push((request.number, "/written".to_owned(), 0));
+                    return Ok(());
+                }
+                if path == "/hold-body" {
+                    socket.write_all(b"HTTP/1.0 200 OK\r\n\r\n")?;
+                }
                 while path.starts_with("/hold") && !api.released.lock().contains(&path) {
                     std::thread::sleep(Duration::from_millis(10));
                 }
-                if path == "/drop" {
+                if path == "/drop" || path == "/hold-body" {
                     return Ok(());
                 }
                 socket.write_all(http::head(200, "Content-Length: 0\r\n").as_bytes())?;
@@ -146,4 +156,23 @@ async fn report_mode_delays_nothing_and_flags_only_the_device_far_above_its_shar
     };
     let flags = wait::answer("a device is flagged", PATIENCE, is_flagged).await.unwrap();
     assert_eq!([0, 1].map(|agent| flags.contains(&site.device(agent))), [true, false]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_response_body_holds_its_place_but_a_client_that_does_not_read_it_does_not() {
+    let (site, relay, api, [heavy, light]) = protected("capacity = 1, wait = '1m', timeout = '5m'").await;
+    assert_eq!(Connection::get(relay, "/hold-body", &heavy).outcome(), "200");
+    let sale = post(relay, "/sale", &light, 0, "");
+    site.expect_metric("queued_requests 1").await;
+    api.released.lock().push("/hold-body".to_owned());
+    assert_eq!(outcome(sale), "200");
+
+    let closing = format!("{heavy}Connection: close\r\n");
+    let buffered = Connection::get(relay, "/large/30", &closing);
+    api.expect("/written").await;
+    assert_eq!(buffered.rest().len(), 30 << 20);
+
+    let above_budget = Connection::get(relay, "/large/300", &closing);
+    assert_eq!(outcome(post(relay, "/sale", &light, 0, "")), "200");
+    assert!(above_budget.rest().len() < 100 << 20);
 }
