@@ -32,7 +32,8 @@ impl Config {
         }
         let mut queued = relay.routes.iter().filter(|(_, route)| route.capacity.is_some());
         if let Some((prefix, _)) = queued.find(|(prefix, _)| prefix.contains(['*', '{', '?'])) {
-            let expected = "below the start of a path, without a wildcard or query";
+            let expected =
+                "in a route whose name is a path prefix without a wildcard or query, such as \"/api/\"";
             return Err(in_table("relay.routes", prefix)(("capacity".to_owned(), expected.to_owned())));
         }
         if channels.paths.is_empty() && *channels != ChannelLimit::default() {

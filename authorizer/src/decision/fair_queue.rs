@@ -145,7 +145,7 @@ impl<T> FairQueue<T> {
         self.change(device, |flow| flow.waiting.retain(|(_, request)| !is_given_up(request)));
     }
 
-    /// Frees a request's place. It has no service time if it was never sent.
+    /// Frees a request's slot. It has no service time if it was never sent.
     pub fn finish(&mut self, device: DeviceId, service_time: Option<Duration>) {
         let average = |mean: f64, seconds: f64| mean + (seconds - mean) / 4.0;
         let first_request = self.change(device, |flow| {
@@ -160,11 +160,15 @@ impl<T> FairQueue<T> {
         }
     }
 
-    /// It compares a device with the others, because a slow service raises the usage of all.
+    /// It compares a device with the others, because a slow service raises the usage of all. Ask about a request that is
+    /// not in the queue: a device without another one is never above its share.
     #[must_use]
     pub fn is_far_above_share(&self, device: DeviceId) -> bool {
         let typical = self.typical.usage.max(self.typical.request);
-        typical > 0.0 && self.flows.get(&device).is_some_and(|flow| flow.usage > FAR_ABOVE * typical)
+        let is_above = |flow: &Flow<T>| {
+            flow.usage > FAR_ABOVE * typical && (flow.in_service > 0 || !flow.waiting.is_empty())
+        };
+        typical > 0.0 && self.flows.get(&device).is_some_and(is_above)
     }
 
     /// Lets recorded usage decay. Call it before each change.

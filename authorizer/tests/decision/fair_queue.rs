@@ -142,3 +142,16 @@ fn a_full_queue_refuses_the_heaviest_device() {
     assert_eq!(refused, [None, None, Some(3), None, Some(2)]);
     assert_eq!([queue.pop(), queue.pop()], [Some(4), None]);
 }
+
+#[test]
+fn a_device_that_sends_one_request_at_a_time_is_never_accused() {
+    let mut queue = FairQueue::<()>::new(LIMITS);
+    for (number, millis) in [10, 10, 10, 10, 10, 10, 3_000].into_iter().enumerate() {
+        queue.start(device(0, number as u64));
+        queue.finish(device(0, number as u64), Some(Duration::from_millis(millis)));
+    }
+    queue.advance(Duration::from_secs(1));
+    assert!(!queue.is_far_above_share(device(0, 6)));
+    queue.start(device(0, 6));
+    assert!(queue.is_far_above_share(device(0, 6)));
+}

@@ -88,7 +88,7 @@ impl Buffers {
         Ok((buffer.into(), Some(reservation)))
     }
 
-    /// The service is busy until it has written the body, so the request keeps its place until then, even if its client leaves.
+    /// The service is busy until it has written the body, so the request keeps its slot until then, even if its client leaves.
     pub(super) fn read_response(
         &self,
         mut body: UpstreamBody,

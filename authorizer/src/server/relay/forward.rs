@@ -76,17 +76,20 @@ impl Relay {
                 let sent = self.send_in_turn(&queue, route, &allowed, request, stream.clone()).await;
                 if matches!(sent, Err(Refusal::OverCapacity)) {
                     self.shared.metrics.count_refused(Refusal::OverCapacity);
-                    self.count_if_over_share(&queue, &allowed);
+                    if queue.is_far_above_share(allowed.device) {
+                        self.shared.authorizer.count_over_share(&allowed);
+                    }
                 }
                 sent?
             }
             unenforced => {
                 let mut _claim = None;
                 if let Some(((queue, route), allowed)) = unenforced {
-                    let (claim, has_room) = queue.bypass(allowed.device);
+                    let (claim, is_excess) = queue.bypass(allowed.device);
                     _claim = Some(claim);
                     // Other devices would only have waited for a moment.
-                    if !has_room && self.count_if_over_share(&queue, &allowed) {
+                    if is_excess {
+                        self.shared.authorizer.count_over_share(&allowed);
                         if route.mode == Mode::Enforce {
                             self.shared.metrics.count_shadow_refusal(Refusal::OverCapacity);
                         }
@@ -109,15 +112,7 @@ impl Relay {
         Ok(Forwarded { response, websocket, stream, must_end })
     }
 
-    fn count_if_over_share(&self, queue: &Queue, allowed: &Allowed) -> bool {
-        let is_over_share = queue.is_far_above_share(allowed.device);
-        if is_over_share {
-            self.shared.authorizer.count_over_share(allowed);
-        }
-        is_over_share
-    }
-
-    /// The service keeps working on a request whose client has left, so that request keeps its place.
+    /// The service keeps working on a request whose client has left, so that request keeps its slot.
     async fn send_in_turn(
         self: &Arc<Self>,
         queue: &Arc<Queue>,
@@ -137,8 +132,8 @@ impl Relay {
             let sent = tokio::time::timeout(timeout, relay.send(&server, request, stream)).await;
             let (response, websocket) =
                 sent.unwrap_or_else(|elapsed| Err(relay.count_failure(&server, &elapsed.into())))?;
-            let keeps_place = keeps_service_busy(&response);
-            let body = |body| match keeps_place {
+            let keeps_slot = keeps_service_busy(&response);
+            let body = |body| match keeps_slot {
                 true => Either::Right(relay.buffers.read_response(body, claim, timeout)),
                 false => Either::Left(body),
             };

@@ -1,4 +1,4 @@
-//! Makes requests wait for a place at a service of limited capacity.
+//! Makes requests wait for a slot at a service of limited capacity.
 
 use crate::config::Route;
 use crate::decision::{FairQueue, QueueLimits};
@@ -62,12 +62,12 @@ impl Queue {
         self.lock().is_far_above_share(device)
     }
 
-    /// Lets a request pass at once. Also returns whether the service has room for it.
+    /// Lets a request pass at once. Also returns whether it exceeds the capacity while its device is far above its share.
     pub(super) fn bypass(self: &Arc<Self>, device: DeviceId) -> (Claim, bool) {
         let mut requests = self.lock();
-        let has_room = requests.has_room_for(device);
+        let is_excess = !requests.has_room_for(device) && requests.is_far_above_share(device);
         requests.start(device);
-        (Claim { queue: self.clone(), device, state: State::InService { since: Instant::now() } }, has_room)
+        (Claim { queue: self.clone(), device, state: State::InService { since: Instant::now() } }, is_excess)
     }
 
     /// `None` if the request is refused, or if its turn does not come in time.

@@ -81,7 +81,7 @@ fn outcome(socket: TcpStream) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_lighter_device_goes_first_and_a_place_is_held_from_the_upload_to_the_response() {
+async fn the_lighter_device_goes_first_and_a_slot_is_held_from_the_upload_to_the_response() {
     let (site, relay, api, [heavy, light]) =
         protected("capacity = 1, wait = '1m', max_body = 9, max_waiting_per_device = 2").await;
     let send = |path, token| post(relay, path, token, 0, "");
@@ -159,7 +159,7 @@ async fn report_mode_delays_nothing_and_flags_only_the_device_far_above_its_shar
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_response_body_holds_its_place_but_a_client_that_does_not_read_it_does_not() {
+async fn a_response_body_holds_its_slot_but_a_client_that_does_not_read_it_does_not() {
     let (site, relay, api, [heavy, light]) = protected("capacity = 1, wait = '1m', timeout = '5m'").await;
     assert_eq!(Connection::get(relay, "/hold-body", &heavy).outcome(), "200");
     let sale = post(relay, "/sale", &light, 0, "");
