@@ -57,5 +57,10 @@ impl Drop for Shell {
     fn drop(&mut self) {
         drop(self.process.stdin.take());
         let _ = self.process.wait();
+        if std::thread::panicking() {
+            // A command that waits for a program does not show why that program failed.
+            let logs = Command::new("sh").args(["-c", "tail -n 15 -- *.log"]).current_dir(&self.dir).output();
+            logs.iter().for_each(|logs| eprintln!("{}", String::from_utf8_lossy(&logs.stdout)));
+        }
     }
 }

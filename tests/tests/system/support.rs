@@ -34,10 +34,13 @@ pub fn ran(output: Output) -> CommandOutput {
     }
 }
 
-/// Free ports for nats-server, peers and API. The server of `cluster init --nats-host` also listens 3000 above its port.
+/// Free ports for nats-server, peers and API. The server of `cluster init --nats-host` also listens 2000 and 3000 above
+/// its port.
 pub fn ports_of_a_small_cluster() -> [u16; 3] {
-    let is_free = |port| std::net::TcpListener::bind(("127.0.0.1", port)).is_ok();
-    let mut tries = std::iter::repeat_with(|| testbed::ports::free(3).unwrap());
-    let ports = tries.find(|ports| ports[0].port() < 29_000 && is_free(ports[0].port() + 3_000)).unwrap();
-    [0, 1, 2].map(|at| ports[at].port())
+    [&[2_000, 3_000][..], &[], &[]].map(free_port)
+}
+
+/// A free port. The ports at these distances above it are reserved too.
+pub fn free_port(offsets: &[u16]) -> u16 {
+    testbed::ports::free_with_offsets(1, offsets).unwrap()[0].port()
 }

@@ -1,12 +1,11 @@
 //! Nodes and NATS servers that run from the directory of `cluster init`.
 
-use crate::support::{muster, muster_json};
+use crate::support::{free_port, muster, muster_json};
 use async_nats::{Client, ConnectOptions};
 use nodes_api::Status;
 use nodes_client::Api;
 use nodes_client::context::Context;
 use serde_json::Value;
-use std::net::{TcpListener, UdpSocket};
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::atomic::Ordering;
@@ -19,18 +18,6 @@ pub struct Site {
     nodes: NodeProcesses,
     pub ports: Vec<u16>,
     dir: tempfile::TempDir,
-    _reserved: Vec<UdpSocket>,
-}
-
-/// A free port. The ports at these offsets are reserved too, in the same way as by [`testbed::ports::free`].
-fn port_with(offsets: [u16; 2], reserved: &mut Vec<UdpSocket>) -> u16 {
-    let mut reserve = |port| {
-        let address = ("127.0.0.1", port);
-        UdpSocket::bind(address).map(|socket| reserved.push(socket)).is_ok()
-            && TcpListener::bind(address).is_ok()
-    };
-    let mut ports = std::iter::repeat_with(|| testbed::ports::free(1).unwrap()[0].port());
-    ports.find(|port| *port < 29_000 && offsets.iter().all(|offset| reserve(port + offset))).unwrap()
 }
 
 impl Site {
@@ -38,15 +25,13 @@ impl Site {
     pub fn init(options: &str) -> Site {
         let dir = tempfile::tempdir().unwrap();
         control::dirs::close_dir(dir.path()).unwrap();
-        let mut reserved = Vec::new();
         let [one, two, peers, api] =
-            [[2_000, 3_000], [2_000, 3_000], [1, 2], [1, 2]].map(|offsets| port_with(offsets, &mut reserved));
+            [[2_000, 3_000], [2_000, 3_000], [1, 2], [1, 2]].map(|offsets| free_port(&offsets));
         let site = Site {
             servers: Vec::new(),
             nodes: NodeProcesses::open(&tests::muster(), dir.path()),
             ports: vec![one, two],
             dir,
-            _reserved: reserved,
         };
         site.run(&format!(
             "cluster init --dir . --region eu --nats-host 127.0.0.1:{one} --nats-host 127.0.0.1:{two} \
