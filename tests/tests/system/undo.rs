@@ -135,6 +135,8 @@ async fn the_report_includes_older_flags_that_await_approval_or_were_acted_on() 
     let restricted = |found: &Value| found["taken"]["restrict"]["cases"].as_u64().unwrap_or(0);
     let is_listed = || run("approval list").as_array().unwrap().iter().any(|it| it["id"] == case.as_str());
     assert!(is_listed());
+    let is_explained = |it: &Value| it["id"] == case.as_str() && it["effect"].is_string();
+    assert!(run("approval list").as_array().unwrap().iter().any(is_explained));
     run(&format!("approval approve {case} --reason test"));
     assert!(!is_listed());
     tests::wait::until("the approved step", || {

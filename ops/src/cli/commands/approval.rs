@@ -78,6 +78,9 @@ struct Approval {
     /// The rule, or the author and the reason.
     cause: String,
     expires: Option<Timestamp>,
+    /// Whom an approval stops, if several terminals use the identity.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    effect: Option<String>,
 }
 
 const COLUMNS: &[Column<Approval>] = &[
@@ -131,6 +134,7 @@ async fn list(global: &Global) -> Result<()> {
         subject: change.impact.says,
         cause: format!("{}: {}", change.asked.by, change.asked.reason),
         expires: change.waits_until,
+        effect: None,
     });
     let cases = cases.iter().filter_map(|case| {
         case.asks.as_ref().map(|request| Approval {
@@ -140,6 +144,7 @@ async fn list(global: &Global) -> Result<()> {
             subject: case.subject.to_string(),
             cause: case.flag_name().to_owned(),
             expires: Some(request.until),
+            effect: Some(request.effect.clone()).filter(|effect| !effect.is_empty()),
         })
     });
     let steps = steps.iter().map(|held| Approval {
@@ -149,9 +154,13 @@ async fn list(global: &Global) -> Result<()> {
         subject: held.subject.to_string(),
         cause: held.flag_name().to_owned(),
         expires: None,
+        effect: None,
     });
     global.print(&Vec::from_iter(changes.chain(cases).chain(steps)), |all| match all.is_empty() {
         true => "nothing waits for approval".to_owned(),
-        false => table(all, COLUMNS),
+        false => {
+            let effects = all.iter().filter_map(|it| Some(format!("{}: {}\n", it.id, it.effect.as_ref()?)));
+            table(all, COLUMNS) + &String::from_iter(effects)
+        }
     })
 }
