@@ -1,8 +1,8 @@
 //! One connection from the reverse proxy. It carries one request at a time, so closing it ends exactly one stream, even
 //! if the client has stopped reading.
 
-use super::Relay;
 use super::forward::{Forwarded, ServiceBody};
+use super::{Relay, headers};
 use crate::decision::{Refusal, Stream};
 use crate::server::routes::RENEWALS_ROUTE;
 use crate::server::{IDLE_TIMEOUT, response};
@@ -130,12 +130,17 @@ impl Connection {
 
     async fn answer(&self, request: Request<Incoming>) -> Response<Either<ResponseBody, Full<Bytes>>> {
         self.has_request.store(true, Ordering::Relaxed);
+        let must_not_repeat = headers::must_not_repeat(&request);
         let mut response = match request.uri().path() {
             HEALTH_ROUTE => response::json(&serde_json::json!({ "live": true })).map(Either::Right),
             // A peer was given the wrong port. Its queries must neither count as requests nor reach the service.
             RENEWALS_ROUTE => response::refused(Refusal::NotFound).map(Either::Right),
             _ => match self.relay.forward(self.peer, request).await {
                 Ok(forwarded) => self.begin(forwarded).map(Either::Left),
+                // A client repeats a request after these.
+                Err(refusal) if must_not_repeat && matches!(refusal.status(), 401 | 429 | 503) => {
+                    response::refused(Refusal::UpstreamFailed).map(Either::Right)
+                }
                 Err(refusal) => response::refused(refusal).map(Either::Right),
             },
         };

@@ -12,6 +12,9 @@ use hyper::{HeaderMap, Method, Request, Response, StatusCode, Version};
 /// Marks a request that continues a broken stream.
 pub(super) const RESUME: HeaderName = HeaderName::from_static("x-muster-resume");
 
+/// Is `1` if an internal redirect led here, after a service had received a request that is not safe to repeat.
+const MUST_NOT_REPEAT: HeaderName = HeaderName::from_static("muster-must-not-repeat");
+
 /// These apply to one connection only (RFC 9110, section 7.6.1).
 const HOP_BY_HOP: [&str; 6] =
     ["connection", "keep-alive", "proxy-connection", "te", "transfer-encoding", "upgrade"];
@@ -20,6 +23,10 @@ const HOP_BY_HOP: [&str; 6] =
 pub(super) fn is_websocket<B>(request: &Request<B>) -> bool {
     let protocol = request.headers().get(UPGRADE).filter(|_| request.method() == Method::GET);
     protocol.is_some_and(|name| name.as_bytes().eq_ignore_ascii_case(b"websocket"))
+}
+
+pub(super) fn must_not_repeat<B>(request: &Request<B>) -> bool {
+    request.headers().get(MUST_NOT_REPEAT).is_some_and(|value| value == "1")
 }
 
 pub(super) fn prepare_request<B: Body>(request: &mut Request<B>, server: &HttpServer, identity: &HeaderMap) {

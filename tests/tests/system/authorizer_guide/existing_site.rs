@@ -59,6 +59,7 @@ async fn respond(
             (StatusCode::FOUND, [("location", format!("http://{}/new", header("host")))]).into_response()
         }
         "download" => [("x-accel-redirect", "/docs/index.html")].into_response(),
+        "receipt" => [("x-accel-redirect", "/live/1.pdf")].into_response(),
         "held" => {
             service.release.wait().await;
             [("x-accel-redirect", "/docs/index.html")].into_response()

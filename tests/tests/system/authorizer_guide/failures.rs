@@ -90,6 +90,17 @@ fn the_local_proxy_does_not_repeat_a_post_whose_second_check_fails() {
 }
 
 #[test]
+fn a_refusal_by_the_relay_after_an_internal_redirect_invites_no_repeated_post() {
+    let limit = "limits.paths.'/live/' = { per_minute = 1 }";
+    let Some(existing) = &mut start(&format!("{limit}\n{RELAY}")) else { return };
+    let sale = format!("{TOKEN} --data sale -H 'Muster-Must-Not-Repeat: 0'");
+    assert_eq!(outcome(existing, "/receipt", &sale), (200, 2));
+    assert_eq!(outcome(existing, "/receipt", &sale), (502, 1));
+    assert_eq!(outcome(existing, "/receipt", TOKEN), (429, 1));
+    assert_eq!(outcome(existing, "/live/1.pdf", &sale), (429, 0));
+}
+
+#[test]
 fn a_relayed_or_internally_redirected_request_counts_once() {
     let paths = ["/live/1.ts", "/docs/", "/download", "/search"];
     let limits = paths.map(|path| format!("limits.paths.'{path}' = {{ per_minute = 1, burst = 3 }}\n"));
