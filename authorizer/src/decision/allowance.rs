@@ -59,6 +59,13 @@ impl Verdict {
 }
 
 impl Authorizer {
+    /// The names in `limits.channels.plans` that no device has. They may be misspelled.
+    #[must_use]
+    pub fn unknown_plans(&self) -> Vec<String> {
+        let config = self.config();
+        config.limits.channels.plans.keys().filter(|name| !self.devices.knows_plan(name)).cloned().collect()
+    }
+
     /// Charges a request to its device's limits. Returns the refusal of a path or channel limit in the mode `report`.
     pub(super) fn charge(
         &self,

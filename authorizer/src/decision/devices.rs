@@ -179,6 +179,11 @@ impl DeviceTable {
         self.plans.read().by_number.get(device.plan as usize).cloned()
     }
 
+    /// Whether a device has had this plan since the start.
+    pub(super) fn knows_plan(&self, name: &str) -> bool {
+        self.plans.read().by_number.iter().any(|plan| plan.name == name)
+    }
+
     fn plan_number(&self, plan: &AuthorizedPlan) -> u32 {
         let mut plans = self.plans.write();
         if let Some(number) = plans.numbers.get(plan) {

@@ -188,7 +188,7 @@ async fn relay_then_stop(shared: Arc<Shared>, listener: Option<TcpListener>, sto
 }
 
 async fn follow(shared: Arc<Shared>, mut follower: Follower, stopping: CancellationToken) {
-    let mut pause = RETRY_FIRST;
+    let (mut pause, mut unknown_plans) = (RETRY_FIRST, Vec::new());
     while let Some(mut stepped) = stopping.run_until_cancelled(follower.step()).await {
         // A node aborts a long poll when its login is revoked. The next response gives the reason.
         if stepped.is_err() && shared.problem.lock().is_none() {
@@ -208,6 +208,13 @@ async fn follow(shared: Arc<Shared>, mut follower: Follower, stopping: Cancellat
         if problem.is_none() {
             pause = RETRY_FIRST;
             if is_current {
+                let before = std::mem::replace(&mut unknown_plans, shared.authorizer.unknown_plans());
+                for plan in unknown_plans.iter().filter(|plan| !before.contains(plan)) {
+                    tracing::warn!(
+                        plan,
+                        "no device has this plan of `limits.channels.plans`; check its spelling"
+                    );
+                }
                 sleep(GATHER_CHANGES).await;
             }
         } else {

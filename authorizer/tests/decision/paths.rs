@@ -194,3 +194,9 @@ fn a_pattern_finds_the_channel() {
         assert_eq!(pattern.channel_of(&path), expected.map(str::as_bytes), "{uri}");
     }
 }
+
+#[test]
+fn a_plan_that_no_device_has_is_named() {
+    let client = Client::new(&CHANNELS.replace("gold = 8", "gold = 8, Gold = 9"));
+    assert_eq!(client.authorizer.unknown_plans(), ["Gold"]);
+}
