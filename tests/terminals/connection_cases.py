@@ -244,6 +244,23 @@ def case_slow_link():
             assert len(terminal.wire.connections) == 1 and "NATS_ANSWERED" in terminal.doctor()
 
 
+def slow_case_idle_till():
+    """The till's token expires while it is idle. A new one takes three round trips, and a large request cannot be repeated."""
+    cluster, till = Cluster(), Terminal()
+    Path("edge/short.toml").write_text('token_lifetime = "6s"')
+    cluster.start_site("MUSTER_AUTHORIZER_CONFIG=edge/short.toml")
+    till.activate()
+    till.start_local_proxy()
+    till.wire.round_trip = 0.6
+    Path("sale").write_bytes(bytes(100_000))
+    for _ in range(3):
+        # The proxy renews its token for a minute after the last response.
+        time.sleep(80)
+        assert till.device in shell(f'curl -fsS --data-binary @sale "$(cat {till.name}/url)/sales"', till.wire.enter)
+    statuses = re.findall(r'"POST /+sales [^"]*" (\d+)', Path("site/access.log").read_text())
+    assert set(statuses) == {"200"}, statuses
+
+
 def case_server_without_nodes():
     """With MUSTER_RELEASED, the released agent is tested too."""
     Cluster()
