@@ -59,8 +59,8 @@ pub(super) struct Session {
     pub network: Network,
 }
 
-/// A terminal loses its session when it restarts. If terminals elsewhere hold the other slots, its new session shares
-/// the slot of the old one. The new session loses the slot if the old one is used again, so nobody is evicted.
+/// A terminal loses its session when it restarts. If no slot is free, its new session shares the slot of an old one from
+/// its network. The new session loses the slot if the old one is used again, so nobody is evicted.
 pub(super) struct Handover {
     /// The sessions that share the slot, oldest first, each with the time at which it joined.
     sessions: Vec<(SessionId, u32)>,
@@ -172,13 +172,15 @@ impl Activity {
             || self.sessions.iter().filter(|it| it.app == new.app && it.network.is_near(new.network));
         let has_stopped =
             |old: &Session| old.lease <= new.lease && new.used.saturating_sub(old.used) >= RESTART_SECONDS;
-        let Some(first) = nearby().next().filter(|_| !new.is_exposed && nearby().all(has_stopped)) else {
+        let Some(first) =
+            nearby().min_by_key(|it| it.used).filter(|_| !new.is_exposed && nearby().all(has_stopped))
+        else {
             return false;
         };
         let handover = self
             .handover
             .get_or_insert_with(|| Box::new(Handover { sessions: vec![(first.id, 0)], blocked_until: 0 }));
-        let may_join = nearby().all(|old| handover.sessions.iter().any(|(id, _)| *id == old.id))
+        let may_join = nearby().any(|old| handover.sessions.iter().any(|(id, _)| *id == old.id))
             && handover.sessions.len() < HANDOVER_SESSIONS_MAX
             && handover.blocked_until <= new.used;
         if may_join {

@@ -38,6 +38,38 @@ fn a_new_session_replaces_an_idle_one_and_is_otherwise_refused() {
 }
 
 #[test]
+fn quick_restarts_neither_delay_nor_accuse_a_terminal() {
+    let world = World::new();
+    let terminal = world.terminal(1);
+    let authorizer = world.authorizer(Config::default(), &[&terminal]);
+    for _ in 0..20 {
+        let token = world.open(&authorizer, &terminal).unwrap();
+        world.wait(7_000);
+        assert!(world.check(&authorizer, &token).is_ok());
+        world.wait(3_000);
+    }
+    assert_eq!(authorizer.take_report("edge", world.now()).violations, []);
+}
+
+#[test]
+fn a_third_player_in_one_network_loses_its_slot_when_the_first_is_back() {
+    let world = World::new();
+    let terminal = world.terminal(1);
+    let authorizer = world.authorizer(Config::default(), &[&terminal]);
+    let [first, second, third] = [(); 3].map(|()| {
+        world.wait(3_000);
+        world.open(&authorizer, &terminal).unwrap()
+    });
+    for _ in 0..20 {
+        world.wait(3_000);
+        assert_eq!(
+            [&first, &second, &third].map(|it| world.check(&authorizer, it).is_ok()),
+            [true, true, false]
+        );
+    }
+}
+
+#[test]
 fn a_restarted_owner_plays_at_once_beside_a_copy_but_a_neighbor_cannot_take_the_slot() {
     for has_restarted in [true, false] {
         let world = World::new();
