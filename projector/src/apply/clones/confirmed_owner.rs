@@ -42,6 +42,17 @@ impl WorkingState {
         self.awaits_reset_terminal(slot) || self.admission(slot).is_some_and(|(_, has_admitted)| has_admitted)
     }
 
+    /// Whether support expects a terminal that was reset, although the confirmed one is still in use. That may be a copy.
+    /// A terminal that arrives is restricted like the others, but then has an epoch that support can confirm.
+    fn may_have_confirmed_copy(&self, slot: Slot) -> bool {
+        self.has_level(features::HOME_NETWORKS)
+            && self.is_contested(slot)
+            && self
+                .admission(slot)
+                .zip(self.rows.get(slot))
+                .is_some_and(|((owner, _), row)| row.last_heard > owner.at)
+    }
+
     /// A recent confirmation, and whether a terminal has re-keyed since.
     fn admission(&self, slot: Slot) -> Option<(ConfirmedOwner, bool)> {
         let owner = self.confirmed_owner(slot).filter(|owner| self.stamp < owner.admits_until)?;
@@ -50,7 +61,10 @@ impl WorkingState {
 
     /// Whether a confirmation denies a re-key to the agent with this boot ID. `None` is any terminal without a session.
     pub(crate) fn is_reserved_for_owner(&self, slot: Slot, boot: Option<&BootId>) -> bool {
-        if self.confirmed_owner(slot).is_none() || self.admits_reset_terminal(slot) {
+        if self.confirmed_owner(slot).is_none()
+            || self.admits_reset_terminal(slot)
+            || self.may_have_confirmed_copy(slot)
+        {
             return false;
         }
         !boot.is_some_and(|boot| self.holds_session(slot, boot) || self.spoke_before_restore(slot))

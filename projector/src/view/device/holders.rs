@@ -8,7 +8,7 @@ use crate::view::explanation::HolderView;
 use events::ids::{Epoch, SourceId};
 use events::time::Timestamp;
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
-use events::vocabulary::shared::Factors;
+use events::vocabulary::shared::{Factor, Factors};
 
 impl DeviceView<'_> {
     /// Finds the terminals that use an identity. If an epoch has two successors, two terminals have its secret. Each
@@ -57,7 +57,11 @@ impl DeviceView<'_> {
                 last_heard: row.last_heard.max(latest.granted_at),
                 is_current: link.epoch == self.epoch(),
                 legitimacy: Some(row.legitimacy),
-                asked: proof.asked.iter().collect(),
+                asked: proof
+                    .asked
+                    .iter()
+                    .filter(|it| *it != Factor::Code || !self.state.lacks_code(self.slot))
+                    .collect(),
                 proven: proven.iter().collect(),
                 answers: session.supports_challenges(),
                 at_home,

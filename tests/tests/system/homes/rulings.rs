@@ -2,6 +2,7 @@
 
 use super::household::Customer::{WithCode, WithoutCode};
 use super::household::{ABROAD, HOME, HOUR, Household, MINUTE, OWNER, address};
+use events::vocabulary::shared::Factor;
 use events::vocabulary::{CustomerSet, LevelRaised};
 use testbed::simulated::network_digest;
 
@@ -170,6 +171,30 @@ fn a_refused_owner_plays_again_at_home_or_with_the_code_or_after_a_call() {
         way_back(&mut home);
         home.until_served(OWNER, true, 2 * MINUTE);
         home.watch(10 * MINUTE, &[OWNER], &[]);
+    }
+}
+
+#[test]
+fn support_can_correct_a_confirmed_copy_after_the_owner_was_reset() {
+    for network in [HOME, 50] {
+        let mut home = Household::settled(WithoutCode);
+        let copy = home.start_copy(ABROAD);
+        home.until_served(copy, false, REFUSED_WITHIN);
+        home.confirm_owner(copy);
+        home.pass(5 * MINUTE);
+        home.players[OWNER].network = network;
+        home.reset(OWNER);
+        home.pass(5 * MINUTE);
+        assert_eq!(home.fleet.epoch(OWNER), None);
+
+        // The owner has no epoch, so this confirms the copy again. It must admit the owner without serving it.
+        home.confirm_owner(OWNER);
+        home.watch(10 * MINUTE, &[copy], &[OWNER]);
+        assert!(home.fleet.epoch(OWNER).is_some(), "{}", home.history());
+        assert!(home.terminals().iter().all(|it| !it.asked.contains(&Factor::Code)));
+        home.confirm_owner(OWNER);
+        home.pass(REFUSED_WITHIN);
+        home.watch(10 * MINUTE, &[OWNER], &[copy]);
     }
 }
 

@@ -28,7 +28,14 @@ pub(super) async fn confirm(global: &Global, arguments: OwnerArguments) -> Resul
     let OwnerArguments { device, epoch, signature: Signature { reason, by } } = arguments;
     let request = ConfirmOwner { epoch, by: Some(by), reason };
     let done = global.api()?.post(endpoints::CONFIRM_OWNER.at(device), &request).await?;
-    global
-        .print(&done, |done| format!("the owner of {device} is confirmed; done at log index {}\n\
-             if the terminal was reset, run `muster device explain {device}` in five minutes: a copy may be admitted with it", done.index))
+    let terminal =
+        epoch.map_or("the present terminal".to_owned(), |epoch| format!("the terminal of epoch {epoch}"));
+    global.print(&done, |done| {
+        format!(
+            "{terminal} is confirmed as the owner of {device}, and all others lose service; done at log index {}\n\
+             if the customer's terminal was reset, run `muster device explain {device}` in five minutes, and confirm its new \
+             epoch if it lists several",
+            done.index
+        )
+    })
 }
