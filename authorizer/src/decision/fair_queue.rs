@@ -108,6 +108,12 @@ impl<T> FairQueue<T> {
         self.waiting > 0
     }
 
+    /// Whether no request is waiting or in service.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.in_service == 0 && !self.has_backlog()
+    }
+
     /// Records that a request was sent to the service without waiting.
     pub fn start(&mut self, device: DeviceId) {
         self.change(device, |flow| flow.in_service += 1);

@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 const BACKLOG: u32 = 4_096;
@@ -55,7 +55,10 @@ pub(super) async fn accept<F: Future<Output = ()> + Send + 'static>(
     }
 }
 
-/// Waits for the connections to finish, and closes those that do not.
-pub(super) async fn drain(mut connections: JoinSet<()>, within: Duration) {
-    let _ = timeout(within, async { while connections.join_next().await.is_some() {} }).await;
+/// Waits for the connections to finish, and closes those that outlast the deadline.
+pub(super) async fn drain(mut connections: JoinSet<()>, deadline: impl Future<Output = ()>) {
+    tokio::select! {
+        () = async { while connections.join_next().await.is_some() {} } => {}
+        () = deadline => {}
+    }
 }

@@ -289,7 +289,8 @@ async fn accept(shared: Arc<Shared>, mut listener: TcpListener, stopping: Cancel
         let Ok(bound) = bound.or_else(|_| listener::bind(shared.address)) else { break };
         listener = bound;
     }
-    futures::future::join_all(connections.into_iter().map(|open| listener::drain(open, DRAIN_WITHIN))).await;
+    futures::future::join_all(connections.into_iter().map(|open| listener::drain(open, sleep(DRAIN_WITHIN))))
+        .await;
 }
 
 async fn serve(shared: Arc<Shared>, stream: TcpStream, peer: IpAddr, stopping: CancellationToken) {

@@ -65,8 +65,8 @@ spec:
     metadata:
       labels: { app: muster, component: authorizer }
     spec:
-      # Keep this above the `preStop` delay plus the setting `relay.drain`.
-      terminationGracePeriodSeconds: 60
+      # Keep this above the `preStop` delay plus the setting `relay.drain`, and any `wait` and `timeout` of a route.
+      terminationGracePeriodSeconds: 90
       automountServiceAccountToken: false
       securityContext:
         runAsNonRoot: true

@@ -22,7 +22,7 @@ use super::{Shared, listener};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 const REVIEW_EVERY: Duration = Duration::from_millis(250);
 /// Connections beyond `max_streams`, so that further requests are refused instead of waiting.
@@ -34,6 +34,23 @@ struct Relay {
     pool: upstream::Pool,
     queues: queue::Queues,
     buffers: buffers::Buffers,
+}
+
+impl Relay {
+    /// A queued request may be a sale, so it gets its response, within the time limits of the routes.
+    async fn drain_deadline(&self, for_streams: Duration) {
+        sleep(for_streams).await;
+        let config = self.shared.authorizer.config();
+        let limits = config.relay.routes.values().map(|route| route.wait.saturating_add(route.timeout));
+        let is_finished = async {
+            while !self.queues.are_empty() {
+                sleep(REVIEW_EVERY).await;
+            }
+        };
+        let _ = timeout(Duration::from_secs(limits.max().unwrap_or(0).into()), is_finished).await;
+        // The last response is still on its way.
+        sleep(REVIEW_EVERY).await;
+    }
 }
 
 /// Relays streams until the authorizer drains, and then lets the open ones continue for the configured time.
@@ -50,7 +67,7 @@ pub(super) async fn run(shared: Arc<Shared>, listener: TcpListener) {
         let open = listener::accept(listener, &shared.draining, connections_max, serve).await;
         let seconds = shared.authorizer.config().relay.drain;
         tracing::info!(streams = shared.metrics.open_streams.get(), seconds, "draining the relay");
-        listener::drain(open, Duration::from_secs(seconds.into())).await;
+        listener::drain(open, relay.drain_deadline(Duration::from_secs(seconds.into()))).await;
     };
     let review = async {
         loop {

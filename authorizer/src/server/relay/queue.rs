@@ -49,6 +49,10 @@ impl Queues {
         queues.insert(prefix.to_owned(), queue.clone());
         Some(queue)
     }
+
+    pub(super) fn are_empty(&self) -> bool {
+        self.0.lock().values().all(|queue| queue.requests.lock().is_empty())
+    }
 }
 
 impl Queue {

@@ -176,3 +176,18 @@ async fn a_response_body_holds_its_slot_but_a_client_that_does_not_read_it_does_
     assert_eq!(outcome(post(relay, "/sale", &light, 0, "")), "200");
     assert!(above_budget.rest().len() < 100 << 20);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stopping_authorizer_finishes_the_requests_in_its_queues() {
+    let (mut site, relay, api, [first, second]) = protected("capacity = 1, wait = '1m'").await;
+    site.reload("relay.upstream", "relay.drain = 0\nrelay.upstream");
+    let slow = post(relay, "/hold", &first, 0, "");
+    api.expect("/hold").await;
+    let waiting = post(relay, "/sale", &second, 0, "");
+    site.expect_metric("queued_requests 1").await;
+    site.authorizers[0].process().unwrap().signal(libc::SIGTERM);
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    api.released.lock().push("/hold".to_owned());
+    assert_eq!([slow, waiting].map(outcome), ["200"; 2]);
+    site.authorizers[0].stop().await.unwrap();
+}
