@@ -89,7 +89,9 @@ impl Step<'_> {
         let may_be_copy = self.state.has_home(slot) && !is_at_home;
         // The dispute deals with what the copies do.
         let is_of_dispute = match entry.kind {
-            UsageKind::TooManySessions | UsageKind::ManyNetworks => true,
+            UsageKind::TooManySessions => true,
+            // Only confinement stops a shared access token, and it costs the owner nothing.
+            UsageKind::ManyNetworks => self.state.is_confined(slot),
             UsageKind::RateLimited | UsageKind::OverShare => may_be_copy,
             UsageKind::WithoutHeartbeats | UsageKind::OutdatedToken | UsageKind::CrowdedAddress => false,
         };
