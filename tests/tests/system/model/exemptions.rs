@@ -74,6 +74,14 @@ impl Books {
         if self.level == 12 && self.has_pause() { 14 } else { self.level + 1 }
     }
 
+    /// Level 12 stored no suspension for a license that had ended.
+    pub fn forget_ended_suspensions(&mut self, now: u64) {
+        for license in self.customers.iter_mut().flat_map(|it| &mut it.license) {
+            let is_lost = self.level == 12 && license.service_ends(now) == now;
+            license.lift(now, |hold| is_lost && hold.name == "suspension");
+        }
+    }
+
     /// Without ledgers, a code's payment has no reference for a refund, no grace follows a renewal, and a customer whose
     /// purchase a restore has lost does not play on.
     pub fn has_ledgers(&self) -> bool {

@@ -216,6 +216,7 @@ impl World<'_> {
 
     fn raise_level(&mut self) -> Outcome {
         require(self.books.level < NEWEST_LEVEL, NO_HIGHER_LEVEL)?;
+        self.books.forget_ended_suspensions(self.cluster.now());
         self.books.level = self.books.next_level();
         self.cluster.fleet.commit(&[LevelRaised { level: self.books.level }.into()]);
         self.use_level()

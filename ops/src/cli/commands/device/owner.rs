@@ -28,8 +28,9 @@ pub(super) async fn confirm(global: &Global, arguments: OwnerArguments) -> Resul
     let OwnerArguments { device, epoch, signature: Signature { reason, by } } = arguments;
     let request = ConfirmOwner { epoch, by: Some(by), reason };
     let done = global.api()?.post(endpoints::CONFIRM_OWNER.at(device), &request).await?;
-    let terminal =
-        epoch.map_or("the present terminal".to_owned(), |epoch| format!("the terminal of epoch {epoch}"));
+    let terminal = epoch.map_or("the terminal that holds the session".to_owned(), |epoch| {
+        format!("the terminal of epoch {epoch}")
+    });
     global.print(&done, |done| {
         format!(
             "{terminal} is confirmed as the owner of {device}, and all others lose service; done at log index {}\n\
