@@ -15,6 +15,12 @@ impl WorkingState {
         self.records.get(slot).is_some_and(|record| !record.incidents.confined_by.is_empty())
     }
 
+    /// Whether the device is not confined yet, and an adopted policy begins with that step.
+    pub(crate) fn may_be_confined(&self, slot: Slot) -> bool {
+        let mut policies = self.index.reactions.policies.iter().flat_map(|policies| policies.iter());
+        !self.is_confined(slot) && policies.any(|policy| policy.confines() && !policy.simulate)
+    }
+
     /// The owner keeps playing, so no limit of a circuit breaker applies to this step. An operator's stop does.
     pub(crate) fn holds_confinement(&self, key: &EscalationKey) -> bool {
         self.breaker.is_tripped() && self.escalation_step_of(key).is_some_and(|step| step.confine)

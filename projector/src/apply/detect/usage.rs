@@ -91,7 +91,7 @@ impl Step<'_> {
         let is_of_dispute = match entry.kind {
             UsageKind::TooManySessions => true,
             // Only confinement stops a shared access token, and it costs the owner nothing.
-            UsageKind::ManyNetworks => self.state.is_confined(slot),
+            UsageKind::ManyNetworks => !self.state.may_be_confined(slot),
             UsageKind::RateLimited | UsageKind::OverShare => may_be_copy,
             UsageKind::WithoutHeartbeats | UsageKind::OutdatedToken | UsageKind::CrowdedAddress => false,
         };

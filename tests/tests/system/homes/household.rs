@@ -276,6 +276,12 @@ impl Household {
         }
     }
 
+    /// One request with a terminal's access token from another network.
+    pub fn lend_token(&self, terminal: usize, network: u8) {
+        let token = self.players[terminal].access_token.as_deref();
+        let _served_or_not = self.edge.authorizer.check(token, None, address(network), self.fleet.now());
+    }
+
     fn request(&self, terminal: usize) -> u16 {
         let Player { access_token, network, .. } = &self.players[terminal];
         let result =

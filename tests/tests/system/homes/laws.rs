@@ -3,6 +3,7 @@
 use super::household::Customer::{WithCode, WithoutCode};
 use super::household::{ABROAD, HOME, HOUR, Household, MINUTE, OWNER};
 use super::rulings::{REFUSED_WITHIN, with_refused_copy};
+use simulation::Rules;
 
 #[test]
 fn a_copy_that_resets_and_restarts_takes_nothing_from_a_home() {
@@ -124,6 +125,21 @@ fn a_dozen_copies_with_the_code_take_nothing_from_a_home() {
     home.live(1);
     home.pass(5 * MINUTE);
     home.assert_owner_lost_nothing();
+}
+
+#[test]
+fn in_a_dispute_a_shared_token_takes_nothing_from_a_home_under_a_policy_that_does_not_confine() {
+    let steps = "  { confine = \"7d\" },\n  { challenge = [\"code\"], within = \"15m\" },\n";
+    let policies = Some(projector::policy::SHIPPED.replace(steps, ""));
+    let rules = Rules { policies, ..Rules::shipped_for(projector::SNAPSHOT_VERSION) };
+    for (mut home, is_disputed) in [(Household::settled(WithCode), false), (with_refused_copy().0, true)] {
+        home.fleet.adopt(&rules);
+        for _ in 0..60 {
+            (ABROAD..ABROAD + 120).step_by(10).for_each(|network| home.lend_token(OWNER, network));
+            home.pass(10);
+        }
+        assert_eq!(home.players[OWNER].refused_seconds == 0, is_disputed, "{}", home.history());
+    }
 }
 
 #[test]

@@ -75,11 +75,9 @@ impl WorkingState {
 
     /// Anybody can buy a top-up code, so it must not give a copy a session that only the license's own code may open.
     pub(crate) fn may_top_up(&self, slot: Slot, boot: &BootId) -> bool {
-        // In a dispute, the owner may be any of the terminals. Earlier levels accepted only the primary one.
-        let accepts_others = self.has_level(features::HOME_NETWORKS) || !self.is_contested(slot);
-        self.records.get(slot).is_some_and(|record| {
-            record.session.is_of(boot) || self.reservation(slot).is_open() && accepts_others
-        })
+        // In a dispute, the owner may be any of the terminals.
+        let accepts_others = self.reservation(slot).is_open() && !self.tops_up_only_at_primary(slot);
+        self.records.get(slot).is_some_and(|record| record.session.is_of(boot) || accepts_others)
     }
 
     /// The unused code that was recently refused at this terminal because it already has a license, and the time of the
