@@ -70,6 +70,8 @@ pub struct Device {
     /// The cluster knows its terminal and what that supports.
     pub has_played: bool,
     pub has_confirmed_owner: bool,
+    /// Lost writes count too.
+    pub was_copied_since_confirmation: bool,
     pub dispute: Dispute,
     pub home: Option<Home>,
 }

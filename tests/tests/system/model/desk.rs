@@ -101,8 +101,7 @@ impl World<'_> {
                     self.books.devices[terminal].restricted_until =
                         if days > 0 { now + days * DAY } else { NEVER };
                 } else if self.is_undecided(terminal) {
-                    // A person may stop the owner, and the books do not know whether a home has spared it.
-                    return Err(Stop::Known);
+                    self.review_restriction(terminal)?;
                 }
             }
             Revoke => {

@@ -26,6 +26,7 @@ impl World<'_> {
     fn switch_on_copy(&mut self, owner: usize, copy: usize, dispute: Dispute) {
         let is_first = !self.cluster.has_copy(owner);
         let device = &mut self.books.devices[owner];
+        device.was_copied_since_confirmation = true;
         device.dispute = match device.dispute {
             Dispute::Open if !is_first || dispute == Dispute::Open => Dispute::Open,
             _ if device.is_bound => Dispute::Decided,
@@ -236,6 +237,20 @@ impl World<'_> {
         self.command(owner, "reinstate", None).map(drop)
     }
 
+    /// An operator's restriction in an undecided dispute must stop somebody. That may be the owner, so support lifts it.
+    pub fn review_restriction(&mut self, owner: usize) -> Outcome {
+        self.cluster.pass(70);
+        let terminals = self.cluster.terminals.iter().filter(|(_, it)| it.copy_of == Some(owner));
+        let terminals = Vec::from_iter(terminals.map(|(at, _)| *at).chain([owner]));
+        let playing = terminals.iter().filter(|it| self.cluster.play(**it).is_ok()).count();
+        Law::NothingElsePlays.check(playing < terminals.len().max(2), || {
+            format!("terminal {owner} and all its copies play although it is restricted")
+        })?;
+        self.command(owner, "reinstate", None)?;
+        self.note_reinstatement(owner);
+        Ok(())
+    }
+
     /// Support asks the caller to restart the terminal, and confirms the newest epoch.
     fn confirm_owner(&mut self, owner: usize) -> Outcome {
         self.cluster.fleet.cut_power(owner);
@@ -246,6 +261,7 @@ impl World<'_> {
         let epoch = items(&device["explanation"]["holders"]).filter_map(|it| it["epoch"].as_u64()).max();
         self.write(ASSIST, &self.device_path(owner, "/confirm-owner"), json!({ "epoch": epoch }))?;
         self.books.devices[owner].has_confirmed_owner = true;
+        self.books.devices[owner].was_copied_since_confirmation = false;
         Ok(())
     }
 

@@ -18,6 +18,8 @@ pub fn first_level(action: Action, license: &License, books: &Books, now: u64) -
     let was_paused = license.holds.iter().any(|hold| hold.name == "pause");
     let is_paid_later = license.paid_again_at(now).is_some();
     let names_plans = license.invoices.iter().any(|it| it.has_sports.is_some());
+    let mut changes = books.customers.iter().flat_map(|it| &it.undo).filter(|it| it.before.id == license.id);
+    let undoes_restart = changes.any(|it| it.before.has_hold("pause", it.at) && it.before.service_ends(it.at) == it.at);
     match action {
         // Wrong results that level 15 corrects.
         Renew(_) | RenewUntil(_) if is_paused || is_paid_later || was_paused && names_plans => 15,
@@ -43,6 +45,8 @@ pub fn first_level(action: Action, license: &License, books: &Books, now: u64) -
         ChangePlan(V1, _) if license.has_add_on => 14,
         ImportAgain if license.payments.iter().any(|it| it.reference.is_some()) => 14,
         Reinstate if license.has_hold("suspension", now) => 14,
+        // Undoing a card on an ended license did not restore its pause.
+        Undo if undoes_restart => 14,
         // Merging a pause lost the time by which it postpones a grace period.
         Wait(101..) if books.has_pause() => 14,
 

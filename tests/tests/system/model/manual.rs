@@ -49,6 +49,7 @@ citations! {
     DEVICE_BLOCKED: "customers/support.md#stolen-terminals", "the device is revoked or stolen";
     NOT_APPLICABLE: "reference/api.md", "the command does not apply to the device's state";
     DISPUTED: "fraud/clones.md#customers-without-a-code", "a copy could take part";
+    CONFIRMATION_ENDED: "fraud/clones.md#customers-without-a-code", "a new clone flag has ended the confirmation";
 }
 
 #[test]

@@ -59,6 +59,7 @@ impl<C: Cluster> Model<C> {
             ("not_applicable", Restrict(_)) => (device.restricted_until == NEVER, NOT_APPLICABLE),
             ("not_applicable", Reinstate) => (device.is_free(now), NOT_APPLICABLE),
             ("not_applicable", Command("challenge")) if device.has_confirmed_owner => (true, DISPUTED),
+            ("unknown_terminal", _) => (device.was_copied_since_confirmation, CONFIRMATION_ENDED),
             ("may_be_cloned", Bind) => (device.dispute != Dispute::None || device.has_lost_writes, DISPUTED),
             ("no_answer", Command("challenge")) => (!device.has_played, NOT_APPLICABLE),
             _ => return None,

@@ -165,6 +165,7 @@ impl World<'_> {
                 cluster.pass(70);
                 cluster.fleet.discard_writes(terminal);
                 self.books.devices[terminal].has_lost_writes = true;
+                self.books.devices[terminal].was_copied_since_confirmation = true;
                 cluster.heal_within(5 * MINUTE);
                 cluster.terminal(terminal).suspect_until = cluster.now() + DAY;
             }
