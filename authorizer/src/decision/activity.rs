@@ -11,8 +11,8 @@ use crate::config::SessionLimit;
 
 /// After a pause of this many seconds, a terminal may have been switched off and on.
 const PAUSE_SECONDS: u32 = 120;
-/// A terminal cannot restart within a shorter pause.
-const RESTART_SECONDS: u32 = 2;
+/// A session must be silent for this long before a new one may share its slot.
+pub(super) const RESTART_SECONDS: u32 = 2;
 /// The maximum number of sessions that share one slot.
 const HANDOVER_SESSIONS_MAX: usize = 4;
 
@@ -26,6 +26,8 @@ pub(super) struct Activity {
     pub was_exposed: bool,
     pub sessions: Vec<Session>,
     pub handover: Option<Box<Handover>>,
+    /// When a new session began to wait for an old one from its network to stop. A handover resets it.
+    pub restart_began: u32,
     /// The time and network of the first session. Copies appear later than their original, so it is probably the owner's.
     pub first_network: Option<(u32, Network)>,
     pub networks: NetworkUsage,
@@ -167,6 +169,20 @@ impl Activity {
         is_admitted
     }
 
+    /// Whether a session without a slot may belong to a terminal that has only just restarted. If the old session is still
+    /// in use at the next attempt, it does not.
+    pub(super) fn may_have_restarted(&mut self, new: &Session, limit: SessionLimit) -> bool {
+        let mut nearby =
+            self.sessions.iter().filter(|it| it.app == new.app && it.network.is_near(new.network));
+        if new.is_exposed || !nearby.any(|old| new.used.saturating_sub(old.used) < RESTART_SECONDS) {
+            return false;
+        }
+        if new.used.abs_diff(self.restart_began) > limit.idle_after {
+            self.restart_began = new.used;
+        }
+        new.used.abs_diff(self.restart_began) < RESTART_SECONDS
+    }
+
     fn begin_handover(&mut self, new: Session) -> bool {
         let nearby =
             || self.sessions.iter().filter(|it| it.app == new.app && it.network.is_near(new.network));
@@ -186,6 +202,7 @@ impl Activity {
         if may_join {
             handover.sessions.push((new.id, new.used));
             self.sessions.push(new);
+            self.restart_began = 0;
         }
         may_join
     }

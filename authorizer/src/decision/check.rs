@@ -167,15 +167,17 @@ impl Authorizer {
             return Ok(());
         }
         // A clone with a superseded license token expires by itself, and must not count against the owner.
-        if session.lease >= min_lease {
+        let is_current = session.lease >= min_lease;
+        let is_admitted = is_current && activity.admit_above_limit(session, limit, owner_lease);
+        if is_current && !is_admitted && activity.may_have_restarted(&session, limit) {
+            return enforce(limit.mode, Refusal::SessionStillInUse);
+        }
+        if is_current {
             let violations = activity.violations(&session);
             violations.sessions = violations.sessions.saturating_add(1);
         }
         self.counters.session_violations.fetch_add(1, Ordering::Relaxed);
-        if session.lease >= min_lease && activity.admit_above_limit(session, limit, owner_lease) {
-            return Ok(());
-        }
-        enforce(limit.mode, Refusal::TooManySessions)
+        if is_admitted { Ok(()) } else { enforce(limit.mode, Refusal::TooManySessions) }
     }
 }
 

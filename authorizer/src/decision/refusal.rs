@@ -36,6 +36,8 @@ pub enum Refusal {
     /// The request's turn did not come in time, or too many were waiting.
     OverCapacity,
     TooManySessions,
+    /// Like `TooManySessions`, while it is open whether the terminal has restarted.
+    SessionStillInUse,
     TooManyAttempts,
     TooManyStreams,
     UpstreamFailed,
@@ -75,6 +77,7 @@ impl Refusal {
             Refusal::RateLimited | Refusal::Busy => Some(1),
             Refusal::PathLimited { retry_after } => Some(retry_after),
             Refusal::NotReady | Refusal::RelayFull => Some(2),
+            Refusal::SessionStillInUse => Some(super::activity::RESTART_SECONDS),
             Refusal::TooManyChannels | Refusal::OverCapacity => Some(3),
             Refusal::TooManySessions
             | Refusal::TooManyStreams
@@ -163,7 +166,7 @@ impl Refusal {
             Refusal::OverCapacity => {
                 (429, "over_capacity", "the service is busy, and has not received this request")
             }
-            Refusal::TooManySessions => (
+            Refusal::TooManySessions | Refusal::SessionStillInUse => (
                 429,
                 "too_many_sessions",
                 "the device has too many sessions; if others are using its identity, enter its activation code if it has one, or contact support",

@@ -15,6 +15,7 @@ use crate::config::{AuthorizerMode, Config};
 use crate::decision::{Allowed, Authorizer, Refusal};
 use anyhow::{Context as _, Result};
 use hyper::HeaderMap;
+use hyper::header::HeaderValue;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -56,6 +57,8 @@ pub struct Server {
 /// The state shared by all requests and tasks.
 struct Shared {
     address: SocketAddr,
+    /// The ports of checks and of the relay, if the relay listens wherever checks are answered.
+    ports: Option<HeaderValue>,
     authorizer: Arc<Authorizer>,
     clock: Arc<dyn Clock>,
     verifiers: Verifiers,
@@ -85,8 +88,13 @@ impl Server {
             relay.map(listener::bind).transpose().context("setting `relay.listen`")?,
         );
         let address = listener.local_addr()?;
+        let relay_address = relay.as_ref().map(TcpListener::local_addr).transpose()?;
+        let ports = relay_address.filter(|relay| relay.ip() == address.ip() || relay.ip().is_unspecified());
         let shared = Arc::new(Shared {
             address,
+            ports: ports
+                .map(|relay| format!("{} {}", address.port(), relay.port()).try_into())
+                .transpose()?,
             reloads: watch::Sender::new(()),
             draining: CancellationToken::new(),
             spans: authorizer.config().telemetry.otlp_endpoint.is_some().then(SpanLimiter::default),
@@ -104,8 +112,8 @@ impl Server {
         tasks.spawn(report(shared.clone(), api.clone(), identity.instance.clone(), stopping.clone()));
         tasks.spawn(status::report(shared.clone(), api.clone(), identity, stopping.clone()));
         tasks.spawn(accept(shared.clone(), listener, stopping.clone()));
-        if let Some(relay) = &relay {
-            tracing::info!(address = %relay.local_addr()?, "the relay is listening");
+        if let Some(address) = relay_address {
+            tracing::info!(%address, "the relay is listening");
         }
         tasks.spawn(relay_then_stop(shared.clone(), relay, stopping));
         Ok(Server { shared, tasks, api })

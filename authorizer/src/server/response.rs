@@ -18,6 +18,7 @@ const ENTITLEMENTS: HeaderName = HeaderName::from_static("muster-entitlements");
 const SESSION: HeaderName = HeaderName::from_static("muster-session");
 const REASON: HeaderName = HeaderName::from_static("muster-reason");
 pub(super) const SHADOW_REASON: HeaderName = HeaderName::from_static("muster-shadow-reason");
+pub(super) const PORTS: HeaderName = HeaderName::from_static("muster-ports");
 const STATUS: HeaderName = HeaderName::from_static("muster-status");
 
 /// Plan and entitlement names are free text, so they are percent-encoded to stay a single header value.

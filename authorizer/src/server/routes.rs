@@ -44,6 +44,10 @@ pub(super) async fn answer(shared: &Shared, peer: IpAddr, request: Request<Incom
                         other_cookies(request.headers()).map(|cookies| (hyper::header::COOKIE, cookies)),
                     );
                 }
+                // With these, nginx can send a request to this relay alone.
+                if target.is_recheck && !shared.draining.is_cancelled() {
+                    identity.extend(shared.ports.clone().map(|ports| (response::PORTS, ports)));
+                }
                 response::allowed(identity)
             }
             Err(refusal) if route == "check" => response::refused(refusal),

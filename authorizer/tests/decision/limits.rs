@@ -28,12 +28,12 @@ fn a_new_session_replaces_an_idle_one_and_is_otherwise_refused() {
     let terminal = world.terminal(1);
     let authorizer = world.authorizer(Config::default(), &[&terminal]);
     let [before_reboot, playing] = [(); 2].map(|()| world.open(&authorizer, &terminal).unwrap());
-    assert_eq!(world.open(&authorizer, &terminal), Err(Refusal::TooManySessions));
+    assert_eq!(world.open(&authorizer, &terminal), Err(Refusal::SessionStillInUse));
     let playing = world.renew(&authorizer, &terminal, &playing).unwrap();
     world.wait(31_000);
     assert!(world.check(&authorizer, &playing).is_ok());
     let after_reboot = world.open(&authorizer, &terminal).unwrap();
-    assert_eq!(world.check(&authorizer, &before_reboot), Err(Refusal::TooManySessions));
+    assert_eq!(world.check(&authorizer, &before_reboot), Err(Refusal::SessionStillInUse));
     assert!(world.check(&authorizer, &after_reboot).is_ok() && world.check(&authorizer, &playing).is_ok());
 }
 
@@ -49,6 +49,39 @@ fn quick_restarts_neither_delay_nor_accuse_a_terminal() {
         world.wait(3_000);
     }
     assert_eq!(authorizer.take_report("edge", world.now()).violations, []);
+}
+
+#[test]
+fn a_terminal_that_is_back_within_a_second_waits_briefly_and_is_not_accused() {
+    let world = World::new();
+    let terminal = world.terminal(1);
+    let authorizer = world.authorizer(Config::default(), &[&terminal]);
+    for _ in 0..20 {
+        let token = world.open(&authorizer, &terminal).unwrap_or_else(|refusal| {
+            assert_eq!((refusal.reason(), refusal.retry_after()), ("too_many_sessions", Some(2)));
+            world.wait(2_000);
+            world.open(&authorizer, &terminal).unwrap()
+        });
+        world.wait(10_000);
+        assert!(world.check(&authorizer, &token).is_ok());
+        world.wait(500);
+    }
+    assert_eq!(authorizer.take_report("edge", world.now()).violations, []);
+}
+
+#[test]
+fn a_third_player_beside_two_busy_ones_is_reported_from_its_second_attempt() {
+    let world = World::new();
+    let terminal = world.terminal(1);
+    let authorizer = world.authorizer(Config::default(), &[&terminal]);
+    let busy = [(); 2].map(|()| world.open(&authorizer, &terminal).unwrap());
+    let attempts = [(); 3].map(|()| {
+        world.wait(2_000);
+        assert!(busy.iter().all(|token| world.check(&authorizer, token).is_ok()));
+        let retry_after = world.open(&authorizer, &terminal).unwrap_err().retry_after();
+        (retry_after, authorizer.take_report("edge", world.now()).violations.len())
+    });
+    assert_eq!(attempts, [(Some(2), 0), (Some(10), 1), (Some(10), 1)]);
 }
 
 #[test]
@@ -87,7 +120,8 @@ fn a_restarted_owner_plays_at_once_beside_a_copy_but_a_neighbor_cannot_take_the_
             assert!(world.check(&authorizer, if has_restarted { &new } else { &old }).is_ok());
             assert!(authorizer.check(Some(&of_copy), None, network(50), world.now()).is_ok());
             assert_eq!(world.check(&authorizer, &new).is_ok(), has_restarted);
-            assert_eq!([HOME, network(100)].map(|at| open_at(at).err()), [Some(Refusal::TooManySessions); 2]);
+            let reasons = [HOME, network(100)].map(|at| open_at(at).unwrap_err().reason());
+            assert_eq!(reasons, ["too_many_sessions"; 2]);
             world.wait(4_000);
         }
     }
@@ -100,7 +134,7 @@ fn sessions_opened_at_other_authorizers_count_toward_the_limit() {
     let authorizers = [(); 3].map(|()| world.authorizer(Config::default(), &[&terminal]));
     let tokens = authorizers.each_ref().map(|authorizer| world.open(authorizer, &terminal).unwrap());
     let refusals = tokens.map(|token| world.check(&authorizers[0], &token).err());
-    assert_eq!(refusals, [None, None, Some(Refusal::TooManySessions)]);
+    assert_eq!(refusals, [None, None, Some(Refusal::SessionStillInUse)]);
 }
 
 #[test]
@@ -171,10 +205,11 @@ fn in_report_mode_nothing_is_refused_and_everything_is_reported() {
         (0..70).all(|_| authorizer.begin_session(b"junk", HOME, world.now()).err().unwrap().status() == 400)
     );
     let tokens = [(); 3].map(|()| world.open(&authorizer, &terminal).unwrap());
-    assert_eq!(world.allowed(&authorizer, &tokens[0], 250) + world.allowed(&authorizer, &tokens[2], 1), 251);
+    world.wait(2_000);
+    assert_eq!(world.allowed(&authorizer, &tokens[0], 250) + world.allowed(&authorizer, &tokens[2], 2), 252);
     let violations = authorizer.take_report("a", world.now()).violations;
     let violations: Vec<_> = violations.iter().map(|violation| (violation.limit, violation.amount)).collect();
-    assert_eq!(violations, [(DeviceLimit::Requests, 51), (DeviceLimit::Sessions, 2)]);
+    assert_eq!(violations, [(DeviceLimit::Requests, 52), (DeviceLimit::Sessions, 2)]);
 }
 
 #[test]

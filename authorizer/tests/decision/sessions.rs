@@ -154,7 +154,7 @@ fn sessions_of_a_revoked_key_free_their_slots() {
     let previous = vec![(0, world.now().plus_millis(3_600_000))];
     let rotated = AuthorizerKeyNumbers { current: 1, next: 2, rotated: 9, previous };
     authorizer.set_keys(KeySet::new(&world.keys(&rotated)).unwrap());
-    assert_eq!(world.open(&authorizer, &terminal), Err(Refusal::TooManySessions));
+    assert_eq!(world.open(&authorizer, &terminal), Err(Refusal::SessionStillInUse));
 
     let revoked = AuthorizerKeyNumbers { current: 3, next: 4, rotated: 10, previous: Vec::new() };
     authorizer.set_keys(KeySet::new(&world.keys(&revoked)).unwrap());
@@ -162,7 +162,7 @@ fn sessions_of_a_revoked_key_free_their_slots() {
         let request = world.request(&authorizer, &terminal, Some(&token));
         assert!(world.post(&authorizer, &request, HOME).is_ok());
     }
-    assert_eq!(world.open(&authorizer, &terminal), Err(Refusal::TooManySessions));
+    assert_eq!(world.open(&authorizer, &terminal), Err(Refusal::SessionStillInUse));
 }
 
 #[test]

@@ -23,11 +23,12 @@ fn the_guide_protects_a_json_api() {
         kill '%?nginx.conf' && wait '%?nginx.conf'
         nginx -p "$PWD/site" -c nginx.conf -g "daemon off; user $(id -un) $(id -gn);" >nginx.log 2>&1 &
         until curl -fs -o /dev/null http://{site}/muster/jwks.json; do sleep 0.1; done
-        curl -s -o /dev/null -w '%{{http_code}}' -X PUT -H "Muster-Token: $token" http://{site}/report >status & put=$!
+        curl -s -o /dev/null -w 'status=%{{http_code}}' -X PUT -H "Muster-Token: $token" http://{site}/report >status & put=$!
         until curl -s http://{authorizer}/metrics | grep -q '_open_streams 1'; do kill -0 $put; done
         kill -KILL '%?authorizer.toml'
         {{ wait $put; }} 2>/dev/null
         cat status"#
     ));
-    assert!(status.ends_with("502"), "{status}");
+    // The shell may report the killed job before or after that.
+    assert!(status.contains("status=502"), "{status}");
 }
