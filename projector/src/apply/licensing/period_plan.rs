@@ -86,8 +86,12 @@ impl WorkingState {
         };
         let edges = ledger.periods().flat_map(|it| [Some(it.starts), it.until.time()]);
         let edges = edges.chain([scheduled, add_on_ends, self.saved_plan_ends(at, &ledger)]).flatten();
-        let mut paid =
-            edges.filter(|time| *time > self.stamp && ledger.status(*time).paid_until > Some(End::At(*time)));
+        // A pause that has not begun can delay a smaller plan until after the start of its period.
+        let ends = ledger.periods().filter_map(|it| it.until.time());
+        let last_moments = ends.map(|end| Timestamp::from_millis(end.as_millis().saturating_sub(1)));
+        let mut paid = edges
+            .chain(last_moments)
+            .filter(|time| *time > self.stamp && ledger.status(*time).paid_until > Some(End::At(*time)));
         paid.any(|time| add_on_ends.is_some_and(|end| end <= time) || plan_at(time) != plan_at(self.stamp))
     }
 

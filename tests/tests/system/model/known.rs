@@ -117,6 +117,7 @@ fn requests_take_only_what_they_name() {
         &[Subscribe(2), Card(V2), Renew(2), Renew(10), Refund(0), Undo],
         &[SubscribeLater(2), ToggleAddOn, SellTerminal, ToggleAddOn, ChangePlan(V1, 0)],
         &[Subscribe(30), NEXT_PLAN, SellTerminal],
+        &[Subscribe(2), UPGRADE, PauseLater, Renew(2), NEXT_PLAN, SellTerminal],
         &[SubscribeLater(30), CancelAtPeriodEnd, TypeCard],
         &[Import(1), PauseLater, UPGRADE],
         &[Import(1), Pause(V2, 2), Renew(365), Pay { gap: 0, days: 30 }, Credit(30), SetGrace(30)],
