@@ -97,6 +97,7 @@ impl Relay {
                             .insert(SHADOW_REASON, HeaderValue::from_static(Refusal::OverCapacity.reason()));
                     }
                 }
+                let _write = (!request.method().is_safe()).then(|| self.writes.clone());
                 headers::prepare_request(&mut request, server, &identity);
                 tokio::select! {
                     biased;

@@ -25,6 +25,8 @@ use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 
 const REVIEW_EVERY: Duration = Duration::from_millis(250);
+/// How long a stopping relay waits for a write, unless a route allows more.
+const WRITE_SECONDS: u32 = 60;
 /// Connections beyond `max_streams`, so that further requests are refused instead of waiting.
 const SPARE_CONNECTIONS: usize = 1_024;
 
@@ -34,20 +36,22 @@ struct Relay {
     pool: upstream::Pool,
     queues: queue::Queues,
     buffers: buffers::Buffers,
+    /// Each write that waits for its response outside a queue holds a reference.
+    writes: Arc<()>,
 }
 
 impl Relay {
-    /// A queued request may be a sale, so it gets its response, within the time limits of the routes.
+    /// A write or a queued request may be a sale, so it gets its response, within the time limits of the routes.
     async fn drain_deadline(&self, for_streams: Duration) {
         sleep(for_streams).await;
         let config = self.shared.authorizer.config();
         let limits = config.relay.routes.values().map(|route| route.wait.saturating_add(route.timeout));
         let is_finished = async {
-            while !self.queues.are_empty() {
+            while !self.queues.are_empty() || Arc::strong_count(&self.writes) > 1 {
                 sleep(REVIEW_EVERY).await;
             }
         };
-        let _ = timeout(Duration::from_secs(limits.max().unwrap_or(0).into()), is_finished).await;
+        let _ = timeout(Duration::from_secs(limits.fold(WRITE_SECONDS, u32::max).into()), is_finished).await;
         // The last response is still on its way.
         sleep(REVIEW_EVERY).await;
     }
@@ -60,6 +64,7 @@ pub(super) async fn run(shared: Arc<Shared>, listener: TcpListener) {
         pool: upstream::Pool::default(),
         queues: queue::Queues::default(),
         buffers: buffers::Buffers::default(),
+        writes: Arc::default(),
     });
     let accept = async {
         let connections_max = || shared.authorizer.config().relay.max_streams as usize + SPARE_CONNECTIONS;

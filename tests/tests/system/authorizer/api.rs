@@ -191,3 +191,18 @@ async fn a_stopping_authorizer_finishes_the_requests_in_its_queues() {
     assert_eq!([slow, waiting].map(outcome), ["200"; 2]);
     site.authorizers[0].stop().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stopping_authorizer_finishes_a_write_that_has_no_queue() {
+    let api = Api::default();
+    let (mut site, relay) = Protected::with_routes("", &format!("'/' = '{}'", api.start())).await;
+    let token = token_of(&site.player(0).await);
+    site.reload("relay.upstream", "relay.drain = 0\nrelay.upstream");
+    let slow = post(relay, "/hold", &token, 0, "");
+    api.expect("/hold").await;
+    site.authorizers[0].process().unwrap().signal(libc::SIGTERM);
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    api.released.lock().push("/hold".to_owned());
+    assert_eq!(outcome(slow), "200");
+    site.authorizers[0].stop().await.unwrap();
+}
