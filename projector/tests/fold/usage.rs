@@ -354,6 +354,8 @@ fn the_winner_of_a_clone_case_gets_a_lease_that_the_copy_cannot_obtain() {
     let of_copy = leases(&world, &owner);
     fetch_token(&mut world, &mut owner);
     let of_owner = leases(&world, &owner);
+    assert_eq!(floor(&world, &owner), (0, 0), "the restarted terminal may be a new copy");
+    world.wait(3 * u64::from(INTERVAL));
     assert!(of_owner > of_copy && floor(&world, &owner) == (of_owner, 0));
     assert!(copy.resume(&mut world));
     both_speak(&mut world, &mut owner, &mut copy, 2);

@@ -213,6 +213,7 @@ impl Step<'_> {
         if !self.state.has_level(features::HOME_NETWORKS) || !self.state.is_contested(slot) {
             return;
         }
+        self.raise_delayed_floor(slot);
         self.request_own_tokens(slot);
         if self.state.active_terminals(slot).len() > 1 {
             self.renew_code_reservation(slot);

@@ -7,6 +7,7 @@ use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
 use crate::state::holder::Basis;
+use crate::state::timers::Timer;
 use crate::state::usage::LeaseFloor;
 use events::ids::Slot;
 use events::time::Timestamp;
@@ -51,6 +52,25 @@ impl Step<'_> {
         }
     }
 
+    /// A new copy of the identified owner looks like its restart, until the owner's next heartbeat shows a fork.
+    pub(crate) fn delay_floor_after_restart(&mut self, slot: Slot) {
+        let is_decided = self.state.ownership(slot).is_decided() && !self.state.is_provisional(slot);
+        if is_decided && self.state.has_level(features::HOME_NETWORKS) {
+            let due = self.now.plus_millis(3 * u64::from(self.state.heartbeat_millis));
+            self.change_course(slot, |course| course.floor_due = due);
+            self.state.timers.set(due, Timer::DirectiveExpires, slot);
+        }
+    }
+
+    pub(crate) fn raise_delayed_floor(&mut self, slot: Slot) {
+        let due = self.state.course(slot).floor_due;
+        if due != Timestamp::ZERO && due <= self.now && !self.state.is_provisional(slot) {
+            self.change_course(slot, |course| course.floor_due = Timestamp::ZERO);
+            let held = self.state.records.get(slot).map_or(0, |record| record.held.lease);
+            self.lease_arrived(Terminal::primary(slot), held);
+        }
+    }
+
     /// The terminal used a session that was granted with this lease, so it holds the token.
     pub(crate) fn lease_arrived(&mut self, Terminal { slot, is_primary }: Terminal, lease: u32) {
         let awaited = self.state.license_at(slot).map_or(0, |license| license.floor.awaited);
@@ -59,6 +79,7 @@ impl Step<'_> {
             && is_primary
             && !self.state.has_equal_rival(slot)
             && !self.state.is_provisional(slot)
+            && self.state.course(slot).floor_due <= self.now
         {
             self.change_floor(slot, |floor| (floor.to_open, floor.awaited) = (lease, 0));
             let has_won_by_code = self.state.has_level(features::HOME_NETWORKS)

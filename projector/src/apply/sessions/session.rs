@@ -282,6 +282,9 @@ impl Step<'_> {
         if terminal.is_primary && self.state.needs_locations(slot) {
             self.device_changed(slot);
         }
+        if terminal.is_primary && !is_same_boot {
+            self.delay_floor_after_restart(slot);
+        }
         self.lease_arrived(terminal, lease);
         self.keep_other_starts(terminal, others);
         if is_same_boot {
@@ -295,10 +298,16 @@ impl Step<'_> {
     }
 
     /// Pending epochs that were granted to other agent boots may belong to other terminals. If the identity is
-    /// contested, those terminals are tracked. Otherwise their next resume is a fork.
+    /// contested, those terminals are tracked. Otherwise their next resume is a fork. So it is if they continue the
+    /// identified owner's session, because the owner and a new copy of it have then resumed at the same time.
     fn keep_other_starts(&mut self, terminal: Terminal, others: Vec<Link>) {
         let slot = terminal.slot;
-        if !others.is_empty() && self.state.is_contested(slot) {
+        let may_be_owner = |link: &Link| {
+            terminal.is_primary
+                && self.state.has_level(features::HOME_NETWORKS)
+                && self.state.is_owners_epoch(slot, link.parent)
+        };
+        if self.state.is_contested(slot) && !others.iter().all(may_be_owner) {
             return self.part_pending(terminal, others);
         }
         let (has_policies, generation) = (self.state.has_policies(), self.state.generation);

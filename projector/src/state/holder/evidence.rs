@@ -75,7 +75,7 @@ pub(crate) struct Course {
     pub is_overdue: bool,
     /// A person has ordered or approved a restriction, so evidence no longer changes who plays.
     pub is_enforced_by_person: bool,
-    /// The lease floor waits for the new tokens of secondary terminals until this time.
+    /// The lease floor waits until this time for the new tokens of secondary terminals, or for the original of a new copy.
     pub floor_due: Timestamp,
     /// When a terminal last played at a home without a token of its own, while none was known to be there.
     pub home_used_at: Timestamp,

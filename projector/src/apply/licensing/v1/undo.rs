@@ -92,7 +92,16 @@ impl WorkingState {
         if from.state == LicenseState::Expired && to.state != from.state && was_replaced {
             self.may_take(slot)?;
         }
-        if to == from && codes.is_empty() { Err(nothing()) } else { Ok(Reversal { from, to, codes }) }
+        // The terms say nothing about a period that has not begun.
+        let changes_ledger = || {
+            self.has_level(features::EXACT_PAID_TIME)
+                && self.ledger_after_undo(at, entry).is_some_and(|ledger| ledger != self.ledger(at))
+        };
+        if to == from && codes.is_empty() && !changes_ledger() {
+            Err(nothing())
+        } else {
+            Ok(Reversal { from, to, codes })
+        }
     }
 
     fn require_latest(
