@@ -41,7 +41,11 @@ impl Ledger {
         let edges = BTreeSet::from_iter(edges.map(Timestamp::as_millis));
         // A renewal includes paused time in its date, but does not change the plan of that time.
         let mut unrenewed = self.clone();
-        unrenewed.entries.retain(|entry| !matches!(entry.fact, Fact::Renewal { .. }));
+        let mut follows_pause = false;
+        unrenewed.entries.retain(|entry| {
+            follows_pause |= entry.fact.is_about_pause();
+            !(follows_pause && matches!(entry.fact, Fact::Renewal { .. }))
+        });
         unrenewed.walk(now.as_millis(), &mut |Span { time, is_paused, credit_millis }| {
             if time.is_empty() || by_rank.is_empty() && !is_paused {
                 return;

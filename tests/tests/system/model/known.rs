@@ -134,6 +134,8 @@ fn requests_take_only_what_they_name() {
         &[Subscribe(2), UPGRADE, PauseLater, Renew(2), NEXT_PLAN, SellTerminal],
         &[SubscribeLater(30), CancelAtPeriodEnd, TypeCard],
         &[Import(1), PauseLater, UPGRADE],
+        &[Subscribe(30), Credit(365), ChangePlan(V1, 10), Renew(365), AddPause, Wait(410), NEXT_PLAN],
+        &[Subscribe(30), Credit(365), ChangePlan(V1, 10), Renew(365), AddPause, Wait(35), NEXT_PLAN],
         &[Import(1), Pause(V2, 2), Renew(365), Pay { gap: 0, days: 30 }, Credit(30), SetGrace(30)],
         &[Subscribe(2), UPGRADE, Pay { gap: 0, days: 30 }, NEXT_PLAN, Pause(V2, 10)],
         &[Buy(30), UPGRADE, AddPause, RenewUntil(365), Pay { gap: 0, days: 365 }, NEXT_PLAN],

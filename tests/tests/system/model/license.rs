@@ -272,7 +272,9 @@ impl License {
         if self.invoices.iter().all(|it| it.has_sports.is_none()) {
             return Vec::new();
         }
-        let mut unrenewed = License { renewals: Vec::new(), ..self.clone() };
+        let mut unrenewed = self.clone();
+        let included = || self.holds.iter().filter(|it| it.name == "pause").flat_map(|it| &it.included);
+        unrenewed.renewals.retain(|at| included().all(|part| part.start != *at));
         unrenewed.holds.iter_mut().for_each(|hold| hold.included.clear());
         let mut saved = 0;
         let mut times = Vec::new();
