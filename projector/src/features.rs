@@ -136,3 +136,6 @@ pub const IMPORT_SIGNALS: u16 = 15;
 pub const FLAG_OBSERVATIONS: u16 = 15;
 /// Authorizers report devices that a queue refuses while they are far above their share of the service.
 pub const FAIR_SHARES: u16 = 15;
+/// A rollout counts a terminal only while it works on the new version, can require a running version, and holds back the
+/// terminals of later stations.
+pub const OBSERVED_UPDATES: u16 = 15;

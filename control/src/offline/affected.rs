@@ -45,6 +45,7 @@ fn accompanies(event: &Event) -> bool {
             | Event::NetworksDescribed(_)
             | Event::AbilitiesSeen(_)
             | Event::BundleVersionSeen(_)
+            | Event::LotFileSeen(_)
     )
 }
 

@@ -10,7 +10,7 @@ use crate::shell::boot;
 use crate::shell::config::Config;
 use crate::shell::lock::{InstanceLock, LockError};
 use crate::shell::owner;
-use crate::update::{Step, UpdateConfig, UpdateEffect, UpdateEvent, UpdateIdentity, Updater, folder, read};
+use crate::update::{Step, UpdateConfig, UpdateEffect, UpdateEvent, Updater, folder, read};
 use events::update::{SignedOffer, UpdateFailure, UpdateRefusal, offer_in_file};
 use serde::Serialize;
 use std::path::Path;
@@ -128,14 +128,7 @@ const fn explain(refusal: UpdateRefusal) -> &'static str {
 
 fn open(config: &Config) -> Result<Updater, Failure> {
     let check = boot::check(config).map_err(|error| Failure::new(exit::USAGE, error))?;
-    let firmware = boot::lot_firmware(config).map_err(|error| Failure::new(exit::USAGE, error))?;
-    let identity = UpdateIdentity {
-        device: check.device(),
-        record: check.record,
-        lot: check.lot,
-        sku: firmware.declaration.sku().to_owned(),
-        firmware: config.firmware,
-    };
+    let identity = boot::update_identity(config, &check).map_err(|error| Failure::new(exit::USAGE, error))?;
     // Use only the offer from the file, and not the configured URL.
     let update = UpdateConfig { offer_url: None, ..config.update.clone() };
     let state = FolderFlash::existing(&config.state_dir).ok().and_then(|flash| read_only(&flash).ok());

@@ -55,6 +55,7 @@ findings! {
     TrustUrlUnreachable = "TRUST_URL_UNREACHABLE", Warning, "check `[trust] url` and the proxy; without the URL, this terminal cannot learn of new NATS servers or CAs once the old ones are gone";
     LotFirmwareRead = "LOT_FIRMWARE_READ", Fine, "";
     LotFirmwareInvalid = "LOT_FIRMWARE_INVALID", Problem, "install the unmodified lot.firmware.json that `muster lot create` wrote for this terminal's lot, and make it readable by the agent's group (mode 0640, root:muster)";
+    LotFirmwareNotKept = "LOT_FIRMWARE_NOT_KEPT", Warning, "an update and a factory reset could take this terminal's identity; put its lot.firmware.json there, or let the agent write to that directory and restart it";
     StationsMissing = "STATIONS_MISSING", Problem, "certify the lot's stations first, then rebuild the firmware";
     OtpFound = "OTP_FOUND", Fine, "";
     OtpIsFile = "OTP_IS_A_FILE", Warning, "anyone who copies this storage gets the terminal's identity, so use it only on boards that were sold \

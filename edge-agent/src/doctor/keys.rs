@@ -2,11 +2,12 @@
 
 use super::finding::FindingCode::{
     ClusterFileInvalid, ClusterKeyRetired, ClusterKeysPinned, ClusterOther, LotFirmwareInvalid,
-    LotFirmwareRead, StationsMissing,
+    LotFirmwareNotKept, LotFirmwareRead, StationsMissing,
 };
 use super::finding::Report;
 use crate::shell::boot;
 use crate::shell::config::Config;
+use crate::shell::lot_file;
 use crate::shell::trust::TrustStore;
 use events::identity::lot::LotFirmware;
 use events::keyring::ClusterPublic;
@@ -54,6 +55,12 @@ pub fn lot_firmware(config: &Config, report: &mut Report) -> Option<LotFirmware>
             let stations = firmware.stations.len();
             let about = format!("{}, certified stations: {stations}", firmware.lot);
             report.add(if stations == 0 { StationsMissing } else { LotFirmwareRead }, about);
+            if let Some(folder) = config.identity_dir.as_ref().filter(|_| !lot_file::is_kept(config)) {
+                report.add(
+                    LotFirmwareNotKept,
+                    format!("`{}` has no lot file for this terminal's record", folder.display()),
+                );
+            }
             Some(firmware)
         }
         Err(error) => {

@@ -3,6 +3,7 @@
 use super::finding::FindingCode::{PermissionsTooWide, StateOtherOwner};
 use super::finding::Report;
 use crate::shell::config::Config;
+use crate::shell::lot_file;
 use crate::shell::owner::{agents_user, name_of};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -17,7 +18,10 @@ pub fn examine(config_file: &Path, config: &Config, report: &mut Report) {
     let mut look = |file: &Path, forbidden: u32| look(file, forbidden, user, report);
     look(config_file, if config.nats.password.is_some() { WORLD_ANY } else { OTHERS_WRITE });
     look(&config.cluster_file, OTHERS_WRITE);
-    look(&config.lot_firmware_file, WORLD_ANY);
+    lot_file::of_image(config)
+        .into_iter()
+        .chain(lot_file::copies(config))
+        .for_each(|file| look(&file, WORLD_ANY));
     look(&config.state_dir, OTHERS_ANY);
     for copy in ["state.a", "state.b"] {
         look(&config.state_dir.join(copy), OTHERS_ANY);

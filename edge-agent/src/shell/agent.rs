@@ -31,6 +31,7 @@ use events::envelope::UpdateReport;
 use events::keyring::ClusterPublic;
 use events::time::Timestamp;
 use events::update::UpdateFailure;
+use events::vocabulary::challenge::extensions::KEEPS_LOT_FILE;
 use futures::future::OptionFuture;
 use std::io;
 use std::path::PathBuf;
@@ -390,14 +391,7 @@ impl Agent {
 
     /// This terminal's identity for update offers.
     pub fn update_identity(&self, config: &Config) -> Result<UpdateIdentity, AgentError> {
-        let check = self.machine.boot_check();
-        Ok(UpdateIdentity {
-            device: check.device(),
-            record: check.record,
-            lot: check.lot,
-            sku: boot::lot_firmware(config)?.declaration.sku().to_owned(),
-            firmware: config.firmware,
-        })
+        Ok(boot::update_identity(config, self.machine.boot_check())?)
     }
 
     #[must_use]
@@ -451,14 +445,20 @@ fn machine_from(
     let cluster = Arc::new(cluster);
     // Without an identity the agent ignores the state on flash, and does not change it.
     let persisted = persisted.filter(|_| check.device().is_some());
+    let mut settings = config.settings();
+    if check.device().is_some()
+        && boot::lot_firmware(config).is_ok_and(|file| super::lot_file::keep(config, &file))
+    {
+        settings.offered = settings.offered.with_extensions(settings.offered.extensions() | KEEPS_LOT_FILE);
+    }
     let restored =
-        persisted.map(|bytes| Machine::restore(config.settings(), cluster.clone(), check.clone(), bytes));
+        persisted.map(|bytes| Machine::restore(settings.clone(), cluster.clone(), check.clone(), bytes));
     match restored {
         Some(Ok(machine)) => machine,
         Some(Err(error)) => {
             tracing::error!(%error, "the state cannot be used; starting without it");
-            Machine::blank(config.settings(), cluster, check)
+            Machine::blank(settings, cluster, check)
         }
-        None => Machine::blank(config.settings(), cluster, check),
+        None => Machine::blank(settings, cluster, check),
     }
 }

@@ -2,7 +2,9 @@
 
 use super::config::Config;
 use super::hardware::{Hardware, HardwareError};
+use super::lot_file;
 use crate::machine::{BootCheck, boot_check};
+use crate::update::UpdateIdentity;
 use events::identity::lot::LotFirmware;
 use events::json;
 use events::keyring::ClusterPublic;
@@ -39,19 +41,20 @@ pub fn check(config: &Config) -> Result<BootCheck, BootError> {
     for (source, why) in &hardware.unread {
         tracing::warn!(source = source.as_str(), why, "hardware cannot be read");
     }
-    judge(hardware, &lot_firmware(config)?)
+    judge(hardware, config)
 }
 
-fn judge(hardware: Hardware, firmware: &LotFirmware) -> Result<BootCheck, BootError> {
+fn judge(hardware: Hardware, config: &Config) -> Result<BootCheck, BootError> {
     let Hardware { record, fuse_secret, components, unread } = hardware;
-    let check = boot_check(record.as_deref(), firmware, fuse_secret.as_ref(), components);
+    let firmware = lot_file::find(config, record.as_deref())?;
+    let check = boot_check(record.as_deref(), &firmware, fuse_secret.as_ref(), components);
     let unread = unread.into_iter().map(|(source, _)| source).collect();
     Ok(check.with_unread(unread, &firmware.policy))
 }
 
 /// As [`check`], without a warning for what cannot be read.
 pub fn look(config: &Config) -> Result<BootCheck, BootError> {
-    judge(Hardware::read(config)?, &lot_firmware(config)?)
+    judge(Hardware::read(config)?, config)
 }
 
 /// Waits while only unreadable hardware would restrict the terminal, at most for the time in the config. It calls
@@ -84,10 +87,21 @@ pub async fn wait_for_hardware(config: &Config, check: BootCheck) {
     }
 }
 
-/// The lot's data in the firmware.
+/// The lot's data, from the image or from the terminal's own copy.
 pub fn lot_firmware(config: &Config) -> Result<LotFirmware, BootError> {
-    let file = &config.lot_firmware_file;
-    LotFirmware::from_json(&read(file)?).map_err(|error| refused(file, &error))
+    lot_file::find(config, lot_file::record(config).as_ref().map(|record| &record.as_bytes()[..]))
+}
+
+/// This terminal's identity for update offers.
+pub fn update_identity(config: &Config, check: &BootCheck) -> Result<UpdateIdentity, BootError> {
+    Ok(UpdateIdentity {
+        device: check.device(),
+        record: check.record,
+        lot: check.lot,
+        own_lot: lot_file::record(config).map_or(check.lot, |record| record.lot()),
+        sku: lot_firmware(config)?.declaration.sku().to_owned(),
+        firmware: config.firmware,
+    })
 }
 
 /// The cluster's public keys that are pinned on this terminal.
@@ -100,11 +114,11 @@ pub fn cluster_file(file: &Path) -> Result<ClusterPublic, BootError> {
     json::read(&read(file)?).map_err(|error| refused(file, &error))
 }
 
-fn read(file: &Path) -> Result<Zeroizing<String>, BootError> {
+pub(super) fn read(file: &Path) -> Result<Zeroizing<String>, BootError> {
     read_text(file).map_err(|source| BootError::Read { file: file.to_owned(), source })
 }
 
-fn refused(file: &Path, error: &dyn std::fmt::Display) -> BootError {
+pub(super) fn refused(file: &Path, error: &dyn std::fmt::Display) -> BootError {
     BootError::Parse { file: file.to_owned(), why: error.to_string() }
 }
 

@@ -62,8 +62,11 @@ pub struct Config {
     pub state_dir: PathBuf,
     /// The cluster's public keys (JSON); anyone who can write this file controls the terminal.
     pub cluster_file: PathBuf,
-    /// The lot-specific data that is included in the firmware (JSON, secret).
+    /// The lot file in the image (JSON, secret), or a directory of such files; not needed if `identity_dir` has it.
+    #[serde(default)]
     pub lot_firmware_file: PathBuf,
+    /// A directory that updates and factory resets leave alone, for the terminal's own [lot file](../terminals/porting.md#the-lot-file).
+    pub identity_dir: Option<PathBuf>,
     /// The [HTTP proxy](../terminals/networks.md#http-proxies) for all connections: `http://host:port` or
     /// `http://user:password@host:port`.
     pub proxy: Option<Proxy>,
@@ -186,6 +189,9 @@ impl Config {
         if self.suites.is_empty() {
             return Err("field `suites`: expected at least one cipher suite");
         }
+        if self.lot_firmware_file.as_os_str().is_empty() && self.identity_dir.is_none() {
+            return Err("missing field `lot_firmware_file` or `identity_dir`");
+        }
         if self.components.is_empty() {
             return Err("table `[components]`: expected at least one `kind = \"path\"`");
         }
@@ -212,8 +218,10 @@ impl Config {
     }
 
     fn anchor_paths(&mut self, folder: &Path) {
-        let paths = [&mut self.state_dir, &mut self.cluster_file, &mut self.lot_firmware_file]
+        let paths = [&mut self.state_dir, &mut self.cluster_file]
             .into_iter()
+            .chain(Some(&mut self.lot_firmware_file).filter(|file| !file.as_os_str().is_empty()))
+            .chain(&mut self.identity_dir)
             .chain([&mut self.otp.record, &mut self.license.socket])
             .chain(&mut self.standing_file)
             .chain(&mut self.traces_file)

@@ -21,6 +21,7 @@ pub mod folder_origin;
 pub mod hardware;
 mod key_signer;
 pub mod lock;
+pub(crate) mod lot_file;
 pub(crate) mod nats;
 pub mod owner;
 pub mod run;

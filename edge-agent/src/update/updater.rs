@@ -30,7 +30,10 @@ pub struct UpdateIdentity {
     /// `None` if the OTP record cannot be decrypted.
     pub device: Option<DeviceId>,
     pub record: RecordDigest,
+    /// The lot of the file that the boot check used, in whose name a terminal without a key speaks.
     pub lot: LotId,
+    /// The lot that the record names, whose offers apply.
+    pub own_lot: LotId,
     pub sku: String,
     /// The running firmware version.
     pub firmware: u32,

@@ -65,6 +65,8 @@ pub mod extensions {
     pub const REQUESTS_TIME: u32 = 1 << 21;
     /// This hello reports that the terminal cannot save its state.
     pub const REPORTS_STORAGE_FAILURE: u32 = 1 << 22;
+    /// It keeps its lot file where updates and factory resets leave it.
+    pub const KEEPS_LOT_FILE: u32 = 1 << 23;
 
     /// Whether the logged abilities include this extension. The log stores only the first four extensions.
     #[must_use]

@@ -77,7 +77,10 @@ pub use provisioning::{DeviceProvisioned, LotCreated, SecretsRewrapped, StationC
 pub use rejection::{RejectionSummary, TamperReported};
 pub use request::{RequestKeyed, WriteConditioned, WriteKeyed, WriteSubject};
 pub use retention::{CustomerErased, DeviceRetired, HorizonAdvanced, RetentionChanged, SegmentBoundary};
-pub use rollout::{DeviceGroupChanged, UpdatePlanned, UpdatePushed, UpdateReported, UpdateRetried};
+pub use rollout::{
+    DeviceGroupChanged, LotFileSeen, LotsIncluded, StagedUpdatePlanned, UpdatePlanned, UpdatePushed,
+    UpdateReported, UpdateRetried,
+};
 pub use scenario::{AllowanceEnded, ScenariosAdopted, SubjectAllowed};
 pub use session::SessionResumed;
 pub use signal::{CodesRefused, ConnectionSeen, ConnectionsLeaked, CustomerKeySet};
@@ -299,6 +302,9 @@ vocabulary! {
     173 => StorageFailed since 14,
     174 => NetworksDescribed since 14,
     175 => CustomerKeySet since 14,
+    176 => StagedUpdatePlanned since 15,
+    177 => LotsIncluded since 15,
+    178 => LotFileSeen since 15,
     old:
 }
 

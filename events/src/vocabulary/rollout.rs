@@ -2,7 +2,7 @@
 //! them needs a new signature on the offer.
 
 use super::update::RolloutRules;
-use crate::ids::{DeviceId, RolloutId};
+use crate::ids::{BootId, DeviceId, LotId, RolloutId};
 use crate::time::Timestamp;
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -15,6 +15,14 @@ pub struct UpdatePlanned {
     pub plan: RolloutPlan,
     pub by: String,
     pub reason: String,
+}
+
+/// Like [`UpdatePlanned`], for terminals that already run a certain version.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct StagedUpdatePlanned {
+    pub planned: UpdatePlanned,
+    /// The lowest running version that gets the offer. It is below the offered one.
+    pub requires: u32,
 }
 
 /// The parts of an operator's plan other than phases and limits. The state stores it in a positional format, so
@@ -95,6 +103,23 @@ pub struct UpdatePushed {
     pub phase: u8,
     pub by: String,
     pub reason: String,
+}
+
+/// An operator states that a rollout's image suits these lots, with the stations that they have now.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct LotsIncluded {
+    pub rollout: RolloutId,
+    pub lots: Vec<LotId>,
+    pub by: String,
+    pub reason: String,
+}
+
+/// Whether the agent of the next resume or activation in the same batch keeps its lot file outside its image.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct LotFileSeen {
+    pub device: DeviceId,
+    pub boot: BootId,
+    pub is_kept: bool,
 }
 
 /// Devices join or leave a named group. A group exists while it has devices.

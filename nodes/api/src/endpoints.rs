@@ -449,9 +449,13 @@ endpoints! {
         /// Lists the status of a rollout on each device. For a failure, it includes the reason and the last output of the install hook.
         UPDATE_DEVICES: get "/v1/updates/{id}/devices" ["id": RolloutId] ?AskUpdateDevices -> UpdateDevices, Only(Read), Small
             => responses((status = 200, description = "A page of devices", body = UpdateDevices));
+        /// Offers the update to the devices of these lots that are held back, because their station was registered after the
+        /// rollout began.
+        INCLUDE_LOTS: post "/v1/updates/{id}/include" ["id": RolloutId] (IncludeLots) -> UpdateDone, Only(Operate), Small
+            => responses((status = 200, description = "The current state of the rollout", body = UpdateDone));
         /// Pauses a rollout. No further device receives the offer until it is resumed.
         PAUSE_UPDATE: post "/v1/updates/{id}/pause" ["id": RolloutId] (SwitchUpdate) -> UpdateDone, Only(Operate), Small;
-        /// Starts the next phase now, regardless of the current phase's result.
+        /// Starts the next phase now, regardless of the current phase's result. For a scheduled rollout, that is its first phase.
         PUSH_UPDATE: post "/v1/updates/{id}/push" ["id": RolloutId] (SwitchUpdate) -> UpdateDone, Only(Operate), Small
             => responses((status = 200, description = "The current state of the rollout", body = UpdateDone));
         /// Resumes a paused rollout. The current phase starts again.

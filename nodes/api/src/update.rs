@@ -3,7 +3,7 @@
 
 use super::pages::page_query;
 use super::{Base64, Cursor, moment};
-use events::ids::{DeviceId, LogIndex, RolloutId};
+use events::ids::{DeviceId, LogIndex, LotId, RolloutId};
 use events::time::Timestamp;
 use events::vocabulary::rollout::UpdateWindow;
 use events::vocabulary::update::RolloutRules;
@@ -56,6 +56,22 @@ pub struct PlanUpdate {
     /// offered a rollout that has windows.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub utc_offset_minutes: Option<i16>,
+    /// The lowest running version that gets the offer. A rollout of that version can run at the same time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub requires: Option<u32>,
+}
+
+/// States that a rollout's image has the current lot files of these lots.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct IncludeLots {
+    #[schema(min_items = 1, max_items = 16)]
+    pub lots: Vec<LotId>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(min_length = 1, max_length = 200)]
+    pub by: Option<String>,
+    #[schema(min_length = 1, max_length = 200)]
+    pub reason: String,
 }
 
 /// A request to pause, resume, abort, retry or push a rollout.

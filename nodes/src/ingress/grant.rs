@@ -8,10 +8,11 @@ use events::identity::key::PublicKey;
 use events::ids::{BootId, CodeDigest, DeviceId, Epoch};
 use events::license::token::{Claims, KeyThumbprint, issue_with};
 use events::time::Timestamp;
-use events::vocabulary::challenge::extensions::READS_LICENSE_END;
+use events::vocabulary::challenge::extensions::{KEEPS_LOT_FILE, READS_LICENSE_END};
 use events::vocabulary::rejection::RejectionReason;
-use events::vocabulary::{BundleVersionSeen, Event};
+use events::vocabulary::{BundleVersionSeen, Event, LotFileSeen};
 use projector::outcome::{Grant, LicenseGrant};
+use projector::view::EpochTrust;
 use projector::{Projector, features};
 
 /// The part of a cached reply that can become outdated.
@@ -83,14 +84,18 @@ fn license_token(
     }
 }
 
-/// The event that precedes a request which announces another bundle version than `known`.
-pub(super) fn bundle_version_seen(
+/// The events that precede a request which announces another bundle version or place of its lot file than `known`.
+pub(super) fn pins_seen(
     projector: &Projector,
     (device, boot): (DeviceId, BootId),
     offered: SuiteSet,
-    known: u16,
-) -> Option<Event> {
+    known: EpochTrust,
+) -> Vec<Event> {
     let bundle_version = offered.pins().bundle_version;
-    (bundle_version != known && projector.has_level(features::KEY_ROTATION))
-        .then(|| BundleVersionSeen { device, boot, bundle_version }.into())
+    let bundle = (bundle_version != known.bundle_version && projector.has_level(features::KEY_ROTATION))
+        .then(|| BundleVersionSeen { device, boot, bundle_version }.into());
+    let is_kept = offered.extensions() & KEEPS_LOT_FILE != 0;
+    let lot_file = (is_kept != known.keeps_lot_file && projector.has_level(features::OBSERVED_UPDATES))
+        .then(|| LotFileSeen { device, boot, is_kept }.into());
+    bundle.into_iter().chain(lot_file).collect()
 }

@@ -19,8 +19,8 @@ use events::vocabulary::shared::Factor;
 use nodes_api::endpoint::Endpoint;
 use nodes_api::{
     AdoptScenarios, BanSource, ClearFlag, DecideCases, DecideFlagGroup, DeviceLabel, Done, DropHeld,
-    HeldStepsAnswer, LabelUnits, OrderOperation, RefusedStep, ReleaseHeld, SetBreaker, StepDecision,
-    SwitchUpdate, UnbanSource, endpoints,
+    HeldStepsAnswer, IncludeLots, LabelUnits, OrderOperation, RefusedStep, ReleaseHeld, SetBreaker,
+    StepDecision, SwitchUpdate, UnbanSource, endpoints,
 };
 use nodes_client::exit::REFUSED;
 use projector::{CaseStatus, CaseView};
@@ -270,7 +270,14 @@ async fn held(console: &Console, form: &Form) -> Result<String> {
 
 async fn update(console: &Console, form: &Form) -> Result<String> {
     let (rollout, what) = (form.get("rollout").parse::<RolloutId>()?, form.get("do"));
+    let (by, reason) = signature(console, form);
+    if let Some(lot) = form.all("include").next() {
+        let body = IncludeLots { lots: vec![lot.parse()?], by, reason };
+        console.api.post(endpoints::INCLUDE_LOTS.at(rollout), &body).await?;
+        return Ok("The lot's devices now receive the offer.".to_owned());
+    }
     let (endpoint, done) = match what {
+        "start" => (endpoints::PUSH_UPDATE, "The first phase has started."),
         "pause" => (endpoints::PAUSE_UPDATE, "The rollout is paused. No more devices receive the offer."),
         "resume" => (endpoints::RESUME_UPDATE, "The rollout was resumed, and its current phase starts over."),
         "abort" => (endpoints::ABORT_UPDATE, "The rollout was aborted. Devices no longer receive the offer."),
@@ -278,15 +285,14 @@ async fn update(console: &Console, form: &Form) -> Result<String> {
         "push" => (endpoints::PUSH_UPDATE, "The next phase has started."),
         _ => bail!("choose one of the buttons"),
     };
-    if what == "push" {
+    if matches!(what, "push" | "start") {
         let now = console.api.get(endpoints::SHOW_UPDATE.at(rollout)).await?;
         ensure!(
-            form.get("phase") == now.phase.to_string(),
+            form.get("phase") == now.phase.to_string() && now.scheduled == (what == "start"),
             "nothing was changed: phase {} started after this page was loaded",
             now.phase
         );
     }
-    let (by, reason) = signature(console, form);
     console.api.post(endpoint.at(rollout), &SwitchUpdate { by, reason }).await?;
     Ok(done.to_owned())
 }

@@ -42,7 +42,11 @@ async fn start_as_asked(console: &Console, fields: &Fields) -> Result<(RolloutId
     let rules = usual_rules(fields.text("phases")?).map_err(|why| anyhow!("invalid phases: {why}"))?;
     let body = files.with_rules(rules, console.by.clone(), fields.text("reason")?.to_owned());
     let done = start(&console.api, rollout, &CreateUpdate { plan: plan(fields)?, ..body }).await?;
-    let said = if done.duplicate { "This rollout was already started." } else { "The rollout has started." };
+    let said = match &done.update {
+        _ if done.duplicate => "This rollout was already started.",
+        Some(view) if view.scheduled => "The rollout is scheduled.",
+        _ => "The rollout has started.",
+    };
     let warning = done.warning.map_or_else(String::new, |warning| format!(" Warning: {warning}."));
     Ok((rollout, format!("{said}{warning}")))
 }
@@ -52,7 +56,9 @@ fn plan(fields: &Fields) -> Result<Option<PlanUpdate>> {
     let window = filled("window")?.map(read_windows).transpose();
     let not_before = filled("start")?.map(|text| parse_time_in(text, zone())).transpose();
     let first_group = filled("group")?.map(ToOwned::to_owned);
+    let requires = filled("requires")?.map(str::parse).transpose();
     let plan = PlanUpdate {
+        requires: requires.context("the required version must be a whole number")?,
         first_seconds: if first_group.is_some() { FIRST_SECONDS } else { 0 },
         first_group,
         not_before: not_before.map_err(|why| anyhow!("invalid start time: {why}"))?,

@@ -4,6 +4,7 @@ pub(crate) mod phases;
 pub(crate) mod windows;
 
 use anyhow::{Error, Result};
+use control::output::counted;
 use control::times::{self, TimeRole, now};
 use events::identity::key::PublicKey;
 use events::ids::RolloutId;
@@ -15,7 +16,9 @@ use nodes_client::Api;
 use nodes_client::exit::{REFUSED, coded, in_words, usage};
 use phases::{Phases, parse_phases};
 use projector::Decline;
-use projector::view::{RolloutDeviceState, RolloutDeviceView, RolloutEnding, RolloutStatus, RolloutView};
+use projector::view::{
+    RolloutDeviceState, RolloutDeviceView, RolloutEnding, RolloutObstacle, RolloutStatus, RolloutView,
+};
 use provisioning::armor::{self, Kind};
 use std::path::Path;
 
@@ -112,9 +115,10 @@ pub(crate) fn parse_time_in(text: &str, zone: &times::Zone) -> Result<Timestamp,
     }
 }
 
-/// As [`standing`], but `complete` once every terminal has installed it.
+/// As [`standing`], but `scheduled` before it starts, and `complete` once every terminal has installed it.
 pub(crate) const fn progress(view: &projector::view::RolloutView) -> &'static str {
     match view.standing {
+        RolloutStatus::Running if view.scheduled => "scheduled",
         RolloutStatus::Running | RolloutStatus::Ended(RolloutEnding::Expired) if view.complete => "complete",
         other => standing(other),
     }
@@ -137,6 +141,38 @@ pub(crate) fn failures(view: &RolloutView) -> u32 {
 /// Devices that have the offer, and no result yet.
 pub(crate) fn pending(view: &RolloutView) -> u32 {
     view.offered.saturating_sub(view.installed + failures(view))
+}
+
+/// Why devices have no result, apart from those that are held back.
+pub(crate) fn obstacles(view: &RolloutView) -> Vec<String> {
+    let Some(found) = &view.obstacles else { return Vec::new() };
+    let counts = [
+        (found.silent, RolloutObstacle::Silent),
+        (found.identity_lost, RolloutObstacle::IdentityLost),
+        (found.disputed, RolloutObstacle::Disputed),
+        (found.below_required, RolloutObstacle::BelowRequired),
+    ];
+    let counts = counts.into_iter().filter(|(count, _)| *count > 0);
+    counts.map(|(count, it)| format!("{}: {}", counted(count, "device"), obstacle(it))).collect()
+}
+
+pub(crate) const fn obstacle(obstacle: RolloutObstacle) -> &'static str {
+    match obstacle {
+        RolloutObstacle::Silent => "silent since it ran the new version",
+        RolloutObstacle::IdentityLost => "cannot open its identity record",
+        RolloutObstacle::Disputed => "identity in dispute, so not counted",
+        RolloutObstacle::BelowRequired => "below the required version",
+        RolloutObstacle::HeldBack => "held back until its lot is included",
+        RolloutObstacle::Other => "no result",
+    }
+}
+
+/// The lots that have a later station than the rollout, with a description.
+pub(crate) fn held_back(view: &RolloutView) -> impl Iterator<Item = (events::ids::LotId, String)> {
+    view.obstacles.iter().flat_map(|it| &it.held_back).map(|(lot, devices)| {
+        let devices = counted(*devices, "device");
+        (*lot, format!("{lot} has a station that was registered after this rollout began, so the image may lack its lot file ({devices} in use held back)"))
+    })
 }
 
 /// The last output of the install hook, until the update is installed.

@@ -22,7 +22,7 @@ use events::limits::RENEWALS_PER_LEASE;
 use events::time::Timestamp;
 use events::vocabulary::network::NetworkFacts;
 use events::vocabulary::shared::Legitimacy;
-use events::vocabulary::{AbilitiesSeen, BundleVersionSeen, HardwareKeyProven, WriteAttributed};
+use events::vocabulary::{AbilitiesSeen, BundleVersionSeen, HardwareKeyProven, LotFileSeen, WriteAttributed};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Each token costs a resume and a signature, so a million terminals get theirs within 33 minutes.
@@ -54,6 +54,7 @@ pub(crate) struct Step<'a> {
     pub seen: Option<AbilitiesSeen>,
     pub proven_key: Option<HardwareKeyProven>,
     pub bundle_seen: Option<BundleVersionSeen>,
+    pub lot_file_seen: Option<LotFileSeen>,
     /// For each NATS user, whether too many terminals share it for an automated ban. Computed on first use.
     pub shared_sources: Option<Vec<bool>>,
     /// Rules with an open circuit breaker whose flags an operator decided in this entry.
@@ -84,6 +85,7 @@ impl<'a> Step<'a> {
             seen: None,
             proven_key: None,
             bundle_seen: None,
+            lot_file_seen: None,
             shared_sources: None,
             reviewed_rules: BTreeSet::new(),
         };

@@ -11,6 +11,7 @@ use crate::state::license::{CodeStatus, License, NO_DEVICE};
 use crate::state::row::{NO_SOURCE, Row, marks};
 use crate::state::session::{EpochState, FORKS_KEPT, Link, OTHER_BRANCHES_KEPT, SUPERSEDED_KEPT, Session};
 use crate::state::subscription::Subscription;
+use crate::state::update::ActiveRollout;
 use crate::state::update::UpdateResult;
 use crate::vocabulary::LicenseState;
 use crate::vocabulary::subject::FlagSubject;
@@ -361,9 +362,19 @@ fn check_rollouts(state: &WorkingState) -> Result<(), Violation> {
                 };
                 covers(at) && covers(other)
             };
-            other != at && state.lots.iter().any(both)
+            let runs_beside = |(other, offer): (&ActiveRollout, &events::update::Offer)| {
+                other.runs_beside(rollout.requires, offer.firmware)
+            };
+            other != at
+                && !state.index.active_rollouts.get(&other).zip(offer.as_ref()).is_some_and(runs_beside)
+                && state.lots.iter().any(both)
         };
-        let counts = (rollout.offered, rollout.installed, &rollout.failed) == (told, installed, &failed);
+        // A device that goes on to the next stage leaves its result behind.
+        let pending = told - installed - failed.values().sum::<u32>();
+        let counts = match state.rollouts.iter().any(|it| it.requires > 0) {
+            true => rollout.offered == pending + rollout.installed + rollout.failures(),
+            false => (rollout.offered, rollout.installed, &rollout.failed) == (told, installed, &failed),
+        };
         let rules = [
             (offer.is_some(), "its offer can be read"),
             (usize::from(rollout.phase) < rollout.rules.phases.len(), "its phase is one of its phases"),
@@ -375,7 +386,7 @@ fn check_rollouts(state: &WorkingState) -> Result<(), Violation> {
             ),
             (
                 !state.index.active_rollouts.keys().any(|other| shares(*other)),
-                "a lot has one rollout at a time",
+                "a lot has one rollout at a time for each stage",
             ),
         ];
         first_broken(&rules).map_err(|rule| Violation::Rollout { rollout: at, rule })?;

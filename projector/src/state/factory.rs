@@ -1,6 +1,7 @@
 //! Lots and the stations that provision them.
 
-use events::ids::LotId;
+use super::level::Since;
+use events::ids::{LogIndex, LotId};
 use events::time::Timestamp;
 use events::vocabulary::provisioning::{LotCreated, StationCertified};
 use events::vocabulary::shared::{ComponentKind, Wrapped};
@@ -48,10 +49,13 @@ pub struct Station {
     pub until: Timestamp,
     pub certificate: Vec<u8>,
     pub revoked: bool,
+    /// The log index of its first certificate.
+    #[serde(with = "Since::<15>")]
+    pub registered: LogIndex,
 }
 
 impl Station {
-    pub(crate) fn new(event: StationCertified) -> Self {
+    pub(crate) fn new(event: StationCertified, registered: LogIndex) -> Self {
         Station {
             lot: event.lot,
             public_key: event.public_key,
@@ -60,6 +64,7 @@ impl Station {
             until: event.until,
             certificate: event.certificate,
             revoked: false,
+            registered,
         }
     }
 }

@@ -139,7 +139,7 @@ impl Index {
         for (at, rollout) in state.rollouts.numbered() {
             index.rollouts.insert(rollout.id(), at);
             if let Some(offer) = rollout.offer().filter(|_| rollout.is_active()) {
-                index.active_rollouts.insert(at, ActiveRollout { offer, without: rollout.without.clone() });
+                index.active_rollouts.insert(at, ActiveRollout::of(rollout, offer));
             }
         }
         index

@@ -24,11 +24,14 @@ pub(crate) struct SessionPins {
     /// The key set of the activation or re-key from which the session descends.
     pub key_set: u16,
     pub bundle_version: u16,
+    /// Its lot file does not come from its image.
+    #[serde(with = "super::level::Since::<15>")]
+    pub keeps_lot_file: bool,
 }
 
 impl Default for SessionPins {
     fn default() -> Self {
-        SessionPins { key_set: 1, bundle_version: 0 }
+        SessionPins { key_set: 1, bundle_version: 0, keeps_lot_file: false }
     }
 }
 

@@ -1,10 +1,11 @@
 //! Software update rollouts: their offers, progress and results.
 //!
 //! Invariants:
-//! - Each lot has at most one rollout that has not ended.
+//! - If two rollouts that have not ended share a lot, one both requires and offers a higher version than the other.
 //! - `offered` counts the devices that got the offer; each has at most one result. An ended rollout is no longer
 //!   offered.
 
+use super::level::Since;
 use super::rollout_progress::RolloutProgress;
 use crate::vocabulary::{RolloutEnding, RolloutStatus};
 use events::ids::{DeviceId, LogIndex, LotId, RolloutId};
@@ -43,7 +44,19 @@ pub(crate) struct Rollout {
     pub without: Vec<LotId>,
     /// The operator's plan; none if the rollout was created before there were plans.
     pub steering: Option<Box<RolloutProgress>>,
+    /// The lowest running version that gets the offer.
+    #[serde(with = "Since::<15>")]
+    pub requires: u32,
+    /// The lots that an operator has included since the rollout began, each with the log index of that decision.
+    #[serde(with = "Since::<15>")]
+    pub included: BTreeMap<LotId, LogIndex>,
+    /// When the working terminals were last counted.
+    #[serde(with = "Since::<15>")]
+    pub counted_at: Timestamp,
 }
+
+/// The number of the failure that only the cluster observes. It is above those of `UpdateFailure`.
+pub(crate) const BOOT_CHECK_FAILED: u8 = 0x80;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RolloutEnd {
@@ -63,6 +76,23 @@ pub(crate) struct UpdateAttempt {
     /// The index of an earlier rollout that the device was offered and has not finished. An agent without plan support
     /// finishes that rollout first, so its next failure belongs to it.
     pub after: Option<u32>,
+    /// The terminal failed its boot check before it got the offer.
+    #[serde(with = "Since::<15>")]
+    pub was_restricted: bool,
+    /// When the terminal last started with the new version, in seconds since 1970.
+    #[serde(with = "Since::<15>")]
+    pub started: u32,
+}
+
+impl UpdateAttempt {
+    pub(crate) fn new(rollout: u32, result: UpdateResult) -> Self {
+        UpdateAttempt { rollout, result, after: None, was_restricted: false, started: 0 }
+    }
+
+    /// Whether the terminal has run the new version.
+    pub(crate) fn has_booted(&self) -> bool {
+        matches!(self.result, UpdateResult::Installed | UpdateResult::Failed(BOOT_CHECK_FAILED))
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,9 +110,20 @@ pub(crate) struct ActiveRollout {
     pub offer: Offer,
     /// Like [`Rollout::without`].
     pub without: Vec<LotId>,
+    /// Like [`Rollout::requires`].
+    pub requires: u32,
 }
 
 impl ActiveRollout {
+    pub(crate) fn of(rollout: &Rollout, offer: Offer) -> Self {
+        ActiveRollout { offer, without: rollout.without.clone(), requires: rollout.requires }
+    }
+
+    /// Whether the two can share a lot, because one both requires and offers a higher version.
+    pub(crate) fn runs_beside(&self, requires: u32, firmware: u32) -> bool {
+        self.requires != requires && self.requires.cmp(&requires) == self.offer.firmware.cmp(&firmware)
+    }
+
     pub(crate) fn covers(&self, lot: &LotId, sku: &str) -> bool {
         self.offer.scope.covers(lot, sku) && !self.without.contains(lot)
     }
@@ -123,8 +164,13 @@ impl Rollout {
         }
     }
 
-    pub(crate) fn phase_is_over(&self, now: Timestamp) -> bool {
-        now >= self.phase_began.plus_millis(u64::from(self.phase_lasts()) * 1000)
+    pub(crate) fn phase_ends(&self) -> Timestamp {
+        self.phase_began.plus_millis(u64::from(self.phase_lasts()) * 1000)
+    }
+
+    /// Whether its first phase has not begun.
+    pub(crate) fn is_scheduled(&self, now: Timestamp) -> bool {
+        self.is_active() && self.steering.as_deref().is_some_and(|steering| now < steering.plan.not_before)
     }
 
     pub(crate) fn has_next_phase(&self) -> bool {
@@ -161,13 +207,9 @@ impl Rollout {
         }
     }
 
-    /// Whether enough devices with the offer run the new version, so that the next phase may begin.
-    pub(crate) fn enough_installed(&self) -> bool {
-        self.would_be_enough(self.installed)
-    }
-
-    pub(crate) fn would_be_enough(&self, installed: u32) -> bool {
-        u64::from(installed) * 1000 >= u64::from(self.offered) * u64::from(self.rules.success_permille)
+    /// Whether this many successes among `offered` devices let the next phase begin.
+    pub(crate) fn is_enough(&self, successes: u32, offered: u32) -> bool {
+        u64::from(successes) * 1000 >= u64::from(offered) * u64::from(self.rules.success_permille)
     }
 
     /// Whether more failed than allowed, so that the rollout must stop.

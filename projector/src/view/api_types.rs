@@ -228,8 +228,9 @@ pub struct RolloutView {
     pub awaits_results: bool,
     /// Devices that got the offer.
     pub offered: u32,
+    /// Devices that run the new version. Until the rollout ends, `silent` ones are not among them.
     pub installed: u32,
-    /// Devices that failed, by code of `UpdateFailure`.
+    /// Devices that failed, by code of `UpdateFailure`, or `BOOT_CHECK`.
     pub failed: BTreeMap<String, u32>,
     pub created: LogIndex,
     pub created_at: Timestamp,
@@ -259,6 +260,48 @@ pub struct RolloutView {
     /// update to new terminals.
     #[serde(default)]
     pub complete: bool,
+    /// It starts at `plan.not_before`, which has not come yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub scheduled: bool,
+    /// The lowest running version that gets the offer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub requires: Option<u32>,
+    /// Why devices in use have no result; absent if all counts are 0, or the rollout has ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub obstacles: Option<RolloutObstacles>,
+}
+
+/// Counts of a rollout's devices, by `RolloutObstacle`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(default)]
+pub struct RolloutObstacles {
+    pub silent: u32,
+    pub identity_lost: u32,
+    pub disputed: u32,
+    pub below_required: u32,
+    /// By lot. A lot whose later station has no terminal in use yet is listed with 0.
+    pub held_back: BTreeMap<LotId, u32>,
+}
+
+/// Why a device has no result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum RolloutObstacle {
+    /// It has run the new version, and sends no heartbeats now. It may be switched off.
+    Silent,
+    /// Its terminal reports that it cannot open its identity record.
+    IdentityLost,
+    /// Another terminal may be using its identity.
+    Disputed,
+    /// It runs a version below `requires`.
+    BelowRequired,
+    /// Its station was registered after the rollout began, and its agent takes the lot file from the image.
+    HeldBack,
+    /// A reason that a later version has added.
+    #[serde(other)]
+    Other,
 }
 
 /// A reason why devices cannot download an artifact now. They keep trying.
@@ -292,6 +335,8 @@ pub struct RolloutDeviceView {
     /// Its agent supports rollout plans: it retries a failed rollout, respects windows, and reports the output of its
     /// hook.
     pub knows_plans: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub obstacle: Option<RolloutObstacle>,
 }
 
 /// The state of a rollout on a device.

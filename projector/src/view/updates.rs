@@ -1,17 +1,22 @@
 //! Read models for rollouts, for nodes and operators.
 
-use super::api_types::{DownloadFault, RolloutDeviceState, RolloutDeviceView, RolloutView};
+use super::api_types::{
+    DownloadFault, RolloutDeviceState, RolloutDeviceView, RolloutObstacle, RolloutObstacles, RolloutView,
+};
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
 use crate::state::device::Record;
+use crate::state::flag::Flag;
 use crate::state::rollout_progress::Topic;
-use crate::state::update::{Rollout, UpdateResult};
-use events::ids::{DeviceId, LotId, RolloutId, Slot};
+use crate::state::update::{BOOT_CHECK_FAILED, Rollout, UpdateResult};
+use crate::vocabulary::subject::FlagSubject;
+use events::ids::{DeviceId, LotId, RecordDigest, RolloutId, Slot};
+use events::time::Timestamp;
 use events::update::{CANNOT_DOWNLOAD, UpdateFailure};
 use events::vocabulary::UpdateReported;
 use events::vocabulary::heartbeat::condition;
 use events::vocabulary::rollout::RolloutPlan;
-use events::vocabulary::shared::Legitimacy;
+use events::vocabulary::shared::{FlagKind, Legitimacy};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -56,8 +61,14 @@ impl Projector {
             reason: printable(words.trim_start_matches(CANNOT_DOWNLOAD).trim_start_matches([':', ' '])),
             devices,
         });
-        let view = rollout.view()?;
-        let complete = view.installed > 0 && !self.is_any_behind(&view);
+        let obstacles = rollout.is_active().then(|| self.state.obstacles(at, rollout));
+        let obstacles = obstacles.filter(|it| *it != RolloutObstacles::default());
+        let installed = rollout.installed.saturating_sub(obstacles.as_ref().map_or(0, |it| it.silent));
+        let scheduled = rollout.is_scheduled(self.state.stamp);
+        let view = RolloutView { installed, obstacles, scheduled, ..rollout.view()? };
+        let complete = view.installed > 0
+            && !rollout.failed.contains_key(&BOOT_CHECK_FAILED)
+            && !self.is_any_behind(&view);
         Some(RolloutView { cannot_download: faults.collect(), complete, ..view })
     }
 
@@ -82,16 +93,31 @@ impl Projector {
     /// id, or the record digest of a terminal without a key.
     #[must_use]
     pub fn offer_for(&self, lot: &LotId, subject: &[u8; 16], firmware: u32) -> Option<OfferedUpdate<'_>> {
-        let at = self.state.active_rollout_of(lot)?;
-        let (rollout, active) = (self.state.rollouts.get(at)?, self.state.index.active_rollouts.get(&at)?);
         let slot = self.slot_of(&DeviceId::from_bytes(*subject));
+        // A terminal that has lost its identity names the lot of its image, which may not be its own.
+        let known = slot.or_else(|| self.state.slot_of_record(&RecordDigest::from_bytes(*subject)));
+        let factory = known.and_then(|slot| self.state.records.get(slot)).map(|record| &record.factory);
+        let of_own_lot = factory.and_then(|it| self.state.active_rollout_of(it.lot, firmware));
+        let at = of_own_lot.or_else(|| self.state.active_rollout_of(*lot, firmware))?;
+        let (rollout, active) = (self.state.rollouts.get(at)?, self.state.index.active_rollouts.get(&at)?);
+        let subject = factory.map_or(subject, |it| it.device.as_bytes());
+        let must_wait = match known {
+            Some(known) => {
+                self.state.is_held_back(known, rollout)
+                    || slot.is_some_and(|slot| self.state.is_on_trial(slot))
+            }
+            None => self.state.has_later_station(*lot, rollout),
+        };
         let knows =
             |slot| self.state.rows.get(slot).is_some_and(|row| row.condition & condition::KNOWS_PLANS != 0);
         let knows = slot.is_some_and(knows);
         let steering = rollout.steering.as_deref();
         let is_open = steering.is_none_or(|steering| steering.is_open(self.state.stamp, knows));
-        let due =
-            rollout.is_running() && is_open && firmware < active.offer.firmware && rollout.includes(subject);
+        let due = rollout.is_running()
+            && is_open
+            && !must_wait
+            && firmware < active.offer.firmware
+            && rollout.includes(subject);
         let plan = steering.filter(|_| knows).map(|steering| (&steering.plan, steering.attempt));
         due.then_some(OfferedUpdate { signed: &rollout.signed[..], plan })
     }
@@ -159,12 +185,14 @@ impl WorkingState {
         let steering = rollout.steering.as_deref();
         let report = steering.and_then(|steering| steering.reports.get(&slot));
         let now_not = report.is_some_and(|report| report.result == 0 && report.topic == Topic::Result);
+        let obstacle = self.obstacle(slot, at, rollout);
         let (state, failure) = match tried_of(record, at) {
+            Some(UpdateResult::Installed) if obstacle.is_some() => (RolloutDeviceState::Pending, None),
             Some(UpdateResult::Open) if now_not => (RolloutDeviceState::NotNow, None),
             Some(UpdateResult::Open) => (RolloutDeviceState::Pending, None),
             Some(UpdateResult::Installed) => (RolloutDeviceState::Installed, None),
             Some(UpdateResult::Failed(code)) => (RolloutDeviceState::Failed, Some(failure_name(code))),
-            None if self.active_rollout_of(&record.factory.lot) == Some(at) && self.will_be_due(slot, at) => {
+            None if self.is_in_scope(slot, at) && self.is_behind(slot, at) => {
                 (RolloutDeviceState::Waiting, None)
             }
             None => return None,
@@ -179,7 +207,59 @@ impl WorkingState {
             firmware: row.firmware,
             last_heard: row.last_heard,
             knows_plans: row.condition & condition::KNOWS_PLANS != 0,
+            obstacle,
         })
+    }
+
+    /// Reads every device.
+    fn obstacles(&self, at: u32, rollout: &Rollout) -> RolloutObstacles {
+        let later = self.stations.values().filter(|it| rollout.predates(it)).map(|it| it.lot);
+        let later = later.filter(|lot| self.rollouts_of(*lot).any(|(other, _)| other == at));
+        let mut counts =
+            RolloutObstacles { held_back: later.map(|lot| (lot, 0)).collect(), ..Default::default() };
+        let holds_any_back = rollout.requires > 0 || !counts.held_back.is_empty();
+        let matters = |(_, record): &(Slot, &Record)| holds_any_back || tried_of(record, at).is_some();
+        for (slot, record) in self.records.numbered().filter(matters) {
+            let obstacle = self.obstacle(slot, at, rollout);
+            counts.silent +=
+                u32::from(obstacle.is_some() && tried_of(record, at) == Some(UpdateResult::Installed));
+            match obstacle {
+                Some(RolloutObstacle::IdentityLost) => counts.identity_lost += 1,
+                Some(RolloutObstacle::Disputed) => counts.disputed += 1,
+                Some(RolloutObstacle::BelowRequired) => counts.below_required += 1,
+                Some(RolloutObstacle::HeldBack) => {
+                    *counts.held_back.entry(record.factory.lot).or_default() += 1
+                }
+                Some(RolloutObstacle::Silent | RolloutObstacle::Other) | None => {}
+            }
+        }
+        counts
+    }
+
+    fn obstacle(&self, slot: Slot, at: u32, rollout: &Rollout) -> Option<RolloutObstacle> {
+        let row = self.rows.get(slot).filter(|row| row.epoch != 0)?;
+        let is_silent = || self.is_silent(slot, row);
+        match self.attempt(slot).filter(|it| it.rollout == at).map(|it| it.result) {
+            Some(UpdateResult::Failed(_)) => None,
+            Some(_) if is_silent() && self.identity_lost_at(slot).is_some() => {
+                Some(RolloutObstacle::IdentityLost)
+            }
+            _ if !rollout.is_active() => None,
+            Some(UpdateResult::Installed) => is_silent().then_some(RolloutObstacle::Silent),
+            Some(UpdateResult::Open) => self.has_doubtful_results(slot).then_some(RolloutObstacle::Disputed),
+            None if !self.is_behind(slot, at) || !self.is_in_scope(slot, at) => None,
+            None if row.firmware < rollout.requires => Some(RolloutObstacle::BelowRequired),
+            None => self.is_held_back(slot, rollout).then_some(RolloutObstacle::HeldBack),
+        }
+    }
+
+    /// When the device's terminal last reported that it cannot open its record, if it has sent no heartbeat since. Only its
+    /// lot's key protects that report, so it explains silence, and decides nothing.
+    pub(super) fn identity_lost_at(&self, slot: Slot) -> Option<Timestamp> {
+        let subject = FlagSubject::Record(self.records.get(slot)?.factory.record);
+        let reports = self.flags_of(&subject).filter(|flag| flag.kind == FlagKind::Tamper);
+        let last_heard = self.rows.get(slot)?.last_heard;
+        reports.map(Flag::last_seen).max().filter(|at| *at > last_heard)
     }
 }
 
@@ -193,7 +273,8 @@ fn printable(words: &str) -> String {
 }
 
 fn failure_name(code: u8) -> String {
-    UpdateFailure::from_number(code).map_or("UNKNOWN", UpdateFailure::as_str).to_owned()
+    let other = if code == BOOT_CHECK_FAILED { "BOOT_CHECK" } else { "UNKNOWN" };
+    UpdateFailure::from_number(code).map_or(other, UpdateFailure::as_str).to_owned()
 }
 
 impl Rollout {
@@ -229,6 +310,9 @@ impl Rollout {
             stalled: self.stalled(),
             cannot_download: Vec::new(),
             complete: false,
+            scheduled: false,
+            requires: (self.requires > 0).then_some(self.requires),
+            obstacles: None,
         })
     }
 }

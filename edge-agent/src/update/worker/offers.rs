@@ -94,7 +94,7 @@ impl Worker {
             && self.retried.is_none_or(|retried| retried.elapsed() >= RETRY_AFTER)
     }
 
-    /// A lot has one active rollout, so a different offer replaces the current one. However, replies are not sealed and
+    /// The cluster offers a terminal one rollout at a time, so a different offer replaces the current one. However, replies are not sealed and
     /// nodes may lag, so the terminal must not flap between two rollouts.
     fn is_replaced(&self, job: &Job, offer: &Offer, source: Source) -> bool {
         let mut left = self.left.iter().filter(|(_, at)| at.elapsed() < GO_BACK_AFTER);
@@ -116,7 +116,7 @@ impl Worker {
     pub(super) fn target(&self) -> Target<'_> {
         Target {
             keys: &self.config.keys,
-            lot: self.identity.lot,
+            lot: self.identity.own_lot,
             sku: &self.identity.sku,
             running: self.identity.firmware,
             floor: self.journal.kept().floor,

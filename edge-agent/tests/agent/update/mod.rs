@@ -62,6 +62,7 @@ fn identity(firmware: u32) -> UpdateIdentity {
         device: Some(DeviceId::from_bytes([4; 16])),
         record: RecordDigest::from_bytes([5; 16]),
         lot: LOT,
+        own_lot: LOT,
         sku: "box".into(),
         firmware,
     }

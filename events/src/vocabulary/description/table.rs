@@ -250,6 +250,10 @@ impl Event {
                 describe("record a trust bundle version", [Device(event.device)], Auxiliary)
                     .audit(Audit::Kind)
             }
+            Event::LotFileSeen(event) => {
+                describe("record where an agent keeps its lot file", [Device(event.device)], Auxiliary)
+                    .audit(Audit::Kind)
+            }
             Event::ConnectionSeen(event) => {
                 describe("record a connection", [Device(event.device)], Auxiliary).audit(Audit::Kind)
             }
@@ -428,7 +432,8 @@ impl Event {
                 describe("start a rollout", [], Removes(Guarded::UpdateCreated(event)))
                     .by(&event.by, &event.reason)
             }
-            Event::UpdatePlanned(event) => {
+            Event::UpdatePlanned(event)
+            | Event::StagedUpdatePlanned(crate::vocabulary::StagedUpdatePlanned { planned: event, .. }) => {
                 describe("start a rollout", [], Removes(Guarded::UpdatePlanned(event)))
                     .by(&event.by, &event.reason)
             }
@@ -444,6 +449,9 @@ impl Event {
             Event::UpdateRetried(event) => {
                 describe("retry a rollout", [], Unguarded).by(&event.by, &event.reason).about(event.rollout)
             }
+            Event::LotsIncluded(event) => describe("include lots in a rollout", [], Unguarded)
+                .by(&event.by, &event.reason)
+                .about(event.rollout),
             Event::UpdatePushed(event) => {
                 describe("start the next phase of a rollout", [], Removes(Guarded::UpdatePushed(event)))
                     .by(&event.by, &event.reason)

@@ -7,17 +7,17 @@ use crate::api::http::cursor::PageRequest;
 use crate::api::http::extract::{Id, QueryParams, Write};
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::writes::write::author_and_reason;
-use crate::api::writes::{unknown_items, write};
+use crate::api::writes::{levels, unknown_items, write};
 use axum::Json;
 use events::ids::{DeviceId, RolloutId, Slot};
-use events::limits::{GROUP_NAME_BYTES_MAX, GROUPS_MAX, UPDATE_CHOSEN_MAX};
-use events::vocabulary::{DeviceGroupChanged, UpdatePushed, UpdateRetried};
+use events::limits::{GROUP_NAME_BYTES_MAX, GROUPS_MAX, UPDATE_CHOSEN_MAX, UPDATE_LOTS_MAX};
+use events::vocabulary::{DeviceGroupChanged, LotsIncluded, UpdatePushed, UpdateRetried};
 use nodes_api::{
-    AskUpdateDevices, ChangeGroup, DeviceGroup, DeviceGroups, Done, GroupQuery, RefusalCode, SwitchUpdate,
-    UpdateDevices, UpdateDone,
+    AskUpdateDevices, ChangeGroup, DeviceGroup, DeviceGroups, Done, GroupQuery, IncludeLots, RefusalCode,
+    SwitchUpdate, UpdateDevices, UpdateDone,
 };
 use projector::view::{RolloutDeviceView, RolloutView};
-use projector::{Decline, names};
+use projector::{Decline, features, names};
 use std::collections::BTreeSet;
 
 /// The number of devices examined per read of the projector.
@@ -64,6 +64,28 @@ pub(in crate::api) async fn retry(
     commit(&state, key, rollout, UpdateRetried { rollout, attempt, by, reason }.into()).await
 }
 
+pub(in crate::api) async fn include(
+    state: ApiState,
+    Id(rollout): Id<RolloutId>,
+    Write { body, caller, key, .. }: Write<IncludeLots>,
+) -> ApiResult<UpdateDone> {
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    Refused::unless_at_most("lots", body.lots.len(), UPDATE_LOTS_MAX)?;
+    if body.lots.is_empty() {
+        return Err(Refused::malformed("`lots`: expected at least one lot"));
+    }
+    let done =
+        commit(&state, key, rollout, LotsIncluded { rollout, lots: body.lots, by, reason }.into()).await;
+    done.map_err(|refused| match refused.is(Decline::NotApplicable) {
+        true => Refused::conflict(
+            "outside_of_offer",
+            "the rollout does not cover one of these lots",
+            "sign an offer for that lot, and start a rollout of it",
+        ),
+        false => refused,
+    })
+}
+
 pub(in crate::api) async fn push(
     state: ApiState,
     Id(rollout): Id<RolloutId>,
@@ -72,7 +94,11 @@ pub(in crate::api) async fn push(
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let view = find(&state, rollout)?;
     let is_last = view.end.is_none() && usize::from(view.phase) >= view.rules.phases.len();
-    let phase = view.phase + 1;
+    if view.scheduled {
+        // Earlier levels would skip the first phase, and still wait for the start time.
+        levels::require(&state, features::OBSERVED_UPDATES, "starting a scheduled rollout early")?;
+    }
+    let phase = view.phase + u8::from(!view.scheduled);
     // Leave this check to the projector, since an earlier attempt of this request may have started the last phase.
     let done = commit(&state, key, rollout, UpdatePushed { rollout, phase, by, reason }.into()).await;
     done.map_err(|refused| {

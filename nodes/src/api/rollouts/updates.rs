@@ -16,7 +16,8 @@ use events::limits::{UPDATE_CHOSEN_MAX, UPDATE_PHASES_MAX, UPDATE_WINDOWS_MAX};
 use events::update::{Offer, SignedOffer};
 use events::vocabulary::rollout::{FirstPhase, RolloutPlan};
 use events::vocabulary::{
-    Event, UpdateAborted, UpdateCreated, UpdatePaused, UpdatePlanned, UpdateResumed, WriteKeyed,
+    Event, StagedUpdatePlanned, UpdateAborted, UpdateCreated, UpdatePaused, UpdatePlanned, UpdateResumed,
+    WriteKeyed,
 };
 use nodes_api::{Base64, CreateUpdate, PlanUpdate, RefusalCode, SwitchUpdate, UpdateDone, UpdateList};
 use projector::view::RolloutView;
@@ -60,9 +61,21 @@ pub(in crate::api) async fn create(
             UpdateCreated { offer: signed_offer, rules, by, reason }.into()
         }
         plan => {
+            let requires = plan.as_ref().and_then(|plan| plan.requires).filter(|version| *version > 0);
             let plan = plan_of(&state, plan.unwrap_or_default())?;
             chosen.extend(plan.first.iter().flat_map(|first| first.devices.iter().copied()));
-            Event::from(UpdatePlanned { offer: signed_offer, rules, plan, by, reason })
+            let planned = UpdatePlanned { offer: signed_offer, rules, plan, by, reason };
+            match requires {
+                None => Event::from(planned),
+                Some(requires) if requires < offer.firmware => {
+                    StagedUpdatePlanned { planned, requires }.into()
+                }
+                Some(requires) => {
+                    let why =
+                        format!("expected a version below the offered {}, got {requires}", offer.firmware);
+                    return Err(malformed("plan.requires", &why));
+                }
+            }
         }
     };
     if !unknown_items::devices(&state, &chosen).await.is_empty() {
@@ -114,8 +127,9 @@ fn name_one_outside(state: &ApiState, offer: &Offer, chosen: &[DeviceId], refuse
 }
 
 fn plan_of(state: &ApiState, plan: PlanUpdate) -> Result<RolloutPlan, Refused> {
-    let PlanUpdate { first_devices, first_group, first_seconds, not_before, windows, utc_offset_minutes } =
-        plan;
+    let PlanUpdate {
+        first_devices, first_group, first_seconds, not_before, windows, utc_offset_minutes, ..
+    } = plan;
     let first_group = first_group.as_deref().map(names::key);
     let mut devices = match &first_group {
         None => first_devices,

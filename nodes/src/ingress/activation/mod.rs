@@ -21,7 +21,7 @@ pub(super) use limits::ActivationLimits;
 
 use super::AdmissionOutput;
 use super::context::IngressContext;
-use super::grant::{AnswerBasis, bundle_version_seen, grant_body};
+use super::grant::{AnswerBasis, grant_body, pins_seen};
 use super::hardware_key::logged_about;
 use super::in_progress::FirstRequest;
 use super::inbound_message::InboundMessage;
@@ -136,9 +136,10 @@ impl ActivationWaiter {
         };
         let seen = (says_something && is_known())
             .then(|| AbilitiesSeen { device, boot, abilities, signed_ticket }.into());
-        let bundle =
-            context.projector.read(|projector| bundle_version_seen(projector, (device, boot), *offered, 0));
-        key.into_iter().chain(seen).chain(bundle).collect()
+        let pins = context
+            .projector
+            .read(|projector| pins_seen(projector, (device, boot), *offered, Default::default()));
+        key.into_iter().chain(seen).chain(pins).collect()
     }
 
     /// A fresh server nonce for every proposal; the resumption secret of the new epoch goes into the event, wrapped.

@@ -4,7 +4,7 @@ use super::ResumeWaiter;
 use crate::bus::Outgoing;
 use crate::ingress::activation::ATTEMPTS_MAX;
 use crate::ingress::context::IngressContext;
-use crate::ingress::grant::{AnswerBasis, bundle_version_seen, grant_body};
+use crate::ingress::grant::{AnswerBasis, grant_body, pins_seen};
 use crate::ingress::hardware_key::logged_about;
 use crate::ingress::in_progress::FirstRequest;
 use crate::ingress::inbound_message::InboundMessage;
@@ -68,8 +68,8 @@ impl ResumeWaiter {
             let is_news = (fold.policies().is_some() || fold.has_level(features::AGENT_EXTENSIONS))
                 && known.is_some_and(|known| known.abilities != abilities);
             let seen = is_news.then(|| AbilitiesSeen { device, boot, abilities, signed_ticket }.into());
-            let bundle = bundle_version_seen(fold, (device, boot), head.offered, self.trust.bundle_version);
-            key.into_iter().chain(seen).chain(bundle).collect()
+            let pins = pins_seen(fold, (device, boot), head.offered, self.trust);
+            key.into_iter().chain(seen).chain(pins).collect()
         })
     }
 

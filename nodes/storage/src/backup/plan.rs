@@ -358,6 +358,7 @@ pub fn name_of_change(event: &Event) -> Option<String> {
         | Event::SessionResumed(_)
         | Event::AbilitiesSeen(_)
         | Event::BundleVersionSeen(_)
+        | Event::LotFileSeen(_)
         | Event::KeyringChanged(_)
         | Event::SegmentBoundary(_)
         | Event::HorizonAdvanced(_)

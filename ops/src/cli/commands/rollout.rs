@@ -6,7 +6,7 @@ use crate::cli::shared::options::{Global, Signature};
 use crate::cli::shared::time_text::when;
 use crate::rollouts::phases::percent;
 use crate::rollouts::windows::windows_text;
-use crate::rollouts::{failures, pending, progress, standing, windows};
+use crate::rollouts::{failures, held_back, obstacles, pending, progress, windows};
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
 use control::output::{Column, counted, joined, shell_word, table};
@@ -17,7 +17,7 @@ use events::update::{Offer, UpdateScope};
 use events::vocabulary::rollout::UpdateWindow;
 use events::vocabulary::update::RolloutPhase;
 use nodes_api::endpoint::Endpoint;
-use nodes_api::{SwitchUpdate, UpdateDone, UpdateList, endpoints};
+use nodes_api::{IncludeLots, SwitchUpdate, UpdateDone, UpdateList, endpoints};
 use nodes_client::exit::usage;
 use nodes_common::entropy::{Entropy as _, OsEntropy};
 use projector::view::{RolloutStatus, RolloutView};
@@ -51,11 +51,24 @@ pub(crate) enum RolloutCommand {
     /// so sign the artifact again for them.
     Retry(SwitchArguments),
     /// Start the next phase now, regardless of the results of the current phase
+    ///
+    /// A scheduled rollout starts its first phase.
     Push {
         #[command(flatten)]
         arguments: SwitchArguments,
         #[command(flatten)]
         consent: lists::Consent,
+    },
+    /// Offer the update to lots that are held back
+    ///
+    /// If a station was registered after a rollout began, the image may lack its certificate, and its terminals would lose
+    /// their identity. Include the lot only if the image has its current lot.firmware.json.
+    Include {
+        #[command(flatten)]
+        arguments: SwitchArguments,
+        /// Lot to include; can be repeated
+        #[arg(long = "lot", value_name = "LOT", required = true)]
+        lots: Vec<LotId>,
     },
     Group(devices::GroupArguments),
     /// Pause a rollout
@@ -131,6 +144,10 @@ pub(crate) async fn run(global: &Global, command: RolloutCommand) -> Result<()> 
         RolloutCommand::Status { rollout, .. } => status(global, rollout).await,
         RolloutCommand::Retry(arguments) => switch(global, arguments, endpoints::RETRY_UPDATE).await,
         RolloutCommand::Push { arguments, .. } => switch(global, arguments, endpoints::PUSH_UPDATE).await,
+        RolloutCommand::Include { arguments: SwitchArguments { rollout, signature }, lots } => {
+            let body = IncludeLots { lots, by: Some(signature.by), reason: signature.reason };
+            print_done(global, &global.api()?.post(endpoints::INCLUDE_LOTS.at(rollout), &body).await?)
+        }
         RolloutCommand::Group(arguments) => devices::group(global, arguments).await,
         RolloutCommand::Pause(arguments) => switch(global, arguments, endpoints::PAUSE_UPDATE).await,
         RolloutCommand::Resume(arguments) => switch(global, arguments, endpoints::RESUME_UPDATE).await,
@@ -211,9 +228,12 @@ async fn switch(
 ) -> Result<()> {
     let SwitchArguments { rollout, signature } = arguments;
     let body = SwitchUpdate { by: Some(signature.by), reason: signature.reason };
-    let done = global.api()?.post(endpoint.at(rollout), &body).await?;
-    global.print(&done, |done| {
-        let standing = done.update.as_ref().map_or("unknown here", |update| standing(update.standing));
+    print_done(global, &global.api()?.post(endpoint.at(rollout), &body).await?)
+}
+
+fn print_done(global: &Global, done: &UpdateDone) -> Result<()> {
+    global.print(done, |done| {
+        let (rollout, standing) = (done.rollout, done.update.as_ref().map_or("unknown here", progress));
         let before = if done.duplicate { " (unchanged)" } else { "" };
         format!("{rollout} is {standing}{before}, log index {}", done.index)
     })
@@ -256,7 +276,11 @@ fn human_list(list: &UpdateList) -> String {
             fault.reason
         ))
     });
-    format!("{table}{left_out}{}", faults.collect::<String>())
+    let held = list
+        .updates
+        .iter()
+        .flat_map(|view| held_back(view).map(|(_, why)| format!("{}: {why}\n", view.rollout)));
+    format!("{table}{left_out}{}", faults.chain(held).collect::<String>())
 }
 
 fn human(view: &RolloutView) -> String {
@@ -283,6 +307,13 @@ fn human(view: &RolloutView) -> String {
     for fault in &view.cannot_download {
         lines.push(format!("           {} cannot download {}", fault.devices, fault.reason));
     }
+    lines.extend(obstacles(view).into_iter().map(|it| format!("           {it}")));
+    lines.extend(held_back(view).map(|(lot, why)| {
+        format!(
+            "held back  {why}. If the image has it: muster rollout include {} --lot {lot} --reason …",
+            view.rollout
+        )
+    }));
     lines.extend(view.failed.iter().map(|(code, count)| format!("failed     {count} {code}")));
     if let Some(end) = &view.end {
         lines.push(format!("ended      {} by {}: {}", when(end.at), end.by, end.reason));
@@ -316,6 +347,10 @@ fn time_lines(not_before: Timestamp, windows: &[UpdateWindow], utc_offset: Optio
     lines
 }
 
+fn requires_line(version: u32) -> String {
+    format!("requires   firmware {version} or later")
+}
+
 fn first_phase(view: &RolloutView) -> Option<String> {
     let first = view.plan.as_ref()?.first.as_ref()?;
     let mark = if view.phase == 0 { "->" } else { "  " };
@@ -327,6 +362,7 @@ fn first_phase(view: &RolloutView) -> Option<String> {
 fn planned(view: &RolloutView) -> Vec<String> {
     let Some(plan) = &view.plan else { return Vec::new() };
     let mut lines = time_lines(plan.not_before, &plan.windows, plan.utc_offset_minutes);
+    lines.extend(view.requires.map(requires_line));
     if view.attempt > 1 {
         lines.push(format!("attempt    {}", view.attempt));
     }

@@ -22,6 +22,7 @@ pub(super) fn new_rollout(fields: Fields, groups: &[DeviceGroup]) -> Markup {
                         } }
                     }
                     label { "Installation window" input name="window" value=(fields.value("window", "")) placeholder="any, or mon-fri 22:00-06:00" maxlength="600"; small { "in the device's local time" } }
+                    label { "Required version" input name="requires" value=(fields.value("requires", "")) inputmode="numeric" placeholder="any" maxlength="10"; small { "the lowest firmware that may install it" } }
                     label { "Start" input name="start" value=(fields.value("start", "")) placeholder="now, or tomorrow 22:00" maxlength="40"; small { "in " (zone()) } }
                 }
                 (fields.reason())

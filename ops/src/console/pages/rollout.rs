@@ -7,8 +7,8 @@ use super::parts::{since, table, time, words};
 use super::rollouts::{progress, standing, steer};
 use super::{Page, page};
 use crate::console::Shared;
-use crate::rollouts::last_words;
 use crate::rollouts::windows::windows_text;
+use crate::rollouts::{last_words, obstacle};
 use axum::extract::{Path, Query, State};
 use control::output::{name_of, thousands};
 use events::ids::RolloutId;
@@ -103,7 +103,7 @@ fn row(device: &RolloutDeviceView, labels: &Labels, now: Timestamp) -> Markup {
     html! {
         tr {
             td { (labels.link(device.device)) }
-            td { span class=(class) { (named(device.state)) } @if let Some(failure) = &device.failure { " " small { (words(&failure.to_lowercase())) } } }
+            td { span class=(class) { (named(device.state)) } @if let Some(failure) = &device.failure { " " small { (words(&failure.to_lowercase())) } } @if let Some(it) = device.obstacle { " " small { (obstacle(it)) } } }
             td.free { @if let Some(said) = last_words(device) { q { (said) } @if let Some(at) = device.said_at { " " small { (since(at, now)) } } } }
             td.number.minor { (device.firmware) }
             td.minor { (since(device.last_heard, now)) }
@@ -129,6 +129,7 @@ fn plan(view: &RolloutView) -> Markup {
                     @if plan.not_before > Timestamp::ZERO { dt { "Starts" } dd { (time(plan.not_before)) } }
                     @if !plan.windows.is_empty() { dt { "Installs" } dd { (windows_text(&plan.windows)) ", in the device's local time" } }
                 }
+                @if let Some(version) = view.requires { dt { "Requires" } dd { "firmware " (version) " or later" } }
                 dt { "Advances" } dd { "when " (rules.success_permille / 10) " % of the notified devices run the update" }
                 dt { "Aborts" } dd { "when more than " (rules.failure_permille / 10) "." (rules.failure_permille % 10) " % fail, after at least " (rules.sample_min) " results" }
                 dt { "Offer" } dd { (view.kind) ", " (thousands(view.size)) " bytes, expires at " (time(view.not_after)) }

@@ -7,7 +7,7 @@ use super::parts::{cause, since, table, time, words};
 use super::{Page, page};
 use crate::console::Shared;
 use crate::rollouts::phases::percent;
-use crate::rollouts::{failures, pending};
+use crate::rollouts::{failures, held_back, obstacles, pending};
 use axum::extract::State;
 use control::listing::pages;
 use control::output::thousands;
@@ -65,6 +65,7 @@ pub(super) fn standing(update: &RolloutView) -> Markup {
     html! {
         @match update.standing {
             RolloutStatus::Running | RolloutStatus::Ended(RolloutEnding::Expired) if update.complete => span.state.legitimate { "complete" },
+            RolloutStatus::Running if update.scheduled => span.state { "scheduled" },
             RolloutStatus::Running if update.stalled.is_some() => span.state.suspect { "needs attention" },
             RolloutStatus::Running => span.state.legitimate { "running" },
             RolloutStatus::Paused => span.state.suspect { "paused" },
@@ -104,6 +105,8 @@ pub(super) fn progress(update: &RolloutView) -> Markup {
         @for fault in &update.cannot_download {
             p.said.bad { (thousands(fault.devices)) " cannot download " bdi { (fault.reason) } }
         }
+        @for obstacle in obstacles(update) { p.quiet { (obstacle) } }
+        @for (_, why) in held_back(update) { p.said.bad { (why) "." } }
         @if let Some(since) = update.stalled {
             p.said.bad { "Stalled since " (time(since)) ": too few devices installed the update. Check the failed devices, then retry, start the next phase anyway, or abort." }
         } @else if update.awaits_results {
@@ -124,7 +127,11 @@ pub(super) fn steer(forms: &Forms, update: &RolloutView) -> Markup {
     let has_failed = failures(update) > 0;
     let is_last = usize::from(update.phase) >= update.rules.phases.len();
     let retry = has_failed.then_some(("retry", "Retry failed devices"));
-    let push = (!is_last).then_some(("push", "Start next phase"));
+    let push = if update.scheduled {
+        Some(("start", "Start now"))
+    } else {
+        (!is_last).then_some(("push", "Start next phase"))
+    };
     let acts: Vec<(&str, &str)> = match update.standing {
         RolloutStatus::Running => {
             [retry, push, Some(("pause", "Pause")), Some(("abort", "Abort"))].into_iter().flatten().collect()
@@ -142,6 +149,7 @@ pub(super) fn steer(forms: &Forms, update: &RolloutView) -> Markup {
                 input type="hidden" name="phase" value=(update.phase);
                 (forms.fields(&update.rollout.to_string()).reason())
                 @for (at, (act, words)) in acts.into_iter().enumerate() { button.plain[at > 0 || act == "pause"].danger[act == "abort"] name="do" value=(act) { (words) } }
+                @for (lot, _) in held_back(update) { button.plain name="include" value=(lot) { "Include " (lot) } }
             }
         }
     }

@@ -125,7 +125,8 @@ impl Step<'_> {
 
     pub(crate) fn pins_after_activation(&mut self, event: &DeviceActivated) -> SessionPins {
         let bundle_version = self.take_bundle_version(event.device, event.boot).unwrap_or(0);
-        SessionPins { key_set: self.state.key_set_in(&event.transcript), bundle_version }
+        let keeps_lot_file = self.take_lot_file(event.device, event.boot).unwrap_or(false);
+        SessionPins { key_set: self.state.key_set_in(&event.transcript), bundle_version, keeps_lot_file }
     }
 
     pub(crate) fn pins_after_resume(&mut self, slot: Slot, event: &SessionResumed) -> SessionPins {
@@ -133,7 +134,8 @@ impl Step<'_> {
         let pins = parent.map(|it| it.link().pins).unwrap_or_default();
         let bundle_version =
             self.take_bundle_version(event.device, event.boot).unwrap_or(pins.bundle_version);
-        SessionPins { bundle_version, ..pins }
+        let keeps_lot_file = self.take_lot_file(event.device, event.boot).unwrap_or(pins.keeps_lot_file);
+        SessionPins { bundle_version, keeps_lot_file, ..pins }
     }
 
     /// Other firmware may pin another key set. Agents up to 0.2.0 do not notice that, and only a re-key reveals it.

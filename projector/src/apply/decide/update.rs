@@ -1,82 +1,46 @@
 //! Moves rollouts to their next phase, or stops them. It depends only on log time and results, so that every node and
 //! every replay decides alike.
 
+mod legacy;
+
 use super::POLICY;
 use crate::apply::changes::Change;
 use crate::apply::effects::Notice;
+use crate::apply::rollouts::results::Tally;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
-use crate::state::device::Record;
-use crate::state::row::Row;
 use crate::state::update::{ActiveRollout, RolloutEnd, UpdateResult};
 use crate::vocabulary::RolloutEnding;
-use events::ids::{LotId, Slot};
+use events::ids::Slot;
 use events::time::Timestamp;
 use events::update::cohort;
-use events::vocabulary::heartbeat::condition;
-use events::vocabulary::shared::Legitimacy;
 
 /// A phase that is waiting for results counts as stalled once its duration has passed a second time, but no sooner than
 /// this.
 const STALL_MILLIS_MIN: u64 = 3_600_000;
+/// Counting the working terminals reads every device, so it is repeated once a second for this many.
+const DEVICES_PER_SECOND: u64 = 16_000;
 
 impl WorkingState {
-    /// The active rollout that targets this lot.
-    pub(crate) fn active_rollout_of(&self, lot: &LotId) -> Option<u32> {
-        let sku = &self.lots.get(lot)?.sku;
-        self.index.active_rollouts.iter().find(|(_, active)| active.covers(lot, sku)).map(|(at, _)| *at)
-    }
-
-    /// Whether the rollout currently targets this device.
-    pub(crate) fn is_due(&self, slot: Slot, at: u32) -> bool {
-        let (Some(record), Some(rollout)) = (self.records.get(slot), self.rollouts.get(at)) else {
-            return false;
+    /// Whether a phase has no terminal that needs the update. Reads every device.
+    fn is_empty_phase(&self, at: u32) -> bool {
+        let needs_it = |slot| {
+            self.is_in_scope(slot, at)
+                && self.is_in_phase(slot, at)
+                && self.is_behind(slot, at)
+                && self.is_expected(slot)
         };
-        rollout.includes(record.factory.device.as_bytes()) && self.will_be_due(slot, at)
+        self.rollouts.get(at).is_some_and(|it| it.offered == 0) && !(0..self.rows.len() as Slot).any(needs_it)
     }
 
-    /// Whether the rollout targets this device, now or in a later phase.
-    pub(crate) fn will_be_due(&self, slot: Slot, at: u32) -> bool {
-        let (Some(row), Some(active)) = (self.rows.get(slot), self.index.active_rollouts.get(&at)) else {
-            return false;
-        };
-        !self.is_written_off(row) && row.firmware < active.offer.firmware
-    }
-
-    /// Whether rollouts leave this device out.
-    fn is_written_off(&self, row: &Row) -> bool {
-        row.legitimacy == Legitimacy::Retired
-            || row.legitimacy == Legitimacy::Revoked && self.has_level(features::ROLLOUT_EXCLUSIONS)
-    }
-
-    /// Whether a phase waits for this device to report. A device whose license was transferred may never connect again.
-    fn is_expected(&self, slot: Slot) -> bool {
-        let is_replaced = |row: &Row| {
-            self.has_level(features::ROLLOUT_EXCLUSIONS)
-                && row.epoch != 0
-                && self.records.get(slot).is_some_and(|record| record.license.is_none())
-        };
-        self.rows.get(slot).is_some_and(|row| !self.is_written_off(row) && !is_replaced(row))
-    }
-
-    /// Whether this device may get the offer at this time.
-    pub(crate) fn is_open_to(&self, slot: Slot, at: u32) -> bool {
-        let steering = self.rollouts.get(at).and_then(|rollout| rollout.steering.as_deref());
-        let knows = self.rows.get(slot).is_some_and(|row| row.condition & condition::KNOWS_PLANS != 0);
-        steering.is_none_or(|steering| steering.is_open(self.stamp, knows))
-    }
-
-    /// Whether any device of this phase could still get the offer. Called once per phase, since it reads every
-    /// device.
-    fn anybody_is_due(&self, at: u32) -> bool {
-        let of_scope = |(slot, record): (Slot, &Record)| {
-            (self.active_rollout_of(&record.factory.lot) == Some(at)).then_some(slot)
-        };
-        self.records
-            .numbered()
-            .filter_map(of_scope)
-            .any(|slot| self.is_due(slot, at) && self.is_expected(slot))
+    /// Whether a result can be expected from this device.
+    fn is_useful_canary(&self, slot: Slot, at: u32) -> bool {
+        !self.has_level(features::OBSERVED_UPDATES)
+            || self.attempt(slot).is_some_and(|it| it.rollout == at)
+            || self.rows.get(slot).is_some_and(|row| row.epoch != 0)
+                && self.is_behind(slot, at)
+                && self.can_install(slot, at)
     }
 }
 
@@ -105,7 +69,8 @@ impl Step<'_> {
             .get(slot)
             .map(|record| record.factory.lot)
             .filter(|_| self.state.has_level(features::ROLLOUT_EXCLUSIONS));
-        if let Some(at) = lot.and_then(|lot| self.state.active_rollout_of(&lot)) {
+        let rollouts = lot.into_iter().flat_map(|lot| self.state.rollouts_of(lot));
+        for at in Vec::from_iter(rollouts.map(|(at, _)| at)) {
             self.leave_out(at, [slot]);
         }
     }
@@ -119,11 +84,7 @@ impl Step<'_> {
             .keys()
             .filter(|_| self.state.has_level(features::ROLLOUT_EXCLUSIONS));
         for at in active.copied().collect::<Vec<_>>() {
-            let has_left = |slot: &Slot| {
-                let lot = self.state.records.get(*slot).map(|record| record.factory.lot);
-                !self.state.is_expected(*slot)
-                    && lot.and_then(|lot| self.state.active_rollout_of(&lot)) == Some(at)
-            };
+            let has_left = |slot: &Slot| !self.state.is_expected(*slot) && self.state.is_in_scope(*slot, at);
             let left: Vec<Slot> = (0..self.state.rows.len() as Slot).filter(has_left).collect();
             self.leave_out(at, left);
         }
@@ -155,16 +116,24 @@ impl Step<'_> {
         if !rollout.is_running() || !rollout.has_next_phase() {
             return;
         }
-        if rollout.awaits_results {
-            return self.look_for_stall(at);
+        if !self.state.has_level(features::OBSERVED_UPDATES) {
+            return self.pass_phase_by_installations(at);
         }
-        if !rollout.phase_is_over(self.now) {
+        let pause = (1 + self.state.rows.len() as u64 / DEVICES_PER_SECOND) * 1_000;
+        if self.now < rollout.phase_ends()
+            || rollout.awaits_results && self.now.millis_since(rollout.counted_at) < pause
+        {
             return;
         }
+        let Some(tally) = self.state.tally(at) else { return };
         // A phase in which no device got the offer proves nothing, unless it has no devices.
-        let proven = rollout.offered > 0 && rollout.enough_installed();
-        let empty = rollout.offered == 0 && !self.state.anybody_is_due(at);
-        self.go_on(at, proven || empty);
+        let is_proven = tally.offered > 0 && rollout.is_enough(tally.working, tally.offered);
+        let may_go_on = is_proven || self.state.is_empty_phase(at);
+        self.state.rollouts.get_mut(at).into_iter().for_each(|it| it.counted_at = self.now);
+        self.go_on(at, may_go_on);
+        if !may_go_on {
+            self.look_for_stall(at, tally);
+        }
     }
 
     fn go_on(&mut self, at: u32, may: bool) {
@@ -184,28 +153,24 @@ impl Step<'_> {
     /// A phase without terminals proves nothing, so a planned rollout enlarges it until it includes a terminal.
     pub(crate) fn fill_phase(&mut self, at: u32) {
         let Some(rollout) = self.state.rollouts.get(at) else { return };
-        let Some(active) = self.state.index.active_rollouts.get(&at) else { return };
-        if rollout.steering.is_none() || rollout.is_in_first() {
+        if !rollout.is_active() || rollout.steering.is_none() || rollout.is_in_first() {
             return;
         }
-        let mut least = None::<u16>;
+        // The earliest cohort, preferably with a terminal that can prove something.
+        let (id, mut least) = (rollout.id(), None);
         for (slot, record) in self.state.records.numbered() {
-            let is_for = self
-                .state
-                .lots
-                .get(&record.factory.lot)
-                .is_some_and(|lot| active.covers(&record.factory.lot, &lot.sku));
-            if !is_for || !self.state.is_expected(slot) {
+            if !self.state.is_in_scope(slot, at) || !self.state.is_expected(slot) {
                 continue;
             }
-            let part = cohort(&active.offer.rollout, record.factory.device.as_bytes());
-            if part < rollout.permille() {
+            let (is_useless, part) =
+                (!self.state.is_useful_canary(slot, at), cohort(&id, record.factory.device.as_bytes()));
+            if !is_useless && part < rollout.permille() {
                 return;
             }
-            least = Some(least.map_or(part, |least| least.min(part)));
+            least = Some(least.unwrap_or((is_useless, part)).min((is_useless, part)));
         }
-        if let (Some(least), Some(rollout)) = (least, self.state.rollouts.get_mut(at))
-            && let Some(steering) = &mut rollout.steering
+        if let Some((_, least)) = least.filter(|(_, least)| *least >= rollout.permille())
+            && let Some(steering) = self.state.rollouts.get_mut(at).and_then(|it| it.steering.as_mut())
         {
             steering.enlarged = least + 1;
         }
@@ -213,25 +178,30 @@ impl Step<'_> {
 
     /// Handles a phase whose duration has elapsed without the next phase starting. Notifies operators as soon as the
     /// stall cannot resolve by itself, or after the duration has passed a second time.
-    fn look_for_stall(&mut self, at: u32) {
+    fn look_for_stall(&mut self, at: u32, tally: Tally) {
         let Some(rollout) = self.state.rollouts.get_mut(at) else { return };
-        let (failed, lasts) = (rollout.failures(), u64::from(rollout.phase_lasts()) * 1000);
-        let silent = rollout.offered.saturating_sub(rollout.installed + failed);
+        let Tally { offered: told, working: installed, failed } = tally;
+        let (silent, lasts) =
+            (told.saturating_sub(installed + failed), u64::from(rollout.phase_lasts()) * 1000);
         let patience = rollout.phase_began.plus_millis(lasts + lasts.max(STALL_MILLIS_MIN));
-        let could = rollout.would_be_enough(rollout.installed + silent);
+        let could = rollout.is_enough(installed + silent, told);
         let Some(steering) = rollout.steering.as_deref_mut() else { return };
         if steering.stalled > Timestamp::ZERO || could && self.now < patience {
             return;
         }
         steering.stalled = self.now;
-        let (rollout, phase, told) = (rollout.id(), rollout.shown_phase(), rollout.offered);
-        let installed = told - failed - silent;
+        let (rollout, phase) = (rollout.id(), rollout.shown_phase());
         self.notice(Notice::UpdateStalled { rollout, told, failed });
         self.changed(Change::UpdateStalled { rollout, phase, told, installed, failed, silent });
     }
 
     /// Re-evaluates a rollout after a device reported its result.
     pub(crate) fn weigh_rollout(&mut self, at: u32) {
+        let is_observed = self.state.has_level(features::OBSERVED_UPDATES);
+        if is_observed && self.state.rollouts.get(at).is_some_and(|it| it.is_active() && it.too_many_failed())
+        {
+            self.forget_doubtful_results(at);
+        }
         let Some(rollout) = self.state.rollouts.get(at) else { return };
         if !rollout.is_active() {
             return;
@@ -243,12 +213,8 @@ impl Step<'_> {
             self.end_rollout(at, RolloutEnding::Aborted, POLICY, &why);
             return self.notice(Notice::UpdateAborted { rollout, failed, results });
         }
-        if rollout.is_running()
-            && rollout.awaits_results
-            && rollout.has_next_phase()
-            && rollout.enough_installed()
-        {
-            self.go_on(at, true);
+        if !is_observed {
+            self.go_on_after_installation(at);
         }
     }
 

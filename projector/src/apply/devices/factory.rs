@@ -73,7 +73,8 @@ impl Step<'_> {
             return Outcome::Declined(Decline::UnknownLot);
         }
         let id = event.station;
-        let mut station = Station::new(event);
+        let registered = if self.state.has_level(crate::features::OBSERVED_UPDATES) { self.index } else { 0 };
+        let mut station = Station::new(event, registered);
         if let Some(known) = self.state.stations.get(&id) {
             if known.revoked {
                 return Outcome::Declined(Decline::StationRevoked);
@@ -81,7 +82,7 @@ impl Step<'_> {
             if known.lot != station.lot || known.public_key != station.public_key {
                 return Outcome::Declined(Decline::StationConflict);
             }
-            station.used = known.used;
+            (station.used, station.registered) = (known.used, known.registered);
             if *known == station {
                 return Outcome::Duplicate;
             }

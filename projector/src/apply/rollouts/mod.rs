@@ -1,4 +1,6 @@
 //! Software updates.
 
 pub(super) mod progress;
+pub(crate) mod results;
+pub(super) mod targets;
 pub(super) mod update;

@@ -22,7 +22,10 @@ use events::vocabulary::{DeviceGroupChanged, UpdatePlanned, UpdatePushed, Update
 impl Step<'_> {
     /// The proposing node checked the signature. Any lots that overlap with a running rollout are removed from that
     /// rollout, which continues with its other lots.
-    pub(crate) fn update_planned(&mut self, ordinal: u16, event: UpdatePlanned) -> Outcome {
+    pub(crate) fn update_planned(&mut self, ordinal: u16, event: UpdatePlanned, requires: u32) -> Outcome {
+        if requires > 0 && !self.state.has_level(features::OBSERVED_UPDATES) {
+            return Outcome::Declined(Decline::Unsupported);
+        }
         let offer = match self.read_offer(&event.offer) {
             Ok(offer) => offer,
             Err(known) => return known,
@@ -30,14 +33,15 @@ impl Step<'_> {
         if !is_well_formed(&event.plan) || event.plan.not_before >= offer.not_after {
             return Outcome::Declined(Decline::Malformed);
         }
-        let decline = self.check_update(&offer, &event.rules).err();
+        let decline = self.check_update(&offer, &event.rules, requires).err();
         if let Some(decline) = decline.or_else(|| self.check_chosen(&offer, &event.plan).err()) {
             return Outcome::Declined(decline);
         }
-        self.make_room_for(&offer, &event.by);
+        self.make_room_for(&offer, requires, &event.by);
         let steering = Some(Box::new(RolloutProgress::of(event.plan)));
         let rollout = Rollout {
             steering,
+            requires,
             ..self.new_rollout(ordinal, event.offer, event.rules, &event.by, &event.reason)
         };
         self.begin_rollout(rollout, offer);
@@ -57,8 +61,8 @@ impl Step<'_> {
     }
 
     /// Removes the lots of an offer from running rollouts; a rollout without lots ends.
-    fn make_room_for(&mut self, offer: &Offer, by: &str) {
-        for at in self.overlapping(offer) {
+    fn make_room_for(&mut self, offer: &Offer, requires: u32, by: &str) {
+        for at in self.overlapping(offer, requires) {
             let Some(active) = self.state.index.active_rollouts.get(&at) else { continue };
             let (mut shared, mut others) = (Vec::<LotId>::new(), false);
             for (id, lot) in self.state.lots.iter().filter(|(id, lot)| active.covers(id, &lot.sku)) {
@@ -103,16 +107,16 @@ impl Step<'_> {
             return Outcome::Duplicate;
         }
         let Some(offer) = rollout.offer() else { return Outcome::Declined(Decline::Malformed) };
-        let how = rollout.end.as_ref().map(|end| end.how);
+        let (how, requires) = (rollout.end.as_ref().map(|end| end.how), rollout.requires);
         if matches!(how, Some(RolloutEnding::Replaced | RolloutEnding::Expired))
             || offer.not_after <= self.now
         {
             return Outcome::Declined(Decline::UpdateEnded);
         }
-        if how.is_some() && !self.overlapping(&offer).is_empty() {
+        if how.is_some() && !self.overlapping(&offer, requires).is_empty() {
             return Outcome::Declined(Decline::UpdateUnderWay);
         }
-        self.forget_failures(at);
+        self.forget_failures(at, offer.firmware);
         let now = self.now;
         if let Some(rollout) = self.state.rollouts.get_mut(at) {
             let steering = rollout.steering.get_or_insert_with(|| Box::new(RolloutProgress::late()));
@@ -121,8 +125,8 @@ impl Step<'_> {
             rollout.standing = RolloutStatus::Running;
             (rollout.by, rollout.reason) = (clip(&event.by), clip(&event.reason));
             rollout.begin_phase(rollout.phase, now);
-            let without = rollout.without.clone();
-            self.state.index.active_rollouts.insert(at, ActiveRollout { offer, without });
+            let active = ActiveRollout::of(rollout, offer);
+            self.state.index.active_rollouts.insert(at, active);
         }
         self.review_rollouts();
         self.fill_phase(at);
@@ -130,13 +134,17 @@ impl Step<'_> {
         Outcome::Accepted
     }
 
-    fn forget_failures(&mut self, at: u32) {
+    /// A terminal that fails on the new version has nothing to install again, so its failure stays.
+    fn forget_failures(&mut self, at: u32, version: u32) {
+        let is_observed = self.state.has_level(features::OBSERVED_UPDATES);
         let Some(rollout) = self.state.stored.rollouts.get_mut(at) else { return };
         let failed = |slot: &Slot| {
             let tried = self.state.stored.records.get(*slot).and_then(|record| record.incidents.tried);
             let row = self.state.stored.rows.get(*slot);
             tried.is_some_and(|tried| tried.rollout == at && matches!(tried.result, UpdateResult::Failed(_)))
-                && row.is_some_and(|row| row.condition & condition::KNOWS_PLANS != 0)
+                && row.is_some_and(|row| {
+                    row.condition & condition::KNOWS_PLANS != 0 && !(is_observed && row.firmware >= version)
+                })
         };
         let again: Vec<Slot> = (0..self.state.stored.records.len() as Slot).filter(failed).collect();
         for slot in again {
@@ -149,23 +157,26 @@ impl Step<'_> {
         }
     }
 
-    /// Begins the next phase, whatever the result of the present one.
+    /// Begins the next phase, whatever the result of the present one. For a scheduled rollout, that is its first.
     pub(crate) fn update_pushed(&mut self, event: &UpdatePushed) -> Outcome {
-        let now = self.now;
+        let (now, starts_early) = (self.now, self.state.has_level(features::OBSERVED_UPDATES));
         let Some((at, rollout)) = self.state.rollout_mut(&event.rollout) else {
             return Outcome::Declined(Decline::UnknownUpdate);
         };
         if !rollout.is_active() {
             return Outcome::Declined(Decline::UpdateEnded);
         }
-        if event.phase <= rollout.shown_phase() {
+        if starts_early && rollout.is_scheduled(now) {
+            rollout.steering.iter_mut().for_each(|steering| steering.plan.not_before = now);
+            rollout.begin_phase(rollout.phase, now);
+        } else if event.phase <= rollout.shown_phase() {
             return Outcome::Duplicate;
-        }
-        if event.phase != rollout.shown_phase() + 1 || !rollout.has_next_phase() {
+        } else if event.phase == rollout.shown_phase() + 1 && rollout.has_next_phase() {
+            rollout.begin_next_phase(now);
+        } else {
             return Outcome::Declined(Decline::NotApplicable);
         }
         (rollout.by, rollout.reason) = (clip(&event.by), clip(&event.reason));
-        rollout.begin_next_phase(now);
         self.fill_phase(at);
         self.report_rollout(at);
         Outcome::Accepted
@@ -309,6 +320,7 @@ impl WorkingState {
         let settled = tried.is_some_and(|tried| tried.rollout == *at && tried.result != UpdateResult::Open);
         let steering = self.rollouts.get(*at).and_then(|rollout| rollout.steering.as_deref());
         !settled
+            && !self.has_doubtful_results(slot)
             && steering
                 .is_some_and(|steering| steering.is_news(slot, report, self.topic_of(report), self.stamp))
     }

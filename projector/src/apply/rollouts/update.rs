@@ -6,13 +6,16 @@
 use crate::apply::changes::Change;
 use crate::apply::outcome::{Decline, HeartbeatOutcome, Outcome};
 use crate::apply::step::Step;
+use crate::features;
 use crate::state::factory::Lot;
 use crate::state::update::{ActiveRollout, Rollout, UpdateAttempt, UpdateResult};
 use crate::text::clip;
 use crate::vocabulary::{DirectiveView, RolloutEnding, RolloutStatus};
 use events::ids::{RolloutId, Slot};
 use events::limits::UPDATE_PHASES_MAX;
+use events::time::Timestamp;
 use events::update::{Offer, PERMILLE, SignedOffer, failure_in};
+use events::vocabulary::heartbeat::condition;
 use events::vocabulary::shared::{DirectiveId, OperationKind};
 use events::vocabulary::update::RolloutRules;
 use events::vocabulary::{UpdateAborted, UpdateCreated, UpdatePaused, UpdateResumed};
@@ -25,10 +28,10 @@ impl Step<'_> {
             Ok(offer) => offer,
             Err(known) => return known,
         };
-        if let Err(decline) = self.check_update(&offer, &event.rules) {
+        if let Err(decline) = self.check_update(&offer, &event.rules, 0) {
             return Outcome::Declined(decline);
         }
-        for at in self.overlapping(&offer) {
+        for at in self.overlapping(&offer, 0) {
             let reason = format!("replaced by {}", offer.rollout);
             self.end_rollout(at, RolloutEnding::Replaced, &clip(&event.by), &reason);
         }
@@ -74,14 +77,18 @@ impl Step<'_> {
             end: None,
             without: Vec::new(),
             steering: None,
+            requires: 0,
+            included: BTreeMap::new(),
+            counted_at: Timestamp::ZERO,
         }
     }
 
     pub(crate) fn begin_rollout(&mut self, rollout: Rollout, offer: Offer) {
         let (phase, now) = (rollout.phase, self.now);
+        let active = ActiveRollout::of(&rollout, offer);
         let at = self.state.rollouts.push(rollout);
-        self.state.index.rollouts.insert(offer.rollout, at);
-        self.state.index.active_rollouts.insert(at, ActiveRollout { offer, without: Vec::new() });
+        self.state.index.rollouts.insert(active.offer.rollout, at);
+        self.state.index.active_rollouts.insert(at, active);
         if let Some(rollout) = self.state.rollouts.get_mut(at) {
             rollout.begin_phase(phase, now);
         }
@@ -89,8 +96,14 @@ impl Step<'_> {
         self.report_rollout(at);
     }
 
-    pub(crate) fn check_update(&self, offer: &Offer, rules: &RolloutRules) -> Result<(), Decline> {
-        if !is_well_formed(rules) || offer.not_after <= self.now {
+    pub(crate) fn check_update(
+        &self,
+        offer: &Offer,
+        rules: &RolloutRules,
+        requires: u32,
+    ) -> Result<(), Decline> {
+        if !is_well_formed(rules) || offer.not_after <= self.now || requires > 0 && requires >= offer.firmware
+        {
             return Err(Decline::Malformed);
         }
         let known = match &offer.scope {
@@ -103,23 +116,25 @@ impl Step<'_> {
             return Err(Decline::UnknownLot);
         }
         let is_older = |at: &u32| {
-            self.state
-                .index
-                .active_rollouts
-                .get(at)
-                .is_some_and(|under_way| under_way.offer.firmware >= offer.firmware)
+            self.state.index.active_rollouts.get(at).is_some_and(|under_way| {
+                under_way.offer.firmware >= offer.firmware && under_way.requires <= requires
+            })
         };
-        if self.overlapping(offer).iter().any(is_older) { Err(Decline::UpdateUnderWay) } else { Ok(()) }
+        if self.overlapping(offer, requires).iter().any(is_older) {
+            Err(Decline::UpdateUnderWay)
+        } else {
+            Ok(())
+        }
     }
 
-    /// The running rollouts that target any lot of this offer.
-    pub(crate) fn overlapping(&self, offer: &Offer) -> Vec<u32> {
+    /// The running rollouts that target any lot of this offer, and cannot run beside it.
+    pub(crate) fn overlapping(&self, offer: &Offer, requires: u32) -> Vec<u32> {
         let shares = |under_way: &ActiveRollout| {
             let lots = self.state.lots.iter();
             let both = |(id, lot): (&events::ids::LotId, &Lot)| {
                 under_way.covers(id, &lot.sku) && offer.scope.covers(id, &lot.sku)
             };
-            lots.into_iter().any(both)
+            !under_way.runs_beside(requires, offer.firmware) && lots.into_iter().any(both)
         };
         let active = self.state.index.active_rollouts.iter();
         active.filter(|(_, active)| shares(active)).map(|(at, _)| *at).collect()
@@ -173,7 +188,7 @@ impl Step<'_> {
             return;
         }
         let Some(record) = self.state.records.get(slot) else { return };
-        let Some(at) = self.state.active_rollout_of(&record.factory.lot) else { return };
+        let Some(at) = self.state.rollout_for(slot) else { return };
         let told = record.incidents.tried.filter(|tried| tried.rollout == at);
         if !self.state.is_open_to(slot, at) {
             return;
@@ -182,7 +197,12 @@ impl Step<'_> {
             Some(UpdateResult::Open) => self.is_running(at) && self.state.is_due(slot, at),
             // The device installed the update or failed, so it no longer gets the offer.
             Some(UpdateResult::Installed | UpdateResult::Failed(_)) => false,
-            None => self.is_running(at) && self.state.is_due(slot, at) && self.count_offer(slot, at),
+            None => {
+                self.is_running(at)
+                    && self.state.is_due(slot, at)
+                    && !self.state.is_on_trial(slot)
+                    && self.count_offer(slot, at)
+            }
         };
         if is_named {
             outcome.directive = self.update_directive(at);
@@ -200,11 +220,31 @@ impl Step<'_> {
         if !rollout.take_place(now) {
             return false;
         }
-        rollout.offered += 1;
+        let attempt = UpdateAttempt { after, ..self.begin_attempt(slot, at) };
         if let Some(record) = self.state.records.get_mut(slot) {
-            record.incidents.tried = Some(UpdateAttempt { rollout: at, result: UpdateResult::Open, after });
+            record.incidents.tried = Some(attempt);
         }
         true
+    }
+
+    /// Counts a device as offered. A rollout that runs beside this one stops waiting for it.
+    fn begin_attempt(&mut self, slot: Slot, at: u32) -> UpdateAttempt {
+        let is_observed = self.state.has_level(features::OBSERVED_UPDATES);
+        let left = self.state.attempt(slot).filter(|it| is_observed && it.result == UpdateResult::Open);
+        if let Some(left) =
+            left.and_then(|it| self.state.rollouts.get_mut(it.rollout)).filter(|it| it.is_active())
+        {
+            left.offered = left.offered.saturating_sub(1);
+        }
+        if let Some(rollout) = self.state.rollouts.get_mut(at) {
+            rollout.offered += 1;
+        }
+        let is_restricted =
+            self.state.rows.get(slot).is_some_and(|row| row.condition & condition::RESTRICTED != 0);
+        UpdateAttempt {
+            was_restricted: is_observed && is_restricted,
+            ..UpdateAttempt::new(at, UpdateResult::Open)
+        }
     }
 
     fn update_directive(&self, at: u32) -> Option<DirectiveView> {
@@ -220,7 +260,7 @@ impl Step<'_> {
 
     /// Applies a heartbeat's information about an update: the running version, and a new failure.
     pub(crate) fn hear_update(&mut self, slot: Slot, condition_before: u8, condition: u8) {
-        if self.state.rollouts.len() == 0 {
+        if self.state.rollouts.len() == 0 || self.observe_result(slot) {
             return;
         }
         let news = failure_in(condition).filter(|_| failure_in(condition_before).is_none());
@@ -229,7 +269,7 @@ impl Step<'_> {
         };
         let tried = record.incidents.tried;
         let told = tried.map(|tried| tried.rollout);
-        let under_way = self.state.active_rollout_of(&record.factory.lot);
+        let under_way = self.state.rollout_for(slot);
         let is_steered =
             |at: &u32| self.state.rollouts.get(*at).is_some_and(|rollout| rollout.steering.is_some());
         if let Some(at) = under_way.or(told).filter(is_steered) {
@@ -266,12 +306,13 @@ impl Step<'_> {
         before: Option<UpdateResult>,
         result: UpdateResult,
     ) {
+        let tried = self.state.records.get(slot).and_then(|record| record.incidents.tried);
+        let tried = tried.filter(|_| before.is_some()).unwrap_or_else(|| self.begin_attempt(slot, at));
         if let Some(rollout) = self.state.rollouts.get_mut(at) {
-            rollout.offered += u32::from(before.is_none());
             rollout.recount(before.unwrap_or(UpdateResult::Open), result);
         }
         if let Some(record) = self.state.records.get_mut(slot) {
-            record.incidents.tried = Some(UpdateAttempt { rollout: at, result, after: None });
+            record.incidents.tried = Some(UpdateAttempt { result, after: None, ..tried });
         }
         self.weigh_rollout(at);
     }

@@ -110,6 +110,8 @@ impl Step<'_> {
         }
         if condition_before != heard.condition {
             self.hear_update(heard.slot, condition_before, heard.condition);
+        } else {
+            self.review_result(heard.slot);
         }
         let mut outcome = self.answer(heard.slot, HeartbeatStatus::Committed);
         self.offer_update(heard.slot, &mut outcome);

@@ -286,6 +286,8 @@ impl Step<'_> {
         self.keep_other_starts(terminal, others);
         if is_same_boot {
             self.forget_copied_epochs(terminal);
+        } else {
+            self.note_start(slot);
         }
         // A thief may have made up the previous values.
         if !was_exposed {

@@ -11,6 +11,7 @@ use crate::state::bans::Ban;
 use crate::state::holder::{Basis, ChallengeResult};
 use crate::state::incidents::RefusalCount;
 use crate::state::row::marks;
+use crate::state::update::{BOOT_CHECK_FAILED, UpdateResult};
 use crate::view::api_types::RolloutDeviceState;
 use crate::view::explanation::{
     Explanation, HolderView, NextAction, NextActionKind, RefusedView, UnfinishedUpdate, UnusedCode,
@@ -179,7 +180,7 @@ impl DeviceView<'_> {
             || (state != RolloutDeviceState::Installed && rollout.is_active());
         let (failure, words, said_at) = (own.failure, own.words, own.said_at);
         let update = UnfinishedUpdate { rollout: rollout.id(), firmware, state, failure, words, said_at };
-        (matters && self.firmware() < firmware).then_some(update)
+        (matters && (self.firmware() < firmware || state == RolloutDeviceState::Failed)).then_some(update)
     }
 
     /// Whether the device was refused a session, and got one later.
@@ -229,6 +230,21 @@ impl DeviceView<'_> {
             ),
             Legitimacy::Provisioned => {
                 ("provisioned: it is genuine and has no license".to_owned(), Some(activate()))
+            }
+            Legitimacy::Legitimate
+                if self
+                    .state
+                    .attempt(self.slot)
+                    .is_some_and(|it| it.result == UpdateResult::Failed(BOOT_CHECK_FAILED)) =>
+            {
+                (
+                    "legitimate, but restricts itself: it has failed its boot check since its last update"
+                        .to_owned(),
+                    Some(NextStep::new(
+                        "`muster-agent boot-check` on the terminal shows what differs; if the image reads a component differently, roll out a corrected one",
+                        &[],
+                    )),
+                )
             }
             Legitimacy::Legitimate if self.condition() & condition::RESTRICTED != 0 => {
                 let next = format!(

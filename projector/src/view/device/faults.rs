@@ -1,4 +1,5 @@
-//! Explains why a terminal gets no session although it is online: its storage has failed, or it was reset too often.
+//! Explains why a terminal gets no session although it is online: it cannot open its identity, its storage has failed,
+//! or it was reset too often.
 
 use super::DeviceView;
 use super::explain::{NextStep, Sentences};
@@ -20,7 +21,19 @@ impl DeviceView<'_> {
     }
 
     pub(super) fn with_faults(&self, (sentence, next_step): Sentences) -> Sentences {
-        let (fault, advice) = if let Some(at) = self.state.storage_failure(self.slot) {
+        let lost_at = self.state.identity_lost_at(self.slot).filter(|_| self.is_silent());
+        let (fault, advice) = if let Some(at) = lost_at {
+            let text = format!(
+                "`muster-agent boot-check` on the terminal names the cause. If an update has left it without the file of {}, roll out an image that has it",
+                self.record.factory.lot
+            );
+            (
+                format!(
+                    "its terminal is switched on, and reported at {at} that it cannot open its identity record"
+                ),
+                Some(NextStep::new(text, &[])),
+            )
+        } else if let Some(at) = self.state.storage_failure(self.slot) {
             let text = "restart the terminal, and delete recordings. If the failure stays, replace it, and move the license with `muster license transfer`";
             (
                 format!("its storage failed at {at}, so it plays only until its lease ends"),

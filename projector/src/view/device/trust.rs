@@ -38,6 +38,7 @@ pub struct TrustCount {
 pub struct EpochTrust {
     pub key_set: u32,
     pub bundle_version: u16,
+    pub keeps_lot_file: bool,
     /// Its messages may come from a thief, and must not be counted against the device.
     pub is_exposed: bool,
     pub is_revoked: bool,
@@ -69,6 +70,7 @@ impl DeviceView<'_> {
         found.map_or_else(EpochTrust::default, |(session, link)| EpochTrust {
             key_set: link.key_set(),
             bundle_version: link.pins.bundle_version,
+            keeps_lot_file: link.pins.keeps_lot_file,
             is_exposed: keys.is_exposed(link),
             is_revoked: keys.is_revoked(session, link),
             missing_bundle: Some(keys.bundle_version).filter(|version| {

@@ -91,7 +91,8 @@ pub(super) async fn run(global: &Global, arguments: CreateArguments) -> Result<(
     global.print(&done, |done| match done.duplicate {
         true => format!("{rollout} was already started"),
         false => format!(
-            "{rollout} started at log index {}\n{}\nNext: muster rollout status {rollout}{}",
+            "{rollout} {} at log index {}\n{}\nNext: muster rollout status {rollout}{}",
+            if done.update.as_ref().is_some_and(|view| view.scheduled) { "scheduled" } else { "started" },
             done.index,
             understood(&body).join("\n"),
             done.warning.as_ref().map_or_else(String::new, |warning| format!("\nwarning: {warning}"))
@@ -109,5 +110,11 @@ fn understood(body: &CreateUpdate) -> Vec<String> {
     let rules = format!(
         "rules      the next phase needs {success} % installed; the rollout aborts if more than {failure} % fail"
     );
-    first.into_iter().chain(phase_lines(&body.rules.phases, 0)).chain([rules]).chain(times).collect()
+    first
+        .into_iter()
+        .chain(phase_lines(&body.rules.phases, 0))
+        .chain([rules])
+        .chain(times)
+        .chain(plan.requires.map(super::requires_line))
+        .collect()
 }

@@ -4,7 +4,7 @@ use crate::cli::shared::lists::{Consent, ROWS_UNASKED_MAX};
 use crate::cli::shared::options::{Global, Signature};
 use crate::cli::shared::time_text::when;
 use crate::device_list::DeviceList;
-use crate::rollouts::{failures, last_words, pending};
+use crate::rollouts::{failures, last_words, obstacle, pending};
 use anyhow::Result;
 use clap::{Args, ValueEnum};
 use control::listing::pages;
@@ -110,6 +110,7 @@ pub(super) async fn devices(global: &Global, rollout: RolloutId, arguments: Devi
 
 fn state_of(device: &RolloutDeviceView) -> String {
     let state = name_of(&device.state).replace('_', " ");
+    let state = device.obstacle.map_or(state.clone(), |it| format!("{state} ({})", obstacle(it)));
     device.failure.as_ref().map_or(state.clone(), |failure| format!("{state} {failure}"))
 }
 

@@ -38,6 +38,9 @@ pub(super) struct PlanArguments {
     /// terminals do not receive a rollout that has windows
     #[arg(long, value_name = "OFFSET", allow_hyphen_values = true, value_parser = parse_offset)]
     utc_offset: Option<i16>,
+    /// Offer the update only to terminals that run at least this version. A rollout of that version can run beside it
+    #[arg(long, value_name = "N")]
+    requires: Option<u32>,
 }
 
 /// The value of one `--window`.
@@ -64,6 +67,7 @@ impl PlanArguments {
             not_before: self.start,
             windows: self.windows.into_iter().flat_map(|Windows(some)| some).collect(),
             utc_offset_minutes: self.utc_offset,
+            requires: self.requires,
         };
         (plan != PlanUpdate::default()).then_some(plan)
     }

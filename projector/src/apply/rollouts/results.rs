@@ -1,0 +1,159 @@
+//! Derives a terminal's result from its authenticated heartbeats, for as long as it sends them.
+//!
+//! A pirate's copy can claim any version and any failure, so a disputed device has no result.
+
+use crate::apply::clones::ownership::Ownership;
+use crate::apply::step::Step;
+use crate::apply::working_state::WorkingState;
+use crate::features;
+use crate::state::row::Row;
+use crate::state::update::{BOOT_CHECK_FAILED, Rollout, UpdateAttempt, UpdateResult};
+use events::ids::Slot;
+use events::time::{DAY_MILLIS, Timestamp};
+use events::update::UpdateFailure;
+use events::vocabulary::heartbeat::condition;
+
+/// A terminal must run this long without a restart, or for a whole phase if that is shorter. One in a boot loop does not.
+const STABLE_SECONDS: u32 = 15 * 60;
+
+/// The devices on which a rollout's next phase depends.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Tally {
+    pub offered: u32,
+    /// They have been heard on the new version since the phase's duration elapsed.
+    pub working: u32,
+    pub failed: u32,
+}
+
+fn is_stable(row: &Row, tried: &UpdateAttempt, rollout: &Rollout) -> bool {
+    let stable = u64::from(tried.started) + u64::from(STABLE_SECONDS.min(rollout.phase_lasts()));
+    row.last_heard >= Timestamp::from_millis(stable * 1_000)
+}
+
+impl WorkingState {
+    /// The device's last attempt, unless another rollout has taken over its lot.
+    pub(crate) fn attempt(&self, slot: Slot) -> Option<UpdateAttempt> {
+        let record = self.records.get(slot)?;
+        let tried = record.incidents.tried?;
+        (!self.rollouts.get(tried.rollout)?.without.contains(&record.factory.lot)).then_some(tried)
+    }
+
+    pub(crate) fn has_doubtful_results(&self, slot: Slot) -> bool {
+        self.has_level(features::OBSERVED_UPDATES) && self.ownership(slot) != Ownership::Sole
+    }
+
+    /// Whether the version that this device has just installed must prove itself before the next one replaces its fallback.
+    pub(crate) fn is_on_trial(&self, slot: Slot) -> bool {
+        let tried = self.attempt(slot).filter(|it| it.result == UpdateResult::Installed);
+        let trial = |tried: UpdateAttempt| {
+            let rollout = self.rollouts.get(tried.rollout).filter(|it| it.is_active())?;
+            Some(!is_stable(self.rows.get(slot)?, &tried, rollout))
+        };
+        self.has_level(features::OBSERVED_UPDATES) && tried.and_then(trial).unwrap_or(false)
+    }
+
+    /// Reads every device. Terminals need not be switched on at the same time, so a heartbeat counts for a day. Those that
+    /// have gone on to a later version keep their result.
+    pub(crate) fn tally(&self, at: u32) -> Option<Tally> {
+        let (rollout, version) =
+            (self.rollouts.get(at)?, self.index.active_rollouts.get(&at)?.offer.firmware);
+        let mut tally =
+            Tally { offered: rollout.offered, working: rollout.installed, failed: rollout.failures() };
+        for (slot, row) in self.rows.numbered() {
+            let Some(tried) = self.attempt(slot).filter(|it| it.rollout == at) else { continue };
+            let counts = self.is_expected(slot) && !self.has_doubtful_results(slot);
+            let works = row.firmware >= version
+                && row.last_heard >= rollout.phase_ends()
+                && self.stamp.millis_since(row.last_heard) < DAY_MILLIS
+                && is_stable(row, &tried, rollout);
+            tally.offered = tally.offered.saturating_sub((!counts).into());
+            match tried.result {
+                UpdateResult::Open => {}
+                UpdateResult::Installed => {
+                    tally.working = tally.working.saturating_sub((!(counts && works)).into());
+                }
+                UpdateResult::Failed(_) => tally.failed = tally.failed.saturating_sub((!counts).into()),
+            }
+        }
+        Some(tally)
+    }
+}
+
+impl Step<'_> {
+    /// Applies the version and the boot check of a heartbeat. Returns false if they say nothing about the device's attempt.
+    pub(crate) fn observe_result(&mut self, slot: Slot) -> bool {
+        if self.state.has_doubtful_results(slot) {
+            self.forget_result(slot);
+            return true;
+        }
+        let tried = self.state.attempt(slot).filter(|_| self.state.has_level(features::OBSERVED_UPDATES));
+        let Some((tried, row)) = tried.zip(self.state.rows.get(slot)) else { return false };
+        let is_restricted = row.condition & condition::RESTRICTED != 0;
+        let result = match self.offered_version(tried.rollout) {
+            Some(version) if row.firmware < version && tried.has_booted() => {
+                UpdateResult::Failed(UpdateFailure::NotBooted as u8)
+            }
+            Some(version) if row.firmware < version => return false,
+            _ if is_restricted && !tried.was_restricted => UpdateResult::Failed(BOOT_CHECK_FAILED),
+            _ => UpdateResult::Installed,
+        };
+        if result != tried.result {
+            if result == UpdateResult::Installed {
+                self.note_start(slot);
+                self.time_phase_from_first_success(tried.rollout);
+            }
+            self.settle_update(slot, tried.rollout, Some(tried.result), result);
+        }
+        true
+    }
+
+    /// Like [`Step::observe_result`], for a heartbeat that changes nothing. The device's dispute may have begun or ended.
+    pub(crate) fn review_result(&mut self, slot: Slot) {
+        let active = &self.state.index.active_rollouts;
+        if !active.is_empty() && self.state.attempt(slot).is_some_and(|it| active.contains_key(&it.rollout)) {
+            self.observe_result(slot);
+        }
+    }
+
+    /// The terminal has booted.
+    pub(crate) fn note_start(&mut self, slot: Slot) {
+        let started = u32::try_from(self.now.as_millis() / 1_000).unwrap_or(u32::MAX);
+        let tried = self.state.attempt(slot).filter(|_| self.state.has_level(features::OBSERVED_UPDATES));
+        if let Some((tried, record)) = tried.and_then(|it| Some((it, self.state.records.get_mut(slot)?))) {
+            record.incidents.tried = Some(UpdateAttempt { started, ..tried });
+        }
+    }
+
+    /// The time before the first terminal ran the new version proves nothing.
+    fn time_phase_from_first_success(&mut self, at: u32) {
+        let is_first = |it: &&mut Rollout| it.installed == 0 && it.is_running() && it.has_next_phase();
+        if let Some(rollout) = self.state.rollouts.get_mut(at).filter(is_first) {
+            rollout.begin_phase(rollout.phase, self.now);
+        }
+    }
+
+    /// Reads every device.
+    pub(crate) fn forget_doubtful_results(&mut self, at: u32) {
+        for slot in 0..self.state.rows.len() as Slot {
+            if self.state.attempt(slot).is_some_and(|it| it.rollout == at)
+                && self.state.has_doubtful_results(slot)
+            {
+                self.forget_result(slot);
+            }
+        }
+    }
+
+    /// The owner's terminal then gets the offer, whatever a copy has claimed.
+    fn forget_result(&mut self, slot: Slot) {
+        let Some(tried) = self.state.attempt(slot).filter(|it| it.result != UpdateResult::Open) else {
+            return;
+        };
+        let Some(rollout) = self.state.rollouts.get_mut(tried.rollout).filter(|it| it.is_active()) else {
+            return;
+        };
+        rollout.recount(tried.result, UpdateResult::Open);
+        if let Some(record) = self.state.records.get_mut(slot) {
+            record.incidents.tried = Some(UpdateAttempt { result: UpdateResult::Open, ..tried });
+        }
+    }
+}

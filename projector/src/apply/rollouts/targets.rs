@@ -1,0 +1,143 @@
+//! Which terminals a rollout is for.
+//!
+//! An image that was built before a station was registered lacks that station's certificate, and a terminal that takes its
+//! lot file from such an image loses its identity. Those terminals are held back until an operator includes their lot.
+
+use crate::apply::outcome::{Decline, Outcome};
+use crate::apply::step::Step;
+use crate::apply::working_state::WorkingState;
+use crate::features;
+use crate::state::factory::Station;
+use crate::state::row::Row;
+use crate::state::update::{ActiveRollout, Rollout};
+use events::ids::{BootId, DeviceId, LotId, Slot};
+use events::vocabulary::heartbeat::condition;
+use events::vocabulary::shared::Legitimacy;
+use events::vocabulary::{LotFileSeen, LotsIncluded};
+
+impl Rollout {
+    pub(crate) fn predates(&self, station: &Station) -> bool {
+        station.registered > *self.included.get(&station.lot).unwrap_or(&self.created)
+    }
+}
+
+impl WorkingState {
+    /// The active rollouts that target this lot.
+    pub(crate) fn rollouts_of(&self, lot: LotId) -> impl Iterator<Item = (u32, &ActiveRollout)> {
+        let sku = self.lots.get(&lot).map(|it| &it.sku);
+        let active = self.index.active_rollouts.iter().map(|(at, active)| (*at, active));
+        active.filter(move |(_, active)| sku.is_some_and(|sku| active.covers(&lot, sku)))
+    }
+
+    /// The active rollout with the highest version that a terminal of this lot can install next.
+    pub(crate) fn active_rollout_of(&self, lot: LotId, firmware: u32) -> Option<u32> {
+        let possible = self.rollouts_of(lot).filter(|(_, active)| active.requires <= firmware);
+        possible.max_by_key(|(_, active)| active.requires).map(|(at, _)| at)
+    }
+
+    pub(crate) fn rollout_for(&self, slot: Slot) -> Option<u32> {
+        self.active_rollout_of(self.records.get(slot)?.factory.lot, self.rows.get(slot)?.firmware)
+    }
+
+    /// Whether an active rollout targets this device's lot.
+    pub(crate) fn is_in_scope(&self, slot: Slot, at: u32) -> bool {
+        let lot = self.records.get(slot).map(|record| record.factory.lot);
+        lot.is_some_and(|lot| self.rollouts_of(lot).any(|(other, _)| other == at))
+    }
+
+    /// Whether the rollout currently targets this device.
+    pub(crate) fn is_due(&self, slot: Slot, at: u32) -> bool {
+        self.is_in_phase(slot, at) && self.is_behind(slot, at) && self.can_install(slot, at)
+    }
+
+    pub(crate) fn is_in_phase(&self, slot: Slot, at: u32) -> bool {
+        let found = self.records.get(slot).zip(self.rollouts.get(at));
+        found.is_some_and(|(record, rollout)| rollout.includes(record.factory.device.as_bytes()))
+    }
+
+    /// Whether this device needs the version of an active rollout.
+    pub(crate) fn is_behind(&self, slot: Slot, at: u32) -> bool {
+        let found = self.rows.get(slot).zip(self.index.active_rollouts.get(&at));
+        found.is_some_and(|(row, active)| !self.is_written_off(row) && row.firmware < active.offer.firmware)
+    }
+
+    pub(crate) fn can_install(&self, slot: Slot, at: u32) -> bool {
+        let found = self.rows.get(slot).zip(self.rollouts.get(at));
+        found.is_some_and(|(row, rollout)| {
+            row.firmware >= rollout.requires && !self.is_held_back(slot, rollout)
+        })
+    }
+
+    pub(crate) fn is_held_back(&self, slot: Slot, rollout: &Rollout) -> bool {
+        self.records.get(slot).is_some_and(|record| {
+            self.stations.get(&record.factory.station).is_some_and(|station| rollout.predates(station))
+                && !record.session.current.as_ref().is_some_and(|link| link.pins.keeps_lot_file)
+        })
+    }
+
+    pub(crate) fn has_later_station(&self, lot: LotId, rollout: &Rollout) -> bool {
+        self.stations.values().any(|station| station.lot == lot && rollout.predates(station))
+    }
+
+    /// Whether rollouts leave this device out.
+    fn is_written_off(&self, row: &Row) -> bool {
+        row.legitimacy == Legitimacy::Retired
+            || row.legitimacy == Legitimacy::Revoked && self.has_level(features::ROLLOUT_EXCLUSIONS)
+    }
+
+    /// Whether a phase waits for this device to report. A device whose license was transferred may never connect again.
+    pub(crate) fn is_expected(&self, slot: Slot) -> bool {
+        let is_replaced = |row: &Row| {
+            self.has_level(features::ROLLOUT_EXCLUSIONS)
+                && row.epoch != 0
+                && self.records.get(slot).is_some_and(|record| record.license.is_none())
+        };
+        self.rows.get(slot).is_some_and(|row| !self.is_written_off(row) && !is_replaced(row))
+    }
+
+    /// Whether this device may get the offer at this time.
+    pub(crate) fn is_open_to(&self, slot: Slot, at: u32) -> bool {
+        let steering = self.rollouts.get(at).and_then(|rollout| rollout.steering.as_deref());
+        let knows = self.rows.get(slot).is_some_and(|row| row.condition & condition::KNOWS_PLANS != 0);
+        steering.is_none_or(|steering| steering.is_open(self.stamp, knows))
+    }
+}
+
+impl Step<'_> {
+    pub(crate) fn lots_included(&mut self, event: &LotsIncluded) -> Outcome {
+        let Some(&at) = self.state.index.rollouts.get(&event.rollout) else {
+            return Outcome::Declined(Decline::UnknownUpdate);
+        };
+        let Some(rollout) = self.state.rollouts.get(at).filter(|it| it.is_active()) else {
+            return Outcome::Declined(Decline::UpdateEnded);
+        };
+        if event.lots.iter().any(|lot| !self.state.lots.contains_key(lot)) {
+            return Outcome::Declined(Decline::UnknownLot);
+        }
+        if event.lots.iter().any(|lot| self.state.rollouts_of(*lot).all(|(other, _)| other != at)) {
+            return Outcome::Declined(Decline::NotApplicable);
+        }
+        let later = event.lots.iter().filter(|lot| self.state.has_later_station(**lot, rollout));
+        let later = Vec::from_iter(later.map(|lot| (*lot, self.index)));
+        if later.is_empty() {
+            return Outcome::Duplicate;
+        }
+        if let Some(rollout) = self.state.rollouts.get_mut(at) {
+            rollout.included.extend(later);
+        }
+        self.report_rollout(at);
+        Outcome::Accepted
+    }
+
+    pub(crate) fn lot_file_seen(&mut self, event: LotFileSeen) -> Outcome {
+        if !self.state.has_level(features::OBSERVED_UPDATES) {
+            return Outcome::Declined(Decline::Unsupported);
+        }
+        self.lot_file_seen = Some(event);
+        Outcome::Accepted
+    }
+
+    pub(crate) fn take_lot_file(&mut self, device: DeviceId, boot: BootId) -> Option<bool> {
+        self.lot_file_seen.take().filter(|it| (it.device, it.boot) == (device, boot)).map(|it| it.is_kept)
+    }
+}
