@@ -139,3 +139,5 @@ pub const FAIR_SHARES: u16 = 15;
 /// A rollout counts a terminal only while it works on the new version, can require a running version, and holds back the
 /// terminals of later stations.
 pub const OBSERVED_UPDATES: u16 = 15;
+/// A command to re-key is obeyed only if the cluster has granted the re-key.
+pub const GRANTED_REKEYS: u16 = 15;

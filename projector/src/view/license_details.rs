@@ -203,7 +203,7 @@ impl Projector {
             payments: payments
                 .filter_map(|(position, entry)| payment_view(&ledger, position, entry))
                 .collect(),
-            holds: ledger.holds().into_iter().filter_map(|hold| self.hold_view(at, &ledger, hold)).collect(),
+            holds: self.hold_views(at, &ledger),
             changes: state.changes_of(at).map(Into::into).collect(),
             undoable: state.undoable_change(at),
         })
@@ -328,6 +328,20 @@ impl Projector {
             cancels_at_period_end: ledger.cancels_at_period_end(),
             grace_until: status.grace_until,
         }
+    }
+
+    /// A pause that is older than its ledger has one entry for the time before, and one for the rest.
+    fn hold_views(&self, at: u32, ledger: &Ledger) -> Vec<HoldView> {
+        let mut views = Vec::<HoldView>::new();
+        for view in ledger.holds().into_iter().filter_map(|hold| self.hold_view(at, ledger, hold)) {
+            views.retain(|it| {
+                (&it.name, &it.owner, it.index, it.starts)
+                    != (&view.name, &view.owner, view.index, view.starts)
+                    || it.reference.is_some()
+            });
+            views.push(view);
+        }
+        views
     }
 
     fn hold_view(&self, at: u32, ledger: &Ledger, hold: Hold) -> Option<HoldView> {

@@ -73,6 +73,7 @@ mod steering;
 mod subscriptions;
 mod terminal;
 mod throttles;
+mod update_results;
 mod updates;
 mod usage;
 mod usage_survey;

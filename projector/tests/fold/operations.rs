@@ -246,6 +246,7 @@ fn rule_12_the_lowest_directive_is_sent_and_executing_it_completes_only_that_one
     assert_eq!(world.legitimacy(terminal.id), Legitimacy::Restricted, "nothing urgent waits for its turn");
     assert_eq!(terminal.beat(&mut world), COMMITTED);
     assert_eq!(terminal.directive.unwrap().kind, OperationKind::Rekey);
+    terminal.rekey(&mut world);
     terminal.obey();
     assert_eq!(terminal.beat(&mut world), COMMITTED);
     let obeyed = Some(Settlement::Obeyed);
@@ -446,4 +447,18 @@ fn a_copy_of_a_restricted_terminal_stays_restricted() {
     assert!(terminal.resume(&mut world));
     world.wait(2 * DAY);
     assert_eq!(world.legitimacy(terminal.id), Legitimacy::Restricted);
+}
+
+#[test]
+fn a_rekey_that_the_cluster_has_not_granted_is_not_obeyed() {
+    for (level, expected) in [(14, Settlement::Obeyed), (15, Settlement::Refused)] {
+        let mut world = World::of_level(level);
+        let mut terminal = terminal::alive(&mut world, 1);
+        world.by_hand(OperationKind::Rekey, terminal.id, "rotation");
+        assert_eq!(terminal.beat(&mut world), COMMITTED);
+        terminal.obey();
+        assert!(terminal.resume(&mut world));
+        assert_eq!(terminal.beat(&mut world), COMMITTED);
+        assert_eq!(settlements(&world), [(OperationKind::Rekey, Some(expected))]);
+    }
 }

@@ -33,11 +33,17 @@ fn rules(phases: &[(u16, u32)]) -> RolloutRules {
 }
 
 /// A rollout for the lot that most terminals belong to.
-fn planned(world: &World, n: u8, firmware: u32, phases: &[(u16, u32)], plan: RolloutPlan) -> UpdatePlanned {
+pub(crate) fn planned(
+    world: &World,
+    n: u8,
+    firmware: u32,
+    phases: &[(u16, u32)],
+    plan: RolloutPlan,
+) -> UpdatePlanned {
     planned_for(world, n, firmware, phases, plan, UpdateScope::Lots(vec![LOT]))
 }
 
-fn planned_for(
+pub(crate) fn planned_for(
     world: &World,
     n: u8,
     firmware: u32,
@@ -62,7 +68,7 @@ fn planned_for(
 }
 
 /// The rollout that the verdict of a heartbeat offers.
-fn told(world: &mut World, terminal: &mut Terminal, condition: u8) -> Option<RolloutId> {
+pub(crate) fn told(world: &mut World, terminal: &mut Terminal, condition: u8) -> Option<RolloutId> {
     let directive = beat(world, terminal, condition).directive?;
     assert_eq!(directive.kind, OperationKind::OfferUpdate);
     let found = world.fold.rollouts().find(|view| view.created == directive.id.index);
@@ -70,7 +76,7 @@ fn told(world: &mut World, terminal: &mut Terminal, condition: u8) -> Option<Rol
 }
 
 /// A terminal of another lot of the same SKU.
-fn elsewhere(world: &mut World, unit: u32) -> Terminal {
+pub(crate) fn elsewhere(world: &mut World, unit: u32) -> Terminal {
     let station_id = StationId::from_bytes([8; 4]);
     world.accept(lot(OTHER_LOT));
     world.accept(events::vocabulary::StationCertified { lot: OTHER_LOT, ..station(station_id, 100) });

@@ -318,3 +318,22 @@ fn nobody_is_told_to_wait_for_a_pause_that_a_cancellation_ends() {
         (None, Some(projector::view::CustomerAction::ContactSupport))
     );
 }
+
+#[test]
+fn a_pause_from_before_ledgers_is_listed_once() {
+    let mut world = World::of_level(12);
+    terminal::alive(&mut world, 1);
+    let until = world.now().plus_millis(30 * DAY);
+    world.accept(signed!(LicensePaused { license: id(), until }));
+    let began = world.now();
+    world.wait(DAY);
+    world.accept(LevelRaised { level: 14 });
+    for has_stored_ledger in [false, true] {
+        if has_stored_ledger {
+            world.accept(crate::ledger::period("invoice", world.now().plus_millis(500 * DAY), 30));
+        }
+        let holds = world.fold.license_details(&id()).unwrap().holds;
+        let holds = Vec::from_iter(holds.iter().map(|it| (it.status.as_str(), it.starts, it.until)));
+        assert_eq!(holds, [("active", began, Some(until))]);
+    }
+}

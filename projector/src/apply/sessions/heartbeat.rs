@@ -5,9 +5,11 @@ use crate::apply::clones::holder::Terminal;
 use crate::apply::detect::rollback;
 use crate::apply::outcome::{HeartbeatStatus, Outcome};
 use crate::apply::step::Step;
+use crate::features;
 use crate::rules::signal::{Detail, Signal, SignalKind};
 use crate::state::device::UNHEEDED_MAX;
 use crate::state::row::{HeardHeader, marks};
+use crate::state::session::{Link, Origin};
 use crate::state::window::SequenceStatus;
 use crate::vocabulary::DirectiveView;
 use events::ids::{LogIndex, Sequence, Slot};
@@ -15,7 +17,7 @@ use events::vocabulary::HeartbeatObserved;
 use events::vocabulary::heartbeat::HeartbeatBody;
 use events::vocabulary::operation::Settlement;
 use events::vocabulary::rejection::RejectionReason;
-use events::vocabulary::shared::DirectiveId;
+use events::vocabulary::shared::{DirectiveId, OperationKind};
 
 impl Step<'_> {
     pub(crate) fn heartbeat_observed(&mut self, event: &HeartbeatObserved) -> Outcome {
@@ -147,11 +149,27 @@ impl Step<'_> {
     /// device accepts only higher ones from then on.
     fn settle_obeyed(&mut self, slot: Slot, obeyed: DirectiveId) {
         let Some(record) = self.state.records.get(slot) else { return };
-        let up_to: Vec<_> = record.directives.iter().map(|d| d.view.id).filter(|id| *id <= obeyed).collect();
-        for id in up_to {
-            let settlement = if id == obeyed { Settlement::Obeyed } else { Settlement::Expired };
+        let up_to: Vec<_> = record.directives.iter().map(|d| d.view).filter(|it| it.id <= obeyed).collect();
+        for DirectiveView { id, kind, .. } in up_to {
+            let settlement = match kind {
+                _ if id != obeyed => Settlement::Expired,
+                OperationKind::Rekey if self.was_rekey_refused(slot, id) => Settlement::Refused,
+                _ => Settlement::Obeyed,
+            };
             self.settle(slot, id, settlement);
         }
+    }
+
+    /// An agent reports a re-key as executed once the cluster has answered it, also with a refusal.
+    fn was_rekey_refused(&self, slot: Slot, order: DirectiveId) -> bool {
+        let at = self.state.index.operations.get(&(order.index, order.ordinal));
+        let found = at.and_then(|at| self.state.operations.get(*at)).zip(self.state.records.get(slot));
+        found.filter(|_| self.state.has_level(features::GRANTED_REKEYS)).is_some_and(|(command, record)| {
+            let is_new_root =
+                |link: &Link| matches!(link.origin, Origin::Activation(_)) && link.granted > order.index;
+            record.incidents.rekeyed_at < command.ordered_at
+                && !record.session.all().any(|it| is_new_root(it.link()))
+        })
     }
 
     /// Counts heartbeats from a device that verified a verdict with a directive but did not execute it. After several,
