@@ -413,6 +413,30 @@ pub fn samples() -> Vec<Event> {
         }
         .into(),
         UpdateReported { device: device(), rollout, attempt: 1, result: 6, words: "no space".into() }.into(),
+        StagedUpdatePlanned {
+            planned: UpdatePlanned {
+                offer: vec![32; 300],
+                rules: RolloutRules {
+                    phases: vec![RolloutPhase { permille: 1_000, seconds: 0 }],
+                    success_permille: 800,
+                    failure_permille: 50,
+                    sample_min: 20,
+                    per_minute_max: 1_000,
+                },
+                plan: RolloutPlan::default(),
+                by: "kim".into(),
+                reason: "security".into(),
+            },
+            requires: 2,
+        }
+        .into(),
+        LotsIncluded {
+            rollout,
+            lots: vec![LotId::from_bytes([3; 4])],
+            by: "kim".into(),
+            reason: "it has the file".into(),
+        }
+        .into(),
         UpdateRetried { rollout, attempt: 2, by: "kim".into(), reason: "space was made".into() }.into(),
         UpdatePushed { rollout, phase: 2, by: "kim".into(), reason: "it is fine".into() }.into(),
         DeviceGroupChanged {

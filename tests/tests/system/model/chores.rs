@@ -7,9 +7,10 @@ use super::outcome::{Outcome, was_taken};
 use super::world::World;
 use events::identity::in_memory_factory::InMemoryFactory;
 use events::identity::key::SigningKey;
-use events::ids::RolloutId;
+use events::ids::{RolloutId, StationId};
 use events::time::Timestamp;
 use events::update::{Offer, UpdateScope};
+use events::vocabulary::StationCertified;
 use nodes_api::Base64;
 use serde_json::json;
 
@@ -62,7 +63,7 @@ impl World<'_> {
         self.write(ADMINISTER, &format!("/v1/stations/{station}/revoke"), json!({})).map(drop)
     }
 
-    /// The simulated terminals have no updater, so they ignore the offer.
+    /// The simulated terminals have no updater, so they ignore the offer. Those of `rollouts.rs` install it.
     fn roll_out(&mut self) -> Outcome {
         let key = SigningKey::from_bytes(&[1; 48]).unwrap();
         let rollout = RolloutId::from_bytes([self.number as u8; 16]);
@@ -77,14 +78,22 @@ impl World<'_> {
             kind: "rauc".into(),
             urls: vec!["https://updates.example/image".into()],
         };
+        let is_newest = self.books.level == projector::SNAPSHOT_VERSION;
+        let requires = (is_newest && self.number.is_multiple_of(2)).then_some(12);
         let body = json!({
             "offer": Base64(offer.sign(&key).unwrap().encode()),
             "update_key": Base64(key.public().as_bytes().to_vec()),
-            "plan": (self.customer == 0).then(|| json!({ "first_devices": [self.cluster.fleet.device(0)] })),
+            "plan": (self.customer == 0).then(|| json!({ "first_devices": [self.cluster.fleet.device(0)], "requires": requires })),
             "rules": { "phases": [{ "permille": 10, "seconds": 600 }, { "permille": 1000, "seconds": 0 }],
                 "success_permille": 800, "failure_permille": 50, "sample_min": 20, "per_minute_max": 100 },
         });
         self.write(OPERATE, "/v1/updates", body)?;
+        if is_newest {
+            let station = testkit::factory::station(StationId::from_bytes([self.number as u8; 4]), 1);
+            self.cluster.fleet.commit(&[StationCertified { lot: InMemoryFactory::LOT, ..station }.into()]);
+            let body = json!({ "lots": [InMemoryFactory::LOT] });
+            self.write(OPERATE, &format!("/v1/updates/{rollout}/include"), body)?;
+        }
         for verb in ["pause", "resume", "push", "retry", "abort"] {
             self.cluster.pass(15);
             was_taken(self.write(OPERATE, &format!("/v1/updates/{rollout}/{verb}"), json!({})))?;

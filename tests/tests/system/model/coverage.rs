@@ -13,7 +13,6 @@ use events::vocabulary::Event;
 const EXEMPT: &[&str] = &[
     // The factory's events and this key are logged before a run starts.
     "LotCreated",
-    "StationCertified",
     "DeviceProvisioned",
     "HardwareKeyProvisioned",
     "CustomerKeySet",
@@ -26,6 +25,7 @@ const EXEMPT: &[&str] = &[
     "UpdateReported",
     "TrustBundlePublished",
     "BundleVersionSeen",
+    "LotFileSeen",
     // It needs a NATS server.
     "ConnectionsLeaked",
     // It needs an identity provider.
@@ -62,7 +62,7 @@ const TOURS: &[&[Action]] = &[
     ],
     &[
         BackUp, Buy(30), Restore, Watch, Command("challenge"), Watch, Restrict(0), Browse, Revoke, Browse, Reinstate,
-        MarkStolen, Browse, MarkFound, Chore(0), Chore(1), Chore(2), RotateKeys, Offline { minutes: 10 }, Forge,
+        MarkStolen, Browse, MarkFound, Chore(0), Chore(1), Chore(2), Chore(2), RotateKeys, Offline { minutes: 10 }, Forge,
         Wait(2), Bind, Bind, Unbind, FailFlash,
     ],
     &[

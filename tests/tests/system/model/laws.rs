@@ -25,6 +25,9 @@ pub enum Law {
     CopiesHarmNoOwner,
     /// 6. A copy can neither erase a home, nor create one, nor borrow the owner's.
     HomesAreTheOwners,
+    /// 7. With the default thresholds and without `push`, an image that breaks every terminal within the first phase reaches
+    ///    no later phase. No image takes a terminal's identity, and a good one reaches every terminal that it suits.
+    UpdatesAreSafe,
     /// The screen, the authorizer, the API and the console give the same dates and reasons.
     AllAgree,
     /// Nobody exceeds their role.
@@ -93,4 +96,14 @@ pub fn a_location_is_true(is_shown_at_home: bool, is_home: bool, is_owners_netwo
 /// the cluster has for it.
 pub fn a_code_is_needed(is_activated: bool, is_disputed: bool, evidence: impl Fn() -> String) -> Outcome {
     Law::NoNeedlessCode.check(!is_activated || is_disputed, evidence)
+}
+
+/// Law 7, for a terminal that is offered an image.
+pub fn no_image_takes_an_identity(will_have_its_lot_file: bool) -> Outcome {
+    Law::UpdatesAreSafe.check(will_have_its_lot_file, || "a terminal loses its lot file".to_owned())
+}
+
+/// Law 7.
+pub fn a_bad_image_stays_in_the_first_phase(phase: u8, evidence: impl Fn() -> String) -> Outcome {
+    Law::UpdatesAreSafe.check(phase == 1, evidence)
 }

@@ -23,6 +23,7 @@ mod office;
 mod outcome;
 mod outlook;
 mod refusals;
+mod rollouts;
 mod search;
 mod simulated;
 mod stripe;
@@ -56,7 +57,7 @@ fn fresh_seeds_keep_every_law() {
     let mut search = Search::expecting_gaps();
     let mut failed = Vec::new();
     for seed in first..=u64::MAX {
-        if let Err(failure) = search.try_seed(seed) {
+        if let Err(failure) = search.try_seed(seed).and_then(|()| rollouts::try_seed(seed)) {
             eprintln!("{failure}\n");
             failed.push(seed);
         }
