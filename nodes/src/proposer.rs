@@ -107,6 +107,10 @@ impl Proposer {
         self.1.is_some()
     }
 
+    pub(crate) fn timeout(&self) -> Duration {
+        self.0.deps.within
+    }
+
     #[must_use]
     pub fn fence(&self) -> &Arc<Fence> {
         &self.0.deps.fence

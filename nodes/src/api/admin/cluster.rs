@@ -1,6 +1,7 @@
 //! Cluster administration endpoints: leadership, snapshots and keys.
 
 use crate::api::ApiState;
+use crate::api::auth::access::authorize_write;
 use crate::api::http::extract::Write;
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::monitoring::census::key_uses;
@@ -29,6 +30,7 @@ pub(in crate::api) async fn transfer_leader(
     {
         return Err(Refused::not_found(format!("node {to}")));
     }
+    authorize_write(&state).await?;
     let own = state.deps.config.node;
     let asked = match Leadership::now(&state.deps.raft) {
         Leadership::Here { .. } | Leadership::HereSoon if request.to == Some(own) => Some(moves(own, own)),

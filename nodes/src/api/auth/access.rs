@@ -58,6 +58,8 @@ pub(in crate::api) struct Caller {
     creator: Option<(String, bool)>,
     /// A managed token that a user has issued, with their own login or with a personal token.
     is_issued_by_user: bool,
+    /// The ID of a managed token.
+    token_id: Option<String>,
 }
 
 impl Caller {
@@ -68,6 +70,7 @@ impl Caller {
             console: None,
             creator: None,
             is_issued_by_user: false,
+            token_id: None,
         }
     }
 
@@ -76,6 +79,7 @@ impl Caller {
         Some(Caller {
             creator: Some((token.creator.clone(), token.creator_is_person)),
             is_issued_by_user: managed_tokens::is_issued_by_user(state, token),
+            token_id: Some(managed_tokens::id_of(&TokenDigest(token.sha256))),
             ..Caller::new(&token.name, role)
         })
     }
@@ -200,6 +204,17 @@ impl Caller {
         self.logins(state).into_iter().find(|login| login.is_revoked)
     }
 
+    fn require_valid(&self, state: &ApiState) -> Result<(), Refused> {
+        let token = self.token_id.as_ref().and_then(|id| state.read(|it| it.api_tokens().get(id).cloned()));
+        if let Some(token) = token.filter(|token| !token.is_active(freshness::now(state))) {
+            return Err(inactive(state, &token));
+        }
+        let Some(revoked) = self.revoked_login(state) else { return Ok(()) };
+        state.counters.unauthorized.fetch_add(1, Ordering::Relaxed);
+        let why = format!("the login of {} was revoked", revoked.name);
+        Err(Refused::new(RefusalCode::Unauthorized, why, "ask an admin to run `muster access restore`"))
+    }
+
     /// The log index at which the caller or its console was last revoked, or 0 if never.
     pub(in crate::api) fn revoked_index(&self, state: &ApiState) -> LogIndex {
         self.logins(state).iter().map(|login| login.revoked_index).max().unwrap_or_default()
@@ -290,19 +305,21 @@ pub(in crate::api) async fn allow(
     let caller = caller.ok_or_else(|| {
         Refused::new(RefusalCode::Unauthorized, "the request is not authenticated", "send a token")
     })?;
-    if let Some(revoked) = caller.revoked_login(&state) {
-        state.counters.unauthorized.fetch_add(1, Ordering::Relaxed);
-        let why = format!("the login of {} was revoked", revoked.name);
-        return Err(Refused::new(
-            RefusalCode::Unauthorized,
-            why,
-            "ask an admin to run `muster access restore`",
-        ));
-    }
+    caller.require_valid(&state)?;
     if !(matches!(route.permission, Permission::OrSales(_)) && caller.may(Right::Sales)) {
         caller.require(&state, route.right())?;
     }
     Ok(next.run(request).await)
+}
+
+/// Checks the caller again before a write, against current state. This node may have missed a revocation.
+pub(in crate::api) async fn authorize_write(state: &ApiState) -> Result<(), Refused> {
+    let Some(caller) = state.caller() else { return Ok(()) };
+    if let Some(place) = &state.place {
+        place.wait_for_the_log(&state.places, caller);
+    }
+    freshness::await_current(state).await?;
+    caller.require_valid(state)
 }
 
 /// Ends a stream when its caller is revoked, or its token is no longer valid.
@@ -434,14 +451,20 @@ async fn of_token(state: &ApiState, token: &str) -> Result<Option<Caller>, Refus
             return Err(Refused::new(RefusalCode::Unavailable, why, "try another node"));
         }
     }
-    let why = match managed {
-        None => return Ok(None),
-        Some(token) if is_active(&token) => return Ok(Caller::of_managed(state, &token)),
-        Some(ManagedToken { revoked: Some(at), .. }) => format!("the token was revoked at {at}"),
-        Some(token) => format!("the token expired at {}", token.expires),
+    match managed {
+        None => Ok(None),
+        Some(token) if is_active(&token) => Ok(Caller::of_managed(state, &token)),
+        Some(token) => Err(inactive(state, &token)),
+    }
+}
+
+fn inactive(state: &ApiState, token: &ManagedToken) -> Refused {
+    let why = match token.revoked {
+        Some(at) => format!("the token was revoked at {at}"),
+        None => format!("the token expired at {}", token.expires),
     };
     state.counters.unauthorized.fetch_add(1, Ordering::Relaxed);
-    Err(Refused::new(RefusalCode::Unauthorized, why, "ask an admin to run `muster token create`"))
+    Refused::new(RefusalCode::Unauthorized, why, "ask an admin to run `muster token create`")
 }
 
 /// The TLS handshake already verified the chain, so this checks only the names.

@@ -17,7 +17,7 @@ use projector::view::ManagedToken;
 const ID_BYTES: usize = 6;
 
 /// The ID depends only on the token, so it stays the same if the token is registered again after a restore.
-fn id_of(digest: &TokenDigest) -> String {
+pub(super) fn id_of(digest: &TokenDigest) -> String {
     format!("tok_{}", data_encoding::HEXLOWER.encode(&TokenDigest::of(&digest.to_string()).0[..ID_BYTES]))
 }
 

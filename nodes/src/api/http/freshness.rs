@@ -10,6 +10,8 @@
 use super::refusal::Refused;
 use crate::api::{ApiState, CATCH_UP_WITHIN};
 use crate::peers::{PeerReply, PeerRequest};
+use crate::raft::leadership::Leadership;
+use crate::raft::older_disk::DiskState;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::HeaderValue;
@@ -26,6 +28,7 @@ use tokio::time::timeout;
 
 /// A stream ends once its node has been out of contact for this long. An election takes less time.
 const STREAM_ENDS_AFTER: Duration = Duration::from_secs(3);
+const ASK_AGAIN_AFTER: Duration = Duration::from_millis(100);
 
 /// Middleware that adds the age of the state to responses that may be stale.
 pub(in crate::api) async fn mark_old_answers(state: ApiState, request: Request, next: Next) -> Response {
@@ -48,12 +51,35 @@ pub(in crate::api) async fn require_current(state: &ApiState) -> Result<(), Refu
     if matches!(timeout(CATCH_UP_WITHIN, catch_up(state)).await, Ok(true)) {
         return Ok(());
     }
-    let what_to_do = "nothing was changed; try again, or try another node";
-    Err(Refused::new(
+    Err(outdated())
+}
+
+/// Like [`require_current`], but waits for an election, as a proposal does. A leader with a quorum asks nobody.
+pub(in crate::api) async fn await_current(state: &ApiState) -> Result<(), Refused> {
+    let leads = || is_in_touch(state) && matches!(Leadership::now(&state.deps.raft), Leadership::Here { .. });
+    let current = async {
+        while !leads() && !catch_up(state).await {
+            if has_other_history(state) {
+                return Err(outdated());
+            }
+            tokio::time::sleep(ASK_AGAIN_AFTER).await;
+        }
+        Ok(())
+    };
+    timeout(state.deps.proposer.timeout(), current).await.unwrap_or_else(|_| Err(outdated()))
+}
+
+fn outdated() -> Refused {
+    Refused::new(
         RefusalCode::Unavailable,
         "this node is disconnected from the cluster or lagging",
-        what_to_do,
-    ))
+        "nothing was changed; try again, or try another node",
+    )
+}
+
+/// Such a node's log indexes say nothing about the cluster's entries.
+fn has_other_history(state: &ApiState) -> bool {
+    matches!(*state.deps.disk_guard.state().borrow(), DiskState::LeftOut { .. })
 }
 
 /// An idle stream implies that nothing is changing. A node that is out of contact cannot know that, so it serves no
@@ -109,6 +135,9 @@ async fn catch_up(state: &ApiState) -> bool {
     // A simulation applies each entry at once, and Raft's indexes do not refer to its log.
     if state.deps.proposer.is_simulated() {
         return true;
+    }
+    if has_other_history(state) {
+        return false;
     }
     let Some(end) = end_of_majority(state).await else { return false };
     let mut applied = state.deps.projector.applied();

@@ -2,6 +2,7 @@
 
 use super::history::with_history;
 use crate::api::ApiState;
+use crate::api::auth::access::authorize_write;
 use crate::api::http::extract::{QueryParams, Write};
 use crate::api::http::limits::LargeBodyPermit;
 use crate::api::http::refusal::{ApiResult, Refused};
@@ -41,6 +42,7 @@ pub(in crate::api) async fn sign(
     state: ApiState,
     Write { body: SignCheckpoint {}, .. }: Write<SignCheckpoint>,
 ) -> ApiResult<CheckpointAnswer> {
+    authorize_write(&state).await?;
     let signed = state.deps.checkpoint_signer.checkpoint().await.map_err(refused)?;
     // So that the next request for a proof finds this checkpoint.
     state.caught_up(signed.index).await;

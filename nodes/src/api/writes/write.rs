@@ -4,7 +4,7 @@ use super::levels::{all_know, require_known};
 use super::write_guard;
 use crate::api::ApiState;
 use crate::api::admin::takeover;
-use crate::api::auth::access::{Caller, limit_reach, limit_shop};
+use crate::api::auth::access::{Caller, authorize_write, limit_reach, limit_shop};
 use crate::api::http::extract::UnchangedSince;
 use crate::api::http::refusal::{ApiResult, Refused};
 use axum::Json;
@@ -90,6 +90,7 @@ pub(in crate::api) async fn propose(
 /// node to apply the entry.
 pub(in crate::api) async fn append(state: &ApiState, events: &[Event]) -> Result<Outcomes, Refused> {
     takeover::require_writable(state, events)?;
+    authorize_write(state).await?;
     require_known(state, events)?;
     if let Some(caller) = state.caller() {
         limit_shop(state, caller, events)?;
@@ -105,9 +106,6 @@ pub(in crate::api) async fn append(state: &ApiState, events: &[Event]) -> Result
     let list = list.map(|list| Event::from(WriteListed { list: list.to_owned() }));
     let mut batch = [key, head.as_slice(), write, list.as_slice(), attribution.as_slice()].concat();
     state.read(|projector| batch.iter_mut().for_each(|event| projector.conceal_erased(event)));
-    if let Some((place, caller)) = state.place.as_ref().zip(state.caller()) {
-        place.wait_for_the_log(&state.places, caller);
-    }
     let mut outcomes = state.deps.proposer.propose_alongside(&batch).await?;
     if let Some(guarded) = guarded.filter(|_| outcomes.events.len() > key.len()) {
         let outcome = outcomes.events.remove(key.len());

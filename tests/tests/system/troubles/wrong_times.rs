@@ -1,9 +1,11 @@
 //! Tests a disk that reverted to an earlier state, and clocks that jumped ahead.
 
 use super::observer::Observer;
+use crate::support::{muster, muster_json};
 use events::ids::NodeId;
 use nodes_api::Status;
-use nodes_api::health_issues::{CLOCK_OFF, CLOCKS_JUMPED, LOG_TIME_AHEAD, OLDER_DISK};
+use nodes_api::health_issues::{CLOCK_OFF, CLOCKS_JUMPED, HISTORY_DIFFERS, LOG_TIME_AHEAD, OLDER_DISK};
+use nodes_client::context::Context;
 use nodes_common::clock::{Clock, SystemClock};
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt as _;
@@ -63,6 +65,50 @@ async fn a_stale_disk_is_reported_everywhere_while_its_node_waits_and_no_heartbe
     stage.cluster.launch().await.unwrap();
     let names: BTreeSet<_> = stage.crowd.stop().await.unwrap().iter().map(|it| it.name).collect();
     assert_eq!(evidence::gather(&stage.cluster).await.unwrap().found_in_every_log(&names), names.len());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_with_another_history_forwards_no_write_of_a_revoked_token() {
+    let mut staged = tests::staged(3).await;
+    let (dir, cluster) = (staged.dir.path(), &mut staged.stage.cluster);
+    let run = |line: &str| {
+        let line = format!("{line} --reason test --context context.json");
+        muster_json(dir, &Vec::from_iter(line.split(' ')))
+    };
+    let token = run("token create --name leaked --role admin --until 9d --out leaked")["id"].take();
+    Context::edit(&dir.join("leaked/context.json"), |context| context.apis.truncate(1)).unwrap();
+    let write =
+        || muster(dir, &["source", "ban", "home.x", "--reason", "test", "--context", "leaked/context.json"]);
+
+    // Nodes 2 and 3 return to a time before entries that node 1 has.
+    cluster.settle().await.unwrap();
+    cluster.kill_all().unwrap();
+    let disks = [2, 3].map(|node| (cluster.data_directory(node).unwrap(), dir.join(format!("copy-{node}"))));
+    for (data, copy) in &disks {
+        assert!(Command::new("cp").arg("-a").args([data, copy]).status().unwrap().success());
+    }
+    cluster.launch().await.unwrap();
+    assert_eq!(write().code, 0);
+    cluster.kill_all().unwrap();
+    for (data, copy) in &disks {
+        std::fs::remove_dir_all(data).unwrap();
+        std::fs::rename(copy, data).unwrap();
+    }
+    // Two elections take them past the term of node 1.
+    for _ in 0..2 {
+        cluster.kill_all().unwrap();
+        [2, 3].into_iter().for_each(|node| cluster.start(node).unwrap());
+        status_until(cluster, "a leader", |status| status.leader == Some(status.node)).await;
+    }
+    run(&format!("token revoke {}", token.as_str().unwrap()));
+    cluster.start(1).unwrap();
+    let differs =
+        |status: &Status| status.troubles.iter().flatten().any(|it| it.code == HISTORY_DIFFERS.code);
+    status_until(cluster, "another history", differs).await;
+
+    assert_eq!(write().code, 3);
+    let bans = muster_json(dir, &["source", "bans", "--context", "context.json"]);
+    assert!(!bans.to_string().contains("home.x"), "{bans}");
 }
 
 /// The wall clock of the nodes that start from now on, through libfaketime. It reads the offset from a file each second.
