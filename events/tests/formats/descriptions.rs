@@ -8,6 +8,8 @@ fn a_description_has_the_author_reason_and_device_of_its_event() {
     for event in samples() {
         let name = event.name();
         let fields = serde_json::to_value(&event).unwrap()["data"].take();
+        // A staged plan wraps an ordinary one.
+        let fields = fields.get("planned").unwrap_or(&fields);
         let description = event.description();
         let operator = &fields["cause"]["Operator"];
         assert_eq!(description.author, fields["by"].as_str().or(operator["name"].as_str()), "{name}");
