@@ -141,3 +141,5 @@ pub const FAIR_SHARES: u16 = 15;
 pub const OBSERVED_UPDATES: u16 = 15;
 /// A command to re-key is obeyed only if the cluster has granted the re-key.
 pub const GRANTED_REKEYS: u16 = 15;
+/// A unit number does not identify a device, because a station that was restored from a backup uses numbers again.
+pub const REUSED_UNIT_NUMBERS: u16 = 15;

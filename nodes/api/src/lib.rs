@@ -379,7 +379,7 @@ pub struct ImportReport {
     /// Units that are already in the log with the same properties.
     pub duplicate: u32,
     pub refused: Vec<RefusedUnit>,
-    /// Set if the manifest is encrypted to a stolen import key.
+    /// Set if the manifest is encrypted to a stolen import key, or if the station has used unit numbers again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }

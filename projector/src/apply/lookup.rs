@@ -36,6 +36,7 @@ impl WorkingState {
         self.index.records.find(record, |slot| self.record_at(slot))
     }
 
+    /// The first device that was imported with this unit number.
     pub(crate) fn slot_of_unit(&self, station: StationId, unit: u32) -> Option<Slot> {
         self.index.units.find(&(station, unit), |slot| self.unit_at(slot))
     }

@@ -83,7 +83,7 @@ pub(crate) fn check_indexed(state: &WorkingState, do_all: DoAll<'_>) -> Result<(
     check_rollouts(state)?;
     let unique = state.index.devices.len() == records
         && state.index.records.len() == records
-        && state.index.units.len() == records
+        && (state.index.units.len() == records || state.has_level(crate::features::REUSED_UNIT_NUMBERS))
         && state.index.codes.len() == state.codes.len()
         && state.index.code_batches.len() == state.code_batches.len()
         && state.index.sources.len() == state.sources.len()
@@ -235,7 +235,7 @@ fn all_are_found(state: &WorkingState) -> bool {
         let factory = &record.factory;
         state.slot_of(&factory.device) == Some(slot)
             && state.slot_of_record(&factory.record) == Some(slot)
-            && state.slot_of_unit(factory.station, factory.unit) == Some(slot)
+            && state.slot_of_unit(factory.station, factory.unit).is_some_and(|first| first <= slot)
     };
     state.records.numbered().all(is_found)
         && state.codes.numbered().all(|(at, code)| state.code_at(&code.digest) == Some(at))

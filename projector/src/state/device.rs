@@ -112,7 +112,7 @@ impl FactoryData {
         !self.public_key.is_empty()
     }
 
-    /// What prevents the reuse of the device's ID, OTP record and unit number.
+    /// What prevents the reuse of the device's ID and OTP record.
     pub(crate) fn without_keys(&self) -> Self {
         let pre_shared_key = Wrapped { key: 0, salt: [0; 16], sealed: Vec::new() }.into();
         FactoryData {
@@ -124,12 +124,12 @@ impl FactoryData {
         }
     }
 
-    /// Whether a manifest entry matches this data. The wrapped key is not compared, because each import wraps it again.
+    /// Whether a manifest entry matches this data, apart from its unit number. The wrapped key is not compared, because
+    /// each import wraps it again.
     pub(crate) fn matches(&self, event: &DeviceProvisioned) -> bool {
         self.device == event.device
             && self.lot == event.lot
             && self.station == event.station
-            && self.unit == event.unit
             && *self.public_key == *event.public_key
             && self.nats_key == event.nats_key
             && *self.components == *event.components

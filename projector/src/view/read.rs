@@ -139,6 +139,12 @@ impl Projector {
         self.state.stations.get(station)
     }
 
+    /// The first device that was imported with this unit number.
+    #[must_use]
+    pub fn slot_of_unit(&self, station: StationId, unit: u32) -> Option<Slot> {
+        self.state.slot_of_unit(station, unit)
+    }
+
     pub fn stations(&self) -> impl Iterator<Item = StationView> + '_ {
         self.state.stations.iter().map(|(&id, station)| StationView {
             station: id,

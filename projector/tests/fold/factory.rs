@@ -52,6 +52,26 @@ fn rule_22_a_device_id_that_is_not_the_digest_of_its_key_is_declined() {
 fn rule_22_nothing_is_imported_twice_under_another_name() {
     let mut world = World::new();
     world.import(1);
+    let other_record = DeviceProvisioned { record: record_digest(7), ..device(1) };
+    declined(&mut world, other_record, Decline::DeviceConflict);
+    let same_record = DeviceProvisioned { record: record_digest(1), ..device(2) };
+    declined(&mut world, same_record, Decline::RecordConflict);
+}
+
+#[test]
+fn rule_22_a_reused_unit_number_is_imported_and_a_renumbered_device_is_a_duplicate() {
+    let mut world = World::new();
+    world.import(1);
+    assert_eq!(world.tell(DeviceProvisioned { unit: 7, ..device(1) }), Outcome::Duplicate);
+    assert_eq!(world.tell(DeviceProvisioned { unit: 1, ..device(2) }), Outcome::Imported { slot: 1 });
+    assert_eq!(world.fold.slot_of_unit(STATION, 1), Some(0));
+    assert_eq!(world.fold.stations().next().unwrap().used, 2);
+}
+
+#[test]
+fn at_level_14_a_unit_number_identifies_one_device() {
+    let mut world = World::of_level(14);
+    world.import(1);
     let other_unit = DeviceProvisioned { unit: 7, ..device(1) };
     declined(&mut world, other_unit, Decline::DeviceConflict);
     let same_record = DeviceProvisioned { record: record_digest(1), ..device(2) };

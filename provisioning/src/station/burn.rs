@@ -46,6 +46,8 @@ pub struct BurnedUnit {
     pub at: Timestamp,
     /// The unit was written before a power cut or failure, and the station has only now confirmed that.
     pub resumed: bool,
+    /// The terminal already had this station's record, which the journal lacked. Nothing was written to it.
+    pub recovered: bool,
 }
 
 /// Why a unit was not provisioned.
@@ -54,10 +56,12 @@ pub enum BurnError {
     #[error("{place} is permanent: burning it can never be undone. Pass --burn-permanently to proceed")]
     NeedsConsent { place: String },
     #[error(
-        "this station's certificate expired at {until}, and it is now {now}: ask the factory to certify a new station"
+        "this station's certificate expired at {until}, and its clock shows {now}: correct the clock if it is wrong, or ask the factory to certify the station again"
     )]
     TermOver { until: Timestamp, now: Timestamp },
-    #[error("this station has used its quota of {quota} units: ask the factory to certify a new station")]
+    #[error(
+        "this station has used its quota of {quota} units: ask the factory to certify it again with a larger quota"
+    )]
     QuotaUsed { quota: u32 },
     #[error("this terminal is unit {unit}, which is {state}: it cannot be provisioned again")]
     AlreadyUnit { unit: UnitNumber, state: UnitState },
@@ -98,8 +102,8 @@ impl Station {
     /// Provisions a blank terminal as the next unit. Returns once the unit has been read back, verified and journaled.
     ///
     /// If a power cut left a unit unfinished, this reconciles that unit first, and returns it if it was provisioned.
-    /// `now` is the station's clock, which dates the unit and is compared with the certificate's expiry. It is clamped
-    /// to the time of the journal's last line; an offline station cannot detect other clock errors.
+    /// If the terminal has a record of this station that the journal lacks, this recovers its unit.
+    /// `now` is the station's clock, which dates the unit and is compared with the certificate's expiry.
     pub fn burn_unit(
         &mut self,
         terminal: &mut Terminal<'_>,
@@ -120,10 +124,15 @@ impl Station {
         now: Timestamp,
     ) -> Result<BurnedUnit, BurnError> {
         self.check_consent(terminal, consent)?;
+        let now = self.unit_date(now);
         if let Some(burned) = self.settle_unfinished(terminal, now)? {
             return Ok(burned);
         }
         self.check_allowed(terminal, now)?;
+        if !terminal.memory.is_blank().map_err(TerminalError::from)? {
+            return self.recover(terminal, key, rng, now)?.ok_or_else(|| self.not_blank(terminal));
+        }
+        self.check_new_hardware(terminal)?;
         let mut why = None;
         for _ in 0..ATTEMPTS_MAX {
             let (unit, failed) = self.attempt(terminal, key, rng, now)?;
@@ -136,6 +145,13 @@ impl Station {
         Err(BurnError::StaysBlank { place: terminal.memory.otp().place(), attempts: ATTEMPTS_MAX, why })
     }
 
+    /// A unit is not dated before the previous one, unless that date is past the certificate. The journal's other times
+    /// are ignored: one command with a wrong clock must not stop the line, or date all later units in the future.
+    fn unit_date(&self, now: Timestamp) -> Timestamp {
+        let previous = self.ledger().units().values().rfind(|unit| unit.state == UnitState::Burned);
+        previous.filter(|unit| unit.at <= self.until()).map_or(now, |unit| unit.at.max(now))
+    }
+
     fn check_consent(&self, terminal: &mut Terminal<'_>, consent: BurnConsent) -> Result<(), BurnError> {
         let otp = terminal.memory.otp();
         match consent {
@@ -146,10 +162,8 @@ impl Station {
         }
     }
 
-    /// Checks the end date and the quota, that the slot is blank and large enough, and that this hardware has not been
-    /// provisioned yet.
+    /// Checks the end date and the quota, and that the slot is large enough.
     fn check_allowed(&self, terminal: &mut Terminal<'_>, now: Timestamp) -> Result<(), BurnError> {
-        let now = self.ledger().not_before_last(now);
         if now > self.until() {
             return Err(BurnError::TermOver { until: self.until(), now });
         }
@@ -160,9 +174,11 @@ impl Station {
         if let Some(in_use) = terminal.memory.rest_in_use().map_err(TerminalError::from)? {
             return Err(TerminalError::from(in_use).into());
         }
-        if !terminal.memory.is_blank().map_err(TerminalError::from)? {
-            return Err(self.not_blank(terminal));
-        }
+        Ok(())
+    }
+
+    /// Checks that this hardware has not been provisioned yet.
+    pub(super) fn check_new_hardware(&self, terminal: &Terminal<'_>) -> Result<(), BurnError> {
         match self.ledger().burned_on(&self.hardware_tag(terminal.fingerprint)) {
             Some(unit) => Err(BurnError::SameHardware { unit }),
             None => Ok(()),
@@ -227,19 +243,27 @@ impl Station {
             fuse_secret: fuses.as_ref(),
         };
         let record = OtpRecord::seal(&params, &seed, terminal.fingerprint, &self.key)?;
-        let body = EntryBody::new(&seed, terminal.fingerprint, &record, self.ledger().not_before_last(now));
-        let body = EntryBody { hardware_key, ..body };
-        let entry = seal_entry(rng, self.cluster.cluster, &self.cluster.import_key, &body)?;
+        let body = EntryBody { hardware_key, ..EntryBody::new(&seed, terminal.fingerprint, &record, now) };
         let contents = PlannedContents::new(&record, fuses);
-        let planned = PlannedUnit {
-            unit,
+        Ok((self.planned_unit(&body, &contents, terminal, rng)?, contents))
+    }
+
+    /// What the journal stores of a unit, with its encrypted manifest entry.
+    pub(super) fn planned_unit(
+        &self,
+        body: &EntryBody,
+        contents: &PlannedContents,
+        terminal: &Terminal<'_>,
+        rng: &mut impl CryptoRng,
+    ) -> Result<PlannedUnit, ManifestError> {
+        Ok(PlannedUnit {
+            unit: body.unit,
             device: body.device(),
-            record: record.digest(),
+            record: body.record,
             fuses: contents.fuse_tag(),
             hardware: self.hardware_tag(terminal.fingerprint),
-            entry: Bytes(entry),
-        };
-        Ok((planned, contents))
+            entry: Bytes(seal_entry(rng, self.cluster.cluster, &self.cluster.import_key, body)?),
+        })
     }
 }
 

@@ -88,14 +88,13 @@ impl Journal {
         Ok(&self.ledger)
     }
 
-    /// Writes one step and returns when it is on disk. It refuses a step that the ledger does not allow. The time in
-    /// the journal never goes back, even if the station's clock does.
+    /// Writes one step and returns when it is on disk. It refuses a step that the ledger does not allow.
     pub fn record(&mut self, now: Timestamp, step: Step) -> Result<(), JournalError> {
         self.record_all(now, &[step])
     }
 
     /// Writes several steps with one fsync. After a power cut only the first ones may be there.
-    pub fn record_all(&mut self, now: Timestamp, steps: &[Step]) -> Result<(), JournalError> {
+    pub fn record_all(&mut self, at: Timestamp, steps: &[Step]) -> Result<(), JournalError> {
         let path = self.medium.path();
         if self.poisoned {
             return Err(JournalError::Poisoned { path });
@@ -103,7 +102,6 @@ impl Journal {
         if let Some(first) = steps.first() {
             self.ledger.check(first)?;
         }
-        let at = self.ledger.not_before_last(now);
         let numbered = (self.lines + 1..).zip(steps);
         let text: String =
             numbered.map(|(number, step)| Line { number, at, step: step.clone() }.encode()).collect();

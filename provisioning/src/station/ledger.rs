@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Invariants:
-//! - Units are numbered from 1, and a number is never used again.
+//! - Units are numbered from 1, and a journal never uses a number again.
 //! - At most one unit is unfinished (planned, burning or read back); no other is planned before it is burned or voided.
 //! - A unit is in at most one manifest, and only a burned one.
 
@@ -160,10 +160,10 @@ impl Ledger {
         self.manifests.last_key_value().map_or(1, |(last, _)| last.saturating_add(1))
     }
 
-    /// The station's clock may go back, but the journal's time must not.
+    /// The latest time of any step. It is in the future if the station's clock was ahead.
     #[must_use]
-    pub fn not_before_last(&self, now: Timestamp) -> Timestamp {
-        now.max(self.last)
+    pub fn latest(&self) -> Timestamp {
+        self.last
     }
 
     /// Whether `step` may come next.
@@ -332,13 +332,6 @@ mod tests {
         burn(&mut ledger, 2);
         let doubled = ledger.apply(AT, &Step::Exported { manifest: 2, units: vec![2, 2] });
         assert_eq!(doubled, Err(LedgerError::NotExportable(2)));
-    }
-
-    #[test]
-    fn ledger_time_is_monotonic_despite_a_clock_rollback() {
-        let ledger = opened();
-        assert_eq!(ledger.not_before_last(Timestamp::ZERO), AT);
-        assert_eq!(ledger.not_before_last(AT.plus_millis(1)), AT.plus_millis(1));
     }
 
     fn any_step() -> impl Strategy<Value = Step> {

@@ -4,6 +4,7 @@
 //!   setup.rs     station.key, station.pub ──▶ factory certifies ──▶ lot.firmware.json, cluster.public.json
 //!   open.rs      opens the station's directory, and cross-checks its files
 //!   burn.rs      plan ──▶ write ──▶ settle.rs: the OTP's contents decide the unit's state
+//!   recover.rs   rebuilds a unit from its terminal, after the journal was restored from a backup
 //!   verify.rs    runs a provisioned terminal's boot check
 //!   export.rs    exports units, encrypted for the cluster, in signed and numbered manifests
 //!
@@ -24,6 +25,7 @@ mod journal;
 mod ledger;
 mod medium;
 mod open;
+mod recover;
 mod settle;
 pub mod setup;
 mod spellings;

@@ -90,8 +90,7 @@ impl Station {
                     return Err(BurnError::Scrap { unit: number, reason: VoidReason::Unsound });
                 }
                 let (device, record) = (planned.device, planned.record);
-                let at = self.ledger().not_before_last(now);
-                Ok(Some(BurnedUnit { unit: number, device, record, at, resumed }))
+                Ok(Some(BurnedUnit { unit: number, device, record, at: now, resumed, recovered: false }))
             }
         }
     }

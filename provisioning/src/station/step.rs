@@ -6,7 +6,7 @@ use events::ids::{DeviceId, LotId, RecordDigest, StationId};
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// Number of a unit within its station, from 1. It is never used again.
+/// Number of a unit within its station, from 1. Only a station that was restored from a backup uses one again.
 pub type UnitNumber = u32;
 /// Number of a manifest within its station, from 1.
 pub type ManifestNumber = u32;
@@ -15,7 +15,7 @@ pub type ManifestNumber = u32;
 #[serde(deny_unknown_fields)]
 pub struct Line {
     pub number: u64,
-    /// The station's clock, which never goes back here.
+    /// The station's clock, which may have been wrong, so a later line can have an earlier time.
     pub at: Timestamp,
     pub step: Step,
 }

@@ -31,7 +31,7 @@ impl Summary {
         text.extend(lines.to_le_bytes());
         text.extend(station.as_bytes());
         text.extend(lot.as_bytes());
-        text.extend(ledger.not_before_last(Timestamp::ZERO).as_millis().to_le_bytes());
+        text.extend(ledger.latest().as_millis().to_le_bytes());
         text.extend((ledger.manifests().len() as u32).to_le_bytes());
         text.extend(ledger.manifests().values().flat_map(|manifest| manifest.at.as_millis().to_le_bytes()));
         for unit in ledger.units().values() {
@@ -164,7 +164,7 @@ mod tests {
             known.with_record(&planned(2).record).unwrap().1.state,
             UnitState::Voided(VoidReason::Unsound)
         );
-        assert_eq!(known.not_before_last(Timestamp::ZERO), AT);
+        assert_eq!(known.latest(), AT);
     }
 
     #[test]

@@ -33,7 +33,7 @@ pub enum VerifyError {
     #[error("{place}: {why}")]
     Record { place: String, why: OtpError },
     #[error(
-        "record {0} has this station's signature but is not in its journal: the journal is incomplete, or the key was used elsewhere. Stop, and report this to the factory"
+        "record {0} has this station's signature but is not in its journal: if the station was restored from a backup, run `muster station burn` on this terminal to recover its unit. Otherwise, the key was used elsewhere: stop, and report this to the factory"
     )]
     NotInJournal(RecordDigest),
 }
@@ -60,16 +60,17 @@ impl Station {
             .firmware
             .open_record(&record, contents.fuses.as_ref(), terminal.fingerprint)
             .map_err(refused)?;
-        let known = self.ledger().with_record(&record.digest()).map(|(_, unit)| unit.state);
+        let known = self.ledger().with_record(&record.digest()).map(|(number, unit)| (number, unit.state));
         if record.station() == self.id() && known.is_none() {
             return Err(VerifyError::NotInJournal(record.digest()));
         }
         Ok(VerifiedUnit {
-            unit: record.unit(),
+            // A recovered unit has a new number in the journal and the cluster.
+            unit: known.map_or(record.unit(), |(number, _)| number),
             device: opened.seed.device_key().public().device_id(),
             record: record.digest(),
             station: record.station(),
-            journal: known,
+            journal: known.map(|(_, state)| state),
             passes: opened.comparison.passes,
             mismatched: opened.comparison.mismatched,
         })

@@ -48,7 +48,10 @@ impl<'a> Line<'a> {
         let memory =
             if is_seed(terminal) { Memory::Seed { fuses, record: &record } } else { Memory::Full(fuses) };
         let mut connected = Terminal { fingerprint: &fingerprint, memory };
-        station.burn_unit(&mut connected, BurnConsent::DevelopmentOnly, &mut rng(), NOW)
+        let burned = station.burn_unit(&mut connected, BurnConsent::DevelopmentOnly, &mut rng(), NOW)?;
+        // Recovery from the terminal would hide the loss from the later checks.
+        assert!(!burned.recovered, "the journal lost a provisioned unit");
+        Ok(burned)
     }
 
     /// Provisions one terminal until the power fails or the work is done, and then restores power.
@@ -213,7 +216,7 @@ fn a_power_cut_during_an_export_loses_no_unit_and_exports_none_twice() {
 }
 
 #[test]
-#[should_panic(expected = "the manifest names exactly the terminals that work")]
+#[should_panic(expected = "the journal lost a provisioned unit")]
 fn the_checks_catch_an_injected_fsync_that_loses_data() {
     let bench = Bench::new(1000);
     let mut line = Line::new(&bench, 1);

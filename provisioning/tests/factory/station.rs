@@ -128,6 +128,44 @@ fn a_clock_that_was_set_back_does_not_date_a_unit_before_an_older_one() {
 }
 
 #[test]
+fn an_export_with_a_wrong_clock_changes_neither_the_term_nor_the_dates_of_later_units() {
+    for wrong in [UNTIL, UNTIL.plus_millis(1)] {
+        let floor = Floor::new(10);
+        let mut station = floor.open().unwrap();
+        floor.burn(&mut station, 0).unwrap();
+        station.export(&mut rng(), wrong).unwrap();
+        assert_eq!(floor.burn(&mut station, 1).unwrap().at, NOW);
+        let manifest = station.export(&mut rng(), NOW).unwrap().manifest;
+        assert_eq!(floor.open_manifest(&manifest).entries[0].burned_at, NOW);
+    }
+}
+
+#[test]
+fn a_unit_of_the_seed_profile_is_recovered_with_the_same_identity_but_not_by_another_station() {
+    let mut floor = Floor::new(10);
+    let record = floor.dir.path().join("record");
+    let mut fuses = FileOtp::new(floor.dir.path().join("fuses"), 32);
+    let fingerprint = fingerprint(0);
+    let mut terminal =
+        Terminal { fingerprint: &fingerprint, memory: Memory::Seed { fuses: &mut fuses, record: &record } };
+    let mut provision = |mut station: Station| {
+        station.burn_unit(&mut terminal, DEVELOPMENT, &mut rng(), NOW)?;
+        Ok::<_, BurnError>(station.export(&mut rng(), NOW).unwrap().manifest)
+    };
+    let original = provision(floor.open().unwrap()).unwrap();
+    fs::remove_file(floor.folder().join(setup::JOURNAL_FILE)).unwrap();
+    let recovered = provision(floor.open().unwrap()).unwrap();
+    assert_eq!(floor.open_manifest(&recovered).entries, floor.open_manifest(&original).entries);
+
+    let other = floor.dir.path().join("other");
+    let public = setup::create(&other, &mut rng()).unwrap();
+    floor.lot.certify(&floor.factory, public, 10, UNTIL, NOW).unwrap();
+    setup::equip(&other, floor.lot.firmware(), &floor.keyring.public()).unwrap();
+    let refused = terminal_error(provision(Station::open(&other, NOW).unwrap()).unwrap_err());
+    assert!(matches!(refused, TerminalError::Memory(OtpMemoryError::NotBlank { .. })), "{refused}");
+}
+
+#[test]
 fn a_station_with_another_key_does_not_open() {
     let floor = Floor::new(10);
     floor.open().unwrap();

@@ -10,7 +10,7 @@ use crate::api::writes::write::append;
 use axum::Json;
 use events::identity::key::PublicKey;
 use events::identity::manifest::{EntryBody, Manifest, ManifestError, OpenEntries, OpenedManifest};
-use events::ids::LogIndex;
+use events::ids::{DeviceId, LogIndex};
 use events::keyring::Purpose;
 use events::keyring::rotation::KeyList;
 use events::vocabulary::{DeviceProvisioned, Event, HardwareKeyProvisioned};
@@ -57,6 +57,8 @@ pub(in crate::api) async fn manifest(
         index = outcomes.index;
     }
     state.caught_up(index).await;
+    let warnings = Vec::from_iter(report.warning.take().into_iter().chain(reused_numbers(&state, &opened)));
+    report.warning = (!warnings.is_empty()).then(|| warnings.join(". Also, "));
     tracing::info!(
         lot = %report.lot,
         station = %report.station,
@@ -66,6 +68,26 @@ pub(in crate::api) async fn manifest(
         "imported a manifest"
     );
     Ok(Json(report))
+}
+
+/// Warns of units whose numbers another device had first. Only the factory knows whether it has restored the station.
+fn reused_numbers(state: &ApiState, opened: &OpenedManifest) -> Option<String> {
+    let devices = Vec::from_iter(opened.entries.iter().map(|entry| (entry.unit, entry.device())));
+    let (station, units) = (opened.station.station(), devices.len());
+    let reused = state.read(|projector| {
+        let is_reused = |(unit, device): &&(u32, DeviceId)| {
+            projector
+                .slot_of_unit(station, *unit)
+                .is_some_and(|first| Some(first) != projector.slot_of(device))
+        };
+        devices.iter().filter(is_reused).count()
+    });
+    (reused > 0).then(|| {
+        format!(
+            "{station} has used unit numbers again ({reused} of {units} in this manifest). That is expected if it was \
+             restored from a backup; otherwise, its key is in use elsewhere (docs/terminals/factory.md)"
+        )
+    })
 }
 
 /// Decrypts all units or none, and warns of a stolen import key. Blocking: each unit costs a P-384 operation.

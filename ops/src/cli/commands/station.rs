@@ -24,7 +24,9 @@ use nodes_client::exit::{CHECK_FAILED, answered, usage};
 use nodes_common::entropy::{EntropyRng, OsEntropy};
 use provisioning::ceremony::{FACTORY_KEY_FILE, load_cluster_public, load_factory_key, load_factory_public};
 use provisioning::lot::{FIRMWARE_FILE, Lot, load_certificate, load_firmware};
-use provisioning::station::{BurnConsent, BurnError, OpenError, Station, VerifiedUnit, setup};
+use provisioning::station::{
+    BurnConsent, BurnError, BurnedUnit, OpenError, Station, UnitState, VerifiedUnit, setup,
+};
 use records::RecordsArguments;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -61,6 +63,7 @@ pub(crate) enum StationCommand {
     /// Provision one terminal by writing its one-time programmable (OTP) memory
     ///
     /// The command reads the memory back to verify it, and records each step in the station's journal.
+    /// After the station was restored from a backup, it also recovers a terminal that was provisioned since the backup.
     Burn(BurnArguments),
     /// Read back a provisioned terminal and decrypt its identity record, as its boot check will
     Verify(TerminalArguments),
@@ -264,19 +267,21 @@ fn burn(global: &Global, arguments: &BurnArguments) -> Result<()> {
             _ => error.into(),
         })
     })?;
-    let (unit, device, record, at, resumed) = (unit.unit, unit.device, unit.record, unit.at, unit.resumed);
+    let BurnedUnit { unit, device, record, at, resumed, recovered } = unit;
     let before = if resumed { " (before the interruption)" } else { "" };
     // An interrupted unit keeps the manifest entry of its first attempt.
     let hardware_key = hardware_key.filter(|_| !resumed);
     let bound = if hardware_key.is_some() { "; it is bound to its hardware key" } else { "" };
-    let text = format!(
-        "unit {unit} is {device}, provisioned at {at}{before}, verified and recorded in the journal{bound}"
-    );
-    global.answer(fields! { unit, device, record, at, resumed, hardware_key }, &text)
+    let how = match recovered {
+        true => "recovered from the record that this station wrote earlier".to_owned(),
+        false => format!("provisioned at {at}{before}"),
+    };
+    let text = format!("unit {unit} is {device}, {how}, verified and recorded in the journal{bound}");
+    global.answer(fields! { unit, device, record, at, resumed, recovered, hardware_key }, &text)
 }
 
 fn verify(global: &Global, arguments: &TerminalArguments) -> Result<()> {
-    let VerifiedUnit { unit, device, record, station, passes, mismatched, .. } = arguments.verify()?;
+    let VerifiedUnit { unit, device, record, station, passes, mismatched, journal } = arguments.verify()?;
     let result = if passes {
         "its boot check will pass"
     } else {
@@ -291,18 +296,23 @@ fn verify(global: &Global, arguments: &TerminalArguments) -> Result<()> {
     let why = list(&given, "differ") + &list(&missing, "not given (--component)");
     let text = format!("unit {unit} of {station} is {device}: {result}{why}");
     global.answer(fields! { unit, device, record, station, passes, mismatched }, &text)?;
-    if passes {
-        Ok(())
-    } else {
-        Err(answered(CHECK_FAILED, "the terminal will fail its boot check and be restricted"))
-    }
+    let problem = match journal {
+        _ if !passes => "the terminal will fail its boot check and be restricted",
+        None | Some(UnitState::Burned) => return Ok(()),
+        Some(UnitState::Voided(_)) => "the unit is void, so no manifest will list it: scrap this terminal",
+        Some(UnitState::Planned | UnitState::Burning | UnitState::ReadBack) => {
+            "the unit is unfinished, so no manifest lists it yet: run `muster station burn` on this terminal again"
+        }
+    };
+    Err(answered(CHECK_FAILED, problem))
 }
 
 fn export(global: &Global, dir: &Path, out: &Path, again: Option<u32>) -> Result<()> {
-    let (mut station, at) = (open(dir)?, now());
-    let exported = station.export_into(out, again, &mut EntropyRng(&OsEntropy), at)?;
+    let mut station = open(dir)?;
+    let next_manifest = station.ledger().next_manifest();
+    let exported = station.export_into(out, again, &mut EntropyRng(&OsEntropy), now())?;
     let (manifest, units, left) = (exported.number, exported.units.len(), exported.left);
-    let (file, was_exported) = (out.display(), exported.at < at);
+    let (file, was_exported) = (out.display(), manifest < next_manifest);
     let more = if left > 0 { format!("; {left} did not fit; run the export again") } else { String::new() };
     let is_last = again.is_none() && was_exported;
     let same = if is_last {

@@ -106,7 +106,8 @@ impl Step<'_> {
     pub(crate) fn device_provisioned(&mut self, event: DeviceProvisioned) -> Outcome {
         let known = self.state.slot_of(&event.device);
         if let Some(record) = known.and_then(|slot| self.state.records.get(slot)) {
-            return match record.factory.matches(&event)
+            let number_conflicts = record.factory.unit != event.unit && self.has_unique_unit_numbers();
+            return match record.factory.matches(&event) && !number_conflicts
                 || !record.factory.has_keys() && record.factory.record == event.record
             {
                 true => Outcome::Duplicate,
@@ -148,10 +149,14 @@ impl Step<'_> {
         if self.state.slot_of_record(&event.record).is_some() {
             return Err(Decline::RecordConflict);
         }
-        if self.state.slot_of_unit(event.station, event.unit).is_some() {
+        if self.has_unique_unit_numbers() && self.state.slot_of_unit(event.station, event.unit).is_some() {
             return Err(Decline::UnitConflict);
         }
         Ok(())
+    }
+
+    fn has_unique_unit_numbers(&self) -> bool {
+        !self.state.has_level(crate::features::REUSED_UNIT_NUMBERS)
     }
 
     fn import(&mut self, event: DeviceProvisioned) -> Slot {
