@@ -169,6 +169,8 @@ impl Metrics {
         page.gauge("active_devices", "Devices with a session, as of the last report", active);
         let failures = self.cache_failures.load(Ordering::Relaxed);
         page.counter("cache_write_failures", "Failed writes to `state_dir`", failures);
+        let help = "Log lines that were dropped, because standard error was blocked or could not be written";
+        page.counter("log_lines_dropped", help, fileio::log_output::dropped_lines());
         let mut text = String::new();
         // Writing to a string cannot fail.
         let _ = prometheus_client::encoding::text::encode(&mut text, &page.0);

@@ -1,6 +1,7 @@
 //! Logging to stderr. An offline terminal repeats the same line every few seconds, and its log may be stored on flash.
 //! Each line is therefore written at most three times an hour, unless `MUSTER_LOG` is set.
 
+use fileio::log_output::{self, QueueOptions, STDERR};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io::IsTerminal;
@@ -34,7 +35,17 @@ pub fn start() {
     // Ignore logging errors, because reporting a failed write to stderr on stderr would panic.
     let log =
         tracing_subscriber::fmt().with_env_filter(filter).with_ansi(is_coloured).log_internal_errors(false);
-    log.event_format(Thinned { format: Format::default(), repeats }).with_writer(std::io::stderr).init();
+    log.event_format(Thinned { format: Format::default(), repeats }).with_writer(|| &STDERR).init();
+}
+
+/// Keeps a blocked reader of standard output or standard error from blocking this process.
+pub fn queue_output() {
+    log_output::start(QueueOptions {
+        bytes_max: 128 << 10,
+        report_dropped: |dropped_lines| {
+            tracing::warn!(dropped_lines, "the reader of the output was too slow")
+        },
+    });
 }
 
 struct Thinned {

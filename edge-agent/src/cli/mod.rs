@@ -20,11 +20,12 @@ use crate::shell::config::Config;
 use crate::shell::control::{ActivationOutcome, ControlError};
 use crate::shell::lock::LockError;
 use crate::shell::run::{RunError, run};
-use args::{ActivateArgs, Args, DoctorArgs, Verb};
+use args::{AccessTokenArgs, ActivateArgs, Args, DoctorArgs, Verb};
 use clap::{CommandFactory, Parser};
 use events::text::is_blank;
 use events::vocabulary::rejection::RejectionReason;
 use exit::Failure;
+use fileio::log_output;
 use fileio::text_file::{read_from, read_text};
 use output::Output;
 use std::io::{BufRead, IsTerminal, Write};
@@ -44,14 +45,22 @@ pub fn command() -> clap::Command {
 pub fn main() -> ExitCode {
     let args = Args::parse();
     log::start();
-    match dispatch(&args) {
+    if matches!(
+        &args.verb,
+        Verb::Run | Verb::Proxy(_) | Verb::AccessToken(AccessTokenArgs { watch: true, .. })
+    ) {
+        log::queue_output();
+    }
+    let code = match dispatch(&args) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             // `eprintln!` panics if stderr cannot be written, and the exit code would then be the panic's.
-            let _ = writeln!(std::io::stderr(), "muster-agent: {failure}");
+            let _ = (&log_output::STDERR).write_all(format!("muster-agent: {failure}\n").as_bytes());
             ExitCode::from(failure.code)
         }
-    }
+    };
+    log_output::flush();
+    code
 }
 
 fn dispatch(args: &Args) -> Result<(), Failure> {

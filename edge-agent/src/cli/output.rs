@@ -40,6 +40,5 @@ impl Output {
 
 /// Ignores write errors, so that the agent keeps running if the reader of its output exits.
 fn write_line(line: &str) {
-    let mut stdout = std::io::stdout().lock();
-    let _ = writeln!(stdout, "{line}").and_then(|()| stdout.flush());
+    let _ = (&fileio::log_output::STDOUT).write_all(format!("{line}\n").as_bytes());
 }

@@ -1,6 +1,7 @@
 //! The part of a node that needs no sockets: storage, the projector, Raft and their background tasks. It calls other
 //! members through a [`PeerTransport`], and they call it through its [`PeerService`].
 
+mod lost_writes;
 mod open;
 mod parts;
 

@@ -3,6 +3,7 @@
 use super::NodeError;
 use super::blocking::blocking;
 use crate::config::NodeConfig;
+use crate::peers::Roster;
 use crate::raft::machine::Machine;
 use crate::raft::refused_snapshot::RefusedSnapshots;
 use crate::raft::snapshot::SnapshotStore;
@@ -15,13 +16,14 @@ use nodes_storage::bootstrap::{BIRTH_FILE, EmptyLogPolicy};
 use nodes_storage::disk::Disk;
 use nodes_storage::gaps::{BACKFILL_FOLDER, GapTracker};
 use nodes_storage::log::{DurableLog, LogOptions};
+use nodes_storage::lost_writes::LossDetection;
 use nodes_storage::node_history::NodeHistory;
 use nodes_storage::snapshot_file::{SnapshotFiles, SnapshotOptions};
 use nodes_storage::{LOG_FOLDER, SNAPSHOT_FOLDER};
 use std::sync::Arc;
 
 pub(super) async fn open_disk(
-    config: &Arc<NodeConfig>,
+    (config, roster): (&Arc<NodeConfig>, &Roster),
     history: Arc<NodeHistory>,
     keys: SegmentKeys,
     disk: Arc<dyn Disk>,
@@ -30,6 +32,7 @@ pub(super) async fn open_disk(
     measures: Arc<Measures>,
 ) -> Result<(Arc<DurableLog>, Machine, Arc<SnapshotStore>, Arc<GapTracker>), NodeError> {
     let config = config.clone();
+    let is_only_voter = roster.voters().into_iter().eq([config.node]);
     let open = move || {
         let data = &config.data_directory;
         let options = SnapshotOptions {
@@ -40,7 +43,10 @@ pub(super) async fn open_disk(
             reserve_bytes: config.limits.disk_reserve_bytes,
         };
         SnapshotFiles::make_room(&*disk, &options)?;
-        let log = Arc::new(DurableLog::open(disk.clone(), entropy.clone(), log_options(&config, keys))?);
+        let boot_id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok();
+        let loss_detection = Some(LossDetection { boot_id, is_only_voter });
+        let own_log = LogOptions { loss_detection, ..log_options(&config, keys) };
+        let log = Arc::new(DurableLog::open(disk.clone(), entropy.clone(), own_log)?);
         let gaps = Arc::new(GapTracker::open(disk.clone(), data.join(BACKFILL_FOLDER))?);
         let shelf = Arc::new(SnapshotStore(SnapshotFiles::open(disk, entropy, options)?));
         let purged = log.clone();

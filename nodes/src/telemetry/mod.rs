@@ -15,6 +15,7 @@ pub mod traced_batches;
 
 use crate::config::{LogFormat, TelemetryConfig};
 use crate::tls::{roots, roots_of_this_host};
+use fileio::log_output::{self, QueueOptions};
 use opentelemetry::KeyValue;
 use opentelemetry::trace::TracerProvider;
 use opentelemetry_otlp::{SpanExporter, WithExportConfig, WithTonicConfig};
@@ -39,6 +40,14 @@ static IS_EXPORTING: AtomicBool = AtomicBool::new(false);
 #[must_use]
 pub fn is_exporting() -> bool {
     IS_EXPORTING.load(Ordering::Relaxed)
+}
+
+/// Keeps a blocked reader of standard error from blocking this process.
+pub fn queue_log_output() {
+    log_output::start(QueueOptions {
+        bytes_max: 1 << 20,
+        report_dropped: |dropped_lines| tracing::warn!(dropped_lines, "the reader of this log was too slow"),
+    });
 }
 
 /// Why telemetry could not be set up.
@@ -106,7 +115,7 @@ fn lines(format: LogFormat, filter: EnvFilter) -> BoxedLayer {
     // A line that cannot be written is lost. Reporting that on stderr would panic and end the node with a wrong exit
     // code.
     let layer = tracing_subscriber::fmt::layer().with_ansi(is_coloured).log_internal_errors(false);
-    let layer = layer.with_writer(std::io::stderr);
+    let layer = layer.with_writer(|| &log_output::STDERR);
     match format {
         LogFormat::Human => layer.with_filter(filter).boxed(),
         LogFormat::Json => layer.json().flatten_event(true).with_filter(filter).boxed(),

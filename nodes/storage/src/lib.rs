@@ -7,6 +7,7 @@
 //!   open  ──▶ recover.rs ──▶ stream.rs     accepts the files, truncates a torn tail, or fails with file and offset
 //!        └──▶ outline.rs                   compares segment headers, and finds the first segment to read
 //!        └──▶ newest_segment.rs            records the newest segment, to detect the loss of the last file
+//!        └──▶ lost_writes.rs               records that a single voter's disk has lost synced entries
 //!        └──▶ bootstrap.rs                 requires a bootstrap file to start an empty log
 //!        └──▶ unreadable.rs                treats unreadable sectors as damage, and reads the rest
 //!        └──▶ repair/                      repairs damage to durable data from peers, before Raft starts
@@ -47,6 +48,7 @@ pub mod inspect;
 pub mod key_usage;
 pub mod log;
 pub mod log_reader;
+pub mod lost_writes;
 pub mod node_history;
 pub mod notes;
 pub mod poison;

@@ -7,6 +7,7 @@ use super::disk::{Disk, DiskLock};
 use super::error::{PoisonError, StorageError};
 use super::files::create_dir_durably;
 use super::gaps::Gap;
+use super::lost_writes::{LossDetection, SyncMark};
 use super::poison::Poison;
 use super::recover::{RecoveredLog, recover};
 use super::repair::refuse_if_needed;
@@ -48,6 +49,8 @@ pub struct LogOptions {
     pub cache_bytes_max: usize,
     /// Whether damage is an error even if Raft does not need the entries: for a log that holds only history.
     pub needs_history: bool,
+    /// Set for the log on which a node's acknowledgments depend.
+    pub loss_detection: Option<LossDetection>,
 }
 
 /// An open log. Dropping it closes it.
@@ -88,6 +91,7 @@ impl LogOptions {
             segment_bytes_target,
             cache_bytes_max,
             needs_history: false,
+            loss_detection: None,
         }
     }
 
@@ -106,11 +110,15 @@ impl DurableLog {
         let (dir, owner) = (&options.dir, options.owner());
         let lock = prepare(&*disk, dir)?;
         refuse_if_needed(&*disk, dir, &owner)?;
-        let RecoveredLog { view, next, birth } =
+        let RecoveredLog { view, next, birth, had_torn_tail } =
             recover(&*disk, dir, &owner, options.cache_bytes_max, options.needs_history)?;
         let decided = options.beginning.decide(&*disk, (options.cluster, options.node), birth)?;
+        let open_mark =
+            |detection| SyncMark::open(&*disk, dir, detection, view.standing().last, had_torn_tail);
+        let sync_mark = options.loss_detection.clone().map(open_mark).transpose()?;
         let options = WriterOptions { disk: Arc::clone(&disk), entropy, log: options, birth: decided.mark };
-        let segments = SegmentWriter::begin(options, *view.standing(), next)?;
+        let mut segments = SegmentWriter::begin(options, *view.standing(), next)?;
+        segments.sync_mark = sync_mark;
         decided.consume(&*disk)?;
         DurableLog::start(segments, view, lock)
     }

@@ -11,7 +11,7 @@
 //!
 //! A torn tail is what a power cut leaves of unfinished writes, which were never acknowledged. A disk that lost
 //! confirmed writes looks the same, so the node logs which entries may be missing. The other members have them, but a
-//! single-node cluster has no copy. Accepted data is made durable first.
+//! single-node cluster has no copy, and reports the loss (lost_writes.rs). Accepted data is made durable first.
 //!
 //! Damage before the starting segment affects only history. No vote or acknowledgement depends on it, so the log opens,
 //! and the damage is recorded (damage_note.rs) and logged. This lets the cluster restart after a power cut even if
@@ -44,6 +44,7 @@ pub(crate) struct RecoveredLog {
     pub(crate) next: NextSegment,
     /// The bootstrap mark that all segments share. `None` if there are no segments.
     pub(crate) birth: Option<u64>,
+    pub(crate) had_torn_tail: bool,
 }
 
 struct Outlines {
@@ -93,7 +94,8 @@ pub(crate) fn recover(
         Some(last) => recovery.after(last, before, end)?,
     };
     let birth = needed.first().map(|first| first.header.birth);
-    Ok(RecoveredLog { view, next, birth })
+    let had_torn_tail = needed.last().is_some_and(|last| u64::from(end) < last.length);
+    Ok(RecoveredLog { view, next, birth, had_torn_tail })
 }
 
 /// The log's state at the end of a segment.

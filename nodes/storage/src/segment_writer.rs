@@ -8,6 +8,7 @@
 use super::disk::Disk;
 use super::error::StorageError;
 use super::log::LogOptions;
+use super::lost_writes::SyncMark;
 use super::newest_segment::NewestSegment;
 use super::segment_file::{FrameLocation, SegmentFile, segment_path};
 use bytes::Bytes;
@@ -54,6 +55,7 @@ pub(crate) struct SegmentWriter {
     jumped: bool,
     /// Makes the next entry start a segment.
     pub(crate) is_roll_requested: Arc<AtomicBool>,
+    pub(crate) sync_mark: Option<SyncMark>,
 }
 
 impl SegmentWriter {
@@ -75,6 +77,7 @@ impl SegmentWriter {
             counter: 0,
             jumped: false,
             is_roll_requested: Arc::default(),
+            sync_mark: None,
         })
     }
 
@@ -126,6 +129,9 @@ impl SegmentWriter {
                 return Err(StorageError::Deleted { path: path.clone() });
             }
             self.durable = self.written;
+            if let Some(mark) = &self.sync_mark {
+                mark.set(self.standing.last)?;
+            }
         }
         Ok(())
     }

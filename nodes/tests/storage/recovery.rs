@@ -10,6 +10,7 @@ use events::log::keys::{KeyEncryptionKey, SegmentKeys};
 use events::log::segment::SealedHeader;
 use nodes_storage::error::{CorruptionKind, StorageError};
 use nodes_storage::log::LogOptions;
+use nodes_storage::lost_writes::{LossDetection, LostWrites};
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -335,4 +336,26 @@ fn no_plain_text_of_an_entry_reaches_the_disk() {
     append(&log, &[entry(1, 0)]).unwrap();
     let bytes = disk.bytes(&segment(1));
     assert!(!bytes.windows(7).any(|window| window == b"entry 0"));
+}
+
+#[test]
+fn after_a_reboot_a_single_voter_records_a_torn_tail_as_a_possible_loss() {
+    let open_in = |disk: &MemDisk, boot: &str, is_only_voter| {
+        let loss_detection = Some(LossDetection { boot_id: Some(boot.to_owned()), is_only_voter });
+        open_with(&disk.as_disk(), LogOptions { loss_detection, ..options(Path::new(LOG_DIR)) }).unwrap()
+    };
+    let running = MemDisk::default();
+    let log = open_in(&running, "first", true);
+    append_range(&log, 1, 0..5);
+    let losses = |left, cut_bytes: usize, is_only_voter| {
+        let disk = running.after_power_cut(left);
+        disk.tamper(&segment(1), |bytes| bytes.truncate(bytes.len() - cut_bytes));
+        drop(open_in(&disk, "second", is_only_voter));
+        LostWrites::read(&disk, Path::new(LOG_DIR)).unwrap()
+    };
+    assert_eq!(losses(Left::Nothing, 0, true), []);
+    assert_eq!(losses(Left::Everything, 0, true), []);
+    assert_eq!(losses(Left::Nothing, 9, true), [LostWrites { last_kept: 3, last_synced: None }]);
+    assert_eq!(losses(Left::Everything, 9, true), [LostWrites { last_kept: 3, last_synced: Some(4) }]);
+    assert_eq!(losses(Left::Everything, 9, false), []);
 }

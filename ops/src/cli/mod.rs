@@ -164,6 +164,12 @@ pub fn command() -> clap::Command {
 
 /// Parses the command line, runs the command, and turns an error into a message and an exit code.
 pub fn run() -> ExitCode {
+    let code = run_command();
+    fileio::log_output::flush();
+    code
+}
+
+fn run_command() -> ExitCode {
     let Cli { global, confirmation, command } = parsing::parse(self::command, std::env::args_os());
     let done = tokio::runtime::Builder::new_multi_thread()
         .enable_all()

@@ -120,6 +120,12 @@ troubles! {
         cause: "the other members continued without entries that this node has, so it is not participating",
         next_step: "keep its data directory, which shows what was lost, and replace the node",
     }
+    /// At startup, the log of the only voter ended before its last synced entry, or had a torn end after a reboot.
+    WRITES_LOST {
+        severity: Failure, alert: critical("MusterWritesLost", "0s"),
+        cause: "the disk of the only node has lost the end of the log, which may have included confirmed writes",
+        next_step: "acknowledge the loss with `muster cluster restored`, repeat the most recent changes, and check the disk",
+    }
     /// A segment file is missing from the folder of the log, in two checks that are 2 s apart.
     LOG_FILES_MISSING {
         severity: Failure, alert: critical("MusterLogFilesMissing", "0s"),

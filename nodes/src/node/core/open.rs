@@ -1,6 +1,6 @@
 //! Opens a core in order: storage, the log maintenance tasks, Raft, and the components that use Raft.
 
-use super::{Core, CoreDeps};
+use super::{Core, CoreDeps, lost_writes};
 use crate::clock_guard::ClockGuard;
 use crate::fence::Fence;
 use crate::history::PastChanges;
@@ -123,7 +123,10 @@ impl Core {
         let checkpoint_signer = Arc::new(checkpoint_signer(&deps, &recovered, &proposer, &serving)?);
         let expiry = expiry(&deps, &recovered, &backfilling, (&raft, &checkpoint_signer))?;
         let archive_lock = expiry.archive_lock.clone();
+        let lost_writes =
+            lost_writes::report(disk.clone(), dir.join(LOG_FOLDER), recovered.projector.clone()).await;
         let mut maintenance = vec![
+            ("lost writes", lost_writes.boxed()),
             ("expiry", expiry.run().boxed()),
             ("backfill", backfilling.run().boxed()),
             ("webhook cursors", webhooks.keep_cursors().boxed()),
@@ -206,7 +209,7 @@ async fn recover(deps: &CoreDeps) -> Result<(RecoveredNode, Machine), NodeError>
     let projector = SharedProjector::measured(Projector::new(), measures.clone(), deps.clock.clone());
     let history = Arc::new(archive(config, keyring, disk.clone())?);
     let (log, machine, shelf, gaps) = open_disk(
-        config,
+        (config, roster),
         history.clone(),
         segment_keys(config, keyring)?,
         disk.clone(),

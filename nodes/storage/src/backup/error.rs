@@ -50,6 +50,8 @@ pub enum BackupError {
     InsideSource { to: PathBuf, source_dir: PathBuf },
     #[error("another backup is writing to {dir}")]
     Busy { dir: PathBuf },
+    #[error("the upload of an earlier backup is still running")]
+    UploadRunning,
     #[error(
         "{path} belongs to another user. Run this backup once as root, which makes the node's user the \
          owner of the directory"

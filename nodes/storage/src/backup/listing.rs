@@ -10,6 +10,7 @@ use super::{DATA, RESTORED_FILE, folders_of};
 use crate::config::StorageConfig;
 use crate::error::StorageError;
 use crate::gaps::BACKFILL_FOLDER;
+use crate::lost_writes::{LOST_WRITES_FILE, SYNC_MARK_FILE};
 use crate::retention::ARCHIVE_ID_FILE;
 use crate::theft_record::THEFT_FILE;
 use crate::{LOG_FOLDER, SNAPSHOT_FOLDER, segment_number_of};
@@ -20,7 +21,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// Files specific to one installation. A restored archive gets a new id, so that it is not mistaken for the original.
-pub(super) const NOT_BACKED_UP: [&str; 4] = [RESTORED_FILE, ARCHIVE_ID_FILE, LAST_BACKUP_FILE, THEFT_FILE];
+pub(super) const NOT_BACKED_UP: [&str; 6] =
+    [RESTORED_FILE, ARCHIVE_ID_FILE, LAST_BACKUP_FILE, THEFT_FILE, SYNC_MARK_FILE, LOST_WRITES_FILE];
 
 /// A file of the node, as it was when it was listed.
 pub(super) struct SourceFile {

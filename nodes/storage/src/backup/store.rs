@@ -13,6 +13,8 @@ use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::path::{Path, PathBuf};
 
 const LOCK_FILE: &str = "lock";
+/// Locked during an upload, and contains the name of its backup.
+const UPLOAD_LOCK_FILE: &str = "upload.lock";
 const DAMAGE_FILE: &str = "damaged.txt";
 /// A backup is renamed to this before it is deleted, so that a partly deleted backup is never mistaken for a complete
 /// one.
@@ -62,6 +64,25 @@ impl BackupStore {
         Ok(BackupStore { dir, _lock: lock })
     }
 
+    /// Unlocks the store for further backups, which do not prune `backup` until the returned lock is dropped. Only one
+    /// upload runs at a time.
+    pub fn begin_upload(self, backup: &Backup) -> Result<Box<dyn DiskLock>, BackupError> {
+        let path = self.dir.join(UPLOAD_LOCK_FILE);
+        let lock = OsDisk.lock(&path).map_err(|error| match error.kind() {
+            ErrorKind::WouldBlock => BackupError::UploadRunning,
+            _ => StorageError::io("locking", &path)(error).into(),
+        })?;
+        let name = backup.dir.file_name().unwrap_or_default().as_encoded_bytes();
+        std::fs::write(&path, name).map_err(StorageError::io("writing", &path))?;
+        Ok(lock)
+    }
+
+    fn backup_being_uploaded(&self) -> Option<PathBuf> {
+        let path = self.dir.join(UPLOAD_LOCK_FILE);
+        let name = std::fs::read_to_string(&path).ok()?;
+        OsDisk.lock(&path).is_err().then(|| self.dir.join(name))
+    }
+
     /// Deletes the backups that the policy does not keep, and returns them. Backups of a replaced history never displace
     /// those of a current one, whose longest backup always stays.
     pub fn prune(&self, keep: KeepPolicy, newest: &Backup) -> Result<Vec<PathBuf>, StorageError> {
@@ -74,6 +95,8 @@ impl BackupStore {
         let replaced: BTreeSet<_> = identified.iter().flat_map(|it| &it.history().replaced).collect();
         let generations: BTreeSet<_> = identified.iter().map(|it| &it.history().generation).collect();
         let mut pruned = keep.rejects(all);
+        let uploading = self.backup_being_uploaded();
+        pruned.retain(|dir| Some(dir) != uploading.as_ref());
         for generation in generations.difference(&replaced) {
             let own = || identified.iter().filter(|it| it.history().generation == **generation);
             let longest = own().rev().max_by_key(|it| it.summary.last_index).map(|it| &it.dir);

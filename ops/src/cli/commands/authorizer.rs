@@ -62,6 +62,9 @@ pub(crate) async fn run(global: &Global, arguments: AuthorizerArguments) -> Resu
     if let Some(AuthorizerCommand::RotateKeys { revoke_previous, signature }) = command {
         return rotate_keys(global, revoke_previous, signature).await;
     }
+    if !check {
+        nodes::telemetry::queue_log_output();
+    }
     let load = || {
         let mut config = config.as_deref().map(Config::load).transpose()?.unwrap_or_default();
         config.listen = listen.unwrap_or(config.listen);

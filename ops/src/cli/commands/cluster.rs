@@ -42,7 +42,7 @@ pub(crate) enum ClusterCommand {
     /// The cluster starts a new generation. Terminals learn about it with their next ticket, and resume or
     /// re-key automatically. For ten minutes, rejected requests do not count as signs of an attack. Run this
     /// command once, as soon as the cluster has a leader again. You do not need it after
-    /// `muster backup restore`.
+    /// `muster backup restore`. It also acknowledges the health issue WRITES_LOST.
     Restored,
     Certify(certify::CertifyArguments),
     ReplaceCa(replace_ca::ReplaceCaArguments),

@@ -36,6 +36,10 @@ pub(crate) struct ConsoleArguments {
 }
 
 pub(crate) async fn run(global: &Global, arguments: ConsoleArguments) -> Result<()> {
+    fileio::log_output::start(fileio::log_output::QueueOptions {
+        bytes_max: 1 << 20,
+        report_dropped: |count| nodes_client::stderr::say(&format!("muster: {count} log lines were dropped")),
+    });
     let stop = control::stop::asked()?;
     tokio::select! {
         ended = serve(global, arguments) => ended,

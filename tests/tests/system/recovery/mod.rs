@@ -1,5 +1,6 @@
 //! Disaster recovery with real processes: docs/operate/backup.md and docs/operate/recovery.md.
 
+mod blocked_log;
 mod checker;
 mod cold_storage;
 mod drill;
@@ -11,6 +12,7 @@ mod in_place;
 mod keyring_at_rest;
 mod keyring_reload;
 mod losses;
+mod lost_writes;
 mod off_site;
 mod point_in_time;
 mod replace;

@@ -2,7 +2,10 @@
 
 use super::site::{Shared, reports};
 use nodes_api::health_issues::{FLEET_RETURNING, RESTORED_WITH_STOLEN_KEYS, UPLOADS_STOPPED};
+use std::collections::BTreeSet;
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn uploads_that_never_worked_or_that_end_with_a_recovery_are_a_health_issue() {
@@ -73,4 +76,37 @@ async fn a_key_is_not_retired_while_a_member_encrypts_with_it() {
     tests::wait::until("only node 3 is in the way", is_rewrapped).await;
     site.start().await;
     assert_eq!(site.run("keys retire --all").code, 5);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn local_backups_continue_while_an_upload_hangs() {
+    let (_shared, mut site) = Shared::start(1, &tests::programs()).await;
+    // The upload hangs while a file exists, and then needs its backup.
+    let (upload, hang) = (site.path("upload"), site.path("hang"));
+    let script =
+        format!("#!/bin/sh\nwhile [ -e {} ]; do sleep 0.1; done\ntest -e $1/backup.json\n", hang.display());
+    fs::write(&upload, script).unwrap();
+    fs::set_permissions(&upload, fs::Permissions::from_mode(0o755)).unwrap();
+    fs::write(&hang, "").unwrap();
+    let line = site.backup("backups --keep-last 1 --max-age 8s --upload ./upload");
+    let mut command = Command::new(tests::muster());
+    let mut job = command.args(line.split(' ')).current_dir(site.path("")).spawn().unwrap();
+    let store = site.path("backups/node-1");
+    let numbers = || -> BTreeSet<u64> {
+        let names = store.read_dir().into_iter().flatten().map(|entry| entry.unwrap().file_name());
+        names.filter_map(|name| name.to_str()?.split_once('-')?.0.parse().ok()).collect()
+    };
+    let is_pruned = |all: &BTreeSet<u64>| all.len() == 2 && all.first() == Some(&1) && all.last() >= Some(&3);
+    tests::wait::until("the job takes and prunes further backups", || Some(numbers()).filter(is_pruned))
+        .await;
+
+    // Another run takes its backup too, but starts no second upload. It may find the store locked at first.
+    let is_taken = || Some(site.run(&line)).filter(|ran| ran.stderr.contains("backups/node-1/0"));
+    assert_eq!(tests::wait::until("another run takes a backup", is_taken).await.code, 1);
+    site.until_all_report(&UPLOADS_STOPPED).await;
+
+    fs::remove_file(hang).unwrap();
+    assert!(job.wait().unwrap().success());
+    site.json(&line);
+    assert_eq!(numbers().len(), 1);
 }

@@ -266,6 +266,8 @@ fn counters(state: &ApiState, page: &mut Page) {
     }
     let help = "Rejected messages, by reason; see docs/internals/protocol.md";
     page.counters("ingress_refused", help, "reason", refused);
+    let help = "Log lines that were dropped, because standard error was blocked or could not be written";
+    page.counter("node_log_lines_dropped", help, fileio::log_output::dropped_lines());
 }
 
 /// The label of a metric that has one value.
@@ -301,6 +303,10 @@ impl Page {
         let values =
             values.into_iter().map(|(key, count)| (key.to_string(), count.try_into().unwrap_or(0))).collect();
         self.0.push(Metric { kind: MetricType::Gauge, name: name.to_owned(), help, label, values });
+    }
+
+    fn counter(&mut self, name: &str, help: Text, count: u64) {
+        self.named_counter(name, help, count);
     }
 
     fn named_counter(&mut self, name: &str, help: Text, count: u64) {

@@ -18,8 +18,8 @@ use nodes_client::stderr::say;
 use nodes_common::clock::{Clock, SystemClock};
 use nodes_common::entropy::OsEntropy;
 use nodes_storage::backup::{
-    self, Backup, BackupError, BackupStore, HistoryIdentity, KeepPolicy, LastBackup, ReportProgress,
-    TakeOptions,
+    self, Backup, BackupError, BackupStore, HistoryIdentity, KeepPolicy, LastBackup, NewBackup,
+    ReportProgress, TakeOptions,
 };
 use nodes_storage::disk::OsDisk;
 use nodes_storage::error::StorageError;
@@ -29,6 +29,7 @@ use serde::Serialize;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
+use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 /// Back up a running node's data and archive; later runs copy only new data
@@ -59,7 +60,7 @@ pub(crate) struct BackupArguments {
     #[arg(long, value_name = "N")]
     keep_daily: Option<usize>,
     /// Run this program with the directory of the new backup as its argument. The backup counts as successful
-    /// only if the program succeeds
+    /// only if the program succeeds. While it runs, a local backup is taken after each quarter of --max-age
     #[arg(long, value_name = "PROGRAM", env = "MUSTER_BACKUP_UPLOAD")]
     upload: Option<PathBuf>,
     /// The node raises the health issue BACKUP_OLD if no successful backup follows within this time
@@ -103,7 +104,17 @@ struct NewBackupReport {
     pruned: Vec<PathBuf>,
 }
 
-pub(super) fn run_backup(global: &Global, arguments: &BackupArguments) -> Result<()> {
+/// A backup that is complete on this host, and its locked store.
+struct LocalBackup {
+    store: BackupStore,
+    new: NewBackup,
+    pruned: Result<Vec<PathBuf>, StorageError>,
+    last: LastBackup,
+    data_directory: PathBuf,
+    upload_program: Option<PathBuf>,
+}
+
+fn back_up_locally(global: &Global, arguments: &BackupArguments, full: bool) -> Result<LocalBackup> {
     let (config, keyring, keys) = load(&arguments.config)?;
     let config = effective_config(config);
     wait_until_active(&config.data_directory)?;
@@ -117,32 +128,64 @@ pub(super) fn run_backup(global: &Global, arguments: &BackupArguments) -> Result
     let store = BackupStore::open(&config.storage(), &to).map_err(with_code)?;
     let now = SystemClock::new().now();
     let last = LastBackup { taken_at: now, max_age_seconds: arguments.max_age.as_secs() };
-    let program = arguments.upload.as_deref().filter(|_| !is_rehearsal);
-    let record_upload = || program.map_or(Ok(()), |_| last.write_upload(&config.data_directory));
-    if !matches!(LastBackup::read_upload(&OsDisk, &config.data_directory), Ok(Some(_))) {
-        let _reported_below = record_upload();
+    let upload_program = arguments.upload.clone().filter(|_| !is_rehearsal);
+    if upload_program.is_some()
+        && !matches!(LastBackup::read_upload(&OsDisk, &config.data_directory), Ok(Some(_)))
+    {
+        let _reported_after_the_upload = last.write_upload(&config.data_directory);
     }
-    let options = TakeOptions {
-        config: &config.storage(),
-        keyring: &keyring,
-        keys: &keys,
-        members,
-        full: arguments.full,
-        now,
-    };
+    let options =
+        TakeOptions { config: &config.storage(), keyring: &keyring, keys: &keys, members, full, now };
     let new = with_progress(global, |progress| backup::take(&store, &options, progress))?;
-
-    let upload = program.map_or(Ok(()), |program| upload(program, &new.backup.dir));
-    // Prune even after a failed upload, so that an outage of the remote store does not fill the disk.
+    // Prune before the upload, so that an outage of the remote store does not fill the disk.
     let pruned = match (arguments.keep_last, arguments.keep_daily) {
         (None, None) => Ok(Vec::new()),
         (last, daily) => {
             store.prune(KeepPolicy { last: last.unwrap_or(0), daily: daily.unwrap_or(0) }, &new.backup)
         }
     };
-    upload?;
+    Ok(LocalBackup {
+        store,
+        new,
+        pruned,
+        last,
+        data_directory: config.data_directory.clone(),
+        upload_program,
+    })
+}
 
-    if let Err(error) = last.write(&config.data_directory).and_then(|()| record_upload()) {
+/// Takes further local backups while `upload` runs, because a timer does not start a job that is still running. An
+/// upload has no time limit, since the first one can take hours.
+fn continue_backups_during<T>(global: &Global, arguments: &BackupArguments, upload: impl FnOnce() -> T) -> T {
+    let interval = (arguments.max_age / 4).max(Duration::from_secs(1));
+    std::thread::scope(|scope| {
+        let (_uploading, ended) = channel::<()>();
+        scope.spawn(move || {
+            while ended.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
+                let outcome = back_up_locally(global, arguments, false)
+                    .and_then(|local| Ok(local.pruned.map(|_| local.new.backup.dir)?));
+                say(&match outcome {
+                    Ok(dir) => {
+                        format!("The upload is still running; took the local backup {}", dir.display())
+                    }
+                    Err(error) => {
+                        format!("The upload is still running, and a local backup failed: {error:#}")
+                    }
+                });
+            }
+        });
+        upload()
+    })
+}
+
+pub(super) fn run_backup(global: &Global, arguments: &BackupArguments) -> Result<()> {
+    let LocalBackup { store, new, pruned, last, data_directory, upload_program } =
+        back_up_locally(global, arguments, arguments.full)?;
+    if let Some(program) = &upload_program {
+        continue_backups_during(global, arguments, || upload(program, store, &new.backup))?;
+    }
+    let record_upload = || upload_program.as_ref().map_or(Ok(()), |_| last.write_upload(&data_directory));
+    if let Err(error) = last.write(&data_directory).and_then(|()| record_upload()) {
         say(&format!("The node cannot report the age of this backup: {error}"));
     }
     let report = NewBackupReport {
@@ -180,19 +223,20 @@ fn wait_until_active(data: &Path) -> Result<()> {
     backup::check_active(data).map_err(with_code)
 }
 
-fn upload(program: &Path, backup: &Path) -> Result<()> {
+fn upload(program: &Path, store: BackupStore, backup: &Backup) -> Result<()> {
     let failed = |why: String| {
         coded(
             FAILED,
             format!(
                 "the backup {} is complete, but was not uploaded: {}: {why}",
-                backup.display(),
+                backup.dir.display(),
                 program.display()
             ),
         )
     };
+    let _lock = store.begin_upload(backup).map_err(|error| failed(error.to_string()))?;
     // Redirect the program's output to stderr, because stdout is reserved for the report.
-    match Command::new(program).arg(backup).stdout(std::io::stderr()).status() {
+    match Command::new(program).arg(&backup.dir).stdout(std::io::stderr()).status() {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => Err(failed(status.to_string())),
         Err(error) => Err(failed(error.to_string())),
@@ -270,6 +314,7 @@ pub(super) fn with_code(error: BackupError) -> anyhow::Error {
         | BackupError::NoSnapshot { .. }
         | BackupError::Storage(StorageError::Key { .. }) => USAGE,
         BackupError::Busy { .. }
+        | BackupError::UploadRunning
         | BackupError::ForeignFiles { .. }
         | BackupError::KeepsChanging
         | BackupError::Storage(_) => FAILED,

@@ -104,6 +104,7 @@ pub(crate) async fn run(global: &Global, arguments: NodeArguments) -> Result<()>
                 let text = format!("{} and the files that it references are valid{but}", path.display());
                 return global.answer(fields! { ok: true, config: path, warnings }, &text);
             }
+            nodes::telemetry::queue_log_output();
             if waits && !bootstrap::wait_with_api(&config).await? {
                 return Ok(());
             }
