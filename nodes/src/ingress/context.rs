@@ -31,6 +31,7 @@ use events::ids::{
 };
 use events::keyring::{Keyring, Purpose, TicketKey};
 use events::limits::TICKET_MILLIS_MAX;
+use events::service::ServiceReason;
 use events::vocabulary::network::{DescribedNetwork, NetworkFacts, NetworksDescribed};
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{Suite, Wrapped};
@@ -40,6 +41,7 @@ use nodes_common::clock::Clock;
 use nodes_common::crypto_engine::P384Engine;
 use nodes_common::entropy::{Entropy, EntropyRng};
 use nodes_common::shared_keyring::SharedKeyring;
+use nodes_common::span_limiter::SpanLimiter;
 use parking_lot::Mutex;
 use projector::features;
 use projector::view::CodeState;
@@ -104,6 +106,8 @@ pub(super) struct IngressContext {
     pub looks: AtomicBool,
     /// Refusals name the failed check; for development.
     pub explains_refusals: bool,
+    /// Limits the spans of resumes that arrived without a trace context.
+    pub spans: SpanLimiter,
     /// The window over which terminals spread their logins, in milliseconds, by region.
     pub spreads: Mutex<BTreeMap<String, u32>>,
 }
@@ -156,7 +160,10 @@ impl IngressContext {
     }
 
     /// Refuses a message of a banned source with a back-off, without counting it against anybody.
-    pub fn refuse_banned(&self, received: InboundMessage) -> Outgoing {
+    pub fn refuse_banned(&self, mut received: InboundMessage) -> Outgoing {
+        if let Some(trace) = &mut received.trace {
+            trace.refused(ServiceReason::Banned);
+        }
         let reason = RejectionReason::RateExceeded;
         self.counters.refuse(reason);
         Outgoing::to(received.inbox, refusal(reason))

@@ -317,6 +317,7 @@ fn make_context(parts: IngressParts, outbox: Outbox, pool: Pool) -> Arc<IngressC
         looks_ahead_at: AtomicU64::new(0),
         looks: AtomicBool::new(false),
         explains_refusals: limits.explains_refusals,
+        spans: Default::default(),
         keyring,
         networks,
         reused: Mutex::default(),

@@ -1,5 +1,5 @@
-//! Traces one message, from the terminal's span to the reply. Only activations, and messages that arrive with a trace
-//! context, are traced, so the others have no overhead.
+//! Traces one message, from the terminal's span to the reply. Only activations, messages that arrive with a trace
+//! context, and resumes of terminals that may not play are traced.
 //!
 //! ```text
 //!   terminal's span ─▶ message ─┬─ admission   parse, decrypt, evaluate
@@ -7,9 +7,14 @@
 //!                               └─ verdict     encrypt, publish to the bus
 //! ```
 
+use super::context::IngressContext;
 use crate::bus::subject::{Sender, UpKind};
 use crate::telemetry::trace::continue_from;
+use events::envelope::Answer;
+use events::ids::Slot;
+use events::service::ServiceReason;
 use events::vocabulary::rejection::RejectionReason;
+use events::vocabulary::shared::Legitimacy;
 use projector::view::CodeState;
 use tracing::Span;
 use tracing::field::{Empty, display};
@@ -20,6 +25,7 @@ pub struct Trace {
     message: Span,
     proposal: Option<Span>,
     outcome: &'static str,
+    reason: Option<String>,
 }
 
 impl Trace {
@@ -27,6 +33,7 @@ impl Trace {
     #[must_use]
     pub fn begin(traceparent: Option<&str>, kind: UpKind, sender: &Sender) -> Box<Trace> {
         let message = tracing::info_span!(
+            parent: None,
             "message",
             kind = kind.as_str(),
             device = Empty,
@@ -41,12 +48,17 @@ impl Trace {
             Sender::Lot(lot) => message.record("lot", display(lot)),
         };
         continue_from(&message, traceparent);
-        Box::new(Trace { message, proposal: None, outcome: "handled" })
+        Box::new(Trace { message, proposal: None, outcome: "handled", reason: None })
     }
 
-    pub fn refused(&mut self, reason: RejectionReason) {
+    pub fn refused(&mut self, reason: impl ToString) {
         self.outcome = "refused";
-        self.message.record("reason", display(reason)).record("otel.status_code", "error");
+        self.reason = Some(reason.to_string());
+    }
+
+    /// Records why the terminal may not play, in place of the reason that it was told.
+    pub fn no_service(&mut self, cause: ServiceReason) {
+        self.reason = Some(cause.to_string());
     }
 
     /// The terminal gets one reply for all refused codes, but the operator may know more.
@@ -90,5 +102,27 @@ impl Trace {
 impl Drop for Trace {
     fn drop(&mut self) {
         self.message.record("outcome", self.outcome);
+        if let Some(reason) = &self.reason {
+            self.message.record("reason", reason.as_str()).record("otel.status_code", "error");
+        }
+    }
+}
+
+impl IngressContext {
+    /// Why a terminal may not play, if its answer does not show that: a terminal without service still gets a session,
+    /// and a revoked one gets the same refusal as one with a wrong code (protocol.md rule 16).
+    pub fn hidden_cause(&self, slot: Slot, answer: &Answer) -> Option<ServiceReason> {
+        let service = self.projector.read(|projector| Some(projector.device(slot)?.service()))?;
+        let mut reasons = service.reason.into_iter().chain(service.also);
+        match answer {
+            // The two skipped reasons describe the previous session. A copy is restricted although its device plays.
+            Answer::Granted(grant) => reasons
+                .find(|reason| !matches!(reason, ServiceReason::Banned | ServiceReason::HardwareChanged))
+                .or((grant.legitimacy == Legitimacy::Restricted).then_some(ServiceReason::Restricted)),
+            Answer::Refused(RejectionReason::NotLicensed | RejectionReason::CodeRefused) => {
+                reasons.find(|reason| matches!(reason, ServiceReason::Stolen | ServiceReason::Revoked))
+            }
+            Answer::Refused(_) => None,
+        }
     }
 }

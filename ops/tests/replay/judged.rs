@@ -38,7 +38,11 @@ fn is_judged_so(data: &Path, keyring: &Path, judged: &Path, as_then: fn(&Value) 
         let (data, keyring) = (path(data), path(keyring));
         let ran = muster(&["replay", "export", "--data", data, "--keyring", keyring, "--table", table]);
         assert_eq!(ran.code, 0, "{}", ran.stderr);
-        let (pinned, said) = (rows(&std::fs::read_to_string(&file).unwrap()), rows(&ran.stdout));
+        let (pinned, mut said) = (rows(&std::fs::read_to_string(&file).unwrap()), rows(&ran.stdout));
+        // Releases up to 0.4.0 left out the licenses without a device.
+        if table == "licenses" && pinned.iter().all(|row| row["device"].is_string()) {
+            said.retain(|row| row["device"].is_string());
+        }
         assert!(!pinned.is_empty() && pinned.len() == said.len(), "{table}: {} rows", said.len());
         for (pinned, said) in pinned.iter().zip(&said) {
             for (field, value) in pinned.as_object().unwrap() {

@@ -1,6 +1,6 @@
-//! Tests `muster rule test`, which runs the test cases of detection rules.
+//! Tests `muster rule test`, which runs the test cases of detection rules, and `muster rule show`.
 
-use crate::{muster, path};
+use crate::{muster, muster_json, path};
 
 const RULE: &str = "[scenario.forks]\non = \"fork\"\ngroup_by = \"device\"\ncapacity = 2\nleak_every = \"2h\"\n\
                     raises = \"simulator\"\n";
@@ -24,4 +24,18 @@ fn the_summary_counts_the_failed_cases() {
         let ran = muster(&["scenario", "test", path(dir.path())]);
         assert_eq!((ran.code, ran.stdout.lines().last()), (code, Some(summary)), "{}", ran.stderr);
     }
+}
+
+#[test]
+fn every_default_rule_of_a_release_can_be_shown() {
+    let released = include_str!("../../src/cli/commands/rule/released-defaults.txt");
+    let lines = released.lines().filter(|line| !line.starts_with('#'));
+    let names = std::collections::BTreeSet::from_iter(lines.filter_map(|line| line.split(' ').next()));
+    assert!(names.contains("part-exchanged"));
+    for name in names {
+        let shown = muster_json(&["rule", "show", name, "--shipped"]);
+        assert_eq!((shown.as_array().unwrap().len(), shown[0]["name"].as_str()), (1, Some(name)));
+    }
+    assert!(!muster(&["rule", "show", "--shipped"]).stdout.contains("part-exchanged"));
+    assert_eq!(muster(&["rule", "show", "no-such-rule", "--shipped"]).code, 2);
 }

@@ -2,6 +2,7 @@
 
 mod commands;
 mod exports;
+mod results;
 mod version_1;
 
 use crate::support::{CommandOutput, muster};

@@ -81,3 +81,43 @@ async fn an_auditor_verifies_a_running_cluster_against_its_signed_checkpoints() 
     let output = partial.stdout + &partial.stderr;
     assert_eq!((partial.code, output.to_lowercase().contains("damaged")), (5, false), "{output}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn verification_waits_for_a_digest_and_fails_if_it_can_compare_none() {
+    let mut staged = tests::staged_on(1, &tests::programs(), 4).await;
+    let (dir, stage) = (staged.dir.path().to_owned(), &mut staged.stage);
+    let (api, data) = (stage.cluster.api.clone(), stage.cluster.data_directory(1).unwrap());
+    stage.cluster.stop(1).await.unwrap();
+    control::dirs::copy_dir(&data, &dir.join("copy"), |_| false).unwrap();
+    stage.cluster.launch().await.unwrap();
+    let device = stage.devices().next().unwrap().to_string();
+    let write =
+        || muster_json(&dir, &["device", "notify", &device, "--reason", "test", "--context", "context.json"]);
+    let verify = |data: &Path| {
+        let data = data.to_str().unwrap();
+        let ran = muster(
+            &dir,
+            &["log", "verify", "--cluster", "--json", "--context", "context.json", "--data", data],
+        );
+        let said: Value = serde_json::from_str(&ran.stdout).unwrap();
+        (ran.code, said["nodes"][0]["compared"].as_u64().unwrap() > 0)
+    };
+
+    // A node that starts from a new snapshot has no digest.
+    write();
+    let written = stage.cluster.statuses().await[0].applied;
+    api.post::<_, Value>("/v1/snapshot", &()).await.unwrap();
+    let has_snapshot = async || stage.cluster.statuses().await[0].snapshot >= Some(written);
+    tests::wait::until_true("the snapshot", has_snapshot).await;
+    stage.cluster.kill(1).unwrap();
+    stage.cluster.launch().await.unwrap();
+    std::thread::scope(|scope| {
+        let verifying = scope.spawn(|| verify(&data));
+        tests::wait::block_until("the verification", || {
+            write();
+            verifying.is_finished()
+        });
+        assert_eq!(verifying.join().unwrap(), (0, true));
+    });
+    assert_eq!(verify(&dir.join("copy")), (5, false), "the copy ends before the node's digests");
+}

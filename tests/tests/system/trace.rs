@@ -87,10 +87,61 @@ async fn a_refused_activation_and_session_name_their_causes_and_every_trace_name
     let home = &stage.agents[0].0;
     home.activate(&stage.codes[1]).await.unwrap_err();
 
-    let mut missing = vec![
+    let missing = vec![
         vec![("device", home.device.to_string()), ("outcome", "refused".into()), ("code", "used".into())],
         vec![("device", stage.devices().last().unwrap().to_string()), ("reason", "app_not_allowed".into())],
     ];
+    expect_spans(collector, missing);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_spans_of_a_stolen_terminal_and_of_one_revoked_while_off_name_the_cause() {
+    let collector = tokio::task::block_in_place(Collector::start);
+    let mut staged = tests::staged_on(1, &tests::programs(), 4).await;
+    let (dir, stage) = (staged.dir.path(), &mut staged.stage);
+    stage.cluster.kill(1).unwrap();
+    let file = stage.cluster.config(1);
+    let telemetry = format!("\n[telemetry]\notlp_endpoint = {:?}\n", collector.endpoint);
+    std::fs::write(&file, std::fs::read_to_string(&file).unwrap() + &telemetry).unwrap();
+    stage.cluster.launch().await.unwrap();
+    let run = |line: String| {
+        let flags = ["--reason", "test", "--context", "context.json"];
+        crate::support::muster_json(dir, &Vec::from_iter(line.split(' ').chain(flags)))
+    };
+    let licenses = stage.cluster.api.get::<serde_json::Value>("/v2/licenses").await.unwrap();
+
+    // The first two boxes are reset to factory settings, and the first has lost its license.
+    let cases = [
+        ("mark-stolen", ["activation", "refused", "stolen"]),
+        ("mark-stolen", ["activation", "granted", "stolen"]),
+        ("revoke", ["resume", "granted", "revoked"]),
+    ];
+    let mut wanted = Vec::new();
+    for ((home, agent), (command, [kind, outcome, reason])) in stage.agents.iter_mut().zip(cases) {
+        let device = home.device.to_string();
+        agent.stop().await.unwrap();
+        if outcome == "refused" {
+            let own =
+                licenses["licenses"].as_array().unwrap().iter().find(|it| it["device"] == device).unwrap();
+            run(format!("license detach {}", own["license"].as_str().unwrap()));
+        }
+        run(format!("device {command} {device}"));
+        if kind == "activation" {
+            let state = home.config().with_file_name("state");
+            std::fs::remove_dir_all(&state).unwrap();
+            control::dirs::create_dir(&state).unwrap();
+            control::dirs::close_dir(&state).unwrap();
+        }
+        *agent = home.run().unwrap();
+        let attributes =
+            [("device", device.as_str()), ("kind", kind), ("outcome", outcome), ("reason", reason)];
+        wanted.push(Vec::from(attributes.map(|(name, value)| (name, value.to_owned()))));
+    }
+    expect_spans(collector, wanted);
+}
+
+/// Waits for a span with each of these sets of attributes. Every trace must name a device and an outcome.
+fn expect_spans(collector: Collector, mut missing: Vec<Vec<(&str, String)>>) {
     tokio::task::block_in_place(move || {
         let deadline = Instant::now() + PATIENCE;
         while !missing.is_empty() {

@@ -9,7 +9,7 @@ use crate::offline::replay::{Replay, ReplayedEntry};
 use anyhow::{Context as _, Result};
 use events::batch::access;
 use events::ids::{DeviceId, Epoch, LogIndex};
-use projector::view::{FlagSubject, LicenseMoveView};
+use projector::view::LicenseMoveView;
 use serde_json::Value;
 
 /// The exported table: events, or the state at the end.
@@ -25,7 +25,7 @@ pub enum Table {
     Flags,
     /// Commands (operations), including completed ones
     Operations,
-    /// The state of licenses
+    /// The state of licenses, including those without a device
     Licenses,
 }
 
@@ -272,11 +272,7 @@ fn devices(replay: &Replay, filter: &Filter, put: Put<'_>) -> Result<()> {
 
 fn flags(replay: &Replay, filter: &Filter, put: Put<'_>) -> Result<()> {
     for flag in replay.state().flags() {
-        let of_device = match &flag.subject {
-            FlagSubject::Device(device) => filter.wants_device(*device),
-            _ => filter.devices.is_empty(),
-        };
-        if !of_device
+        if !filter.wants_any(&Vec::from_iter(flag.devices()))
             || !filter.wants_kind(flag.kind.as_str())
             || is_before(filter, flag.raised, flag.raised_at)
         {
@@ -322,14 +318,16 @@ fn operations(replay: &Replay, filter: &Filter, put: Put<'_>) -> Result<()> {
 }
 
 fn licenses(replay: &Replay, filter: &Filter, put: Put<'_>) -> Result<()> {
-    for license in replay.state().licenses() {
-        if !filter.wants_device(license.device) || is_before(filter, license.created, license.created_at) {
+    let state = replay.state();
+    for license in (0..state.license_count()).filter_map(|at| state.license_numbered(at)) {
+        let device = (!license.unassigned).then_some(license.device);
+        if !filter.wants_any(device.as_slice()) || is_before(filter, license.created, license.created_at) {
             continue;
         }
         let moves = moves_of(&license.moves)?;
         put(vec![
             Cell::text(license.license),
-            Cell::text(license.device),
+            Cell::maybe(device),
             Cell::Text(format!("{:?}", license.state).to_lowercase()),
             Cell::Text(license.plan.name),
             Cell::Text(license.reseller),

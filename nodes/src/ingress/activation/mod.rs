@@ -273,12 +273,17 @@ impl ActivationWaiter {
 
     /// Replies to all waiting messages, binding each reply to its own request, and caches the replies.
     fn seal(
-        self,
+        mut self,
         context: &IngressContext,
         index: LogIndex,
         answer: &Answer,
         said: &AnswerBasis,
     ) -> Vec<Outgoing> {
+        if let Some(trace) = &mut self.received.trace
+            && let Some(cause) = context.hidden_cause(self.slot, answer)
+        {
+            trace.no_service(cause);
+        }
         let exporter = &self.verified.exporter;
         let seal = |received: InboundMessage| {
             let request = &received.payload;

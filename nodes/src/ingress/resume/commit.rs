@@ -10,6 +10,8 @@ use crate::ingress::in_progress::FirstRequest;
 use crate::ingress::inbound_message::InboundMessage;
 use crate::ingress::pool::Work;
 use crate::ingress::settle::{EventWaiter, Moment};
+use crate::ingress::trace::Trace;
+use crate::telemetry::is_exporting;
 use bytes::Bytes;
 use events::envelope::resume::{ResumeBody, VerifiedResume};
 use events::envelope::session::EpochBinding;
@@ -152,10 +154,22 @@ impl ResumeWaiter {
 
     /// Seals the answer to the request.
     fn seal(mut self, context: &IngressContext, index: LogIndex, answer: &Answer) -> (InboundMessage, Bytes) {
-        let span = self.received.trace.as_mut().map(|trace| trace.verdict("granted"));
-        if let (Some(trace), Answer::Refused(reason)) = (&mut self.received.trace, answer) {
-            trace.refused(*reason);
+        let cause = is_exporting().then(|| context.hidden_cause(self.slot, answer)).flatten();
+        let InboundMessage { trace, kind, sender, .. } = &mut self.received;
+        // Such a terminal asks no authorizer, so this is its only span.
+        if cause.is_some() && trace.is_none() && context.spans.allows(self.slot, context.clock.now()) {
+            *trace = Some(Trace::begin(None, *kind, sender));
         }
+        let span = trace.as_mut().map(|trace| {
+            let span = trace.verdict("granted");
+            if let Answer::Refused(reason) = answer {
+                trace.refused(reason);
+            }
+            if let Some(cause) = cause {
+                trace.no_service(cause);
+            }
+            span
+        });
         let _entered = span.as_ref().map(tracing::Span::enter);
         let head = &self.verified.head;
         let request = &self.received.payload;

@@ -19,6 +19,7 @@ use nodes_api::TypedSubject;
 use nodes_api::{AllowSubject, ScenarioStanding, ScenariosInForce, endpoints};
 use nodes_client::exit::{CHECK_FAILED, answered, usage};
 use nodes_client::files::write_public;
+use nodes_client::stderr::say;
 use projector::scenario::{CaseResult, SHIPPED, Scenario, ScenarioSet, shipped};
 use projector::view::FlagView;
 use serde::Serialize;
@@ -35,7 +36,7 @@ pub(crate) enum RuleCommand {
     List,
     /// Print rules as TOML: the active ones, those in a file or directory, or the defaults
     Show {
-        /// Print only this rule
+        /// Print only this rule. With --shipped, it can also be an example that an earlier release shipped
         #[arg(value_parser = value_parsers::lower_case)]
         name: Option<String>,
         #[command(flatten)]
@@ -182,7 +183,13 @@ fn unknown(name: &str, known: &ScenarioSet) -> anyhow::Error {
 async fn show(global: &Global, name: Option<&str>, from: &ScenarioSource) -> Result<()> {
     let set = match (&from.from, from.shipped) {
         (Some(path), _) => scenarios::read(path)?,
-        (None, true) => shipped(),
+        (None, true) => match name.filter(|name| tuning::former_defaults().get(name).is_some()) {
+            Some(name) => {
+                say(&format!("muster: `{name}` is an example, and no longer a default rule"));
+                tuning::former_defaults()
+            }
+            None => shipped(),
+        },
         (None, false) => set_of(&in_force(global).await?)?,
     };
     let wanted: Vec<&Scenario> = set.iter().filter(|one| name.is_none_or(|name| one.name == name)).collect();

@@ -1,7 +1,10 @@
 //! Subscriptions and agents of release 0.2.0, with payments and holds.
 
 use super::programs::{Cluster, released};
+use super::release_named;
+use super::stored::RestartedNode;
 use crate::billing::Business;
+use control::offline::{open_logs, read_keyring};
 use serde_json::{Value, json};
 use std::process::Command;
 use testbed::programs::Programs;
@@ -73,8 +76,46 @@ async fn an_upgrade_changes_no_end_date_or_status() {
     assert_eq!(list().await, before);
     for [license, expires, undoable, ..] in &before[..histories.len()] {
         let path = format!("/v2/licenses/{}", license.as_str().unwrap());
-        assert_eq!(api.get::<Value>(&path).await.unwrap()["term"]["ends"], *expires);
+        let details = api.get::<Value>(&path).await.unwrap();
+        assert_eq!(details["term"]["ends"], *expires);
+        let pauses = details["holds"].as_array().unwrap().iter().filter(|hold| hold["name"] == "pause");
+        assert!(pauses.count() <= 1, "{details}");
         let undone = post(format!("{path}/undo"), json!({ "change": undoable, "reason": "a mistake" })).await;
         assert_eq!(undone["duplicate"], false);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pause_that_release_0_2_0_began_is_listed_once() {
+    const LICENSE: &str = "lic_gmapmwnr1yw1mej87rqwfn7d20";
+    const PAUSED_AT: u64 = 316;
+    let release = tempfile::tempdir().unwrap();
+    control::dirs::copy_dir(&release_named("4cd27186"), release.path(), |_| false).unwrap();
+
+    // The next entry undoes the pause, so cut the log before it, and remove what was derived from later entries.
+    let cluster = release.path().join("files/cluster");
+    let data = cluster.join("nodes/1/data");
+    let keyring = read_keyring(&cluster.join("keyring.json")).unwrap();
+    let mut logs = open_logs(std::slice::from_ref(&data), &keyring).unwrap();
+    let mut entries = std::iter::from_fn(|| logs.next_entry().unwrap());
+    let next = entries.find(|it| it.entry.at.index > PAUSED_AT).unwrap();
+    std::fs::File::options().write(true).open(&next.file).unwrap().set_len(next.offset).unwrap();
+    for derived in ["snapshots", "changes", "tree"] {
+        std::fs::remove_dir_all(data.join(derived)).unwrap();
+    }
+    for derived in ["log/newest.json", "webhooks.json"] {
+        std::fs::remove_file(data.join(derived)).unwrap();
+    }
+    let later =
+        |file: &std::path::PathBuf| file.extension().is_some_and(|it| it == "log") && **file > *next.file;
+    let files = data.join("log").read_dir().unwrap().map(|entry| entry.unwrap().path());
+    files.filter(later).for_each(|file| std::fs::remove_file(file).unwrap());
+
+    let node = RestartedNode::start(release.path()).await;
+    let response = node.request("GET", &format!("/v2/licenses/{LICENSE}")).send().await.unwrap();
+    let details: Value = serde_json::from_str(&response.text().await.unwrap()).unwrap();
+    let holds = details["holds"].as_array().unwrap().iter();
+    let holds = Vec::from_iter(holds.map(|it| json!([it["name"], it["status"], it["index"]])));
+    assert_eq!(holds, [json!(["pause", "active", PAUSED_AT])], "{details}");
+    node.stop().await;
 }

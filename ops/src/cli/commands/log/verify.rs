@@ -6,6 +6,7 @@
 //!                              ─▶ with --cluster: the state's digests at the indices that running nodes report
 //! ```
 
+mod comparison;
 mod folder;
 mod human;
 
@@ -15,19 +16,20 @@ use crate::cli::shared::options::Global;
 use crate::cli::shared::progress::Progress;
 use anyhow::Result;
 use clap::Args;
+use comparison::{NodeComparison, compare, statuses_with_digests};
 use control::offline::audit::{Audit, ExpectedHead, HeadCheck};
 use control::offline::{
     Logs, Moment, Replay, Span, horizon_of, open_after_point, open_folders, read_keyring, starting_points,
     without_empty_archives,
 };
 use data_encoding::BASE64;
-use events::ids::{LogIndex, NodeId};
+use events::ids::LogIndex;
 use events::keyring::Keyring;
 use events::keyring::rotation::KeyList;
 use events::log::checkpoint::Checkpoint;
 use events::log::checkpoint_keys::CheckpointKeys;
 use folder::Folder;
-use nodes_api::{Status, endpoints};
+use nodes_api::Status;
 use nodes_client::exit::{CHECK_FAILED, FAILED, answered, coded};
 use nodes_storage::LOG_FOLDER;
 use nodes_storage::backup::RESTORED_FILE;
@@ -65,7 +67,7 @@ pub(crate) struct VerifyArguments {
     #[arg(long, value_name = "CHECKPOINT")]
     since: Option<PathBuf>,
     /// Also replay the log, and compare the state digests with those that the cluster's nodes currently
-    /// report
+    /// report. Waits up to two minutes for a digest, and fails if a node cannot be compared
     #[arg(long)]
     cluster: bool,
     /// Show progress even with --json or when the output is not a TTY
@@ -113,21 +115,6 @@ struct VerifyReport {
     snapshot_faults: Vec<String>,
 }
 
-/// A comparison of a running node with the logs.
-#[derive(Serialize)]
-struct NodeComparison {
-    url: String,
-    node: Option<NodeId>,
-    /// The number of indices for which both have a digest.
-    compared: u64,
-    /// The last of these indices.
-    #[serde(skip)]
-    through: LogIndex,
-    /// The first index at which they differ.
-    differs_at: Option<LogIndex>,
-    why: Option<String>,
-}
-
 pub(super) async fn run(global: &Global, arguments: VerifyArguments) -> Result<()> {
     let keyring = read_keyring(&options::keyring_path(global, arguments.keyring.clone())?)?;
     // Files that expire during an attempt look like damage.
@@ -157,6 +144,11 @@ async fn verify(global: &Global, arguments: &VerifyArguments, keyring: &Keyring)
     });
     // Every given checkpoint is compared, so reading begins before the oldest.
     let verified = arguments.since.as_ref().and(expected.iter().map(|head| head.size).min()).unwrap_or(0);
+    // The nodes are asked first, because a log is read only up to the newest file that it had when it was opened.
+    let statuses = match arguments.cluster {
+        true => statuses_with_digests(global, verified.max(expired_through.unwrap_or(0))).await?,
+        false => Vec::new(),
+    };
     // The state says which key sets the skipped entries have retired.
     let needs_state = arguments.cluster || keyring.progress(KeyList::Cluster).oldest > 1;
     let read = |point: OpenPoint| {
@@ -196,10 +188,6 @@ async fn verify(global: &Global, arguments: &VerifyArguments, keyring: &Keyring)
         )?);
         folders.push(folder);
     }
-    let statuses = match arguments.cluster {
-        true => global.api()?.get_from_each(endpoints::STATUS).await,
-        false => Vec::new(),
-    };
     let sizes = folders.iter().flat_map(|folder| folder.sizes.iter().copied());
     expected.retain(|head| head.size >= from);
     let mut audit = Audit::new(keyring.cluster, CheckpointKeys::of(keyring), expected).keeping(sizes);
@@ -374,54 +362,14 @@ fn read_history(
             }
         }
     }
-    let level = replay.projector().level();
     let tree = audit.tree();
     Ok(WholeHistory {
         tree: broken.is_none().then(|| (tree.size(), BASE64.encode(&tree.root()))),
         is_horizon_unconfirmed: broken.is_none() && audit.is_horizon_unconfirmed(),
         heads: audit.checks(),
-        nodes: statuses.iter().map(|(url, status)| compare(url, status, level, &digests)).collect(),
+        nodes: statuses.iter().map(|(url, status)| compare(url, status, &digests)).collect(),
         broken,
     })
-}
-
-fn compare(
-    url: &str,
-    status: &Result<Status>,
-    level: u16,
-    digests: &BTreeMap<LogIndex, String>,
-) -> NodeComparison {
-    let url = url.to_owned();
-    let status = match status {
-        Ok(status) => status,
-        Err(error) => {
-            let why = Some(format!("it did not answer: {error:#}"));
-            return NodeComparison { url, node: None, compared: 0, through: 0, differs_at: None, why };
-        }
-    };
-    let known = |index: LogIndex| digests.get(&index).filter(|digest| !digest.is_empty());
-    let both = status.digests.iter().filter(|at| at.level == level);
-    let both: Vec<_> = both.filter_map(|at| Some((at, known(at.index)?))).collect();
-    let differs = both.iter().find(|(at, own)| at.digest.to_string() != **own);
-    let differs_at = differs.map(|(at, _)| at.index);
-    let why = differs.map(|(at, own)| {
-        format!(
-            "at log index {} its state digest is {}, but replaying the log gives {own}",
-            at.index, at.digest
-        )
-    });
-    let through = both.iter().map(|(at, _)| at.index).max().unwrap_or(0);
-    NodeComparison { url, node: Some(status.node), compared: both.len() as u64, through, differs_at, why }
-}
-
-impl NodeComparison {
-    fn fault(&self) -> Option<String> {
-        let why = self.why.as_ref()?;
-        Some(match self.node {
-            Some(node) => format!("node {node} at {}: {why}", self.url),
-            None => format!("the node at {}: {why}", self.url),
-        })
-    }
 }
 
 fn described(head: &HeadCheck) -> String {

@@ -7,6 +7,13 @@ use sha2::{Digest as _, Sha256};
 /// One [`fingerprint`] per line.
 const RELEASED_DEFAULTS: &str = include_str!("released-defaults.txt");
 
+/// The rules that releases up to 0.3.0 shipped, and that are now examples.
+#[allow(clippy::expect_used, reason = "a test reads this constant text")]
+pub(super) fn former_defaults() -> ScenarioSet {
+    ScenarioSet::read_adopted(include_str!("../../../../../docs/examples/rules/noisy.toml"))
+        .expect("the examples are valid")
+}
+
 fn fingerprint(scenario: &Scenario) -> String {
     format!("{} {}", scenario.name, HEXLOWER.encode(&Sha256::digest(scenario.text())[..8]))
 }

@@ -47,10 +47,7 @@ pub(super) fn human(report: &VerifyReport) -> String {
     }
     for node in report.nodes.iter().filter(|node| node.why.is_none()) {
         let number = node.node.unwrap_or_default();
-        text.push_str(&match node.through {
-            0 => format!("node {number}: not compared, because it has no digest of this log and version\n"),
-            index => format!("node {number}: matches the log up to entry {index}\n"),
-        });
+        text.push_str(&format!("node {number}: matches the log up to entry {}\n", node.through));
     }
     std::iter::once(&report.folder)
         .chain(&report.others)
