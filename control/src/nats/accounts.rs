@@ -1,10 +1,10 @@
 //! The accounts and users in the server's configuration, and the auth callout through which the server asks the nodes
 //! about all other logins.
 
-use super::config::{INBOXES, NOWHERE, Permissions, User};
+use super::config::{INBOXES, Permissions, User};
 use super::config_string::ConfigString;
 use nodes::auth_callout::{ACCOUNT, CALLOUT, CalloutPublicKeys, NETWORKS, WHO_IS_CONNECTED};
-use nodes::bus::HISTORY_SUBJECT;
+use nodes::bus::{HISTORY_SUBJECT, NOWHERE};
 
 /// The system account, which accepts commands for servers.
 const SYSTEM: &str = "SYS";
@@ -28,6 +28,8 @@ pub fn accounts_text(region: &str, users: &[User], gate: Option<&CalloutPublicKe
     let names = names.map(|name| ConfigString(name).to_string()).collect::<Vec<_>>().join(", ");
     let CalloutPublicKeys { issuer, xkey, .. } = gate;
     let kick = "$SYS.REQ.SERVER.*.KICK";
+    // The server exports this by itself, but after a reload it would pass on only the first server's response.
+    let connz = format!("$SYS.REQ.ACCOUNT.{ACCOUNT}.CONNZ");
     format!(
         "accounts {{
   {ACCOUNT} {{
@@ -35,7 +37,7 @@ pub fn accounts_text(region: &str, users: &[User], gate: Option<&CalloutPublicKe
 {lines}    ]
     imports: [ {{ service: {{ account: {SYSTEM}, subject: \"{kick}\" }}, to: \"kick.*\" }} ]
   }}
-  {SYSTEM} {{ exports: [ {{ service: \"{kick}\", accounts: [{ACCOUNT}] }} ] }}
+  {SYSTEM} {{ exports: [ {{ service: \"{kick}\", accounts: [{ACCOUNT}] }}, {{ service: \"{connz}\", response_type: stream, accounts: [{ACCOUNT}] }} ] }}
 }}
 system_account: {SYSTEM}
 authorization {{
@@ -79,6 +81,7 @@ fn permissions(region: &str, may: &Permissions, gate: bool) -> String {
             "publish: {{ allow: [\"muster.v1.{region}.up.{source}.>\"] }}, subscribe: {{ allow: [{}] }}",
             ConfigString(inbox)
         ),
+        // An empty allow list would allow everything.
         Permissions::Tap => format!(
             "publish: {{ allow: [\"{NOWHERE}\"] }}, subscribe: {{ allow: [\"muster.v1.{region}.up.>\"] }}"
         ),

@@ -8,9 +8,6 @@ use serde::{Deserialize, Serialize};
 use std::fmt::Write as _;
 use std::path::PathBuf;
 
-/// A subject without subscribers. An allow-list must not be empty, because it would then allow everything.
-pub(super) const NOWHERE: &str = "muster.nowhere";
-
 /// One connection per terminal. By default the server would refuse the 65,537th.
 const CONNECTIONS_MAX: u32 = 1_000_000;
 

@@ -35,6 +35,7 @@ impl Server {
 
 #[derive(Deserialize)]
 pub struct Connections {
+    /// The server's connections of all users, whichever was asked for.
     #[serde(default)]
     pub total: u32,
     pub connections: Vec<Connection>,
@@ -76,9 +77,20 @@ impl Connection {
 
 /// Asks every server for one page of its connections, newest first. An empty `user` means all users.
 pub async fn ask(client: &Client, user: &str, offset: usize, reply: String) {
-    let question =
-        json!({ "auth": true, "user": user, "sort": "uptime", "offset": offset, "limit": PAGE }).to_string();
-    let _lost = client.publish_with_reply(WHO_IS_CONNECTED, reply, question.into()).await;
+    send(client, "", user, offset, reply).await;
+}
+
+/// Asks only the server of this name for the first page.
+pub async fn ask_server(client: &Client, server_name: &str, user: &str, reply: String) {
+    send(client, server_name, user, 0, reply).await;
+}
+
+async fn send(client: &Client, server_name: &str, user: &str, offset: usize, reply: String) {
+    let question = json!({
+        "server_name": server_name, "exact_match": true,
+        "auth": true, "user": user, "sort": "uptime", "offset": offset, "limit": PAGE,
+    });
+    let _lost = client.publish_with_reply(WHO_IS_CONNECTED, reply, question.to_string().into()).await;
 }
 
 /// Closes one connection, and returns whether the request was sent. Without a reply subject the server would ignore it.

@@ -8,7 +8,7 @@
 //! A kicked client reconnects within milliseconds, and a node that has not applied the ban yet may admit it again.
 //! Every node therefore kicks the connections itself once it has applied the ban. The second request finds connections
 //! that a server was in the middle of admitting. A source with a static user on the servers can reconnect; nodes then
-//! reject its messages (`ingress/ban_list`).
+//! reject its messages (`ingress/ban_list`). [`super::ban_check`] confirms the result with each server.
 
 use super::connz::{self, ConnzResponse};
 use super::counters::CalloutCounters;
@@ -30,6 +30,8 @@ const LOOKS_AGAIN: Duration = Duration::from_secs(1);
 const USERS_OF: &str = "users-of-";
 /// Part of the reply subject for queries about a member.
 const NODE: &str = "node-";
+/// The end of the reply subject for kicks of banned sources.
+const CUT: &str = ".cut";
 
 pub struct Cutter {
     /// The login that all members share.
@@ -89,7 +91,7 @@ impl Cutter {
         self.keyring.current().ticket_keys.iter().map(|ticket| nodes_key(&ticket.key).public_text()).collect()
     }
 
-    fn banned_since(&self, index: LogIndex) -> Vec<SourceId> {
+    pub fn banned_since(&self, index: LogIndex) -> Vec<SourceId> {
         self.projector.read(|fold| match fold.last_ban() > index {
             true => fold.bans().filter(|ban| ban.index > index).map(|ban| ban.source.clone()).collect(),
             false => Vec::new(),
@@ -114,10 +116,14 @@ impl Cutter {
 
     /// Closes one connection, and returns whether the request was sent.
     pub async fn kick(&self, server: &str, connection: u64) -> bool {
-        connz::kick(&self.client, server, connection, format!("{}.cut", self.inbox)).await
+        connz::kick(&self.client, server, connection, format!("{}.kicked", self.inbox)).await
     }
 
     async fn cut(&self, answer: &Message) {
+        if answer.subject.ends_with(CUT) {
+            self.counters.cut.inc_by(u64::from(connz::was_kicked(&answer.payload)));
+            return;
+        }
         let Ok(ConnzResponse { server, data }) = serde_json::from_slice(&answer.payload) else { return };
         let region = answer.subject.rsplit('.').next().and_then(|last| last.strip_prefix(USERS_OF));
         // A user of this name in another region is another source.
@@ -127,8 +133,10 @@ impl Cutter {
         let node = answer.subject.rsplit('.').next().and_then(|last| last.strip_prefix(NODE)?.parse().ok());
         let prefix = node.map(connection_prefix).unwrap_or_default();
         for connection in data.connections.iter().filter(|connection| connection.name.starts_with(&prefix)) {
-            if self.kick(&server.id, connection.cid).await && node.is_none() {
-                self.counters.cut.inc();
+            if node.is_some() {
+                self.kick(&server.id, connection.cid).await;
+            } else {
+                connz::kick(&self.client, &server.id, connection.cid, format!("{}{CUT}", self.inbox)).await;
             }
         }
     }

@@ -19,6 +19,7 @@
 //! | `admission` | handles one login |
 //! | `service` | serves requests while this node can commit |
 //! | `cutter`, `lost_nodes` | close the connections of banned sources and unreachable members |
+//! | `ban_check` | confirms each ban with each server |
 //! | `leaks` | closes the excess connections of devices and lots |
 //! | `connz` | the requests that list and close connections |
 //! | `networks` | tracks the networks from which terminals connect |
@@ -28,6 +29,7 @@
 
 mod accepted_keys;
 mod admission;
+mod ban_check;
 mod callout;
 mod connz;
 mod counters;
@@ -55,7 +57,7 @@ pub use networks::{Network, Networks};
 pub use service::CALLOUT;
 pub use source_password::{NoToken, SourcePasswords, SpeaksFor};
 
-use crate::bus::{Bus, BusHealth, NatsBus, NatsOptions};
+use crate::bus::{Bus, BusHealth, NatsBus, NatsOptions, ServerLink};
 use crate::config::{NatsConfig, NatsLogin, NodeConfig};
 use crate::health_board::HealthBoard;
 use crate::network_databases::NetworkDatabases;
@@ -101,6 +103,7 @@ pub struct AuthCalloutDeps {
     pub networks: Networks,
     pub network_databases: Arc<NetworkDatabases>,
     pub peers: watch::Receiver<Arc<PeerReports>>,
+    pub server_links: Arc<[ServerLink]>,
 }
 
 /// A running auth callout service, which stops on drop.
@@ -148,6 +151,7 @@ async fn run(supervisor: Supervisor, deps: AuthCalloutDeps, counters: Arc<Callou
         networks,
         network_databases,
         peers,
+        server_links,
     } = deps;
     let measures = projector.measures().clone();
     let network_key = Arc::new(NetworkKey::of(&keyring.current()));
@@ -202,9 +206,11 @@ async fn run(supervisor: Supervisor, deps: AuthCalloutDeps, counters: Arc<Callou
     };
     let service = CalloutService { client: link.client(), admission: Arc::new(admission), serving };
     let exchange = networks::exchange(link.client(), &network_key, &recent_logins, &networks);
+    let address = config.nats.servers();
     tokio::join!(
         service.run(),
         cutter.run(lost_nodes),
+        ban_check::run(&cutter, &server_links, &address),
         leak_guard.run(),
         exchange,
         report_link(&link, &measures.troubles),

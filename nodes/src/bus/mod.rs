@@ -14,6 +14,7 @@ pub mod nats;
 mod relay;
 mod sanitize;
 mod server_choice;
+mod server_link;
 pub mod subject;
 mod trust;
 mod unsubscribe;
@@ -24,11 +25,13 @@ pub(crate) use login_probe::accepts_nkey;
 pub use memory::MemBus;
 pub use nats::{NatsBus, NatsOptions};
 pub use server_choice::UsedServer;
+pub use server_link::{NOWHERE, ServerLink};
 pub use trust::Trust;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use rustls::pki_types::CertificateDer;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::sync::watch;
 
@@ -137,6 +140,11 @@ pub trait Bus: Send + Sync + 'static {
 
     fn probe(&self) -> BoxFuture<'_, BusProbe> {
         Box::pin(std::future::ready(BusProbe::default()))
+    }
+
+    /// A connection to each configured server, in any region. Empty if there is only one server.
+    fn server_links(&self) -> Arc<[ServerLink]> {
+        Arc::default()
     }
 }
 

@@ -10,7 +10,8 @@ use super::sanitize::Writers;
 use super::trust::Trust;
 use super::unsubscribe::{LEFT, NOW};
 use super::{
-    Bus, BusError, BusHealth, BusProbe, HISTORY_SUBJECT, Message, Outgoing, Subscription, UsedServer,
+    Bus, BusError, BusHealth, BusProbe, HISTORY_SUBJECT, Message, Outgoing, ServerLink, Subscription,
+    UsedServer,
 };
 use crate::config::NatsConfig;
 use crate::rare_log::RareLog;
@@ -67,6 +68,7 @@ pub struct NatsBus {
     health: watch::Receiver<BusHealth>,
     watcher: AbortHandle,
     relay: Relay,
+    server_links: Arc<[ServerLink]>,
     /// Whether the server has dropped a reply since the last probe.
     dropped_answer: Arc<AtomicBool>,
 }
@@ -108,6 +110,13 @@ impl NatsBus {
         let (servers, far) = (parsed(&options.config.urls)?, parsed(&options.config.far_urls)?);
         let login = servers.iter().find(|server| server.has_user_pass()).cloned();
         let trust = Trust::of(&options.config).map_err(|error| unusable(options, &error))?;
+        let mut server_links = Vec::new();
+        if writers == Writers::Terminals && servers.len() + far.len() > 1 {
+            for server in servers.iter().chain(&far) {
+                let link = ServerLink::open(supervisor, options, server.clone(), login.clone()).await;
+                server_links.push(link.map_err(|error| unusable(options, &error))?);
+            }
+        }
         let relay = Relay::listen_between(supervisor, servers, far, trust, writers)
             .await
             .map_err(|error| unusable(options, &error))?;
@@ -128,7 +137,7 @@ impl NatsBus {
         let dropped_answer = Arc::<AtomicBool>::default();
         let watching = watch_connection(client.clone(), received, report, dropped_answer.clone());
         let watcher = supervisor.spawn_finite("NATS connection monitor", watching).abort_handle();
-        Ok(NatsBus { client, health, watcher, relay, dropped_answer })
+        Ok(NatsBus { client, health, watcher, relay, server_links: server_links.into(), dropped_answer })
     }
 
     fn check_usable(&self) -> Result<(), BusError> {
@@ -194,6 +203,10 @@ impl Bus for NatsBus {
         }
         .boxed()
     }
+
+    fn server_links(&self) -> Arc<[ServerLink]> {
+        self.server_links.clone()
+    }
 }
 
 struct NatsSubscription {
@@ -244,7 +257,7 @@ fn from_nats(message: async_nats::Message) -> Message {
     }
 }
 
-fn client_options(
+pub(super) fn client_options(
     options: &NatsOptions,
     login: Arc<Login>,
     events: mpsc::Sender<Event>,
@@ -393,7 +406,7 @@ fn judge(server: &ServerInfo) -> BusHealth {
     }
 }
 
-fn check_version(info: &ServerInfo) -> Result<(), BusError> {
+pub(super) fn check_version(info: &ServerInfo) -> Result<(), BusError> {
     if parse_version(&info.version).is_some_and(|version| version >= SERVER_VERSION_MIN) {
         return Ok(());
     }

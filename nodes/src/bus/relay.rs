@@ -23,6 +23,7 @@ use parking_lot::Mutex;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, split};
 use tokio::net::{TcpListener, TcpStream};
@@ -67,6 +68,7 @@ struct Servers {
     /// Servers that another server advertised. It advertises every address of its host, including unreachable ones, so
     /// these are tried only if no configured server responds, and all at once.
     discovered: Mutex<Vec<ServerAddr>>,
+    ignores_advertised: AtomicBool,
     places: ServerChoice,
     trust: Trust,
     writers: Writers,
@@ -97,7 +99,15 @@ impl Relay {
         let (configured, discovered) = (Mutex::new(servers), Mutex::default());
         let places = ServerChoice::new(far);
         let gathers_for = Mutex::new(GATHERS_FOR);
-        let servers = Arc::new(Servers { configured, discovered, places, trust, writers, gathers_for });
+        let servers = Arc::new(Servers {
+            configured,
+            discovered,
+            ignores_advertised: AtomicBool::new(false),
+            places,
+            trust,
+            writers,
+            gathers_for,
+        });
         let accepting = supervisor.spawn("NATS relay", accept(listener, servers.clone())).abort_handle();
         Ok(Relay { address, accepting, servers })
     }
@@ -106,6 +116,11 @@ impl Relay {
     #[must_use]
     pub fn used(&self) -> watch::Receiver<Option<UsedServer>> {
         self.servers.places.used()
+    }
+
+    /// Restricts the relay to the configured servers.
+    pub fn ignore_advertised_servers(&self) {
+        self.servers.ignores_advertised.store(true, Ordering::Relaxed);
     }
 
     /// Sets the time between two reads from the server.
@@ -382,7 +397,7 @@ impl Servers {
         }
         let others: Vec<_> =
             self.discovered.lock().iter().cloned().map(|server| self.dial(server).boxed()).collect();
-        if others.is_empty() {
+        if others.is_empty() || self.ignores_advertised.load(Ordering::Relaxed) {
             return None;
         }
         match select_ok(others).await {

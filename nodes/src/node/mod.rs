@@ -30,6 +30,7 @@ mod history_start;
 mod history_verifier;
 mod keyring;
 mod login_pressure;
+mod nats_isolation;
 mod nats_probe;
 mod opening;
 pub mod peer_handler;

@@ -2,6 +2,7 @@
 //! long-lived, so it reveals neither an expired certificate nor a server at its connection limit.
 
 use super::login_pressure::LoginPressure;
+use super::nats_isolation;
 use crate::bus::{Bus, BusHealth, BusProbe, ServerProbe};
 use crate::certificate_ends::Validity;
 use crate::telemetry::measures::Measures;
@@ -21,8 +22,17 @@ const DROPS_FOR: Duration = Duration::from_secs(10);
 const FULL_FOR: Duration = Duration::from_secs(60);
 const FLOODED_FOR: Duration = Duration::from_secs(30);
 
-/// Probes at an interval, and whenever the node's own connection changes. `logins_per_second` is one server's limit.
+/// `logins_per_second` is one server's limit.
 pub(super) async fn run(bus: Arc<dyn Bus>, measures: Arc<Measures>, logins_per_second: u32) {
+    let links = bus.server_links();
+    tokio::join!(
+        probe_connections(&*bus, &measures, logins_per_second),
+        nats_isolation::run(&links, &measures.troubles)
+    );
+}
+
+/// Probes at an interval, and whenever the node's own connection changes.
+async fn probe_connections(bus: &dyn Bus, measures: &Measures, logins_per_second: u32) {
     let mut pressure = LoginPressure::new(logins_per_second);
     let (mut health, mut failed_before, board) = (bus.health(), false, &measures.troubles);
     loop {

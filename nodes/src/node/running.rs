@@ -294,6 +294,7 @@ fn serve_terminals(
         &deps.supervisor,
         AuthCalloutDeps {
             peers: core.reports(),
+            server_links: deps.bus.server_links(),
             proposer: core.proposer().clone(),
             networks: networks.clone(),
             network_databases: network_databases.clone(),

@@ -54,6 +54,19 @@ troubles! {
         cause: "a NATS server is not accepting new connections",
         next_step: "check that the server is running, and check its certificate and its connection and open file limits",
     }
+    /// For 10 s, a server in `nats.urls` or `nats.far_urls` has had no recipient for a message to the nodes, while
+    /// another server has one.
+    NATS_SERVER_ISOLATED {
+        severity: Failure, alert: critical("MusterNatsServerIsolated", "1m"),
+        cause: "a NATS server accepts connections but reaches no node, so it serves no terminals",
+        next_step: "check that server's routes and gateways: their ports, their certificates and its log; stop it until they work",
+    }
+    /// For 10 s, a server has not confirmed that the connections of a newly banned source are closed.
+    BAN_UNCONFIRMED {
+        is_confidential: true, alert: warning("MusterBanUnconfirmed", "5m"),
+        cause: "a NATS server may still have connections of a banned NATS user",
+        next_step: "check that the node can log in to that server, and that it has the configuration that `muster source` generates; restarting it closes the connections",
+    }
     /// The auth callout's own connection is down, or it failed to read a server's request within the last 10 s.
     GATE_FAILS {
         alert: critical("MusterGateFails", "1m"),

@@ -15,7 +15,8 @@ pub(super) fn needed(change: &Change, bundle: &Bundle) -> Option<Action> {
     let name = change.path.file_name()?.to_str()?;
     let [old, new] = change.contents();
     let restart_unless = |is_reloadable| Some(if is_reloadable { Action::Reload } else { Action::Restart });
-    // With the auth callout, a reload disconnects the terminals too, and the server can then no longer count them.
+    // With the auth callout, a reload disconnects the terminals too, and a server with the `nats.conf` of
+    // 0.4.0 or earlier can then no longer count them.
     let nats_reloads = || {
         Some(!lines(&bundle.nats.as_ref()?.files.get(Path::new("nats.conf"))?.0).contains("auth_callout {"))
     };

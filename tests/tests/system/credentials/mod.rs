@@ -2,5 +2,5 @@
 
 mod authorities;
 mod nats;
-mod site;
+pub(crate) mod site;
 mod tokens;

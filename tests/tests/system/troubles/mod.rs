@@ -5,6 +5,7 @@ mod access;
 mod certificates;
 mod disks;
 mod nats;
+mod nats_cluster;
 pub(crate) mod observer;
 mod rules;
 mod wrong_times;
