@@ -22,6 +22,7 @@ use parking_lot::Mutex;
 use projector::features;
 use serde::{Deserialize, Serialize};
 use sha2::Sha384;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -108,6 +109,8 @@ impl NetworkKey {
 #[derive(Clone)]
 pub struct Networks {
     known: Arc<Mutex<Vec<(Network, NetworkFacts)>>>,
+    /// The login before the last one, of devices for which the log has no network yet. The last one may be a copy's.
+    earlier: Arc<Mutex<BTreeMap<Slot, Network>>>,
     projector: SharedProjector,
     /// `None` if all members run this version.
     levels: Option<Arc<MemberLevels>>,
@@ -116,25 +119,45 @@ pub struct Networks {
 impl Networks {
     #[must_use]
     pub fn new(projector: SharedProjector, levels: Arc<MemberLevels>) -> Self {
-        Networks { known: Arc::default(), projector, levels: Some(levels) }
+        Networks { known: Arc::default(), earlier: Arc::default(), projector, levels: Some(levels) }
     }
 
     /// As [`Networks::new`], for tests where all members have this version.
     #[must_use]
     pub fn of_one_version(projector: SharedProjector) -> Self {
-        Networks { known: Arc::default(), projector, levels: None }
+        Networks { known: Arc::default(), earlier: Arc::default(), projector, levels: None }
     }
 
     /// Records the networks from which these devices now connect.
     pub fn note(&self, logins: &[Login]) {
         for login in logins {
             let Some(slot) = self.projector.read(|state| state.slot_of(&login.device)) else { continue };
+            let is_unlogged = self.is_unlogged(slot);
             let mut known = self.known.lock();
             if slot as usize >= known.len() {
                 known.resize(slot as usize + 1, Default::default());
             }
-            known[slot as usize] = (login.network, login.facts);
+            let (before, _) = std::mem::replace(&mut known[slot as usize], (login.network, login.facts));
+            if !is_unlogged {
+                self.earlier.lock().remove(&slot);
+            } else if ![Network::default(), login.network].contains(&before) {
+                self.earlier.lock().insert(slot, before);
+            }
         }
+    }
+
+    fn is_unlogged(&self, slot: Slot) -> bool {
+        self.projector.read(|state| {
+            state.has_level(features::HOME_NETWORKS)
+                && state.device(slot).is_some_and(|device| *device.address() == Network::default())
+        })
+    }
+
+    /// A network that must be logged before that of the last login, so that the log shows that there were two.
+    #[must_use]
+    pub fn take_earlier(&self, slot: Slot) -> Option<Network> {
+        let earlier = self.earlier.lock().remove(&slot);
+        earlier.filter(|_| self.is_unlogged(slot))
     }
 
     /// The network from which the device last connected. Returns `None` while any member does not support the event

@@ -338,9 +338,11 @@ impl IngressContext {
             return;
         }
         let entries = vec![DescribedNetwork { address: AddressDigest::from_bytes(network), facts }];
-        let seen = Event::from(ConnectionSeen { device, source: received.source_id(), network });
-        let mut events = has_facts.then(|| NetworksDescribed { entries }.into()).into_iter().chain([seen]);
-        // Both must be in one batch. If it is full, the next request tries again.
+        let seen = |network| Event::from(ConnectionSeen { device, source: received.source_id(), network });
+        let earlier = self.networks.as_ref().and_then(|networks| networks.take_earlier(slot)).map(seen);
+        let described = has_facts.then(|| NetworksDescribed { entries }.into());
+        let mut events = earlier.into_iter().chain(described).chain([seen(network)]);
+        // They must be in one batch. If it is full, the next request tries again.
         let _ = self.batcher.fill(self.applied(), |queue| {
             events.try_for_each(|event| queue.event(&event, Priority::Normal, None, EventWaiter::Nobody))
         });

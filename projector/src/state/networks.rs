@@ -100,7 +100,7 @@ impl RecentNetworks {
         (self.here, self.arrived) = (network, hours(now));
     }
 
-    fn uses_other(&self, now: Timestamp) -> bool {
+    pub(crate) fn uses_other(&self, now: Timestamp) -> bool {
         self.other != Network::default() && hours(now).saturating_sub(self.left_other) < RETURNS_WITHIN_HOURS
     }
 }

@@ -215,10 +215,15 @@ impl Step<'_> {
             return;
         };
         let now = self.now;
-        let earlier_login = row.places.stay().filter(|(_, since)| now.millis_since(*since) > HOUR_MILLIS);
+        // The last login may have been a copy's, and then only proofs can make its network a home.
+        let is_doubtful = row.places.uses_other(now) || self.state.is_contested(slot);
+        let login =
+            row.places.stay().filter(|(_, since)| is_doubtful || now.millis_since(*since) > HOUR_MILLIS);
         let none = ServiceAddresses::EMPTY;
-        let addresses =
-            earlier_login.map(|(network, _)| none.with_login(network, now, now)).unwrap_or_default();
+        let mut addresses = login.map(|(network, _)| none.with_login(network, now, now)).unwrap_or_default();
+        if is_doubtful {
+            addresses.restart_candidates();
+        }
         self.change_addresses(slot, |known| *known = addresses);
     }
 

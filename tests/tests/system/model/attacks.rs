@@ -139,7 +139,17 @@ impl World<'_> {
         for rule in ["service-flood", "service-flood-continues", "service-shared-identity"] {
             let decision =
                 json!({ "by": "model", "rule": rule, "through": page["through"], "decision": "reversed" });
-            was_taken(self.write(DETECT, "/v1/flag-groups/decide", decision))?;
+            let mut separate = Value::Null;
+            let decided = self.write(DETECT, "/v1/flag-groups/decide", decision);
+            was_taken(decided.map(|mut it| separate = it["group"]["separate_cases"].take()))?;
+            // A group leaves out the cases of disputed devices: docs/fraud/responding.md#decide-a-whole-rule.
+            for case in items(&separate) {
+                let device = self.get(&format!("/v1/cases/{}", text(case)))["case"]["device"].take();
+                let mut terminals = 0..self.books.devices.len();
+                let terminal = terminals.find(|it| json!(self.cluster.fleet.device(*it)) == device).unwrap();
+                self.command(terminal, "reinstate", None)?;
+                self.note_reinstatement(terminal);
+            }
         }
         self.cluster.lenient_until = self.cluster.now() + 61 * MINUTE;
         self.cluster.heal_within(2 * MINUTE);
