@@ -12,7 +12,7 @@ fetch_root() {
       -o "Dir::State::Lists=$cache/lists" -o Dir::State::status=/dev/null -o "Dir::Cache=$cache")
     (cd "$cache" && "${apt[@]}" update && "${apt[@]}" download busybox-static libc6 libcap2 libnss-myhostname && touch whole)
   fi
-  mkdir -p "$root"/{data,dev,etc/init.d,proc,run,sys,tmp,usr/{bin,lib,sbin},var}
+  mkdir -p "$root"/{data,dev,factory,etc/init.d,proc,run,sys,tmp,usr/{bin,lib,sbin},var}
   for package in bin lib sbin; do ln -s "usr/$package" "$root/$package"; done
   for package in "$cache"/*.deb; do dpkg-deb --fsys-tarfile "$package" | tar --extract --keep-directory-symlink -C "$root"; done
   "qemu-$qemu-static" -L "$root" "$root/bin/busybox" --list-full | while read -r applet; do
@@ -31,7 +31,7 @@ END
 }
 
 make_hardware() {
-  mkdir -p sys/{bus/nvmem/devices/imx-ocotp0,devices/soc0} data
+  mkdir -p sys/{bus/nvmem/devices/imx-ocotp0,devices/soc0} data factory-partition
   head -c 1024 /dev/zero >sys/bus/nvmem/devices/imx-ocotp0/nvmem
   echo 4F3C2B1A00998877 >sys/devices/soc0/serial_number
   truncate --size 64M data.img
@@ -76,6 +76,7 @@ become_board() {
   grep '^:' "/usr/lib/binfmt.d/qemu-$qemu.conf" >/proc/sys/fs/binfmt_misc/register
   mount --bind -o ro "$root" "$root"
   mount --bind data "$root/data"
+  mount --bind factory-partition "$root/factory"
   mount --bind sys "$root/sys"
   mount -t proc proc "$root/proc"
   mount -t tmpfs -o mode=0755 tmpfs "$root/run"

@@ -62,7 +62,7 @@ pub struct Config {
     pub state_dir: PathBuf,
     /// The cluster's public keys (JSON); anyone who can write this file controls the terminal.
     pub cluster_file: PathBuf,
-    /// The lot file in the image (JSON, secret), or a directory of such files; not needed if `identity_dir` has it.
+    /// The lot file in the image (JSON, secret), or a directory of such files; not needed if `identity_dir` has it. [unset: none]
     #[serde(default)]
     pub lot_firmware_file: PathBuf,
     /// A directory that updates and factory resets leave alone, for the terminal's own [lot file](../terminals/porting.md#the-lot-file).

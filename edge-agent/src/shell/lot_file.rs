@@ -31,7 +31,7 @@ pub(super) fn find(config: &Config, record: Option<&[u8]>) -> Result<LotFirmware
 /// Stores a file that has opened the record. Returns whether `identity_dir` has it.
 pub(super) fn keep(config: &Config, firmware: &LotFirmware) -> bool {
     let text = firmware.to_json();
-    for file in copies(config).filter(|file| !read(file).is_ok_and(|kept| kept == text)) {
+    for file in copies(config).filter(|file| !load(file).is_ok_and(|kept| kept.to_json() == text)) {
         // A read-only partition keeps the file that the factory has put there.
         if let Err(error) = replace(&file, text.as_bytes(), 0o600) {
             tracing::warn!(file = %file.display(), %error, "cannot store a copy of the lot file");

@@ -15,6 +15,5 @@ pub(crate) fn samples(device: DeviceId) -> Vec<Event> {
         TrustBundlePublished { bundle_version: 3, previous_version: 2, bundle: vec![1, 2, 3], by, reason }
             .into(),
         BundleVersionSeen { device, boot: BootId::from_bytes([7; 16]), bundle_version: 3 }.into(),
-        events::vocabulary::LotFileSeen { device, boot: BootId::from_bytes([7; 16]), is_kept: true }.into(),
     ]
 }

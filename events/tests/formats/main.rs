@@ -14,6 +14,7 @@ mod hpke_cross;
 mod key_samples;
 mod protocol_document;
 mod retention_samples;
+mod rollout_samples;
 mod samples;
 mod token_samples;
 mod trust_bundle;
@@ -23,6 +24,7 @@ mod wycheproof;
 fn samples_of_other_modules(device: events::ids::DeviceId) -> Vec<events::vocabulary::Event> {
     [
         key_samples::samples(device),
+        rollout_samples::samples(device),
         retention_samples::samples(device),
         token_samples::samples(),
         connection_samples::samples(device),

@@ -9,7 +9,6 @@ use events::vocabulary::operation::{Cause, Settlement};
 use events::vocabulary::policy::Decision;
 use events::vocabulary::provisioning::{ComponentDigest, RewrappedDevice, RewrappedLot};
 use events::vocabulary::rejection::{RejectionCount, RejectionReason, TamperReason};
-use events::vocabulary::rollout::{FirstPhase, RolloutPlan, UpdateWindow};
 use events::vocabulary::shared::{ComponentKind, DirectiveId, Factor, OperationKind, Suite, Wrapped};
 use events::vocabulary::signal::RefusedCode;
 use events::vocabulary::update::{RolloutPhase, RolloutRules};
@@ -27,7 +26,7 @@ fn wrapped(byte: u8) -> Wrapped {
     Wrapped { key: 3, salt: [byte; 16], sealed: vec![byte ^ 0xff; 64] }
 }
 
-fn at(millis: u64) -> Timestamp {
+pub(crate) fn at(millis: u64) -> Timestamp {
     Timestamp::from_millis(1_790_000_000_000 + millis)
 }
 
@@ -389,56 +388,6 @@ pub fn samples() -> Vec<Event> {
         RequestKeyed { key: [31; 16], content: [32; 16] }.into(),
         WriteKeyed { caller: [36; 8], key: [37; 16], content: [38; 16], bytes: [39; 16] }.into(),
         WriteConditioned { subject: WriteSubject::License(license), unchanged_since: 4_711 }.into(),
-        UpdatePlanned {
-            offer: vec![31; 300],
-            rules: RolloutRules {
-                phases: vec![RolloutPhase { permille: 1_000, seconds: 0 }],
-                success_permille: 800,
-                failure_permille: 50,
-                sample_min: 20,
-                per_minute_max: 1_000,
-            },
-            plan: RolloutPlan {
-                first: Some(FirstPhase {
-                    devices: vec![device()],
-                    group: Some("lab".into()),
-                    seconds: 3_600,
-                }),
-                not_before: at(7),
-                windows: vec![UpdateWindow { from_minute: 120, until_minute: 300, days: 0b001_1111 }],
-                utc_offset_minutes: Some(60),
-            },
-            by: "kim".into(),
-            reason: "security".into(),
-        }
-        .into(),
-        UpdateReported { device: device(), rollout, attempt: 1, result: 6, words: "no space".into() }.into(),
-        StagedUpdatePlanned {
-            planned: UpdatePlanned {
-                offer: vec![32; 300],
-                rules: RolloutRules {
-                    phases: vec![RolloutPhase { permille: 1_000, seconds: 0 }],
-                    success_permille: 800,
-                    failure_permille: 50,
-                    sample_min: 20,
-                    per_minute_max: 1_000,
-                },
-                plan: RolloutPlan::default(),
-                by: "kim".into(),
-                reason: "security".into(),
-            },
-            requires: 2,
-        }
-        .into(),
-        LotsIncluded {
-            rollout,
-            lots: vec![LotId::from_bytes([3; 4])],
-            by: "kim".into(),
-            reason: "it has the file".into(),
-        }
-        .into(),
-        UpdateRetried { rollout, attempt: 2, by: "kim".into(), reason: "space was made".into() }.into(),
-        UpdatePushed { rollout, phase: 2, by: "kim".into(), reason: "it is fine".into() }.into(),
         DeviceGroupChanged {
             group: "lab".into(),
             joined: vec![device()],

@@ -116,6 +116,14 @@ groups:
           summary: "HISTORY_DIFFERS at {{ $labels.instance }}: the other members continued without entries that this node has, so it is not participating"
           next_step: "keep its data directory, which shows what was lost, and replace the node"
           runbook: docs/troubles.md#history_differs
+      - alert: MusterWritesLost
+        expr: muster_trouble{code="WRITES_LOST"} == 1
+        for: 0s
+        labels: { severity: critical }
+        annotations:
+          summary: "WRITES_LOST at {{ $labels.instance }}: the disk of the only node has lost the end of the log, which may have included confirmed writes"
+          next_step: "acknowledge the loss with `muster cluster restored`, repeat the most recent changes, and check the disk"
+          runbook: docs/troubles.md#writes_lost
       - alert: MusterLogFilesMissing
         expr: muster_trouble{code="LOG_FILES_MISSING"} == 1
         for: 0s
@@ -380,6 +388,22 @@ groups:
           summary: "NATS_SERVER_FAILS at {{ $labels.instance }}: a NATS server is not accepting new connections"
           next_step: "check that the server is running, and check its certificate and its connection and open file limits"
           runbook: docs/troubles.md#nats_server_fails
+      - alert: MusterNatsServerIsolated
+        expr: muster_trouble{code="NATS_SERVER_ISOLATED"} == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "NATS_SERVER_ISOLATED at {{ $labels.instance }}: a NATS server accepts connections but reaches no node, so it serves no terminals"
+          next_step: "check that server's routes and gateways: their ports, their certificates and its log; stop it until they work"
+          runbook: docs/troubles.md#nats_server_isolated
+      - alert: MusterBanUnconfirmed
+        expr: muster_trouble{code="BAN_UNCONFIRMED"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "BAN_UNCONFIRMED at {{ $labels.instance }}: a NATS server may still have connections of a banned NATS user"
+          next_step: "check that the node can log in to that server, and that it has the configuration that `muster source` generates; restarting it closes the connections"
+          runbook: docs/troubles.md#ban_unconfirmed
       - alert: MusterGateFails
         expr: muster_trouble{code="GATE_FAILS"} == 1
         for: 1m

@@ -2,7 +2,7 @@
 //! failed devices.
 
 use crate::terminal::{self, COMMITTED, Terminal};
-use crate::updates::{beat, boots, fleet, rollout, view};
+use crate::updates::{beat, boots, fleet, keep_working, rollout, view};
 use crate::world::{DAY, HOUR, LOT, World, code, device, lot, station};
 use events::ids::{DeviceId, LotId, RolloutId, StationId};
 use events::update::{
@@ -162,6 +162,7 @@ fn a_phase_whose_only_terminal_is_scrapped_takes_another_one_and_is_not_skipped(
     assert_eq!(progress(&world), (1, 0, true));
     assert_eq!(told(&mut world, &mut terminals[1], 0), Some(rollout(1)));
     boots(&mut world, &mut terminals[1], 2);
+    keep_working(&mut world, &mut terminals[1..2]);
     assert_eq!(progress(&world), (2, 1, false));
 }
 
@@ -225,6 +226,7 @@ fn a_phase_without_terminals_is_enlarged_until_it_has_one() {
     world.wait(2 * HOUR);
     assert_eq!(view(&world, n).phase, 1, "it proves nothing yet");
     boots(&mut world, &mut fleet[expected.unwrap()], 2);
+    keep_working(&mut world, &mut fleet);
     assert_eq!((view(&world, n).phase, offered(&mut world, &mut fleet).len()), (2, 5));
 }
 
@@ -242,6 +244,7 @@ fn chosen_devices_come_first_and_the_fleet_follows_once_they_run_the_new_version
     assert_eq!(view(&world, 1).phase, 0);
     boots(&mut world, &mut fleet[1], 2);
     boots(&mut world, &mut fleet[2], 2);
+    keep_working(&mut world, &mut fleet);
     assert_eq!((view(&world, 1).phase, told_now(&mut world, &mut fleet)), (1, vec![0, 3]));
     let strangers = first(&[DeviceId::from_bytes([3; 16])], 1);
     let declined = world.tell(planned(&world, 2, 3, &[(1000, 0)], strangers));

@@ -330,7 +330,8 @@ fn a_pause_from_before_ledgers_is_listed_once() {
     world.accept(LevelRaised { level: 14 });
     for has_stored_ledger in [false, true] {
         if has_stored_ledger {
-            world.accept(crate::ledger::period("invoice", world.now().plus_millis(500 * DAY), 30));
+            let later = crate::ledger::period("invoice", world.now().plus_millis(500 * DAY), 30);
+            world.accept(billing::LedgerChanged { license: id(), ..later });
         }
         let holds = world.fold.license_details(&id()).unwrap().holds;
         let holds = Vec::from_iter(holds.iter().map(|it| (it.status.as_str(), it.starts, it.until)));

@@ -53,6 +53,17 @@ fn successes_that_fall_back_abort_the_rollout_and_are_retried() {
 }
 
 #[test]
+fn a_terminal_that_has_asked_for_the_offer_itself_is_counted() {
+    let mut world = World::new();
+    let [mut terminal] = fleet(&mut world, 1).try_into().unwrap();
+    start(&mut world, 1, 2);
+    boots(&mut world, &mut terminal, 2);
+    assert_eq!((view(&world, 1).offered, view(&world, 1).installed), (1, 1));
+    boots(&mut world, &mut terminal, 1);
+    assert_eq!(failed(&world, 1), [("NOT_BOOTED".into(), 1)]);
+}
+
+#[test]
 fn only_a_new_failure_of_the_boot_check_counts_and_a_retry_does_not_hide_it() {
     let mut world = World::new();
     let [mut healthy, mut repaired] = fleet(&mut world, 2).try_into().unwrap();

@@ -56,6 +56,15 @@ pub(crate) fn view(world: &World, n: u8) -> RolloutView {
     world.fold.rollout(&rollout(n)).unwrap()
 }
 
+/// An hour passes, and the terminals are heard again.
+pub(crate) fn keep_working(world: &mut World, terminals: &mut [Terminal]) {
+    world.wait(HOUR);
+    for terminal in terminals {
+        beat(world, terminal, 0);
+    }
+    world.wait(2_000);
+}
+
 /// A routine heartbeat with this condition.
 pub(crate) fn beat(world: &mut World, terminal: &mut Terminal, condition: u8) -> HeartbeatOutcome {
     terminal.sequence += 1;
@@ -161,6 +170,8 @@ fn only_the_devices_of_the_phase_get_the_offer_and_the_next_phase_waits_for_time
     for n in &early {
         boots(&mut world, &mut fleet[*n], 2);
     }
+    assert_eq!(view(&world, 1).phase, 1, "the phase is timed from the first installation");
+    keep_working(&mut world, &mut fleet);
     assert_eq!(view(&world, 1).phase, 2);
     let late = (0..fleet.len()).find(|n| !early.contains(n)).unwrap();
     assert!(is_offered(&beat(&mut world, &mut fleet[late], 0)));

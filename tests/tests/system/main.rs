@@ -54,5 +54,6 @@ mod typed_input;
 mod undo;
 mod update;
 mod update_abort;
+mod update_results;
 mod update_steering;
 mod webhook_tls;

@@ -251,8 +251,7 @@ impl Event {
                     .audit(Audit::Kind)
             }
             Event::LotFileSeen(event) => {
-                describe("record where an agent keeps its lot file", [Device(event.device)], Auxiliary)
-                    .audit(Audit::Kind)
+                describe("record a kept lot file", [Device(event.device)], Auxiliary).audit(Audit::Kind)
             }
             Event::ConnectionSeen(event) => {
                 describe("record a connection", [Device(event.device)], Auxiliary).audit(Audit::Kind)

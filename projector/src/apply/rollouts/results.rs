@@ -107,6 +107,25 @@ impl Step<'_> {
         true
     }
 
+    /// An agent also asks for offers by itself, so it may boot a new version before a verdict has announced that.
+    pub(crate) fn count_unannounced_update(&mut self, slot: Slot, firmware_before: u32) {
+        let found = self.state.records.get(slot).zip(self.state.rows.get(slot));
+        let Some((record, row)) = found.filter(|_| self.state.has_level(features::OBSERVED_UPDATES)) else {
+            return;
+        };
+        let is_installed = |at: &u32| {
+            self.offered_version(*at) == Some(row.firmware)
+                && self.state.is_in_phase(slot, *at)
+                && record.incidents.tried.is_none_or(|it| it.rollout != *at)
+        };
+        let Some(at) = self.state.active_rollout_of(record.factory.lot, firmware_before).filter(is_installed)
+        else {
+            return;
+        };
+        let attempt = self.begin_attempt(slot, at);
+        self.state.records.get_mut(slot).into_iter().for_each(|it| it.incidents.tried = Some(attempt));
+    }
+
     /// Like [`Step::observe_result`], for a heartbeat that changes nothing. The device's dispute may have begun or ended.
     pub(crate) fn review_result(&mut self, slot: Slot) {
         let active = &self.state.index.active_rollouts;

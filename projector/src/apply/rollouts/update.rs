@@ -228,7 +228,7 @@ impl Step<'_> {
     }
 
     /// Counts a device as offered. A rollout that runs beside this one stops waiting for it.
-    fn begin_attempt(&mut self, slot: Slot, at: u32) -> UpdateAttempt {
+    pub(super) fn begin_attempt(&mut self, slot: Slot, at: u32) -> UpdateAttempt {
         let is_observed = self.state.has_level(features::OBSERVED_UPDATES);
         let left = self.state.attempt(slot).filter(|it| is_observed && it.result == UpdateResult::Open);
         if let Some(left) =

@@ -14,6 +14,7 @@ use crate::state::session::{EpochState, Fork, Link, Origin};
 use crate::state::window::Window;
 use crate::vocabulary::SessionStart;
 use events::ids::{DeviceId, Epoch, LogIndex, Slot};
+use events::time::Timestamp;
 use events::vocabulary::SessionResumed;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
@@ -284,6 +285,9 @@ impl Step<'_> {
         }
         if terminal.is_primary && !is_same_boot {
             self.delay_floor_after_restart(slot);
+        }
+        if firmware > firmware_before && heard != Timestamp::ZERO {
+            self.count_unannounced_update(slot, firmware_before);
         }
         self.lease_arrived(terminal, lease);
         self.keep_other_starts(terminal, others);
