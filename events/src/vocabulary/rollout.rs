@@ -109,6 +109,7 @@ pub struct UpdatePushed {
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct LotsIncluded {
     pub rollout: RolloutId,
+    #[serde(rename = "included_lots")]
     pub lots: Vec<LotId>,
     pub by: String,
     pub reason: String,

@@ -53,8 +53,9 @@ impl<'a> BanCheck<'a> {
             // The server completes the logins that were granted before these bans.
             ticks::next(CHECK_EVERY).await;
             while let Some(source) = pending.front() {
+                let asked = Instant::now();
                 if projector.read(|state| state.is_banned(source)) && !self.confirm(client, source).await {
-                    failing_since.get_or_insert_with(Instant::now);
+                    failing_since.get_or_insert(asked);
                     break;
                 }
                 pending.pop_front();

@@ -50,6 +50,9 @@ pub(crate) struct Rollout {
     /// The lots that an operator has included since the rollout began, each with the log index of that decision.
     #[serde(with = "Since::<15>")]
     pub included: BTreeMap<LotId, LogIndex>,
+    /// The terminals that kept their lot file when they first ran the new version.
+    #[serde(with = "Since::<15>")]
+    pub keeping_lot_file: u32,
     /// When the working terminals were last counted.
     #[serde(with = "Since::<15>")]
     pub counted_at: Timestamp,

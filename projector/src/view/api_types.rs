@@ -297,7 +297,7 @@ pub enum RolloutObstacle {
     Disputed,
     /// It runs a version below `requires`.
     BelowRequired,
-    /// Its station was registered after the rollout began, and its agent takes the lot file from the image.
+    /// Its station was registered after the rollout began, and it may not find its lot file in the new version.
     HeldBack,
     /// A reason that a later version has added.
     #[serde(other)]

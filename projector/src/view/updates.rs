@@ -218,7 +218,9 @@ impl WorkingState {
         let mut counts =
             RolloutObstacles { held_back: later.map(|lot| (lot, 0)).collect(), ..Default::default() };
         let holds_any_back = rollout.requires > 0 || !counts.held_back.is_empty();
-        let matters = |(_, record): &(Slot, &Record)| holds_any_back || tried_of(record, at).is_some();
+        let matters = |(slot, record): &(Slot, &Record)| {
+            holds_any_back || tried_of(record, at).is_some() || self.has_lost_identity(*slot)
+        };
         for (slot, record) in self.records.numbered().filter(matters) {
             let obstacle = self.obstacle(slot, at, rollout);
             counts.silent +=
@@ -238,19 +240,22 @@ impl WorkingState {
 
     fn obstacle(&self, slot: Slot, at: u32, rollout: &Rollout) -> Option<RolloutObstacle> {
         let row = self.rows.get(slot).filter(|row| row.epoch != 0)?;
-        let is_silent = || self.is_silent(slot, row);
         match self.attempt(slot).filter(|it| it.rollout == at).map(|it| it.result) {
             Some(UpdateResult::Failed(_)) => None,
-            Some(_) if is_silent() && self.identity_lost_at(slot).is_some() => {
-                Some(RolloutObstacle::IdentityLost)
-            }
+            Some(_) if self.has_lost_identity(slot) => Some(RolloutObstacle::IdentityLost),
             _ if !rollout.is_active() => None,
-            Some(UpdateResult::Installed) => is_silent().then_some(RolloutObstacle::Silent),
+            Some(UpdateResult::Installed) => self.is_silent(slot, row).then_some(RolloutObstacle::Silent),
             Some(UpdateResult::Open) => self.has_doubtful_results(slot).then_some(RolloutObstacle::Disputed),
             None if !self.is_behind(slot, at) || !self.is_in_scope(slot, at) => None,
             None if row.firmware < rollout.requires => Some(RolloutObstacle::BelowRequired),
-            None => self.is_held_back(slot, rollout).then_some(RolloutObstacle::HeldBack),
+            None if self.is_held_back(slot, rollout) => Some(RolloutObstacle::HeldBack),
+            None => self.has_lost_identity(slot).then_some(RolloutObstacle::IdentityLost),
         }
+    }
+
+    fn has_lost_identity(&self, slot: Slot) -> bool {
+        self.rows.get(slot).is_some_and(|row| self.is_silent(slot, row))
+            && self.identity_lost_at(slot).is_some()
     }
 
     /// When the device's terminal last reported that it cannot open its record, if it has sent no heartbeat since. Only its

@@ -8,7 +8,7 @@ use events::vocabulary::shared::{Legitimacy, OperationKind};
 use events::vocabulary::{ActivationLost, ClusterCreated};
 use projector::{Decline, Judgement, Outcome};
 
-fn generation(generation: Generation) -> ClusterCreated {
+pub(crate) fn generation(generation: Generation) -> ClusterCreated {
     ClusterCreated { cluster: CLUSTER, generation, heartbeat_millis: INTERVAL }
 }
 

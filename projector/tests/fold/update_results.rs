@@ -185,6 +185,17 @@ fn old_stock_installs_the_required_version_first_and_runs_it_for_a_while() {
 }
 
 #[test]
+fn a_restore_pauses_rollouts() {
+    for (level, expected) in [(14, RolloutStatus::Running), (15, RolloutStatus::Paused)] {
+        let mut world = World::of_level(level);
+        fleet(&mut world, 1);
+        start(&mut world, 1, 2);
+        world.accept(crate::restore::generation(2));
+        assert_eq!(view(&world, 1).standing, expected);
+    }
+}
+
+#[test]
 fn pushing_a_scheduled_rollout_starts_its_first_phase() {
     let mut world = World::new();
     let mut terminals = fleet(&mut world, 20);

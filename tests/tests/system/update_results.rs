@@ -70,6 +70,12 @@ impl Terminal {
         self.restart().await;
     }
 
+    async fn keep_lot_file(&mut self) {
+        fs::create_dir(self.home.config().with_file_name("identity")).unwrap();
+        self.edit("state_dir", "identity_dir = \"identity\"\nstate_dir");
+        self.restart().await;
+    }
+
     async fn reset(&mut self) {
         self.agent.stop().await.unwrap();
         let state = self.home.config().with_file_name("state");
@@ -199,17 +205,20 @@ async fn a_fallback_made_by_the_released_agent_is_a_failure() {
 }
 
 async fn a_later_lot_keeps_or_regains_its_identity(programs: &Programs) {
-    let (operator, _) = Operator::with_terminals(programs).await;
+    let (operator, mut terminals) = Operator::with_terminals(&tests::programs()).await;
+    terminals.truncate(1);
+    terminals[0].keep_lot_file().await;
     let rollout = operator.roll_out(2, &operator.lot_file(), "--phase 1000:0h");
     let ([mut exposed, mut safe], own_file) =
         operator.sell_lot([&programs.agent, &tests::programs().agent]).await;
-    fs::create_dir(safe.home.config().with_file_name("identity")).unwrap();
-    safe.edit("state_dir", "identity_dir = \"identity\"\nstate_dir");
-    safe.restart().await;
+    safe.keep_lot_file().await;
+    // Nothing shows yet that the image's agent looks for that file.
+    assert_eq!(operator.progress_of(&rollout, &safe)["obstacle"], "held_back");
+    terminals[0].boot_into(2).await;
     safe.boot_into(2).await;
     safe.reset().await;
     assert!(safe.home.boot_check().await.unwrap().0);
-    let view = operator.sees(&rollout, "one success", |it| it["installed"] == 1).await;
+    let view = operator.sees(&rollout, "two successes", |it| it["installed"] == 2).await;
 
     let progress = operator.progress_of(&rollout, &exposed);
     let lot = progress["lot"].as_str().unwrap();
@@ -218,15 +227,16 @@ async fn a_later_lot_keeps_or_regains_its_identity(programs: &Programs) {
     assert!(exposed.has_image(1));
 
     // The operator is wrong about the image.
-    operator.run(&format!("rollout include {rollout} --lot {lot} --reason test"));
+    operator.run(&format!("rollout resume {rollout} --include {lot} --reason test"));
     exposed.boot_into(2).await;
     exposed.reset().await;
     let view = operator.sees(&rollout, "the lost identity", |it| it["obstacles"]["identity_lost"] == 1).await;
     assert_ne!(view["complete"], true);
     assert_eq!(operator.progress_of(&rollout, &exposed)["obstacle"], "identity_lost");
 
-    safe.agent.stop().await.unwrap();
+    drop((safe, terminals));
     let repair = operator.roll_out(3, &own_file, "--phase 1000:0h");
+    assert_eq!(operator.progress_of(&repair, &exposed)["obstacle"], "identity_lost");
     exposed.boot_into(3).await;
     let device = format!("device show {}", exposed.home.device);
     until("the repair", || (operator.run(&device)["summary"]["firmware"] == 3).then_some(())).await;

@@ -146,7 +146,7 @@ fn payments_of_order(projector: &Projector, code: &CodeDigest, keeps_renewals: b
     // An end that was set has replaced the payments before it.
     let replaced = license.payments.iter().rposition(|it| it.kind == "end_set").unwrap_or(0);
     let mut own = Vec::new();
-    let mut has_others = false;
+    let mut has_others = is_subscription && has_merged_payments(projector, &license, false);
     for payment in license.payments[replaced..].iter() {
         // The opening balance of a license from before ledgers has a reference of its own.
         let is_first = license.payments.first() == Some(payment) && payment.recorded_at == license.created_at;

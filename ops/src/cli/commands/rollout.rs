@@ -59,25 +59,21 @@ pub(crate) enum RolloutCommand {
         #[command(flatten)]
         consent: lists::Consent,
     },
-    /// Offer the update to lots that are held back
-    ///
-    /// If a station was registered after a rollout began, the image may lack its certificate, and its terminals would lose
-    /// their identity. Include the lot only if the image has its current lot.firmware.json.
-    Include {
-        #[command(flatten)]
-        arguments: SwitchArguments,
-        /// Lot to include; can be repeated
-        #[arg(long = "lot", value_name = "LOT", required = true)]
-        lots: Vec<LotId>,
-    },
     Group(devices::GroupArguments),
     /// Pause a rollout
     ///
     /// The update is not offered until the rollout is resumed. Terminals finish any download in progress, check with
     /// the cluster before they install, and then wait until the update is offered again.
     Pause(SwitchArguments),
-    /// Resume a paused rollout and restart its current phase
-    Resume(SwitchArguments),
+    /// Resume a paused rollout and restart its current phase, or offer it to lots that are held back
+    Resume {
+        #[command(flatten)]
+        arguments: SwitchArguments,
+        /// Offer the update to this lot too; can be repeated. Its terminals lose their identity unless the image has the
+        /// lot's current lot.firmware.json, or they keep their own
+        #[arg(long, value_name = "LOT")]
+        include: Vec<LotId>,
+    },
     /// Abort a rollout
     ///
     /// The update is not offered until the rollout is retried, and installed versions are not rolled back. Terminals
@@ -144,13 +140,9 @@ pub(crate) async fn run(global: &Global, command: RolloutCommand) -> Result<()> 
         RolloutCommand::Status { rollout, .. } => status(global, rollout).await,
         RolloutCommand::Retry(arguments) => switch(global, arguments, endpoints::RETRY_UPDATE).await,
         RolloutCommand::Push { arguments, .. } => switch(global, arguments, endpoints::PUSH_UPDATE).await,
-        RolloutCommand::Include { arguments: SwitchArguments { rollout, signature }, lots } => {
-            let body = IncludeLots { lots, by: Some(signature.by), reason: signature.reason };
-            print_done(global, &global.api()?.post(endpoints::INCLUDE_LOTS.at(rollout), &body).await?)
-        }
         RolloutCommand::Group(arguments) => devices::group(global, arguments).await,
         RolloutCommand::Pause(arguments) => switch(global, arguments, endpoints::PAUSE_UPDATE).await,
-        RolloutCommand::Resume(arguments) => switch(global, arguments, endpoints::RESUME_UPDATE).await,
+        RolloutCommand::Resume { arguments, include } => resume(global, arguments, include).await,
         RolloutCommand::Abort(arguments) => switch(global, arguments, endpoints::ABORT_UPDATE).await,
     }
 }
@@ -229,6 +221,18 @@ async fn switch(
     let SwitchArguments { rollout, signature } = arguments;
     let body = SwitchUpdate { by: Some(signature.by), reason: signature.reason };
     print_done(global, &global.api()?.post(endpoint.at(rollout), &body).await?)
+}
+
+async fn resume(global: &Global, arguments: SwitchArguments, lots: Vec<LotId>) -> Result<()> {
+    if !lots.is_empty() {
+        let Signature { by, reason } = &arguments.signature;
+        let body = IncludeLots { lots, by: Some(by.clone()), reason: reason.clone() };
+        let done = global.api()?.post(endpoints::INCLUDE_LOTS.at(arguments.rollout), &body).await?;
+        if done.update.as_ref().is_some_and(|view| view.standing == RolloutStatus::Running) {
+            return print_done(global, &done);
+        }
+    }
+    switch(global, arguments, endpoints::RESUME_UPDATE).await
 }
 
 fn print_done(global: &Global, done: &UpdateDone) -> Result<()> {
@@ -310,7 +314,7 @@ fn human(view: &RolloutView) -> String {
     lines.extend(obstacles(view).into_iter().map(|it| format!("           {it}")));
     lines.extend(held_back(view).map(|(lot, why)| {
         format!(
-            "held back  {why}. If the image has it: muster rollout include {} --lot {lot} --reason …",
+            "held back  {why}. If the image has it: muster rollout resume {} --include {lot} --reason …",
             view.rollout
         )
     }));

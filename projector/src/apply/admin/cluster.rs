@@ -38,6 +38,7 @@ impl Step<'_> {
                 self.state.empty_rules_after_restore();
                 self.note_lost_period();
                 self.hold_expiry_after_restore();
+                self.pause_rollouts_after_restore();
                 self.all_changed();
                 self.note(|| Note::Restored);
             }

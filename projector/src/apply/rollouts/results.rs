@@ -101,6 +101,9 @@ impl Step<'_> {
             if result == UpdateResult::Installed {
                 self.note_start(slot);
                 self.time_phase_from_first_success(tried.rollout);
+                let keeps = tried.result == UpdateResult::Open && self.state.keeps_lot_file(slot);
+                let rollout = self.state.rollouts.get_mut(tried.rollout);
+                rollout.into_iter().for_each(|it| it.keeping_lot_file += u32::from(keeps));
             }
             self.settle_update(slot, tried.rollout, Some(tried.result), result);
         }

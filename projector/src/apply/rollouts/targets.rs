@@ -2,6 +2,7 @@
 //!
 //! An image that was built before a station was registered lacks that station's certificate, and a terminal that takes its
 //! lot file from such an image loses its identity. Those terminals are held back until an operator includes their lot.
+//! So are those that keep their own file, until others have shown that the image's agent looks for it.
 
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
@@ -71,8 +72,13 @@ impl WorkingState {
     pub(crate) fn is_held_back(&self, slot: Slot, rollout: &Rollout) -> bool {
         self.records.get(slot).is_some_and(|record| {
             self.stations.get(&record.factory.station).is_some_and(|station| rollout.predates(station))
-                && !record.session.current.as_ref().is_some_and(|link| link.pins.keeps_lot_file)
+                && !(self.keeps_lot_file(slot) && 2 * rollout.keeping_lot_file > rollout.installed)
         })
+    }
+
+    pub(crate) fn keeps_lot_file(&self, slot: Slot) -> bool {
+        let link = self.records.get(slot).and_then(|record| record.session.current.as_ref());
+        link.is_some_and(|link| link.pins.keeps_lot_file)
     }
 
     pub(crate) fn has_later_station(&self, lot: LotId, rollout: &Rollout) -> bool {

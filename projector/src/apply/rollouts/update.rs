@@ -4,6 +4,7 @@
 //! answered. So a rollout to a million devices costs only a few entries of the log.
 
 use crate::apply::changes::Change;
+use crate::apply::decide::POLICY;
 use crate::apply::outcome::{Decline, HeartbeatOutcome, Outcome};
 use crate::apply::step::Step;
 use crate::features;
@@ -79,6 +80,7 @@ impl Step<'_> {
             steering: None,
             requires: 0,
             included: BTreeMap::new(),
+            keeping_lot_file: 0,
             counted_at: Timestamp::ZERO,
         }
     }
@@ -168,6 +170,16 @@ impl Step<'_> {
         }
         self.report_rollout(at);
         Outcome::Accepted
+    }
+
+    /// The lost part of the log may have stopped a bad image.
+    pub(crate) fn pause_rollouts_after_restore(&mut self) {
+        let active = self.state.index.active_rollouts.values();
+        let active = active.filter(|_| self.state.has_level(features::OBSERVED_UPDATES));
+        for rollout in Vec::from_iter(active.map(|it| it.offer.rollout)) {
+            let reason = "the cluster was restored from a backup";
+            let _paused_or_duplicate = self.switch_rollout(&rollout, RolloutStatus::Paused, POLICY, reason);
+        }
     }
 
     pub(crate) fn update_aborted(&mut self, event: &UpdateAborted) -> Outcome {

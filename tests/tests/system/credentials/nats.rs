@@ -24,7 +24,10 @@ async fn the_ticket_key_rotates_one_server_at_a_time_and_its_retirement_closes_o
     site.write("old-keyring.json", &site.read("keyring.json"));
     site.start().await;
 
-    site.run("keys stage --purpose ticket --context context.json");
+    until_true("the feature level lets a key be staged", async || {
+        site.exit_code("keys stage --purpose ticket --context context.json") == 0
+    })
+    .await;
     until_true("the key is promoted", async || {
         site.exit_code("keys promote --purpose ticket --context context.json") == 0
     })

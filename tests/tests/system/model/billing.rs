@@ -135,11 +135,9 @@ impl<C: Cluster> Model<C> {
             }
             VoidOrder(version) => {
                 let order = license.order.clone().ok_or(Stop::Skipped(NO_ORDER))?;
-                let is_merged = license.payments.first().is_some_and(|it| now >= it.recorded + 400 * DAY);
-                require(
-                    !is_merged || version == V1 || license.payments.iter().all(|it| it.credit == 0),
-                    NO_PAYMENT,
-                )?;
+                // The books would use up merged credit earlier than the ledger does.
+                let merged = license.payments.iter().filter(|it| now >= it.recorded + 400 * DAY);
+                require(merged.map(|it| it.credit.min(400 * DAY)).sum::<u64>() <= 365 * DAY, NO_PAYMENT)?;
                 license.import = None;
                 license.void(now, version == V2);
                 let body = json!({ "reference": order, "use_ledger": version == V2 });

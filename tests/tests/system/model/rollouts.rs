@@ -81,6 +81,8 @@ struct Fleet {
     /// How long after the first installation the defect appears.
     delay: u64,
     first_installation: Option<u64>,
+    /// The image's agent keeps its lot file, and looks for it there.
+    image_keeps_lot_file: bool,
 }
 
 impl Fleet {
@@ -106,7 +108,16 @@ impl Fleet {
         ];
         cluster.append(&events, &[]);
         let delay = chance.spread(MINUTE, DAY - INTERVAL);
-        Fleet { cluster, units: Vec::new(), chance, defect, delay, first_installation: None }
+        let image_keeps_lot_file = chance.happens(700);
+        Fleet {
+            cluster,
+            units: Vec::new(),
+            chance,
+            defect,
+            delay,
+            first_installation: None,
+            image_keeps_lot_file,
+        }
     }
 
     fn sell_lot(&mut self, number: u8, image_has_its_lot: bool) {
@@ -191,7 +202,8 @@ impl Fleet {
             if unit.beat(&mut self.cluster, restarts, condition)
                 && !std::mem::replace(&mut unit.has_taken_offer, true)
             {
-                laws::no_image_takes_an_identity(unit.image_has_its_lot || unit.keeps_lot_file)?;
+                laws::no_image_takes_an_identity(unit.suits(self.image_keeps_lot_file))?;
+                unit.keeps_lot_file = self.image_keeps_lot_file;
                 self.first_installation.get_or_insert(now);
                 unit.install(&mut self.cluster, self.defect);
             }
@@ -201,6 +213,10 @@ impl Fleet {
 }
 
 impl Unit {
+    fn suits(&self, image_keeps_lot_file: bool) -> bool {
+        self.image_has_its_lot || self.keeps_lot_file && image_keeps_lot_file
+    }
+
     /// Returns whether the verdict offers the update.
     fn beat(&mut self, cluster: &mut Cluster, restarts: bool, condition: u8) -> bool {
         let terminal = &mut self.terminal;
@@ -266,7 +282,7 @@ fn run(seed: u64, level: u16, defect: Option<Defect>, sells_later_lot: bool) -> 
     projector::invariants::check(&fleet.cluster.state).unwrap();
     let view = fleet.view();
     let evidence = || format!("seed {seed}, {defect:?} after {} minutes: {view:?}", fleet.delay / MINUTE);
-    let mut suited = fleet.units.iter().filter(|it| it.image_has_its_lot || it.keeps_lot_file);
+    let mut suited = fleet.units.iter().filter(|it| it.suits(fleet.image_keeps_lot_file));
     match defect {
         Some(_) => laws::a_bad_image_stays_in_the_first_phase(view.phase, evidence),
         None => Law::UpdatesAreSafe.check(suited.all(|it| it.terminal.firmware == NEW), evidence),

@@ -89,16 +89,21 @@ async fn a_node_with_another_history_forwards_no_write_of_a_revoked_token() {
     }
     cluster.launch().await.unwrap();
     assert_eq!(write().code, 0);
+    // A node stores its commit index with its next entry.
+    run("source unban home.x");
+    let term = cluster.settle().await.unwrap().iter().map(|status| status.term).max().unwrap();
     cluster.kill_all().unwrap();
     for (data, copy) in &disks {
         std::fs::remove_dir_all(data).unwrap();
         std::fs::rename(copy, data).unwrap();
     }
-    // Two elections take them past the term of node 1.
-    for _ in 0..2 {
-        cluster.kill_all().unwrap();
+    // Histories that use the same term cannot be told apart.
+    loop {
         [2, 3].into_iter().for_each(|node| cluster.start(node).unwrap());
-        status_until(cluster, "a leader", |status| status.leader == Some(status.node)).await;
+        if status_until(cluster, "a leader", |status| status.leader == Some(status.node)).await.term > term {
+            break;
+        }
+        cluster.kill_all().unwrap();
     }
     run(&format!("token revoke {}", token.as_str().unwrap()));
     cluster.start(1).unwrap();
