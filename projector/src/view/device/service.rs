@@ -97,12 +97,18 @@ impl Projector {
         }
     }
 
-    /// The service notice for the terminal that uses this epoch, if its agent reads one. The service of a copy differs from
-    /// that of the device, so it gets none.
+    /// The service notice for the terminal that uses this epoch, if its agent reads one. Other terminals than the primary
+    /// one are told only that the license does not play, since one of them may be the owner's.
     #[must_use]
     pub fn service_notice(&self, slot: Slot, epoch: Epoch) -> Option<ServiceNotice> {
         let device = self.device(slot).filter(|_| self.state.has_level(features::SUBSCRIPTIONS))?;
-        let abilities = device.record.session.find(epoch)?.link().abilities;
+        let (row, session) = self.state.speaker(slot, epoch)?;
+        let is_about_license = !device.row.has(marks::LICENSED)
+            && [row, device.row].iter().all(|it| it.legitimacy != Legitimacy::Restricted);
+        if device.record.session.find(epoch).is_none() && !is_about_license {
+            return None;
+        }
+        let abilities = session.find(epoch)?.link().abilities;
         extensions::is_logged(abilities, extensions::READS_SERVICE_NOTICES)
             .then(|| device.service().notice())?
     }

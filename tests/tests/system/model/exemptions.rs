@@ -24,6 +24,7 @@ pub fn first_level(action: Action, license: &License, books: &Books, now: u64) -
         // Wrong results that level 15 corrects.
         Renew(_) | RenewUntil(_) if is_paused || is_paid_later || was_paused && names_plans => 15,
         Renew(_) | RenewUntil(_) if license.payments.iter().any(|it| it.credit > 0) => 15,
+        Renew(_) | RenewUntil(_) if license.invoices.iter().any(|it| it.has_sports.is_some() && it.period.start > now) => 15,
         RenewUntil(days) if now + days * DAY < license.paid_until(now) && license.cancels_at.is_some() => 15,
         Renew(_) if license.paid_until(now) == NEVER => 15,
         // What follows a void depends on it, so no case is safe.
