@@ -183,6 +183,8 @@ fn has_merged_payments(projector: &Projector, license: &LicenseDetails, keeps_re
             projector.code_use(&codes::of_id(&card)) == Some(CodeUse::Extended(license.license))
                 && projector.reference(&card) != projector.reference(&license.license)
         }
+        // A top-up through API version 2 does not record its card here.
+        (Some(LicenseOperation::ToppedUp), None) => true,
         _ => false,
     })
 }

@@ -157,6 +157,7 @@ fn requests_take_only_what_they_name() {
         &[Buy(0), ToggleAddOn, SellTerminal, GiveAddOn(30)],
         &[Buy(0), GiveAddOn(10), SellTerminal],
         &[Subscribe(2), Card(V2), Renew(2), Renew(10), Refund(0), Undo],
+        &[Subscribe(30), Card(V2), Renew(365), Wait(410), VoidOrder(V2), Credit(2)],
         &[
             Subscribe(2),
             Pay { gap: 20, days: 400 },

@@ -164,9 +164,11 @@ impl World<'_> {
                 cluster.reboot(terminal);
                 cluster.pass(70);
                 cluster.fleet.discard_writes(terminal);
-                self.books.devices[terminal].has_lost_writes = true;
+                // A terminal without a session is then like one that was reset.
+                let is_repeated = std::mem::replace(&mut self.books.devices[terminal].has_lost_writes, true);
+                let may_wait = is_repeated && !self.books.handles_terminal_faults();
                 self.books.devices[terminal].was_copied_since_confirmation = true;
-                cluster.heal_within(5 * MINUTE);
+                cluster.heal_within(5 * MINUTE + if may_wait { RESET_COOLDOWN } else { 0 });
                 cluster.terminal(terminal).suspect_until = cluster.now() + DAY;
             }
             FailFlash => {
