@@ -126,8 +126,6 @@ async fn a_young_node_with_default_settings_is_restored_and_a_suspension_is_undo
     let erasure = format!("code,reference\n{code},\n");
     nodes_client::files::write_secret(&cluster.dir().join("erasure.csv"), erasure.as_bytes()).unwrap();
     cluster.json("code reference --list erasure.csv --yes");
-    // A node stores its commit index with its next entry, and a restore needs it.
-    cluster.json(&sell("next"));
     cluster.json("cluster backup --config cluster/nodes/1/node.toml --to backups");
     for name in ["lost", "released"] {
         cluster.json(&sell(name));
