@@ -79,13 +79,7 @@ impl World<'_> {
             result?;
         }
         let is_restricted = screen.as_ref().is_some_and(|it| it.reason == Some(ServiceReason::Restricted));
-        // Its own code has decided the dispute, and its flash has then returned to the state of a copy.
-        let has_lost_proof = known.code_typed_at > known.copied_at
-            && self.books.devices.get(terminal).is_some_and(|it| it.has_lost_writes);
-        let is_harmed = is_restricted
-            && !has_lost_proof
-            && self.is_undecided(terminal)
-            && !self.may_lose_to_copy(terminal);
+        let is_harmed = is_restricted && self.is_undecided(terminal) && !self.may_lose_to_copy(terminal);
         Law::CopiesHarmNoOwner
             .check(!is_harmed, || format!("terminal {terminal} waits for its code\n{screen:?}"))?;
         // Without a dispute, an assigned license must reach the terminal by itself.

@@ -253,7 +253,6 @@ impl World<'_> {
                 break;
             }
         }
-        self.cluster.terminal(terminal).code_typed_at = self.cluster.now();
         self.trace.push(format!("    a code is typed at terminal {terminal}"));
         self.cluster.now()
     }

@@ -101,7 +101,6 @@ fn copies_harm_no_owner() {
             ExpireHistory,
         ],
         &[Import(1), StartCopy, Flood { zombies: 2, is_long: true }],
-        &[SubscribeLater(365), VoidOrder(V1), Forge, StartCopy, Watch, Buy(0), LoseWrites],
         &[
             Import(3),
             Watch,

@@ -33,7 +33,7 @@ pub struct License {
     pub special_order: Option<BTreeSet<&'static str>>,
     /// When renewals have included the credit in their date.
     pub renewals: Vec<u64>,
-    /// A payment for a plan that lacks something overlaps paid time until then.
+    /// A payment for the smaller plan overlaps paid time until then.
     pub overlaps_until: u64,
     pub has_add_on: bool,
     pub add_on_until: u64,
@@ -211,16 +211,7 @@ impl License {
     pub fn has_set_dates(&self, now: u64) -> bool {
         let mut dates =
             self.choices.iter().map(|(at, _)| *at).chain(self.cancels_at).chain([self.add_on_until]);
-        // A renewal's plan returns on the date when a later period inside it ends.
-        let is_inside_renewal = |inner: &Invoice| {
-            let mut renewals = self.invoices.iter().filter(|it| it.reference.is_none());
-            renewals.any(|it| it.period.start < inner.period.start && inner.period.end < it.period.end)
-        };
         dates.any(|date| (now..NEVER).contains(&date))
-            || self
-                .invoices
-                .iter()
-                .any(|it| it.has_sports.is_some() && it.period.end > now && is_inside_renewal(it))
     }
 
     pub fn changes_within_paid_time(&self, now: u64) -> bool {

@@ -75,7 +75,6 @@ pub struct Terminal {
     pub moves: usize,
     /// When its first copy that is still in use was switched on.
     pub copied_at: u64,
-    pub code_typed_at: u64,
     /// A restore lost its license, and the token stays valid until this time.
     pub keeps_token_until: u64,
     /// The license with which it has played.
