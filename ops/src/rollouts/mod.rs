@@ -4,7 +4,7 @@ pub(crate) mod phases;
 pub(crate) mod windows;
 
 use anyhow::{Error, Result};
-use control::output::counted;
+use control::output::{counted, joined};
 use control::times::{self, TimeRole, now};
 use events::identity::key::PublicKey;
 use events::ids::RolloutId;
@@ -115,7 +115,7 @@ pub(crate) fn parse_time_in(text: &str, zone: &times::Zone) -> Result<Timestamp,
     }
 }
 
-/// As [`standing`], but `scheduled` before it starts, and `complete` once every terminal has installed it.
+/// As [`standing`], but `scheduled` before it starts, and `complete` once its last phase has begun and every terminal has installed it.
 pub(crate) const fn progress(view: &projector::view::RolloutView) -> &'static str {
     match view.standing {
         RolloutStatus::Running if view.scheduled => "scheduled",
@@ -167,11 +167,29 @@ pub(crate) const fn obstacle(obstacle: RolloutObstacle) -> &'static str {
     }
 }
 
+/// Names the canaries that have not received the offer.
+pub(crate) fn waiting_canaries(view: &RolloutView) -> Option<String> {
+    let found = view.obstacles.as_ref().filter(|it| it.waiting_canaries > 0)?;
+    let more = if found.waiting_canary_ids.len() < found.waiting_canaries as usize { ", …" } else { "" };
+    let effect = match view.phase {
+        0 => "The canary phase waits if too few of the others run the new version",
+        _ => "The canary phase has ended anyway",
+    };
+    Some(format!(
+        "{} did not receive the offer yet, and may be switched off: {}{more}. {effect}",
+        counted(found.waiting_canaries, "canary device"),
+        joined(&found.waiting_canary_ids, ", ")
+    ))
+}
+
 /// The lots that have a later station than the rollout, with a description.
 pub(crate) fn held_back(view: &RolloutView) -> impl Iterator<Item = (events::ids::LotId, String)> {
     view.obstacles.iter().flat_map(|it| &it.held_back).map(|(lot, devices)| {
-        let devices = counted(*devices, "device");
-        (*lot, format!("{lot} has a station that was registered after this rollout began, so the image may lack its lot file ({devices} in use held back)"))
+        let effect = match devices {
+            0 => "no device in use is affected yet".to_owned(),
+            _ => format!("{} in use held back", counted(*devices, "device")),
+        };
+        (*lot, format!("{lot} has a station that was registered after this rollout began, so the image may lack its lot file ({effect})"))
     })
 }
 

@@ -224,7 +224,7 @@ pub struct RolloutView {
     /// Counted from 1; 0 while only the chosen devices get the offer.
     pub phase: u8,
     pub phase_began: Timestamp,
-    /// The phase's duration has passed, but too few devices with the offer run the new version yet.
+    /// The phase's duration has passed, but too few of its devices run the new version yet.
     pub awaits_results: bool,
     /// Devices that got the offer.
     pub offered: u32,
@@ -256,8 +256,9 @@ pub struct RolloutView {
     /// Why pending devices do not get the artifact: the ten most frequent reasons, the most frequent first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub cannot_download: Vec<DownloadFault>,
-    /// Every targeted terminal in use runs this version or a later one. While the rollout runs, it still offers the
-    /// update to new terminals.
+    /// The last phase has begun or the offer has expired, and every targeted terminal in use ran this version or a later
+    /// one when it was last heard. Silence does not change this; a fallback, a failed boot check or a lost identity does.
+    /// While the rollout runs, it still offers the update to new terminals.
     #[serde(default)]
     pub complete: bool,
     /// It starts at `plan.not_before`, which has not come yet.
@@ -280,8 +281,12 @@ pub struct RolloutObstacles {
     pub identity_lost: u32,
     pub disputed: u32,
     pub below_required: u32,
-    /// By lot. A lot whose later station has no terminal in use yet is listed with 0.
+    /// By lot. Until the rollout is complete, a lot with a later station is listed even if its count is 0.
     pub held_back: BTreeMap<LotId, u32>,
+    /// Devices of `plan.first` that need the update and have not received the offer. They may be switched off.
+    pub waiting_canaries: u32,
+    /// The first ten of those devices.
+    pub waiting_canary_ids: Vec<DeviceId>,
 }
 
 /// Why a device has no result.

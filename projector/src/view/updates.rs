@@ -9,6 +9,7 @@ use crate::state::device::Record;
 use crate::state::flag::Flag;
 use crate::state::rollout_progress::Topic;
 use crate::state::update::{BOOT_CHECK_FAILED, Rollout, UpdateResult};
+use crate::vocabulary::RolloutEnding;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{DeviceId, LotId, RecordDigest, RolloutId, Slot};
 use events::time::Timestamp;
@@ -22,6 +23,8 @@ use std::collections::BTreeMap;
 
 /// The maximum number of download faults that a rollout's view lists.
 const FAULTS_SHOWN: usize = 10;
+/// The maximum number of waiting canaries that a rollout's view names.
+const CANARIES_SHOWN: usize = 10;
 
 /// An offer for one terminal, and what its operator planned for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,19 +64,36 @@ impl Projector {
             reason: printable(words.trim_start_matches(CANNOT_DOWNLOAD).trim_start_matches([':', ' '])),
             devices,
         });
-        let obstacles = rollout.is_active().then(|| self.state.obstacles(at, rollout));
-        let obstacles = obstacles.filter(|it| *it != RolloutObstacles::default());
-        let installed = rollout.installed.saturating_sub(obstacles.as_ref().map_or(0, |it| it.silent));
-        let scheduled = rollout.is_scheduled(self.state.stamp);
-        let view = RolloutView { installed, obstacles, scheduled, ..rollout.view()? };
-        let complete = view.installed > 0
-            && !rollout.failed.contains_key(&BOOT_CHECK_FAILED)
-            && !self.is_any_behind(&view);
-        Some(RolloutView { cannot_download: faults.collect(), complete, ..view })
+        let view = rollout.view()?;
+        let complete = self.is_complete(at, rollout, &view);
+        let mut obstacles =
+            if rollout.is_active() { self.state.obstacles(at, rollout) } else { RolloutObstacles::default() };
+        if complete {
+            // No terminal in use needs the offer, so there is no reason to include a lot.
+            obstacles.held_back.clear();
+        }
+        Some(RolloutView {
+            installed: rollout.installed.saturating_sub(obstacles.silent),
+            obstacles: Some(obstacles).filter(|it| *it != RolloutObstacles::default()),
+            scheduled: rollout.is_scheduled(self.state.stamp),
+            cannot_download: faults.collect(),
+            complete,
+            ..view
+        })
     }
 
-    /// Whether any targeted device is behind the rollout's version. If none is, this scans all devices.
-    fn is_any_behind(&self, rollout: &RolloutView) -> bool {
+    /// Depends on each terminal's last heartbeat, however old, so that switching terminals off changes nothing.
+    fn is_complete(&self, at: u32, rollout: &Rollout, view: &RolloutView) -> bool {
+        let has_expired = rollout.end.as_ref().is_some_and(|end| end.how == RolloutEnding::Expired);
+        (has_expired || !rollout.has_next_phase())
+            && rollout.installed > 0
+            && !rollout.failed.contains_key(&BOOT_CHECK_FAILED)
+            && !self.is_any_unfinished(at, view)
+    }
+
+    /// Whether any targeted device is behind the rollout's version, or has lost its identity since it got the offer. If
+    /// none has, this scans all devices.
+    fn is_any_unfinished(&self, at: u32, rollout: &RolloutView) -> bool {
         let lots = self
             .state
             .lots
@@ -82,10 +102,13 @@ impl Projector {
         let lots: Vec<_> = lots.map(|(id, _)| id).collect();
         let is_covered =
             |slot| self.state.records.get(slot).is_some_and(|record| lots.contains(&&record.factory.lot));
+        let has_lost_identity = |slot| {
+            self.state.has_lost_identity(slot) && self.state.attempt(slot).is_some_and(|it| it.rollout == at)
+        };
         self.state.rows.numbered().any(|(slot, row)| {
             let is_in_use =
                 row.epoch != 0 && !matches!(row.legitimacy, Legitimacy::Revoked | Legitimacy::Retired);
-            is_in_use && row.firmware < rollout.firmware && is_covered(slot)
+            is_in_use && (row.firmware < rollout.firmware || has_lost_identity(slot)) && is_covered(slot)
         })
     }
 
@@ -217,6 +240,10 @@ impl WorkingState {
         let later = later.filter(|lot| self.rollouts_of(*lot).any(|(other, _)| other == at));
         let mut counts =
             RolloutObstacles { held_back: later.map(|lot| (lot, 0)).collect(), ..Default::default() };
+        if !rollout.is_scheduled(self.stamp) {
+            counts.waiting_canaries = self.waiting_canaries(at).count() as u32;
+            counts.waiting_canary_ids = self.waiting_canaries(at).take(CANARIES_SHOWN).collect();
+        }
         let holds_any_back = rollout.requires > 0 || !counts.held_back.is_empty();
         let matters = |(slot, record): &(Slot, &Record)| {
             holds_any_back || tried_of(record, at).is_some() || self.has_lost_identity(*slot)

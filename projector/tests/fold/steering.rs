@@ -94,7 +94,7 @@ fn reported(terminal: &Terminal, n: u8, attempt: u16, result: u8, words: &str) -
     UpdateReported { device: terminal.id, rollout: rollout(n), attempt, result, words: words.into() }
 }
 
-fn first(devices: &[DeviceId], seconds: u32) -> RolloutPlan {
+pub(crate) fn first(devices: &[DeviceId], seconds: u32) -> RolloutPlan {
     let mut devices = devices.to_vec();
     devices.sort_unstable();
     RolloutPlan { first: Some(FirstPhase { devices, group: None, seconds }), ..RolloutPlan::default() }

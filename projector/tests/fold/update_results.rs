@@ -1,10 +1,10 @@
 //! What a rollout counts as a result, and which terminals it holds back.
 
 use crate::challenges::be_cloned;
-use crate::steering::{elsewhere, planned, planned_for, told};
+use crate::steering::{elsewhere, first, planned, planned_for, told};
 use crate::terminal::Terminal;
-use crate::updates::{beat, boots, fleet, rollout, view};
-use crate::world::{HOUR, LOT, World};
+use crate::updates::{beat, boots, fleet, keep_working, rollout, view};
+use crate::world::{DAY, HOUR, LOT, World};
 use events::ids::LotId;
 use events::update::{UpdateFailure, UpdateScope};
 use events::vocabulary::heartbeat::condition::{KNOWS_PLANS, RESTRICTED};
@@ -81,7 +81,116 @@ fn only_a_new_failure_of_the_boot_check_counts_and_a_retry_does_not_hide_it() {
 
     world.wait(HOUR);
     assert_eq!((view(&world, 1).installed, obstacles(&world, 1).silent, failed(&world, 1)), (0, 2, vec![]));
+}
+
+#[test]
+fn a_rollout_is_not_complete_before_its_last_phase() {
+    let mut world = World::new();
+    let mut terminals = fleet(&mut world, 1);
+    world.accept(planned(&world, 1, 2, &[(999, 600), (1_000, 0)], first(&[terminals[0].id], 600)));
+    install(&mut world, &mut terminals[0], 1);
+    for expected in [(0, false), (1, false), (2, true)] {
+        assert_eq!((view(&world, 1).phase, view(&world, 1).complete), expected);
+        keep_working(&mut world, &mut terminals);
+    }
+}
+
+#[test]
+fn a_rollout_that_is_aborted_in_its_canary_phase_is_not_complete() {
+    let mut world = World::new();
+    let [mut canary] = fleet(&mut world, 1).try_into().unwrap();
+    world.accept(planned(&world, 1, 2, ALL, first(&[canary.id], 600)));
+    install(&mut world, &mut canary, 1);
+    world.accept(UpdateAborted { rollout: rollout(1), by: "ada".into(), reason: "no sound".into() });
     assert!(!view(&world, 1).complete);
+}
+
+#[test]
+fn a_rollout_stays_complete_through_silence_but_not_after_a_fallback() {
+    let mut world = World::new();
+    let mut terminals = fleet(&mut world, 2);
+    start(&mut world, 1, 2);
+    for terminal in &mut terminals {
+        assert!(!view(&world, 1).complete);
+        install(&mut world, terminal, 1);
+        world.wait(3 * DAY);
+    }
+    assert_eq!((view(&world, 1).complete, obstacles(&world, 1).silent), (true, 2));
+    boots(&mut world, &mut terminals[0], 1);
+    assert_eq!((view(&world, 1).complete, failed(&world, 1)), (false, vec![("NOT_BOOTED".into(), 1)]));
+}
+
+#[test]
+fn a_rollout_is_not_complete_while_an_updated_terminal_has_lost_its_identity() {
+    let mut world = World::new();
+    let mut terminals = fleet(&mut world, 2);
+    start(&mut world, 1, 2);
+    terminals.iter_mut().for_each(|terminal| install(&mut world, terminal, 1));
+    keep_working(&mut world, &mut terminals[1..]);
+    assert!(view(&world, 1).complete);
+    world.accept(TamperReported {
+        lot: LOT,
+        record: world.fold.device(terminals[0].slot).unwrap().summary().record,
+        reason: TamperReason::RecordInvalid,
+        mismatched: 0,
+        source: terminals[0].source.clone(),
+    });
+    assert_eq!((view(&world, 1).complete, obstacles(&world, 1).identity_lost), (false, 1));
+}
+
+#[test]
+fn a_complete_rollout_holds_no_lot_back() {
+    let mut world = World::new();
+    let [mut terminal] = fleet(&mut world, 1).try_into().unwrap();
+    let sku = UpdateScope::Sku(crate::world::lot(LOT).sku);
+    world.accept(planned_for(&world, 1, 2, ALL, RolloutPlan::default(), sku));
+    let mut later = elsewhere(&mut world, 2);
+    boots(&mut world, &mut later, 2);
+    assert_eq!(obstacles(&world, 1).held_back, [(LATER_LOT, 0)].into());
+    install(&mut world, &mut terminal, 1);
+    assert_eq!((view(&world, 1).complete, view(&world, 1).obstacles), (true, None));
+}
+
+/// All terminals are canaries. The first is switched off, and the others run the new version beyond their phase.
+fn with_a_canary_switched_off(level: u16, canaries: u32) -> (World, Vec<Terminal>) {
+    let mut world = World::of_level(level);
+    let mut terminals = fleet(&mut world, canaries);
+    let devices = Vec::from_iter(terminals.iter().map(|it| it.id));
+    world.accept(planned(&world, 1, 2, ALL, first(&devices, 600)));
+    terminals[1..].iter_mut().for_each(|terminal| install(&mut world, terminal, 1));
+    keep_working(&mut world, &mut terminals[1..]);
+    (world, terminals)
+}
+
+#[test]
+fn the_canary_phase_waits_for_a_canary_that_is_switched_off() {
+    let (mut world, mut terminals) = with_a_canary_switched_off(15, 2);
+    keep_working(&mut world, &mut terminals[1..]);
+    assert_eq!((view(&world, 1).phase, view(&world, 1).stalled.is_some()), (0, true));
+    assert_eq!(obstacles(&world, 1).waiting_canary_ids, [terminals[0].id]);
+    install(&mut world, &mut terminals[0], 1);
+    keep_working(&mut world, &mut terminals);
+    assert_eq!((view(&world, 1).phase, view(&world, 1).obstacles), (1, None));
+}
+
+#[test]
+fn the_canary_phase_does_not_wait_for_a_revoked_canary() {
+    let (mut world, terminals) = with_a_canary_switched_off(15, 2);
+    world.by_hand(shared::OperationKind::Revoke, terminals[0].id, "scrapped");
+    assert_eq!((view(&world, 1).phase, obstacles(&world, 1).waiting_canaries), (1, 0));
+}
+
+#[test]
+fn a_rollout_that_goes_on_without_a_canary_names_it() {
+    // Four of five meet the success share. Level 14 applies that share only to the devices that got the offer.
+    for (level, canaries) in [(15, 5), (14, 2)] {
+        let (world, terminals) = with_a_canary_switched_off(level, canaries);
+        let found = obstacles(&world, 1);
+        assert_eq!(
+            (view(&world, 1).phase, found.waiting_canaries, found.waiting_canary_ids),
+            (1, 1, vec![terminals[0].id])
+        );
+    }
 }
 
 #[test]

@@ -140,6 +140,11 @@ impl Operator {
         until(what, || Some(self.run(&format!("rollout status {rollout}"))).filter(&fits)).await
     }
 
+    fn status_text(&self, rollout: &str) -> String {
+        let words = ["rollout", "status", rollout, "--context", "context.json"];
+        crate::support::muster(self.staged.dir.path(), &words).stdout
+    }
+
     fn progress_of(&self, rollout: &str, terminal: &Terminal) -> Value {
         let all = self.run(&format!("rollout status {rollout} --devices"));
         let device = terminal.home.device.to_string();
@@ -288,6 +293,49 @@ async fn a_good_image_completes_although_terminals_are_switched_off() {
 #[ignore = "needs MUSTER_RELEASED: ./ops/test released"]
 async fn updates_made_by_the_released_agent_complete_although_terminals_are_switched_off() {
     a_good_image_completes_with_nights(&with_released_agent()).await;
+}
+
+#[tokio::test]
+async fn the_canary_phase_waits_for_a_canary_that_is_switched_off() {
+    let (operator, mut terminals) = Operator::with_terminals(&tests::programs()).await;
+    terminals.iter().for_each(|terminal| operator.choose_canary(terminal));
+    terminals[0].agent.stop().await.unwrap();
+    let rollout =
+        operator.roll_out(2, &operator.lot_file(), "--first-group lab --first-for 1s --phase 1000:0h");
+    for canary in &mut terminals[1..] {
+        canary.boot_into(2).await;
+    }
+    operator.sees(&rollout, "two successes", |it| it["installed"] == 2).await;
+    // Long enough for the two to prove the version.
+    tokio::time::sleep(Duration::from_secs(8)).await;
+    let (view, absent) = (operator.run(&format!("rollout status {rollout}")), terminals[0].home.device);
+    assert_eq!((&view["phase"], &view["obstacles"]["waiting_canary_ids"]), (&json!(0), &json!([absent])));
+    assert!(operator.status_text(&rollout).contains(&absent.to_string()));
+
+    terminals[0].agent = run(&terminals[0].home).await;
+    terminals[0].boot_into(2).await;
+    assert_eq!(operator.sees(&rollout, "completion", |it| it["complete"] == true).await["phase"], 1);
+}
+
+#[tokio::test]
+async fn a_rollout_is_complete_only_after_its_canary_phase_and_stays_so_at_night() {
+    let (operator, mut terminals) = Operator::with_terminals(&tests::programs()).await;
+    terminals.iter().for_each(|terminal| operator.choose_canary(terminal));
+    let rollout =
+        operator.roll_out(2, &operator.lot_file(), "--first-group lab --first-for 1h --phase 1000:0h");
+    let later = burn_lot(&operator.staged.dir.path().join("later"), &operator.staged.stage.public, 1, drop);
+    import(&operator.staged.stage.cluster.api, &later.unwrap()).await.unwrap();
+    for canary in &mut terminals {
+        canary.boot_into(2).await;
+    }
+    assert_eq!(operator.sees(&rollout, "all canaries", |it| it["installed"] == 3).await["complete"], false);
+    operator.run(&format!("rollout push {rollout} --reason test"));
+    for terminal in &mut terminals {
+        terminal.agent.stop().await.unwrap();
+    }
+    assert_eq!(operator.sees(&rollout, "night", |it| it["obstacles"]["silent"] == 3).await["complete"], true);
+    let text = operator.status_text(&rollout);
+    assert!(text.contains("complete") && !text.contains("held back"), "{text}");
 }
 
 #[tokio::test]

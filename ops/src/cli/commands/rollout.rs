@@ -6,7 +6,7 @@ use crate::cli::shared::options::{Global, Signature};
 use crate::cli::shared::time_text::when;
 use crate::rollouts::phases::percent;
 use crate::rollouts::windows::windows_text;
-use crate::rollouts::{failures, held_back, obstacles, pending, progress, windows};
+use crate::rollouts::{failures, held_back, obstacles, pending, progress, waiting_canaries, windows};
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
 use control::output::{Column, counted, joined, shell_word, table};
@@ -284,7 +284,11 @@ fn human_list(list: &UpdateList) -> String {
         .updates
         .iter()
         .flat_map(|view| held_back(view).map(|(_, why)| format!("{}: {why}\n", view.rollout)));
-    format!("{table}{left_out}{}", faults.chain(held).collect::<String>())
+    let canaries = list
+        .updates
+        .iter()
+        .filter_map(|view| Some(format!("{}: {}\n", view.rollout, waiting_canaries(view)?)));
+    format!("{table}{left_out}{}", faults.chain(held).chain(canaries).collect::<String>())
 }
 
 fn human(view: &RolloutView) -> String {
@@ -303,6 +307,7 @@ fn human(view: &RolloutView) -> String {
         format!("changed by {}: {}", view.by, view.reason),
     ];
     lines.extend(first_phase(view));
+    lines.extend(waiting_canaries(view).map(|it| format!("           {it}")));
     lines.extend(phase_lines(&view.rules.phases, view.phase));
     lines.extend(planned(view));
     lines.push(format!("offered    {}", view.offered));

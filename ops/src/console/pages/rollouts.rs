@@ -7,7 +7,7 @@ use super::parts::{cause, since, table, time, words};
 use super::{Page, page};
 use crate::console::Shared;
 use crate::rollouts::phases::percent;
-use crate::rollouts::{failures, held_back, obstacles, pending};
+use crate::rollouts::{failures, held_back, obstacles, pending, waiting_canaries};
 use axum::extract::State;
 use control::listing::pages;
 use control::output::thousands;
@@ -106,6 +106,7 @@ pub(super) fn progress(update: &RolloutView) -> Markup {
             p.said.bad { (thousands(fault.devices)) " cannot download " bdi { (fault.reason) } }
         }
         @for obstacle in obstacles(update) { p.quiet { (obstacle) } }
+        @if let Some(canaries) = waiting_canaries(update) { p.quiet { (canaries) "." } }
         @for (_, why) in held_back(update) { p.said.bad { (why) "." } }
         @if let Some(since) = update.stalled {
             p.said.bad { "Stalled since " (time(since)) ": too few devices installed the update. Check the failed devices, then retry, start the next phase anyway, or abort." }

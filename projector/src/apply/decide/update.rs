@@ -127,7 +127,7 @@ impl Step<'_> {
         }
         let Some(tally) = self.state.tally(at) else { return };
         // A phase in which no device got the offer proves nothing, unless it has no devices.
-        let is_proven = tally.offered > 0 && rollout.is_enough(tally.working, tally.offered);
+        let is_proven = tally.offered > 0 && rollout.is_enough(tally.working, tally.expected());
         let may_go_on = is_proven || self.state.is_empty_phase(at);
         self.state.rollouts.get_mut(at).into_iter().for_each(|it| it.counted_at = self.now);
         self.go_on(at, may_go_on);
@@ -180,11 +180,11 @@ impl Step<'_> {
     /// stall cannot resolve by itself, or after the duration has passed a second time.
     fn look_for_stall(&mut self, at: u32, tally: Tally) {
         let Some(rollout) = self.state.rollouts.get_mut(at) else { return };
-        let Tally { offered: told, working: installed, failed } = tally;
+        let Tally { offered: told, working: installed, failed, waiting } = tally;
         let (silent, lasts) =
             (told.saturating_sub(installed + failed), u64::from(rollout.phase_lasts()) * 1000);
         let patience = rollout.phase_began.plus_millis(lasts + lasts.max(STALL_MILLIS_MIN));
-        let could = rollout.is_enough(installed + silent, told);
+        let could = rollout.is_enough(installed + silent + waiting, tally.expected());
         let Some(steering) = rollout.steering.as_deref_mut() else { return };
         if steering.stalled > Timestamp::ZERO || could && self.now < patience {
             return;

@@ -8,7 +8,7 @@ use crate::apply::working_state::WorkingState;
 use crate::features;
 use crate::state::row::Row;
 use crate::state::update::{BOOT_CHECK_FAILED, Rollout, UpdateAttempt, UpdateResult};
-use events::ids::Slot;
+use events::ids::{DeviceId, Slot};
 use events::time::{DAY_MILLIS, Timestamp};
 use events::update::UpdateFailure;
 use events::vocabulary::heartbeat::condition;
@@ -23,6 +23,15 @@ pub(crate) struct Tally {
     /// They have been heard on the new version since the phase's duration elapsed.
     pub working: u32,
     pub failed: u32,
+    /// The canaries that have not received the offer, while it is their phase.
+    pub waiting: u32,
+}
+
+impl Tally {
+    /// The number of devices to which the rollout's success share applies.
+    pub(crate) fn expected(&self) -> u32 {
+        self.offered + self.waiting
+    }
 }
 
 fn is_stable(row: &Row, tried: &UpdateAttempt, rollout: &Rollout) -> bool {
@@ -52,13 +61,32 @@ impl WorkingState {
         self.has_level(features::OBSERVED_UPDATES) && tried.and_then(trial).unwrap_or(false)
     }
 
+    /// The devices that the operator has named for the first phase, and that need the update but have not received its offer.
+    pub(crate) fn waiting_canaries(&self, at: u32) -> impl Iterator<Item = DeviceId> + '_ {
+        let first = self.rollouts.get(at).and_then(|it| it.steering.as_deref()?.plan.first.as_ref());
+        first.into_iter().flat_map(|first| first.devices.iter().copied()).filter(move |device| {
+            self.slot_of(device).is_some_and(|slot| {
+                self.attempt(slot).is_none_or(|it| it.rollout != at)
+                    && self.is_behind(slot, at)
+                    && self.is_in_scope(slot, at)
+                    && self.is_expected(slot)
+                    && !self.has_doubtful_results(slot)
+            })
+        })
+    }
+
     /// Reads every device. Terminals need not be switched on at the same time, so a heartbeat counts for a day. Those that
     /// have gone on to a later version keep their result.
     pub(crate) fn tally(&self, at: u32) -> Option<Tally> {
         let (rollout, version) =
             (self.rollouts.get(at)?, self.index.active_rollouts.get(&at)?.offer.firmware);
-        let mut tally =
-            Tally { offered: rollout.offered, working: rollout.installed, failed: rollout.failures() };
+        let waiting = if rollout.is_in_first() { self.waiting_canaries(at).count() as u32 } else { 0 };
+        let mut tally = Tally {
+            offered: rollout.offered,
+            working: rollout.installed,
+            failed: rollout.failures(),
+            waiting,
+        };
         for (slot, row) in self.rows.numbered() {
             let Some(tried) = self.attempt(slot).filter(|it| it.rollout == at) else { continue };
             let counts = self.is_expected(slot) && !self.has_doubtful_results(slot);

@@ -8,8 +8,12 @@ impl Step<'_> {
     pub(super) fn pass_phase_by_installations(&mut self, at: u32) {
         let Some(rollout) = self.state.rollouts.get(at) else { return };
         if rollout.awaits_results {
-            let tally =
-                Tally { offered: rollout.offered, working: rollout.installed, failed: rollout.failures() };
+            let tally = Tally {
+                offered: rollout.offered,
+                working: rollout.installed,
+                failed: rollout.failures(),
+                waiting: 0,
+            };
             self.look_for_stall(at, tally);
         } else if self.now >= rollout.phase_ends() {
             let is_proven = rollout.offered > 0 && rollout.is_enough(rollout.installed, rollout.offered);
