@@ -22,11 +22,15 @@ use events::identity::key::DeviceSeed;
 use events::identity::manifest::{EntryBody, ManifestError, seal_entry};
 use events::identity::otp::{FuseSecret, OtpProfile, OtpRecord, SealError, SealParams};
 use events::ids::{DeviceId, RecordDigest};
-use events::time::Timestamp;
+use events::time::{MINUTE_MILLIS, Timestamp};
 use rand_core::CryptoRng;
 
 /// The total number of attempts if the OTP stays blank. Each attempt has a new unit number, salt and seed.
 const ATTEMPTS_MAX: u32 = 3;
+/// The largest backward step of the clock, such as one by NTP, across which units keep their order in time.
+const CLOCK_STEP_MILLIS_MAX: u64 = MINUTE_MILLIS;
+/// 2024-01-01. A clock that shows an earlier time has not been set, as after the failure of its battery.
+const EARLIEST_SET_CLOCK: Timestamp = Timestamp::from_millis(1_704_067_200_000);
 
 /// The kinds of memory that the station's operator has agreed to write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -145,11 +149,35 @@ impl Station {
         Err(BurnError::StaysBlank { place: terminal.memory.otp().place(), attempts: ATTEMPTS_MAX, why })
     }
 
-    /// A unit is not dated before the previous one, unless that date is past the certificate. The journal's other times
-    /// are ignored: one command with a wrong clock must not stop the line, or date all later units in the future.
+    /// The station's clock dates a unit, so that a unit with a wrong date does not pass it on. The previous unit's date is
+    /// used only if the clock has just been stepped back, or has not been set.
     fn unit_date(&self, now: Timestamp) -> Timestamp {
-        let previous = self.ledger().units().values().rfind(|unit| unit.state == UnitState::Burned);
-        previous.filter(|unit| unit.at <= self.until()).map_or(now, |unit| unit.at.max(now))
+        let is_better = |previous: &Timestamp| {
+            *previous <= self.until()
+                && (previous.millis_since(now) <= CLOCK_STEP_MILLIS_MAX || now < EARLIEST_SET_CLOCK)
+        };
+        self.previous_date().filter(is_better).map_or(now, |previous| previous.max(now))
+    }
+
+    fn previous_date(&self) -> Option<Timestamp> {
+        self.ledger().units().values().rfind(|unit| unit.state == UnitState::Burned).map(|unit| unit.at)
+    }
+
+    /// The previous unit's date, if it is so far ahead of `now` that one of the two must be wrong.
+    #[must_use]
+    pub fn date_ahead_of(&self, now: Timestamp) -> Option<Timestamp> {
+        self.previous_date().filter(|previous| previous.millis_since(now) > CLOCK_STEP_MILLIS_MAX)
+    }
+
+    /// Checks that the certificate's end date and quota allow another unit.
+    pub fn check_certificate(&self, now: Timestamp) -> Result<(), BurnError> {
+        if now > self.until() {
+            return Err(BurnError::TermOver { until: self.until(), now });
+        }
+        if self.ledger().burned() >= self.quota() {
+            return Err(BurnError::QuotaUsed { quota: self.quota() });
+        }
+        Ok(())
     }
 
     fn check_consent(&self, terminal: &mut Terminal<'_>, consent: BurnConsent) -> Result<(), BurnError> {
@@ -162,14 +190,9 @@ impl Station {
         }
     }
 
-    /// Checks the end date and the quota, and that the slot is large enough.
+    /// Checks the certificate, and that the slot is large enough.
     fn check_allowed(&self, terminal: &mut Terminal<'_>, now: Timestamp) -> Result<(), BurnError> {
-        if now > self.until() {
-            return Err(BurnError::TermOver { until: self.until(), now });
-        }
-        if self.ledger().burned() >= self.quota() {
-            return Err(BurnError::QuotaUsed { quota: self.quota() });
-        }
+        self.check_certificate(now)?;
         terminal.memory.check_size().map_err(TerminalError::from)?;
         if let Some(in_use) = terminal.memory.rest_in_use().map_err(TerminalError::from)? {
             return Err(TerminalError::from(in_use).into());

@@ -128,6 +128,17 @@ fn a_clock_that_was_set_back_does_not_date_a_unit_before_an_older_one() {
 }
 
 #[test]
+fn units_are_dated_by_a_corrected_clock_but_not_by_one_that_is_not_set() {
+    let floor = Floor::new(10);
+    let mut station = floor.open().unwrap();
+    let clocks = [UNTIL, UNTIL, NOW, events::time::Timestamp::from_millis(9_000)];
+    let dates = (0..).zip(clocks).map(|(n, now)| burn(&mut station, n, &mut floor.otp(n), now).unwrap().at);
+    assert_eq!(Vec::from_iter(dates), [UNTIL, UNTIL, NOW, NOW]);
+    let manifest = station.export(&mut rng(), NOW).unwrap().manifest;
+    assert_eq!(floor.open_manifest(&manifest).entries[2].burned_at, NOW);
+}
+
+#[test]
 fn an_export_with_a_wrong_clock_changes_neither_the_term_nor_the_dates_of_later_units() {
     for wrong in [UNTIL, UNTIL.plus_millis(1)] {
         let floor = Floor::new(10);

@@ -9,7 +9,7 @@ use crate::cli::shared::interrupt::Interrupt;
 use crate::cli::shared::lists::Consent;
 use crate::cli::shared::lots;
 use crate::cli::shared::options::{Global, factory_dir, factory_public};
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
 use control::output::{counted, joined, shell_word};
 use control::times::now;
@@ -21,6 +21,7 @@ use events::vocabulary::shared::ComponentKind;
 use nodes_api::{Base64, CertifyStation, Reason, StationAnswer, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::{CHECK_FAILED, answered, usage};
+use nodes_client::stderr::say;
 use nodes_common::entropy::{EntropyRng, OsEntropy};
 use provisioning::ceremony::{FACTORY_KEY_FILE, load_cluster_public, load_factory_key, load_factory_public};
 use provisioning::lot::{FIRMWARE_FILE, Lot, load_certificate, load_firmware};
@@ -48,7 +49,8 @@ pub(crate) enum StationCommand {
     Certify(CertifyArguments),
     /// Install the lot's firmware file and the cluster's public keys (run at the station)
     ///
-    /// After this step, the station works offline.
+    /// After this step, the station works offline. If its certificate has expired or its quota is used, the command
+    /// installs the files and exits with status 5.
     Equip {
         /// Station directory
         #[arg(long, value_name = "DIR")]
@@ -248,7 +250,26 @@ fn equip(global: &Global, dir: &Path, firmware: &Path, cluster: &Path) -> Result
     let (firmware, cluster) = (load_firmware(firmware)?, load_cluster_public(cluster)?);
     setup::equip(dir, &firmware, &cluster)?;
     let (lot, cluster) = (firmware.lot, cluster.cluster);
-    global.answer(fields! { lot, cluster }, &format!("ready to provision {lot} for {cluster}"))
+    // A station that may not provision still needs the files, to export its units.
+    let station = open(dir).context("the files are installed, but the station cannot be opened")?;
+    let allowed = station.check_certificate(now());
+    let (ready, until) = (allowed.is_ok(), station.until());
+    let text = match ready {
+        true => format!("ready to provision {lot} for {cluster}"),
+        false => format!("installed the files of {lot} and {cluster}, but the station cannot provision"),
+    };
+    global.answer(fields! { lot, cluster, ready, until }, &text)?;
+    allowed.map_err(|error| answered(CHECK_FAILED, error.to_string()))
+}
+
+/// The station cannot tell whether its clock is behind now, or was ahead before.
+fn warn_about_clock(station: &Station) {
+    let now = now();
+    if let Some(previous) = station.date_ahead_of(now) {
+        say(&format!(
+            "muster: warning: this station's clock shows {now}, but its previous unit is dated {previous}. Check the clock"
+        ));
+    }
 }
 
 fn burn(global: &Global, arguments: &BurnArguments) -> Result<()> {
@@ -259,6 +280,7 @@ fn burn(global: &Global, arguments: &BurnArguments) -> Result<()> {
     let mut hardware_key = None;
     let unit = arguments.terminal.burn(arguments.hardware_key.as_deref(), |station, terminal, key| {
         hardware_key = key;
+        warn_about_clock(station);
         let burned = station.burn_bound_unit(terminal, key, consent, &mut EntropyRng(&OsEntropy), now());
         burned.map_err(|error| match &error {
             BurnError::Seal(SealError::ComponentMissing(kind)) => {

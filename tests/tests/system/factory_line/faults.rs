@@ -96,6 +96,66 @@ async fn a_station_that_is_restored_from_a_backup_wastes_no_board() {
     }
 }
 
+/// A command whose clock is ahead by this offset.
+fn with_clock(dir: &Path, library: impl AsRef<std::ffi::OsStr>, offset: &str, arguments: &[&str]) -> Command {
+    let mut command = Command::new(tests::muster());
+    command.args(arguments).current_dir(dir).env_remove("MUSTER_CONTEXT");
+    command.env("LD_PRELOAD", library).env("FAKETIME", offset).env("DONT_FAKE_MONOTONIC", "1");
+    command
+}
+
+fn equip(lot: &str) -> [&str; 8] {
+    ["station", "equip", "--dir", "station", "--firmware", lot, "--cluster", "c/cluster.public.json"]
+}
+
+#[test]
+fn a_station_with_an_expired_certificate_is_equipped_but_not_ready() {
+    let Some(library) = faketime() else {
+        return eprintln!("SKIPPED: there is no libfaketime, so no clock was set ahead");
+    };
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let lot = factory_with_quota(dir, "9");
+    certify(dir, &lot, "9", "c/cluster.public.json");
+    shell(dir, "rm station/cluster.public.json");
+    let expired = ran(with_clock(dir, &library, "+60d", &equip(&lot)).output().unwrap());
+    assert_eq!((expired.code, expired.stdout.contains("ready")), (5, false), "{}", expired.stdout);
+    assert!(expired.stderr.contains("expired"), "{}", expired.stderr);
+    muster_json(dir, &on(dir, "burn", "one"));
+    assert_eq!(muster_json(dir, &equip(&lot))["ready"], true);
+}
+
+#[test]
+fn a_station_that_has_used_its_quota_is_not_ready() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let lot = factory_with_quota(dir, "1");
+    muster_json(dir, &on(dir, "burn", "one"));
+    let used = muster(dir, &[&equip(&lot)[..], &["--json"]].concat());
+    let answer: Value = serde_json::from_str(&used.stdout).unwrap();
+    assert_eq!((used.code, &answer["ready"]), (5, &false.into()));
+    certify(dir, &lot, "2", "c/cluster.public.json");
+}
+
+#[test]
+fn a_unit_that_was_provisioned_with_a_clock_ahead_does_not_date_later_ones() {
+    let Some(library) = faketime() else {
+        return eprintln!("SKIPPED: there is no libfaketime, so no clock was set ahead");
+    };
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    factory_with_quota(dir, "9");
+    assert!(with_clock(dir, &library, "+20d", &on(dir, "burn", "one")).output().unwrap().status.success());
+    for (board, warns) in [("two", true), ("three", false)] {
+        let before = control::times::now();
+        let burned = muster(dir, &[&on(dir, "burn", board)[..], &["--json"]].concat());
+        let answer: Value = serde_json::from_str(&burned.stdout).unwrap();
+        let at: events::time::Timestamp = serde_json::from_value(answer["at"].clone()).unwrap();
+        assert!((before..=control::times::now()).contains(&at), "{at}");
+        assert_eq!(burned.stderr.contains("Check the clock"), warns, "{}", burned.stderr);
+    }
+}
+
 #[test]
 fn a_station_continues_after_its_clock_is_corrected_but_not_after_its_certificate_expires() {
     let Some(library) = faketime() else {
@@ -105,14 +165,11 @@ fn a_station_continues_after_its_clock_is_corrected_but_not_after_its_certificat
     let dir = dir.path();
     let lot = factory_with_quota(dir, "9");
     certify(dir, &lot, "9", "c/cluster.public.json");
-    let after_expiry = |arguments: &[&str]| {
-        let mut command = Command::new(tests::muster());
-        command.args(arguments).current_dir(dir).env_remove("MUSTER_CONTEXT");
-        command.env("LD_PRELOAD", &library).env("FAKETIME", "+60d").env("DONT_FAKE_MONOTONIC", "1");
-        ran(command.output().unwrap()).code
-    };
+    let after_expiry =
+        |arguments: &[&str]| ran(with_clock(dir, &library, "+60d", arguments).output().unwrap()).code;
 
     // The first command writes the journal's first line, even if it provisions nothing.
+    shell(dir, "rm -f station/journal");
     assert_eq!(after_expiry(&on(dir, "burn", "one")), 1);
     muster_json(dir, &on(dir, "burn", "one"));
     assert_eq!(after_expiry(&export("1.bin")), 0);

@@ -58,6 +58,7 @@ pub(super) fn run(global: &Global, arguments: &RecordsArguments) -> Result<()> {
             "the list has {wanted}, but only {left} remain in the station's quota; ask the factory for a larger quota"
         );
     }
+    super::warn_about_clock(&station);
     secret_folder(out)?;
     let index_file = out.join(INDEX);
     let mut index = earlier_rows(&index_file)?;
