@@ -167,6 +167,11 @@ impl Activating {
         if saved.has_code {
             core.code_was_taken();
         }
+        if saved.has_code && core.saved.current.is_some() {
+            // Only the new epoch proves that the code was entered here. If the flash loses the later writes, a resume
+            // from the earlier session would make the owner look like a copy.
+            core.mark_epoch_used(grant.epoch);
+        }
         if saved.boot != core.boot || !has_time {
             // An earlier boot sealed this activation, and may have sent heartbeats in this epoch before the grant was
             // lost from flash. This boot therefore needs a new epoch (protocol.md rule 8).

@@ -5,7 +5,8 @@
 //! the epoch as follows (protocol.md rules 4, 5 and 7):
 //! - While nothing has been sealed in the newest epoch, it uses the parent, which the cluster certainly has. If the
 //!   cluster refuses that, it uses the newest, which a re-key may have created.
-//! - Once something has been sealed in the newest epoch, it uses only that one.
+//! - Once something has been sealed in the newest epoch, it uses only that one. The epoch of a code entry counts as
+//!   used from its grant.
 //! - If the cluster has a newer generation, it alternates between both, because the cluster was restored from a backup
 //!   and may not know the newest.
 //! - If everything is refused and a failed boot check rules out a re-key, it uses the older epoch, once. The cluster

@@ -4,7 +4,8 @@
 //! - `current` is the newest epoch that the cluster confirmed with a sealed reply. `next` was granted and is on flash,
 //!   but has had no valid verdict yet. `next` is used only after it is durable (protocol.md rule 5).
 //! - While `next_spoken` is false, nothing has been sealed in `next`. The cluster cannot have confirmed it, so the
-//!   agent may resume from `current`. The agent persists the flag before it sends the first message in `next`.
+//!   agent may resume from `current`. The agent persists the flag before it sends the first message in `next`,
+//!   or with the grant if a code has replaced `current`.
 //! - If the agent falls back to `current` after using `next`, it deletes `next` from flash, because using it again
 //!   would prove to the cluster that there are two terminals (rule 4). `went_back` allows only one fallback per
 //!   `current`.
