@@ -293,3 +293,39 @@ fn an_owner_who_needs_the_code_after_a_restore_is_listed_and_plays_throughout() 
     }
     assert!(!is_listed(&fleet));
 }
+
+#[test]
+fn an_owner_keeps_its_decision_if_its_flash_loses_the_writes_that_follow_the_code() {
+    for seconds in [1, 2, 3, 10, 70] {
+        let mut fleet = fleet_of(1);
+        let copy = running_copies(&mut fleet, OWNER, 1)[0];
+        within(&mut fleet, 10 * MINUTE, "the prompt", |fleet| fleet.screen(OWNER).unwrap().ask_code);
+        fleet.type_code(OWNER);
+        pass(&mut fleet, seconds);
+        restart(&mut fleet, OWNER);
+        pass(&mut fleet, 70);
+        fleet.discard_writes(OWNER);
+        fleet.switch_on(OWNER);
+        pass(&mut fleet, 5 * MINUTE);
+        let asks_for_code = fleet.screen(OWNER).unwrap().ask_code;
+        assert!(plays(&fleet, OWNER) && !asks_for_code, "{seconds} s: {:#?}", explained(&fleet, OWNER));
+        assert!(!fleet.is_served(copy), "{seconds} s");
+    }
+}
+
+#[test]
+fn a_prompt_outlasts_an_outage_only_until_30_days_after_the_last_sign_of_a_copy() {
+    for (days, is_asked) in [(29, true), (31, false)] {
+        let mut fleet = fleet_of(1);
+        let copy = running_copies(&mut fleet, OWNER, 1)[0];
+        within(&mut fleet, 10 * MINUTE, "the prompt", |fleet| fleet.screen(OWNER).unwrap().ask_code);
+        fleet.cut_power(copy);
+        fleet.sleep(days * 24 * 60 * MINUTE);
+        pass(&mut fleet, 3 * MINUTE);
+        assert!(plays(&fleet, OWNER), "{days} days");
+        assert_eq!(fleet.screen(OWNER).unwrap().ask_code, is_asked, "{:#?}", explained(&fleet, OWNER));
+
+        fleet.switch_on(copy);
+        within(&mut fleet, 10 * MINUTE, "a new prompt", |fleet| fleet.screen(OWNER).unwrap().ask_code);
+    }
+}

@@ -1,10 +1,13 @@
-//! Ends a clone case whose state no longer applies: after a restore, or once a hardware key identifies the owner.
+//! Ends a clone case whose state no longer applies: after a restore, once a hardware key identifies the owner, or long
+//! after the last sign of a copy.
 
+use super::code_entry::RESERVED_MILLIS;
+use super::ownership::Ownership;
 use crate::apply::step::Step;
 use events::ids::Slot;
 use events::time::Timestamp;
 use events::vocabulary::operation::{Cause, Settlement};
-use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
+use events::vocabulary::shared::{Factor, FlagKind, Legitimacy, OperationKind};
 
 impl Step<'_> {
     /// Closes the clone flag without a loser, and ends the steps that automation took against all terminals.
@@ -36,6 +39,23 @@ impl Step<'_> {
         } else if self.state.legitimacy_at(slot) == Some(Legitimacy::Suspect) {
             self.set_legitimacy(slot, self.normal_legitimacy(slot));
         }
+    }
+
+    /// A challenge waits for terminals that are off, and starts over after an outage. Its prompt for the code must not
+    /// outlast the copy for longer than a decision would. Returns whether the dispute has ended.
+    pub(super) fn dismiss_lapsed_dispute(&mut self, slot: Slot) -> bool {
+        let state = &*self.state;
+        let is_old = |sign: Timestamp| self.now.millis_since(sign) >= RESERVED_MILLIS;
+        if !is_old(state.course(slot).began) || !matches!(state.ownership(slot), Ownership::Disputed(_)) {
+            return false;
+        }
+        let terminals = state.claimants(slot);
+        let has_lapsed = terminals.iter().filter(|it| !is_old(it.row.last_heard)).count() < 2
+            && terminals.iter().any(|it| state.with_code(slot, it.proof).missing().has(Factor::Code));
+        if has_lapsed {
+            self.dismiss_contest(slot, "no second terminal was in use for 30 days");
+        }
+        has_lapsed
     }
 
     /// An owner may have entered the code in the period that a restore has lost. Copies that are still in use raise a

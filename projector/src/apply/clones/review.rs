@@ -222,7 +222,7 @@ impl Step<'_> {
             return;
         }
         self.count_prompted_days(slot);
-        if self.end_overdue_dispute(slot) {
+        if self.end_overdue_dispute(slot) || self.dismiss_lapsed_dispute(slot) {
             return;
         }
         if self.state.follows_evidence(slot) && self.state.restricting_escalation(slot).is_some() {
