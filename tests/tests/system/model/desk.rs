@@ -76,6 +76,7 @@ impl World<'_> {
                 let chip = SoftwareKey::from_seed(self.name("chip").as_bytes());
                 let body = json!({ "key": chip.public(), "replace": self.books.devices[terminal].is_bound });
                 self.cluster.terminal(terminal).chip = Some(chip.clone());
+                self.cluster.terminal(terminal).has_new_chip = true;
                 self.cluster.fleet.set_chip(terminal, Some(chip));
                 self.cluster.reboot(terminal);
                 self.cluster.pass(150);

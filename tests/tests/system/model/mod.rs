@@ -14,6 +14,7 @@ mod disputes;
 mod exemptions;
 mod gaps;
 mod known;
+mod known_disputes;
 mod late_payment;
 mod laws;
 mod license;

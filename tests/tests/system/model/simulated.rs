@@ -70,6 +70,8 @@ pub struct Terminal {
     identity: Option<Identity>,
     pub access_token: Option<String>,
     pub chip: Option<SoftwareKey>,
+    /// The chip was installed after the last backup.
+    pub has_new_chip: bool,
     pub copy_of: Option<usize>,
     /// How often it has moved.
     pub moves: usize,

@@ -3,7 +3,7 @@
 use super::action::Action::{self, *};
 use super::action::{CUSTOMERS, INTERRUPTIONS, REGULARS, Review, Step};
 use super::client::{ADMINISTER, ASSIST, Role};
-use super::customer::{DAY, Dispute, MINUTE};
+use super::customer::{Books, DAY, Dispute, MINUTE};
 use super::exemptions;
 use super::manual::{KEYRING_FULL, NO_BACKUP, NO_HIGHER_LEVEL, OLD_LEVEL};
 use super::office::{Cluster as _, Model};
@@ -297,6 +297,7 @@ impl World<'_> {
     fn back_up(&mut self) -> Outcome {
         self.note_backup();
         self.cluster.backup = Some(self.cluster.fleet.back_up());
+        self.cluster.terminals.values_mut().for_each(|it| it.has_new_chip = false);
         Ok(())
     }
 
@@ -348,9 +349,28 @@ impl World<'_> {
         self.follow_keyring();
         self.cluster.pass(4 * 60);
         self.play(&buyers)?;
+        self.repeat_key_changes(&before)?;
         lost.into_iter().try_for_each(|(number, step)| self.step(number, step))?;
         self.cluster.heal_within(5 * MINUTE);
         self.back_up()
+    }
+
+    /// The runbook repeats these first, because the restored cluster refuses a chip that was replaced since the backup.
+    fn repeat_key_changes(&mut self, before: &Books) -> Outcome {
+        let replaced = self.cluster.terminals.iter().filter(|(_, it)| it.has_new_chip);
+        let mut keys =
+            Vec::from_iter(replaced.filter_map(|(at, it)| Some((*at, it.chip.as_ref()?.public()))));
+        keys.retain(|(terminal, _)| self.books.devices[*terminal].is_bound);
+        for (terminal, key) in keys {
+            let is_bound = before.devices[terminal].is_bound;
+            let (route, body) = match is_bound {
+                true => ("/bind", json!({ "key": key, "replace": true })),
+                false => ("/unbind", json!({})),
+            };
+            self.arrange(ASSIST, &self.device_path(terminal, route), body)?;
+            self.books.devices[terminal].is_bound = is_bound;
+        }
+        Ok(())
     }
 
     fn jump_node_clocks(&mut self, days: u64) -> Outcome {

@@ -1,0 +1,39 @@
+//! The shrunk sequences of defects that concern disputes and hardware keys.
+
+use super::action::Action::{self, *};
+use super::action::Review;
+use super::action::Version::{V1, V2};
+use super::known::assert_laws_kept;
+
+#[test]
+fn lost_writes_do_not_undo_a_code_entry() {
+    let sequences: &[&[Action]] = &[
+        &[SubscribeLater(365), VoidOrder(V1), Forge, StartCopy, Watch, Buy(0), LoseWrites],
+        &[Buy(0), Forge, StartCopy, Watch, Reissue, LoseWrites],
+        &[Buy(2), Watch, StartCopy, Wait(4), Buy(0), LoseWrites],
+        &[Buy(0), Forge, StartCopy, Watch, Reissue, LoseWrites, Watch, LoseWrites],
+        &[Buy(0), Forge, StartCopy, Watch, Reissue, CutPower { after_steps: 3 }, LoseWrites],
+        &[Buy(0), Forge, StartCopy, Watch, BackUp, Reissue, LoseWrites, Restore],
+    ];
+    assert_laws_kept(sequences);
+}
+
+#[test]
+fn a_prompt_for_the_code_ends_with_its_dispute() {
+    let stops: [&[Action]; 4] =
+        [&[SuspendMany(3, Review::Reject)], &[Pause(V2, 60)], &[Cancel(V2, 0)], &[Hold("unpaid")]];
+    let dispute = [StartCopy, Settle, StopCopies, Wait(35)];
+    assert_laws_kept(stops.map(|stop| [&[Buy(0)], stop, &dispute].concat()));
+}
+
+#[test]
+fn a_key_replacement_is_repeated_after_a_restore() {
+    let sequences: &[&[Action]] = &[
+        &[Buy(0), Bind, BackUp, Bind, Restore],
+        &[Buy(0), Bind, BackUp, TypeCard, Bind, Bind, Restore],
+        &[Buy(0), Bind, BackUp, Unbind, Bind, Restore],
+        &[Buy(0), Bind, BackUp, Bind, Unbind, Restore],
+        &[Buy(0), BackUp, Bind, Bind, Restore],
+    ];
+    assert_laws_kept(sequences);
+}
