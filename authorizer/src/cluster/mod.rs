@@ -6,6 +6,7 @@ mod identity;
 pub use cache::Cache;
 pub use identity::ProcessIdentity;
 
+use crate::config::Config;
 use crate::decision::{Authorizer, KeySet};
 use anyhow::{Context as _, Result, bail, ensure};
 use events::ids::{ClusterId, Generation, LogIndex};
@@ -121,6 +122,20 @@ pub async fn fetch_keys(api: &Api, cluster: ClusterId) -> Result<AuthorizerKeys>
         keys.cluster
     );
     Ok(keys)
+}
+
+/// The names in `limits.channels.plans` that no device has. Reads the feed until it has seen every name, and leaves the
+/// cache alone, which a running authorizer may have locked.
+pub async fn fetch_unknown_plans(
+    api: &Api,
+    cluster: ClusterId,
+    config: Config,
+    clock: Arc<dyn Clock>,
+) -> Result<Vec<String>> {
+    let authorizer = Arc::new(Authorizer::new(config, nodes_common::crypto_engine::node_engine()));
+    let mut follower = Follower::new(api, cluster, authorizer.clone(), clock, None);
+    while !authorizer.unknown_plans().is_empty() && !follower.step().await? {}
+    Ok(authorizer.unknown_plans())
 }
 
 /// Needs the role `admin`.

@@ -98,6 +98,10 @@ pub(super) fn refused_for_nginx(refusal: Refusal) -> Response {
     response
 }
 
+pub(super) fn no_relay() -> Response {
+    with_refusal(Response::default(), Refusal::NotFound, Refusal::NotFound.status())
+}
+
 fn with_refusal(mut response: Response, refusal: Refusal, status: u16) -> Response {
     *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::FORBIDDEN);
     let headers = response.headers_mut();

@@ -15,6 +15,8 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 pub(super) const RENEWALS_ROUTE: &str = "/peer/renewals";
+/// Is `1` if nginx will send the request to the relay of the authorizer that checks it.
+const NEEDS_RELAY: &str = "muster-needs-relay";
 const BODY_WITHIN: Duration = Duration::from_secs(5);
 
 pub(super) async fn answer(shared: &Shared, peer: IpAddr, request: Request<Incoming>) -> Response {
@@ -25,6 +27,14 @@ pub(super) async fn answer(shared: &Shared, peer: IpAddr, request: Request<Incom
         None => (path.get(1..).unwrap_or_default(), None),
     };
     if route == "check" || route == "nginx-check" {
+        let is_draining = shared.draining.is_cancelled();
+        // nginx then asks the next authorizer. Unlike 503, this status neither marks the server as failed nor fails open.
+        if is_draining
+            && route == "nginx-check"
+            && request.headers().get(NEEDS_RELAY).is_some_and(|it| it == "1")
+        {
+            return response::no_relay();
+        }
         // `/check/` requires the empty entitlement, which no plan has. So an unset variable in a proxy's configuration fails safe.
         let entitlement = entitlement.map(|name| percent_decode_str(name).decode_utf8_lossy());
         let token = access_token(request.headers(), None, |token| shared.authorizer.recognizes(token));
@@ -45,7 +55,7 @@ pub(super) async fn answer(shared: &Shared, peer: IpAddr, request: Request<Incom
                     );
                 }
                 // With these, nginx can send a request to this relay alone.
-                if target.is_recheck && !shared.draining.is_cancelled() {
+                if target.is_recheck && !is_draining {
                     identity.extend(shared.ports.clone().map(|ports| (response::PORTS, ports)));
                 }
                 response::allowed(identity)

@@ -93,9 +93,19 @@ pub(crate) async fn run(global: &Global, arguments: AuthorizerArguments) -> Resu
                 file.display()
             )));
         }
-        authorizer::cluster::fetch_keys(&Api::of(&context)?, context.cluster).await?;
-        let text = format!("the settings are valid, and cluster {} accepts the login", context.cluster);
-        return global.answer(fields! { ok: true, cluster: context.cluster }, &text);
+        let (api, cluster) = (Api::of(&context)?, context.cluster);
+        authorizer::cluster::fetch_keys(&api, cluster).await?;
+        // An unknown plan is no error, because it may not have been sold yet.
+        let clock = Arc::new(SystemClock::new());
+        let warnings = match authorizer::cluster::fetch_unknown_plans(&api, cluster, config, clock).await {
+            Ok(plans) => Vec::from_iter(plans.iter().map(|plan| {
+                format!("no device has the plan `{plan}` of `limits.channels.plans`; check its spelling")
+            })),
+            Err(error) => vec![format!("cannot check the names in `limits.channels.plans`: {error:#}")],
+        };
+        let lines: String = warnings.iter().map(|warning| format!("\nwarning: {warning}")).collect();
+        let text = format!("the settings are valid, and cluster {cluster} accepts the login{lines}");
+        return global.answer(fields! { ok: true, cluster, warnings }, &text);
     }
     let _telemetry = Telemetry::start(
         &telemetry,

@@ -6,6 +6,7 @@ mod failures;
 mod json_api;
 mod migration;
 mod playback;
+mod restarts;
 
 use crate::shell::{Shell, blocks};
 use axum::body::Bytes;
@@ -320,4 +321,22 @@ fn the_guide_protects_an_nginx_site_and_its_snippets_survive_common_settings() {
     assert_eq!(site.shell.run(LIST_SERVICE_RULES), shipped);
 
     site.outages_give_503(second_authorizer, &authorizer);
+}
+
+#[test]
+fn the_check_of_the_settings_names_a_plan_that_no_device_has() {
+    let Some(Guide { mut shell, .. }) = Guide::set_up("") else { return };
+    let mut check = |plans: &str, flags: &str| {
+        shell.run(&format!(
+            "printf '%s\\n' 'context = \"context.json\"' '[limits.channels]' 'paths = [\"/live/{{channel}}/\"]' \\
+                'plans = {{ {plans} }}' >edge/plans.toml
+            muster authorizer --config edge/plans.toml --state-dir edge/state --check {flags}"
+        ))
+    };
+    let text = check("basic = 2, basik = 8", "");
+    assert!(text.contains("warning:") && text.contains("`basik`") && !text.contains("`basic`"), "{text}");
+    for (plans, warnings) in [("basic = 2, basik = 8", 1), ("basic = 2", 0), ("", 0)] {
+        let answer: Value = serde_json::from_str(&check(plans, "--json")).unwrap();
+        assert_eq!(answer["warnings"].as_array().unwrap().len(), warnings, "{answer}");
+    }
 }
