@@ -15,6 +15,8 @@
 //! - No event is committed before its feature level is active, whatever proposed it, because older members would halt
 //!   on it.
 //! - While the fence is closed, only the start of a generation is proposed.
+//! - A batch with an [`Authorization`] is authorized again before it goes to another leader, or into another term of this
+//!   node. A deposed leader's own entry can be committed only ahead of everything that its successor writes.
 //! - `Unavailable` means that the batch was certainly not proposed, `Unknown` that it may have been.
 //! - Batches in one sequence are proposed one at a time, since the projector treats a lower number as a duplicate.
 
@@ -33,6 +35,7 @@ use events::batch::{self, Batch, BatchId};
 use events::ids::NodeId;
 use events::limits::LOG_PAUSE_MILLIS;
 use events::vocabulary::Event;
+use futures::future::BoxFuture;
 use nodes_common::entropy::Entropy;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::ClientWriteError;
@@ -72,6 +75,13 @@ pub struct Proposer(Arc<Inner>, Option<mpsc::UnboundedSender<SimulatedProposal>>
 pub struct SimulatedProposal {
     pub batch: Vec<u8>,
     pub reply: oneshot::Sender<Result<Outcomes, ProposeError>>,
+}
+
+/// The permission for a write, which lasts until the leadership changes.
+pub(crate) struct Authorization<'a, E> {
+    pub(crate) leadership: Leadership,
+    /// Authorizes the write against current state, and returns the leadership under which that is valid.
+    pub(crate) renew: Box<dyn Fn() -> BoxFuture<'a, Result<Leadership, E>> + Send + 'a>,
 }
 
 struct Inner {
@@ -136,21 +146,31 @@ impl Proposer {
         make: impl FnOnce() -> Result<Vec<Event>, E>,
     ) -> Result<Outcomes, E> {
         let mut last = self.wait_for(self.0.in_turn.lock()).await?;
-        Ok(self.propose_after(&mut last, &make()?).await?)
+        let events = make()?;
+        Ok(self.propose_after::<ProposeError>(&mut last, &events, None).await?)
     }
 
     /// Like [`Proposer::propose_events`], for operator writes: many can be in flight, and commit in any order.
     pub async fn propose_alongside(&self, events: &[Event]) -> Result<Outcomes, ProposeError> {
-        if !self.0.deps.projector.read(|fold| fold.has_level(LEVEL_OF_LANES)) {
-            return self.propose_events(events).await;
+        self.propose_authorized(events, None).await
+    }
+
+    /// Like [`Proposer::propose_alongside`], but gives up once the authorization cannot be renewed.
+    pub(crate) async fn propose_authorized<E: From<ProposeError>>(
+        &self,
+        events: &[Event],
+        authorization: Option<Authorization<'_, E>>,
+    ) -> Result<Outcomes, E> {
+        if self.0.deps.projector.read(|projector| projector.has_level(LEVEL_OF_LANES)) {
+            let _one_is_free = self.wait_for(self.0.free_lanes.acquire()).await?;
+            // Use the first free lane, so that on an idle node a write that timed out cannot be applied after the next
+            // one. The scan finds none if other writes take the later lanes while earlier ones become free.
+            if let Some(mut last) = self.0.lanes.iter().find_map(|lane| lane.try_lock().ok()) {
+                return self.propose_after(&mut last, events, authorization).await;
+            }
         }
-        let _one_is_free = self.wait_for(self.0.free_lanes.acquire()).await?;
-        // Use the first free lane, so that on an idle node a write that timed out cannot be applied after the next one.
-        match self.0.lanes.iter().find_map(|lane| lane.try_lock().ok()) {
-            Some(mut last) => self.propose_after(&mut last, events).await,
-            // During the scan, other writes took the later lanes while earlier ones became free.
-            None => self.propose_events(events).await,
-        }
+        let mut last = self.wait_for(self.0.in_turn.lock()).await?;
+        self.propose_after(&mut last, events, authorization).await
     }
 
     async fn wait_for<T>(&self, lane: impl Future<Output = T>) -> Result<T, ProposeError> {
@@ -159,18 +179,23 @@ impl Proposer {
         })
     }
 
-    async fn propose_after(&self, last: &mut BatchId, events: &[Event]) -> Result<Outcomes, ProposeError> {
+    async fn propose_after<E: From<ProposeError>>(
+        &self,
+        last: &mut BatchId,
+        events: &[Event],
+        authorization: Option<Authorization<'_, E>>,
+    ) -> Result<Outcomes, E> {
         last.counter += 1;
         let malformed = |why: String| ProposeError::Malformed { why };
         let mut batch = Batch::new(*last);
         events.iter().try_for_each(|event| batch.push(event)).map_err(|e| malformed(e.to_string()))?;
         let bytes = batch.encode().map_err(|e| malformed(e.to_string()))?;
-        let outcomes = self.propose(bytes).await?;
+        let outcomes = self.commit(bytes, authorization).await?;
         // The batch was already applied, and its original outcome is lost. It may have been declined, so the caller
         // must check the state or retry.
         if outcomes.duplicate {
             let why = "it was committed, but the original response was lost".to_owned();
-            return Err(ProposeError::Unknown { why });
+            return Err(ProposeError::Unknown { why }.into());
         }
         Ok(outcomes)
     }
@@ -178,34 +203,59 @@ impl Proposer {
     /// Commits a batch (the bytes of `Batch::encode`), wherever the leader is. Returns the outcomes from the first time
     /// that the batch was applied.
     pub async fn propose(&self, batch: Vec<u8>) -> Result<Outcomes, ProposeError> {
+        self.commit(batch, None).await
+    }
+
+    async fn commit<E: From<ProposeError>>(
+        &self,
+        batch: Vec<u8>,
+        mut authorization: Option<Authorization<'_, E>>,
+    ) -> Result<Outcomes, E> {
         if let Some(log) = &self.1 {
             let (reply, outcomes) = oneshot::channel();
             let _ended = log.send(SimulatedProposal { batch, reply });
-            return outcomes.await.unwrap_or(Err(ProposeError::NotLeader));
+            return Ok(outcomes.await.unwrap_or(Err(ProposeError::NotLeader))?);
         }
         let batch = Bytes::from(batch);
         let deadline = Instant::now() + self.0.deps.within;
-        let mut perhaps_proposed = None;
+        let mut perhaps_proposed: Option<ProposeError> = None;
         self.fence().listened().await;
         loop {
             // A restore ends by itself, so the batch waits for that as it does for an election.
             if let Some(why) = self.blocking_fence(&batch).filter(|why| *why != Closed::Restoring) {
-                return Err(perhaps_proposed.unwrap_or(ProposeError::Unavailable { why: why.to_string() }));
+                return Err(perhaps_proposed
+                    .unwrap_or(ProposeError::Unavailable { why: why.to_string() })
+                    .into());
             }
-            let error = match self.attempt(batch.clone(), deadline).await {
-                Ok(outcomes) => return decode(&outcomes),
+            let leadership = Leadership::now(&self.0.deps.raft);
+            if let Some(authorization) = &mut authorization
+                && leadership != Leadership::Nobody
+                && leadership != authorization.leadership
+            {
+                let why = "the leader changed, and this node has not caught up".to_owned();
+                let renewed = tokio::time::timeout_at(deadline, (authorization.renew)()).await;
+                match renewed.unwrap_or_else(|_| Err(ProposeError::Unavailable { why }.into())) {
+                    Ok(leadership) => authorization.leadership = leadership,
+                    Err(refusal) => return Err(perhaps_proposed.map_or(refusal, E::from)),
+                }
+                continue;
+            }
+            let error = match self.attempt(leadership, batch.clone(), deadline).await {
+                Ok(outcomes) => return Ok(decode(&outcomes)?),
                 Err(error) => error,
             };
             match &error {
-                ProposeError::Malformed { .. } => return Err(error),
+                ProposeError::Malformed { .. } => return Err(error.into()),
                 ProposeError::Unknown { .. } => perhaps_proposed = Some(error.clone()),
                 ProposeError::NotLeader | ProposeError::Unavailable { .. } => {}
             }
             if Instant::now() >= deadline || self.has_stopped() {
-                return Err(perhaps_proposed.unwrap_or(match error {
-                    ProposeError::NotLeader => ProposeError::Unavailable { why: "no leader".to_owned() },
-                    other => other,
-                }));
+                return Err(perhaps_proposed
+                    .unwrap_or(match error {
+                        ProposeError::NotLeader => ProposeError::Unavailable { why: "no leader".to_owned() },
+                        other => other,
+                    })
+                    .into());
             }
             self.await_change(deadline).await;
         }
@@ -224,8 +274,13 @@ impl Proposer {
         }
     }
 
-    async fn attempt(&self, batch: Bytes, deadline: Instant) -> Result<Bytes, ProposeError> {
-        match Leadership::now(&self.0.deps.raft) {
+    async fn attempt(
+        &self,
+        leadership: Leadership,
+        batch: Bytes,
+        deadline: Instant,
+    ) -> Result<Bytes, ProposeError> {
+        match leadership {
             Leadership::Here { .. } | Leadership::HereSoon => {
                 match tokio::time::timeout_at(deadline, self.propose_here(batch)).await {
                     Ok(result) => result,

@@ -2,10 +2,13 @@
 
 use crate::api_large_changes::{ORDERS, fleet, post, revoke, revoked};
 use crate::support::in_time;
-use crate::support::served::{Served, TOKEN, served, served_among, token_of_job};
+use crate::support::members::{Members, steady_timers};
+use crate::support::served::{Served, TOKEN, served, served_among, served_by, token_of_job};
+use events::vocabulary::ApiTokenRevoked;
 use nodes::config::TokenDigest;
+use nodes::raft::leadership::Leadership;
 use nodes_api::roles::Job;
-use nodes_api::{AuditPage, Done, TokenList};
+use nodes_api::{AuditPage, BanPage, Done, TokenList};
 use nodes_common::clock::{Clock, SystemClock};
 use serde_json::{Value, json};
 
@@ -188,4 +191,45 @@ async fn tokens_of_one_name_from_two_admins_are_one_approver() {
     let seen = json!({ "reason": "seen" });
     assert_eq!(post(&served, &secret("second"), &confirm, Some(60), &seen).await.1["reason"], "same_person");
     assert_eq!(post(&served, &secret("third"), &confirm, Some(60), &seen).await.0, 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deposed_leader_forwards_a_write_only_if_its_token_is_still_valid() {
+    let served = served_by(Members::start_with(3, steady_timers()).await, |_| {}).await;
+    let members = &served.members;
+    let (_, leaked) = create(&served, TOKEN, "leaked", json!({ "role": "operator" })).await;
+    create(&served, TOKEN, "valid", json!({ "role": "operator" })).await;
+    let leads = |node| matches!(Leadership::now(members.core(node).raft()), Leadership::Here { .. });
+    let pause = || tokio::time::sleep(std::time::Duration::from_millis(100));
+    in_time("node 1 leads", async {
+        while !(leads(1) && *members.core(1).serving().borrow()) {
+            for (_, core) in members.all().filter(|(node, _)| *node != 1 && leads(*node)) {
+                core.raft().trigger().transfer_leader(1).await.unwrap();
+            }
+            pause().await;
+        }
+    })
+    .await;
+
+    members.board.cut_off(1);
+    let ban = async |name: &str| {
+        let body = json!({ "by": "kim", "reason": "a flood", "for_seconds": 3_600 });
+        post(&served, &secret(name), &format!("/v1/sources/eu.{name}/ban"), None, &body).await
+    };
+    let revoke_elsewhere = in_time("the revocation", async {
+        while !leads(2) && !leads(3) {
+            pause().await;
+        }
+        let token_id = leaked["id"].as_str().unwrap().to_owned();
+        let event =
+            ApiTokenRevoked { token_id, name: "leaked".into(), by: "kim".into(), reason: "leaked".into() };
+        members.core(2).proposer().propose_events(&[event.into()]).await.unwrap();
+        members.board.heal();
+    });
+    let (refused, accepted, ()) = tokio::join!(ban("leaked"), ban("valid"), revoke_elsewhere);
+    assert_ne!(refused.0, 200, "{refused:?}");
+    assert_eq!(accepted.0, 200, "{accepted:?}");
+    assert_eq!(ban("leaked").await.0, 401);
+    let bans: BanPage = served.get("/v1/bans").await;
+    assert_eq!(bans.bans.len(), 1, "{bans:?}");
 }

@@ -15,6 +15,7 @@ use crate::api::ApiState;
 use crate::api::http::freshness;
 use crate::api::http::refusal::Refused;
 use crate::config::{ApiConfig, TokenDigest};
+use crate::raft::leadership::Leadership;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::HeaderMap;
@@ -312,14 +313,15 @@ pub(in crate::api) async fn allow(
     Ok(next.run(request).await)
 }
 
-/// Checks the caller again before a write, against current state. This node may have missed a revocation.
-pub(in crate::api) async fn authorize_write(state: &ApiState) -> Result<(), Refused> {
-    let Some(caller) = state.caller() else { return Ok(()) };
+/// Checks the caller again before a write, against current state. This node may have missed a revocation. Returns the
+/// leadership under which the result is valid.
+pub(in crate::api) async fn authorize_write(state: &ApiState) -> Result<Leadership, Refused> {
+    let Some(caller) = state.caller() else { return Ok(Leadership::now(&state.deps.raft)) };
     if let Some(place) = &state.place {
         place.wait_for_the_log(&state.places, caller);
     }
-    freshness::await_current(state).await?;
-    caller.require_valid(state)
+    let leadership = freshness::await_current(state).await?;
+    caller.require_valid(state).map(|()| leadership)
 }
 
 /// Ends a stream when its caller is revoked, or its token is no longer valid.

@@ -54,17 +54,23 @@ pub(in crate::api) async fn require_current(state: &ApiState) -> Result<(), Refu
     Err(outdated())
 }
 
-/// Like [`require_current`], but waits for an election, as a proposal does. A leader with a quorum asks nobody.
-pub(in crate::api) async fn await_current(state: &ApiState) -> Result<(), Refused> {
-    let leads = || is_in_touch(state) && matches!(Leadership::now(&state.deps.raft), Leadership::Here { .. });
+/// Like [`require_current`], but waits for an election, as a proposal does.
+///
+/// A leader with a quorum asks nobody, although it may have been deposed without noticing. The state is therefore
+/// current only for an entry that is proposed under the returned leadership.
+pub(in crate::api) async fn await_current(state: &ApiState) -> Result<Leadership, Refused> {
     let current = async {
-        while !leads() && !catch_up(state).await {
+        loop {
+            let leadership = Leadership::now(&state.deps.raft);
+            let leads = is_in_touch(state) && matches!(leadership, Leadership::Here { .. });
+            if leads || catch_up(state).await {
+                return Ok(leadership);
+            }
             if has_other_history(state) {
                 return Err(outdated());
             }
             tokio::time::sleep(ASK_AGAIN_AFTER).await;
         }
-        Ok(())
     };
     timeout(state.deps.proposer.timeout(), current).await.unwrap_or_else(|_| Err(outdated()))
 }

@@ -7,6 +7,8 @@ use crate::api::admin::takeover;
 use crate::api::auth::access::{Caller, authorize_write, limit_reach, limit_shop};
 use crate::api::http::extract::UnchangedSince;
 use crate::api::http::refusal::{ApiResult, Refused};
+use crate::proposer::Authorization;
+use crate::raft::leadership::Leadership;
 use axum::Json;
 use events::identity::key::PublicKey;
 use events::ids::LogIndex;
@@ -90,12 +92,7 @@ pub(in crate::api) async fn propose(
 /// node to apply the entry.
 pub(in crate::api) async fn append(state: &ApiState, events: &[Event]) -> Result<Outcomes, Refused> {
     takeover::require_writable(state, events)?;
-    authorize_write(state).await?;
-    require_known(state, events)?;
-    if let Some(caller) = state.caller() {
-        limit_shop(state, caller, events)?;
-        limit_reach(state, caller, events)?;
-    }
+    let leadership = authorize(state, events).await?;
     let attribution = state.caller().map(Caller::attribution).filter(|event| all_know(state, event.level()));
     let keys =
         events.iter().take_while(|event| matches!(event, Event::WriteKeyed(_) | Event::RequestKeyed(_)));
@@ -106,13 +103,25 @@ pub(in crate::api) async fn append(state: &ApiState, events: &[Event]) -> Result
     let list = list.map(|list| Event::from(WriteListed { list: list.to_owned() }));
     let mut batch = [key, head.as_slice(), write, list.as_slice(), attribution.as_slice()].concat();
     state.read(|projector| batch.iter_mut().for_each(|event| projector.conceal_erased(event)));
-    let mut outcomes = state.deps.proposer.propose_alongside(&batch).await?;
+    let authorization = Authorization { leadership, renew: Box::new(|| Box::pin(authorize(state, events))) };
+    let mut outcomes = state.deps.proposer.propose_authorized(&batch, Some(authorization)).await?;
     if let Some(guarded) = guarded.filter(|_| outcomes.events.len() > key.len()) {
         let outcome = outcomes.events.remove(key.len());
         write_guard::require_passed(state, (&guarded, write), outcomes.index, &outcome).await?;
     }
     outcomes.events.truncate(events.len());
     Ok(outcomes)
+}
+
+/// Checks against current state that the caller may write these events.
+async fn authorize(state: &ApiState, events: &[Event]) -> Result<Leadership, Refused> {
+    let leadership = authorize_write(state).await?;
+    require_known(state, events)?;
+    if let Some(caller) = state.caller() {
+        limit_shop(state, caller, events)?;
+        limit_reach(state, caller, events)?;
+    }
+    Ok(leadership)
 }
 
 /// The event that precedes a write with an idempotency key. Older members support only the variant with a short
