@@ -1,6 +1,7 @@
 //! A command's output: one JSON document with `--json`, otherwise human-readable text.
 
 use anyhow::{Context, Result};
+use fileio::log_output;
 use serde::Serialize;
 use std::fmt::Display;
 use std::io::{IsTerminal as _, Write as _};
@@ -97,6 +98,10 @@ pub fn line(text: &str) -> Result<()> {
 
 /// As [`line`], without a line feed.
 pub fn part(text: &str) -> Result<()> {
+    // A server must not wait for the reader.
+    if log_output::is_started() {
+        return (&log_output::STDOUT).write_all(text.as_bytes()).context("writing to stdout");
+    }
     let mut out = std::io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => std::process::exit(0),

@@ -40,6 +40,11 @@ pub fn start(options: QueueOptions) {
     }));
 }
 
+/// Whether [`start`] was called.
+pub fn is_started() -> bool {
+    OPTIONS.get().is_some()
+}
+
 /// Waits until the queued lines are written, but for at most two seconds.
 pub fn flush() {
     let deadline = Instant::now() + FLUSH_WITHIN;

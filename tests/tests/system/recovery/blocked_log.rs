@@ -137,3 +137,18 @@ async fn an_authorizer_and_an_agent_with_blocked_output_serve_and_stop() {
     assert!(responds().is_some());
     blocked.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_fails_exits_although_nobody_reads_its_json_output() {
+    let (_shared, site) = super::site::Shared::start(1, &tests::programs()).await;
+    let (_reader, mut output) = std::os::unix::net::UnixStream::pair().unwrap();
+    output.set_nonblocking(true).unwrap();
+    while output.write(&[0; 64]).is_ok() {}
+    output.set_nonblocking(false).unwrap();
+    // The running node has locked the data directory.
+    let mut command = tokio::process::Command::new(tests::muster());
+    command.args(["node", "--json", "--config", &site.config(1)]).current_dir(site.path(""));
+    let mut node = command.stdout(std::os::fd::OwnedFd::from(output)).kill_on_drop(true).spawn().unwrap();
+    let status = tests::wait::until("the node exits", || node.try_wait().unwrap()).await;
+    assert!(!status.success());
+}
