@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test: a panic is the failure")]
 
 mod backfill;
+mod backup;
 mod birth;
 mod crash;
 mod damage;

@@ -100,7 +100,9 @@ impl Backup {
     }
 
     pub(super) fn source(&self) -> Option<HistorySource> {
-        HistorySource::at(&self.dir, &self.keys)
+        let mut source = HistorySource::at(&self.dir, &self.keys)?;
+        source.includes_tail = self.summary.includes_tail;
+        Some(source)
     }
 
     fn digest_of_entry(&self, index: LogIndex) -> Option<String> {

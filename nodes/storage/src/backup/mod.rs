@@ -91,6 +91,9 @@ pub struct BackupSummary {
     pub taken_at: Timestamp,
     /// The last entry that is known to be committed in the backup. The backup may contain a few later entries.
     pub last_index: LogIndex,
+    /// The log ends at `last_index` without a record of that commit, because the cluster's only node had crashed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    includes_tail: bool,
     pub bytes: u64,
     digests_sha256: String,
     /// The number of the key that was in use, for each purpose. Empty before version 0.2.0.

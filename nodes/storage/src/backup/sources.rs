@@ -58,9 +58,10 @@ impl HistorySource {
             return Err(error);
         }
         let backups = catalog.backups;
-        let places = [path.to_owned()].into_iter().chain(node_folders_in(path));
-        let places = places.chain(backups.into_iter().map(|backup| backup.dir).filter(|dir| dir != path));
-        let found: Vec<_> = places.filter_map(|place| HistorySource::at(&place, &like.keys)).collect();
+        let dirs = [path.to_owned()].into_iter().chain(node_folders_in(path));
+        let others = dirs.filter(|dir| backups.iter().all(|backup| backup.dir != *dir));
+        let others = others.filter_map(|dir| HistorySource::at(&dir, &like.keys));
+        let found: Vec<_> = others.chain(backups.iter().filter_map(Backup::source)).collect();
         if let Some(source) =
             found.iter().find(|it| it.data().is_some_and(|data| is_rehearsal(&OsDisk, data)))
         {

@@ -1,4 +1,4 @@
-//! Takes a backup without contacting or stopping the running node, and verifies that it is complete.
+//! Takes a backup without stopping the running node, and verifies that it is complete.
 
 use super::copier::{Copier, Previous};
 use super::store::BackupStore;
@@ -23,17 +23,22 @@ use crate::{LOG_FOLDER, SNAPSHOT_FOLDER, json_file, segment_number_of};
 use events::ids::LogIndex;
 use events::keyring::Keyring;
 use events::keyring::rotation::KeyList;
+use events::log::hard_state::HardState;
 use events::log::keys::SegmentKeys;
 use events::time::Timestamp;
 use nodes_common::entropy::OsEntropy;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 /// The file's name within the data directory.
 pub(super) const LAST_BACKUP_FILE: &str = "last-backup.json";
 /// Backups include it, so that a restored node knows that uploads are expected.
 const LAST_UPLOAD_FILE: &str = "last-upload.json";
+/// How long a backup waits for the node to write the entries that it has applied.
+const WRITTEN_WITHIN: Duration = Duration::from_secs(10);
+const CHECKED_EVERY: Duration = Duration::from_millis(20);
 
 /// The record of a node's last good backup, from which the node reports its age.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -67,6 +72,8 @@ pub struct TakeOptions<'a> {
     pub keyring: &'a Keyring,
     pub keys: &'a SegmentKeys,
     pub members: &'a [RecordedMember],
+    /// The last entry that the node had applied when the backup began. `None` if the node did not respond.
+    pub applied: Option<LogIndex>,
     /// Share no file with an earlier backup.
     pub full: bool,
     pub now: Timestamp,
@@ -89,7 +96,7 @@ pub fn take(
     options: &TakeOptions<'_>,
     progress: ReportProgress<'_>,
 ) -> Result<NewBackup, BackupError> {
-    let TakeOptions { config, keyring, keys, members, full, now } = *options;
+    let TakeOptions { config, keyring, keys, members, applied, full, now } = *options;
     let accepted = check_source(config)?;
     let newest = numbered_in(&store.dir)?.into_iter().next();
     let number = newest.as_ref().map_or(1, |(number, _)| number + 1);
@@ -108,11 +115,25 @@ pub fn take(
     let earlier = previous.clone();
     let previous = previous.map(|backup| Previous::new(backup, number, &suspects));
     let mut copier = Copier { dir, previous, ..Copier::default() };
+    if let Some(applied) = applied {
+        wait_for_commit_record(config, keys, applied);
+    }
     let bytes = copier.copy_one_moment(config, progress)?;
     // The archive may have been unmounted meanwhile.
     check_source(config)?;
-    let last_index = check_copy(&copier, config, keys).map_err(BackupError::FailedCheck)?;
-    let not_included = check_history(&copier.dir, config, keys, accepted)?;
+    let state = check_copy(&copier, config, keys).map_err(BackupError::FailedCheck)?;
+    let committed = committed_index(&state);
+    // A crash can lose the record of a commit, but a cluster's only node commits every entry that it has stored.
+    let tail_end =
+        state.last.filter(|last| applied.is_none() && members.len() == 1 && last.index > committed);
+    let last_index = tail_end.map_or(committed, |last| last.index);
+    let mut not_included = check_history(&copier.dir, config, keys, accepted)?;
+    not_included.extend(applied.filter(|applied| *applied > last_index).map(|applied| {
+        format!(
+            "entries {} to {applied}, which the node has applied but not yet written to its disk",
+            last_index + 1
+        )
+    }));
     let in_use = |list: KeyList| Some((list.as_str().to_owned(), *keyring.key_numbers(list).0.first()?));
     let recorded =
         TheftRecord::read(&OsDisk, &config.data_directory, config.cluster).map(|it| it.stolen_through);
@@ -124,6 +145,7 @@ pub fn take(
         node: config.node,
         taken_at: now,
         last_index,
+        includes_tail: tail_end.is_some(),
         bytes,
         digests_sha256: write_digests(&copier)?,
         keys_in_use: KeyList::WRAPPING.into_iter().filter_map(in_use).collect(),
@@ -181,8 +203,32 @@ fn check_source(config: &StorageConfig) -> Result<AcceptedLoss, BackupError> {
     Ok(archive.map(|archive| archive.check()).transpose()?.flatten().unwrap_or_default())
 }
 
-/// Decrypts the snapshot and the segments that are new in the copy, and returns its last committed entry.
-fn check_copy(copier: &Copier, config: &StorageConfig, keys: &SegmentKeys) -> Result<LogIndex, StorageError> {
+/// Waits until the node's files record the commit of `index`, or the time is up. A node acknowledges an entry before it
+/// writes that record.
+fn wait_for_commit_record(config: &StorageConfig, keys: &SegmentKeys, index: LogIndex) {
+    let recorded = || {
+        let reader = LogReader::open(Arc::new(OsDisk), config.data_directory.join(LOG_FOLDER), keys.clone());
+        let mut reader = reader.ok()?.starting_near(LogIndex::MAX);
+        // The check of the copy reports any damage.
+        reader.by_ref().for_each(drop);
+        Some(committed_index(&reader.report().standing))
+    };
+    let deadline = Instant::now() + WRITTEN_WITHIN;
+    while recorded() < Some(index) && Instant::now() < deadline {
+        std::thread::sleep(CHECKED_EVERY);
+    }
+}
+
+fn committed_index(state: &HardState) -> LogIndex {
+    state.committed.max(state.floor).map_or(0, |position| position.index)
+}
+
+/// Decrypts the snapshot and the segments that are new in the copy, and returns the state at the end of its log.
+fn check_copy(
+    copier: &Copier,
+    config: &StorageConfig,
+    keys: &SegmentKeys,
+) -> Result<HardState, StorageError> {
     let (snapshots, names) = (Path::new(DATA).join(SNAPSHOT_FOLDER), || copier.digests.keys());
     if let Some(name) = names().find(|name| name.starts_with(&snapshots) && copier.copied.contains(*name)) {
         let (dir, cluster, node) = (copier.dir.join(&snapshots), config.cluster, config.node);
@@ -195,7 +241,7 @@ fn check_copy(copier: &Copier, config: &StorageConfig, keys: &SegmentKeys) -> Re
             ));
         }
     }
-    let mut last_index = 0;
+    let mut state = HardState::default();
     for folder in [BACKFILL_FOLDER, LOG_FOLDER] {
         let log = Path::new(DATA).join(folder);
         let segments =
@@ -210,10 +256,9 @@ fn check_copy(copier: &Copier, config: &StorageConfig, keys: &SegmentKeys) -> Re
         let reader = LogReader::open(scrub.disk, scrub.dir, scrub.keys)?;
         let mut reader = reader.of_cluster(config.cluster).checking_end().beginning_with(first);
         reader.by_ref().try_for_each(|history| history.map(drop))?;
-        let standing = reader.report().standing;
-        last_index = standing.committed.max(standing.floor).map_or(0, |position| position.index);
+        state = reader.report().standing;
     }
-    Ok(last_index)
+    Ok(state)
 }
 
 /// Rejects a copy that lacks segments that the node has archived. Returns the history that is missing for a known

@@ -7,6 +7,7 @@ mod restore;
 mod restore_preview;
 mod restore_theft;
 mod restore_undone;
+mod upload_program;
 
 use crate::cli::shared::options::Global;
 use anyhow::Result;

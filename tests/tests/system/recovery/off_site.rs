@@ -1,7 +1,8 @@
 //! Off-site copies, and the keyrings that they need.
 
-use super::site::{Shared, reports};
+use super::site::{Shared, reports, sell};
 use nodes_api::health_issues::{FLEET_RETURNING, RESTORED_WITH_STOLEN_KEYS, UPLOADS_STOPPED};
+use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -109,4 +110,36 @@ async fn local_backups_continue_while_an_upload_hangs() {
     assert!(job.wait().unwrap().success());
     site.json(&line);
     assert_eq!(numbers().len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn terminating_a_backup_ends_every_process_of_its_upload() {
+    let (_shared, site) = Shared::start(1, &tests::programs()).await;
+    let upload = site.path("upload");
+    fs::write(&upload, "#!/bin/sh\nsh -c 'echo $$ >pid; while [ -e upload ]; do sleep 1; done'\nexit 0\n")
+        .unwrap();
+    fs::set_permissions(&upload, fs::Permissions::from_mode(0o755)).unwrap();
+    let mut command = Command::new(tests::muster());
+    command.args(site.backup("backups --upload ./upload").split(' ')).current_dir(site.path(""));
+    let mut job = command.spawn().unwrap();
+    let started = || fs::read_to_string(site.path("pid")).ok()?.trim().parse::<u32>().ok();
+    let pid = tests::wait::until("the upload starts", started).await;
+
+    kill_process(Pid::from_child(&job), Signal::TERM).unwrap();
+    assert!(!job.wait().unwrap().success());
+    // A zombie has no command line.
+    let has_ended = || fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default().is_empty().then_some(());
+    tests::wait::until("the upload ends", has_ended).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_single_node_that_crashes_just_after_a_write_has_it_in_its_backup() {
+    let (_shared, mut site) = Shared::start(1, &tests::programs()).await;
+    let index = sell(&site.api(), "last").await.unwrap();
+    site.cut_power();
+    assert!(site.json(&site.backup("backups"))["last_index"].as_u64() >= Some(index));
+    let mut new = site.replacement("new", 1).await;
+    new.restore("--from backups");
+    new.start().await;
+    assert!(new.has_sale("last"));
 }

@@ -1,8 +1,10 @@
 //! `muster backup create` and `adopt-archive`: commands that work on one node's files, on that node's host.
 
+use super::upload_program;
 use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
 use crate::cli::shared::progress::Progress;
+use crate::host::node_health;
 use anyhow::{Context as _, Result};
 use clap::Args;
 use control::output::{counted, thousands};
@@ -13,6 +15,7 @@ use nodes::config::NodeConfig;
 use nodes::node::recorded_members;
 use nodes::node::rehearsal::effective_config;
 use nodes::peers::Roster;
+use nodes_api::Readiness;
 use nodes_client::exit::{CHECK_FAILED, FAILED, REFUSED, USAGE, coded, usage};
 use nodes_client::stderr::say;
 use nodes_common::clock::{Clock, SystemClock};
@@ -27,10 +30,10 @@ use nodes_storage::history_record::is_rehearsal;
 use nodes_storage::retention::ArchiveIdentity;
 use serde::Serialize;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
+use tokio::runtime::Handle;
 
 /// Back up a running node's data and archive; later runs copy only new data
 ///
@@ -134,8 +137,16 @@ fn back_up_locally(global: &Global, arguments: &BackupArguments, full: bool) -> 
     {
         let _reported_after_the_upload = last.write_upload(&config.data_directory);
     }
-    let options =
-        TakeOptions { config: &config.storage(), keyring: &keyring, keys: &keys, members, full, now };
+    let applied = block_on(applied_index(&config));
+    let options = TakeOptions {
+        config: &config.storage(),
+        keyring: &keyring,
+        keys: &keys,
+        members,
+        applied,
+        full,
+        now,
+    };
     let new = with_progress(global, |progress| backup::take(&store, &options, progress))?;
     // Prune before the upload, so that an outage of the remote store does not fill the disk.
     let pruned = match (arguments.keep_last, arguments.keep_daily) {
@@ -154,13 +165,28 @@ fn back_up_locally(global: &Global, arguments: &BackupArguments, full: bool) -> 
     })
 }
 
+/// The last entry that the node has applied, or `None` if it does not respond or is still starting.
+async fn applied_index(config: &NodeConfig) -> Option<LogIndex> {
+    let (_is_ready, body) = node_health::ask(config, "ready").await.ok()?;
+    serde_json::from_slice::<Readiness>(&body)
+        .ok()
+        .map(|readiness| readiness.applied)
+        .filter(|index| *index > 0)
+}
+
+fn block_on<T>(future: impl Future<Output = T>) -> T {
+    tokio::task::block_in_place(|| Handle::current().block_on(future))
+}
+
 /// Takes further local backups while `upload` runs, because a timer does not start a job that is still running. An
 /// upload has no time limit, since the first one can take hours.
 fn continue_backups_during<T>(global: &Global, arguments: &BackupArguments, upload: impl FnOnce() -> T) -> T {
     let interval = (arguments.max_age / 4).max(Duration::from_secs(1));
+    let runtime = Handle::current();
     std::thread::scope(|scope| {
         let (_uploading, ended) = channel::<()>();
         scope.spawn(move || {
+            let _entered = runtime.enter();
             while ended.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
                 let outcome = back_up_locally(global, arguments, false)
                     .and_then(|local| Ok(local.pruned.map(|_| local.new.backup.dir)?));
@@ -235,8 +261,7 @@ fn upload(program: &Path, store: BackupStore, backup: &Backup) -> Result<()> {
         )
     };
     let _lock = store.begin_upload(backup).map_err(|error| failed(error.to_string()))?;
-    // Redirect the program's output to stderr, because stdout is reserved for the report.
-    match Command::new(program).arg(&backup.dir).stdout(std::io::stderr()).status() {
+    match block_on(upload_program::run(program, &backup.dir)) {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => Err(failed(status.to_string())),
         Err(error) => Err(failed(error.to_string())),
