@@ -30,7 +30,11 @@ impl WorkingState {
     /// known, or the activation code has decided against the copies.
     pub(crate) fn may_bind(&self, slot: Slot, key: Option<HardwareKey>) -> Result<(), Decline> {
         let (row, record) = self.rows.get(slot).zip(self.records.get(slot)).ok_or(Decline::UnknownDevice)?;
-        let known = self.key_record(slot).ok_or(Decline::NoProvenKey)?;
+        let known = self.key_record(slot).map(|known| known.key);
+        // Only the primary terminal's key is recorded, so a dispute can be the reason that none is known.
+        if known.is_none() && !self.has_level(features::HOME_NETWORKS) {
+            return Err(Decline::NoProvenKey);
+        }
         let latest = record.session.pending.last().or(record.session.current.as_ref());
         // After the owner's activation, only a later resume shows that the recorded key is the owner's.
         let is_owner = record.session.has_branch(self.code_branch(slot))
@@ -38,9 +42,9 @@ impl WorkingState {
             && latest.is_some_and(|link| matches!(link.origin, Origin::Resume(_)));
         if row.has(marks::FORKED) || (self.open_clone(slot).is_some() && !is_owner) {
             Err(Decline::MayBeCloned)
-        } else if key.is_none() && self.has_level(features::KEY_REPAIR) {
+        } else if known.is_none() || key.is_none() && self.has_level(features::KEY_REPAIR) {
             Err(Decline::NoProvenKey)
-        } else if key != Some(known.key) {
+        } else if key != known {
             Err(Decline::OtherHardwareKey)
         } else {
             latest.is_none_or(Link::is_signed_in_hardware).then_some(()).ok_or(Decline::NoProvenKey)

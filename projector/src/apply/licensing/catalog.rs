@@ -5,6 +5,7 @@ use super::codes::is_valid_plan;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::{RENEWALS_APART_MILLIS, Step};
 use crate::apply::working_state::WorkingState;
+use crate::features;
 use crate::state::billing::{CATALOG_PLANS_MAX, CatalogPlan, catalog_key, same_entitlements};
 use crate::state::license::License;
 use crate::state::subscription::ChangeDetail;
@@ -116,6 +117,9 @@ impl Step<'_> {
         let (previous, grace) = catalog.remove(&key).map(|known| (known.plan, known.grace)).unzip();
         catalog
             .insert(key, CatalogPlan { plan, index: self.index, previous, grace: grace.unwrap_or_default() });
+        if self.state.has_level(features::EXACT_PAID_TIME) {
+            self.update_plans_of_periods();
+        }
         Outcome::Accepted
     }
 

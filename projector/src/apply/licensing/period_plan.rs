@@ -1,10 +1,11 @@
 //! Plan changes that need no request: a period names another plan, or an add-on ends.
 
+use super::catalog::with_add_ons;
 use super::plan::SelectedPlan;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
-use crate::state::billing::catalog_key;
+use crate::state::billing::{catalog_key, same_entitlements};
 use crate::state::ledger::{Ledger, RankedPlan};
 use crate::state::license::License;
 use crate::state::subscription::{PlanContext, Subscription};
@@ -30,12 +31,14 @@ impl WorkingState {
             period.filter(|it| Some(it.starts) > self.plan_in(choice).map(|(_, starts)| starts))
         };
         let due = period.and_then(|it| self.catalog_plan(it.terms.plan.as_ref()?)).unwrap_or(chosen);
-        // A special order keeps its own entitlements.
-        let base = match catalog_key(&due.name) == catalog_key(&chosen.name) {
-            true => self.without_add_ons(chosen, self.add_ons_in(choice)),
-            false => due.entitlements.clone(),
-        };
-        Some((&due.name, base))
+        // A special order keeps its own entitlements. Under another plan, it keeps those that its plan lacks.
+        let mut own = self.without_add_ons(chosen, self.add_ons_in(choice));
+        if catalog_key(&due.name) == catalog_key(&chosen.name) {
+            return Some((&due.name, own));
+        }
+        let regular = self.catalog_plan(&chosen.name).filter(|_| self.has_level(features::EXACT_PAID_TIME));
+        own.retain(|it| regular.is_some_and(|plan| !plan.entitlements.contains(it)));
+        Some((&due.name, with_add_ons(&due.entitlements, &own)))
     }
 
     /// The plan for each time, apart from pauses. Of the latest period and the explicit `choice`, the one that started
@@ -84,14 +87,17 @@ impl WorkingState {
                 if scheduled.is_some_and(|starts| starts <= time) { next_plan } else { context.choice };
             self.deciding_plan(license, choice, &ledger, time)
         };
-        let edges = ledger.periods().flat_map(|it| [Some(it.starts), it.until.time()]);
-        let edges = edges.chain([scheduled, add_on_ends, self.saved_plan_ends(at, &ledger)]).flatten();
-        // A pause that has not begun can delay a smaller plan until after the start of its period.
-        let ends = ledger.periods().filter_map(|it| it.until.time());
-        let last_moments = ends.map(|end| Timestamp::from_millis(end.as_millis().saturating_sub(1)));
+        let paid_until = |time| ledger.status(time).paid_until;
+        let holds = ledger.open_holds(self.stamp).map(|it| (it.starts, it.until));
+        let times = ledger.periods().map(|it| (it.starts, it.until)).chain(holds);
+        let edges = times.flat_map(|(starts, until)| [Some(starts), until.time()]);
+        let edges = edges.chain([scheduled, add_on_ends, Some(self.stamp)]).flatten();
+        let edges = edges.filter(|time| *time >= self.stamp);
+        // Between two edges, paused time can delay a smaller plan, so both ends are compared.
+        let edges = edges.flat_map(|time| [Some(time), paid_until(time).and_then(End::time)]).flatten();
         let mut paid = edges
-            .chain(last_moments)
-            .filter(|time| *time > self.stamp && ledger.status(*time).paid_until > Some(End::At(*time)));
+            .flat_map(|time| [time, Timestamp::from_millis(time.as_millis().saturating_sub(1))])
+            .filter(|time| *time > self.stamp && paid_until(*time) > Some(End::At(*time)));
         paid.any(|time| add_on_ends.is_some_and(|end| end <= time) || plan_at(time) != plan_at(self.stamp))
     }
 
@@ -100,8 +106,21 @@ impl WorkingState {
         let license = self.licenses.get(at)?;
         let choice = self.plan_context(license.subscription.plan).choice;
         let (name, base) = self.deciding_plan(license, choice, ledger, self.stamp)?;
-        let current = self.plan_of(license).filter(|it| catalog_key(&it.name) != catalog_key(name))?;
-        self.select_plan(current, name, &base, &self.add_ons_of(license), self.stamp).ok()
+        let current = self.plan_of(license)?;
+        let is_same_plan = catalog_key(&current.name) == catalog_key(name);
+        if is_same_plan && !(self.has_level(features::EXACT_PAID_TIME) && self.has_plan_of_period(license)) {
+            return None;
+        }
+        let due = self.select_plan(current, name, &base, &self.add_ons_of(license), self.stamp).ok()?;
+        (!is_same_plan || !same_entitlements(&due.plan.entitlements, &current.entitlements)).then_some(due)
+    }
+
+    /// Whether a period has replaced the plan that was sold or chosen.
+    fn has_plan_of_period(&self, license: &License) -> bool {
+        let Some((current, _)) = self.plan_in(license.subscription.plan) else { return false };
+        let choice = self.plan_context(license.subscription.plan).choice;
+        self.plan_with(license, Subscription { plan: choice, ..license.subscription })
+            .is_some_and(|chosen| catalog_key(&chosen.name) != catalog_key(&current.name))
     }
 }
 
@@ -114,6 +133,20 @@ impl Step<'_> {
         self.set_plan_context(change, PlanContext { is_automatic: true, ..context });
         self.change_subscription(at, |subscription| subscription.plan = Some(change));
         self.announce_plan(&edit);
+    }
+
+    /// After an edit of the catalog, which skips special orders even while they have the plan of a period.
+    pub(super) fn update_plans_of_periods(&mut self) {
+        let state = &*self.state;
+        let has_other_plan = state.licenses.numbered().filter(|(_, it)| state.has_plan_of_period(it));
+        // Between the edits of two plans, their order by size can differ. That must switch no plan.
+        let is_outdated = |&(at, license): &(u32, &License)| {
+            let plans = state.plan_due(at, &state.ledger(at)).zip(state.plan_of(license));
+            plans.is_some_and(|(due, current)| due.plan.name == current.name)
+        };
+        for at in Vec::from_iter(has_other_plan.filter(is_outdated).map(|(at, _)| at)) {
+            self.recalculate(at);
+        }
     }
 
     /// Feature level 15 counts paused time differently. This reads every ledger.

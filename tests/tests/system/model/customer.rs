@@ -132,9 +132,15 @@ impl Books {
 
     pub fn entitlements_of(&self, license: &License, now: u64) -> BTreeSet<&'static str> {
         let has_sports = license.has_sports_at(now);
-        let is_as_sold = has_sports == license.has_sports && license.choices.iter().all(|(at, _)| *at > now);
-        let special = license.special_order.clone().filter(|_| is_as_sold);
-        let mut entitlements = special.unwrap_or(self.plan(has_sports).1);
+        let [sold, present] = [license.has_sports, has_sports].map(|it| self.plan(it).1);
+        // Only an explicit plan change ends a special order.
+        let special =
+            license.special_order.as_ref().filter(|_| license.choices.iter().all(|(at, _)| *at > now));
+        let mut entitlements = match special {
+            Some(special) if sold == present => special.clone(),
+            Some(special) => &present | &(special - &sold),
+            None => present,
+        };
         entitlements.extend(license.has_add_on_at(now).then_some("kids"));
         entitlements
     }

@@ -31,7 +31,7 @@ pub fn first_level(action: Action, license: &License, books: &Books, now: u64) -
         VoidOrder(_) => 15,
         Cancel(V1, _) | TypeCard if is_paid_later => 15,
         GiveAddOn(days) if now + days * DAY < license.add_on_until => 15,
-        GiveAddOn(_) | ToggleAddOn if license.special_order.is_some() => 15,
+        GiveAddOn(_) | ToggleAddOn | PayOtherPlan { .. } if license.special_order.is_some() => 15,
         PayOtherPlan { .. } if was_paused => 15,
         Pause(..) | PauseLater | AddPause if names_plans => 15,
         SellTerminal if license.changes_within_paid_time(now) => 15,

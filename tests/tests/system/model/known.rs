@@ -166,7 +166,9 @@ fn requests_take_only_what_they_name() {
             Pay { gap: -5, days: 365 },
         ],
         &[SubscribeLater(2), ToggleAddOn, SellTerminal, ToggleAddOn, ChangePlan(V1, 0)],
+        &[Buy(30), ToggleAddOn, SellTerminal, UPGRADE, EditPlan, ToggleAddOn, ToggleAddOn, EditPlan],
         &[Subscribe(30), NEXT_PLAN, SellTerminal],
+        &[Subscribe(10), UPGRADE, NEXT_PLAN, Renew(30), Pause(V1, 30), Pause(V1, 2), Resume],
         &[Subscribe(2), UPGRADE, PauseLater, Renew(2), NEXT_PLAN, SellTerminal],
         &[SubscribeLater(30), CancelAtPeriodEnd, TypeCard],
         &[Import(1), PauseLater, UPGRADE],
@@ -201,6 +203,14 @@ fn a_void_finds_the_time_of_a_code_from_before_ledgers() {
 fn a_plan_returns_after_the_periods_that_named_it_are_400_days_old() {
     let other = PayOtherPlan { at_once: true, days: 10 };
     let actions = [SubscribeLater(30), other, PayMany(1), Pay { gap: 20, days: 10 }, other];
+    Search::expecting_gaps().run(&steps(&actions)).unwrap_or_else(|failure| panic!("{failure}"));
+}
+
+/// The last payment is an expected failure of its own.
+#[test]
+fn editing_plans_one_by_one_keeps_the_plan_of_paused_time() {
+    let other = |days| PayOtherPlan { at_once: true, days };
+    let actions = [Import(1), other(365), AddPause, Wait(12), other(30), EditPlan];
     Search::expecting_gaps().run(&steps(&actions)).unwrap_or_else(|failure| panic!("{failure}"));
 }
 

@@ -67,9 +67,16 @@ pub fn moves_paid_time(action: Action) -> bool {
 }
 
 /// Law 1: after any other request, each entitlement will play for at least as long as was paid for before it.
-pub fn asking_for_more_never_gives_less(before: &Outlook, after: &Outlook) -> Outcome {
+///
+/// A pause only moves time, so it buys nothing: paused time that is made up for with a larger plan is a gift. A request that
+/// moves paid time must therefore keep what the license has `without_pauses`.
+pub fn asking_for_more_never_gives_less(
+    before: &Outlook,
+    without_pauses: Option<&Outlook>,
+    after: &Outlook,
+) -> Outcome {
     before.entitlements().try_for_each(|name| {
-        let had = before.paid_hours(name);
+        let had = before.paid_hours(name).min(without_pauses.unwrap_or(before).paid_hours(name));
         let has = after.served_hours(name);
         Law::PaidServiceStays.check(has >= had, || format!("{name} falls from {had} to {has} hours"))
     })

@@ -5,6 +5,7 @@ use super::action::Action;
 use super::customer::{Books, DAY, Dispute, MINUTE, NEVER};
 use super::gaps::Gap;
 use super::laws;
+use super::license::License;
 use super::office::Cluster as _;
 use super::outcome::Outcome;
 use super::world::World;
@@ -88,9 +89,7 @@ impl World<'_> {
         let former = before.books.customers[self.customer].clone();
         let mut dates = BTreeSet::from([0, 1, 20, 200].map(|days| now + days * DAY));
         dates.extend(before.books.dates(former.terminal, now).chain(self.books.dates(terminal, now)));
-        let dates = Vec::from_iter(dates.range(now..NEVER).copied().chain([NEVER]));
-        let times = dates.windows(2).map(|pair| pair[0]..pair[1]);
-        let times = Vec::from_iter(times.filter(|time| time.end - time.start > MINUTE));
+        let times = times_between(&dates, now);
 
         let after = self.outlook(self.situation(), &times);
         for Span { time, served, .. } in &after.0 {
@@ -108,7 +107,10 @@ impl World<'_> {
         if laws::may_take(action) || laws::moves_paid_time(action) && has_set_dates {
             return Ok(());
         }
-        let result = laws::asking_for_more_never_gives_less(&self.outlook(before, &times), &after);
+        let without_pauses = former.license.filter(|_| laws::moves_paid_time(action));
+        let without_pauses = without_pauses.map(|license| without_pauses_from(now, license, &before.books));
+        let before = self.outlook(before, &times);
+        let result = laws::asking_for_more_never_gives_less(&before, without_pauses.as_ref(), &after);
         let overlaps = self.books.license_on(terminal).is_some_and(|license| now < license.overlaps_until);
         self.expect(overlaps.then_some(Gap::OverlappingPlans), result)
     }
@@ -139,6 +141,24 @@ impl World<'_> {
         };
         Outlook(times.iter().map(span).collect())
     }
+}
+
+/// All paid time of a license, if its pauses ended now.
+fn without_pauses_from(now: u64, mut license: License, books: &Books) -> Outlook {
+    license.lift(now, |hold| hold.name == "pause");
+    let dates = BTreeSet::from_iter(license.dates(now).into_iter().chain([now]));
+    let span = |time: Range<u64>| {
+        let at = sample(&time);
+        let paid = Service::of((license.paid_until(at) > at).then(|| books.entitlements_of(&license, at)));
+        Span { time, served: paid.clone(), paid }
+    };
+    Outlook(times_between(&dates, now).into_iter().map(span).collect())
+}
+
+fn times_between(dates: &BTreeSet<u64>, now: u64) -> Vec<Range<u64>> {
+    let dates = Vec::from_iter(dates.range(now..NEVER).copied().chain([NEVER]));
+    let times = dates.windows(2).map(|pair| pair[0]..pair[1]);
+    times.filter(|time| time.end - time.start > MINUTE).collect()
 }
 
 /// A moment that is clear of both ends.
