@@ -117,6 +117,9 @@ impl PeerHandler {
                 PeerReply::WebhookCursors(self.webhook_cursors.all())
             }
             PeerRequest::Disks(theirs) => PeerReply::Disks(self.disk_guard.answer(from, &theirs, &self.raft)),
+            PeerRequest::Fingerprint { through } => {
+                PeerReply::Fingerprint(self.disk_guard.fingerprint(through).await)
+            }
             PeerRequest::Authorizers(table) => match self.authorizers.merge(&table) {
                 Ok(()) => PeerReply::AuthorizersMerged,
                 Err(error) => PeerReply::Refused(error.to_string()),
@@ -286,6 +289,7 @@ fn speaks_for(request: &PeerRequest) -> Option<NodeId> {
         | PeerRequest::Authorizers(_)
         | PeerRequest::Announce(_)
         | PeerRequest::History(_)
+        | PeerRequest::Fingerprint { .. }
         | PeerRequest::DiskSpace => None,
     }
 }

@@ -268,6 +268,7 @@ impl PeerService for RepairService {
                 | PeerRequest::Authorizers(_)
                 | PeerRequest::Announce(_)
                 | PeerRequest::History(_)
+                | PeerRequest::Fingerprint { .. }
                 | PeerRequest::DiskSpace => takes_no_part(),
                 PeerRequest::LogStatus => self.standing.map_or_else(takes_no_part, PeerReply::LogStatus),
             }

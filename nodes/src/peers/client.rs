@@ -56,6 +56,7 @@ impl Lane {
             | PeerRequest::WebhookCursors(_)
             | PeerRequest::Announce(_)
             | PeerRequest::Disks(_)
+            | PeerRequest::Fingerprint { .. }
             | PeerRequest::DiskSpace => Lane::Small,
         }
     }

@@ -74,6 +74,10 @@ pub enum PeerRequest {
     Announce(Announcement),
     /// Older versions do not support this request.
     History(HistoryRequest),
+    /// Asks for the fingerprint of the last committed entries up to this index. Older versions do not support this request.
+    Fingerprint {
+        through: LogIndex,
+    },
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -114,6 +118,15 @@ pub enum PeerReply {
         total: u64,
         data: Bytes,
     },
+    /// `None` if the member does not have these entries.
+    Fingerprint(Option<Fingerprint>),
+}
+
+/// A hash of the committed entries that end at an index.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fingerprint {
+    pub through: LogIndex,
+    pub hash: [u8; 32],
 }
 
 /// Requests about the beginning of a member's history.

@@ -265,3 +265,37 @@ async fn after_a_full_stop_a_majority_continues_and_names_the_absent_member_whic
             .read(|fold| fold.lot(&lot(77)).is_some() && fold.lot(&lot(5)).is_none())
     );
 }
+
+/// Starts these members from their disk copies, which gives them the same term each time, and returns their leader.
+async fn start_from_copies(members: &mut Members, nodes: [NodeId; 2]) -> NodeId {
+    for node in nodes {
+        put_copy_back(members, node);
+        members.open(node).await;
+    }
+    members.leader().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_with_other_entries_of_the_same_term_is_left_out() {
+    let mut members = Members::start(3).await;
+    let [twice, holder, third] = roles(&members).await;
+    members.all_applied(propose_lots(&members, twice, 0..1).await).await;
+    for node in [holder, third, twice] {
+        members.kill(node).await;
+        copy(&members.data(node), &members.data(node).with_extension("copy"));
+    }
+    let leader = start_from_copies(&mut members, [twice, holder]).await;
+    members.all_applied(propose_lots(&members, leader, 100..105).await).await;
+    members.kill(holder).await;
+    members.kill(twice).await;
+    let leader = start_from_copies(&mut members, [twice, third]).await;
+    propose_lots(&members, leader, 1..20).await;
+
+    members.open(holder).await;
+    reaches(&members, holder, |state| matches!(state, DiskState::LeftOut { .. })).await;
+    propose_lots(&members, leader, 20..21).await;
+    assert!(members.core(holder).projector().read(|fold| fold.lot(&lot(19)).is_none()));
+    for node in [twice, third] {
+        assert_eq!(*members.core(node).disk_guard().state().borrow(), DiskState::Current);
+    }
+}

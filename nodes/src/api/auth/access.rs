@@ -307,6 +307,7 @@ pub(in crate::api) async fn allow(
         Refused::new(RefusalCode::Unauthorized, "the request is not authenticated", "send a token")
     })?;
     caller.require_valid(&state)?;
+    freshness::require_shared_history(&state, route)?;
     if !(matches!(route.permission, Permission::OrSales(_)) && caller.may(Right::Sales)) {
         caller.require(&state, route.right())?;
     }

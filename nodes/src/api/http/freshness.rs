@@ -21,7 +21,8 @@ use events::ids::{LogIndex, NodeId};
 use events::time::Timestamp;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use nodes_api::{READ_HEADER, RefusalCode, STATE_AGE_HEADER};
+use nodes_api::endpoint::Route;
+use nodes_api::{READ_HEADER, RefusalCode, STATE_AGE_HEADER, endpoints};
 use openraft::async_runtime::watch::WatchReceiver;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -81,6 +82,12 @@ fn outdated() -> Refused {
         "this node is disconnected from the cluster or lagging",
         "nothing was changed; try again, or try another node",
     )
+}
+
+/// A node with another history never learns of a revocation, so it reports only on itself.
+pub(in crate::api) fn require_shared_history(state: &ApiState, route: &Route) -> Result<(), Refused> {
+    let is_own_report = [endpoints::STATUS.route.path, endpoints::METRICS.route.path].contains(&route.path);
+    if has_other_history(state) && !is_own_report { Err(outdated()) } else { Ok(()) }
 }
 
 /// Such a node's log indexes say nothing about the cluster's entries.

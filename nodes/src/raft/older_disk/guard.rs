@@ -16,7 +16,7 @@ use nodes_storage::disk::Disk;
 use nodes_storage::log::DurableLog;
 use openraft::raft::{AppendEntriesRequest, VoteResponse};
 use parking_lot::Mutex;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -46,7 +46,7 @@ pub enum DiskState {
 
 /// The disk was written by `muster backup restore`, and the new generation has not started. A restore has its own
 /// rules.
-pub(super) const RESTORING: u64 = u64::MAX;
+const RESTORING: u64 = u64::MAX;
 
 pub struct DiskGuard {
     pub(super) log: Arc<DurableLog>,
@@ -59,6 +59,8 @@ pub struct DiskGuard {
     pub(super) sightings: Mutex<Sightings>,
     /// The members with which sightings were exchanged since the start.
     met: Mutex<BTreeSet<NodeId>>,
+    /// Whether each member's committed entries differ from this node's.
+    pub(super) differences: Mutex<BTreeMap<NodeId, bool>>,
     /// The term in which the node rejoined. Sightings from earlier terms are resolved. [`RESTORING`] resolves all of
     /// them.
     pub(super) settled_term: AtomicU64,
@@ -92,6 +94,7 @@ impl DiskGuard {
             state: watch::Sender::new(state),
             sightings: Mutex::new(sightings),
             met: Mutex::default(),
+            differences: Mutex::default(),
             settled_term: settled_term.into(),
             has_followed: false.into(),
             reverted: RareLog::default(),
@@ -110,6 +113,10 @@ impl DiskGuard {
         self.sightings.lock().without.clone()
     }
 
+    pub(super) fn is_restoring(&self) -> bool {
+        self.settled_term.load(Ordering::Relaxed) == RESTORING
+    }
+
     /// Answers a member's report with this node's.
     #[must_use]
     pub fn answer(&self, from: NodeId, theirs: &DiskReport, raft: &MusterRaft) -> DiskReport {
@@ -123,13 +130,17 @@ impl DiskGuard {
     pub async fn refusal(&self, from: NodeId, request: &PeerRequest) -> Option<PeerReply> {
         let candidates_log = match request {
             PeerRequest::Vote(rpc) | PeerRequest::PreVote(rpc) => Some(rpc.last_log_id),
-            PeerRequest::Append(rpc) => {
-                self.examine(from, rpc);
-                None
-            }
-            PeerRequest::Snapshot(_) | PeerRequest::TransferLeader(_) | PeerRequest::LogStatus => None,
+            PeerRequest::Append(_)
+            | PeerRequest::Snapshot(_)
+            | PeerRequest::TransferLeader(_)
+            | PeerRequest::LogStatus => None,
             _ => return None,
         };
+        if let PeerRequest::Append(rpc) = request
+            && self.differs_from(from) != Some(true)
+        {
+            self.examine(from, rpc);
+        }
         if !self.met.lock().contains(&from) {
             // A caller that cannot be reached sends its own report within a second, so this is tried only once.
             if let Some(caller) = self.roster.peers().iter().find(|peer| peer.node == from) {
@@ -138,6 +149,9 @@ impl DiskGuard {
             self.met.lock().insert(from);
         }
         let state = self.checked().await;
+        if self.differs_from(from) == Some(true) {
+            return Some(PeerReply::Refused("the two nodes have different committed entries".to_owned()));
+        }
         let is_from_leader = matches!(request, PeerRequest::Append(_) | PeerRequest::Snapshot(_));
         match (state, candidates_log) {
             (DiskState::Current, _) => None,
@@ -162,6 +176,7 @@ impl DiskGuard {
             self.exchange(to, None).await;
         }
         match (self.checked().await, request) {
+            _ if self.differs_from(to.node) == Some(true) => false,
             (DiskState::CatchesUp { longest, .. }, PeerRequest::Vote(rpc) | PeerRequest::PreVote(rpc)) => {
                 rpc.last_log_id >= longest
             }
@@ -180,6 +195,9 @@ impl DiskGuard {
         let request = PeerRequest::Disks(self.report_for(peer.node, own));
         match self.transport.call(peer, request, ASK_EVERY).await {
             Ok(PeerReply::Disks(theirs)) => {
+                if self.differs_from(peer.node) != Some(false) {
+                    self.compare_history(peer).await;
+                }
                 self.hear(peer.node, &theirs);
                 return Some(theirs);
             }
@@ -301,6 +319,10 @@ impl PeerTransport for GuardedTransport {
             self.admit(to, &request).await?;
             let is_heartbeat = matches!(&request, PeerRequest::Append(rpc) if rpc.entries.is_empty());
             let reply = self.0.transport.call(to, request, within).await?;
+            // The member may have restarted with another history.
+            if matches!(reply, PeerReply::Refused(_)) {
+                self.0.differences.lock().remove(&to.node);
+            }
             // The member runs a released version, or its process was rolled back together with its disk.
             if is_heartbeat
                 && matches!(reply, PeerReply::Append(AppendReply::Conflict))

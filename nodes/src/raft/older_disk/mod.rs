@@ -13,16 +13,18 @@
 //! |---|---|
 //! | `sightings.rs` | Persists this node's sightings of the other members |
 //! | `guard.rs` | Holds the state, and decides which Raft RPCs it allows |
+//! | `histories.rs` | Compares committed entries with the other members |
 //! | `task.rs` | Exchanges sightings every second, and drives the state from `Waits` to `Current` |
 //!
 //! Invariants:
 //! - A sighting covers only synced and committed data, which neither a crash nor a truncation can remove from a disk.
-//! - Two members exchange sightings before any Raft RPC passes between them.
+//! - Two members exchange sightings and compare their histories before any Raft RPC passes between them.
 //! - The node rejoins in a term above that of every voter. It therefore neither votes twice in a term nor helps a
 //!   leader that it voted out, and a leader of any version forgets what the node had acknowledged.
 //! - Until it has caught up, it votes only for a log that is as long as the longest among all voters.
 
 mod guard;
+mod histories;
 mod sightings;
 mod task;
 

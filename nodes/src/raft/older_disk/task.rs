@@ -1,6 +1,6 @@
 //! Exchanges sightings with the other members, and rejoins the cluster after a disk rollback.
 
-use super::guard::{DiskGuard, DiskState, RESTORING};
+use super::guard::{DiskGuard, DiskState};
 use super::sightings::{SIGHTINGS_FILE, Sightings};
 use crate::peers::message::DiskReport;
 use crate::peers::watch::{ASK_EVERY, PeerReports};
@@ -91,9 +91,7 @@ impl DiskTask {
     /// Notices the end of a restore, and voters that are back or removed.
     fn follow_absent(&self) {
         let guard = &self.guard;
-        if guard.settled_term.load(Ordering::Relaxed) == RESTORING
-            && guard.disk.open_read(&guard.data.join(RESTORED_FILE)).is_err()
-        {
+        if guard.is_restoring() && guard.disk.open_read(&guard.data.join(RESTORED_FILE)).is_err() {
             guard.settled_term.store(guard.held().term, Ordering::Relaxed);
         }
         if *guard.state.borrow() != DiskState::Current {

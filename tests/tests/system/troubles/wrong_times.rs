@@ -91,20 +91,16 @@ async fn a_node_with_another_history_forwards_no_write_of_a_revoked_token() {
     assert_eq!(write().code, 0);
     // A node stores its commit index with its next entry.
     run("source unban home.x");
-    let term = cluster.settle().await.unwrap().iter().map(|status| status.term).max().unwrap();
+    cluster.settle().await.unwrap();
     cluster.kill_all().unwrap();
     for (data, copy) in &disks {
         std::fs::remove_dir_all(data).unwrap();
         std::fs::rename(copy, data).unwrap();
     }
-    // Histories that use the same term cannot be told apart.
-    loop {
-        [2, 3].into_iter().for_each(|node| cluster.start(node).unwrap());
-        if status_until(cluster, "a leader", |status| status.leader == Some(status.node)).await.term > term {
-            break;
-        }
-        cluster.kill_all().unwrap();
-    }
+    [2, 3].into_iter().for_each(|node| cluster.start(node).unwrap());
+    status_until(cluster, "a leader", |status| status.leader == Some(status.node)).await;
+    // The new history becomes longer than the lost one, usually in the same term.
+    (0..10).for_each(|number| drop(run(&format!("source ban other.n{number}"))));
     run(&format!("token revoke {}", token.as_str().unwrap()));
     cluster.start(1).unwrap();
     let differs =
@@ -112,6 +108,7 @@ async fn a_node_with_another_history_forwards_no_write_of_a_revoked_token() {
     status_until(cluster, "another history", differs).await;
 
     assert_eq!(write().code, 3);
+    assert_eq!(muster(dir, &["source", "bans", "--context", "leaked/context.json"]).code, 3);
     let bans = muster_json(dir, &["source", "bans", "--context", "context.json"]);
     assert!(!bans.to_string().contains("home.x"), "{bans}");
 }
