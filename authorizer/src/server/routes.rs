@@ -54,8 +54,8 @@ pub(super) async fn answer(shared: &Shared, peer: IpAddr, request: Request<Incom
                         other_cookies(request.headers()).map(|cookies| (hyper::header::COOKIE, cookies)),
                     );
                 }
-                // With these, nginx can send a request to this relay alone.
-                if target.is_recheck && !is_draining {
+                // With these, nginx can send a request to this relay alone. A `rewrite` can hide that it is relayed.
+                if route == "nginx-check" && !is_draining {
                     identity.extend(shared.ports.clone().map(|ports| (response::PORTS, ports)));
                 }
                 response::allowed(identity)

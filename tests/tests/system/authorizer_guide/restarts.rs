@@ -23,6 +23,7 @@ server {
         proxy_read_timeout 5s;
     }
     location /v1/ { include muster-relay.conf; rewrite ^/v1/(.*) /stripped/$1?v=1 break; }
+    location /v2/ { rewrite ^/v2/(.*) /live/$1 break; include muster-relay.conf; }
     location /sports/ { include muster-relay.conf; proxy_set_header Muster-Require sports; }
 }";
 
@@ -163,4 +164,16 @@ fn a_write_that_moved_to_another_relay_is_not_repeated_when_that_one_crashes() {
     existing.site.request("/live/sale", "-X PUT").assert_refused(503, "unavailable");
     assert_eq!(existing.service.take_requests(), 0);
     existing.run(&format!("curl -fs {TOKEN} http://AUTHORIZER/nginx-check; kill -KILL $authorizer"));
+}
+
+#[test]
+fn a_write_is_not_repeated_if_a_rewrite_skips_the_start_of_the_snippet() {
+    let Some(existing) = &mut start() else { return };
+    existing.run("sed -i 's/server RELAY .* backup/server ORIGIN backup/' site/muster-http.conf");
+    existing.run("stop $nginx; start_nginx");
+    let uploads = Upload::begin_pair(existing, "PUT /v2/silent", 10).map(Upload::finish);
+    await_requests(existing, 2);
+    existing.run("kill -KILL $authorizer $second; wait $authorizer $second || true");
+    let statuses = uploads.map(|upload| upload.response().0);
+    assert_eq!((statuses, existing.service.take_requests()), ([502; 2], 0));
 }
