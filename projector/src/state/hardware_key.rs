@@ -1,7 +1,8 @@
 //! The hardware key of a device.
 
 use super::State;
-use super::session::Link;
+use super::session::{Link, Session};
+use crate::features;
 use events::identity::hardware_key::HardwareKey;
 use events::ids::{LogIndex, Slot};
 use events::time::Timestamp;
@@ -29,6 +30,15 @@ impl Link {
 }
 
 impl State {
+    /// The epoch that was granted last. Before level 15, an older one that was never confirmed counted instead.
+    pub(crate) fn latest_link<'a>(&self, session: &'a Session) -> Option<&'a Link> {
+        let links = session.current.iter().chain(session.pending.last());
+        match self.has_level(features::HOME_NETWORKS) {
+            true => links.max_by_key(|link| link.epoch),
+            false => links.last(),
+        }
+    }
+
     pub(crate) fn key_record(&self, slot: Slot) -> Option<&KeyRecord> {
         self.records.get(slot)?.incidents.hardware_key.as_deref()
     }

@@ -219,7 +219,7 @@ impl<'a> Undo<'a> {
             let KeyRecord { changes, is_bound, .. } = *state.key_record(slot)?;
             let at = changes.iter().position(|index| change.entries.binary_search(index).is_ok())?;
             // Binding a terminal that has since connected without its key would cut it off.
-            let latest = record.session.pending.last().or(record.session.current.as_ref());
+            let latest = state.latest_link(&record.session);
             let lacks_key = state.has_level(features::KEY_REPAIR)
                 && !is_bound
                 && latest.is_some_and(|link| !link.is_signed_in_hardware());

@@ -35,7 +35,7 @@ impl WorkingState {
         if known.is_none() && !self.has_level(features::HOME_NETWORKS) {
             return Err(Decline::NoProvenKey);
         }
-        let latest = record.session.pending.last().or(record.session.current.as_ref());
+        let latest = self.latest_link(&record.session);
         // After the owner's activation, only a later resume shows that the recorded key is the owner's.
         let is_owner = record.session.has_branch(self.code_branch(slot))
             && self.ownership(slot).is_decided()
@@ -54,7 +54,7 @@ impl WorkingState {
     /// Whether the key has not signed the latest request, or none since the device was unbound. Its chip may be dead.
     pub(crate) fn needs_new_key_proof(&self, slot: Slot) -> bool {
         let Some((known, record)) = self.key_record(slot).zip(self.records.get(slot)) else { return false };
-        let latest = record.session.pending.last().or(record.session.current.as_ref());
+        let latest = self.latest_link(&record.session);
         let is_fresh = |link: &Link| link.is_signed_in_hardware() && link.granted >= known.changes[0];
         self.has_level(features::KEY_REPAIR) && !known.is_bound && !latest.is_some_and(is_fresh)
     }

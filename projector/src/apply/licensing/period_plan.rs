@@ -12,6 +12,9 @@ use crate::state::subscription::{PlanContext, Subscription};
 use events::time::Timestamp;
 use events::vocabulary::billing::{End, HoldName, PlanSelection};
 
+/// Stands for the end of a lifetime license where plans are compared.
+const CENTURY_MS: u64 = 100 * 365 * 86_400_000;
+
 impl WorkingState {
     /// The name and entitlements of the plan at a time, without add-ons.
     pub(crate) fn deciding_plan(
@@ -94,7 +97,8 @@ impl WorkingState {
         let edges = edges.chain([scheduled, add_on_ends, Some(self.stamp)]).flatten();
         let edges = edges.filter(|time| *time >= self.stamp);
         // Between two edges, paused time can delay a smaller plan, so both ends are compared.
-        let edges = edges.flat_map(|time| [Some(time), paid_until(time).and_then(End::time)]).flatten();
+        let end_of = |end: End| end.time().unwrap_or(self.stamp.plus_millis(CENTURY_MS));
+        let edges = edges.flat_map(|time| [Some(time), paid_until(time).map(end_of)]).flatten();
         let mut paid = edges
             .flat_map(|time| [time, Timestamp::from_millis(time.as_millis().saturating_sub(1))])
             .filter(|time| *time > self.stamp && paid_until(*time) > Some(End::At(*time)));

@@ -36,6 +36,10 @@ impl Step<'_> {
         if self.was_recalled(event) {
             return Outcome::Duplicate;
         }
+        // Without a stored ledger, this command would later pass for the cause of the suspension, which a shop may not lift.
+        if self.state.has_level(features::EXACT_PAID_TIME) && self.state.stored_ledger(at).is_none() {
+            self.preserve_suspension(at);
+        }
         let id = DirectiveId { generation: self.state.generation, index: self.index, ordinal };
         let (kind, expires) = (OperationKind::SuspendLicense, self.token_ends(slot, &license));
         let (name, reason) = (event.by.clone(), event.reason.clone());

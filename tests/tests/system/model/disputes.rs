@@ -57,8 +57,14 @@ impl World<'_> {
         }
     }
 
-    pub fn end_old_disputes(&mut self) {
+    /// Ends what has lapsed while all terminals, including copies, were switched off for so many seconds.
+    pub fn end_old_disputes(&mut self, silence: u64) {
         let now = self.cluster.now();
+        for owner in (0..self.books.devices.len()).filter(|_| silence >= DISPUTE_LASTS) {
+            if !self.books.devices[owner].is_bound {
+                self.end_decision(owner);
+            }
+        }
         for (terminal, device) in self.books.devices.iter_mut().enumerate() {
             if self.cluster.terminals.get(&terminal).is_some_and(|it| it.disputed_until <= now) {
                 device.dispute = Dispute::None;

@@ -36,6 +36,8 @@ pub fn first_level(action: Action, license: &License, books: &Books, now: u64) -
         Pause(..) | PauseLater | AddPause if names_plans => 15,
         SellTerminal if license.changes_within_paid_time(now) => 15,
         BuyByPlanName(_) | IssueByPlanName if !books.has_catalog => 15,
+        // Repeating a suspension of level 12 made it an operator's command, which a shop may not lift.
+        Suspend if license.has_hold("suspension", now) => 15,
 
         // Features that level 15 adds.
         Settle | TypeCodeOnCopy => 15,
@@ -53,8 +55,6 @@ pub fn first_level(action: Action, license: &License, books: &Books, now: u64) -
 
         // Level 12 did not record when the time of a card began.
         Card(V1) | TypeCard if license.service_ends(now) == now => 13,
-        // It also took a repeated suspension for an operator's command, which a shop may not lift.
-        Suspend if license.has_hold("suspension", now) => 13,
 
         // Features that level 14 adds.
         PayOtherPlan { .. } | AllowTime(_) | CancelAtPeriodEnd | SetGrace(_) | GiveAddOn(_) | AddPause | LiftLatest

@@ -136,7 +136,7 @@ impl World<'_> {
     pub fn wait(&mut self, days: u64) -> Outcome {
         self.cluster.fleet.sleep(days * 86_400);
         self.cluster.heal_within(2 * MINUTE);
-        self.end_old_disputes();
+        self.end_old_disputes(days * DAY);
         // Ledger entries are merged after 400 days, and can then no longer be undone.
         self.books.customers.iter_mut().filter(|_| days > 100).for_each(|customer| customer.undo = None);
         Ok(())
@@ -289,6 +289,7 @@ impl World<'_> {
         self.cluster.fleet.commit(&[SegmentBoundary {}.into()]);
         // Time in which the log stands still does not count.
         (0..34 * 48).for_each(|_| self.cluster.fleet.skip_seconds(1_800));
+        self.end_old_disputes(34 * DAY);
         self.wait(1)?;
         self.cluster.fleet.commit(&[HorizonAdvanced { horizon }.into()]);
         Ok(())
