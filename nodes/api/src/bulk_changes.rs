@@ -48,6 +48,9 @@ pub struct BulkChangeDone {
     pub large_change: BulkChangeView,
     /// How many parts of the change the current state no longer allowed, and why the first was rejected.
     pub warning: Option<String>,
+    /// The `reason` of that first rejection, as in an error response.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rejection_reason: Option<String>,
     /// For an undo: the devices and licenses that were not reverted, each with the reason.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub left_alone: Vec<String>,

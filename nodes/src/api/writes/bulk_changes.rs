@@ -181,7 +181,8 @@ async fn answer(
 ) -> ApiResult<BulkChangeDone> {
     let decided = done(index, outcomes.first().unwrap_or(&Outcome::Duplicate))?;
     let mut refused = outcomes.iter().filter_map(|outcome| done(index, outcome).err());
-    let warning = refused.next().map(|Refused(first)| {
+    let first = refused.next().map(|Refused(first)| first);
+    let warning = first.as_ref().map(|first| {
         format!("{} of its parts were rejected, the first because {}", 1 + refused.count(), first.message)
     });
     let large_change = read(state, id).await?;
@@ -190,6 +191,7 @@ async fn answer(
         duplicate: decided.duplicate,
         large_change,
         warning,
+        rejection_reason: first.map(|first| first.reason),
         left_alone: Vec::new(),
     }))
 }

@@ -4,11 +4,12 @@ use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use control::listing::{Listing, pages};
+use control::listing::Listing;
 use control::output::{Column, joined, name_of};
 use events::ids::LogIndex;
 use nodes_api::{BulkChangeDecision, BulkChangeQuery, endpoints};
 use nodes_client::confirmation::warnings;
+use nodes_client::exit::{REFUSED, answered};
 use nodes_client::stderr::say;
 use projector::view::{BulkChangeStatus, BulkChangeStep, BulkChangeView};
 
@@ -82,11 +83,11 @@ pub(crate) async fn run(global: &Global, command: BulkChangeCommand) -> Result<(
     };
     let decision = BulkChangeDecision { by: Some(by), reason };
     let done = api.post(endpoint.at(change), &decision).await?;
-    pages::warn(done.warning.as_deref());
     global.print(&done, |done| {
         let left_alone = done.left_alone.iter().map(|what| format!("\nleft unchanged: {what}"));
         in_lines(&done.large_change) + &left_alone.collect::<String>()
-    })
+    })?;
+    done.warning.map_or(Ok(()), |rejected| Err(answered(REFUSED, rejected)))
 }
 
 fn in_lines(change: &BulkChangeView) -> String {

@@ -374,7 +374,7 @@ impl<C: Cluster> Model<C> {
             Some(change) if review == Review::Reject => {
                 return self.arrange(ADMINISTER, &format!("{change}/reject"), json!({})).map(drop);
             }
-            Some(change) => self.approve(caller, change)?,
+            Some(change) => drop(self.approve(caller, change)?),
             None if caller == Role::Shop => {}
             None => {
                 self.books.removals.extend(licenses.iter().map(|_| (caller, now)));

@@ -224,6 +224,13 @@ fn editing_plans_one_by_one_keeps_the_plan_of_paused_time() {
     Search::expecting_gaps().run(&steps(&actions)).unwrap_or_else(|failure| panic!("{failure}"));
 }
 
+#[test]
+fn an_approval_says_why_its_write_was_rejected() {
+    let mut steps = steps(&[Import(52), SuspendMany(25, Review::Reject), SuspendMany(25, Review::Keep)]);
+    steps.push(Step(0, Role::Operator, SellTerminal));
+    Search::new().run(&steps).unwrap_or_else(|failure| panic!("{failure}"));
+}
+
 pub fn assert_laws_kept(sequences: impl IntoIterator<Item = impl AsRef<[Action]>>) {
     let mut search = Search::new();
     let failures = sequences.into_iter().filter_map(|it| search.run(&steps(it.as_ref())).err());

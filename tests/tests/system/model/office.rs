@@ -162,7 +162,11 @@ impl<C: Cluster> Model<C> {
     pub fn write(&mut self, permission: Permission, path: &str, body: Value) -> Outcome<Value> {
         let response = self.submit(permission, path, body)?;
         if let Some(change) = pending_change(&response) {
-            self.approve(self.caller(permission), &change)?;
+            let approved = self.approve(self.caller(permission), &change)?;
+            // The cluster decides a write only once it is approved.
+            if let Some(reason) = approved.get("rejection_reason") {
+                return Err(self.judge_refusal(path, &json!({ "reason": reason })));
+            }
         }
         Ok(response)
     }
@@ -176,7 +180,7 @@ impl<C: Cluster> Model<C> {
     }
 
     /// The requester first tries every way to do without a second person.
-    pub fn approve(&mut self, requester: Role, change: &str) -> Outcome {
+    pub fn approve(&mut self, requester: Role, change: &str) -> Outcome<Value> {
         let own = format!("{:+<32}", self.trace.len());
         let token = json!({ "name": format!("deputy-{}", self.trace.len()), "jobs": ["admin"],
             "sha256": TokenDigest::of(&own).to_string(), "expires": self.cluster.now() + 90 * MINUTE });
@@ -187,7 +191,7 @@ impl<C: Cluster> Model<C> {
             Law::Roles.check(status != 200, || format!("{token} approved the change of {requester:?}"))?;
         }
         match self.post(&Role::Approver.token(), &path, json!({})) {
-            (200, _) => Ok(()),
+            (200, response) => Ok(response),
             (_, response) => Err(self.judge_refusal(&path, &response)),
         }
     }

@@ -157,3 +157,19 @@ async fn support_cannot_lift_a_bulk_ban_and_an_exception_says_that_the_ban_stays
     assert!(refused.code == 4 && refused.stderr.contains("27 devices"), "{}", refused.stderr);
     assert!(done.code == 0 && done.stderr.contains("27 terminals"), "{}", done.stderr);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_approval_fails_if_the_cluster_rejects_a_part_of_the_change() {
+    let mut staged = tests::staged(DEVICES).await;
+    let [kim, ali] = people(&mut staged, [("kim", "operator"), ("ali", "operator")]).await;
+    let devices = Vec::from_iter(staged.stage.devices().skip(4).map(|device| device.to_string()));
+    std::fs::write(kim.dir.join("list.txt"), devices.join("\n")).unwrap();
+    assert_eq!(kim.run("device restrict --list list.txt --reason stolen --yes").code, 4);
+    let change = kim.json("bulk-change list")[0]["id"].take();
+    ali.json(&format!("device revoke {} --reason stolen --yes", devices[0]));
+
+    let approved = ali.run(&format!("approval approve change-{change} --reason ok --yes --json"));
+    let done: serde_json::Value = serde_json::from_str(&approved.stdout).unwrap();
+    assert_eq!((approved.code, &done["rejection_reason"]), (4, &"not_applicable".into()), "{done}");
+    assert_eq!(kim.json(&format!("device show {}", devices[1]))["summary"]["legitimacy"], "restricted");
+}
