@@ -1,7 +1,7 @@
 //! Devices without a hardware key.
 
 use super::*;
-use events::vocabulary::{BreakerReset, FlagCleared, SubjectAllowed};
+use events::vocabulary::{BreakerReset, FlagCleared, LicenseResumed, LicenseSuspended, SubjectAllowed};
 
 fn running_copies(fleet: &mut DrivenFleet, of: usize, count: usize) -> Vec<usize> {
     let copies: Vec<_> = (0..count).map(|_| fleet.copy(of)).collect();
@@ -327,5 +327,25 @@ fn a_prompt_outlasts_an_outage_only_until_30_days_after_the_last_sign_of_a_copy(
 
         fleet.switch_on(copy);
         within(&mut fleet, 10 * MINUTE, "a new prompt", |fleet| fleet.screen(OWNER).unwrap().ask_code);
+    }
+}
+
+#[test]
+fn every_terminal_of_an_undecided_dispute_plays_again_after_a_suspension() {
+    // The order of their heartbeats decides which terminal holds the latest token.
+    for (last, seconds) in [0, 1].into_iter().flat_map(|last| [0, 15, 30, 45].map(|seconds| (last, seconds)))
+    {
+        let mut fleet = fleet_of(1);
+        let terminals = [OWNER, running_copies(&mut fleet, OWNER, 1)[0]];
+        within(&mut fleet, 10 * MINUTE, "the prompt", |fleet| fleet.screen(OWNER).unwrap().ask_code);
+        restart(&mut fleet, terminals[last]);
+        pass(&mut fleet, 2 * MINUTE);
+        let license = device(&fleet, OWNER, |device| device.license().unwrap());
+        fleet.commit(&[LicenseSuspended { license, by: "shop".into(), reason: "unpaid".into() }.into()]);
+        pass(&mut fleet, 2 * MINUTE + seconds);
+        assert!(!terminals.iter().any(|it| plays(&fleet, *it)));
+        fleet.commit(&[LicenseResumed { license, by: "shop".into(), reason: "paid".into() }.into()]);
+        pass(&mut fleet, 2 * MINUTE);
+        assert_eq!(terminals.map(|it| plays(&fleet, it)), [true; 2], "{last}, {seconds} s");
     }
 }

@@ -95,8 +95,8 @@ impl Step<'_> {
                 let slot = license.slot;
                 self.license_changed(at);
                 self.device_changed(slot);
-                if let Some(row) = self.state.rows.get_mut(slot) {
-                    row.lease_due = row.lease_due.min(due);
+                if self.state.rows.get(slot).is_some() {
+                    self.state.renew_tokens_from(slot, due);
                     due = due.plus_millis(RENEWALS_APART_MILLIS);
                 }
             }

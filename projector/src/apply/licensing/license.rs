@@ -167,9 +167,9 @@ impl Step<'_> {
         if let Some((row, record)) = self.state.device_mut(slot) {
             record.license = Some(at);
             row.set(marks::LICENSED, active);
-            // The next verdict brings the first lease.
-            row.lease_due = Timestamp::ZERO;
         }
+        // The next verdict brings the first lease.
+        self.state.renew_tokens_from(slot, Timestamp::ZERO);
         if !has_code {
             // Otherwise the terminal would need a code to open a session.
             self.state.set_code_branch(slot, None);
@@ -213,10 +213,8 @@ impl Step<'_> {
     pub(crate) fn end_suspension(&mut self, slot: Slot) {
         self.let_license_go(slot);
         // Before policies are first adopted, the projector behaves as at earlier feature levels.
-        if (self.state.has_policies() || self.state.has_level(features::SUBSCRIPTIONS))
-            && let Some(row) = self.state.rows.get_mut(slot)
-        {
-            row.lease_due = Timestamp::ZERO;
+        if self.state.has_policies() || self.state.has_level(features::SUBSCRIPTIONS) {
+            self.state.renew_tokens_from(slot, Timestamp::ZERO);
         }
     }
 

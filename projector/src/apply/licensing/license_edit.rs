@@ -168,9 +168,8 @@ impl Step<'_> {
 
     /// The next verdict announces a new license token.
     pub(crate) fn refresh_token(&mut self, at: u32) {
-        let slot = self.state.licenses.get(at).map(|license| license.slot);
-        if let Some(row) = slot.and_then(|slot| self.state.rows.get_mut(slot)) {
-            row.lease_due = Timestamp::ZERO;
+        if let Some(slot) = self.state.licenses.get(at).map(|license| license.slot) {
+            self.state.renew_tokens_from(slot, Timestamp::ZERO);
         }
     }
 

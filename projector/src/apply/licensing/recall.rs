@@ -47,10 +47,8 @@ impl Step<'_> {
         let order = OperationOrdered { kind, device: event.device, cause, expires };
         let directive = DirectiveView { id, kind, expires };
         let place = self.record_order(slot, directive, &order);
-        if let Some(row) = self.state.rows.get_mut(slot) {
-            // If it has another license, or gets this one back, the next verdict brings a new token.
-            row.lease_due = Timestamp::ZERO;
-        }
+        // If it has another license, or gets this one back, the next verdict brings a new token.
+        self.state.renew_tokens_from(slot, Timestamp::ZERO);
         self.direct(slot, place, directive)
     }
 

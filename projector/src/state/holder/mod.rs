@@ -18,6 +18,7 @@ use super::numbers::Numbers;
 use super::rare_list::RareList;
 use super::row::Row;
 use super::session::Session;
+use crate::features;
 use events::ids::{BootId, Epoch, LogIndex, Slot};
 use events::time::Timestamp;
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
@@ -251,6 +252,22 @@ impl Session {
 }
 
 impl State {
+    /// From `due` on, the next verdict of each of the device's terminals announces a new license token.
+    pub(crate) fn renew_tokens_from(&mut self, slot: Slot, due: Timestamp) {
+        let reaches_all = self.has_level(features::HOME_NETWORKS);
+        let Some(row) = self.rows.get_mut(slot) else { return };
+        row.lease_due = row.lease_due.min(due);
+        // Writing to `incidents` allocates them.
+        if reaches_all
+            && self.records.get(slot).is_some_and(|record| !record.incidents.contest.holders.is_empty())
+            && let Some(record) = self.records.get_mut(slot)
+        {
+            for holder in record.incidents.contest.holders.iter_mut() {
+                holder.row.lease_due = holder.row.lease_due.min(due);
+            }
+        }
+    }
+
     /// The branch that the license's code opened, while only that code may open another.
     pub(crate) fn code_branch(&self, slot: Slot) -> Option<Epoch> {
         let contest = &self.records.get(slot)?.incidents.contest;
