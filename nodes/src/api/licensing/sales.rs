@@ -146,7 +146,11 @@ fn payments_of_order(projector: &Projector, code: &CodeDigest, keeps_renewals: b
     // An end that was set has replaced the payments before it.
     let replaced = license.payments.iter().rposition(|it| it.kind == "end_set").unwrap_or(0);
     let mut own = Vec::new();
-    let mut has_others = is_subscription && has_merged_payments(projector, &license, false);
+    // A lifetime code is never merged, but the credit that waits behind it is.
+    let is_code_listed = license.payments.iter().any(|it| it.reference == Some(id.to_string()));
+    let mut has_others = (is_subscription || is_code_listed)
+        && has_merged_payments(projector, &license, false)
+        || is_code_listed && merged_changes(&license).any(|it| it.operation == Some(LicenseOperation::Paid));
     for payment in license.payments[replaced..].iter() {
         // The opening balance of a license from before ledgers has a reference of its own.
         let is_first = license.payments.first() == Some(payment) && payment.recorded_at == license.created_at;
@@ -166,13 +170,17 @@ fn payments_of_order(projector: &Projector, code: &CodeDigest, keeps_renewals: b
     has_others.then(|| if own.is_empty() { vec![id.to_string()] } else { own })
 }
 
-/// Whether the license's opening balance includes a renewal, or a top-up of another order.
-fn has_merged_payments(projector: &Projector, license: &LicenseDetails, keeps_renewals: bool) -> bool {
-    let is_merged = |change: &&LicenseMoveView| {
+/// The changes that are not undone, and have no payment of their own in the ledger.
+fn merged_changes(license: &LicenseDetails) -> impl Iterator<Item = &LicenseMoveView> {
+    license.changes.iter().filter(|change| {
         license.changes.iter().all(|later| later.undoes != Some(change.index))
             && license.payments.iter().all(|payment| payment.index != change.index)
-    };
-    license.changes.iter().filter(is_merged).any(|change| match (change.operation, change.code) {
+    })
+}
+
+/// Whether the license's opening balance includes a renewal, or a top-up of another order.
+fn has_merged_payments(projector: &Projector, license: &LicenseDetails, keeps_renewals: bool) -> bool {
+    merged_changes(license).any(|change| match (change.operation, change.code) {
         (None, _) => {
             keeps_renewals
                 && matches!(change.what, LicenseMove::Renewed { .. })
