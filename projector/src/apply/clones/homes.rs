@@ -192,6 +192,15 @@ impl Step<'_> {
         }
     }
 
+    /// A login during a dispute may be a copy's, so it gives no home to a device whose networks were erased.
+    pub(crate) fn distrust_disputed_login(&mut self, slot: Slot) {
+        let has_none =
+            self.state.records.get(slot).is_some_and(|it| it.incidents.service_addresses.is_empty());
+        if has_none && self.state.is_contested(slot) {
+            self.forget_homes(slot);
+        }
+    }
+
     /// A network becomes a home only after a day without a fork, so a copy cannot make one while its original is in use.
     pub(crate) fn restart_new_homes(&mut self, slot: Slot) {
         self.keep_login_network(slot);

@@ -35,6 +35,7 @@ impl Step<'_> {
         let is_return = row.places.includes(&event.network) == Some(true);
         row.places.arrive(event.network, self.now);
         Index::recount(&mut self.state.index.addresses, left, reached);
+        self.distrust_disputed_login(slot);
         let before = self.state.facts_at(slot).network;
         let now = self.networks.get(&AddressDigest::from_bytes(event.network)).copied().unwrap_or_default();
         if left == reached {
