@@ -37,3 +37,9 @@ fn a_key_replacement_is_repeated_after_a_restore() {
     ];
     assert_laws_kept(sequences);
 }
+
+#[test]
+fn support_admits_an_owner_who_resets_twice() {
+    let clone = CloneTerminal { owner_reboots: true, review: Review::Keep };
+    assert_laws_kept([[Subscribe(30), clone, Reset, Watch, Reset]]);
+}

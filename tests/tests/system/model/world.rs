@@ -212,7 +212,13 @@ impl World<'_> {
         self.end_decision(terminal);
         self.cluster.pass(150);
         if self.books.devices[terminal].has_confirmed_owner {
-            was_taken(self.arrange(ASSIST, &self.device_path(terminal, "/confirm-owner"), json!({})))?;
+            let path = self.device_path(terminal, "/confirm-owner");
+            was_taken(self.arrange(ASSIST, &path, json!({})))?;
+            // docs/fraud/clones.md#customers-without-a-code: a terminal that is listed beside others needs its epoch.
+            let is_restricted = self.cluster.fleet.screen(terminal).is_some_and(|it| it.case.is_some());
+            if let Some(epoch) = self.cluster.fleet.epoch(terminal).filter(|_| is_restricted) {
+                was_taken(self.arrange(ASSIST, &path, json!({ "epoch": epoch })))?;
+            }
         }
         Ok(())
     }
