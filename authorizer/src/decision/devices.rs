@@ -4,7 +4,7 @@ use super::activity::Activity;
 use super::refusal::Refusal;
 use events::identity::hardware_key::HardwareKey;
 use events::ids::{DeviceId, LicenseId};
-use events::time::Timestamp;
+use events::time::{DAY_MILLIS, MINUTE_MILLIS, Timestamp};
 use nodes_api::{AuthorizationPage, AuthorizedPlan, DeviceAuthorization};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use projector::view::{LostPeriod, ServiceReason};
@@ -225,6 +225,19 @@ impl DeviceTable {
             write(AuthorizationPage { reset: at == 0, plans, devices, ..AuthorizationPage::default() })?;
         }
         Ok(())
+    }
+
+    /// The time from which a token counts. One from the future was issued during a jump of log time that a restore has
+    /// undone, so it must not overrule the table. After a short jump, it counts as a token of the lost period.
+    pub(super) fn credible_time(&self, issued_at: Timestamp, now: Timestamp) -> Timestamp {
+        let lost_until = self.lost_periods.read().last().map(|lost| lost.until.as_millis());
+        match (issued_at.millis_since(now), lost_until) {
+            (ahead, _) if ahead > DAY_MILLIS => Timestamp::ZERO,
+            (ahead, Some(until)) if ahead > MINUTE_MILLIS => {
+                Timestamp::from_millis(until.saturating_sub(1_000))
+            }
+            _ => issued_at,
+        }
     }
 
     /// Decides whether a device may play with this token.

@@ -245,9 +245,7 @@ impl Authorizer {
         let is_exposed = keys.rotation.is_exposed(origin);
         // Read first, so that the token's time is never newer than the state that the decision used.
         let table_as_of = self.devices.as_of();
-        // A restore has undone the jump of log time in which such a token was issued, so it cannot overrule the table.
-        let is_from_future = license.issued_at.millis_since(now.max(table_as_of)) > events::time::DAY_MILLIS;
-        let issued_at = if is_from_future { Timestamp::ZERO } else { license.issued_at };
+        let issued_at = self.devices.credible_time(license.issued_at, now.max(table_as_of));
         let licensed = Licensed { license: license.license, lease, as_of: issued_at };
         let standing = self.devices.standing(self.devices.shard_of(&device).get(&device), licensed)?;
         if !standing.may_open {

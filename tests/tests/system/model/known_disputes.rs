@@ -43,3 +43,8 @@ fn support_admits_an_owner_who_resets_twice() {
     let clone = CloneTerminal { owner_reboots: true, review: Review::Keep };
     assert_laws_kept([[Subscribe(30), clone, Reset, Watch, Reset]]);
 }
+
+#[test]
+fn a_token_from_a_jump_of_one_day_does_not_outlast_its_license() {
+    assert_laws_kept([[Buy(365), StartCopy, Watch, Watch, NodeClocks(1), Detach]]);
+}
