@@ -84,7 +84,8 @@ impl Step<'_> {
             self.change_floor(slot, |floor| (floor.to_open, floor.awaited) = (lease, 0));
             let has_won_by_code = self.state.has_level(features::HOME_NETWORKS)
                 && self.state.ownership(slot) == Ownership::Decided(Basis::Code);
-            if self.state.confirmed_owner(slot).is_some() || has_won_by_code {
+            let is_enforced = self.state.course(slot).is_enforced_by_person;
+            if self.state.confirmed_owner(slot).is_some() || has_won_by_code || is_enforced {
                 self.change_floor(slot, |floor| floor.to_continue = lease);
             }
         }

@@ -48,3 +48,8 @@ fn support_admits_an_owner_who_resets_twice() {
 fn a_token_from_a_jump_of_one_day_does_not_outlast_its_license() {
     assert_laws_kept([[Buy(365), StartCopy, Watch, Watch, NodeClocks(1), Detach]]);
 }
+
+#[test]
+fn an_operators_restriction_stops_somebody() {
+    assert_laws_kept([[Buy(365), Wait(4), Watch, StartCopy, Settle, Resume, Watch, Restrict(0)]]);
+}
