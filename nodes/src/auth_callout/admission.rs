@@ -6,7 +6,7 @@ use super::callout::{CalloutError, Grant, NONCE_BYTES, Request};
 use super::counters::CalloutCounters;
 use super::judge::judge;
 use super::leaks::LoginCounts;
-use super::networks::{NetworkKey, RecentLogins};
+use super::networks::{NetworkKey, Networks, RecentLogins};
 use super::rotation::PasswordLogins;
 use crate::network_databases::NetworkDatabases;
 use crate::shared_projector::SharedProjector;
@@ -52,6 +52,7 @@ pub struct Admission {
     pub counters: Arc<CalloutCounters>,
     pub network_key: Arc<NetworkKey>,
     pub network_databases: Arc<NetworkDatabases>,
+    pub networks: Networks,
     pub recent_logins: Arc<RecentLogins>,
     pub spans: SpanLimiter,
     pub login_counts: Arc<Mutex<LoginCounts>>,
@@ -90,11 +91,14 @@ impl Admission {
                 self.counters.admitted.inc();
                 self.login_counts.lock().note(&visitor.name);
                 if let (Some(device), Some(address)) = (visitor.device, request.address()) {
-                    self.recent_logins.note(Login {
+                    let login = Login {
                         device,
                         network: self.network_key.digest(address),
                         facts: self.network_databases.facts(address),
-                    });
+                    };
+                    // The terminal's request can overtake the announcement, which travels through NATS.
+                    self.networks.note(&[login]);
+                    self.recent_logins.note(login);
                 }
                 let mut seconds = GRANT_SECONDS;
                 if let (Some(key), [active, _, ..]) = (visitor.password_key, &keys.keyring.ticket_keys[..]) {

@@ -200,6 +200,7 @@ async fn run(supervisor: Supervisor, deps: AuthCalloutDeps, counters: Arc<Callou
         counters,
         network_key: network_key.clone(),
         network_databases,
+        networks: networks.clone(),
         recent_logins: recent_logins.clone(),
         login_counts: login_counts.clone(),
         password_logins: Arc::clone(&password_logins),
