@@ -13,10 +13,17 @@ impl Step<'_> {
         for slot in 0..Slot::try_from(self.state.rows.len()).unwrap_or(Slot::MAX) {
             let login = self.state.rows.get(slot).and_then(|row| Some((row.places.stay()?, row.last_heard)));
             let is_contested = self.state.is_contested(slot);
+            let copied_until = self.last_sign_of_copy(slot).map(|last| last.plus_millis(RESERVED_MILLIS));
+            let now = self.now;
             self.change_addresses(slot, |known| {
                 known.upgrade();
-                if let Some(((network, since), until)) = login.filter(|_| !known.is_empty() && !is_contested)
-                {
+                let Some(((network, since), until)) = login else { return };
+                // The last login may have been a copy's, and then only proofs can make its network a home.
+                let is_doubtful = is_contested || Some(since) <= copied_until;
+                if is_doubtful && known.is_empty() {
+                    *known = known.with_login(network, now, now);
+                    known.restart_candidates();
+                } else if !is_doubtful && !known.is_empty() {
                     *known = known.with_login(network, since, until);
                 }
             });
@@ -30,11 +37,16 @@ impl Step<'_> {
 
     /// Earlier levels reserved the identity for the code without an end.
     fn limit_code_reservation(&mut self, slot: Slot) {
-        let Some(device) = self.state.code_branch(slot).and(self.state.device_at(slot)) else { return };
-        let flags = self.state.flags_of(&FlagSubject::Device(device));
+        if self.state.code_branch(slot).is_some() {
+            let last_sign = self.last_sign_of_copy(slot).unwrap_or_default();
+            self.state.reserve_code_branch_until(slot, last_sign.plus_millis(RESERVED_MILLIS));
+        }
+    }
+
+    fn last_sign_of_copy(&self, slot: Slot) -> Option<Timestamp> {
+        let flags = self.state.flags_of(&FlagSubject::Device(self.state.device_at(slot)?));
         let signs = flags.filter(|flag| flag.kind == FlagKind::Clone || flag.is_about_usage());
-        let last_sign = signs.map(|flag| flag.raised_at.max(flag.seen_again)).max().unwrap_or_default();
-        self.state.reserve_code_branch_until(slot, last_sign.plus_millis(RESERVED_MILLIS));
+        signs.map(|flag| flag.raised_at.max(flag.seen_again)).max()
     }
 
     /// A wait that was announced before the upgrade still ends at its time.

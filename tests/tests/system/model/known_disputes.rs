@@ -53,3 +53,9 @@ fn a_token_from_a_jump_of_one_day_does_not_outlast_its_license() {
 fn an_operators_restriction_stops_somebody() {
     assert_laws_kept([[Buy(365), Wait(4), Watch, StartCopy, Settle, Resume, Watch, Restrict(0)]]);
 }
+
+#[test]
+fn a_copys_login_before_the_upgrade_becomes_no_home() {
+    let clone = CloneTerminal { owner_reboots: false, review: Review::Revert };
+    assert_laws_kept([[StartAtLevel(14), Buy(0), clone, RaiseLevel, Wait(410), ShareToken]]);
+}
