@@ -13,7 +13,7 @@ const UNMERGED_ENTRIES_MAX: usize = 128;
 
 impl Ledger {
     /// Whether a merge should wait, because it keeps only the plan at its horizon. An earlier plan can still apply to paused
-    /// time, or return when a period inside a longer one ends.
+    /// time, also if only a later payment names a plan, or return when a period inside a longer one ends.
     pub(crate) fn needs_old_entries(&self) -> bool {
         let has_nested_plan = || {
             let named = Vec::from_iter(self.periods().filter(|it| it.terms.plan.is_some()));
@@ -22,7 +22,7 @@ impl Ledger {
                 && unnamed
                     .any(|outer| named.iter().any(|it| outer.starts <= it.starts && it.until < outer.until))
         };
-        self.entries.len() < UNMERGED_ENTRIES_MAX && (self.has_pauses_and_plans() || has_nested_plan())
+        self.entries.len() < UNMERGED_ENTRIES_MAX && (self.has_pauses() || has_nested_plan())
     }
 
     /// `keeps_saved_time` is false before feature level 14, where neither grace nor plans depend on past pauses.

@@ -16,9 +16,8 @@ pub(crate) struct SavedPlan<'a> {
 }
 
 impl Ledger {
-    pub(super) fn has_pauses_and_plans(&self) -> bool {
+    pub(super) fn has_pauses(&self) -> bool {
         self.facts().any(|fact| fact.is_about_pause() || matches!(fact, Fact::SavedTime { .. }))
-            && self.periods().any(|it| it.terms.plan.is_some())
     }
 
     /// The largest plan that has paused time left, if it is larger than the one that `named` gives for `now`.
@@ -27,7 +26,7 @@ impl Ledger {
         now: Timestamp,
         named: impl Fn(Timestamp) -> RankedPlan<'a>,
     ) -> Option<SavedPlan<'a>> {
-        if !self.has_pauses_and_plans() {
+        if !self.has_pauses() || self.periods().all(|it| it.terms.plan.is_none()) {
             return None;
         }
         let mut by_rank = BTreeMap::new();

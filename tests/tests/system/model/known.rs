@@ -230,6 +230,14 @@ fn editing_plans_one_by_one_keeps_the_plan_of_paused_time() {
     Search::expecting_gaps().run(&steps(&actions)).unwrap_or_else(|failure| panic!("{failure}"));
 }
 
+/// The last payment is an expected failure of its own.
+#[test]
+fn paused_time_keeps_its_plan_for_a_payment_after_400_days() {
+    let other = PayOtherPlan { at_once: true, days: 30 };
+    let actions = [Buy(0), Pause(V1, 30), ChangePlan(V2, 3), Wait(410), other];
+    Search::expecting_gaps().run(&steps(&actions)).unwrap_or_else(|failure| panic!("{failure}"));
+}
+
 #[test]
 fn an_approval_says_why_its_write_was_rejected() {
     let mut steps = steps(&[Import(52), SuspendMany(25, Review::Reject), SuspendMany(25, Review::Keep)]);
