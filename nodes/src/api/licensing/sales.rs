@@ -154,7 +154,7 @@ fn payments_of_order(projector: &Projector, code: &CodeDigest, keeps_renewals: b
     for payment in license.payments[replaced..].iter() {
         // The opening balance of a license from before ledgers has a reference of its own.
         let is_first = license.payments.first() == Some(payment) && payment.recorded_at == license.created_at;
-        let is_own = is_subscription || is_first && !has_merged_payments(projector, &license, keeps_renewals);
+        let is_own = is_subscription || is_first && !has_merged_payments(projector, &license, true);
         let card = payment.reference.as_ref().and_then(|it| it.parse().ok());
         match (&payment.reference, card) {
             (Some(reference), None) if is_own => own.push(reference.clone()),
@@ -164,6 +164,8 @@ fn payments_of_order(projector: &Projector, code: &CodeDigest, keeps_renewals: b
             // Only ending the license removes such time.
             (None, _) if is_subscription && payment.kind == "end_set" => return None,
             _ if payment.is_renewal() && !keeps_renewals => {}
+            // An opening balance that includes only renewals counts as one.
+            _ if is_first && !has_merged_payments(projector, &license, keeps_renewals) => {}
             _ => has_others |= !payment.goodwill,
         }
     }

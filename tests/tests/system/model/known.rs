@@ -209,6 +209,7 @@ fn a_void_finds_the_time_of_a_code_from_before_ledgers() {
         upgraded(&undone, &[Pay { gap: 0, days: 30 }]),
         upgraded(&[Buy(30), Renew(30)], &[]),
         upgraded(&[Buy(30), Renew(30)], &[VoidOrder(V1)]),
+        upgraded(&[Buy(30), Renew(30)], &[Pay { gap: 2, days: 30 }, VoidOrder(V1)]),
         upgraded(&[Buy(30), Card(V1)], &[VoidOrder(V1)]),
         upgraded(&[Buy(30), Card(V1), Pause(V1, 10), Wait(12)], &[]),
     ]);
