@@ -10,7 +10,8 @@ use std::process::Command;
 const DOWNLOAD: &str = include_str!("../../ops/lib/get-nats-server");
 /// The description of the download in the consent prompt.
 const DOWNLOAD_IN_WORDS: &str = "nats-server from its publisher (about 8 MB, verified by SHA-256), or, if it cannot be \
-                                 reached, a third party's build of it from PyPI";
+                                 reached, a build without security support: Debian unstable's from this machine's \
+                                 Debian mirror, or else a third party's from PyPI";
 
 /// Older servers have known authorization bypasses.
 const OLDEST: (u32, u32, u32) = (2, 12, 7);
