@@ -57,6 +57,8 @@ impl Machine {
             _ if matches!(reason, Some(ServiceReason::Revoked | ServiceReason::Stolen)) => WhyNot::Revoked,
             _ if reason == Some(ServiceReason::NoLicense) => WhyNot::NotActivated,
             LicenseRefusal::Unavailable => WhyNot::Connecting,
+            // No renewal can come for an activation that a restore has lost.
+            LicenseRefusal::Expired if core.saved.has_lost_activation() => WhyNot::NotActivated,
             LicenseRefusal::Expired => WhyNot::Expired,
             LicenseRefusal::NotAuthentic => WhyNot::NotAuthentic,
             _ if core.saved.newest_session().is_some() => WhyNot::NoLicense,

@@ -146,11 +146,9 @@ fn payments_of_order(projector: &Projector, code: &CodeDigest, keeps_renewals: b
     // An end that was set has replaced the payments before it.
     let replaced = license.payments.iter().rposition(|it| it.kind == "end_set").unwrap_or(0);
     let mut own = Vec::new();
-    // A lifetime code is never merged, but the credit that waits behind it is.
-    let is_code_listed = license.payments.iter().any(|it| it.reference == Some(id.to_string()));
-    let mut has_others = (is_subscription || is_code_listed)
-        && has_merged_payments(projector, &license, false)
-        || is_code_listed && merged_changes(&license).any(|it| it.operation == Some(LicenseOperation::Paid));
+    let mut has_others = has_merged_payments(projector, &license, false)
+        || !is_subscription
+            && merged_changes(&license).any(|it| it.operation == Some(LicenseOperation::Paid));
     for payment in license.payments[replaced..].iter() {
         // The opening balance of a license from before ledgers has a reference of its own.
         let is_first = license.payments.first() == Some(payment) && payment.recorded_at == license.created_at;

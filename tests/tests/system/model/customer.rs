@@ -70,6 +70,9 @@ pub struct Device {
     /// The cluster knows its terminal and what that supports.
     pub has_played: bool,
     pub has_confirmed_owner: bool,
+    /// The confirmed terminal has been reset.
+    pub awaits_confirmation: bool,
+    pub has_code_from_dispute: bool,
     /// Lost writes count too.
     pub was_copied_since_confirmation: bool,
     pub dispute: Dispute,

@@ -66,6 +66,8 @@ impl World<'_> {
             SellTerminal => self.sell_terminal()?,
             Reissue => {
                 self.change(V1, "reissue", json!({ "code": self.code(0) }))?;
+                self.books.devices[terminal].has_code_from_dispute =
+                    now < self.cluster.terminal(terminal).disputed_until;
                 if self.books.entitlements(terminal, now).is_some() {
                     self.type_code(terminal, &self.code(0));
                 }

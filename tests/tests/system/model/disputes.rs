@@ -2,11 +2,11 @@
 
 use super::action::Review;
 use super::client::{ASSIST, OPERATE};
-use super::customer::{DAY, Dispute, Home, MINUTE, NEVER};
+use super::customer::{Customer, DAY, Dispute, Home, MINUTE, NEVER};
 use super::laws::{self, Law};
-use super::manual::{NO_COPY, NO_HOME, NO_SERVICE};
+use super::manual::{NEW_CODE, NO_COPY, NO_HOME, NO_SERVICE};
 use super::office::{Cluster as _, items, text};
-use super::outcome::{Outcome, Stop, require};
+use super::outcome::{Outcome, Stop, require, was_taken};
 use super::simulated::address;
 use super::world::{RESET_COOLDOWN, World};
 use serde_json::{Value, json};
@@ -151,6 +151,7 @@ impl World<'_> {
     pub fn type_code_on_copy(&mut self) -> Outcome {
         let owner = self.terminal();
         require(self.is_at_home(owner), NO_HOME)?;
+        require(!self.books.devices[owner].has_code_from_dispute, NEW_CODE)?;
         let copy =
             self.cluster.terminals.iter().rfind(|(_, it)| it.copy_of == Some(owner)).map(|(at, _)| *at);
         let (copy, code) = copy.zip(self.license()?.code).ok_or(Stop::Skipped(NO_COPY))?;
@@ -268,6 +269,23 @@ impl World<'_> {
         self.write(ASSIST, &self.device_path(owner, "/confirm-owner"), json!({ "epoch": epoch }))?;
         self.books.devices[owner].has_confirmed_owner = true;
         self.books.devices[owner].was_copied_since_confirmation = false;
+        Ok(())
+    }
+
+    /// docs/fraud/clones.md#customers-without-a-code: support confirms a terminal again after its reset, once it has a license.
+    pub fn confirm_reset_terminal(&mut self) -> Outcome {
+        let Customer { terminal, ref license, .. } = self.books.customers[self.customer];
+        let has_license = license.as_ref().is_some_and(|license| license.is_attached);
+        if !has_license || !std::mem::take(&mut self.books.devices[terminal].awaits_confirmation) {
+            return Ok(());
+        }
+        let path = self.device_path(terminal, "/confirm-owner");
+        was_taken(self.arrange(ASSIST, &path, json!({})))?;
+        // A terminal that is listed beside others needs its epoch.
+        let is_restricted = self.cluster.fleet.screen(terminal).is_some_and(|it| it.case.is_some());
+        if let Some(epoch) = self.cluster.fleet.epoch(terminal).filter(|_| is_restricted) {
+            was_taken(self.arrange(ASSIST, &path, json!({ "epoch": epoch })))?;
+        }
         Ok(())
     }
 

@@ -34,6 +34,7 @@ citations! {
     NO_SESSION: "terminals/hardware-keys.md#in-the-field", "only a terminal in service proves its key";
     NO_SERVICE: "reference/authorizer.md#detection", "the attack needs a terminal that plays";
     NO_HOME: "fraud/clones.md#what-decides", "without a home, whoever enters the code is the owner";
+    NEW_CODE: "fraud/clones.md#what-decides", "a code that was issued during the dispute decides wherever it is entered";
     NO_COPY: "fraud/clones.md", "there is no copy, or no code to enter on it";
     OLD_LEVEL: "reference/compatibility.md#upgrading-from-earlier-releases", "an old feature level is exempt";
     // Refusals.

@@ -55,6 +55,7 @@ impl World<'_> {
         if was_taken(outcome)? && ends_suspension {
             self.cluster.lenient_until = self.cluster.now() + 61 * MINUTE;
         }
+        self.confirm_reset_terminal()?;
         self.cluster.pass(1);
         match action {
             Wait(_) | Restore | RaiseLevel => {
@@ -211,15 +212,7 @@ impl World<'_> {
         self.cluster.reset(terminal);
         self.end_decision(terminal);
         self.cluster.pass(150);
-        if self.books.devices[terminal].has_confirmed_owner {
-            let path = self.device_path(terminal, "/confirm-owner");
-            was_taken(self.arrange(ASSIST, &path, json!({})))?;
-            // docs/fraud/clones.md#customers-without-a-code: a terminal that is listed beside others needs its epoch.
-            let is_restricted = self.cluster.fleet.screen(terminal).is_some_and(|it| it.case.is_some());
-            if let Some(epoch) = self.cluster.fleet.epoch(terminal).filter(|_| is_restricted) {
-                was_taken(self.arrange(ASSIST, &path, json!({ "epoch": epoch })))?;
-            }
-        }
+        self.books.devices[terminal].awaits_confirmation = self.books.devices[terminal].has_confirmed_owner;
         Ok(())
     }
 
