@@ -11,10 +11,30 @@ pub fn create_dir(path: &Path) -> Result<()> {
     std::fs::create_dir_all(path).with_context(|| format!("creating {}", path.display()))
 }
 
-/// Copies a directory recursively, skipping files for which `leaves_out` returns true. Other programs may write to it
+/// Unless `path` exists, lets `fill` write a new directory (mode 0700), which appears there only when it is complete.
+/// The caller must hold a lock.
+pub fn create_once(path: &Path, fill: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
+    if path.exists() {
+        return Ok(());
+    }
+    let unfinished = path.with_file_name(".unfinished");
+    if unfinished.exists() {
+        std::fs::remove_dir_all(&unfinished).with_context(|| format!("deleting {}", unfinished.display()))?;
+    }
+    provisioning::files::secret_folder(&unfinished)?;
+    fill(&unfinished)?;
+    let renamed = std::fs::rename(&unfinished, path).and_then(|()| fileio::atomic_file::sync_folder_of(path));
+    renamed.with_context(|| format!("creating {}", path.display()))
+}
+
+/// Copies a directory recursively with its permissions, skipping files for which `leaves_out` returns true. Other programs may write to it
 /// concurrently: a file that is renamed or removed after the listing is skipped.
 pub fn copy_dir(from: &Path, to: &Path, leaves_out: fn(&OsStr) -> bool) -> Result<()> {
     create_dir(to)?;
+    if let Ok(source) = from.metadata() {
+        std::fs::set_permissions(to, source.permissions())
+            .with_context(|| format!("creating {}", to.display()))?;
+    }
     for entry in std::fs::read_dir(from).with_context(|| format!("reading {}", from.display()))? {
         let entry = entry.with_context(|| format!("reading {}", from.display()))?;
         let (path, target) = (entry.path(), to.join(entry.file_name()));

@@ -14,6 +14,7 @@ pub mod cluster;
 pub mod components;
 pub mod config;
 pub mod dirs;
+pub mod enrollment;
 pub mod exit_code;
 pub mod listing;
 pub mod nats;

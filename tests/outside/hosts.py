@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import re
 import shutil
 import subprocess
 import tempfile
@@ -23,6 +24,26 @@ RUN dpkg --install /packages/muster_*.deb && dpkg-deb --fsys-tarfile /packages/m
 """
 # systemd needs write access to the container's own control groups.
 BOOT = "for it in $(findmnt -Rrno TARGET /sys/fs/cgroup); do mount -o remount,bind,rw $it; done; exec /sbin/init"
+# As on real hardware, only root may read these values after a boot.
+FIRMWARE = """
+mount -t tmpfs -o mode=755 none /sys/class && mkdir -p /sys/class/dmi/id && cd /sys/class/dmi/id
+echo 'To Be Filled By O.E.M.' >board_serial && echo {uuid} >product_uuid && chmod 0400 * && cd /
+"""
+SITE = """
+request="openssl req -x509 -newkey rsa:2048 -nodes"
+$request -subj /CN=ca -out /etc/ssl/site-ca.pem -keyout ca.secret
+$request -subj /CN=tv.example -CA /etc/ssl/site-ca.pem -CAkey ca.secret -config /dev/null \
+  -addext subjectAltName=DNS:tv.example -out /etc/ssl/tv.example.pem -keyout /etc/ssl/private/tv.example.key
+mkdir -p /var/www/tv/live && truncate -s 1G /var/www/tv/live/channel.ts && echo '#EXTM3U' >/var/www/tv/film.m3u8
+echo 'server { listen 127.0.0.1:8081; root /var/www/tv; limit_rate 20k; }' >/etc/nginx/conf.d/service.conf
+systemctl reload nginx
+"""
+
+
+def sections(page: str) -> dict[str, str]:
+    """The shell commands under each heading."""
+    parts = re.split(r"^##+ (.*)\n", (ROOT / "docs" / page).read_text(), flags=re.MULTILINE)[1:]
+    return {title: "".join(re.findall(r"```sh\n(.*?)```", text, re.DOTALL)) for title, text in zip(parts[::2], parts[1::2], strict=True)}
 
 
 def build_image(packages: Path, tag: str) -> None:
@@ -47,14 +68,14 @@ class Hosts:
         self.name = name
         self.containers: dict[str, str] = {}
 
-    def create(self, host: str, *aliases: str) -> None:
-        """Replaces an existing host of that name."""
+    def create(self, host: str, *aliases: str, uuid: str | None = None) -> None:
+        """Replaces an existing host of that name. With a UUID, it has the firmware of a PC."""
         self.destroy(host)
         self.containers[host] = run(
             "docker", "run", "--detach", "--hostname", host, "--network", self.name,
             *(f"--network-alias={name}" for name in (host, *aliases)),
             "--cap-add", "SYS_ADMIN", "--cap-add", "NET_ADMIN", "--security-opt", "apparmor=unconfined", "--cgroupns", "private",
-            "--tmpfs", "/run", "--env", "container=docker", self.name, "sh", "-c", BOOT,
+            "--tmpfs", "/run", "--env", "container=docker", self.name, "sh", "-c", (FIRMWARE.format(uuid=uuid) if uuid else "") + BOOT,
         )
         self.wait(host, "systemctl is-active multi-user.target")
 

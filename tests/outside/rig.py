@@ -40,8 +40,8 @@ def request(port: int, path: str, headers: dict[str, str] | None = None, body: b
         return Response(response.status, response.headers, response.read())
 
 
-def until(what: str, condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + 90
+def until(what: str, condition: Callable[[], object], seconds: int = 90) -> None:
+    deadline = time.monotonic() + seconds
     while time.monotonic() < deadline:
         with contextlib.suppress(OSError):
             if condition():

@@ -2,7 +2,8 @@
 //! and a longer round-trip time changes the timeouts of existing nodes.
 
 use super::certificates::{Authority, CertificateWithKey};
-use super::nats_servers::{ServerKeys, lay_out_region, write_servers};
+use super::certify::renew_nats_certificate_of;
+use super::nats_servers::{ServerKeys, file_name, lay_out_region, region_dir, write_servers};
 use super::regions::{DESCRIPTION_FILE, NatsHost, Regions, round_trip};
 use crate::offline::read_keyring;
 use anyhow::Result;
@@ -16,7 +17,7 @@ use std::path::{Path, PathBuf};
 use toml_edit::{Array, DocumentMut, value};
 use zeroize::Zeroizing;
 
-/// The command-line options for a new region.
+/// The command-line options for a new region or new servers.
 #[derive(Clone, Debug, Default)]
 pub struct RegionAdditions {
     pub nats_servers: Vec<NatsHost>,
@@ -29,7 +30,8 @@ pub(super) struct ClusterDescription {
     regions: Regions,
     voters: BTreeSet<RegionName>,
     before_ms: u64,
-    new_region: Option<RegionName>,
+    /// The regions that get new nats-servers.
+    grown_regions: BTreeSet<RegionName>,
 }
 
 impl ClusterDescription {
@@ -45,18 +47,22 @@ impl ClusterDescription {
             )));
         }
         let voters = like.members.iter().map(|member| member.region.clone()).collect();
-        Ok(ClusterDescription { regions, voters, before_ms: like.raft.round_trip_ms, new_region: None })
+        Ok(ClusterDescription {
+            regions,
+            voters,
+            before_ms: like.raft.round_trip_ms,
+            grown_regions: BTreeSet::new(),
+        })
     }
 
     pub fn learn(&mut self, region: &RegionName, places: &RegionAdditions, votes: bool) -> Result<()> {
         self.regions.add(region);
         for server in &places.nats_servers {
-            if self.regions.nats_regions().any(|known| *known == server.region) {
-                let why = format!("--nats-host: region {} already has nats-servers", server.region);
-                return Err(usage(why));
+            if self.regions.nats_servers.iter().any(|known| known.url().eq_ignore_ascii_case(&server.url())) {
+                return Err(usage(format!("--nats-host: the cluster already has {}", server.url())));
             }
         }
-        self.new_region = places.nats_servers.first().map(|server| server.region.clone());
+        self.grown_regions = places.nats_servers.iter().map(|server| server.region.clone()).collect();
         self.regions.nats_servers.extend(places.nats_servers.iter().cloned());
         self.regions.check_websocket_port()?;
         for text in &places.round_trips {
@@ -125,19 +131,17 @@ impl ClusterDescription {
         Ok(changed)
     }
 
-    /// Reads the keys for a new region's servers, or nothing without a new region. Call it before anything is written.
-    pub fn keys_of_new_region(
+    /// Reads the keys for new servers, if there are any. Call it before anything is written.
+    pub fn keys_of_new_servers(
         &self,
         dir: &Path,
         like: &NodeConfig,
         this_year: i32,
     ) -> Result<Option<ServerKeys>> {
-        if self.new_region.is_none() {
+        if self.grown_regions.is_empty() {
             return Ok(None);
         }
-        let lacks = |error: anyhow::Error| {
-            usage(format!("cannot configure the new region's NATS servers: {error:#}"))
-        };
+        let lacks = |error: anyhow::Error| usage(format!("cannot configure the new NATS servers: {error:#}"));
         let read = |file| read_text(&dir.join(file)).map(Zeroizing::new).map_err(lacks);
         let own =
             CertificateWithKey { certificate: read("nats-ca.pem")?.to_string(), key: read("nats-ca.key")? };
@@ -149,14 +153,22 @@ impl ClusterDescription {
         }))
     }
 
-    /// Creates the files of the new region's servers. Servers in other regions discover them automatically, and read
-    /// them from their own files at the next start.
-    pub fn lay_out_new_region(&self, dir: &Path, keys: &ServerKeys) -> Result<Vec<PathBuf>> {
-        let Some(region) = &self.new_region else { return Ok(Vec::new()) };
-        let configs = lay_out_region(dir, &self.regions, region, keys)?;
-        for other in self.regions.nats_regions().filter(|other| *other != region) {
-            if dir.join("nats").join(other.as_str()).exists() {
-                write_servers(dir, &self.regions, other)?;
+    /// Writes the files of the regions with new servers, and returns their configurations. Servers in other regions
+    /// discover them automatically, and read them from their own files at the next start.
+    pub fn lay_out_new_servers(&self, dir: &Path, keys: &ServerKeys, this_year: i32) -> Result<Vec<PathBuf>> {
+        let mut configs = Vec::new();
+        for region in self.regions.nats_regions() {
+            let own = region_dir(dir, region);
+            match (self.grown_regions.contains(region), own.join("nats.conf").exists()) {
+                (true, false) => configs.extend(lay_out_region(dir, &self.regions, region, keys)?),
+                (true, true) => {
+                    renew_nats_certificate_of(dir, &self.regions, region, &own, this_year)?;
+                    configs.extend(write_servers(dir, &self.regions, region)?);
+                    // A region's only server has this file, and several have numbered ones.
+                    std::fs::remove_file(own.join(file_name(1, 1))).ok();
+                }
+                (false, _) if own.exists() => drop(write_servers(dir, &self.regions, region)?),
+                (false, _) => {}
             }
         }
         Ok(configs)

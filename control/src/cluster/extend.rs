@@ -50,7 +50,7 @@ pub struct Extension<'a> {
 /// The files that `extend` wrote.
 pub struct ExtensionFiles {
     pub config: PathBuf,
-    /// Configurations of nats-servers of a new region.
+    /// Configurations of the nats-servers in the regions that have new ones.
     pub nats_configs: Vec<PathBuf>,
     /// New configurations of existing nodes that need longer timers.
     pub changed: Vec<PathBuf>,
@@ -107,7 +107,7 @@ pub(super) fn extend_with(
         .with_context(|| format!("using {} as a template", wanted.like.display()))?;
 
     // Writes to a temporary directory at the same depth, so that the final directory appears only when it is complete.
-    let server_keys = description.keys_of_new_region(wanted.dir, &like, this_year)?;
+    let server_keys = description.keys_of_new_servers(wanted.dir, &like, this_year)?;
     create_dir(&nodes)?;
     let unfinished = tempfile::Builder::new().prefix(".unfinished-").tempdir_in(&nodes);
     let unfinished = unfinished.with_context(|| format!("creating a directory in {}", nodes.display()))?;
@@ -125,7 +125,7 @@ pub(super) fn extend_with(
     std::fs::rename(unfinished.keep(), &own).with_context(|| format!("writing {}", own.display()))?;
     std::fs::set_permissions(&own, std::fs::Permissions::from_mode(0o755))?;
     let url = format!("https://{}:{}", wanted.host, place.api_port);
-    let nats_configs = server_keys.map(|keys| description.lay_out_new_region(wanted.dir, &keys));
+    let nats_configs = server_keys.map(|keys| description.lay_out_new_servers(wanted.dir, &keys, this_year));
     let nats_configs = nats_configs.transpose()?.unwrap_or_default();
     let changed = description.change_others(wanted.dir, node)?;
     description.save(wanted.dir)?;

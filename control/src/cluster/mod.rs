@@ -12,6 +12,8 @@
 //!     authorizers/<host>/, consoles/<host>/   the settings of these services, for bundles
 //!     backup.env, bundle-serial.json          the variables of the backup job, and the last serial number
 //!     bundles/<host>.bundle                   0600, everything that one host needs
+//!     deploy.toml                             how `--deploy` reaches the hosts
+//!     factory/, signers/, stations/           0700, the keys and records of `muster device add` (signers.rs)
 //! ```
 //!
 //! The operator installs the bundles, or copies the files to their machines.
@@ -34,6 +36,7 @@ mod replace_ca;
 mod replace_host;
 mod replace_token;
 mod rotate_nats;
+mod signers;
 
 pub use bootstrap::{Bootstrapped, bootstrap};
 pub use certify::{CertificateRequest, enrol, renew_authorities, renew_certificate, renew_nats_certificate};
@@ -47,3 +50,4 @@ pub use replace_ca::{AuthorityKind, AuthorityReplacement, renew_all};
 pub use replace_host::HostReplacement;
 pub use replace_token::{ReplacedToken, replace_token};
 pub use rotate_nats::{RotatedNats, rotate_nats};
+pub use signers::{STATIONS_FOLDER, Signers};

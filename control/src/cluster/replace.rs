@@ -5,6 +5,7 @@ use super::certify::{CertificateRequest, ExternalCertificates, renew_certificate
 use super::description::{RegionAdditions, node_configs};
 use super::extend::{Extension, LAST_ID_FILE, copy_contained, extend_with, last_id, named_files};
 use super::init::DATA_FOLDER;
+use super::signers::{FACTORY_FOLDER, SIGNERS_FOLDER, STATIONS_FOLDER};
 use crate::config::read_node_config;
 use crate::dirs::{copy_dir, create_dir};
 use anyhow::{Context as _, Result};
@@ -176,9 +177,10 @@ fn copy_shared_files(
     to: &Path,
 ) -> Result<PathBuf> {
     copy_files(wanted.dir, to)?;
-    for folder in ["nats", AUTHORIZERS_FOLDER, CONSOLES_FOLDER]
-        .into_iter()
-        .filter(|folder| wanted.dir.join(folder).is_dir())
+    for folder in
+        ["nats", AUTHORIZERS_FOLDER, CONSOLES_FOLDER, FACTORY_FOLDER, SIGNERS_FOLDER, STATIONS_FOLDER]
+            .into_iter()
+            .filter(|folder| wanted.dir.join(folder).is_dir())
     {
         copy_dir(&wanted.dir.join(folder), &to.join(folder), |_| false)?;
     }

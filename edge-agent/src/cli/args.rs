@@ -144,6 +144,10 @@ pub struct UpdateArgs {
     /// Install this signed offer: a file from `muster rollout sign`, or the raw format in docs/internals/protocol.md section 6.5.
     #[arg(long)]
     pub offer: Option<PathBuf>,
+    /// Check that this file is the artifact of the signed offer that is being installed, and print its version. An
+    /// installer that runs as root then need not trust the agent.
+    #[arg(long, value_name = "FILE", conflicts_with = "offer")]
+    pub verify: Option<PathBuf>,
 }
 
 #[derive(Debug, clap::Args)]

@@ -71,9 +71,10 @@ fn dispatch(args: &Args) -> Result<(), Failure> {
         Verb::BootCheck => boot_check(&config()?, output),
         Verb::Activate(wanted) => block_on(redeem(&config()?, wanted, output)),
         Verb::Status(wanted) => status::show(&config()?, wanted, output),
-        Verb::Update(wanted) => match &wanted.offer {
-            None => update::show(&config()?, output),
-            Some(file) => block_on(update::install(&config()?, file, output)),
+        Verb::Update(wanted) => match (&wanted.offer, &wanted.verify) {
+            (None, None) => update::show(&config()?, output),
+            (None, Some(file)) => update::verify(&config()?, file, output),
+            (Some(file), _) => block_on(update::install(&config()?, file, output)),
         },
         Verb::Doctor(wanted) => block_on(examine(&args.config, wanted, output)),
         Verb::AccessToken(wanted) => access_token::run(wanted, &args.config, output),

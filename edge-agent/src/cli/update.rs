@@ -10,7 +10,10 @@ use crate::shell::boot;
 use crate::shell::config::Config;
 use crate::shell::lock::{InstanceLock, LockError};
 use crate::shell::owner;
-use crate::update::{Step, UpdateConfig, UpdateEffect, UpdateEvent, Updater, folder, read};
+use crate::update::{
+    Step, Target, UpdateConfig, UpdateEffect, UpdateEvent, UpdateState, Updater, folder, holds, judge, read,
+};
+use events::time::Timestamp;
 use events::update::{SignedOffer, UpdateFailure, UpdateRefusal, offer_in_file};
 use serde::Serialize;
 use std::path::Path;
@@ -25,13 +28,42 @@ struct UpdateStatus {
     last_failure: Option<UpdateFailure>,
 }
 
-/// Shows the update state on flash. Read-only, so it is safe while an agent is running.
-pub(super) fn show(config: &Config, output: Output) -> Result<(), Failure> {
-    let kept = match FolderFlash::existing(&folder(&config.state_dir)) {
-        Ok(flash) => read(&flash).map_err(|error| Failure::new(exit::FAILED, error))?,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Default::default(),
-        Err(error) => return Err(Failure::new(exit::FAILED, error)),
+/// Read-only, so it is safe while an agent is running.
+fn stored_state(config: &Config) -> Result<UpdateState, Failure> {
+    match FolderFlash::existing(&folder(&config.state_dir)) {
+        Ok(flash) => read(&flash).map_err(|error| Failure::new(exit::FAILED, error)),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(UpdateState::default()),
+        Err(error) => Err(Failure::new(exit::FAILED, error)),
+    }
+}
+
+/// Takes only the offer's bytes from the agent's state, and judges them by the configuration. The expiry is left to the
+/// agent, because only it knows the time.
+pub(super) fn verify(config: &Config, file: &Path, output: Output) -> Result<(), Failure> {
+    let job =
+        stored_state(config)?.job.ok_or_else(|| Failure::new(exit::REFUSED, "no update is in progress"))?;
+    let check = boot::check(config).map_err(|error| Failure::new(exit::USAGE, error))?;
+    let identity = boot::update_identity(config, &check).map_err(|error| Failure::new(exit::USAGE, error))?;
+    let target = Target {
+        keys: &config.update.keys,
+        lot: identity.own_lot,
+        sku: &identity.sku,
+        running: config.firmware,
+        floor: 0,
+        time: Timestamp::ZERO,
+        kinds: config.update.install.keys().map(String::as_str).collect(),
     };
+    let offer = judge(&job.signed, &target).map_err(|reason| Failure::new(exit::REFUSED, explain(reason)))?;
+    if !holds(file, offer.size, &offer.digest).map_err(|error| Failure::new(exit::FAILED, error))? {
+        return Err(Failure::new(exit::REFUSED, "the file is not the artifact of the offer"));
+    }
+    output.answer(&serde_json::json!({ "firmware": offer.firmware }), || offer.firmware.to_string());
+    Ok(())
+}
+
+/// Shows the update state on flash.
+pub(super) fn show(config: &Config, output: Output) -> Result<(), Failure> {
+    let kept = stored_state(config)?;
     let job = kept.job.as_ref();
     let shown = UpdateStatus {
         running: config.firmware,

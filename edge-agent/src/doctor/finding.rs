@@ -50,6 +50,7 @@ findings! {
     ClusterKeyRetired = "CLUSTER_KEY_RETIRED", Warning, "ship the newest cluster file with the next firmware; this terminal can still activate while the nodes keep the retired key";
     ClusterOther = "CLUSTER_OTHER", Problem, "this terminal is pinned to a different cluster than the given file; install the correct cluster file, or pass the correct file to this command";
     TrustBundleRead = "TRUST_BUNDLE_READ", Fine, "";
+    TrustOff = "TRUST_OFF", Warning, "list a signer under [trust] keys; until then, only a software update can give this terminal new cluster keys or servers";
     TrustBundleRefused = "TRUST_BUNDLE_REFUSED", Warning, "the terminal keeps its keys and servers; publish a bundle with a higher version, signed by a key in `[trust] keys`, to both the cluster and the URL";
     TrustEndpointsPending = "TRUST_ENDPOINTS_PENDING", Warning, "the terminal falls back to its previous servers until the new ones work; fix the servers, or publish a corrected bundle";
     TrustUrlUnreachable = "TRUST_URL_UNREACHABLE", Warning, "check `[trust] url` and the proxy; without the URL, this terminal cannot learn of new NATS servers or CAs once the old ones are gone";
@@ -102,6 +103,7 @@ findings! {
     LicenseNone = "LICENSE_NONE", Warning, "the terminal has no license token, so requests from apps are rejected; a licensed device receives a token with its next session";
     LicenseExpired = "LICENSE_EXPIRED", Problem, "the lease has expired, or the terminal's clock is ahead; bring the terminal online so that the next verdict renews the lease";
     LicenseNotAuthentic = "LICENSE_NOT_AUTHENTIC", Problem, "no pinned license key verifies the token; install the newest cluster file, or add the new key to [license] keys";
+    LicenseSocketOff = "LICENSE_SOCKET_OFF", Warning, "list the player's user ID under [license.apps]; until then, no player can get an access token";
     LicenseSocketUnsafe = "LICENSE_SOCKET_UNSAFE", Problem, "make the socket's directory writable only by the agent's user; otherwise another process could impersonate the agent";
     LicenseSocketMissing = "LICENSE_SOCKET_MISSING", Problem, "create the directory (systemd: RuntimeDirectory=muster, RuntimeDirectoryMode=0755)";
     HookUnusable = "HOOK_UNUSABLE", Problem, "install the hook, and make it executable and writable only by its owner";

@@ -1,7 +1,8 @@
 //! Checks the license token on flash, and the folder of the socket from which apps get it.
 
 use super::finding::FindingCode::{
-    LicenseExpired, LicenseHeld, LicenseNone, LicenseNotAuthentic, LicenseSocketMissing, LicenseSocketUnsafe,
+    LicenseExpired, LicenseHeld, LicenseNone, LicenseNotAuthentic, LicenseSocketMissing, LicenseSocketOff,
+    LicenseSocketUnsafe,
 };
 use super::finding::Report;
 use crate::machine::StateSummary;
@@ -61,7 +62,7 @@ pub fn examine(
 
 pub fn socket(config: &Config, report: &mut Report) {
     if !config.license.is_used() {
-        return;
+        return report.add(LicenseSocketOff, "[license] lists no user");
     }
     let folder = config.license.socket.parent().unwrap_or(Path::new("/"));
     let Ok(metadata) = folder.metadata() else {

@@ -1,7 +1,7 @@
 //! Checks the stored trust bundle, and the one at `[trust] url`.
 
 use super::finding::FindingCode::{
-    TrustBundleRead, TrustBundleRefused, TrustEndpointsPending, TrustUrlUnreachable,
+    TrustBundleRead, TrustBundleRefused, TrustEndpointsPending, TrustOff, TrustUrlUnreachable,
 };
 use super::finding::Report;
 use crate::shell::config::Config;
@@ -10,7 +10,7 @@ use crate::shell::trust::download::download;
 
 pub async fn examine(config: &Config, store: &TrustStore, report: &mut Report) {
     if !config.trust.is_used() {
-        return;
+        return report.add(TrustOff, "[trust] has no keys");
     }
     let summary = store.summary();
     report.add(TrustBundleRead, &summary);

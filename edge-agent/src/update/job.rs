@@ -36,7 +36,7 @@ pub enum Source {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Job {
     /// The signed bytes, which were verified.
-    pub(super) signed: Vec<u8>,
+    pub(crate) signed: Vec<u8>,
     pub step: Step,
     pub source: Source,
     /// Whether the cluster had stopped offering the update when the agent last asked.

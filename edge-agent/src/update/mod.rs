@@ -53,5 +53,6 @@ pub use journal::{
 };
 pub use judge::{Target, judge};
 pub use local_time::time_zone;
+pub(crate) use store::holds;
 pub use updater::{UpdateEffect, UpdateIdentity, Updater, folder};
 pub use variables::offer_variables;

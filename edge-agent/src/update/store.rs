@@ -119,7 +119,7 @@ pub(super) const fn is_lost(kind: io::ErrorKind) -> bool {
     matches!(kind, io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied)
 }
 
-fn holds(file: &Path, size: u64, digest: &[u8; 48]) -> io::Result<bool> {
+pub(crate) fn holds(file: &Path, size: u64, digest: &[u8; 48]) -> io::Result<bool> {
     let mut file = match File::open(file) {
         Err(error) if is_lost(error.kind()) => return Ok(false),
         opened => opened?,

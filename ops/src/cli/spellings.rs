@@ -89,6 +89,7 @@ pub(super) const TOOLS: &[&str] = &[
     "node health",
     "node openapi",
     "node token",
+    "policy check",
     "replay settings",
     "rule check",
     "source add",

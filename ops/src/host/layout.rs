@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 const NODE_USER: &str = "muster";
 pub(crate) const NODE_DIR: &str = "/var/lib/muster";
 const BACKUP_DIR: &str = "/srv/muster-backup";
-const DEFAULT_ARCHIVE: &str = "/srv/muster-archive";
+pub(crate) const DEFAULT_ARCHIVE: &str = "/srv/muster-archive";
 const NODE_VARIABLES: &str = "/etc/default/muster-node";
 const BACKUP_VARIABLES: &str = "/etc/default/muster-backup";
 /// The units hide these, or replace them with empty directories.
@@ -28,7 +28,7 @@ pub(super) const AUTHORIZER_CONFIG: &str = "/etc/muster-authorizer/authorizer.to
 pub(super) const NATS_SERVER: &str = "/usr/local/bin/nats-server";
 const LOGIN_RULES: &str = "/etc/muster-nats-logins.nft";
 const NGINX_DIR: &str = "/etc/nginx";
-const NGINX_SNIPPETS: [(&str, &str); 5] = [
+pub(crate) const NGINX_SNIPPETS: [(&str, &str); 5] = [
     ("muster-front.conf", include_str!("../../deploy/proxies/nginx/muster-front.conf")),
     ("muster-headers.conf", include_str!("../../deploy/proxies/nginx/muster-headers.conf")),
     ("muster-http.conf", include_str!("../../deploy/proxies/nginx/muster-http.conf")),
@@ -62,6 +62,8 @@ pub(crate) fn plan_for(bundle: &Bundle, root: Option<&Path>, is_update: bool) ->
         for (name, text) in NGINX_SNIPPETS {
             plan.system_file(&Path::new(NGINX_DIR).join(name), text)?;
         }
+    } else if bundle.authorizer.is_some() && plan.root.is_none() {
+        plan.warnings.push(format!("{NGINX_DIR} does not exist. If you use nginx, install it, and repeat this command to get its snippets"));
     }
     Ok(plan)
 }

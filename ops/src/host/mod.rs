@@ -5,13 +5,15 @@
 
 mod layout;
 pub(crate) mod node_health;
+mod package;
 mod plan;
 mod service;
 mod state;
 mod step;
 mod update;
 
-pub(crate) use layout::{NODE_DIR, installed_node_config, plan_for};
+pub(crate) use layout::{DEFAULT_ARCHIVE, NGINX_SNIPPETS, NODE_DIR, installed_node_config, plan_for};
+pub(crate) use package::{install_package_files, lacks_package};
 pub(crate) use state::HostState;
 pub(crate) use step::Step;
 pub(crate) use update::{Update, UpdateOptions};

@@ -16,7 +16,7 @@ use std::cell::RefCell;
 use std::fmt::Write as _;
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::path::Path;
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::{Child, ChildStderr, ChildStdout, Command, Stdio};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
 use zeroize::Zeroizing;
@@ -25,6 +25,9 @@ use zeroize::Zeroizing;
 const ANSWER_WITHIN: Duration = Duration::from_secs(60);
 /// The limit on a board's total output while one unit is provisioned.
 const OUTPUT_BYTES_MAX: u64 = 1 << 20;
+const MESSAGES_MAX: usize = 40;
+const MESSAGE_WITHIN: Duration = Duration::from_millis(200);
+const SHOWN_CHARS_MAX: usize = 300;
 /// The exit code by which a command says that its file does not exist.
 const NOT_FOUND: &str = "44";
 
@@ -40,19 +43,28 @@ pub struct Board {
 #[derive(Debug)]
 struct Shell {
     link: Child,
-    input: ChildStdin,
+    input: Sender<ShellLine>,
     output: Receiver<ShellLine>,
+    /// The lines of the link's standard error.
+    messages: Receiver<String>,
 }
 
 impl Board {
     /// Runs `command`, such as `ssh root@192.168.7.2 sh`, which must pass its standard input to a shell on the board.
     pub fn connect(command: &str) -> io::Result<Self> {
-        let mut link =
-            Command::new("sh").args(["-c", command]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-        let (input, said) = link.stdin.take().zip(link.stdout.take()).ok_or(ErrorKind::BrokenPipe)?;
+        let mut link = Command::new("sh");
+        link.args(["-c", command]).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut link = link.spawn()?;
+        let (errors, (sender, messages)) =
+            (link.stderr.take().ok_or(ErrorKind::BrokenPipe)?, mpsc::channel());
+        std::thread::spawn(move || show_messages(errors, &sender));
+        let (mut stdin, said) = link.stdin.take().zip(link.stdout.take()).ok_or(ErrorKind::BrokenPipe)?;
+        // A board that stops reading must not block the caller beyond its time limit.
+        let (input, commands) = mpsc::channel::<ShellLine>();
+        std::thread::spawn(move || commands.iter().try_for_each(|line| stdin.write_all(line.as_bytes())));
         let (lines, output) = mpsc::channel();
         std::thread::spawn(move || pass_lines(said, &lines));
-        let board = Board { shell: RefCell::new(Some(Shell { link, input, output })) };
+        let board = Board { shell: RefCell::new(Some(Shell { link, input, output, messages })) };
         // Before any fuse is written, check that these commands exist and preserve every byte.
         let probe = [0, 10, 13, 37, 39, 92, 128, 255];
         let copied =
@@ -70,6 +82,11 @@ impl Board {
             "exec 3>&1; said=$( ( {command} ) 2>&1 >&3 ) || {{ echo \"$said\" | tail -n 3; exit 1; }}; echo"
         );
         Ok(self.run(&command)?.iter().map(|line| format!("{}\n", **line)).collect())
+    }
+
+    /// Runs `command` with `input` as its standard input. The input appears in no process list.
+    pub fn pipe(&self, input: &[u8], command: &str) -> io::Result<()> {
+        self.run(&Zeroizing::new(format!("printf '{}' | ( {command} )", *octal(input)))).map(drop)
     }
 
     /// Runs `command` with the one file that matches `file` as `$1`.
@@ -91,8 +108,7 @@ impl Board {
             "0" => Ok(lines),
             NOT_FOUND => Err(io::Error::new(ErrorKind::NotFound, "the board has no such file")),
             _ => {
-                let said: Vec<_> =
-                    lines.iter().take(3).map(|line| line.replace(char::is_control, " ")).collect();
+                let said: Vec<_> = lines.iter().take(3).map(|line| printable(line)).collect();
                 Err(io::Error::other(format!("the board reported: {}", said.join("; "))))
             }
         }
@@ -102,11 +118,15 @@ impl Board {
 impl Shell {
     /// The exit status and the output. Markers separate them from a login banner, a prompt and the echoed command.
     fn run(&mut self, command: &str) -> io::Result<(String, Vec<ShellLine>)> {
-        let ended = || io::Error::other("the connection to the board was closed");
+        let ended = || {
+            let last = std::iter::from_fn(|| self.messages.recv_timeout(MESSAGE_WITHIN).ok()).last();
+            let why = last.map(|why| format!(": {why}")).unwrap_or_default();
+            io::Error::other(format!("the connection to the board was closed{why}"))
+        };
         let line = Zeroizing::new(format!(
             "echo muster-'begin'; ( {command} ) </dev/null 2>&1; echo \"muster-\"\"end $?\"\n"
         ));
-        self.input.write_all(line.as_bytes()).map_err(|_| ended())?;
+        self.input.send(line).map_err(|_| ended())?;
         let (until, mut lines) = (Instant::now() + ANSWER_WITHIN, Vec::new());
         loop {
             let line = match self.output.recv_timeout(until.saturating_duration_since(Instant::now())) {
@@ -176,7 +196,7 @@ impl Host for Board {
 
     fn names(&self, folder: &Path) -> io::Result<Vec<String>> {
         let names = self.run_on(folder, "ls -1 \"$1\"")?;
-        Ok(names.iter().map(|name| name.replace(char::is_control, " ")).collect())
+        Ok(names.iter().map(|name| printable(name)).collect())
     }
 
     /// The file is world-readable, because the agent's user must read it and it is useless without the fuses.
@@ -198,6 +218,24 @@ fn pass_lines(said: ChildStdout, lines: &Sender<ShellLine>) {
             return;
         }
     }
+}
+
+/// Copies the link's standard error, such as a message of `ssh`, to ours. The board can write to it too.
+fn show_messages(errors: ChildStderr, messages: &Sender<String>) {
+    let mut errors = BufReader::new(errors);
+    for line in (&mut errors).take(OUTPUT_BYTES_MAX).split(b'\n').map_while(Result::ok).take(MESSAGES_MAX) {
+        let line = printable(&String::from_utf8_lossy(&line));
+        let _ = writeln!(io::stderr(), "> {line}");
+        let _ = messages.send(line);
+    }
+    let _ = io::copy(&mut errors, &mut io::sink());
+}
+
+/// A board's text as one short line, without control or invisible characters.
+#[must_use]
+pub fn printable(text: &str) -> String {
+    let visible = |c: char| if c.is_control() || events::text::is_blank(c) { ' ' } else { c };
+    String::from_iter(text.chars().take(SHOWN_CHARS_MAX).map(visible)).trim().to_owned()
 }
 
 /// Quotes a path as one shell word.

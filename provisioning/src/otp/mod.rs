@@ -12,7 +12,7 @@ mod file;
 mod host;
 mod nvmem;
 
-pub use board::Board;
+pub use board::{Board, printable};
 pub use file::FileOtp;
 pub use host::{Host, ThisMachine};
 pub use nvmem::NvmemOtp;

@@ -109,7 +109,8 @@ impl Station {
     }
 
     /// Identifies a terminal in the journal by a digest of its components, which only this station can compute.
-    fn hardware_tag(&self, fingerprint: &Fingerprint) -> Tag {
+    #[must_use]
+    pub fn hardware_tag(&self, fingerprint: &Fingerprint) -> Tag {
         let encoded = fingerprint.components().iter().map(|component| component.encode());
         let whole = encoded.fold(Zeroizing::new(Vec::new()), |mut whole, component| {
             whole.extend_from_slice(&component);

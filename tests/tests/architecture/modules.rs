@@ -79,6 +79,7 @@ const MODULES_IN_ORDER: [(&str, &[&str]); 7] = [
             "nats",
             "offline",
             "cluster",
+            "enrollment",
             "views",
             "top",
         ],

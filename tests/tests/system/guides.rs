@@ -75,13 +75,13 @@ fn the_first_guide_leads_from_scratch_to_an_activated_terminal() {
 
 /// The waits between the blocks replace the time that a person needs to read on.
 #[test]
-fn the_tutorial_plays_a_stream_and_stops_a_clone_in_twelve_commands() {
+fn the_tutorial_plays_a_stream_and_stops_a_clone_in_fourteen_commands() {
     const TUTORIAL: &str = "docs/start/tutorial.md";
-    assert!(script(TUTORIAL).lines().count() <= 12);
+    assert!(script(TUTORIAL).lines().count() <= 14);
     if ["ffmpeg", "curl"].iter().any(|program| Command::new(program).output().is_err()) {
         return eprintln!("SKIPPED: ffmpeg or curl is missing");
     }
-    let [start, load, publish, proxy, play, clone, prove, explain] =
+    let [start, load, publish, proxy, play, clone, prove, steal, explain] =
         blocks(TUTORIAL, "sh").try_into().unwrap();
     let mut shell = Shell::start();
     shell
@@ -89,7 +89,13 @@ fn the_tutorial_plays_a_stream_and_stops_a_clone_in_twelve_commands() {
     assert!(shell.run(&publish).starts_with("HTTP/1.1 401"));
     shell.run(&format!("{proxy}\nuntil test -s run/url; do sleep 0.2; done"));
     assert!(shell.run(&play).contains("frame=  100"));
-    shell.run(&format!("{clone}\n{prove}\nuntil grep -q Restricted clone.log; do sleep 0.2; done"));
+    assert!(shell.run(&format!("{{\n{clone}}} 2>/dev/null\n{steal}")).starts_with("HTTP/1.1 200"));
+    shell.run(&format!("{prove}\nuntil grep -q Restricted clone.log; do sleep 0.2; done"));
+    let steal = steal.trim();
+    shell.run(&format!(
+        "for _ in $(seq 50); do {steal} | grep -qE '^HTTP/1.1 40[13]' && break; sleep 0.2; done"
+    ));
+    assert!(shell.run(steal).to_lowercase().contains("muster-reason:"));
     assert!(shell.run(&play).contains("frame=  100"));
     let history: serde_json::Value =
         serde_json::from_str(&shell.run(&format!("{} --json 2>/dev/null", explain.trim()))).unwrap();

@@ -15,6 +15,7 @@ mod credentials;
 mod deploy;
 mod desk;
 mod development_cluster;
+mod device_add;
 mod disk_full;
 mod evidence;
 mod factory_line;

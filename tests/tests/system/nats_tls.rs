@@ -142,7 +142,7 @@ async fn a_node_with_a_ca_sends_no_password_to_a_server_without_tls() {
     assert_eq!(between.await.unwrap(), TLS_HANDSHAKE, "and no CONNECT in the clear");
 }
 
-/// Uses the configuration file from docs/operate/nodes.md. Without it, giving up takes 30 s or more.
+/// Uses the configuration file from docs/reference/nats.md. Without it, giving up takes 30 s or more.
 #[tokio::test]
 async fn a_server_quickly_drops_an_unresponsive_gateway_to_another_region() {
     let dir = tempfile::tempdir().unwrap();

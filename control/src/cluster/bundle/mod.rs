@@ -7,7 +7,7 @@ mod relay_peers;
 mod serial;
 mod services;
 
-pub use pack::{WrittenBundle, write_bundles};
+pub use pack::{OFFLINE_SECRETS, WrittenBundle, write_bundles};
 pub use serial::Serial;
 pub(super) use services::{
     AUTHORIZERS_FOLDER, CONSOLES_FOLDER, authorizer_logins, forget_certificates, move_services,

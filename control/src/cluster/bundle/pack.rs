@@ -21,8 +21,16 @@ use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
 /// These stay on the operator's machine, under any name.
-const OFFLINE_SECRETS: [&str; 5] =
-    ["ca.key", "ca.next.key", "nats-ca.key", "nats-ca.next.key", "operator.token"];
+pub const OFFLINE_SECRETS: [&str; 8] = [
+    "ca.key",
+    "ca.next.key",
+    "nats-ca.key",
+    "nats-ca.next.key",
+    "operator.token",
+    "factory/factory.key",
+    "signers/update/update.key",
+    "signers/trust/update.key",
+];
 const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 
 #[derive(Serialize)]

@@ -5,6 +5,7 @@ use crate::cli::shared::options;
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
 use authorizer::{Config, Server};
+use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
 use nodes::config::TelemetryConfig;
 use nodes::telemetry::Telemetry;
@@ -40,6 +41,9 @@ pub(crate) struct AuthorizerArguments {
     /// Check the configuration and the cluster credentials, then exit
     #[arg(long)]
     check: bool,
+    /// Print a reverse proxy's configuration or the example settings, then exit
+    #[arg(long, value_name = "FILE", value_parser = PossibleValuesParser::new(examples().map(|(name, _)| name)))]
+    example: Option<String>,
     #[command(subcommand)]
     command: Option<AuthorizerCommand>,
 }
@@ -58,7 +62,10 @@ enum AuthorizerCommand {
 }
 
 pub(crate) async fn run(global: &Global, arguments: AuthorizerArguments) -> Result<()> {
-    let AuthorizerArguments { config, listen, state_dir, check, command } = arguments;
+    let AuthorizerArguments { config, listen, state_dir, check, example, command } = arguments;
+    if let Some((file, text)) = examples().find(|(name, _)| example.as_deref() == Some(name)) {
+        return global.answer(fields! { file, text }, text);
+    }
     if let Some(AuthorizerCommand::RotateKeys { revoke_previous, signature }) = command {
         return rotate_keys(global, revoke_previous, signature).await;
     }
@@ -131,6 +138,14 @@ pub(crate) async fn run(global: &Global, arguments: AuthorizerArguments) -> Resu
     }
     server.stop().await;
     Ok(())
+}
+
+fn examples() -> impl Iterator<Item = (&'static str, &'static str)> {
+    crate::host::NGINX_SNIPPETS.into_iter().chain([
+        ("Caddyfile", include_str!("../../../deploy/proxies/Caddyfile")),
+        ("traefik.yml", include_str!("../../../deploy/proxies/traefik.yml")),
+        ("authorizer.toml", include_str!("../../../deploy/authorizer.toml")),
+    ])
 }
 
 /// The flag overrides the file. `MUSTER_CONTEXT` does not, since it usually names the operator's own login.

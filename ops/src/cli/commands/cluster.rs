@@ -8,7 +8,9 @@ mod extend;
 pub(super) mod heartbeat_interval;
 mod install;
 mod move_nats;
+mod remote;
 mod replace_ca;
+mod server;
 mod transfer;
 
 use crate::cli::shared::answer::fields;
@@ -51,11 +53,11 @@ pub(crate) enum ClusterCommand {
     SetHeartbeat(heartbeat_interval::SetHeartbeatArguments),
 }
 
-/// Create the keys, certificates and node configuration files for a new cluster
+/// Create a new cluster: its keys and files or, with --server, a complete installation on one host
 ///
 /// The command creates the cluster's identity and keyring, a certificate authority, a certificate and a
-/// configuration file for each node, the operator token, and the context file that other commands use. It
-/// does not start anything.
+/// configuration file for each node, the operator token, and the context file that other commands use. Without
+/// --server, it does not start anything.
 ///
 /// Each node's data directory contains a bootstrap file. The node deletes it on its first start, so that a
 /// node that has lost its data cannot start again with its old ID.
@@ -65,10 +67,17 @@ pub(crate) enum ClusterCommand {
 /// run `muster node --config nodes/<n>/node.toml` there. Store `operator.token` (nodes know only its digest),
 /// `ca.key` and a copy of `keyring.json` somewhere other than these hosts.
 #[derive(Args)]
+#[command(group(clap::ArgGroup::new("nats_servers").args(["nats_host", "server"])))]
 pub(crate) struct InitArguments {
     /// Directory for the cluster's files; it must not contain a cluster yet
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
+    /// Install and start everything on this host, over SSH unless it is this machine: a node, nats-server with auth
+    /// callout, an authorizer, a console and backups. Terminals must reach the host under this name. After a failure,
+    /// repeat the command. See docs/start/first-server.md
+    #[arg(long, value_name = "[USER@]HOST", value_parser = server::parse, group = "authorizers",
+          conflicts_with_all = ["nodes", "host", "nats", "nats_host", "nats_user", "nats_ca", "round_trip"])]
+    server: Option<server::Server>,
     /// Number of nodes on this host; for several hosts, pass --host once per node instead
     #[arg(long, value_name = "N", default_value_t = 3, conflicts_with = "host")]
     nodes: u16,
@@ -85,7 +94,7 @@ pub(crate) struct InitArguments {
     #[arg(long, value_name = "PORT", default_value_t = 7500)]
     api_port: u16,
     /// NATS servers, version 2.12.7 or newer
-    #[arg(long, value_name = "URL", required_unless_present = "nats_host", value_delimiter = ',')]
+    #[arg(long, value_name = "URL", required_unless_present_any = ["nats_host", "server"], value_delimiter = ',')]
     nats: Vec<String>,
     /// Also create the files for a nats-server: HOST or HOST@REGION, where HOST can be HOST:PORT; can be
     /// repeated. The files include gateways between regions, certificates and the nodes' credentials, so no
@@ -94,11 +103,11 @@ pub(crate) struct InitArguments {
     nats_host: Vec<String>,
     /// Name at which terminals reach a region's nats-servers if it differs from their host names, such as
     /// that of a load balancer: HOST or HOST@REGION, where HOST can be HOST:PORT; can be repeated
-    #[arg(long, value_name = "HOST[@REGION]", requires = "nats_host", conflicts_with = "nats")]
+    #[arg(long, value_name = "HOST[@REGION]", requires = "nats_servers", conflicts_with = "nats")]
     nats_name: Vec<String>,
     /// Also accept terminals over WebSockets on this port, for networks and proxies that allow only HTTPS, and add the
     /// wss:// URLs to terminals.toml [default port: 443]
-    #[arg(long, value_name = "PORT", num_args = 0..=1, default_missing_value = "443", requires = "nats_host", conflicts_with = "nats")]
+    #[arg(long, value_name = "PORT", num_args = 0..=1, default_missing_value = "443", requires = "nats_servers", conflicts_with = "nats")]
     websocket: Option<std::num::NonZeroU16>,
     /// Round-trip time in milliseconds between two regions, as measured by ping: REGION:REGION=MS; once per
     /// pair. The longest time between nodes determines the Raft timeouts
@@ -134,7 +143,10 @@ pub(crate) struct InitArguments {
 
 pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<()> {
     match command {
-        ClusterCommand::Init(arguments) => run_init(global, &arguments),
+        ClusterCommand::Init(arguments) => match arguments.server.clone() {
+            Some(server) => server::run(global, *arguments, server).await,
+            None => run_init(global, &arguments),
+        },
         ClusterCommand::Bundle(arguments) => bundle::run(global, &arguments),
         ClusterCommand::Install(arguments) => install::run(global, arguments).await,
         ClusterCommand::Bootstrap(arguments) => bootstrap::run(global, arguments).await,
@@ -239,6 +251,13 @@ pub(super) fn model_node(dir: &Path, like: Option<&Path>) -> Result<PathBuf> {
 }
 
 impl InitArguments {
+    /// Sets the options that `--server` stands for.
+    fn use_one_host(&mut self, host: &str) {
+        (self.host, self.nats_host, self.gate) = (vec![host.to_owned()], vec![host.to_owned()], true);
+        self.archive.get_or_insert_with(|| crate::host::DEFAULT_ARCHIVE.to_owned());
+        self.services.add_host(host);
+    }
+
     fn plan(&self) -> Result<ClusterPlan> {
         let hosts: Vec<String> = match self.host.as_slice() {
             [] => vec!["127.0.0.1".to_owned(); usize::from(self.nodes)],

@@ -1,5 +1,6 @@
 //! `muster device`: lists and explains devices, and sends commands to them.
 
+mod add;
 mod binding;
 mod owner;
 mod retire;
@@ -33,6 +34,7 @@ use std::path::PathBuf;
 
 #[derive(Subcommand)]
 pub(crate) enum DeviceCommand {
+    Add(Box<add::AddArguments>),
     /// List devices in import order
     List(ListArguments),
     /// Show a device's session, license, flags and commands
@@ -159,6 +161,7 @@ pub(crate) struct ExplainArguments {
 
 pub(crate) async fn run(global: &Global, command: DeviceCommand) -> Result<()> {
     match command {
+        DeviceCommand::Add(arguments) => add::run(global, *arguments).await,
         DeviceCommand::List(arguments) => list(global, &arguments).await,
         DeviceCommand::Show { device } => {
             global.show(&global.api()?.get_whole(endpoints::DEVICE.at(device)).await?, human_detail)

@@ -33,15 +33,16 @@ pub(crate) struct BundleArguments {
 }
 
 #[derive(Args)]
+#[command(group(clap::ArgGroup::new("authorizers").arg("authorizer").multiple(true)))]
 pub(super) struct ServiceArguments {
     /// Add an authorizer to the bundle of this host, which runs your reverse proxy; can be repeated
     #[arg(long, value_name = "HOST", value_parser = host)]
     authorizer: Vec<String>,
     /// Your service's URL, such as http://127.0.0.1:8081; turns on the stream relay of these authorizers
-    #[arg(long, value_name = "URL", requires = "authorizer", value_parser = upstream)]
+    #[arg(long, value_name = "URL", requires = "authorizers", value_parser = upstream)]
     upstream: Option<String>,
     /// Start these authorizers in shadow mode, which allows every request and only counts refusals
-    #[arg(long, requires = "authorizer")]
+    #[arg(long, requires = "authorizers")]
     shadow: bool,
     /// Add a team console on port 8443 to the bundle of this host; can be repeated
     #[arg(long, value_name = "HOST", value_parser = host)]
@@ -75,7 +76,7 @@ pub(crate) fn run(
         .transpose()?;
     let bundles = services.write(dir)?;
     if deploy.deploy {
-        let deployed = deploy.run(&bundles)?;
+        let deployed = deploy.run(dir, &bundles)?;
         return global.answer(
             fields! { bundles, deployed },
             &format!(
@@ -91,6 +92,11 @@ pub(crate) fn run(
 impl ServiceArguments {
     pub(super) fn is_empty(&self) -> bool {
         self.authorizer.is_empty() && self.console.is_empty()
+    }
+
+    pub(super) fn add_host(&mut self, host: &str) {
+        self.authorizer.push(host.to_owned());
+        self.console.push(host.to_owned());
     }
 
     pub(super) fn write(&self, dir: &Path) -> Result<Vec<WrittenBundle>> {

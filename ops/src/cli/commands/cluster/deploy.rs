@@ -1,15 +1,16 @@
 //! `muster cluster bundle --deploy`: updates one host after the other over SSH.
 
-use anyhow::{Context as _, Result};
+use super::remote::Remote;
+use anyhow::Result;
 use clap::Args;
 use control::cluster::bundle::WrittenBundle;
 use control::output::{joined, shell_word};
-use nodes_client::exit::{UNREACHABLE, coded, usage};
+use nodes_client::exit::{coded, usage};
 use nodes_client::stderr::say;
 use std::fs::File;
-use std::process::Command;
+use std::path::Path;
 
-const SSH_FAILED: i32 = 255;
+const SKIP_HOST_CHECK: &str = "--skip-host-check";
 
 #[derive(Args)]
 pub(super) struct DeployArguments {
@@ -29,7 +30,7 @@ pub(super) struct DeployArguments {
 
 impl DeployArguments {
     /// Returns the hosts.
-    pub(super) fn run<'a>(&self, bundles: &'a [WrittenBundle]) -> Result<Vec<&'a str>> {
+    pub(super) fn run<'a>(&self, dir: &Path, bundles: &'a [WrittenBundle]) -> Result<Vec<&'a str>> {
         if let Some(host) =
             self.only.iter().chain(&self.skip).find(|host| bundles.iter().all(|it| it.host != **host))
         {
@@ -44,20 +45,10 @@ impl DeployArguments {
         // Nodes need new NATS credentials before the servers demand them.
         chosen.sort_by_key(|bundle| (bundle.node.is_none(), bundle.services.contains(&"nats")));
         let hosts = Vec::from_iter(chosen.iter().map(|bundle| bundle.host.as_str()));
-        for (at, WrittenBundle { host, file, .. }) in chosen.into_iter().enumerate() {
-            say(&format!("== {host}"));
-            let mut ssh = Command::new("ssh");
-            ssh.args([
-                "-o",
-                "ServerAliveInterval=20",
-                "--",
-                host.trim_matches(['[', ']']),
-                "sudo muster cluster install --update -",
-            ]);
-            ssh.args(self.options.iter().map(shell_word)).stdin(File::open(file)?).stdout(std::io::stderr());
-            let status = ssh.status().context("running ssh")?;
-            if !status.success() {
-                let code = status.code().filter(|code| *code != SSH_FAILED).unwrap_or(UNREACHABLE);
+        let remote = Remote::load(dir)?;
+        for (at, bundle) in chosen.into_iter().enumerate() {
+            let code = install_on(&remote, bundle, &self.options)?;
+            if code != 0 {
                 return Err(coded(
                     code,
                     format!(
@@ -69,4 +60,20 @@ impl DeployArguments {
         }
         Ok(hosts)
     }
+}
+
+/// Returns the exit status of `muster cluster install --update` on the bundle's host.
+pub(super) fn install_on(
+    remote: &Remote,
+    WrittenBundle { host, file, .. }: &WrittenBundle,
+    options: &[String],
+) -> Result<i32> {
+    say(&format!("== {host}"));
+    let mut words = Vec::from_iter(options.iter().map(shell_word));
+    // A single server is often behind NAT, and has been reached under this name before.
+    if remote.server.as_ref() == Some(host) && !words.iter().any(|word| word == SKIP_HOST_CHECK) {
+        words.push(SKIP_HOST_CHECK.to_owned());
+    }
+    words.insert(0, "muster cluster install --update -".to_owned());
+    remote.run_as_root(host, &words.join(" "), File::open(file)?.into())
 }

@@ -8,11 +8,8 @@ use clap::Args;
 use control::cluster::{Extension, ExtensionFiles, HostReplacement, RegionAdditions, extend};
 use control::output::{joined, shell_word};
 use control::times::this_year;
-use events::ids::RegionName;
-use nodes_client::exit::usage;
 use nodes_common::entropy::OsEntropy;
 use std::path::PathBuf;
-use std::str::FromStr as _;
 
 /// Create the files for an additional node, to add a region or replace a lost node
 ///
@@ -41,7 +38,7 @@ pub(crate) struct ExtendArguments {
     /// API port [default: same as the other nodes, incremented for nodes on the same host]
     #[arg(long, value_name = "PORT")]
     api_port: Option<u16>,
-    /// Also create the files for a nats-server in a new region: HOST or HOST@REGION; can be repeated
+    /// Also create the files for a nats-server: HOST or HOST@REGION; can be repeated
     #[arg(long, value_name = "HOST[@REGION]")]
     nats_host: Vec<String>,
     /// Round-trip time in milliseconds between a new region and another: REGION:REGION=MS; can be repeated
@@ -63,8 +60,10 @@ pub(super) fn run(global: &Global, arguments: &ExtendArguments) -> Result<()> {
     let region = region.or_else(|| Some(old?.region.clone()));
     let like =
         model_node(&arguments.dir, arguments.like.as_deref().or_else(|| Some(&replaced.as_ref()?.template)))?;
-    let home = region.clone().map_or_else(|| RegionName::from_str("home"), Ok);
-    let home = home.map_err(|error| usage(format!("--host: {error}")))?;
+    let home = match &region {
+        Some(region) => region.clone(),
+        None => control::config::read_node_config(&like)?.region,
+    };
     let nats_servers = arguments
         .nats_host
         .iter()
@@ -95,7 +94,7 @@ pub(super) fn run(global: &Global, arguments: &ExtendArguments) -> Result<()> {
     let text = [
         assumed_ms.map(assumed).unwrap_or_default(),
         step("First install the new configuration on these nodes, and restart them one at a time", &changed),
-        step("Start its NATS servers, each in its own directory (nats-server --config …)", &nats_configs),
+        step("Start or restart these NATS servers, each in its own directory (nats-server --config …)", &nats_configs),
         match bundle::install_hint(&arguments.dir, &arguments.dir) {
             Some(hint) => format!(
                 "{hint} --only {host}\nStart it:\n  muster cluster bootstrap --dir {}\n",

@@ -2,7 +2,7 @@
 
 use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
-use crate::host::{HostState, Step, Update, UpdateOptions, plan_for};
+use crate::host::{HostState, Step, Update, UpdateOptions, install_package_files, lacks_package, plan_for};
 use anyhow::{Context as _, Result};
 use clap::Args;
 use control::cluster::bundle::Bundle;
@@ -14,7 +14,8 @@ use std::path::PathBuf;
 
 /// Install this host's bundle: files, owners, systemd units and the backup timer
 ///
-/// Run it as root, after installing the package. It downloads nats-server if the host needs it. You can run it
+/// Run it as root. Without the package, it first installs this binary and the package's users and units. It downloads
+/// nats-server if the host needs it. You can run it
 /// again at any time: it adds what is missing, and never overwrites a file or restarts a service. A new node
 /// then waits for `muster cluster bootstrap`. See docs/operate/installation.md.
 ///
@@ -64,6 +65,9 @@ pub(crate) async fn run(global: &Global, arguments: InstallArguments) -> Result<
         )));
     }
     let mut state = HostState::open(root.as_deref(), dry_run)?;
+    if root.is_none() && !dry_run && lacks_package() {
+        install_package_files()?;
+    }
     let plan = plan_for(&bundle, root.as_deref(), update).context("nothing was installed")?;
     let (steps, kept) = (plan.steps(), &plan.kept);
     let warnings = &plan.warnings;
