@@ -3,7 +3,7 @@
 
 use super::terminal::{Shell, is_plain};
 use crate::components::{fingerprint_of, read_values_on};
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use events::identity::fingerprint::{Component, Fingerprint};
 use events::vocabulary::shared::ComponentKind;
 use provisioning::otp::printable;
@@ -24,17 +24,33 @@ pub(super) struct Hardware {
     pub fingerprint: Fingerprint,
 }
 
-/// Whether the kernel provides this file, so that a copied disk does not contain it.
+/// Whether this file describes the hardware. The rest of `/proc` changes with each boot, or comes from the disk.
 #[must_use]
 pub fn is_kernel_file(path: &str) -> bool {
-    is_plain(path) && !path.contains("..") && ["/sys/", "/proc/"].iter().any(|root| path.starts_with(root))
+    is_plain(path)
+        && !path.contains("..")
+        && ["/sys/", "/proc/device-tree/"].iter().any(|root| path.starts_with(root))
 }
 
 impl Hardware {
     pub fn read(shell: &Shell, files: Vec<(ComponentKind, PathBuf)>) -> Result<Self> {
         let is_valid = files.iter().all(|(_, file)| file.to_str().is_some_and(is_kernel_file));
-        ensure!(is_valid, "a component must be a file in /sys or /proc");
+        ensure!(is_valid, "a component must be a file in /sys or /proc/device-tree");
         Ok(Hardware { fingerprint: fingerprint_of(&read_values_on(&shell.board, &files)?)?, files })
+    }
+
+    /// Reads the files that the operator has named for a new identity.
+    pub fn check(shell: &Shell, files: &[(ComponentKind, PathBuf)]) -> Result<Self> {
+        for (_, file) in files {
+            let path = file.display().to_string();
+            let value = shell.read(&path)?.with_context(|| format!("it has no {path}"))?.to_vec();
+            let class = if path.ends_with("address") { "wired" } else { "named" };
+            let source = Source { class: class.to_owned(), path, value };
+            if let Some(flaw) = source.describe_flaw() {
+                bail!("{flaw}, so it cannot identify the machine");
+            }
+        }
+        Hardware::read(shell, files.to_vec())
     }
 
     pub fn detect(shell: &Shell) -> Result<Self> {
@@ -55,6 +71,15 @@ struct Source {
 }
 
 impl Source {
+    fn describe_flaw(&self) -> Option<String> {
+        Some(format!(
+            "{} is {} ({:?})",
+            self.path,
+            self.flaw()?,
+            printable(&String::from_utf8_lossy(&self.value))
+        ))
+    }
+
     fn flaw(&self) -> Option<&'static str> {
         let value = String::from_utf8_lossy(&self.value)
             .to_ascii_lowercase()
@@ -93,13 +118,10 @@ fn choose(sources: &[Source]) -> Result<Vec<(ComponentKind, PathBuf)>> {
     chosen.extend(first("wired", ComponentKind::MacAddress).or(wireless));
     chosen.extend(first("uuid", ComponentKind::VendorDefined));
     if chosen.is_empty() {
-        let flaws = sources.iter().filter_map(|source| {
-            let value = String::from_utf8_lossy(&source.value);
-            Some(format!("{} is {} ({:?}); ", source.path, source.flaw()?, printable(&value)))
-        });
+        let flaws = sources.iter().filter_map(Source::describe_flaw).map(|flaw| flaw + "; ");
         bail!(
-            "it has no unique and stable hardware value: {}set a serial number or UUID in its firmware, or name a file \
-             with --component",
+            "it has no unique and stable hardware value: {}set a serial number or UUID in its firmware, or tie it to its \
+             disk, as in --component vendor-defined=/sys/block/nvme0n1/device/serial",
             String::from_iter(flaws)
         );
     }

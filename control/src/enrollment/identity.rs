@@ -82,7 +82,7 @@ impl Enrollment {
         }
         let hardware = match self.options.components.as_slice() {
             [] => Hardware::detect(shell)?,
-            named => Hardware::read(shell, named.to_vec())?,
+            named => Hardware::check(shell, named)?,
         };
         Ok((hardware, false))
     }

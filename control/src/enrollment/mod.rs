@@ -1,13 +1,14 @@
 //! `muster device add`: turns a Linux machine into a running terminal, through a root shell and without a factory.
 //!
 //! ```text
-//!   hardware.rs ─▶ identity.rs ─▶ stations.rs ─▶ registration.rs ─▶ settings.rs ─▶ start and check
+//!   hardware.rs ─▶ identity.rs ─▶ stations.rs ─▶ registration.rs ─▶ settings.rs ─▶ checks.rs
 //!   components     known or new   the record     import, license    the files
 //! ```
 //!
 //! The station's journal finds a terminal by its components, and every later step compares before it changes anything.
 //! So the command can be repeated after a failure at any step, and creates no second device.
 
+mod checks;
 mod hardware;
 mod identity;
 mod registration;
@@ -20,8 +21,9 @@ pub use terminal::{is_name, is_plain};
 
 use crate::cluster::Signers;
 use crate::cluster::regions::Regions;
-use crate::output::{joined, name_of, shell_word};
-use anyhow::{Context as _, Result, bail};
+use crate::output::{or_dash, shell_word};
+use anyhow::{Context as _, Result, bail, ensure};
+use checks::{check_agent, check_site, poll};
 use events::identity::hardware_key::HardwareKey;
 use events::ids::{DeviceId, LicenseId, RegionName};
 use events::keyring::ClusterPublic;
@@ -34,17 +36,11 @@ use nodes_client::exit::{CHECK_FAILED, REFUSED, coded, usage};
 use nodes_client::files::{read_text, read_toml};
 use nodes_common::entropy::{EntropyRng, OsEntropy};
 use serde::Serialize;
-use settings::{APP, Settings, configure_proxy};
+use settings::{Settings, configure_proxy};
 use stations::{Entry, Holder, Stations};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 use terminal::{Shell, TPM};
 
-const READY_WITHIN: Duration = Duration::from_secs(45);
-/// The agent answers an app once a second.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Findings of `muster-agent doctor` that are normal here, or that the result reports in other words.
-const EXPECTED_FINDINGS: [&str; 4] = ["OTP_IS_A_FILE", "STATE_IN_IMAGE", "NOT_ACTIVATED", "LICENSE_NONE"];
 const AS_ROOT: &str = r#"sh -c 'if [ "$(id -u)" = 0 ]; then exec sh; else exec sudo -n sh; fi'"#;
 
 /// What applies to all terminals of a command.
@@ -156,7 +152,7 @@ impl Enrollment {
         }
         let terminals: toml_edit::DocumentMut = read_toml(&nats.join("terminals.toml"))?.parse()?;
         let is_complete = terminals.contains_key("region") && terminals.contains_table("nats");
-        anyhow::ensure!(is_complete, "{} lacks `region` or `[nats]`", nats.join("terminals.toml").display());
+        ensure!(is_complete, "{} lacks `region` or `[nats]`", nats.join("terminals.toml").display());
         let cluster = ClusterFiles {
             public: provisioning::ceremony::load_cluster_public(&context.public)?,
             terminals,
@@ -211,38 +207,42 @@ impl Enrollment {
         settings.take_over(&shell)?;
         settings.set_identity(&identity, hardware_key.is_some());
         settings.set_cluster(&self.cluster);
-        settings.set_options(options, player_uid, shell.has("packages"));
+        settings.set_player(player_uid, shell.fact("player").and_then(|former| shell.uid_of(former).ok()));
+        settings.set_options(options, shell.has("packages"));
+        let reported = self.summary(device)?.firmware;
+        if i64::from(reported) > settings.firmware() {
+            warnings.push(format!(
+                "it had firmware {reported}, and starts again at {}. To send it that update again, run `muster rollout retry`",
+                settings.firmware()
+            ));
+        }
         settings.install(&shell, &identity, &self.cluster, options)?;
         let holder = Holder { address: request.address().to_owned(), has_received_record: true };
         let sku = self.with_entry(&identity, |entry| {
             entry.set_holder(&holder)?;
             Ok(entry.station.firmware().declaration.sku().to_owned())
         })?;
-        let url_file = self.start(&shell, device, player)?;
+        let has_components = options.components.iter().all(|named| identity.hardware.files.contains(named));
+        if !has_components || options.sku.as_ref().is_some_and(|wanted| *wanted != sku) {
+            warnings.push("it keeps its identity, so --sku and --component have no effect".to_owned());
+        }
+        let site = self.start(&shell, device, player)?;
+        let url_file = (!site.is_empty()).then(|| format!("/run/muster-proxy-{player}/url"));
 
         let summary = self.summary(device)?;
         let may_play = summary.service.as_ref().is_some_and(|service| service.may_play);
-        let words =
-            ["is_ready", url_file.as_deref().unwrap_or_default(), player, if may_play { APP } else { "" }];
-        let is_ready = poll(|| shell.test(&words))?;
-        warnings
-            .extend(diagnose(&shell).with_context(|| format!("{device} is installed, but does not work"))?);
-        if !is_ready {
-            bail!(coded(
-                CHECK_FAILED,
-                format!("{device} is installed, but not ready to play; see the log of its agent and proxy")
-            ));
-        }
-        if let Some(reason) =
-            summary.service.and_then(|service| service.reason).filter(|_| request.plan.is_some() && !may_play)
-        {
+        warnings.extend(check_agent(&shell, device, url_file.as_deref(), may_play.then_some(player))?);
+        if request.plan.is_some() && !may_play {
+            let reason = or_dash(summary.service.and_then(|service| service.reason));
             bail!(coded(
                 REFUSED,
-                format!(
-                    "{device} is running, but may not play ({}); `muster device explain` says why",
-                    name_of(&reason)
-                )
+                format!("{device} is running, but may not play ({reason}); `muster device explain` says why")
             ));
+        }
+        if let Some(url_file) = url_file.as_ref().filter(|_| may_play && options.site.is_some()) {
+            check_site(&shell, player, url_file, &site).map_err(|why| {
+                coded(CHECK_FAILED, format!("{device} is running, but your site gives it no token: {why:#}. Check the site's nginx configuration, --url and --ca-file"))
+            })?;
         }
         if let Some(key) = hardware_key.filter(|_| options.binds) {
             poll(|| Ok(self.bind(device, key).is_ok()))?;
@@ -289,8 +289,8 @@ impl Enrollment {
         })
     }
 
-    /// Returns the file with the proxy's URL, if the terminal has a proxy.
-    fn start(&self, shell: &Shell, device: DeviceId, player: &str) -> Result<Option<String>> {
+    /// Returns the proxy's arguments that describe the site, if the terminal has a proxy.
+    fn start(&self, shell: &Shell, device: DeviceId, player: &str) -> Result<Vec<String>> {
         shell.call(&["start", "agent", "muster-agent", "S80muster-agent"]).context("starting the agent")?;
         shell.call(&["remove_other_states", &device.to_string()])?;
         if shell.has("packages") {
@@ -299,37 +299,11 @@ impl Enrollment {
         if let Some(former) = shell.fact("player").filter(|former| *former != player) {
             shell.call(&["stop_proxy", former])?;
         }
-        if !configure_proxy(shell, &self.options, player)? {
-            return Ok(None);
+        let site = configure_proxy(shell, &self.options, player)?;
+        if !site.is_empty() {
+            let unit = format!("muster-proxy@{player}");
+            shell.call(&["start", "proxy", &unit, "S81muster-proxy"]).context("starting the proxy")?;
         }
-        shell
-            .call(&["start", "proxy", &format!("muster-proxy@{player}"), "S81muster-proxy"])
-            .context("starting the proxy")?;
-        Ok(Some(format!("/run/muster-proxy-{player}/url")))
+        Ok(site)
     }
-}
-
-/// Returns the warnings of `muster-agent doctor`, or fails with its problems.
-fn diagnose(shell: &Shell) -> Result<Vec<String>> {
-    let (problems, warnings): (Vec<_>, Vec<_>) =
-        shell.diagnose()?.into_iter().partition(|it| it.level == "problem");
-    if !problems.is_empty() {
-        return Err(coded(CHECK_FAILED, joined(problems.iter().map(terminal::Finding::text), ". ")));
-    }
-    Ok(warnings
-        .iter()
-        .filter(|it| !EXPECTED_FINDINGS.contains(&&*it.code))
-        .map(terminal::Finding::text)
-        .collect())
-}
-
-fn poll(is_done: impl Fn() -> Result<bool>) -> Result<bool> {
-    let started = Instant::now();
-    while !is_done()? {
-        if started.elapsed() > READY_WITHIN {
-            return Ok(false);
-        }
-        std::thread::sleep(POLL_INTERVAL);
-    }
-    Ok(true)
 }

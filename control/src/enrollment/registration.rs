@@ -11,7 +11,7 @@ use nodes_api::billing::{CreateLicense, DefinePlan, RecordPayment};
 use nodes_api::{BindDevice, DeviceDetail, DeviceLabel, DeviceQuery, LabelUnits, RefusalCode, endpoints};
 use nodes_client::exit::{REFUSED, coded, refusal_of, usage};
 use nodes_client::stderr::say;
-use projector::view::DeviceSummary;
+use projector::view::{DeviceSummary, LicenseDetails};
 
 const REASON: &str = "added with `muster device add`";
 const PAYMENT_REFERENCE: &str = "device-add";
@@ -128,9 +128,11 @@ impl Enrollment {
                 ..RecordPayment::default()
             };
             self.api.post(endpoints::RECORD_PAYMENT.at(license.license), &payment).await?;
+            return Ok((license.plan != plan).then(|| unchanged(&license)));
         }
-        Ok((license.plan != plan)
-            .then(|| format!("it keeps its license {}, with the plan {}", license.license, license.plan)))
+        let has_other_customer = request.customer.is_some() && request.customer != license.customer;
+        let differs = license.plan != plan || has_other_customer || self.options.paid_until.is_some();
+        Ok(differs.then(|| unchanged(&license)))
     }
 
     /// The cluster accepts only a key that the running agent has proven.
@@ -139,4 +141,11 @@ impl Enrollment {
             BindDevice { key: Some(key), replace: false, by: self.author(), reason: REASON.to_owned() };
         self.runtime.block_on(self.api.post(endpoints::BIND_DEVICE.at(device), &binding)).map(drop)
     }
+}
+
+fn unchanged(license: &LicenseDetails) -> String {
+    format!(
+        "its license {} keeps the plan {}, its customer and its paid time; change them with `muster license`",
+        license.license, license.plan
+    )
 }

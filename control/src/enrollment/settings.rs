@@ -10,7 +10,7 @@ use events::identity::key::PublicKey;
 use events::vocabulary::shared::ComponentKind;
 use provisioning::ceremony::cluster_public_text;
 use std::path::PathBuf;
-use toml_edit::{Array, DocumentMut, Item, Table, Value, table, value};
+use toml_edit::{Array, DocumentMut, Item, Table, table, value};
 
 pub(super) const CONFIG_FILE: &str = "/etc/muster/agent.toml";
 pub(super) const RECORD_FILE: &str = "/etc/muster/identity.record";
@@ -66,14 +66,23 @@ impl Settings {
         })
     }
 
-    /// Adds a value to a list that lacks it.
-    fn include(&mut self, section: &[&str], name: &str, member: impl Into<Value>) {
-        let (list, member) = (&mut self.section(section)[name], member.into());
-        let mut members = list.as_array().cloned().unwrap_or_default();
-        if members.iter().all(|it| (it.as_str(), it.as_integer()) != (member.as_str(), member.as_integer())) {
-            members.push(member);
+    /// Lets this user play and enter codes, in place of the former one.
+    pub fn set_player(&mut self, uid: u32, former: Option<u32>) {
+        for (section, name) in [(&["license"][..], "may_activate"), (&["license", "apps"], APP)] {
+            let list = &mut self.section(section)[name];
+            let mut users = list.as_array().cloned().unwrap_or_default();
+            users.retain(|it| {
+                former.is_none_or(|former| former == uid || it.as_integer() != Some(former.into()))
+            });
+            if users.iter().all(|it| it.as_integer() != Some(uid.into())) {
+                users.push(i64::from(uid));
+            }
+            *list = value(users);
         }
-        *list = value(members);
+    }
+
+    pub fn firmware(&self) -> i64 {
+        self.0.get("firmware").and_then(Item::as_integer).unwrap_or_default()
     }
 
     /// Sets aside a configuration that belongs to a record from elsewhere.
@@ -117,16 +126,14 @@ impl Settings {
         let hex = |key: &PublicKey| HEXLOWER.encode(key.as_bytes());
         for (section, key) in [("update", &cluster.signers.update), ("trust", &cluster.signers.trust)] {
             // An update may have removed a stolen key.
-            if self.section(&[section]).get("keys").is_none() {
-                self.include(&[section], "keys", hex(key));
-            }
+            self.section(&[section])["keys"].or_insert(value(Array::from_iter([hex(key)])));
         }
     }
 
-    pub fn set_options(&mut self, options: &Options, player_uid: u32, installs_packages: bool) {
-        self.include(&["license"], "may_activate", i64::from(player_uid));
-        self.include(&["license", "apps"], APP, i64::from(player_uid));
+    pub fn set_options(&mut self, options: &Options, installs_packages: bool) {
         if installs_packages {
+            // A package leaves the lot file alone, so a rollout need not hold back later lots.
+            self.0.entry("identity_dir").or_insert(value("/etc/muster"));
             let installer = &mut self.section(&["update", "install"])["deb"];
             installer.or_insert(value(Array::from_iter([PACKAGE_INSTALLER])));
         }
@@ -192,8 +199,9 @@ fn state_dir(identity: &Identity) -> String {
     format!("/var/lib/muster/{}", identity.device)
 }
 
-/// Sets the proxy's user and, with a site, its `--url`. Other arguments stay. Returns whether the proxy has a site.
-pub(super) fn configure_proxy(shell: &Shell, options: &Options, player: &str) -> Result<bool> {
+/// Sets the proxy's user and, with a site, its `--url`. Other arguments stay. Returns the arguments that
+/// describe the site, which are none without a site.
+pub(super) fn configure_proxy(shell: &Shell, options: &Options, player: &str) -> Result<Vec<String>> {
     let old = read_variables(shell, PROXY_FILE)?;
     let arguments = old.lines().rev().find_map(|line| line.strip_prefix("PROXY_ARGS="));
     let mut words =
@@ -208,7 +216,9 @@ pub(super) fn configure_proxy(shell: &Shell, options: &Options, player: &str) ->
     }
     let variables = [("PROXY_USER", player.to_owned()), ("PROXY_ARGS", words.join(" "))];
     set_variables(shell, Service::Proxy, PROXY_FILE, &variables)?;
-    Ok(words.contains(&"--url"))
+    let of_site =
+        words.windows(2).filter(|pair| words.contains(&"--url") && ["--url", "--ca-file"].contains(&pair[0]));
+    Ok(of_site.flatten().map(|word| (*word).to_owned()).collect())
 }
 
 fn read_variables(shell: &Shell, file: &str) -> Result<String> {

@@ -65,8 +65,12 @@ pub fn is_name(word: &str) -> bool {
 
 impl Shell {
     pub fn open(command: &str) -> Result<Self> {
-        let board =
-            Board::connect(command).map_err(|why| coded(UNREACHABLE, format!("no root shell: {why}")))?;
+        let board = Board::connect(command).map_err(|why| {
+            coded(
+                UNREACHABLE,
+                format!("no root shell ({why}); it needs SSH as root, or sudo without a password"),
+            )
+        })?;
         let mut shell = Shell { board, facts: BTreeMap::new() };
         shell.facts = shell.pairs("describe")?.into_iter().collect();
         ensure!(shell.fact("uid") == Some("0"), "the shell does not run as root");

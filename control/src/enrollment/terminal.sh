@@ -12,7 +12,9 @@ has_systemd() { [ -d /run/systemd/system ]; }
 as_user() {
     user=$1
     shift
-    su -s /bin/sh -c "$*" "$user"
+    words=
+    for word; do words="$words '$(printf %s "$word" | tr -d "'")'"; done
+    su -s /bin/sh -c "$words" "$user"
 }
 
 # Prints one fact on each line.
@@ -132,9 +134,17 @@ stop_proxy() {
     ! has_systemd || systemctl --quiet disable --now "muster-proxy@$1"
 }
 
-# is_ready FILE USER APP: the proxy's URL exists if FILE is not empty, and the agent has a license if APP is not empty.
+# is_ready FILE USER APP: the agent runs, and has a license unless APP is empty. The proxy's URL exists unless FILE is empty.
 is_ready() {
+    as_user muster $agent status --running >/dev/null 2>&1 || return
     { [ -z "$1" ] || [ -s "$1" ]; } && { [ -z "$3" ] || as_user "$2" $agent license --app "$3" >/dev/null 2>&1; }
+}
+
+# fetch_token USER ARGUMENT...
+fetch_token() {
+    player=$1
+    shift
+    as_user "$player" $agent access-token "$@" >/dev/null
 }
 
 diagnose() { as_user muster $agent doctor --json 2>/dev/null || :; }

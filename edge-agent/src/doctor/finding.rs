@@ -103,7 +103,7 @@ findings! {
     LicenseNone = "LICENSE_NONE", Warning, "the terminal has no license token, so requests from apps are rejected; a licensed device receives a token with its next session";
     LicenseExpired = "LICENSE_EXPIRED", Problem, "the lease has expired, or the terminal's clock is ahead; bring the terminal online so that the next verdict renews the lease";
     LicenseNotAuthentic = "LICENSE_NOT_AUTHENTIC", Problem, "no pinned license key verifies the token; install the newest cluster file, or add the new key to [license] keys";
-    LicenseSocketOff = "LICENSE_SOCKET_OFF", Warning, "list the player's user ID under [license.apps]; until then, no player can get an access token";
+    AppsOff = "APPS_OFF", Warning, "list the player's user ID under [license.apps]; until then, no player can get an access token";
     LicenseSocketUnsafe = "LICENSE_SOCKET_UNSAFE", Problem, "make the socket's directory writable only by the agent's user; otherwise another process could impersonate the agent";
     LicenseSocketMissing = "LICENSE_SOCKET_MISSING", Problem, "create the directory (systemd: RuntimeDirectory=muster, RuntimeDirectoryMode=0755)";
     HookUnusable = "HOOK_UNUSABLE", Problem, "install the hook, and make it executable and writable only by its owner";

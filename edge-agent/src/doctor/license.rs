@@ -1,7 +1,7 @@
 //! Checks the license token on flash, and the folder of the socket from which apps get it.
 
 use super::finding::FindingCode::{
-    LicenseExpired, LicenseHeld, LicenseNone, LicenseNotAuthentic, LicenseSocketMissing, LicenseSocketOff,
+    AppsOff, LicenseExpired, LicenseHeld, LicenseNone, LicenseNotAuthentic, LicenseSocketMissing,
     LicenseSocketUnsafe,
 };
 use super::finding::Report;
@@ -62,7 +62,7 @@ pub fn examine(
 
 pub fn socket(config: &Config, report: &mut Report) {
     if !config.license.is_used() {
-        return report.add(LicenseSocketOff, "[license] lists no user");
+        return report.add(AppsOff, "[license] lists no user");
     }
     let folder = config.license.socket.parent().unwrap_or(Path::new("/"));
     let Ok(metadata) = folder.metadata() else {

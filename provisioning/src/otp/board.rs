@@ -78,8 +78,9 @@ impl Board {
 
     /// The standard output of a command. Its standard error is shown only if it fails.
     pub fn output_of(&self, command: &str) -> io::Result<String> {
+        // Bash would ignore the command's `set -e` on the left of `||`.
         let command = format!(
-            "exec 3>&1; said=$( ( {command} ) 2>&1 >&3 ) || {{ echo \"$said\" | tail -n 3; exit 1; }}; echo"
+            "exec 3>&1; said=$( ( {command} ) 2>&1 >&3 ); [ $? = 0 ] || {{ echo \"$said\" | tail -n 3; exit 1; }}; echo"
         );
         Ok(self.run(&command)?.iter().map(|line| format!("{}\n", **line)).collect())
     }
@@ -121,7 +122,7 @@ impl Shell {
         let ended = || {
             let last = std::iter::from_fn(|| self.messages.recv_timeout(MESSAGE_WITHIN).ok()).last();
             let why = last.map(|why| format!(": {why}")).unwrap_or_default();
-            io::Error::other(format!("the connection to the board was closed{why}"))
+            io::Error::other(format!("the connection was closed{why}"))
         };
         let line = Zeroizing::new(format!(
             "echo muster-'begin'; ( {command} ) </dev/null 2>&1; echo \"muster-\"\"end $?\"\n"
@@ -284,6 +285,13 @@ mod tests {
         fs::write(&file, b"4f3c\0\n").unwrap();
         let board = Board::connect("echo Welcome; exec sh -v 2>&1").unwrap();
         assert_eq!(*board.read(&file, 0, 64).unwrap(), b"4f3c\0\n");
+    }
+
+    #[test]
+    fn a_script_stops_at_its_first_failure_in_any_shell() {
+        for shell in ["sh", "bash"] {
+            assert!(Board::connect(shell).unwrap().output_of("set -e; false; true").is_err(), "{shell}");
+        }
     }
 
     #[test]

@@ -53,10 +53,13 @@ async fn a_healthy_terminal_has_only_the_findings_of_a_development_machine() {
     let mut running = terminal.run();
     running.until("acknowledged").await;
     let (codes, _) = ailments(&terminal, &[]).await;
-    assert_eq!(without_place(codes), set(&["OTP_IS_A_FILE", "UPDATE_OFF"]));
+    assert_eq!(without_place(codes), set(&["OTP_IS_A_FILE", "APPS_OFF", "TRUST_OFF", "UPDATE_OFF"]));
     running.terminate().await;
     let (codes, _) = ailments(&terminal, &[]).await;
-    assert_eq!(without_place(codes), set(&["OTP_IS_A_FILE", "UPDATE_OFF", "AGENT_NOT_RUNNING"]));
+    assert_eq!(
+        without_place(codes),
+        set(&["OTP_IS_A_FILE", "APPS_OFF", "TRUST_OFF", "UPDATE_OFF", "AGENT_NOT_RUNNING"])
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

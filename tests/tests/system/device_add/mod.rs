@@ -69,7 +69,10 @@ fn each_machine_has_one_identity_whatever_was_copied_or_lost() {
     let Some(mut site) = Site::start() else { return };
     site.0.run("pc one a1; pc two a2; pc twin a1; boot blank 'dmi/id/board_serial=To Be Filled By O.E.M.'");
     site.0.run("on one 'echo PROXY_ARGS=\\\"--listen 127.0.0.1:0\\\" >/etc/default/muster-proxy'");
-    let one = site.added("one --plan basic --for 30d --player nobody --url http://127.0.0.1:9");
+    let unserved = format!("http://127.0.0.1:{}", crate::support::free_port(&[]));
+    assert_eq!(site.add(&format!("one --plan basic --for 30d --url {unserved}")).1, 5);
+    let one = site.added("one --player nobody");
+    site.0.run("on one 'grep -x \"player = .*65534]\" /etc/muster/agent.toml | grep -v 0,'");
     assert_eq!(
         (&one["may_play"], &one["components"]),
         (&json!(true), &json!(["mac-address", "vendor-defined"]))
@@ -85,7 +88,7 @@ fn each_machine_has_one_identity_whatever_was_copied_or_lost() {
         (&again["device"], &again["license"], &again["is_new"]),
         (&one["device"], &one["license"], &json!(false))
     );
-    assert_eq!(site.0.run(processes), before);
+    assert_eq!((site.0.run(processes), again["warnings"].as_array().unwrap().len()), (before, 1));
 
     site.0.run("copy_disk one two");
     let two = site.added("two");
@@ -93,7 +96,15 @@ fn each_machine_has_one_identity_whatever_was_copied_or_lost() {
     assert_eq!(site.0.run("on two 'ls /var/lib/muster'").trim(), two["device"]);
     assert_eq!((&two["license"], &two["may_play"]), (&Value::Null, &json!(false)));
 
+    let (license, [first, second]) =
+        (one["license"].as_str().unwrap(), [&one, &two].map(|it| it["device"].as_str().unwrap()));
+    site.0.run(&format!("muster license assign {license} --to {second} --reason test"));
+    assert_eq!(site.refuses("one", "--plan basic"), 4, "its license has moved, and stays there");
+    assert_eq!(site.devices()[1]["license"], license);
+    site.0.run(&format!("muster license assign {license} --to {first} --reason test"));
+
     site.refuses("blank", "");
+    site.refuses("blank", "--component board-serial=/sys/class/dmi/id/board_serial");
     site.refuses("twin", "");
     site.0.run("copy_disk one twin");
     site.refuses("twin", "");
@@ -152,6 +163,7 @@ fn a_list_has_a_result_for_each_terminal_and_their_text_stays_text() {
         "--list option.txt",
         "one --plan basci",
         "one --component soc-serial=/etc/machine-id",
+        "one --component soc-serial=/proc/sys/kernel/random/boot_id",
     ] {
         assert_eq!(site.0.run(&format!("add {invalid} | tail -n 1")).trim(), "2", "{invalid}");
     }

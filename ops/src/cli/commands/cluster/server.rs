@@ -7,6 +7,7 @@ use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
 use anyhow::{Context as _, Result};
 use control::cluster::bundle::{OFFLINE_SECRETS, trust_client_certificates};
+use control::cluster::regions::Regions;
 use control::cluster::{STATIONS_FOLDER, Signers, bootstrap, init};
 use control::output::{joined, shell_word};
 use control::times::this_year;
@@ -58,7 +59,10 @@ pub(super) async fn run(
     let is_repeated = context_file.exists() && Remote::load(dir)?.server.as_ref() == Some(&host);
     let remote = Remote { server: Some(host.clone()), user };
     prepare(&remote, &host)?;
-    if !is_repeated {
+    if is_repeated {
+        require_same_endpoints(dir, &plan.regions)?;
+        say(&format!("continuing with the cluster in {}, whose settings stay as they are", dir.display()));
+    } else {
         init(dir, &plan, &OsEntropy, this_year())?;
     }
     remote.save(dir)?;
@@ -112,6 +116,16 @@ pub(super) async fn run(
     )
 }
 
+/// The result must not name a port or a host name that the cluster lacks.
+fn require_same_endpoints(dir: &Path, wanted: &Regions) -> Result<()> {
+    let stored = Regions::load(dir)?;
+    let has_port = wanted.websocket_port.is_none() || wanted.websocket_port == stored.websocket_port;
+    let has_names = wanted.nats_names.iter().all(|name| stored.nats_names.contains(name));
+    let why = "was created with another --websocket or --nats-name; to change them, see docs/operate/nats.md";
+    anyhow::ensure!(has_port && has_names, usage(format!("{} {why}", dir.display())));
+    Ok(())
+}
+
 /// Checks the host before any key is created, and sends it this binary if it has none.
 fn prepare(remote: &Remote, host: &str) -> Result<()> {
     match remote.run_as_root(host, PROBE, Stdio::null())? {
@@ -127,7 +141,10 @@ fn prepare(remote: &Remote, host: &str) -> Result<()> {
                 )),
             }
         }
-        UNREACHABLE => Err(coded(UNREACHABLE, format!("ssh cannot log in to {host}"))),
+        UNREACHABLE => Err(coded(
+            UNREACHABLE,
+            format!("ssh cannot log in to {host}; make `ssh [USER@]{host}` work, and repeat this command"),
+        )),
         _ => Err(coded(
             FAILED,
             format!(
@@ -149,7 +166,7 @@ impl Ports {
             .map(|port| format!("\n  {port:<5} NATS over WebSockets, to terminals"))
             .unwrap_or_default();
         format!(
-            "Open these TCP ports, and no others:\n  443   your site, to terminals\n  {nats:<5} NATS, to terminals{websocket}\n  \
+            "Besides SSH, open only these TCP ports:\n  443   your site, to terminals\n  {nats:<5} NATS, to terminals{websocket}\n  \
              {api:<5} the API, to this machine and your shop\n  8443  the console, to your staff"
         )
     }

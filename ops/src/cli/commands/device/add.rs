@@ -65,7 +65,7 @@ pub(crate) struct AddArguments {
     /// Confirm that a terminal with known hardware values is the same one, after a reinstallation or at a new address
     #[arg(long)]
     same_terminal: bool,
-    /// Identify a new terminal by this file in /sys or /proc; can be repeated [default: detected]
+    /// Identify a new terminal by this file in /sys; can be repeated [default: detected]
     #[arg(long = "component", value_name = "KIND=FILE", value_parser = component)]
     components: Vec<(ComponentKind, PathBuf)>,
     /// SKU of a new device, for rollouts [default: linux-ARCHITECTURE]
@@ -272,7 +272,7 @@ fn name(text: &str) -> Result<String, &'static str> {
 fn component(text: &str) -> Result<(ComponentKind, PathBuf), String> {
     let pair = text.split_once('=').filter(|(_, file)| is_kernel_file(file));
     let (kind, file) = pair
-        .ok_or("expected KIND=FILE with a file in /sys or /proc, because a copied disk has any other file")?;
+        .ok_or("expected KIND=FILE with a file in /sys or /proc/device-tree; other files change, or come with a copied disk")?;
     Ok((kind.parse()?, file.into()))
 }
 
