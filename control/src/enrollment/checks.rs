@@ -30,7 +30,11 @@ pub(super) fn check_agent(
     ensure!(problems.is_empty(), failed(&joined(problems.iter().map(Finding::text), ". ")));
     ensure!(is_ready, failed("see the log of its agent and its proxy"));
     warnings.retain(|it| !EXPECTED_FINDINGS.contains(&&*it.code));
-    Ok(warnings.iter().map(Finding::text).collect())
+    let text = |finding: &Finding| match &*finding.code {
+        "UPDATE_OFF" => "it cannot install updates; name its install program with --install".to_owned(),
+        _ => finding.text(),
+    };
+    Ok(warnings.iter().map(text).collect())
 }
 
 /// Uses the proxy's own session, because a device has only two.

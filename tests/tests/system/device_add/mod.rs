@@ -88,7 +88,9 @@ fn each_machine_has_one_identity_whatever_was_copied_or_lost() {
         (&again["device"], &again["license"], &again["is_new"]),
         (&one["device"], &one["license"], &json!(false))
     );
-    assert_eq!((site.0.run(processes), again["warnings"].as_array().unwrap().len()), (before, 1));
+    assert_eq!(site.0.run(processes), before);
+    let warnings = |result: &Value| result["warnings"].as_array().unwrap().len();
+    assert_eq!(warnings(&again), warnings(&one) + 1, "--for has no effect");
 
     site.0.run("copy_disk one two");
     let two = site.added("two");
