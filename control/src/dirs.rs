@@ -12,12 +12,13 @@ pub fn create_dir(path: &Path) -> Result<()> {
 }
 
 /// Unless `path` exists, lets `fill` write a new directory (mode 0700), which appears there only when it is complete.
-/// The caller must hold a lock.
+/// Two processes must not create the same directory at once.
 pub fn create_once(path: &Path, fill: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
     if path.exists() {
         return Ok(());
     }
-    let unfinished = path.with_file_name(".unfinished");
+    let unfinished =
+        path.with_file_name(format!(".{}.unfinished", path.file_name().unwrap_or_default().display()));
     if unfinished.exists() {
         std::fs::remove_dir_all(&unfinished).with_context(|| format!("deleting {}", unfinished.display()))?;
     }
@@ -62,6 +63,18 @@ mod tests {
     use super::*;
     use nodes_client::files::read_text;
     use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+    #[test]
+    fn a_directory_appears_only_once_it_is_complete() {
+        let parent = tempfile::tempdir().unwrap();
+        let dir = parent.path().join("keys");
+        let write = |name| move |new: &Path| Ok(std::fs::write(new.join(name), "")?);
+        create_once(&dir, |new| write("partial")(new).and(Err(anyhow::anyhow!("interrupted")))).unwrap_err();
+        assert!(!dir.exists());
+        create_once(&dir, write("first")).unwrap();
+        create_once(&dir, write("second")).unwrap();
+        assert_eq!(["partial", "first", "second"].map(|name| dir.join(name).exists()), [false, true, false]);
+    }
 
     #[test]
     fn a_folder_can_be_copied_while_a_program_replaces_its_files() {

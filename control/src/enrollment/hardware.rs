@@ -12,8 +12,16 @@ use std::path::PathBuf;
 
 const SOURCES_MAX: usize = 64;
 /// Parts of the values that manufacturers leave in their firmware, without punctuation.
-const PLACEHOLDERS: [&str; 7] =
-    ["123456", "serial", "default", "filled", "unknown", "0300020004000500", "0002000300040005"];
+const PLACEHOLDERS: [&str; 8] = [
+    "12345678",
+    "525400123456",
+    "serial",
+    "default",
+    "filled",
+    "unknown",
+    "0300020004000500",
+    "0002000300040005",
+];
 /// The addresses of these interfaces are locally administered, but belong to the virtual machine's definition.
 const VIRTUAL_BUSES: [&str; 3] = ["virtio", "VMBUS", "vif-"];
 const QEMU_PREFIX: &str = "525400";
@@ -94,9 +102,11 @@ impl Source {
         {
             return Some("a random or configured address");
         }
+        let digits = value.replace(|c: char| !c.is_ascii_digit(), "");
         let is_placeholder = value.len() < 5
             || BTreeSet::from_iter(value.bytes()).len() < 3
-            || !value.contains(|c: char| c.is_ascii_digit())
+            || digits.is_empty()
+            || digits.len() >= 5 && "01234567890".contains(&digits)
             || PLACEHOLDERS.iter().any(|part| value.contains(part));
         let is_too_long = Component::new(ComponentKind::VendorDefined, &self.value).is_err();
         is_placeholder.then_some("a placeholder").or(is_too_long.then_some("too long"))
@@ -150,6 +160,7 @@ mod tests {
             ("serial", "Default string"),
             ("serial", "Type2 - Board Serial Number"),
             ("serial", "BSS-0123456789"),
+            ("serial", "SN-123456"),
             ("serial", "0"),
             ("serial", ""),
             ("soc", "0000000000000000\0"),
@@ -170,6 +181,7 @@ mod tests {
         assert_eq!(chosen(&[wired, ("soc", "10000000c3a7f1d2\0")]), Some(vec![1]));
         assert_eq!(chosen(&[("serial", "None"), serial, wireless, wired, uuid]), Some(vec![1, 3, 4]));
         assert_eq!(chosen(&[serial, wireless]), Some(vec![0]));
+        assert_eq!(chosen(&[("serial", "S4EWNX0R123456K")]), Some(vec![0]));
         assert_eq!(chosen(&[wireless, uuid]), Some(vec![0, 1]));
         assert_eq!(chosen(&[("wired", "52:54:00:9e:41:c7")]), Some(vec![0]));
     }

@@ -63,7 +63,8 @@ pub(super) async fn run(
         require_same_endpoints(dir, &plan.regions)?;
         say(&format!("continuing with the cluster in {}, whose settings stay as they are", dir.display()));
     } else {
-        init(dir, &plan, &OsEntropy, this_year())?;
+        let create = |dir: &Path| init(dir, &plan, &OsEntropy, this_year()).and_then(|_| remote.save(dir));
+        if dir.exists() { create(dir)? } else { control::dirs::create_once(dir, create)? }
     }
     remote.save(dir)?;
     trust_client_certificates(dir)?;
