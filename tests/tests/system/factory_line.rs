@@ -155,7 +155,7 @@ fn a_board_is_provisioned_through_its_shell_and_a_disconnect_after_the_write_los
 
     let cut =
         burn(r#"cd board; while read -r line; do eval "$line"; case $line in *seek=*) exit; esac; done"#);
-    assert!(cut.code == 1 && cut.stderr.contains("connection to the board"), "{}", cut.stderr);
+    assert!(cut.code == 1 && cut.stderr.contains("connection was closed"), "{}", cut.stderr);
     let burned = fuses();
     assert_eq!(muster(dir, &on_board(dir, "verify", "cd board; sh")).code, 5, "the unit is unfinished");
     assert!(burned[512] == 1 && burned[..512].iter().chain(&burned[752..]).all(|byte| *byte == 0));
