@@ -8,8 +8,11 @@ use clap::Args;
 use control::cluster::{Extension, ExtensionFiles, HostReplacement, RegionAdditions, extend};
 use control::output::{joined, shell_word};
 use control::times::this_year;
+use events::ids::RegionName;
+use nodes_client::exit::usage;
 use nodes_common::entropy::OsEntropy;
 use std::path::PathBuf;
+use std::str::FromStr as _;
 
 /// Create the files for an additional node, to add a region or replace a lost node
 ///
@@ -60,10 +63,8 @@ pub(super) fn run(global: &Global, arguments: &ExtendArguments) -> Result<()> {
     let region = region.or_else(|| Some(old?.region.clone()));
     let like =
         model_node(&arguments.dir, arguments.like.as_deref().or_else(|| Some(&replaced.as_ref()?.template)))?;
-    let home = match &region {
-        Some(region) => region.clone(),
-        None => control::config::read_node_config(&like)?.region,
-    };
+    let home = region.clone().map_or_else(|| RegionName::from_str("home"), Ok);
+    let home = home.map_err(|error| usage(format!("--host: {error}")))?;
     let nats_servers = arguments
         .nats_host
         .iter()
