@@ -26,6 +26,8 @@ use std::path::{Path, PathBuf};
 
 /// Terminals that run as real agents.
 pub const AGENTS: usize = 3;
+/// Relative to the terminal's directory, so that a copy of that directory has its own socket.
+const LICENSE_SOCKET: &str = "license.sock";
 
 /// Everything that was started. Dropping it kills the processes.
 pub struct Stage {
@@ -144,10 +146,9 @@ impl Stage {
     }
 }
 
-/// The license socket of a terminal that runs as a real agent. It is outside the terminal's directory, which gets
-/// copied.
+/// The license socket of a terminal that runs as a real agent.
 pub(super) fn license_socket(terminal: &BurnedTerminal) -> PathBuf {
-    terminal.dir.with_extension("sock")
+    terminal.dir.join(LICENSE_SOCKET)
 }
 
 /// All NATS users besides the nodes, by name.
@@ -175,7 +176,7 @@ async fn start_agent(
 ) -> Result<(AgentHome, RunningAgent)> {
     let home = AgentHome::set_up(plan, terminal, user)?;
     if purpose != Purpose::Tests {
-        home.enable_license_socket(&license_socket(terminal))?;
+        home.enable_license_socket(Path::new(LICENSE_SOCKET))?;
     }
     let (passed, said) = home.boot_check().await?;
     ensure!(passed, "a newly provisioned terminal failed its boot check: {said}");

@@ -75,9 +75,9 @@ fn the_first_guide_leads_from_scratch_to_an_activated_terminal() {
 
 /// The waits between the blocks replace the time that a person needs to read on.
 #[test]
-fn the_tutorial_plays_a_stream_and_stops_a_clone_in_fourteen_commands() {
+fn the_tutorial_plays_a_stream_and_stops_a_clone_in_twelve_commands() {
     const TUTORIAL: &str = "docs/start/tutorial.md";
-    assert!(script(TUTORIAL).lines().count() <= 14);
+    assert!(script(TUTORIAL).lines().count() <= 12);
     if ["ffmpeg", "curl"].iter().any(|program| Command::new(program).output().is_err()) {
         return eprintln!("SKIPPED: ffmpeg or curl is missing");
     }
@@ -86,7 +86,8 @@ fn the_tutorial_plays_a_stream_and_stops_a_clone_in_fourteen_commands() {
     let mut shell = Shell::start();
     shell
         .run(&format!("{} >dev.log 2>&1 &\nuntil test -s run/env; do sleep 0.2; done\n{load}", start.trim()));
-    assert!(shell.run(&publish).starts_with("HTTP/1.1 401"));
+    shell.run(&publish);
+    assert!(shell.run("curl -si $site/media/film.m3u8").starts_with("HTTP/1.1 401"));
     shell.run(&format!("{proxy}\nuntil test -s run/url; do sleep 0.2; done"));
     assert!(shell.run(&play).contains("frame=  100"));
     assert!(shell.run(&format!("{{\n{clone}}} 2>/dev/null\n{steal}")).starts_with("HTTP/1.1 200"));
