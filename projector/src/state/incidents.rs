@@ -63,6 +63,12 @@ pub(crate) struct Incidents {
     /// The device has a home, and its last re-key followed a login from elsewhere.
     #[serde(with = "Since::<15>")]
     pub has_rekeyed_away: bool,
+    /// The [`network_tag`](super::networks::network_tag) of the login before the last re-key.
+    #[serde(with = "Since::<15>")]
+    pub rekey_network: u16,
+    /// The last re-key from any other network; zero if there was none.
+    #[serde(with = "Since::<15>")]
+    pub rekeyed_elsewhere_at: Timestamp,
 }
 
 /// A longer heartbeat interval for a while.
@@ -124,6 +130,8 @@ static NONE: Incidents = Incidents {
     rekey_burst: 0,
     storage_failed_at: Timestamp::ZERO,
     has_rekeyed_away: false,
+    rekey_network: 0,
+    rekeyed_elsewhere_at: Timestamp::ZERO,
 };
 
 impl EmptyValue for Incidents {

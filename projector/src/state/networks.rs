@@ -105,6 +105,11 @@ impl RecentNetworks {
     }
 }
 
+/// Enough of a network's digest to tell two networks apart, and too little to recognize one.
+pub(crate) fn network_tag(network: &Network) -> u16 {
+    u16::from_le_bytes([network[0], network[1]])
+}
+
 fn hours(time: Timestamp) -> u32 {
     u32::try_from(time.as_millis() / HOUR_MILLIS).unwrap_or(u32::MAX)
 }

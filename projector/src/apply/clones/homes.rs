@@ -11,10 +11,11 @@ use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
 use crate::state::holder::{Basis, Evidence, Location, Sighting};
-use crate::state::networks::Network;
+use crate::state::networks::{Network, network_tag};
 use crate::state::service_addresses::{AddressUpdate, ServiceAddresses};
 use crate::state::session::{EpochState, Link};
 use events::ids::{AddressDigest, Slot};
+use events::limits::REKEY_REST_MILLIS;
 use events::time::{HOUR_MILLIS, MINUTE_MILLIS, Timestamp};
 use events::vocabulary::authorizer::AddressSeen;
 use std::borrow::Cow;
@@ -95,10 +96,14 @@ impl WorkingState {
         self.rows.get(slot).is_some_and(|row| self.counts_as_home(slot, row.places.here()))
     }
 
-    /// A copy's re-keys must not delay a terminal at a home.
+    /// A copy's re-keys must not delay a terminal at a home. Elsewhere, those from one network must not delay a second one.
     pub(crate) fn login_ends_cooldown(&self, slot: Slot, network: &Network) -> bool {
-        self.records.get(slot).is_some_and(|record| record.incidents.has_rekeyed_away)
-            && self.counts_as_home(slot, network)
+        let Some(incidents) = self.records.get(slot).map(|record| &record.incidents) else { return false };
+        let is_second_network = self.has_level(features::HOME_NETWORKS)
+            && !self.shows_no_copy(slot)
+            && network_tag(network) != incidents.rekey_network
+            && self.stamp.millis_since(incidents.rekeyed_elsewhere_at) >= REKEY_REST_MILLIS;
+        is_second_network || incidents.has_rekeyed_away && self.counts_as_home(slot, network)
     }
 
     pub(super) fn roams(&self, slot: Slot) -> bool {

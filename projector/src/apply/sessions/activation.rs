@@ -10,6 +10,7 @@ use crate::rules::signal::{LicenseChangeKind, Signal, SignalKind, minutes_betwee
 use crate::state::device_history::HistoryEvent;
 use crate::state::index::Index;
 use crate::state::license::{CodeStatus, License, license_id};
+use crate::state::networks::network_tag;
 use crate::state::row::marks;
 use crate::state::session::{Link, Origin};
 use crate::state::timers::Timer;
@@ -238,6 +239,8 @@ impl Step<'_> {
         self.compare_parts(terminal, &event, first);
         let counts_bursts = self.state.has_level(features::TERMINAL_FAULTS);
         let is_away = self.state.has_home(slot) && !self.state.has_logged_in_at_home(slot);
+        let row = self.state.rows.get(slot).filter(|_| self.state.has_level(features::HOME_NETWORKS));
+        let network = row.map_or(0, |row| network_tag(row.places.here()));
         let may_be_copy = self.state.has_level(features::LASTING_OWNERS)
             && self.state.restored_at().is_some()
             && self.state.confirmed_owner(slot).is_none();
@@ -258,6 +261,9 @@ impl Step<'_> {
             record.incidents.rekey_burst =
                 burst.saturating_add(u8::from(counts_bursts && !is_requested && !first));
             record.incidents.has_rekeyed_away = is_away;
+            if std::mem::replace(&mut record.incidents.rekey_network, network) != network {
+                record.incidents.rekeyed_elsewhere_at = record.incidents.rekeyed_at;
+            }
             // The first terminal to return after a restore may be a copy, which must not make the owner wait.
             record.incidents.rekeyed_at =
                 if may_be_copy && is_first_in_generation { Timestamp::ZERO } else { self.now };

@@ -45,6 +45,12 @@ fn support_admits_an_owner_who_resets_twice() {
 }
 
 #[test]
+fn a_copys_reset_does_not_delay_an_owner_who_has_no_home_yet() {
+    let clone = CloneTerminal { owner_reboots: true, review: Review::Reject };
+    assert_laws_kept([[Buy(0), clone, Flood { zombies: 2, is_long: true }, ResetCopies, Reset]]);
+}
+
+#[test]
 fn a_token_from_a_jump_of_one_day_does_not_outlast_its_license() {
     assert_laws_kept([[Buy(365), StartCopy, Watch, Watch, NodeClocks(1), Detach]]);
 }
