@@ -68,6 +68,7 @@ impl World<'_> {
         for (terminal, device) in self.books.devices.iter_mut().enumerate() {
             if self.cluster.terminals.get(&terminal).is_some_and(|it| it.disputed_until <= now) {
                 device.dispute = Dispute::None;
+                device.has_code_from_dispute = false;
             }
         }
     }

@@ -14,6 +14,15 @@ pub fn steps(actions: &[Action]) -> Vec<Step> {
 }
 
 #[test]
+fn a_late_period_around_an_upgrade_makes_that_upgrade_temporary() {
+    assert_laws_kept([[
+        SubscribeLater(2),
+        PayOtherPlan { at_once: true, days: 2 },
+        Pay { gap: -5, days: 30 },
+    ]]);
+}
+
+#[test]
 fn defects_that_the_model_has_found_stay_fixed() {
     let sequences: &[&[Action]] = &[
         &[Subscribe(30), CLONE, Command("challenge"), Watch, Watch, Watch, Wait(1)],

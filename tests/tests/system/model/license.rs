@@ -309,6 +309,14 @@ impl License {
         self.invoices.iter().any(|it| !it.is_refunded && it.has_sports.is_some() && it.period.contains(&at))
     }
 
+    /// Whether the latest period begins before one that names a plan, and outlasts it. That plan then turns out to be a
+    /// temporary upgrade, which later periods do not continue: docs/reference/ledger.md#which-plan-applies.
+    pub fn has_enclosed_plan(&self) -> bool {
+        let Some((Invoice { period: outer, .. }, earlier)) = self.invoices.split_last() else { return false };
+        let mut named = earlier.iter().filter(|it| !it.is_refunded && it.has_sports.is_some());
+        named.any(|it| outer.start <= it.period.start && it.period.end < outer.end)
+    }
+
     pub fn has_add_on_at(&self, now: u64) -> bool {
         self.has_add_on || now < self.add_on_until
     }

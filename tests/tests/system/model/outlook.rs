@@ -91,7 +91,7 @@ impl World<'_> {
         dates.extend(before.books.dates(former.terminal, now).chain(self.books.dates(terminal, now)));
         let times = times_between(&dates, now);
 
-        let after = self.outlook(self.situation(), &times);
+        let after = self.outlook(self.situation(), &times, true);
         for Span { time, served, .. } in &after.0 {
             let owed = Service::of(self.books.entitlements(terminal, sample(time)));
             laws::exactly_what_is_owed_plays(&owed, served, || {
@@ -100,22 +100,31 @@ impl World<'_> {
             })?;
         }
         if !was_taken {
-            return laws::a_refusal_changes_nothing(&self.outlook(before, &times), &after);
+            return laws::a_refusal_changes_nothing(&self.outlook(before, &times, true), &after);
         }
         let has_set_dates = former.license.as_ref().is_some_and(|license| license.has_set_dates(now))
             || self.books.devices[terminal].restricted_until > now;
         if laws::may_take(action) || laws::moves_paid_time(action) && has_set_dates {
             return Ok(());
         }
+        let license = self.books.license_on(terminal);
+        let inherits =
+            !(matches!(action, Action::Pay { .. }) && license.is_some_and(License::has_enclosed_plan));
         let without_pauses = former.license.filter(|_| laws::moves_paid_time(action));
         let without_pauses = without_pauses.map(|license| without_pauses_from(now, license, &before.books));
-        let before = self.outlook(before, &times);
+        let before = self.outlook(before, &times, inherits);
         let result = laws::asking_for_more_never_gives_less(&before, without_pauses.as_ref(), &after);
         let overlaps = self.books.license_on(terminal).is_some_and(|license| now < license.overlaps_until);
         self.expect(overlaps.then_some(Gap::OverlappingPlans), result)
     }
 
-    fn outlook(&self, Situation { mut cluster, books }: Situation, times: &[Range<u64>]) -> Outlook {
+    /// Unless it `inherits`, time without a plan is paid only for the smaller plan.
+    fn outlook(
+        &self,
+        Situation { mut cluster, books }: Situation,
+        times: &[Range<u64>],
+        inherits: bool,
+    ) -> Outlook {
         let terminal = books.customers[self.customer].terminal;
         let device = self.cluster.fleet.device(terminal);
         let mut lasting: Option<BTreeSet<&str>> = None;
@@ -129,7 +138,7 @@ impl World<'_> {
             let paid = books.license_on(terminal).and_then(|license| {
                 let named = books.entitlements_of(license, at);
                 let lasting = lasting.get_or_insert_with(|| named.clone());
-                lasting.retain(|it| named.contains(it));
+                lasting.retain(|it| named.contains(it) && (inherits || *it != "sports"));
                 (license.paid_until(at) > at)
                     .then(|| if license.names_plan_at(at) { named } else { lasting.clone() })
             });
