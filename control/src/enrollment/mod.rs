@@ -212,9 +212,9 @@ impl Enrollment {
         let reported = self.summary(device)?.firmware;
         if i64::from(reported) > settings.firmware() {
             warnings.push(format!(
-                "it had firmware {reported}, and starts again at {}. In about two minutes, `muster rollout status` counts it as \
-                 failed; then send it the update again with `muster rollout retry ROLLOUT --reason …`",
-                settings.firmware()
+                "it had firmware {reported}, and starts again at {}. {}",
+                settings.firmware(),
+                self.mark_reinstalled(device)?
             ));
         }
         settings.install(&shell, &identity, &self.cluster, options)?;

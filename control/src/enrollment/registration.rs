@@ -8,9 +8,12 @@ use anyhow::{Result, bail};
 use events::identity::hardware_key::HardwareKey;
 use events::ids::DeviceId;
 use nodes_api::billing::{CreateLicense, DefinePlan, RecordPayment};
-use nodes_api::{BindDevice, DeviceDetail, DeviceLabel, DeviceQuery, LabelUnits, RefusalCode, endpoints};
+use nodes_api::{
+    BindDevice, DeviceDetail, DeviceLabel, DeviceQuery, LabelUnits, RefusalCode, SwitchUpdate, endpoints,
+};
 use nodes_client::exit::{REFUSED, coded, refusal_of, usage};
 use nodes_client::stderr::say;
+use projector::features::OBSERVED_UPDATES;
 use projector::view::{DeviceSummary, LicenseDetails};
 
 const REASON: &str = "added with `muster device add`";
@@ -131,8 +134,20 @@ impl Enrollment {
             return Ok((license.plan != plan).then(|| unchanged(&license)));
         }
         let has_other_customer = request.customer.is_some() && request.customer != license.customer;
-        let differs = license.plan != plan || has_other_customer || self.options.paid_until.is_some();
+        let until = self.options.paid_until;
+        let has_other_end = until.is_some() && license.payments.iter().all(|it| it.until != until);
+        let differs = license.plan != plan || has_other_customer || has_other_end;
         Ok(differs.then(|| unchanged(&license)))
+    }
+
+    /// Returns what happens to its updates.
+    pub(super) fn mark_reinstalled(&self, device: DeviceId) -> Result<&'static str> {
+        if self.runtime.block_on(self.api.get(endpoints::STATUS))?.level_in_force < Some(OBSERVED_UPDATES) {
+            return Ok("Below feature level 15, it gets the same update only from a new rollout");
+        }
+        let request = SwitchUpdate { by: self.author(), reason: REASON.to_owned() };
+        self.runtime.block_on(self.api.post(endpoints::MARK_REINSTALLED.at(device), &request))?;
+        Ok("It gets the update of the active rollout again, but none of an earlier one")
     }
 
     /// The cluster accepts only a key that the running agent has proven.

@@ -78,8 +78,8 @@ pub use rejection::{RejectionSummary, TamperReported};
 pub use request::{RequestKeyed, WriteConditioned, WriteKeyed, WriteSubject};
 pub use retention::{CustomerErased, DeviceRetired, HorizonAdvanced, RetentionChanged, SegmentBoundary};
 pub use rollout::{
-    DeviceGroupChanged, LotFileSeen, LotsIncluded, StagedUpdatePlanned, UpdatePlanned, UpdatePushed,
-    UpdateReported, UpdateRetried,
+    DeviceGroupChanged, LotFileSeen, LotsIncluded, StagedUpdatePlanned, TerminalReinstalled, UpdatePlanned,
+    UpdatePushed, UpdateReported, UpdateRetried,
 };
 pub use scenario::{AllowanceEnded, ScenariosAdopted, SubjectAllowed};
 pub use session::SessionResumed;
@@ -305,6 +305,7 @@ vocabulary! {
     176 => StagedUpdatePlanned since 15,
     177 => LotsIncluded since 15,
     178 => LotFileSeen since 15,
+    179 => TerminalReinstalled since 15,
     old:
 }
 

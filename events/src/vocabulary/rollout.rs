@@ -115,6 +115,14 @@ pub struct LotsIncluded {
     pub reason: String,
 }
 
+/// An operator has installed a terminal's system anew, so an older version on it is no failure of its last update.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct TerminalReinstalled {
+    pub device: DeviceId,
+    pub by: String,
+    pub reason: String,
+}
+
 /// Whether the agent of the next resume or activation in the same batch keeps its lot file outside its image.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct LotFileSeen {

@@ -56,5 +56,6 @@ pub(crate) fn samples(device: DeviceId) -> Vec<Event> {
         UpdateRetried { rollout, attempt: 2, by: "kim".into(), reason: "space was made".into() }.into(),
         UpdatePushed { rollout, phase: 2, by: "kim".into(), reason: "it is fine".into() }.into(),
         LotFileSeen { device, boot: BootId::from_bytes([7; 16]), is_kept: true }.into(),
+        TerminalReinstalled { device, by: "kim".into(), reason: "new disk".into() }.into(),
     ]
 }

@@ -453,6 +453,9 @@ endpoints! {
         /// rollout began.
         INCLUDE_LOTS: post "/v1/updates/{id}/include" ["id": RolloutId] (IncludeLots) -> UpdateDone, Only(Operate), Small
             => responses((status = 200, description = "The current state of the rollout", body = UpdateDone));
+        /// Records that a terminal's system was installed anew. It gets its last update again, and its older version does not
+        /// count as a failure.
+        MARK_REINSTALLED: post "/v1/devices/{id}/reinstalled" ["id": DeviceId] (SwitchUpdate) -> Done, Only(Operate), Small;
         /// Pauses a rollout. No further device receives the offer until it is resumed.
         PAUSE_UPDATE: post "/v1/updates/{id}/pause" ["id": RolloutId] (SwitchUpdate) -> UpdateDone, Only(Operate), Small;
         /// Starts the next phase now, regardless of the current phase's result. For a scheduled rollout, that is its first phase.

@@ -74,7 +74,7 @@ pub struct IncludeLots {
     pub reason: String,
 }
 
-/// A request to pause, resume, abort, retry or push a rollout.
+/// A request to pause, resume, abort, retry or push a rollout, or to record a reinstallation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SwitchUpdate {

@@ -229,6 +229,7 @@ fn bindings() -> [Binding; endpoints::ALL.len()] {
         with_body(endpoints::PUSH_UPDATE, progress::push),
         with_body(endpoints::RESUME_UPDATE, updates::resume),
         with_body(endpoints::INCLUDE_LOTS, progress::include),
+        with_body(endpoints::MARK_REINSTALLED, progress::mark_reinstalled),
         with_body(endpoints::RETRY_UPDATE, progress::retry),
     ]
 }

@@ -139,6 +139,7 @@ fn needed(method: &str, path: &str) -> Option<Right> {
             | "/v1/updates/{id}/retry"
             | "/v1/updates/{id}/push"
             | "/v1/updates/{id}/include"
+            | "/v1/devices/{id}/reinstalled"
             | "/v1/groups/{name}"
             | "/v1/sources/{id}/ban"
             | "/v1/checkpoints",
@@ -263,5 +264,5 @@ async fn every_write_documents_an_idempotency_key_or_is_idempotent() {
         assert_eq!(listed, usize::from(!REPEATED_AS_IT_IS.contains(&path.as_str())), "{path}");
         keyed += listed;
     }
-    assert_eq!(keyed, 92, "count a new write here if it commits with its key; else it belongs in both lists");
+    assert_eq!(keyed, 93, "count a new write here if it commits with its key; else it belongs in both lists");
 }

@@ -259,6 +259,7 @@ impl Step<'_> {
             Event::UpdateAborted(event) => self.update_aborted(&event),
             Event::UpdatePlanned(event) => self.update_planned(ordinal, event, 0),
             Event::StagedUpdatePlanned(event) => self.update_planned(ordinal, event.planned, event.requires),
+            Event::TerminalReinstalled(event) => self.terminal_reinstalled(&event),
             Event::LotsIncluded(event) => self.lots_included(&event),
             Event::LotFileSeen(event) => self.lot_file_seen(event),
             Event::UpdateReported(event) => self.update_reported(event),

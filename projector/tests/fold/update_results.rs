@@ -53,6 +53,22 @@ fn successes_that_fall_back_abort_the_rollout_and_are_retried() {
 }
 
 #[test]
+fn a_reinstalled_terminal_gets_its_update_again_and_is_no_failure() {
+    let mut world = World::new();
+    let [mut terminal] = fleet(&mut world, 1).try_into().unwrap();
+    start(&mut world, 1, 2);
+    install(&mut world, &mut terminal, 1);
+    let reinstalled =
+        TerminalReinstalled { device: terminal.id, by: "ada".into(), reason: "new disk".into() };
+    world.accept(reinstalled.clone());
+    assert_eq!(world.tell(reinstalled), Outcome::Duplicate);
+    boots(&mut world, &mut terminal, 1);
+    assert_eq!((view(&world, 1).installed, failed(&world, 1)), (0, vec![]));
+    install(&mut world, &mut terminal, 1);
+    assert_eq!((view(&world, 1).offered, view(&world, 1).installed), (1, 1));
+}
+
+#[test]
 fn a_terminal_that_has_asked_for_the_offer_itself_is_counted() {
     let mut world = World::new();
     let [mut terminal] = fleet(&mut world, 1).try_into().unwrap();

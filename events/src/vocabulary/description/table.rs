@@ -451,6 +451,10 @@ impl Event {
             Event::LotsIncluded(event) => describe("include lots in a rollout", [], Unguarded)
                 .by(&event.by, &event.reason)
                 .about(event.rollout),
+            Event::TerminalReinstalled(event) => {
+                describe("record the reinstallation of a terminal", [Device(event.device)], Unguarded)
+                    .by(&event.by, &event.reason)
+            }
             Event::UpdatePushed(event) => {
                 describe("start the next phase of a rollout", [], Removes(Guarded::UpdatePushed(event)))
                     .by(&event.by, &event.reason)

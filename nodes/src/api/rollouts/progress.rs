@@ -11,7 +11,9 @@ use crate::api::writes::{levels, unknown_items, write};
 use axum::Json;
 use events::ids::{DeviceId, RolloutId, Slot};
 use events::limits::{GROUP_NAME_BYTES_MAX, GROUPS_MAX, UPDATE_CHOSEN_MAX, UPDATE_LOTS_MAX};
-use events::vocabulary::{DeviceGroupChanged, LotsIncluded, UpdatePushed, UpdateRetried};
+use events::vocabulary::{
+    DeviceGroupChanged, LotsIncluded, TerminalReinstalled, UpdatePushed, UpdateRetried,
+};
 use nodes_api::{
     AskUpdateDevices, ChangeGroup, DeviceGroup, DeviceGroups, Done, GroupQuery, IncludeLots, RefusalCode,
     SwitchUpdate, UpdateDevices, UpdateDone,
@@ -84,6 +86,15 @@ pub(in crate::api) async fn include(
         ),
         false => refused,
     })
+}
+
+pub(in crate::api) async fn mark_reinstalled(
+    state: ApiState,
+    Id(device): Id<DeviceId>,
+    Write { body, caller, key, .. }: Write<SwitchUpdate>,
+) -> ApiResult<Done> {
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    write::commit(&state, key, TerminalReinstalled { device, by, reason }.into()).await
 }
 
 pub(in crate::api) async fn push(

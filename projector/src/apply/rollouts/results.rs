@@ -3,6 +3,7 @@
 //! A pirate's copy can claim any version and any failure, so a disputed device has no result.
 
 use crate::apply::clones::ownership::Ownership;
+use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
@@ -11,6 +12,7 @@ use crate::state::update::{BOOT_CHECK_FAILED, Rollout, UpdateAttempt, UpdateResu
 use events::ids::{DeviceId, Slot};
 use events::time::{DAY_MILLIS, Timestamp};
 use events::update::UpdateFailure;
+use events::vocabulary::TerminalReinstalled;
 use events::vocabulary::heartbeat::condition;
 
 /// A terminal must run this long without a restart, or for a whole phase if that is shorter. One in a boot loop does not.
@@ -180,6 +182,23 @@ impl Step<'_> {
         if let Some(rollout) = self.state.rollouts.get_mut(at).filter(is_first) {
             rollout.begin_phase(rollout.phase, self.now);
         }
+    }
+
+    /// The device leaves the counts of its last rollout, and gets the offer as if for the first time.
+    pub(crate) fn terminal_reinstalled(&mut self, event: &TerminalReinstalled) -> Outcome {
+        if !self.state.has_level(features::OBSERVED_UPDATES) {
+            return Outcome::Declined(Decline::Unsupported);
+        }
+        let Some(slot) = self.state.slot_of(&event.device) else {
+            return Outcome::Declined(Decline::UnknownDevice);
+        };
+        let Some(tried) = self.state.attempt(slot) else { return Outcome::Duplicate };
+        if let Some(rollout) = self.state.rollouts.get_mut(tried.rollout) {
+            rollout.offered = rollout.offered.saturating_sub(1);
+            rollout.recount(tried.result, UpdateResult::Open);
+        }
+        self.state.records.get_mut(slot).into_iter().for_each(|it| it.incidents.tried = None);
+        Outcome::Accepted
     }
 
     /// Reads every device.

@@ -93,6 +93,8 @@ impl World<'_> {
             self.cluster.fleet.commit(&[StationCertified { lot: InMemoryFactory::LOT, ..station }.into()]);
             let body = json!({ "lots": [InMemoryFactory::LOT] });
             self.write(OPERATE, &format!("/v1/updates/{rollout}/include"), body)?;
+            let terminal = self.terminal();
+            self.write(OPERATE, &self.device_path(terminal, "/reinstalled"), json!({}))?;
         }
         for verb in ["pause", "resume", "push", "retry", "abort"] {
             self.cluster.pass(15);
