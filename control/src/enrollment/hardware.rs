@@ -106,7 +106,8 @@ impl Source {
         let is_placeholder = value.len() < 5
             || BTreeSet::from_iter(value.bytes()).len() < 3
             || digits.is_empty()
-            || digits.len() >= 5 && "01234567890".contains(&digits)
+            // Such as `SN-123456`.
+            || digits.len() >= 5 && value.len() <= digits.len() + 3 && "01234567890".contains(&digits)
             || PLACEHOLDERS.iter().any(|part| value.contains(part));
         let is_too_long = Component::new(ComponentKind::VendorDefined, &self.value).is_err();
         is_placeholder.then_some("a placeholder").or(is_too_long.then_some("too long"))
@@ -181,7 +182,9 @@ mod tests {
         assert_eq!(chosen(&[wired, ("soc", "10000000c3a7f1d2\0")]), Some(vec![1]));
         assert_eq!(chosen(&[("serial", "None"), serial, wireless, wired, uuid]), Some(vec![1, 3, 4]));
         assert_eq!(chosen(&[serial, wireless]), Some(vec![0]));
-        assert_eq!(chosen(&[("serial", "S4EWNX0R123456K")]), Some(vec![0]));
+        for serial in ["S4EWNX0R123456K", "PF123456AB", "CZC1234567XK"] {
+            assert_eq!(chosen(&[("serial", serial)]), Some(vec![0]), "{serial}");
+        }
         assert_eq!(chosen(&[wireless, uuid]), Some(vec![0, 1]));
         assert_eq!(chosen(&[("wired", "52:54:00:9e:41:c7")]), Some(vec![0]));
     }

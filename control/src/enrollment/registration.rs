@@ -7,6 +7,7 @@ use crate::uploads::import_manifest;
 use anyhow::{Result, bail};
 use events::identity::hardware_key::HardwareKey;
 use events::ids::DeviceId;
+use events::time::{DAY_MILLIS, Timestamp};
 use nodes_api::billing::{CreateLicense, DefinePlan, RecordPayment};
 use nodes_api::{
     BindDevice, DeviceDetail, DeviceLabel, DeviceQuery, LabelUnits, RefusalCode, SwitchUpdate, endpoints,
@@ -135,7 +136,11 @@ impl Enrollment {
         }
         let has_other_customer = request.customer.is_some() && request.customer != license.customer;
         let until = self.options.paid_until;
-        let has_other_end = until.is_some() && license.payments.iter().all(|it| it.until != until);
+        // A duration gives a later end each time.
+        let is_near =
+            |one: Timestamp, other: Timestamp| one.as_millis().abs_diff(other.as_millis()) < DAY_MILLIS;
+        let mut ends = license.payments.iter().filter_map(|it| it.until);
+        let has_other_end = until.is_some_and(|until| !ends.any(|end| is_near(end, until)));
         let differs = license.plan != plan || has_other_customer || has_other_end;
         Ok(differs.then(|| unchanged(&license)))
     }

@@ -321,7 +321,11 @@ impl Restore<'_> {
             }
             false => "Restore the other lost nodes, then start all nodes",
         };
-        self.print(Some(preview), missing, &format!("node {} is restored{detail}. {next}", config.node))
+        self.print(
+            Some(preview),
+            missing,
+            &format!("node {} is restored{detail}, with every rollout paused. {next}", config.node),
+        )
     }
 
     /// The same recovery point, followed by the entries in data directories that were moved aside.
