@@ -1,9 +1,11 @@
 #!/usr/bin/env python3
-"""Reports Stripe's payments, refunds and cancellations to muster. See docs/customers/billing.md.
+"""Makes muster's licenses match what customers have paid for in Stripe. See docs/customers/billing.md.
 
-The handler stores nothing. Events may arrive late, twice, or in any order.
+An event only says where to look. The handler reads that customer's present state from Stripe, and stores nothing.
+Keep stripe_service.py and stripe_ledger.py in the same directory.
 """
 
+import argparse
 import contextlib
 import json
 import logging
@@ -14,19 +16,30 @@ import time
 import urllib.error
 import urllib.parse
 import urllib.request
+from collections.abc import Iterator
+from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from typing import Any
 
 import stripe  # type: ignore[import-not-found, unused-ignore]
+import stripe_ledger as ledger
+import stripe_service as billing
+from stripe_ledger import Box, Comparison, Request
+from stripe_service import DAY, Account, Catalog, Object, Offer, Service, pick
 
-Object = dict[str, Any]
-DAY_MILLIS = 86_400_000
 BODY_BYTES_MAX = 1 << 20
-AUTHOR = "the Stripe handler"
+BOXES_MAX = 1000
+CUTS_MAX = 25
+GRACE_MAX = 30 * DAY
+INVOICE_EVENTS = ("invoice.paid", "invoice.payment_failed", "invoice.voided")
+SUBSCRIPTION_EVENTS = ("customer.subscription.created", "customer.subscription.updated", "customer.subscription.deleted")
+PAYMENT_EVENTS = ("charge.refunded", "charge.dispute.closed", "payment_intent.processing", "payment_intent.payment_failed")
 log = logging.getLogger("muster")
 # The terminals that paid licenses wait for, by license. It is rebuilt after a restart.
 waiting: dict[str, str] = {}
+# When the key last lacked each optional permission.
+denied: dict[str, int] = {}
 
 
 def secret(variable: str) -> str:
@@ -35,8 +48,8 @@ def secret(variable: str) -> str:
 
 def read_plans(text: str) -> dict[str, str]:
     pairs = [entry.partition("=") for entry in text.replace("\n", ",").split(",") if entry.strip()]
-    if not pairs or not all(sign for _, sign, _ in pairs):
-        sys.exit("STRIPE_PLANS: expected prod_…=PLAN or price_…=PLAN, separated by commas")
+    if not pairs or not all(sign and plan.strip() != "+" for _, sign, plan in pairs):
+        sys.exit("STRIPE_PLANS: expected prod_…=PLAN, price_…=PLAN or prod_…=+ADD_ON, separated by commas")
     return {key.strip(): plan.strip() for key, _, plan in pairs}
 
 
@@ -45,25 +58,37 @@ TLS = ssl.create_default_context(cafile=os.environ["MUSTER_CA_FILE"])
 TOKEN = secret("MUSTER_TOKEN_FILE")
 WEBHOOK_SECRET = secret("STRIPE_WEBHOOK_SECRET_FILE")
 PLANS = read_plans(os.environ["STRIPE_PLANS"])
-STRIPE = stripe.StripeClient(
-    secret("STRIPE_KEY_FILE"),
+STRIPE_KEY = secret("STRIPE_KEY_FILE")
+IS_TEST_KEY = STRIPE_KEY.startswith(("sk_test_", "rk_test_"))
+STRIPE: Any = stripe.StripeClient(
+    STRIPE_KEY,
     base_addresses={"api": os.environ.get("STRIPE_API_URL", stripe.DEFAULT_API_BASE)},
     http_client=stripe.RequestsClient(timeout=10),
-).v1
+)
+
+
+class Refused(ValueError):
+    """muster has refused a request, and a retry would not help."""
+
+
+def now() -> int:
+    return int(time.time() * 1000)
 
 
 def call(path: str, **fields: Any) -> Any:
     """Posts the fields to muster, or reads if there are none. Every request of this handler is safe to repeat."""
     headers = {"Authorization": f"Bearer {TOKEN}", "Content-Type": "application/json", "Muster-Read": "current"}
-    body = json.dumps({**fields, "by": AUTHOR}).encode() if fields else None
+    body = json.dumps({**fields, "by": ledger.AUTHOR}).encode() if fields else None
     for _ in NODES:
         request = urllib.request.Request(NODES[0] + path, body, headers)
         try:
             with urllib.request.urlopen(request, context=TLS, timeout=20) as response:
                 result = json.load(response)
         except OSError as error:
-            if isinstance(error, urllib.error.HTTPError) and error.code < 500 and error.code not in (408, 429):
-                raise ValueError(error.read().decode()) from error
+            if isinstance(error, urllib.error.HTTPError):
+                text = error.read().decode()
+                if error.code < 500 and error.code not in (408, 429) or fields.get("trial") and "feature level" in text:
+                    raise Refused(text) from error
             log.warning("%s: %s", NODES[0], error)
             NODES.append(NODES.pop(0))
         else:
@@ -73,205 +98,146 @@ def call(path: str, **fields: Any) -> Any:
     raise ConnectionError("no node accepted the request")
 
 
-def change(known: Object, route: str, reason: str, **fields: Any) -> None:
-    known.update(call(f"/v2/licenses/{known['license']}/{route}", reason=reason, **fields)["license"])
+def licenses(**query: str) -> Iterator[Object]:
+    while True:
+        page = call("/v2/licenses?" + urllib.parse.urlencode({**query, "limit": 1000}))
+        yield from (it for it in page["licenses"] if not it["successor"])
+        if not page["next"]:
+            return
+        query["after"] = page["next"]
 
 
-def licenses(field: str, value: str) -> list[Object]:
-    found = call("/v2/licenses?" + urllib.parse.urlencode({field: value, "limit": 1000}))["licenses"]
-    return [it for it in found if it[field] == value and not it["successor"]]
+def send(known: Object, request: Request) -> None:
+    try:
+        known.update(call(f"/v2/licenses/{known['license']}/{request.route}", reason=request.reason, **request.fields)["license"])
+    except Refused:
+        if not request.fallback:
+            raise
+        send(known, request.fallback)
 
 
-def pick(value: Object, *paths: str) -> Any:
-    """The first of these dotted paths that has a value. Stripe moved several fields in API version 2025-03-31."""
-    for path in paths:
-        found: Any = value
-        for name in path.split("."):
-            found = found and found.get(name)
-        if found:
-            return found
+def read(path: str, **query: Any) -> Any:
+    return STRIPE.raw_request("get", f"/v1/{path}", **query).data
+
+
+def read_all(path: str, **query: Any) -> Iterator[Object]:
+    while True:
+        page = read(path, limit=100, **query)
+        yield from page["data"]
+        if not page["has_more"]:
+            return
+        if not page["data"]:
+            raise ConnectionError(f"Stripe returned an incomplete list of {path}")
+        query["starting_after"] = page["data"][-1]["id"]
+
+
+def read_if_allowed(permission: str, path: str, **query: Any) -> list[Object] | None:
+    """For a list that needs more than access to subscriptions and invoices. A missing permission is tried again after an hour."""
+    if now() - denied.get(permission, 0) > billing.HOUR:
+        try:
+            return list(read_all(path, **query))
+        except stripe.PermissionError:
+            log.warning("the Stripe key cannot read %s; see docs/reference/stripe.md for what that leaves out", permission)
+            denied[permission] = now()
     return None
 
 
-def items(page: Any) -> list[Object]:
-    return [item.to_dict() for item in page.auto_paging_iter()]
+def read_payments(invoice: Object) -> list[Object]:
+    for permission, expand in [("charges", "data.payment.payment_intent.latest_charge"), ("payment intents", "data.payment.payment_intent")]:
+        if (found := read_if_allowed(permission, "invoice_payments", invoice=invoice["id"], expand=[expand])) is not None:
+            return found
+    return list(read_all("invoice_payments", invoice=invoice["id"]))
 
 
-def subscriptions_of(customer: str) -> dict[str, Object]:
-    return {it["id"]: it for it in items(STRIPE.subscriptions.list({"customer": customer, "status": "all", "limit": 100}))}
+def has_gone_back(payment: Object, reported: Object) -> bool:
+    """`reported` is the charge or dispute of a signed event. It counts only where the key cannot read the present state."""
+    intent = pick(payment, "payment.payment_intent.id", "payment.payment_intent")
+    reported = reported if intent and reported.get("payment_intent") == intent else {}
+    charge = pick(payment, "payment.payment_intent.latest_charge")
+    disputes = None
+    if isinstance(charge, dict):
+        disputes = read_if_allowed("disputes", "disputes", charge=charge["id"]) if charge["disputed"] else []
+    else:
+        charge = reported
+    lost = [it for it in ([reported] if disputes is None else disputes) if it.get("status") == "lost"]
+    return billing.is_returned(payment, charge.get("amount_refunded", 0), lost)
 
 
-def device_of(subscription: Object) -> str:
-    paths = ("metadata.device", "parent.subscription_details.metadata.device", "subscription_details.metadata.device")
-    return str(pick(subscription, *paths) or "").strip().lower()
+def read_payment_state(account: Account, invoice: Object, reported: Object) -> None:
+    if invoice["status"] in ("open", "uncollectible"):
+        payments = [it for it in read_payments(invoice) if it["status"] != "paid"]
+        states = ["canceled" if it["status"] == "canceled" else pick(it, "payment.payment_intent.status") for it in payments]
+        if states and all(states):
+            account.processing[billing.number_of(invoice)] = "processing" in states or "succeeded" in states
+    # If the customer's balance has paid most of an invoice, a refund of the rest is a partial one.
+    elif invoice["status"] == "paid" and invoice["amount_paid"] > max(invoice["total"], 0) / 2:
+        payments = [it for it in read_payments(invoice) if it["status"] == "paid"]
+        if sum(it["amount_paid"] for it in payments) >= invoice["amount_paid"] and all(has_gone_back(it, reported) for it in payments):
+            account.returned.add(billing.number_of(invoice))
 
 
-def plan_of(price: str, product: str) -> str | None:
-    return PLANS.get(price, PLANS.get(product))
+def read_account(customer: str, named: str | None, reported: Object) -> Account:
+    subscriptions = {it["id"]: it for it in read_all("subscriptions", customer=customer, status="all")}
+    for subscription in subscriptions.values():
+        if subscription["items"]["has_more"]:
+            subscription["items"]["data"] = list(read_all("subscription_items", subscription=subscription["id"]))
+    account = Account(customer, subscriptions, list(read_all("invoices", customer=customer))[::-1])
+    for invoice in (it for it in account.invoices if it["status"] != "draft"):
+        if invoice["lines"]["has_more"]:
+            invoice["lines"]["data"] = list(read_all(f"invoices/{invoice['id']}/lines"))
+        is_recent = any(it["period"]["end"] * 1000 + GRACE_MAX > now() for it in invoice["lines"]["data"])
+        if billing.subscription_of(invoice) and (is_recent or billing.number_of(invoice) == named):
+            read_payment_state(account, invoice, reported)
+    if any(it["status"] == "canceled" and billing.period_end(it) > max(now(), it["ended_at"] * 1000) for it in subscriptions.values()):
+        account.pending_items = read_if_allowed("invoice items", "invoiceitems", customer=customer, pending=True) or []
+    return account
 
 
-def plans_of(subscription: Object) -> list[str | None]:
-    return [plan_of(pick(it, "price.id"), pick(it, "price.product")) for it in subscription["items"]["data"]]
-
-
-def was_undone(known: Object, reason: str) -> bool:
-    """A repeated event must not override what support has decided since."""
-    undone = {it.get("undoes") for it in known["changes"]}
-    return any(it["reason"] == reason and it["index"] in undone for it in known["changes"])
-
-
-def has_device(known: Object, device: str) -> bool:
-    return device in [name.lower() for name in (known["device"], known["device_label"]) if name]
-
-
-def periods(invoice: Object) -> list[Object]:
-    """The service that an invoice pays for. The invoice's own period is the previous one."""
-    lines = items(STRIPE.invoices.line_items.list(invoice["id"])) if invoice["lines"]["has_more"] else invoice["lines"]["data"]
-    number = invoice["number"] or invoice["id"]
-    found: list[Object] = []
-    for line in lines:
-        details = line["parent"][line["parent"]["type"]] if line.get("parent") else line
-        is_credit = line["amount"] < 0 or pick(details, "proration_details.credited_items")
-        starts, until = line["period"]["start"] * 1000, line["period"]["end"] * 1000
-        if not is_credit and starts < until:
-            price = pick(line, "pricing.price_details.price", "price.id")
-            product = pick(line, "pricing.price_details.product", "price.product")
-            reference = f"{number}/{len(found) + 1}" if found else number
-            found.append({"reference": reference, "starts": starts, "until": until, "plan": plan_of(price, product)})
-    return [period for period in found if period["plan"] != ""]
-
-
-def invoice_numbers(subscription: str) -> set[str]:
-    return {it["number"] or it["id"] for it in items(STRIPE.invoices.list({"subscription": subscription, "limit": 100}))}
-
-
-def is_for_invoice(payment: Object, numbers: set[str]) -> bool:
-    return any(f"{payment['reference']}/".startswith(f"{number}/") for number in numbers)
-
-
-def paid_by(subscription: str, candidates: list[Object]) -> list[Object]:
-    numbers = invoice_numbers(subscription) if candidates else set()
-    return [known for known in candidates if any(is_for_invoice(it, numbers) for it in known["payments"])]
-
-
-def continued_license(customer: str, subscription: str, device: str, is_paying: bool) -> Object | None:
-    """A customer's subscriptions for the same terminal share one license. Its reference moves on when a subscription has ended."""
-    subscriptions = subscriptions_of(customer)
-    created = subscriptions.get(subscription, {}).get("created", 0)
-    candidates = licenses("customer", customer)
-    for other in subscriptions.keys() - {subscription} - {it["reference"] for it in candidates}:
-        candidates += licenses("reference", other)
-
-    paid = paid_by(subscription, candidates)
-    found = next(iter(paid + [known for known in candidates if has_device(known, device)]), None)
-    former = found and subscriptions.get(found["reference"])
-    if found and is_paying and (not former or former["status"] == "canceled" and former["created"] < created):
-        call(f"/v1/licenses/{found['license']}/reference", reference=subscription)
-    return found
-
-
-def end_of_service(known: Object, subscription: Object) -> int | None:
-    """When a license ends after its last subscription, or None if it ends with its paid time. Time from other sources stays."""
-    term, ended = known["term"], subscription["ended_at"] * 1000
-    period_end = max((it.get("current_period_end", 0) * 1000 for it in subscription["items"]["data"]), default=0)
-    is_unpaid = pick(subscription, "cancellation_details.reason") in ("payment_failed", "payment_disputed")
-    payments = [it for it in known["payments"] if it["until"] and not it["refunded"]]
-    if term["credit_seconds"] or ended >= period_end or is_unpaid or subscription["cancel_at_period_end"]:
-        return None
-
-    def was_imported(it: Object) -> bool:
-        is_same_period = abs(it["until"] - period_end) <= DAY_MILLIS and it["recorded_at"] > subscription["created"] * 1000
-        return bool(is_same_period and str(it["reference"]).startswith("import-"))
-
-    numbers = invoice_numbers(subscription["id"])
-    return int(max([ended] + [it["until"] for it in payments if not is_for_invoice(it, numbers) and not was_imported(it)]))
-
-
-def restore_plan(known: Object, continuing: list[Object]) -> None:
-    """If the latest period is that of an ended subscription, the plan of a continuing one applies instead."""
-    paid = sorted((it for it in known["payments"] if it["starts"] and it["until"] and not it["refunded"]), key=lambda it: it["starts"])
-    latest = next((it for it in reversed(paid) if it.get("plan")), None)
-    if not latest or latest["plan"] != known["plan"]:
-        return
-    running = [it for it in paid if it["until"] > latest["starts"]]
-    numbers = {number for it in continuing for number in invoice_numbers(it["id"])}
-    plans = [it.get("plan") for it in running if is_for_invoice(it, numbers)]
-    if not plans and any(it["reference"].startswith("import-") for it in running):
-        plans = [plan for it in continuing for plan in plans_of(it) if plan]
-    if plans and plans[-1] and plans[-1].lower() != known["plan"].lower():
-        change(known, "plan", "another subscription ended", plan=plans[-1])
-
-
-def update_cancellation(known: Object, customer: str, subscription: str, paid_from: int = 0) -> None:
-    """Follows the present state in Stripe, so that the order of the events does not matter."""
-    subscriptions = {key: it for key, it in subscriptions_of(customer).items() if not it["status"].startswith("incomplete")}
-    named = [it for key, it in subscriptions.items() if key in (subscription, known["reference"])]
-
-    def may_pay_for_license(it: Object) -> bool:
-        device = device_of(it)
-        is_for_terminal = has_device(known, device) if device else it["status"] != "canceled"
-        is_ignored = all(plan == "" for plan in plans_of(it))
-        return not is_ignored and not licenses("reference", it["id"]) and (is_for_terminal or bool(paid_by(it["id"], [known])))
-
-    own = [it for it in subscriptions.values() if it in named or may_pay_for_license(it)]
-    cancellation, term = known["cancellation"], known["term"]
-    is_manual = cancellation and not cancellation["by"].endswith(AUTHOR)
-    if any(it["status"] != "canceled" for it in own):
-        # Support's cancellation stays, unless the customer has since paid for the time after it.
-        last_day = 0 if term.get("cancels_at_period_end") else (term["cancels_at"] or 0) - DAY_MILLIS
-        if cancellation and (not is_manual or paid_from > max(cancellation["stamp"], last_day)):
-            change(known, "cancellation/withdraw", "the subscription continues")
-        if any(it["status"] == "canceled" for it in own):
-            restore_plan(known, [it for it in own if it["status"] != "canceled"])
-    elif own and term["paid_until"]:
-        last = max(own, key=lambda it: it["ended_at"])
-        ends = end_of_service(known, last)
-        manual = [it for it in known["changes"] if not it["by"].endswith(AUTHOR) and it["stamp"] > last["ended_at"] * 1000]
-        if was_undone(known, f"{last['id']} ended") or any(it.get("operation") in ("cancelled", "cancellation_withdrawn") for it in manual):
-            return
-        if ends and (not is_manual or ends < term["cancels_at"]):
-            change(known, "cancellation", f"{last['id']} ended", ends=ends)
-        elif not is_manual:
-            change(known, "cancellation", f"{last['id']} ended", at_period_end=True)
+def read_licenses(service: Service) -> list[Object]:
+    """Support may have changed a license's customer. An erased license is found only by the request that would create it."""
+    customer = service.account.customer
+    found = {it["license"]: it for it in licenses(customer=customer) if it["customer"] == customer}
+    references = {it["reference"] for it in found.values()}
+    for subscription in service.account.subscriptions:
+        if service.box_count(subscription) > BOXES_MAX:
+            raise ValueError(f"{subscription} has a quantity above {BOXES_MAX}")
+        for reference in {ledger.box_reference(subscription, it) for it in range(service.box_count(subscription))} - references:
+            found.update((it["license"], it) for it in licenses(reference=reference) if it["reference"] == reference)
+    return list(found.values())
 
 
 def is_still_subscribed(holder: Object) -> bool:
-    """After a restore, a license may have run out only because its payments have not been delivered again."""
+    """After a restore, a license may have run out only because its payments have not been recorded again."""
     if str(holder["reference"]).startswith("sub_"):
         with contextlib.suppress(stripe.InvalidRequestError):
-            subscription = STRIPE.subscriptions.retrieve(holder["reference"]).to_dict()
-            period_end = max((it.get("current_period_end", 0) * 1000 for it in subscription["items"]["data"]), default=0)
-            is_last_period = subscription["cancel_at_period_end"] and period_end <= (holder["term"]["paid_until"] or 0) + DAY_MILLIS
+            subscription = read(f"subscriptions/{ledger.subscription_in(holder['reference'])}")
+            is_last_period = subscription["cancel_at_period_end"] and billing.period_end(subscription) <= (holder["term"]["paid_until"] or 0) + DAY
             is_ending = is_last_period or holder["cancellation"] or any(it["refunded"] for it in holder["payments"][-1:])
             return subscription["status"] == "active" and not is_ending
     return False
 
 
 def assign(known: Object, device: str) -> None:
-    """Assigns a first terminal, and never one that was detached. A terminal stays with its license until the grace period ends."""
-    if not known["device"] and not any("transferred" in json.dumps(it["what"]) for it in known["changes"]):
+    """A terminal stays with its other license until the grace period ends."""
+    if ledger.awaits_device(known):
         waiting[known["license"]] = device
         # The dry run keeps refused attempts out of the log.
         call(f"/v2/licenses/{known['license']}/device", device=device, reason="paid in Stripe", dry_run=True)
-        if any(map(is_still_subscribed, call("/v2/licenses?" + urllib.parse.urlencode({"device": device}))["licenses"])):
+        if any(map(is_still_subscribed, licenses(device=device))):
             raise ValueError(f"{device} has the license of another active subscription")
-        change(known, "device", "paid in Stripe", device=device)
+        send(known, Request("device", "paid in Stripe", {"device": device}))
     waiting.pop(known["license"], None)
 
 
 def find_waiting() -> None:
-    after = ""
-    while True:
-        page = call("/v2/licenses?has_device=false&limit=1000" + after)
-        for known in page["licenses"]:
-            is_billed = str(known["reference"]).startswith("sub_") and any(it.get("plan") for it in known["payments"])
-            if is_billed and known["customer"] and known["term"]["status"] == "active":
-                with contextlib.suppress(stripe.InvalidRequestError):
-                    if device := device_of(STRIPE.subscriptions.retrieve(known["reference"]).to_dict()):
+    for known in licenses(has_device="false"):
+        is_billed = str(known["reference"]).startswith("sub_") and not all(map(ledger.is_import, known["payments"]))
+        if is_billed and ledger.awaits_device(known) and known["term"]["status"] == "active":
+            with contextlib.suppress(stripe.InvalidRequestError):
+                subscription = read(f"subscriptions/{ledger.subscription_in(known['reference'])}")
+                for position, device in enumerate(billing.devices_of(subscription)):
+                    if device and known["reference"] == ledger.box_reference(subscription["id"], position):
                         waiting[known["license"]] = device
-        if not page["next"]:
-            return
-        after = "&" + urllib.parse.urlencode({"after": page["next"]})
 
 
 def assign_waiting() -> None:
@@ -285,69 +251,184 @@ def assign_waiting() -> None:
                 del waiting[license_id]
 
 
-def record(invoice: Object, is_refunded: bool = False) -> None:
-    subscription = pick(invoice, "parent.subscription_details.subscription", "subscription")
-    if not subscription or not (paid := periods(invoice)):
+@dataclass
+class Reconciliation:
+    """Makes the licenses of one customer match Stripe."""
+
+    account: Account
+    catalog: Catalog
+    # The number of the invoice that an event is about.
+    named: str | None = None
+    is_dry_run: bool = False
+    # It refuses to cut more licenses than this.
+    cuts_max: float = float("inf")
+    cuts: int = 0
+    changes: list[str] = field(default_factory=list)
+    # Each problem, with the subscriptions that it concerns.
+    problems: list[tuple[set[str], str]] = field(default_factory=list)
+
+    def run(self) -> "Reconciliation":
+        service = Service(self.account, self.catalog)
+        found = read_licenses(service)
+        refunded = self.account.returned | ledger.refunded_invoices(found)
+        for box in ledger.find_boxes(service, found):
+            try:
+                self.update(service, box, refunded)
+            except ValueError as error:
+                self.refuse(box, str(error))
+        return self
+
+    def refuse(self, box: Box, problem: str) -> None:
+        self.problems.append(({subscription for subscription, _ in box.members}, problem))
+
+    def update(self, service: Service, box: Box, refunded: set[str]) -> None:
+        comparison = Comparison(service, box, refunded, self.named, now())
+        current = [it for it in comparison.grants if it.plays and comparison.is_current(it)]
+        for grant in (it for it in current if it.offer == Offer()):
+            problem = f"{grant.reference}: a price or product is not in STRIPE_PLANS, or its plan is not in the catalog"
+            self.problems.append(({grant.subscription}, problem))
+        if not box.known:
+            if not comparison.known["plan"]:
+                if any(it.offer.is_add_on for it in current):
+                    self.refuse(box, f"{box.reference} has an add-on, but no license; set its metadata `device` to a terminal that has a plan")
+                return
+            self.changes.append(f"{box.reference}: create a license with the plan {comparison.known['plan']}")
+            if not self.is_dry_run:
+                fields = {"reference": box.reference, "customer": self.account.customer, "plan": comparison.known["plan"]}
+                box.known = call("/v2/licenses", reason="a new subscription", **fields)["license"]
+                comparison = Comparison(service, box, refunded, self.named, now())
+        known = comparison.known
+        requests = comparison.requests()
+        self.send_all(box, known, requests)
+        if not self.is_dry_run and any(it.fields.get("trial") for it in requests):
+            # Below feature level 15, a trial names no plan, so add-ons may have to give its entitlements.
+            requests = Comparison(service, box, refunded, self.named, now()).requests()
+            self.send_all(box, known, [it for it in requests if it.route == "add-ons" and not it.is_cut])
+
+        # The rest comes last, so that a mistake in it loses no payment.
+        if box.known and (reference := comparison.new_reference()) and not self.is_dry_run:
+            # A reseller's token cannot do this. The license is then found by its payments.
+            with contextlib.suppress(Refused):
+                call(f"/v1/licenses/{known['license']}/reference", reference=reference)
+        if any(not it.offer.is_add_on for it in current) and (not box.known or ledger.awaits_device(known)):
+            if not box.device:
+                log.warning("%s has no device; assign one, or send the customer a code", known["reference"])
+                return
+            self.changes.append(f"{known['reference']}: assign {box.device}")
+            if not self.is_dry_run:
+                assign(known, box.device)
+
+    def send_all(self, box: Box, known: Object, requests: list[Request]) -> None:
+        if any(it.is_cut for it in requests):
+            if self.cuts >= self.cuts_max:
+                raise ValueError(f"{known['reference']} was not changed, because the run has reached its limit of cuts")
+            self.cuts += 1
+        lacks_payment = False
+        for request in requests:
+            # The time that a refused payment should have replaced stays.
+            if lacks_payment and request.route == "undo":
+                continue
+            self.changes.append(f"{known['reference']}: {'CUT ' * request.is_cut}{request.route} {json.dumps(request.fields)} ({request.reason})")
+            if (plan := request.fields.get("plan")) and not request.fields.get("trial") and not self.catalog.grace(plan):
+                log.warning("the plan %s has no grace period, so service stops at each renewal; pass --grace to `muster plan set`", plan)
+            try:
+                if not self.is_dry_run:
+                    send(known, request)
+            except Refused as error:
+                lacks_payment |= request.route == "payments"
+                self.refuse(box, f"{known['reference']}: {request.route}: {error}")
+
+
+def read_catalog() -> Catalog:
+    return Catalog(PLANS, call("/v2/plans")["plans"])
+
+
+def reconcile(customer: str, subscriptions: set[str], invoice: Object | None = None, reported: Object | None = None) -> None:
+    """Fails only for a problem with one of these subscriptions."""
+    named = billing.number_of(invoice) if invoice else None
+    account = read_account(customer, named, reported or {})
+    if not subscriptions <= account.subscriptions.keys() or invoice and all(it["id"] != invoice["id"] for it in account.invoices):
+        raise ConnectionError(f"Stripe does not list what the event names for {customer}; check the account and the mode of the key")
+    problems = Reconciliation(account, read_catalog(), named).run().problems
+    for _, problem in (it for it in problems if not it[0] & subscriptions):
+        log.warning("%s", problem)
+    if own := [problem for concerned, problem in problems if concerned & subscriptions]:
+        raise ValueError("; ".join(own))
+
+
+def reconcile_invoice(invoice: Object, reported: Object | None = None) -> None:
+    subscriptions = {billing.subscription_of(invoice)} | {billing.details_of(it).get("subscription") for it in invoice["lines"]["data"]}
+    if named := {it for it in subscriptions if it}:
+        reconcile(invoice["customer"], named, invoice, reported)
+
+
+def handle(event: Object) -> None:
+    kind, subject = event["type"], event["data"]["object"]
+    if kind not in INVOICE_EVENTS + SUBSCRIPTION_EVENTS + PAYMENT_EVENTS:
         return
-    customer = invoice["customer"]
-    device = device_of(invoice)
-    grace = {it["name"].lower(): it.get("grace_seconds") for it in call("/v2/plans")["plans"]}
-    for period in paid:
-        if (period["plan"] or "").lower() not in grace:
-            period["plan"] = None
-        elif not grace[period["plan"].lower()]:
-            log.warning("the plan %s has no grace period, so service stops at each renewal; pass --grace to `muster plan set`", period["plan"])
-    plans = [period["plan"] for period in paid if period["plan"]]
-    unknown_plan = ValueError(f"{invoice['id']}: a price or product is not in STRIPE_PLANS, or its plan is not in the catalog")
-
-    by_reference = next(iter(licenses("reference", subscription)), None)
-    known = by_reference or continued_license(customer, subscription, device, is_paying=True)
-    if not known:
-        if not plans:
-            raise unknown_plan
-        known = call("/v2/licenses", reference=subscription, customer=customer, plan=plans[0], reason="a new subscription")["license"]
-    number = invoice["number"] or invoice["id"]
-    if is_refunded and not was_undone(known, f"{number} was refunded"):
-        for reference in sorted({it["reference"] for it in paid + known["payments"] if is_for_invoice(it, {number})}):
-            change(known, "refunds", f"{number} was refunded", reference=reference)
-    for period in paid:
-        if not any(it["reference"] == period["reference"] and it.get("plan") for it in known["payments"]):
-            change(known, "payments", "paid in Stripe", **period)
-
-    # The rest comes last, so that a mistake in it loses no payment.
-    if known["cancellation"] or not by_reference or all(is_for_invoice(it, {number}) for it in known["payments"]):
-        update_cancellation(known, customer, subscription, 0 if is_refunded else max(it["starts"] for it in paid))
-    if not known["device"] and known["customer"]:
-        # The metadata may have been corrected since the invoice.
-        if device := device_of(subscriptions_of(customer).get(subscription, {})) or device:
-            assign(known, device)
-        else:
-            log.warning("%s has no device; assign one, or send the customer a code", known["license"])
-    if len(plans) < len(paid):
-        raise unknown_plan
+    if event.get("livemode") and IS_TEST_KEY:
+        raise ConnectionError("the event is from live mode, but the key is for test mode")
+    if kind in INVOICE_EVENTS:
+        reconcile_invoice(subject)
+    elif kind in SUBSCRIPTION_EVENTS:
+        reconcile(subject["customer"], {subject["id"]})
+    elif intent := subject["id" if kind.startswith("payment_intent") else "payment_intent"]:
+        for payment in read_all("invoice_payments", payment={"type": "payment_intent", "payment_intent": intent}):
+            reconcile_invoice(read(f"invoices/{payment['invoice']}"), subject)
 
 
-def refund(payment_intent: str | None, amount: int) -> None:
-    """Removes the time of an invoice if all of its money has gone back."""
-    if payment_intent:
-        for payment in items(STRIPE.invoice_payments.list({"payment": {"type": "payment_intent", "payment_intent": payment_intent}})):
-            invoice = STRIPE.invoices.retrieve(payment["invoice"]).to_dict()
-            if payment["status"] == "paid" and amount >= invoice["amount_paid"]:
-                record(invoice, is_refunded=True)
+def reconcile_all(is_dry_run: bool, cuts_max: int) -> int:
+    """Compares every customer first, and then reads those that differ again and changes them. Returns the exit status."""
+    catalog = read_catalog()
+    customers: dict[str, None] = {}
+    listed = set()
+    for subscription in read_all("subscriptions", status="all"):
+        listed.add(subscription["id"])
+        if not billing.has_ended(subscription) or billing.period_end(subscription) > now() - ledger.MERGED_AFTER:
+            customers[subscription["customer"]] = None
+    active = (str(it["reference"]) for it in licenses() if it["term"]["status"] == "active")
+    running = {ledger.subscription_in(it) for it in active if it.startswith("sub_")}
+    problems: list[str] = []
+    if unlisted := running - listed:
+        log.warning("Stripe does not list %d subscriptions that have an active license, such as %s", len(unlisted), min(unlisted))
+        if unlisted == running:
+            problems.append("Stripe lists none of the active licenses; check the account and the mode of the key")
+            if IS_TEST_KEY:
+                raise ValueError(problems[0])
+            log.error("%s", problems[0])
 
+    def visit(customer: str, **options: Any) -> Reconciliation:
+        try:
+            return Reconciliation(read_account(customer, None, {}), catalog, **options).run()
+        except (ConnectionError, KeyError, TypeError, ValueError, stripe.StripeError) as error:
+            return Reconciliation(Account(customer, {}, []), catalog, problems=[(set(), repr(error))])
 
-def handle(kind: str, subject: Object) -> None:
-    if kind == "invoice.paid":
-        record(subject)
-    elif kind == "charge.refunded" and subject["refunded"]:
-        refund(subject["payment_intent"], subject["amount_refunded"])
-    elif kind == "charge.dispute.closed" and subject["status"] == "lost":
-        refund(subject["payment_intent"], subject["amount"])
-    elif kind == "customer.subscription.deleted":
-        found = licenses("reference", subject["id"])
-        known = found[0] if found else continued_license(subject["customer"], subject["id"], device_of(subject), is_paying=False)
-        if known and (found or known["reference"] in subscriptions_of(subject["customer"])):
-            update_cancellation(known, subject["customer"], subject["id"])
+    def report(customer: str, result: Reconciliation) -> None:
+        for change in result.changes:
+            print(change, flush=True)
+        for _, problem in result.problems:
+            log.error("%s: %s", customer, problem)
+            problems.append(problem)
+
+    differing, cuts = [], 0
+    for customer in customers:
+        result = visit(customer, is_dry_run=True)
+        cuts += result.cuts
+        if result.changes:
+            differing.append(customer)
+        if is_dry_run or not result.changes:
+            report(customer, result)
+    if cuts > cuts_max:
+        log.error("this run would cut %d licenses, so nothing was changed; review them with --dry-run, then pass --confirm %d", cuts, cuts)
+        return 3
+    if not is_dry_run:
+        cuts = 0
+        for customer in differing:
+            result = visit(customer, cuts_max=cuts_max - cuts)
+            cuts += result.cuts
+            report(customer, result)
+    print(f"{len(customers)} customers, {len(differing)} differed, {cuts} licenses {'to ' * is_dry_run}cut, {len(problems)} problems")
+    return 1 if problems else 0
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -362,8 +443,7 @@ class Handler(BaseHTTPRequestHandler):
             length = int(self.headers.get("Content-Length", 0))
             if not 0 <= length <= BODY_BYTES_MAX:
                 return 413
-            event = stripe.Webhook.construct_event(self.rfile.read(length), self.headers.get("Stripe-Signature"), WEBHOOK_SECRET).to_dict()
-            handle(event["type"], event["data"]["object"])
+            handle(stripe.Webhook.construct_event(self.rfile.read(length), self.headers.get("Stripe-Signature"), WEBHOOK_SECRET).to_dict())
         except stripe.SignatureVerificationError:
             return 401
         except (ConnectionError, stripe.StripeError) as error:
@@ -394,5 +474,22 @@ class Server(HTTPServer):
             self.next_retry = time.monotonic() + 30
 
 
+def main(arguments: list[str]) -> int:
+    parser = argparse.ArgumentParser(description="Makes muster's licenses match what customers have paid for in Stripe.")
+    parser.add_argument("command", metavar="PORT|reconcile", help="receive events on this port, or compare all subscriptions once")
+    parser.add_argument("--dry-run", action="store_true", help="print what `reconcile` would change")
+    parser.add_argument("--confirm", type=int, metavar="COUNT", help=f"let `reconcile` cut this many licenses instead of {CUTS_MAX}")
+    options = parser.parse_args(arguments)
+    if options.command != "reconcile":
+        if not options.command.isdecimal() or options.dry_run or options.confirm is not None:
+            parser.error("expected a port alone, or `reconcile` and its options")
+        Server(("127.0.0.1", int(options.command)), Handler).serve_forever()
+    try:
+        return reconcile_all(options.dry_run, CUTS_MAX if options.confirm is None else options.confirm)
+    except (ConnectionError, ValueError, stripe.StripeError) as error:
+        log.error("nothing was changed: %s", error)
+        return 1
+
+
 if __name__ == "__main__":
-    Server(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()
+    sys.exit(main(sys.argv[1:]))
