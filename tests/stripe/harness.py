@@ -55,7 +55,7 @@ def exchange(path, body, headers):
         return node.getresponse()
 
 
-def muster(role, path, **fields):
+def muster(role, path, /, **fields):
     body = json.dumps({name: it for name, it in {"reason": "a test", **fields}.items() if it is not None}) if fields else None
     headers = {"Authorization": f"Bearer {os.environ[role.upper() + '_TOKEN']}", "Content-Type": "application/json"}
     response = exchange(path, body, headers)

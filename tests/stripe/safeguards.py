@@ -1,5 +1,6 @@
 """What the handler must leave alone, its runs over all subscriptions, and its errors."""
 
+import hashlib
 import os
 import time
 from unittest.mock import patch
@@ -250,14 +251,11 @@ def test_an_erased_customer_gets_only_what_is_paid(s):
     assert len(known["payments"]) == 2 and subscription.invoices[0].number not in str(known) and s.licenses() == []
 
 
-def test_a_simple_subscription_needs_only_the_routes_of_a_reseller(s):
-    def limited(request, **options):
-        if any(it in request.full_url for it in ("/add-ons", "/v1/licenses/", "/undo")) or request.full_url.endswith("/plan"):
-            raise harness.refusal(request, 403, "forbidden")
-        return urlopen(request, **options)
-
-    urlopen = harness.handler.urllib.request.urlopen
-    with patch("urllib.request.urlopen", limited):
+def test_a_reseller_can_bill_a_simple_subscription(s):
+    token = "muster_" + "north" * 8
+    digest = f"sha256:{hashlib.sha256(token.encode()).hexdigest()}"
+    harness.muster("admin", "/v1/tokens", name="north", role="shop", reseller="north", sha256=digest, expires=s.millis(100))
+    with patch.object(harness.handler, "TOKEN", token):
         subscription = s.subscribe("basic_year", payment=("debit", 3))
         s.expect(BASIC)
         s.go(10)
@@ -270,7 +268,7 @@ def test_a_simple_subscription_needs_only_the_routes_of_a_reseller(s):
         s.go(25)
         subscription = s.subscribe()
         s.expect_on(56, BASIC)
-        assert "0 differed" in s.run() and len(s.licenses()) == 1
+        assert "0 differed" in s.run() and [it["reseller"] for it in s.licenses()] == ["north"]
         # A refused add-on loses no payment.
         subscription.update({"base": "sports", "pack": "football"})
         s.deliver(422)
