@@ -143,3 +143,7 @@ pub const OBSERVED_UPDATES: u16 = 15;
 pub const GRANTED_REKEYS: u16 = 15;
 /// A unit number does not identify a device, because a station that was restored from a backup uses numbers again.
 pub const REUSED_UNIT_NUMBERS: u16 = 15;
+/// A token can belong to one reseller, and a reseller can have a quota.
+pub const RESELLER_TOKENS: u16 = 15;
+/// A period can be a trial, and the plan of a code follows a trial that the code extends.
+pub const TRIALS: u16 = 15;

@@ -138,6 +138,9 @@ struct CodeRow {
     reseller: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     kind: Option<TopUpKind>,
+    /// A code that replaces another has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    serial: Option<u32>,
 }
 
 impl SaleTerms {
@@ -231,7 +234,7 @@ impl IssuedCodes {
         let mut writer =
             csv::Writer::from_writer(if spreadsheet { table::BYTE_ORDER_MARK.to_vec() } else { Vec::new() });
         let SaleTerms { plan, reseller } = &self.sold;
-        for code in &self.codes {
+        for (serial, code) in (1..).zip(&self.codes) {
             let row = CodeRow {
                 code: Zeroizing::new(code.to_string()),
                 batch: self.batch.to_string(),
@@ -241,6 +244,7 @@ impl IssuedCodes {
                 lease_seconds: plan.lease_seconds,
                 reseller: table::shown(reseller).into_owned(),
                 kind: self.top_up,
+                serial: (!self.is_reissue()).then_some(serial),
             };
             writer.serialize(row).map_err(|error| unwritten(error.to_string()))?;
         }
@@ -251,12 +255,18 @@ impl IssuedCodes {
         Ok(files::create_secret(path, &bytes)?)
     }
 
-    /// Reads the file of one batch.
+    /// Reads the file of one batch. The cluster numbers codes in the order in which it gets them, so they are sorted by
+    /// their serial numbers.
     pub fn read_csv(path: &Path) -> Result<Self, CodesError> {
         let mut issued: Option<IssuedCodes> = None;
         let mut seen = UniqueCodeReader::default();
-        let has_kind = table::has_column(&files::read_secret_text(path)?, "kind");
-        for_each_row(path, &[&COLUMNS[..], &["kind"][..has_kind.into()]].concat(), |row| {
+        let text = files::read_secret_text(path)?;
+        let [has_kind, has_serial] = ["kind", "serial"].map(|name| table::has_column(&text, name));
+        let columns = [&COLUMNS[..], &["kind"][..has_kind.into()], &["serial"][..has_serial.into()]].concat();
+        let mut serials = Vec::new();
+        for_each_row(path, &columns, |row| {
+            let serial = has_serial.then(|| whole(row.cell(columns.len() - 1)).parse().ok()).flatten();
+            serials.push(serial.unwrap_or(u32::MAX));
             let top_up = match has_kind.then(|| row.cell(COLUMNS.len()).to_ascii_lowercase()).as_deref() {
                 None | Some("") => None,
                 Some("top_up") => Some(TopUpKind::AnyPlan),
@@ -277,7 +287,10 @@ impl IssuedCodes {
             known.codes.push(code);
             Ok(())
         })?;
-        issued.ok_or_else(|| CodesError::Empty { path: path.to_owned() })
+        let issued = issued.ok_or_else(|| CodesError::Empty { path: path.to_owned() })?;
+        let mut numbered = Vec::from_iter(serials.into_iter().zip(issued.codes));
+        numbered.sort_by_key(|(serial, _)| *serial);
+        Ok(IssuedCodes { codes: numbered.into_iter().map(|(_, code)| code).collect(), ..issued })
     }
 }
 

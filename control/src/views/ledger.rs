@@ -8,10 +8,9 @@ use projector::view::{HoldView, LicenseDetails, LicenseTerm, PaymentView};
 
 #[must_use]
 pub fn status_text(term: &LicenseTerm) -> String {
-    match term.status.as_str() {
+    match term.stage() {
         "on_hold" => "suspended".to_owned(),
         "active" if is_in_grace(term) => "in grace period".to_owned(),
-        "expired" | "not_started" if term.paid_again_at.is_some() => "starts later".to_owned(),
         status => status.replace('_', " "),
     }
 }
@@ -62,6 +61,9 @@ pub fn credit_text(seconds: u64) -> String {
 pub fn payment_text(payment: &PaymentView) -> String {
     let until = until_text(payment.until);
     match (payment.kind.as_str(), payment.starts, payment.credit_seconds) {
+        ("period", Some(starts), _) if let Some(plan) = payment.plan.as_ref().filter(|_| payment.trial) => {
+            format!("trial of {plan} from {starts} {until}")
+        }
         ("period", Some(starts), _) if payment.goodwill => {
             format!("extension without a payment, from {starts} {until}")
         }

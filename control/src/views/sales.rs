@@ -1,13 +1,18 @@
 //! The codes of an order or a batch, for the command line and the console.
 
 use crate::listing::pages;
+use crate::output::joined;
 use crate::times;
 use anyhow::Result;
 use events::ids::CodeBatchId;
+use events::text::with_plain_signs;
 use events::vocabulary::license::Plan;
 use nodes_api::{CodeFate, LicenseAction, SaleQuery, SoldCode, endpoints};
 use nodes_client::Api;
-use projector::view::{CodeKind, LicenseState, LicenseView};
+use projector::view::{CodeKind, LicenseState, LicenseView, QuotaView};
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+use std::str::FromStr;
 
 /// A set of codes.
 #[derive(Clone, Debug)]
@@ -72,13 +77,59 @@ pub const fn left_out(action: LicenseAction) -> &'static str {
     }
 }
 
-/// `active`, `paused`, `suspended`, `cancelled` or `expired`.
+/// Serial numbers as people type them: `21-40`, or `7, 9-12`.
+#[derive(Clone, Debug)]
+pub struct Serials(Vec<RangeInclusive<u32>>);
+
+impl FromStr for Serials {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let range = |part: &str| {
+            let (first, last) = part.split_once('-').unwrap_or((part, part));
+            Some(first.trim().parse().ok()?..=last.trim().parse().ok()?)
+                .filter(|it| !it.is_empty() && *it.start() > 0)
+        };
+        let ranges = with_plain_signs(text).split(',').map(range).collect::<Option<_>>();
+        ranges.map(Serials).ok_or("expected serial numbers from 1 on, such as 21-40 or 7, 9-12")
+    }
+}
+
+impl Serials {
+    /// Keeps the codes that have these numbers. Fails unless each number names exactly one code.
+    pub fn select(&self, codes: &mut Vec<SoldCode>) -> Result<(), String> {
+        codes.retain(|code| {
+            code.serial.is_some_and(|serial| self.0.iter().any(|range| range.contains(&serial)))
+        });
+        let mut found = BTreeSet::new();
+        if let Some(twice) = codes.iter().filter_map(|code| code.serial).find(|serial| !found.insert(*serial))
+        {
+            return Err(format!("several batches have the serial number {twice}; choose one batch"));
+        }
+        match self.0.iter().cloned().flatten().find(|serial| !found.contains(serial)) {
+            Some(missing) => Err(format!("no code has the serial number {missing}")),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Such as `basic 365, sports 30`.
+#[must_use]
+pub fn quotas_text(quotas: &[QuotaView]) -> String {
+    match quotas {
+        [] => "no limit".to_owned(),
+        _ => joined(quotas.iter().map(|quota| format!("{} {}", quota.plan, quota.left_days)), ", "),
+    }
+}
+
+/// `active`, `paused`, `suspended`, `starts later`, `cancelled` or `expired`.
 #[must_use]
 pub const fn license_status(license: &LicenseView) -> &'static str {
     match license.state {
         LicenseState::Active => "active",
         LicenseState::Suspended if license.paused_until.is_some() => "paused",
         LicenseState::Suspended => "suspended",
+        LicenseState::Expired if license.starts_at.is_some() => "starts later",
         LicenseState::Expired if license.cancellation.is_some() => "cancelled",
         LicenseState::Expired => "expired",
     }

@@ -1,11 +1,19 @@
 //! Search by any identifier that a customer can read out to support.
 
+use crate::listing::pages;
 use crate::output::counted;
 use anyhow::Result;
 use events::ids::DeviceId;
-use nodes_api::{FoundBy, FoundLicense, FoundNetwork, SearchAnswer, SearchQuery, SearchResult, endpoints};
+use nodes_api::billing::LicenseDetailsQuery;
+use nodes_api::{
+    FoundBy, FoundLicense, FoundNetwork, RefusalCode, SearchAnswer, SearchQuery, SearchResult, endpoints,
+};
 use nodes_client::Api;
+use nodes_client::exit::{is_unsupported, refusal_of};
 use projector::view::Service;
+use std::time::Duration;
+
+const INVOICES_SHOWN: usize = 50;
 
 /// An empty query returns no results.
 pub async fn search(api: &Api, words: &str) -> Result<SearchAnswer> {
@@ -13,6 +21,29 @@ pub async fn search(api: &Api, words: &str) -> Result<SearchAnswer> {
         return Ok(SearchAnswer::default());
     }
     api.get(endpoints::SEARCH.with(&SearchQuery { words: words.to_owned() })).await
+}
+
+/// Invoice numbers have no index, so they are searched only if nothing else matches exactly, or for a plain number.
+pub async fn search_with_invoices(api: &Api, words: &str) -> Result<SearchAnswer> {
+    let mut answer = search(api, words).await?;
+    let is_known = !answer.licenses.is_empty()
+        || answer.reseller.is_some()
+        || answer.found.iter().any(|found| found.whole);
+    if !is_known || words.parse::<u64>().is_ok() {
+        let query = LicenseDetailsQuery { payment: Some(words.to_owned()), ..Default::default() };
+        match pages::first(api, endpoints::LIST_LICENSE_DETAILS.with(&query), INVOICES_SHOWN, Duration::MAX)
+            .await
+        {
+            Ok(mut licenses) => {
+                licenses.retain(|license| !answer.licenses.contains(license));
+                answer.licenses.extend(licenses);
+            }
+            // Older nodes lack the parameter or the route, and the token role `support` may not list licenses.
+            Err(error) if is_unsupported(&error) || refusal_of(&error) == Some(RefusalCode::Forbidden) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(answer)
 }
 
 /// The device, if the results are about only one.

@@ -170,6 +170,7 @@ pub struct ServicePeriod {
     pub until: End,
     /// The name of a plan in the catalog.
     pub plan: Option<String>,
+    /// With a `plan`, the period is a trial. Nodes log that since feature level 15.
     pub goodwill: bool,
 }
 

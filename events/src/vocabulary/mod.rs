@@ -29,6 +29,7 @@ pub mod policy;
 pub mod provisioning;
 pub mod rejection;
 pub mod request;
+pub mod reseller;
 pub mod retention;
 pub mod rollout;
 pub mod scenario;
@@ -76,6 +77,7 @@ pub use policy::{
 pub use provisioning::{DeviceProvisioned, LotCreated, SecretsRewrapped, StationCertified, StationRevoked};
 pub use rejection::{RejectionSummary, TamperReported};
 pub use request::{RequestKeyed, WriteConditioned, WriteKeyed, WriteSubject};
+pub use reseller::{QuotaChanged, ResellerTokenCreated, WriteScoped};
 pub use retention::{CustomerErased, DeviceRetired, HorizonAdvanced, RetentionChanged, SegmentBoundary};
 pub use rollout::{
     DeviceGroupChanged, LotFileSeen, LotsIncluded, StagedUpdatePlanned, TerminalReinstalled, UpdatePlanned,
@@ -306,6 +308,9 @@ vocabulary! {
     177 => LotsIncluded since 15,
     178 => LotFileSeen since 15,
     179 => TerminalReinstalled since 15,
+    180 => ResellerTokenCreated since 15,
+    181 => WriteScoped since 15,
+    182 => QuotaChanged since 15,
     old:
 }
 

@@ -1,7 +1,9 @@
 //! One sample of each API token event.
 
 use events::time::Timestamp;
-use events::vocabulary::{ApiTokenCreated, ApiTokenRevoked, Event};
+use events::vocabulary::{
+    ApiTokenCreated, ApiTokenRevoked, Event, QuotaChanged, ResellerTokenCreated, WriteScoped,
+};
 
 pub(crate) fn samples() -> Vec<Event> {
     let created = ApiTokenCreated {
@@ -18,6 +20,16 @@ pub(crate) fn samples() -> Vec<Event> {
         reason: "a new shop".into(),
     };
     vec![
+        ResellerTokenCreated { token: created.clone(), reseller: "north".into() }.into(),
+        WriteScoped { reseller: "north".into() }.into(),
+        QuotaChanged {
+            reseller: "north".into(),
+            plan: "basic".into(),
+            add_days: Some(365),
+            by: "kim".into(),
+            reason: "paid".into(),
+        }
+        .into(),
         created.into(),
         ApiTokenRevoked {
             token_id: "tok_1".into(),

@@ -67,6 +67,12 @@ pub struct Identity {
     pub rights: Vec<String>,
     /// The log index at which this login was last revoked, or 0. Sessions end when it increases.
     pub revoked_index: LogIndex,
+    /// The reseller to which the token is limited.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reseller: Option<String>,
+    /// The quotas of that reseller.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub quotas: Vec<projector::view::QuotaView>,
 }
 
 impl Identity {

@@ -22,6 +22,18 @@ page_query! {
         /// The complete reference of a payment, such as an invoice number. Case-insensitive. It has no index, so follow `next` even
         /// after an empty page.
         payment: String,
+        /// The present plan. Case-insensitive.
+        plan: String,
+        /// A `status` of the term. A license that is paid only for a later period matches `starts_later` instead.
+        status: String,
+        /// Case-insensitive.
+        reseller: String,
+        /// Only licenses that end, or ended, at this time or later. The grace period does not count.
+        #[serde(deserialize_with = "moment::upper_bound")]
+        ends_from: Timestamp,
+        /// Only licenses that end, or ended, before this time.
+        #[serde(deserialize_with = "moment::upper_bound")]
+        ends_before: Timestamp,
         /// Only the latest license of each customer.
         one_per_customer: bool,
         /// Lists the newest license first.
@@ -166,6 +178,9 @@ pub struct RecordPayment {
     /// The period is granted without a payment. It names no plan, and no grace period follows it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub goodwill: bool,
+    /// The period is a trial of its `plan`. No grace period follows it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub trial: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 200)]
     pub by: Option<String>,
@@ -205,6 +220,9 @@ pub struct PaymentRow {
     /// The period is granted without a payment. It names no plan, and no grace period follows it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub goodwill: bool,
+    /// The period is a trial of its `plan`. No grace period follows it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub trial: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -23,6 +23,14 @@ pub enum Permission {
     OrSales(Right),
 }
 
+/// How an endpoint treats a token that belongs to a reseller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ForResellers {
+    Closed,
+    /// Its handler hides everything of other resellers.
+    Scoped,
+}
+
 /// Selects an endpoint's body limit, concurrency limit and timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Limits {
@@ -58,6 +66,7 @@ pub struct Route {
     pub method: &'static str,
     pub path: &'static str,
     pub permission: Permission,
+    pub resellers: ForResellers,
     pub limits: Limits,
     pub ignores_key: bool,
     pub is_deprecated: bool,
@@ -194,7 +203,7 @@ macro_rules! endpoints {
     ($($tag:tt { $(
         $(#[doc = $doc:tt])+
         $name:ident $(as $operation:tt)?: $method:ident $path:tt $([$parameter:tt: $id:ident])? $(?$query:ident)? $(($body:ident))?
-            -> $response:ident $(<$item:ident>)?, $permission:expr, $limits:ident $(+ $option:ident)*
+            -> $response:ident $(<$item:ident>)?, $permission:expr, $resellers:ident, $limits:ident $(+ $option:ident)*
             $(, header $header:tt)? $(=> responses $responses:tt)?;
     )+ })+) => {
         $($(
@@ -204,6 +213,7 @@ macro_rules! endpoints {
                     method: stringify!($method),
                     path: $path,
                     permission: $permission,
+                    resellers: ForResellers::$resellers,
                     limits: Limits::$limits,
                     ignores_key: false,
                     is_deprecated: false,

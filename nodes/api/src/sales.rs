@@ -4,7 +4,7 @@ use super::pages::page_query;
 use super::{CodeFate, Cursor, FoundDevice, PlainCode, Refusal, VoidCode};
 use events::ids::{CodeBatchId, LicenseId, LogIndex};
 use events::vocabulary::license::Plan;
-use projector::view::{CodeBatchView, LicenseView, ResellerView};
+use projector::view::{CodeBatchView, LicenseView, QuotaView, ResellerView};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -54,6 +54,38 @@ pub struct ResellerPage {
     pub next: Option<Cursor>,
 }
 
+/// Exactly one of `add_days` and `remove` is required.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ChangeQuota {
+    pub reseller: String,
+    /// A plan in the catalog.
+    pub plan: String,
+    /// A negative number takes days away.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub add_days: Option<i32>,
+    /// A reseller without any quota has no limit.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub remove: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(min_length = 1, max_length = 200)]
+    pub by: Option<String>,
+    #[schema(min_length = 1, max_length = 200)]
+    pub reason: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct QuotaDone {
+    /// The log index of this request, as in `Done`.
+    pub index: LogIndex,
+    /// True for a retry, and for the removal of a quota that does not exist.
+    pub duplicate: bool,
+    /// All quotas of the reseller.
+    pub quotas: Vec<QuotaView>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
+}
+
 /// A code's record, without the code itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SoldCode {
@@ -61,6 +93,9 @@ pub struct SoldCode {
     pub license: LicenseId,
     pub fate: CodeFate,
     pub batch: CodeBatchId,
+    /// Its position in the batch, from 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub serial: Option<u32>,
     pub plan: Plan,
     pub reseller: String,
     pub redeemed: Option<LicenseView>,
@@ -84,6 +119,9 @@ pub struct VoidSale {
     /// version 1 renewals count as payments of the order, and before feature level 15, all payments do.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub use_ledger: bool,
+    /// Only this reseller's order. Resellers that have their own tokens can use the same reference.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reseller: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 200)]
     pub by: Option<String>,

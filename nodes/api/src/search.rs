@@ -4,7 +4,7 @@ use events::case_number::CaseNumber;
 use events::ids::{AddressDigest, CodeBatchId, DeviceId, LicenseId, SourceId};
 use events::vocabulary::license::Plan;
 use events::vocabulary::shared::Legitimacy;
-use projector::view::{CodeKind, LicenseDetails, LicenseState, Service};
+use projector::view::{CodeKind, LicenseDetails, LicenseState, ResellerView, Service};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -33,6 +33,9 @@ pub struct SearchAnswer {
     /// The licenses of a customer with this reference, and matching licenses that have no device.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub licenses: Vec<LicenseDetails>,
+    /// The reseller with this name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reseller: Option<ResellerView>,
     /// Set if the search term is an IP address, or the digest of one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<FoundNetwork>,
@@ -101,6 +104,9 @@ pub struct FoundLicense {
     /// The code was voided or replaced.
     pub is_void: bool,
     pub batch: Option<CodeBatchId>,
+    /// The position of the code in its batch, from 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub serial: Option<u32>,
     pub reseller: Option<String>,
     pub reference: Option<String>,
     /// The code's plan. Nodes before 0.2.0 omit it.

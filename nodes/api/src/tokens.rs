@@ -18,6 +18,9 @@ pub struct CreateToken {
     /// The user roles of a personal token.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub jobs: Vec<String>,
+    /// Limits a `seller` or `shop` token to this reseller's codes, orders and licenses.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reseller: Option<String>,
     /// `sha256:` and the hexadecimal digest of the token. Generate the token as `muster_` and 32 or more random characters.
     pub sha256: String,
     pub expires: Timestamp,
@@ -46,6 +49,9 @@ pub struct TokenView {
     /// The service role, or the user roles.
     pub role: String,
     pub is_person: bool,
+    /// The reseller to which the token is limited.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reseller: Option<String>,
     /// The token counts as this caller, for approvals and bulk limits.
     pub creator: String,
     /// The login that sent the request: the creator, or one of its admin tokens.

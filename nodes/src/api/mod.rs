@@ -28,7 +28,7 @@ mod rollouts;
 mod routes;
 mod writes;
 
-pub use auth::access::{FEW_DEVICES_AN_HOUR, FEW_DEVICES_AT_ONCE};
+pub use auth::write_limits::{FEW_DEVICES_AN_HOUR, FEW_DEVICES_AT_ONCE};
 pub use authorizer::feed::{FeedCursor, feed_page};
 pub use authorizer::usage::usage_entries;
 pub use http::serve::{TlsFiles, serve_https};

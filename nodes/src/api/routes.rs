@@ -3,7 +3,7 @@
 use super::admin::{cluster, heartbeat_interval, members, retention, takeover, trust};
 use super::auth::{access, audit, logins, managed_tokens};
 use super::authorizer::{feed, keys, presence, usage};
-use super::billing::{creation, details, devices, ledger, plans};
+use super::billing::{creation, details, devices, ledger, plans, quotas};
 use super::detection::{flags, report, scenarios};
 use super::devices::{device_history, factory, hardware_keys, import, naming, reads, removal, search, theft};
 use super::enforcement::{bans, breaker, cases, commands, flag_groups, held_steps, policies};
@@ -105,6 +105,7 @@ fn bindings() -> [Binding; endpoints::ALL.len()] {
         with_body(endpoints::REDEEM_CODE, ledger::redeem_code),
         with_body(endpoints::UNDO_LEDGER_CHANGE, ledger::undo_ledger_change),
         with_body(endpoints::RECORD_PAYMENTS, ledger::record_payments),
+        with_body(endpoints::CHANGE_QUOTA, quotas::change_quota),
         bind(endpoints::LIST_PLANS, plans::list_plans),
         with_body(endpoints::DEFINE_PLAN, plans::define_plan),
         bind(endpoints::CASES, cases::list),

@@ -56,7 +56,7 @@ fn needed(method: &str, path: &str) -> Option<Right> {
         ("get", "/v2/licenses" | "/v2/licenses/{id}" | "/v2/plans") => Right::Read,
         ("post", "/v2/licenses/{id}/customer") => Right::Name,
         // And `sell`, once the body is read.
-        ("post", "/v2/licenses" | "/v2/license-imports" | "/v2/plans") => Right::License,
+        ("post", "/v2/licenses" | "/v2/license-imports" | "/v2/plans" | "/v2/quotas") => Right::License,
         ("post", path) if path.starts_with("/v2/licenses/{id}/") || path == "/v2/payments" => Right::License,
         ("post", "/v1/devices/{id}/confirm-owner") => Right::Assist,
         ("get", "/v1/retention") => Right::Read,
@@ -264,5 +264,5 @@ async fn every_write_documents_an_idempotency_key_or_is_idempotent() {
         assert_eq!(listed, usize::from(!REPEATED_AS_IT_IS.contains(&path.as_str())), "{path}");
         keyed += listed;
     }
-    assert_eq!(keyed, 93, "count a new write here if it commits with its key; else it belongs in both lists");
+    assert_eq!(keyed, 94, "count a new write here if it commits with its key; else it belongs in both lists");
 }

@@ -98,6 +98,7 @@ pub(super) const TOOLS: &[&str] = &[
     "source remove",
     "station give-up",
     "station register",
+    "token replace",
 ];
 
 pub(super) fn successor(path: &str) -> Option<&'static str> {

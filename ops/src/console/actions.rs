@@ -3,8 +3,9 @@
 use super::customer_actions;
 use super::form::Form;
 use super::pages::cases::SHOWN;
+use super::pages::licenses::Filter;
 use super::pages::parts::address;
-use super::{Console, Notice, Shared, device_actions, sale_actions};
+use super::{Console, Notice, Shared, device_actions, sale_actions, selection};
 use anyhow::{Context as _, Result, bail, ensure};
 use axum::body::Bytes;
 use axum::extract::{Path, State};
@@ -48,7 +49,7 @@ pub(super) async fn act(State(console): Shared, Path(what): Path<String>, body: 
         "code-void" => sale_actions::void_code(&console, &form).await,
         "code-restore" => sale_actions::restore_code(&console, &form).await,
         "sale-void" => sale_actions::void_order(&console, &form).await,
-        "selection" => sale_actions::change_selection(&console, &form).await,
+        "selection" => selection::change(&console, &form).await,
         "decide" => decide(&console, &form).await.map(Notice::from),
         "flag-group" => decide_group(&console, &form).await,
         "held" => held(&console, &form).await.map(Notice::from),
@@ -82,6 +83,9 @@ fn back(what: &str, form: &Form, is_done: bool) -> String {
     }
     if let Ok(license) = form.get("customer_of").parse::<LicenseId>() {
         return format!("/customer/{license}");
+    }
+    if let Some(filter) = form.all("filter").next() {
+        return Filter::read(filter).address();
     }
     if let Ok(code) = form.get("sale").parse::<LicenseId>() {
         return format!("/sale/{code}");

@@ -67,7 +67,11 @@ impl Change<'_> {
                 if let Some(term) = &mut impact.result
                     && let Some(postponement) = self.postponement(&before, term)
                 {
-                    impact.warning = Some(postponement.preview(term));
+                    // The postponement makes the other warnings untrue.
+                    let shop = Some(projector::view::shop_advice("pause"))
+                        .filter(|advice| impact.warning.as_ref().is_some_and(|it| it.contains(advice)));
+                    impact.warning =
+                        Some(Vec::from_iter(shop.into_iter().chain([postponement.preview(term)])).join("; "));
                 }
                 Ok(preview(self.console, &before, &impact, self.action, self.form, back).into_response())
             }
@@ -159,6 +163,7 @@ impl Change<'_> {
                     credit_seconds,
                     plan: None,
                     goodwill,
+                    trial: false,
                     by,
                     reason,
                 };

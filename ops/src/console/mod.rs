@@ -19,6 +19,7 @@ mod live;
 mod pages;
 mod postponement;
 mod sale_actions;
+mod selection;
 mod start_rollout;
 mod team;
 mod time_zone;
@@ -136,7 +137,8 @@ impl Console {
             .route("/customer/{id}", get(pages::customer::show))
             .route("/customer/{id}/export.json", get(pages::customer::export))
             .route("/customers", get(pages::customers::customers))
-            .route("/licenses", get(pages::customers::licenses))
+            .route("/licenses", get(pages::licenses::show))
+            .route("/licenses.csv", get(pages::licenses::export))
             .route("/plans", get(pages::customers::plans))
             .route("/changes", get(pages::changes::show))
             .route("/logins", get(pages::logins::show).post(pages::logins::switch))

@@ -145,6 +145,10 @@ impl Step<'_> {
         if let RequestStatus::Settled(answer) = &self.keyed {
             return answer.clone();
         }
+        self.within_scope(event, |step, event| step.dispatch(ordinal, event))
+    }
+
+    fn dispatch(&mut self, ordinal: u16, event: Event) -> Outcome {
         match event {
             Event::ClusterCreated(event) => self.cluster_created(&event),
             Event::LevelRaised(event) => self.level_raised(&event),
@@ -266,7 +270,10 @@ impl Step<'_> {
             Event::UpdateRetried(event) => self.update_retried(&event),
             Event::UpdatePushed(event) => self.update_pushed(&event),
             Event::DeviceGroupChanged(event) => self.device_group_changed(event),
-            Event::ApiTokenCreated(event) => self.api_token_created(event),
+            Event::ApiTokenCreated(event) => self.api_token_created(event, None),
+            Event::ResellerTokenCreated(event) => self.api_token_created(event.token, Some(event.reseller)),
+            Event::WriteScoped(event) => self.write_scoped(event),
+            Event::QuotaChanged(event) => self.quota_changed(&event),
             Event::ApiTokenRevoked(event) => self.api_token_revoked(&event),
             Event::LoginRevoked(event) => self.login_revoked(&event),
             Event::LoginRestored(event) => self.login_restored(&event),

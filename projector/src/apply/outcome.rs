@@ -211,6 +211,10 @@ pub enum Decline {
     LedgerFull,
     #[error("several terminals use this identity, and the request does not name the epoch of one of them")]
     UnknownTerminal,
+    #[error("the reseller's quota for this plan has too few days left")]
+    QuotaExceeded,
+    #[error("a quota cannot count this time")]
+    OutsideQuota,
 }
 
 /// A granted session, with everything that the answer needs.

@@ -41,6 +41,8 @@ pub(crate) struct Step<'a> {
     pub license_signals: Vec<(u32, Signal)>,
     /// Who sent the API write. It is not yet set while timers run.
     pub caller: Option<WriteAttributed>,
+    /// The reseller whose token sent the API write.
+    pub reseller: Option<String>,
     /// The addresses that this entry has described so far.
     pub networks: BTreeMap<AddressDigest, NetworkFacts>,
     /// Operator decisions, for projectors that keep signals.
@@ -77,6 +79,7 @@ impl<'a> Step<'a> {
             signals: Vec::new(),
             license_signals: Vec::new(),
             caller: None,
+            reseller: None,
             networks: BTreeMap::new(),
             noted: Vec::new(),
             recalls: Vec::new(),

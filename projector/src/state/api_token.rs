@@ -1,5 +1,6 @@
 //! API tokens that were created through the API.
 
+use super::level::Since;
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +19,8 @@ pub struct ManagedToken {
     pub renewed: Timestamp,
     pub expires: Timestamp,
     pub revoked: Option<Timestamp>,
+    #[serde(with = "Since::<15>")]
+    pub reseller: Option<String>,
 }
 
 impl ManagedToken {

@@ -8,10 +8,9 @@ use super::escalation::ReactionIndex;
 use super::flag::Flag;
 use super::hash_index::HashIndex;
 use super::keyed_writes::KnownWrites;
-use super::license::{Code, CodeStatus, LicenseChange, license_id};
+use super::license::{CodeStatus, LicenseChange, license_id};
 use super::names::NameIndex;
 use super::networks::Network;
-use super::pages::Pages;
 use super::subscription::ChangeDetail;
 use super::update::ActiveRollout;
 use crate::parallel::DoAll;
@@ -40,6 +39,8 @@ pub(crate) struct Index {
     pub code_batches: BTreeMap<CodeBatchId, u32>,
     /// For each plan that the catalog lacks, the latest batch with entitlements, by name and by whether it has top-ups.
     pub sold_plans: BTreeMap<(String, bool), u32>,
+    /// The serial numbers of each run of consecutive codes, by their batch and the first of them.
+    pub serials: BTreeMap<(u32, u32), std::ops::Range<u32>>,
     /// How many codes of each batch were reissued. The stored counts include the additional codes.
     pub reissued: BTreeMap<u32, u32>,
     /// For each code that was voided since feature level 12, its last record.
@@ -113,6 +114,7 @@ impl Index {
             *index.legitimacy.entry(row.legitimacy).or_default() += 1;
         }
         state.code_batches.numbered().for_each(|(at, _)| index.add_code_batch(state, at));
+        state.codes.numbered().for_each(|(at, _)| index.add_serial(state, at));
         index.sources.extend(state.sources.numbered().map(|(at, source)| (source.name.clone(), at)));
         for code in state.codes.iter().filter(|code| matches!(code.status, CodeStatus::Replaced(_))) {
             *index.reissued.entry(code.batch).or_default() += 1;
@@ -152,8 +154,21 @@ impl Index {
         self.units.insert(slot, |slot| factory(slot).map(|factory| (factory.station, factory.unit)));
     }
 
-    pub(crate) fn add_code(&mut self, codes: &Pages<Code>, at: u32) {
-        self.codes.insert(at, |at| codes.get(at).map(|code| code.digest));
+    pub(crate) fn add_code(&mut self, state: &State, at: u32) {
+        self.codes.insert(at, |at| state.code_digest_at(at));
+        self.add_serial(state, at);
+    }
+
+    fn add_serial(&mut self, state: &State, at: u32) {
+        let is_sold = |batch: &u32| state.code_batches.get(*batch).is_some_and(|it| it.kind.is_sold());
+        let Some(batch) = state.codes.get(at).map(|code| code.batch).filter(is_sold) else { return };
+        match self.serials.range_mut((batch, 0)..(batch, at)).next_back() {
+            Some((&(_, first), run)) if first + (run.end - run.start) == at => run.end += 1,
+            last => {
+                let next = last.map_or(1, |(_, run)| run.end);
+                self.serials.insert((batch, at), next..next + 1);
+            }
+        }
     }
 
     pub(crate) fn add_code_batch(&mut self, state: &State, at: u32) {

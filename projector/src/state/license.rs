@@ -27,6 +27,9 @@ pub(crate) struct CodeBatch {
     pub void: u32,
     #[serde(with = "Since::<12>")]
     pub kind: CodeKind,
+    /// Its codes count against the reseller's quota, unless they are void.
+    #[serde(with = "Since::<15>")]
+    pub is_charged: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -55,6 +55,7 @@ pub(crate) mod observations;
 mod octets;
 pub(crate) mod packed_list;
 pub(crate) mod pages;
+mod quota;
 mod rare_list;
 mod requests;
 pub(crate) mod restore;
@@ -220,6 +221,8 @@ pub(crate) struct Additions {
     /// An authorizer has reported a session.
     #[serde(with = "Since::<15>")]
     pub has_session_reports: bool,
+    #[serde(with = "Since::<15>")]
+    pub quotas: quota::Quotas,
 }
 
 impl State {

@@ -152,6 +152,9 @@ pub struct LicenseView {
     /// Service continues after `expires` until this time, because the plan has a grace period.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grace_until: Option<Timestamp>,
+    /// The license is `expired`, but paid for a period that starts at this time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub starts_at: Option<Timestamp>,
     /// The sequence number of the latest license token. A restore or a transfer can skip numbers.
     pub leases: u32,
     /// The changes made to the license, in order.

@@ -19,6 +19,9 @@ pub struct ResellerView {
     pub issued: u64,
     pub used: u64,
     pub void: u64,
+    /// Empty if its tokens have no limit.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub quotas: Vec<super::QuotaView>,
 }
 
 /// How a sold code was used.
@@ -109,6 +112,15 @@ impl Projector {
         self.code_batch_numbered(self.state.code(digest)?.batch)
     }
 
+    /// The position of a code in its batch, from 1.
+    #[must_use]
+    pub fn serial_of(&self, digest: &CodeDigest) -> Option<u32> {
+        let at = self.state.code_at(digest)?;
+        let batch = self.state.codes.get(at)?.batch;
+        let (&(_, first), run) = self.state.index.serials.range((batch, 0)..=(batch, at)).next_back()?;
+        Some(run.start + (at - first))
+    }
+
     pub fn code_batches(&self) -> impl Iterator<Item = CodeBatchView> + '_ {
         (0..).map_while(|at| self.code_batch_numbered(at))
     }
@@ -126,7 +138,7 @@ impl Projector {
     /// The batch at this position in order of issue.
     #[must_use]
     pub fn code_batch_numbered(&self, at: u32) -> Option<CodeBatchView> {
-        let CodeBatch { batch, plan, reseller, issued, used, void, kind } =
+        let CodeBatch { batch, plan, reseller, issued, used, void, kind, .. } =
             self.state.code_batches.get(at)?.clone();
         let reissued = self.state.index.reissued.get(&at).copied().unwrap_or(0);
         let (issued, used) = (issued.saturating_sub(reissued), used.saturating_sub(reissued));

@@ -38,6 +38,17 @@ pub struct LicenseTerm {
     pub grace_until: Option<Timestamp>,
 }
 
+impl LicenseTerm {
+    /// Like `status`, but `starts_later` for a license that is paid only for a later period.
+    #[must_use]
+    pub fn stage(&self) -> &str {
+        match self.status.as_str() {
+            "expired" | "not_started" if self.paid_again_at.is_some() => "starts_later",
+            status => status,
+        }
+    }
+}
+
 /// A license, with or without a device.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
@@ -100,6 +111,9 @@ pub struct PaymentView {
     /// The period was granted without a payment.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub goodwill: bool,
+    /// The period is a trial of its `plan`. It is `goodwill` too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub trial: bool,
     /// The `index` of the refund, with which it can be undone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refund_index: Option<LogIndex>,
@@ -401,6 +415,7 @@ fn payment_view(ledger: &Ledger, position: usize, entry: &Entry) -> Option<Payme
         credit_seconds,
         refunded: refund.is_some(),
         refund_index: refund.map(|it| it.index),
+        trial: terms.is_trial(),
         plan: terms.plan,
         goodwill: terms.is_goodwill,
         superseded: position < ledger.first_effective(),

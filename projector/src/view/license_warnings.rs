@@ -22,7 +22,7 @@ impl Projector {
             _ if !self.state.has_level(features::BILLING) => None,
             Event::LedgerChanged(event) => {
                 let of_plan = self.code_plan_warning(event).or_else(|| self.period_plan_warning(event));
-                joined([of_plan, self.ledger_warning(event)])
+                joined([self.shop_warning(event), of_plan, self.ledger_warning(event)])
             }
             Event::LicenseCreated(event) => self.creation_warning(event),
             Event::SaleVoided(event) => event.codes.iter().find_map(|code| self.refund_warning(code)),
@@ -118,9 +118,11 @@ impl Projector {
     /// A code adds only time, whichever plan it was sold for.
     fn code_plan_warning(&self, event: &LedgerChanged) -> Option<String> {
         let LedgerChange::RedeemCode { code } = &event.change else { return None };
-        let license = self.state.licenses.get(self.state.license_by_id(&event.license)?)?;
-        let (sold, kept) = (self.code_batch_of(code)?.plan.name, &self.state.plan_of(license)?.name);
-        (catalog_key(&sold) != catalog_key(kept))
+        let (state, at) = (&self.state, self.state.license_by_id(&event.license)?);
+        let batch = state.code_batches.get(state.code(code)?.batch)?;
+        let kept = state.plan_after_trial(at).unwrap_or(&state.plan_of(state.licenses.get(at)?)?.name);
+        let sold = &batch.plan.name;
+        (catalog_key(sold) != catalog_key(kept) && !state.follows_trial(at, batch))
             .then(|| format!("the code was sold for the plan {sold}, and the license keeps the plan {kept}"))
     }
 

@@ -28,6 +28,10 @@ impl Projector {
             created_at: license.created_at,
             expires: license.expires,
             grace_until: Some(license.grace_until).filter(|until| *until != Timestamp::ZERO),
+            starts_at: license
+                .has_ended()
+                .then(|| self.state.stored_ledger(at)?.status(self.state.stamp).paid_again_at)
+                .flatten(),
             leases: license.leases,
             moves: self.state.changes_of(at).map(Into::into).chain(self.unstored_change(at)).collect(),
             reference: self.state.references.get(license.code).map(ToOwned::to_owned),

@@ -90,6 +90,7 @@ async fn add_customers(api: &Api) -> Result<()> {
             credit_seconds: None,
             plan: None,
             goodwill: false,
+            trial: false,
             by: author(),
             reason: REASON.to_owned(),
         };

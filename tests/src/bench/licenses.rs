@@ -104,6 +104,7 @@ async fn pay(api: &Api, licenses: &[LicenseId], month: u64) -> Result<()> {
     let starts = now().plus_millis(month * MONTH_MILLIS);
     for (part, licenses) in licenses.chunks(ROWS_MAX).enumerate() {
         let payments = licenses.iter().enumerate().map(|(row, &license)| PaymentRow {
+            trial: false,
             license,
             reference: format!("{month:02}-{:07}", part * ROWS_MAX + row),
             starts: Some(starts),

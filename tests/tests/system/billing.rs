@@ -3,6 +3,7 @@
 mod commands;
 mod exports;
 mod results;
+mod support;
 mod version_1;
 
 use crate::support::{CommandOutput, muster};

@@ -7,6 +7,10 @@ mod calls;
 mod subscriptions;
 
 use calls::{Calls, Desk};
+use control::times::{DAY_MILLIS, now};
+use events::time::Timestamp;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use tests::team::{TeamConsole, Visitor, add_tokens};
 
 struct OverHttp<'a> {
@@ -136,4 +140,68 @@ async fn console_forms_resolve_support_calls_about_subscriptions() {
     let mut console = TeamConsole::lay_out(&staged.stage.cluster, staged.dir.path()).unwrap();
     console.start("").await.unwrap();
     subscriptions::Subscriptions::of(&mut staged.stage).await.play(&mut OverHttp::of(&console)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn console_forms_change_filtered_licenses_and_ranges_of_cards() {
+    let mut staged = tests::staged_on(1, &tests::programs(), 4).await;
+    add_tokens(&mut staged.stage.cluster, &subscriptions::PEOPLE).await.unwrap();
+    let mut console = TeamConsole::lay_out(&staged.stage.cluster, staged.dir.path()).unwrap();
+    console.start("").await.unwrap();
+    let api = &staged.stage.cluster.api;
+    let post = async |path: &str, mut body: Value| -> Value {
+        body["reason"] = "a call".into();
+        api.post(path, &body).await.unwrap()
+    };
+    let day = |days: u64| Timestamp::from_millis(now().as_millis() + days * DAY_MILLIS);
+    let mut paths = Vec::new();
+    for (name, plan, days) in [("soon", "gold", 3), ("later", "gold", 30), ("other", "silver", 3)] {
+        post("/v2/plans", json!({ "name": plan, "entitlements": [plan] })).await;
+        let created =
+            post("/v2/licenses", json!({ "reference": name, "customer": name, "plan": plan })).await;
+        paths.push(format!("/v2/licenses/{}", created["license"]["license"].as_str().unwrap()));
+        let payment = json!({ "reference": format!("INV-{name}"), "until": day(days) });
+        post(&format!("{}/payments", paths.last().unwrap()), payment).await;
+    }
+    let ends = async || {
+        let mut ends = [0; 3];
+        for (end, path) in ends.iter_mut().zip(&paths) {
+            *end = api.get::<Value>(path.as_str()).await.unwrap()["term"]["ends"].as_u64().unwrap();
+        }
+        ends
+    };
+    let mut desk = OverHttp::of(&console);
+    desk.log_in("lee");
+
+    let before = ends().await;
+    let filter = format!("/licenses?plan=Gold&status=active&ends_until={}", &day(7).to_string()[..10]);
+    desk.page = desk.visitor.get(&filter).await.unwrap().text;
+    let export = desk.download("Licenses as CSV");
+    assert_eq!(Vec::from_iter(export.lines().skip(1).map(|line| line.split(',').nth(1))), [Some("soon")]);
+    desk.press("Apply", &[("every", "yes"), ("action", "add_days"), ("days", "3"), ("reason", "an outage")]);
+    assert_eq!(ends().await, before, "the change waits for its number");
+    let confirmation = desk.page.clone();
+    for _ in 0..2 {
+        desk.page.clone_from(&confirmation);
+        desk.press("Apply the change", &[("number", "1")]);
+        assert_eq!(ends().await, [before[0] + 3 * DAY_MILLIS, before[1], before[2]]);
+    }
+
+    post(&format!("{}/holds", paths[1]), json!({ "name": "unpaid", "reference": "dunning-4" })).await;
+    desk.find("INV-later");
+    desk.page = desk.visitor.get(&paths[1].replace("/v2/licenses", "/customer")).await.unwrap().text;
+    let statement = text_of(desk.page.split_once("class=\"statement\"").unwrap().1);
+    assert!(["INV-later", "dunning-4"].iter().all(|name| statement.contains(name)), "{statement}");
+
+    let plan =
+        json!({ "name": "gold", "entitlements": ["gold"], "term_seconds": 86_400, "lease_seconds": 86_400 });
+    let order = json!({ "count": 6, "reseller": "north", "reference": "box-12", "plan": plan });
+    api.post::<_, Value>("/v1/codes", &order).await.unwrap();
+    desk.find("box-12");
+    desk.press("Apply", &[("serials", "2-3, 6"), ("action", "void"), ("reason", "stolen")]);
+    desk.press("Apply the change", &[("number", "3")]);
+    let export = desk.download("Codes as CSV");
+    let void =
+        export.lines().filter(|line| line.contains(",void,")).map(|line| line.rsplit(',').next().unwrap());
+    assert_eq!(BTreeSet::from_iter(void), ["2", "3", "6"].into());
 }

@@ -66,6 +66,8 @@ const fn decline_value(decline: Decline) -> &'static str {
             "a member of this id was removed, and no other ever gets its id: lay the node out with a new one"
         }
         Decline::MemberConflict => "a member of this id is known with another name, region or address",
+        Decline::QuotaExceeded => "the reseller's quota for this plan has too few days left",
+        Decline::OutsideQuota => "a quota cannot count this time",
         Decline::UnknownCase => "the case is unknown",
         Decline::CaseWasDecided => "a person decided the case otherwise before",
         Decline::NothingAsked => "nobody is asked to allow anything in this case, or no longer",

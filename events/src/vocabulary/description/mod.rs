@@ -6,6 +6,7 @@
 mod ledger;
 mod retention;
 mod table;
+mod tokens;
 
 use super::operation::Cause;
 use crate::ids::{CodeDigest, DeviceId, FlagId, LicenseId, RecordDigest, SourceId};

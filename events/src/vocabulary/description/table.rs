@@ -38,18 +38,12 @@ impl Event {
             Event::AuthorizerKeysRotated(event) => {
                 describe("rotate the authorizers' keys", [], Unguarded).by(&event.by, &event.reason)
             }
-            Event::ApiTokenCreated(event) => describe("create or renew an API token", [], Unguarded)
-                .by(&event.by, &event.reason)
-                .about(format!(
-                    "{} for {} ({}) until {}",
-                    event.token_id,
-                    event.name,
-                    event.roles.join(", "),
-                    event.expires
-                )),
-            Event::ApiTokenRevoked(event) => describe("revoke an API token", [], Unguarded)
-                .by(&event.by, &event.reason)
-                .about(format!("{} of {}", event.token_id, event.name)),
+            Event::ApiTokenCreated(event) => super::tokens::creation(event, None),
+            Event::ResellerTokenCreated(event) => {
+                super::tokens::creation(&event.token, Some(&event.reseller))
+            }
+            Event::ApiTokenRevoked(event) => super::tokens::revocation(event),
+            Event::QuotaChanged(event) => super::tokens::quota(event),
             Event::LoginRevoked(event) => {
                 describe("revoke a login", [], Unguarded).by(&event.by, &event.reason).about(&event.name)
             }
@@ -482,6 +476,7 @@ impl Event {
             Event::WriteConditioned(_) => {
                 describe("check a precondition", [], Auxiliary).audit(Audit::Omitted)
             }
+            Event::WriteScoped(_) => describe("record the reseller", [], Auxiliary).audit(Audit::Omitted),
             Event::WriteListed(_) => describe("record the ID of a list", [], Auxiliary).audit(Audit::Omitted),
             Event::AccountNamed(_) => {
                 describe("record the name of an account", [], Auxiliary).audit(Audit::Omitted)

@@ -23,16 +23,15 @@ use axum::http::header::AUTHORIZATION;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use events::ids::{ClusterId, LogIndex};
-use events::time::{HOUR_MILLIS, Timestamp};
+use events::time::Timestamp;
 use events::vocabulary::billing::{Actor, HoldAuthority};
-use events::vocabulary::{Event, LicenseAssigned, LicenseResumed, LicenseSuspended, WriteAttributed};
+use events::vocabulary::{Event, WriteAttributed};
 use futures::StreamExt as _;
-use nodes_api::endpoint::{Permission, Route};
+use nodes_api::endpoint::{ForResellers, Permission, Route};
 use nodes_api::roles::{AccessRole, CallerRole, Job, Right};
 use nodes_api::{PERSON_HEADER, Person, RefusalCode, TOKEN_PREFIX};
 use projector::view::{BulkChangeView, LoginView, ManagedToken};
 use rustls::pki_types::CertificateDer;
-use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -40,9 +39,6 @@ use std::time::Duration;
 
 /// Longer tokens are ignored, so that an unauthenticated client cannot make the node hash large inputs.
 const TOKEN_BYTES_MAX: usize = 512;
-/// Limits for callers without the permission `many`: devices per request, and devices per hour.
-pub const FEW_DEVICES_AT_ONCE: usize = 25;
-pub const FEW_DEVICES_AN_HOUR: usize = 200;
 /// How often an open stream checks whether its caller was revoked.
 const STREAM_CHECKED_EVERY: Duration = Duration::from_millis(200);
 /// How long a follower waits to learn of a token that another node has just acknowledged.
@@ -53,6 +49,7 @@ const NEW_TOKEN_ARRIVES_WITHIN: Duration = Duration::from_millis(500);
 pub(in crate::api) struct Caller {
     pub(in crate::api) name: String,
     pub(in crate::api) role: CallerRole,
+    pub(super) reseller: Option<String>,
     /// The name of the console that authenticated this user.
     console: Option<String>,
     /// For a managed token, the name of its creator, and whether that is a user.
@@ -68,6 +65,7 @@ impl Caller {
         Caller {
             name: name.to_owned(),
             role: role.into(),
+            reseller: None,
             console: None,
             creator: None,
             is_issued_by_user: false,
@@ -79,6 +77,7 @@ impl Caller {
         let role = managed_tokens::parse_roles(&token.roles, token.is_person)?;
         Some(Caller {
             creator: Some((token.creator.clone(), token.creator_is_person)),
+            reseller: token.reseller.clone(),
             is_issued_by_user: managed_tokens::is_issued_by_user(state, token),
             token_id: Some(managed_tokens::id_of(&TokenDigest(token.sha256))),
             ..Caller::new(&token.name, role)
@@ -95,7 +94,7 @@ impl Caller {
     }
 
     pub(in crate::api) fn may(&self, right: Right) -> bool {
-        self.role.may(right)
+        self.role.may(right) || right == Right::Sales && self.reseller.is_some()
     }
 
     pub(in crate::api) fn require(&self, state: &ApiState, right: Right) -> Result<(), Refused> {
@@ -170,7 +169,7 @@ impl Caller {
         }
     }
 
-    fn names(&self, state: &ApiState) -> Vec<String> {
+    pub(super) fn names(&self, state: &ApiState) -> Vec<String> {
         match self.is_person() {
             true => state.read(|projector| projector.names_of_person(&self.name)),
             false => vec![self.name.clone()],
@@ -232,6 +231,10 @@ impl Caller {
 impl fmt::Display for Caller {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.role {
+            // Idempotency keys and holds go by this text, and two resellers' tokens can have the same name.
+            CallerRole::Role(role) if let Some(reseller) = &self.reseller => {
+                write!(f, "{role} {} ({reseller})", self.name)
+            }
             CallerRole::Role(role) => write!(f, "{role} {}", self.name),
             CallerRole::Person(_) => write!(f, "{} ({})", self.name, self.role),
         }
@@ -308,6 +311,13 @@ pub(in crate::api) async fn allow(
     })?;
     caller.require_valid(&state)?;
     freshness::require_shared_history(&state, route)?;
+    if caller.reseller.is_some() && route.resellers == ForResellers::Closed {
+        return Err(forbidden(
+            &state,
+            "a reseller's token may not use this route".to_owned(),
+            "ask the operator",
+        ));
+    }
     if !(matches!(route.permission, Permission::OrSales(_)) && caller.may(Right::Sales)) {
         caller.require(&state, route.right())?;
     }
@@ -347,75 +357,7 @@ pub(in crate::api) async fn end_when_revoked(state: ApiState, request: Request, 
     response.map(|body| Body::from_stream(body.into_data_stream().take_until(revoked)))
 }
 
-/// Prevents the `shop` role from transferring licenses, and from overriding a suspension by a policy or an operator.
-pub(in crate::api) fn limit_shop(state: &ApiState, caller: &Caller, events: &[Event]) -> Result<(), Refused> {
-    if caller.role != CallerRole::Role(AccessRole::Shop) {
-        return Ok(());
-    }
-    let has_fraud_hold = |license: &events::ids::LicenseId| {
-        let details = state.read(|projector| projector.license_details(license));
-        details.is_some_and(|it| it.holds.iter().any(|hold| hold.name == "fraud" && hold.is_open()))
-    };
-    let obstacle = |event: &Event| match event {
-        Event::LicenseTransferred(_) => Some("transfer a license".to_owned()),
-        Event::LicenseAssigned(LicenseAssigned { license, device: to @ Some(_), .. }) => {
-            let from = state.read(|projector| projector.license_details(license)?.device);
-            (from.is_some() && from != *to).then(|| "transfer a license".to_owned())
-        }
-        Event::LicenseAssigned(LicenseAssigned { license, .. }) if has_fraud_hold(license) => {
-            Some(format!("detach {license}, which has a fraud hold"))
-        }
-        Event::LicenseAssigned(LicenseAssigned { license, .. })
-        | Event::LicenseResumed(LicenseResumed { license, .. })
-        | Event::LicenseSuspended(LicenseSuspended { license, .. }) => {
-            state.read(|projector| projector.is_suspended_by_order(license)).then(|| {
-                format!("change the suspension of {license}, which was imposed by a policy or an operator")
-            })
-        }
-        _ => None,
-    };
-    match events.iter().find_map(obstacle) {
-        Some(what) => {
-            Err(forbidden(state, format!("{caller} may not {what}"), "ask someone with the role support"))
-        }
-        None => Ok(()),
-    }
-}
-
-/// Enforces the per-request and hourly limits on affected devices and licenses, unless the caller has the permission `many`.
-pub(in crate::api) fn limit_reach(
-    state: &ApiState,
-    caller: &Caller,
-    events: &[Event],
-) -> Result<(), Refused> {
-    // An authorizer only reports what it has observed, and has a log budget instead.
-    if caller.may(Right::Many) || caller.may(Right::Authorize) {
-        return Ok(());
-    }
-    let names = caller.names(state);
-    let (now, before) = state.read(|projector| {
-        let devices: BTreeSet<_> = events.iter().flat_map(|event| projector.devices_of(event)).collect();
-        let hour_ago = Timestamp::from_millis(projector.stamp().as_millis().saturating_sub(HOUR_MILLIS));
-        let let_in = events.iter().map(|event| match event {
-            Event::SourceUnbanned(event) => projector.cut_off_by_ban(&event.source),
-            _ => 0,
-        });
-        let before: usize = names.iter().map(|name| projector.devices_changed_by(name, hour_ago)).sum();
-        (devices.len().max(projector.licenses_changed_in(events)).max(let_in.sum()).max(1), before)
-    });
-    let why = if now > FEW_DEVICES_AT_ONCE {
-        format!(
-            "this request changes {now} devices or licenses, but {caller} may change only {FEW_DEVICES_AT_ONCE} at once"
-        )
-    } else if before + now > FEW_DEVICES_AN_HOUR {
-        format!("{caller} made {before} changes in the last hour, and the limit is {FEW_DEVICES_AN_HOUR}")
-    } else {
-        return Ok(());
-    };
-    Err(forbidden(state, why, "ask someone with the role operator"))
-}
-
-fn forbidden(state: &ApiState, why: String, what_to_do: impl Into<String>) -> Refused {
+pub(super) fn forbidden(state: &ApiState, why: String, what_to_do: impl Into<String>) -> Refused {
     state.counters.forbidden.fetch_add(1, Ordering::Relaxed);
     Refused::new(RefusalCode::Forbidden, why, what_to_do)
 }

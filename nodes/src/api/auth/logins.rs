@@ -23,6 +23,8 @@ pub(in crate::api) async fn me(state: ApiState, Extension(caller): Extension<Cal
         is_person: caller.is_person(),
         rights: Right::ALL.iter().filter(|right| caller.may(**right)).map(ToString::to_string).collect(),
         revoked_index: caller.revoked_index(&state),
+        quotas: Vec::from_iter(caller.reseller.iter().flat_map(|name| state.read(|it| it.quotas(name)))),
+        reseller: caller.reseller,
         name: caller.name,
     })
 }

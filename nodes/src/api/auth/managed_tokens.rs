@@ -6,10 +6,11 @@ use crate::api::ApiState;
 use crate::api::http::extract::{Id, Write};
 use crate::api::http::freshness;
 use crate::api::http::refusal::{ApiResult, Refused};
+use crate::api::licensing::codes::short;
 use crate::api::writes::write::{author_and_reason, commit, words};
 use crate::config::{TokenDigest, check_caller_name};
 use axum::Json;
-use events::vocabulary::{ApiTokenCreated, ApiTokenRevoked};
+use events::vocabulary::{ApiTokenCreated, ApiTokenRevoked, ResellerTokenCreated};
 use nodes_api::roles::{AccessRole, CallerRole, Job, Right};
 use nodes_api::{CreateToken, Done, RefusalCode, RevokeToken, TokenList, TokenView};
 use projector::view::ManagedToken;
@@ -68,12 +69,13 @@ fn view(state: &ApiState, id: String, token: ManagedToken) -> TokenView {
     } else {
         "active"
     };
-    let ManagedToken { name, roles, is_person, creator, issued_by, created, expires, .. } = token;
+    let ManagedToken { name, roles, is_person, creator, issued_by, created, expires, reseller, .. } = token;
     TokenView {
         id,
         name,
         role: roles.join(", "),
         is_person,
+        reseller,
         creator,
         issued_by,
         created_at: created,
@@ -96,6 +98,10 @@ pub(in crate::api) async fn create(
     check_caller_name(&name).map_err(|why| Refused::malformed(format!("`name`: {why}")))?;
     let is_person = body.role.is_none();
     let role = requested_role(body.role, body.jobs)?;
+    let reseller = body.reseller.map(|name| short("reseller", name.trim().to_owned())).transpose()?;
+    if reseller.is_some() && !matches!(role, CallerRole::Role(AccessRole::Seller | AccessRole::Shop)) {
+        return Err(Refused::malformed("only a token with the role seller or shop can have a `reseller`"));
+    }
     if body.expires <= freshness::now(&state) {
         let expected = freshness::expected_future(&state);
         return Err(Refused::malformed(format!("`expires` is {}, {expected}", body.expires)));
@@ -117,13 +123,22 @@ pub(in crate::api) async fn create(
         by,
         reason,
     };
-    let _done = commit(&state, key, event.into()).await?;
+    let event = match reseller.clone() {
+        Some(reseller) => ResellerTokenCreated { token: event, reseller }.into(),
+        None => event.into(),
+    };
+    let _done = commit(&state, key, event).await?;
     match find(&state, &digest) {
         Some(token) if token.revoked.is_some() => {
             Err(Refused::conflict("token_revoked", "this token was revoked", NEW_TOKEN))
         }
-        Some(token) if (&token.name, &token.roles, token.is_person) != (&name, &roles, is_person) => {
-            let why = format!("this token already belongs to {} ({})", token.name, token.roles.join(", "));
+        Some(token)
+            if (&token.name, &token.roles, token.is_person, &token.reseller)
+                != (&name, &roles, is_person, &reseller) =>
+        {
+            let scope = token.reseller.map(|name| format!(" of the reseller {name}")).unwrap_or_default();
+            let why =
+                format!("this token already belongs to {} ({}){scope}", token.name, token.roles.join(", "));
             Err(Refused::conflict("token_exists", why, NEW_TOKEN))
         }
         Some(token) => Ok(Json(view(&state, id_of(&digest), token))),

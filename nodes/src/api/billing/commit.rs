@@ -32,6 +32,9 @@ impl FromRequestParts<ApiState> for Target {
         let Id(license) = Id::from_request_parts(parts, shared).await?;
         let since = UnchangedSince::from_request_parts(parts, shared).await?;
         require_ready(&state).await?;
+        if !state.read(|projector| state.sees_license(projector, &license)) {
+            return Err(Refused::declined(Decline::UnknownLicense));
+        }
         Ok(Target { state, license, since })
     }
 }

@@ -17,6 +17,7 @@ use nodes_api::billing::{
     CreateLicense, ImportLicenses, ImportedLicense, LicenseChanged, LicenseResults, SetCustomer,
 };
 use nodes_api::roles::Right;
+use projector::view::LicenseDetails;
 
 const DEFAULT_RESELLER: &str = "direct";
 
@@ -71,11 +72,13 @@ fn creation(
     reseller: Option<&str>,
     (by, reason): (String, String),
 ) -> Result<LicenseCreated, Refused> {
+    let reseller = reseller.or(state.reseller()).unwrap_or(DEFAULT_RESELLER);
+    state.require_own_name(reseller)?;
     let customer = required("customer", row.customer)?;
     let reference = row.reference.map(|text| required("reference", text)).transpose()?;
     let device = row.device.map(|device| device_named(state, &device)).transpose()?;
     let license = match (&reference, device) {
-        (Some(reference), _) => license_with_reference(state, reference)?,
+        (Some(reference), _) => license_with_reference(state, reference, reseller)?,
         (None, Some(device)) => derived_license_id(&format!("device\n{customer}\n{device}")),
         (None, None) => derived_license_id(&format!("position\n{customer}\n{}", row.position.unwrap_or(0))),
     };
@@ -84,7 +87,7 @@ fn creation(
         reference: reference.unwrap_or_default(),
         customer,
         plan: short("plan", row.plan)?,
-        reseller: short("reseller", reseller.unwrap_or(DEFAULT_RESELLER).to_owned())?,
+        reseller: short("reseller", reseller.to_owned())?,
         device,
         paid_until: row.paid_until.map(End::At).or(row.endless.then_some(End::Never)),
         by,
@@ -92,18 +95,27 @@ fn creation(
     })
 }
 
-/// A license that a code created can have the reference too.
-fn license_with_reference(state: &ApiState, reference: &str) -> Result<LicenseId, Refused> {
-    let derived = derived_license_id(&format!("reference\n{reference}"));
+/// A license that a code created can have the reference too. A reseller with a token has its own references.
+fn license_with_reference(state: &ApiState, reference: &str, reseller: &str) -> Result<LicenseId, Refused> {
+    let is_apart = state.read(|projector| projector.has_own_token(reseller));
+    let derived = derived_license_id(&match is_apart {
+        true => format!("reseller\n{}\n{reference}", reseller.trim().to_ascii_lowercase()),
+        false => format!("reference\n{reference}"),
+    });
     let known: Vec<_> = state.read(|projector| {
-        let is_known = projector.licenses_with_reference(reference).next().is_some();
-        let erased = projector.erased_reference(reference).filter(|_| !is_known);
-        let reference = erased.as_deref().unwrap_or(reference);
-        let licenses = projector
-            .licenses_with_reference(reference)
-            .filter_map(|(at, _)| projector.license_details_numbered(at));
-        let exact =
-            licenses.filter(|it| it.reference.as_deref() == Some(reference) && it.successor.is_none());
+        let erased = projector.erased_reference(reference);
+        let is_meant = |license: &LicenseDetails| {
+            license.reseller.trim().eq_ignore_ascii_case(reseller.trim())
+                || !is_apart && !projector.has_own_token(&license.reseller)
+        };
+        let meant = |reference| {
+            let numbers = projector.licenses_with_reference(reference);
+            numbers.filter_map(|(at, _)| projector.license_details_numbered(at)).filter(is_meant)
+        };
+        let erased = erased.as_ref().filter(|_| meant(reference).next().is_none());
+        let reference = erased.map_or(reference, String::as_str);
+        let exact = meant(reference)
+            .filter(|it| it.reference.as_deref() == Some(reference) && it.successor.is_none());
         exact.map(|it| it.license).take(2).collect()
     });
     match known[..] {

@@ -12,11 +12,15 @@ use projector::Projector;
 use projector::names::same;
 use projector::view::LicenseDetails;
 
+const STAGES: [&str; 8] =
+    ["active", "paused", "on_hold", "starts_later", "not_started", "expired", "cancelled", "converted"];
+
 pub(in crate::api) async fn show_license_details(
     state: ApiState,
     Id(id): Id<LicenseId>,
 ) -> ApiResult<LicenseDetails> {
-    state.read(|projector| projector.license_details(&id)).map(Json).ok_or_else(|| Refused::not_found(id))
+    let license = state.read(|it| it.license_details(&id).filter(|_| state.sees_license(it, &id)));
+    license.map(Json).ok_or_else(|| Refused::not_found(id))
 }
 
 pub(in crate::api) async fn list_license_details(
@@ -34,7 +38,18 @@ pub(in crate::api) async fn list_license_details(
         payment,
         one_per_customer,
         descending,
+        plan,
+        status,
+        reseller,
+        ends_from,
+        ends_before,
     } = query;
+    if one_per_customer.is_some() {
+        state.refuse_reseller("`one_per_customer`")?;
+    }
+    if status.as_ref().is_some_and(|status| !STAGES.iter().any(|known| same(known, status))) {
+        return Err(Refused::malformed(format!("query: `status`: expected one of {}", STAGES.join(", "))));
+    }
     let device = device.map(|name| super::devices::device_named(&state, &name)).transpose()?;
     let name = format!("license details {customer:?} {reference:?} {has_device:?} {changed_since:?}");
     // Without these filters, cursors stay compatible with older nodes.
@@ -42,9 +57,13 @@ pub(in crate::api) async fn list_license_details(
         (None, None, None, None) => name,
         filters => format!("{name} {filters:?}"),
     };
+    let name = match (&plan, &status, &reseller, ends_from, ends_before) {
+        (None, None, None, None, None) => name,
+        filters => format!("{name} {filters:?}"),
+    };
     let ask = PageRequest::ordered(&state, name, after.as_ref(), limit)?;
     let listing = state.read(|projector| {
-        let among = match (&reference, &customer) {
+        let mut among: Option<Vec<u32>> = match (&reference, &customer) {
             (Some(reference), _) => {
                 Some(projector.licenses_with_reference(reference).map(|(at, _)| at).collect())
             }
@@ -55,6 +74,12 @@ pub(in crate::api) async fn list_license_details(
                 number().into_iter().collect()
             }),
         };
+        // Otherwise a cursor would show that another reseller has a match.
+        if let Some(numbers) = among.as_mut().filter(|_| state.reseller().is_some()) {
+            numbers.retain(|at| {
+                projector.license_details_numbered(*at).is_some_and(|it| state.sees_reseller(&it.reseller))
+            });
+        }
         Listing {
             ask,
             stamp: projector.stamp(),
@@ -69,6 +94,12 @@ pub(in crate::api) async fn list_license_details(
     let is_wanted = |license: &LicenseDetails| {
         has_device.is_none_or(|wanted| license.device.is_some() == wanted)
             && (device.is_none() || license.device == device)
+            && state.sees_reseller(&license.reseller)
+            && is_any_or(&plan, &license.plan)
+            && is_any_or(&status, license.term.stage())
+            && is_any_or(&reseller, &license.reseller)
+            && ends_from.is_none_or(|from| license.term.endless || license.term.ends >= Some(from))
+            && ends_before.is_none_or(|before| license.term.ends.is_some_and(|end| end < before))
             && customer
                 .as_ref()
                 .is_none_or(|wanted| license.customer.as_ref().is_some_and(|own| same(own, wanted)))
@@ -80,4 +111,8 @@ pub(in crate::api) async fn list_license_details(
     };
     let ListedPage { items: licenses, next, as_of } = listing.page(&state, wanted).await;
     Ok(Json(LicenseDetailsPage { licenses, next, as_of }))
+}
+
+fn is_any_or(wanted: &Option<String>, value: &str) -> bool {
+    wanted.as_ref().is_none_or(|wanted| same(wanted.trim(), value))
 }

@@ -11,6 +11,7 @@ use events::ids::DeviceId;
 use events::vocabulary::{LicenseAssigned, LicenseCodeIssued, OwnerConfirmed};
 use nodes_api::billing::{AssignDevice, ConfirmOwner, DetachDevice, LicenseChanged};
 use nodes_api::{Done, ReissueLicense};
+use projector::{Decline, Projector};
 
 pub(in crate::api) async fn assign_device(
     target: Target,
@@ -58,13 +59,20 @@ pub(in crate::api) async fn confirm_owner(
 /// Resolves a device ID, or a label that exactly one device has.
 pub(super) fn device_named(state: &ApiState, name: &str) -> Result<DeviceId, Refused> {
     if let Ok(device) = name.trim().to_ascii_lowercase().parse() {
-        return Ok(device);
+        let is_hidden = |projector: &Projector| {
+            projector.slot_of(&device).is_none() || !state.sees_device(projector, &device)
+        };
+        return match state.reseller().is_some() && state.read(is_hidden) {
+            true => Err(Refused::declined(Decline::UnknownDevice)),
+            false => Ok(device),
+        };
     }
     let devices: Vec<_> = state.read(|projector| {
         projector
             .devices_with_label(name.trim())
-            .take(2)
             .filter_map(|slot| Some(projector.device(slot)?.id()))
+            .filter(|device| state.sees_device(projector, device))
+            .take(2)
             .collect()
     });
     match devices[..] {

@@ -7,6 +7,7 @@ use crate::api::http::extract::Write;
 use crate::api::http::freshness::expected_future;
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::licensing::codes;
+use crate::api::writes::levels;
 use crate::api::writes::write::author_and_reason;
 use events::ids::LicenseId;
 use events::time::Timestamp;
@@ -17,7 +18,7 @@ use nodes_api::billing::{
     RefundPayment, SetCancellation,
 };
 use nodes_api::{ROWS_MAX, SwitchLicense, UndoLicenseChange, UseCode};
-use projector::Decline;
+use projector::{Decline, features};
 
 /// A month in milliseconds, sent by mistake, exceeds this.
 const CREDIT_SECONDS_MAX: u64 = 25 * 366 * 86_400;
@@ -26,17 +27,21 @@ pub(in crate::api) async fn record_payment(
     target: Target,
     Write { body, caller, key, .. }: Write<RecordPayment>,
 ) -> ApiResult<LicenseChanged> {
-    let RecordPayment { reference, starts, until, endless, credit_seconds, plan, goodwill, .. } = body;
-    let change = payment(PaymentRow {
-        license: target.license,
-        reference,
-        starts,
-        until,
-        endless,
-        credit_seconds,
-        plan,
-        goodwill,
-    })?;
+    let RecordPayment { reference, starts, until, endless, credit_seconds, plan, goodwill, trial, .. } = body;
+    let change = payment(
+        &target.state,
+        PaymentRow {
+            license: target.license,
+            reference,
+            starts,
+            until,
+            endless,
+            credit_seconds,
+            plan,
+            goodwill,
+            trial,
+        },
+    )?;
     target.change_ledger(key, &caller, (body.by, body.reason), change).await
 }
 
@@ -52,7 +57,7 @@ pub(in crate::api) async fn record_payments(
         let license = row.license;
         let event = LedgerChanged {
             license,
-            change: payment(row)?,
+            change: payment(&state, row)?,
             actor: actor.clone(),
             by: by.clone(),
             reason: reason.clone(),
@@ -199,12 +204,20 @@ pub(in crate::api) fn ledger_change_of(
     })
 }
 
-fn payment(row: PaymentRow) -> Result<LedgerChange, Refused> {
+fn payment(state: &ApiState, row: PaymentRow) -> Result<LedgerChange, Refused> {
     let reference = required("reference", row.reference)?;
     let plan = row.plan.map(|plan| codes::short("plan", plan)).transpose()?;
+    if row.trial {
+        levels::require(state, features::TRIALS, "`trial`")?;
+    }
     let has_terms = plan.is_some() || row.goodwill;
     match (row.until, row.endless, row.credit_seconds) {
-        _ if plan.is_some() && row.goodwill => Err(Refused::malformed("goodwill has no `plan`")),
+        _ if row.trial && (plan.is_none() || row.until.is_none()) => {
+            Err(Refused::malformed("a trial requires `plan` and `until`"))
+        }
+        _ if plan.is_some() && row.goodwill && !row.trial => {
+            Err(Refused::malformed("goodwill has no `plan`"))
+        }
         (None, false, Some(_)) if has_terms => {
             Err(Refused::malformed("only a period has `plan` or `goodwill`"))
         }
@@ -215,7 +228,7 @@ fn payment(row: PaymentRow) -> Result<LedgerChange, Refused> {
                 starts: row.starts,
                 until,
                 plan,
-                goodwill: row.goodwill,
+                goodwill: row.goodwill || row.trial,
             })))
         }
         (Some(_), false, None) | (None, true, None) => {

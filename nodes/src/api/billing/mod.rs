@@ -6,3 +6,4 @@ pub(super) mod details;
 pub(super) mod devices;
 pub(super) mod ledger;
 pub(super) mod plans;
+pub(super) mod quotas;

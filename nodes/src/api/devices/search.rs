@@ -11,6 +11,7 @@ use crate::api::ApiState;
 use crate::api::detection::subjects::address_digest;
 use crate::api::http::extract::QueryParams;
 use crate::api::http::refusal::{ApiResult, Refused};
+use crate::api::licensing::batches::all_resellers;
 use crate::api::licensing::codes;
 use axum::Json;
 use events::case_number::{CaseNumber, CaseNumberError};
@@ -91,6 +92,7 @@ pub(in crate::api) async fn search(
         finds.extend(state.read(|projector| of_code(projector, &code, FoundBy::Code)));
     }
     finds.extend(state.read(|projector| named_whole(projector, words)));
+    let mut reseller = None;
     if let Some(sought) = SearchWords::new(words) {
         let devices = |projector: &Projector, from, count| {
             let hits = projector.devices_like(&sought, from, count)?;
@@ -108,7 +110,13 @@ pub(in crate::api) async fn search(
             };
             look_through(&state, licenses, |found| finds.extend(found)).await;
         }
-        if finds.is_empty() && licenses.is_empty() {
+        if finds.whole.is_empty() && licenses.is_empty() {
+            reseller = all_resellers(&state)
+                .await
+                .into_iter()
+                .find(|it| projector::names::same(&it.reseller, words));
+        }
+        if finds.is_empty() && licenses.is_empty() && reseller.is_none() {
             let mut similar = similar(&state, words, &sought).await;
             similar.retain(|found| unattached(found).is_none());
             state.read(|projector| add_licenses(projector, &mut similar));
@@ -127,7 +135,7 @@ pub(in crate::api) async fn search(
             licenses.extend(state.read(|projector| projector.license_details(&id)));
         }
     }
-    Ok(Json(SearchAnswer { licenses, network, ..answer }))
+    Ok(Json(SearchAnswer { licenses, network, reseller, ..answer }))
 }
 
 /// Adds the devices at an address. The log supplies the facts that `facts` lacks.
@@ -410,6 +418,7 @@ fn of_code(projector: &Projector, code: &CodeDigest, by: FoundBy) -> Option<Sear
         kind: issue.as_ref().map(|issue| issue.kind).unwrap_or_default(),
         plan: issue.map(|issue| issue.plan),
         is_top_up: matches!(projector.code_use(code), Some(CodeUse::Extended(_))),
+        serial: projector.serial_of(code),
         is_restorable: projector.is_restorable(code),
         refused_by: projector.typed_at(code).and_then(|slot| found_device(projector, slot)),
     };

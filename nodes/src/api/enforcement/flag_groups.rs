@@ -1,7 +1,7 @@
 //! Endpoints to review and decide all flags, cases and held steps of a rule at once.
 
 use crate::api::ApiState;
-use crate::api::auth::access::limit_reach;
+use crate::api::auth::write_limits::limit_reach;
 use crate::api::http::extract::{QueryParams, Write};
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::writes::write::{author_and_reason, propose, words};

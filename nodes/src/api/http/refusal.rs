@@ -201,6 +201,13 @@ impl Refused {
                 "give each payment its own reference; to correct one, undo it and record it again"
             }
             Decline::CustomerConflict => "give each subscription its own reference",
+            Decline::QuotaExceeded => {
+                "ask the operator to top it up; `muster access show` lists the days left"
+            }
+            Decline::OutsideQuota => {
+                "give it an end, the license's own plan, and at most the entitlements and the lease of the catalog; issue \
+                 top-up codes for the same plan only. Only staff can restore a code from before the quota"
+            }
             Decline::HoldNotOwned => "ask its owner, or someone with the role support",
             Decline::UnknownTerminal => {
                 "`muster-agent status` on the customer's terminal shows its epoch; if a copy has just taken over that session, read it again after the next heartbeat"

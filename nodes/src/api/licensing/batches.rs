@@ -33,6 +33,7 @@ pub(in crate::api) async fn list(
     let ask = PageRequest::new(&state, name, after.as_ref(), limit)?;
     let is_wanted = |batch: &CodeBatchView| {
         reseller.as_ref().is_none_or(|name| same(&batch.reseller, name) && batch.kind.is_sold())
+            && state.sees_reseller(&batch.reseller)
     };
     let (batches, next) = state.read(|projector| match descending {
         Some(true) => from_end(&ask, projector.code_batch_count(), |at| {
@@ -44,7 +45,10 @@ pub(in crate::api) async fn list(
         }
     });
     let warning = of_empty_page(&state, (&batches, &after), |projector| {
-        [reseller.as_ref().and_then(|reseller| projector.unknown_reseller(reseller))]
+        [reseller
+            .as_ref()
+            .filter(|_| state.reseller().is_none())
+            .and_then(|reseller| projector.unknown_reseller(reseller))]
     });
     Ok(Json(CodePage { batches, next, warning }))
 }
@@ -55,7 +59,9 @@ pub(in crate::api) async fn show(
     QueryParams(query): QueryParams<PageQuery>,
 ) -> ApiResult<BatchPage> {
     let ask = PageRequest::new(&state, format!("batch {id}"), query.after.as_ref(), query.limit)?;
-    let batch = state.read(|projector| projector.code_batch(&id)).ok_or_else(|| Refused::not_found(id))?;
+    let batch = state.read(|projector| projector.code_batch(&id));
+    let batch =
+        batch.filter(|batch| state.sees_reseller(&batch.reseller)).ok_or_else(|| Refused::not_found(id))?;
     let (mut found, mut from) = (Vec::new(), ask.numbers().start);
     while found.len() <= ask.limit && from < state.read(Projector::code_count) {
         let (part, wanted) = (from..from.saturating_add(CODES_AT_ONCE), ask.limit + 1 - found.len());
@@ -65,7 +71,7 @@ pub(in crate::api) async fn show(
     }
     let next = found.get(ask.limit).map(|(at, _)| ask.next(u64::from(*at)));
     let codes = state.read(|projector| {
-        found.iter().take(ask.limit).filter_map(|(_, code)| sold(projector, code)).collect()
+        found.iter().take(ask.limit).filter_map(|(_, code)| sold(&state, projector, code)).collect()
     });
     Ok(Json(BatchPage { batch, codes, next }))
 }
@@ -75,6 +81,13 @@ pub(in crate::api) async fn resellers(
     QueryParams(query): QueryParams<PageQuery>,
 ) -> ApiResult<ResellerPage> {
     let ask = PageRequest::new(&state, "resellers".to_owned(), query.after.as_ref(), query.limit)?;
+    let all = all_resellers(&state).await.into_iter().skip(ask.numbers().start as usize);
+    let (resellers, next) = page(&ask, all.map(Some));
+    Ok(Json(ResellerPage { resellers, next }))
+}
+
+/// In the order of their first batch, followed by those that have only a quota.
+pub(in crate::api) async fn all_resellers(state: &ApiState) -> Vec<ResellerView> {
     let (mut all, mut places) = (Vec::<ResellerView>::new(), BTreeMap::new());
     let batches = |projector: &Projector, from: u32, count| {
         let part = (from..from.saturating_add(count)).map_while(|at| projector.code_batch_numbered(at));
@@ -89,7 +102,12 @@ pub(in crate::api) async fn resellers(
             all[at].add(&batch);
         }
     };
-    look_through(&state, batches, add).await;
-    let (resellers, next) = page(&ask, all.into_iter().skip(ask.numbers().start as usize).map(Some));
-    Ok(Json(ResellerPage { resellers, next }))
+    look_through(state, batches, add).await;
+    state.read(|projector| {
+        let new = projector.resellers_with_quotas().filter(|name| !places.contains_key(&name.to_lowercase()));
+        all.extend(new.map(|name| ResellerView { reseller: name.clone(), ..ResellerView::default() }));
+        all.retain(|one| state.sees_reseller(&one.reseller));
+        all.iter_mut().for_each(|one| one.quotas = projector.quotas(&one.reseller));
+    });
+    all
 }

@@ -57,6 +57,7 @@ pub(in crate::api) async fn issue(
         ));
     }
     let reseller = short("reseller", issue.reseller)?;
+    state.require_own_name(&reseller)?;
     let reference = naming::name("reference", issue.reference)?;
     let by = caller.to_string();
     let batch = issue.batch.unwrap_or_else(|| name(&state, key.as_ref()));
@@ -75,17 +76,22 @@ pub(in crate::api) async fn issue(
         .filter(|_| issue.top_up != Some(TopUp::AnyPlan));
     let mut all = CodesDone { index: 0, duplicate: true, batch, codes: Vec::new(), warning };
     let mut has_duplicate = false;
-    for (part, some) in digests.chunks(CODES_PER_EVENT_MAX).enumerate() {
-        let (plan, reseller) = (plan.clone(), reseller.clone());
-        let event = CodesIssued { batch, plan, reseller, codes: some.to_vec() };
-        let event: Event = match issue.top_up {
+    let issued = |codes: &[CodeDigest]| -> Event {
+        let event =
+            CodesIssued { batch, plan: plan.clone(), reseller: reseller.clone(), codes: codes.to_vec() };
+        match issue.top_up {
             Some(top_up) => TopUpCodesIssued { codes: event, same_plan: top_up == TopUp::SamePlan }.into(),
             None => event.into(),
-        };
+        }
+    };
+    if digests.len() > CODES_PER_EVENT_MAX && state.reseller().is_some() {
+        state.require_in_scope(&issued(&digests))?;
+    }
+    for (part, some) in digests.chunks(CODES_PER_EVENT_MAX).enumerate() {
         let called = || ReferenceSet { codes: some.to_vec(), reference: reference.clone(), by: by.clone() };
         let called = (!reference.is_empty()).then(|| called().into());
         let key = key_of(key.as_ref(), part);
-        let Done { index, duplicate, .. } = commit_with(&state, key, event, called).await?;
+        let Done { index, duplicate, .. } = commit_with(&state, key, issued(some), called).await?;
         (all.index, all.duplicate) = (index, all.duplicate && duplicate);
         has_duplicate |= duplicate;
     }
@@ -191,13 +197,14 @@ pub(in crate::api) async fn find(
 ) -> ApiResult<CodeFound> {
     let digest = digest(&state, &code, None)?;
     let found = state.read(|projector| {
-        let issue = projector.code_batch_of(&digest)?;
+        let issue = projector.code_batch_of(&digest).filter(|batch| state.sees_reseller(&batch.reseller))?;
         let (fate, license) = match projector.code(&digest) {
             CodeState::Unknown => return None,
             CodeState::Unused => (CodeFate::Unused, None),
             CodeState::Void => (CodeFate::Void, None),
             CodeState::Used { license, .. } => (CodeFate::Used, projector.license(&license)),
         };
+        let license = license.filter(|license| state.sees_reseller(&license.reseller));
         // A license's id comes from its first code, which keeps the reference even after a reissue.
         let called = license.as_ref().map_or(LicenseId::from_bytes(*digest.as_bytes()), |it| it.license);
         let reference = projector.reference(&called).map(ToOwned::to_owned);

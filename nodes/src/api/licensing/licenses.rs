@@ -139,6 +139,9 @@ pub(in crate::api) async fn change_licenses(
     if body.changes.iter().any(|row| row.action == LicenseAction::Void) {
         caller.require(&state, Right::Void)?;
     }
+    if body.changes.iter().any(|row| row.action != LicenseAction::Void) {
+        state.refuse_reseller("any action but `void` here")?;
+    }
     if body.hold.is_some() && !body.use_ledger {
         return Err(Refused::malformed("`hold` requires `use_ledger`"));
     }

@@ -31,19 +31,20 @@ pub(in crate::api) async fn list(
     let reference = query.reference.ok_or_else(|| Refused::malformed("query: `reference` is missing"))?;
     let ask = PageRequest::new(&state, format!("sales {reference:?}"), query.after.as_ref(), query.limit)?;
     let (codes, next) = state.read(|projector| {
-        let mut all = projector.codes_with_reference(&reference, ask.numbers().start);
+        let all = projector.codes_with_reference(&reference, ask.numbers().start);
+        let mut all = all.filter(|(_, code)| state.sees_code(projector, code));
         let codes: Vec<_> =
-            all.by_ref().take(ask.limit).filter_map(|(_, code)| sold(projector, &code)).collect();
+            all.by_ref().take(ask.limit).filter_map(|(_, code)| sold(&state, projector, &code)).collect();
         (codes, all.next().map(|(at, _)| ask.next(at.into())))
     });
-    let warning = match codes.is_empty() && query.after.is_none() {
+    let warning = match codes.is_empty() && query.after.is_none() && state.reseller().is_none() {
         true => unknown_names::reference(&state, &reference).await,
         false => None,
     };
     Ok(Json(SalePage { codes, next, warning }))
 }
 
-pub(in crate::api) fn sold(projector: &Projector, code: &CodeDigest) -> Option<SoldCode> {
+pub(in crate::api) fn sold(state: &ApiState, projector: &Projector, code: &CodeDigest) -> Option<SoldCode> {
     let (license, CodeBatchView { batch, plan, reseller, .. }) =
         (license_of(code), projector.code_batch_of(code)?);
     let (fate, redeemed, extended) = match projector.code_use(code) {
@@ -52,13 +53,15 @@ pub(in crate::api) fn sold(projector: &Projector, code: &CodeDigest) -> Option<S
         None if projector.code(code) == CodeState::Unused => (CodeFate::Unused, None, None),
         None => (CodeFate::Void, None, None),
     };
+    let (extended, serial) =
+        (extended.filter(|it| state.sees_license(projector, it)), projector.serial_of(code));
     let slot = redeemed.as_ref().and_then(|redeemed| projector.slot_of(&redeemed.device));
     let slot =
         slot.filter(|slot| projector.device(*slot).and_then(|device| device.license()) == Some(license));
     let (device, reference) =
         (slot.and_then(|slot| found_device(projector, slot)), projector.reference(&license));
     let reference = reference.map(ToOwned::to_owned);
-    Some(SoldCode { license, fate, batch, plan, reseller, redeemed, extended, reference, device })
+    Some(SoldCode { license, fate, batch, serial, plan, reseller, redeemed, extended, reference, device })
 }
 
 /// A license has the id of the code that creates it.
@@ -72,7 +75,9 @@ pub(in crate::api) async fn void(
 ) -> ApiResult<SaleDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     freshness::require_current(&state).await?;
-    let mut codes = codes_of(&state, &body.reference).await?;
+    let codes = codes_of(&state, &body.reference).await?;
+    let (mut codes, left_out) =
+        state.read(|projector| of_one_seller(projector, codes, body.reseller.as_deref()))?;
     let mut kept = Vec::new();
     if body.use_ledger || state.read(|projector| projector.has_level(features::EXACT_PAID_TIME)) {
         codes.retain(|code| {
@@ -113,7 +118,10 @@ pub(in crate::api) async fn void(
     }
     let events: Vec<Event> = codes.chunks(CODES_PER_EVENT_MAX).map(event).chain(refunds).collect();
     let lost = events.iter().find_map(|event| state.read(|projector| projector.license_warning(event)));
-    let warning = joined([refund_warning(&foreign, &converted), joined([kept, lost])]);
+    // These name licenses and codes of other orders.
+    let of_others =
+        joined([refund_warning(&foreign, &converted), lost]).filter(|_| state.reseller().is_none());
+    let warning = joined([of_others, joined([kept, left_out])]);
     let proposed = propose(&state, key, events).await;
     // Include the warning in dry runs and confirmation prompts too, before the paid time is lost.
     let (index, outcomes) = proposed.map_err(|refused| with_warning(&state, refused, &warning))?;
@@ -249,18 +257,50 @@ fn foreign_top_ups(projector: &Projector, code: &CodeDigest, reference: &str) ->
     top_ups.into_iter().map(|code| (license, code)).collect()
 }
 
+fn unknown_reference() -> Refused {
+    Refused::not_found("this reference").because("unknown_reference")
+}
+
+/// A reseller with a token chooses its own references, so its order is not part of another with the same one. Also returns a
+/// warning if such an order is left out.
+fn of_one_seller(
+    projector: &Projector,
+    mut codes: Vec<CodeDigest>,
+    reseller: Option<&str>,
+) -> Result<(Vec<CodeDigest>, Option<String>), Refused> {
+    if let Some(reseller) = reseller {
+        codes.retain(|code| projector.is_sold_by(reseller, code));
+        return if codes.is_empty() { Err(unknown_reference()) } else { Ok((codes, None)) };
+    }
+    let sellers = codes.iter().filter_map(|code| projector.code_batch_of(code));
+    let sellers = BTreeSet::from_iter(sellers.map(|batch| batch.reseller.trim().to_ascii_lowercase()));
+    let apart = Vec::from_iter(sellers.iter().map(String::as_str).filter(|it| projector.has_own_token(it)));
+    if sellers.len() == 1 || apart.is_empty() {
+        return Ok((codes, None));
+    }
+    codes.retain(|code| !apart.iter().any(|reseller| projector.is_sold_by(reseller, code)));
+    let names = apart.join(", ");
+    if codes.is_empty() {
+        let why = format!("several resellers have an order with this reference: {names}");
+        return Err(Refused::conflict("ambiguous_reference", why, "name the reseller"));
+    }
+    Ok((
+        codes,
+        Some(format!("the orders with the same reference that these resellers sold stay valid: {names}")),
+    ))
+}
+
 /// Reads in chunks, so that the projector is blocked only briefly.
 async fn codes_of(state: &ApiState, reference: &str) -> Result<Vec<CodeDigest>, Refused> {
     let (mut codes, mut from) = (Vec::new(), 0);
     while codes.len() <= CODES_PER_ISSUE_MAX {
         let some: Vec<_> = state.read(|projector| {
-            projector.codes_with_reference(reference, from).take(CODES_PER_EVENT_MAX).collect()
+            let all = projector.codes_with_reference(reference, from);
+            all.filter(|(_, code)| state.sees_code(projector, code)).take(CODES_PER_EVENT_MAX).collect()
         });
         match some.last() {
             Some((last, _)) => from = last + 1,
-            None if codes.is_empty() => {
-                return Err(Refused::not_found("this reference").because("unknown_reference"));
-            }
+            None if codes.is_empty() => return Err(unknown_reference()),
             None => return Ok(codes),
         }
         codes.extend(some.into_iter().map(|(_, code)| code));

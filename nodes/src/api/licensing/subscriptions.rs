@@ -58,7 +58,8 @@ pub(in crate::api) async fn top_up(
         refused.with_advice(Decline::CodeUsed, "see where it was used: `muster find CODE`")
     })?;
     let sold = state.read(|projector| projector.code_batch_of(&code)).map(|batch| batch.plan.name);
-    let warning = sold.filter(|sold| *sold != done.license.plan.name).map(|sold| {
+    let next = done.license.next_plan.as_ref().map(|next| &next.name);
+    let warning = sold.filter(|sold| *sold != done.license.plan.name && Some(sold) != next).map(|sold| {
         format!(
             "the code was sold for the plan {sold}, and the license keeps the plan {}",
             done.license.plan.name

@@ -4,7 +4,8 @@
 use super::write::{author_and_reason, done, propose};
 use super::write_guard::{check_all_parts, require_number, stop_if_dry_run};
 use crate::api::ApiState;
-use crate::api::auth::access::{Caller, FEW_DEVICES_AT_ONCE, limit_reach};
+use crate::api::auth::access::Caller;
+use crate::api::auth::write_limits::{FEW_DEVICES_AT_ONCE, limit_reach};
 use crate::api::http::cursor::PageRequest;
 use crate::api::http::extract::{Id, QueryParams, Write};
 use crate::api::http::freshness;

@@ -60,7 +60,11 @@ fn meanwhile(event: &Event) -> &'static str {
         }
         Event::ApiTokenCreated(_) => "; until then, use `muster node token`",
         Event::UpdatePlanned(_) => "; until then, you can start rollouts without a plan",
-        Event::StagedUpdatePlanned(_) | Event::LotsIncluded(_) | Event::TerminalReinstalled(_) => "",
+        Event::StagedUpdatePlanned(_)
+        | Event::LotsIncluded(_)
+        | Event::TerminalReinstalled(_)
+        | Event::ResellerTokenCreated(_)
+        | Event::QuotaChanged(_) => "",
         Event::LotCreated(_) | Event::DeviceProvisioned(_) => {
             "; older members do not support one of its hardware components"
         }

@@ -13,11 +13,14 @@ pub(in crate::api) async fn devices(state: &ApiState, devices: &[DeviceId]) -> V
 
 /// Returns the indices of the unknown codes.
 pub(in crate::api) async fn codes(state: &ApiState, codes: &[CodeDigest]) -> Vec<usize> {
-    places(state, codes, |projector, code| matches!(projector.code(code), CodeState::Unknown)).await
+    places(state, codes, |projector, code| {
+        matches!(projector.code(code), CodeState::Unknown) || !state.sees_code(projector, code)
+    })
+    .await
 }
 
 /// Returns no indices if this node may be lagging. The projector then decides.
-async fn places<T>(state: &ApiState, items: &[T], is_unknown: fn(&Projector, &T) -> bool) -> Vec<usize> {
+async fn places<T>(state: &ApiState, items: &[T], is_unknown: impl Fn(&Projector, &T) -> bool) -> Vec<usize> {
     let find = |projector: &Projector| -> Vec<usize> {
         (0..items.len()).filter(|at| is_unknown(projector, &items[*at])).collect()
     };

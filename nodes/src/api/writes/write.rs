@@ -4,7 +4,8 @@ use super::levels::{all_know, require_known};
 use super::write_guard;
 use crate::api::ApiState;
 use crate::api::admin::takeover;
-use crate::api::auth::access::{Caller, authorize_write, limit_reach, limit_shop};
+use crate::api::auth::access::{Caller, authorize_write};
+use crate::api::auth::write_limits::{limit_reach, limit_shop};
 use crate::api::http::extract::UnchangedSince;
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::proposer::Authorization;
@@ -12,7 +13,9 @@ use crate::raft::leadership::Leadership;
 use axum::Json;
 use events::identity::key::PublicKey;
 use events::ids::LogIndex;
-use events::vocabulary::{Event, RequestKeyed, WriteConditioned, WriteKeyed, WriteListed, WriteSubject};
+use events::vocabulary::{
+    Event, RequestKeyed, WriteConditioned, WriteKeyed, WriteListed, WriteScoped, WriteSubject,
+};
 use nodes_api::{Base64, Done};
 use projector::{Outcome, Outcomes};
 
@@ -97,14 +100,22 @@ pub(in crate::api) async fn append(state: &ApiState, events: &[Event]) -> Result
     let keys =
         events.iter().take_while(|event| matches!(event, Event::WriteKeyed(_) | Event::RequestKeyed(_)));
     let (key, write) = events.split_at(keys.count());
+    if state.write_request().is_some_and(|request| request.is_dry_run) {
+        write.iter().try_for_each(|event| state.require_in_scope(event))?;
+    }
+    let scope = state.reseller().map(|name| Event::from(WriteScoped { reseller: name.to_owned() }));
     let guarded = write_guard::check(state, write)?;
     let head = guarded.clone().map(Event::from);
     let list = write_guard::list(state).filter(|_| head.is_some());
     let list = list.map(|list| Event::from(WriteListed { list: list.to_owned() }));
-    let mut batch = [key, head.as_slice(), write, list.as_slice(), attribution.as_slice()].concat();
+    let mut batch =
+        [key, scope.as_slice(), head.as_slice(), write, list.as_slice(), attribution.as_slice()].concat();
     state.read(|projector| batch.iter_mut().for_each(|event| projector.conceal_erased(event)));
     let authorization = Authorization { leadership, renew: Box::new(|| Box::pin(authorize(state, events))) };
     let mut outcomes = state.deps.proposer.propose_authorized(&batch, Some(authorization)).await?;
+    if scope.is_some() && outcomes.events.len() > key.len() {
+        outcomes.events.remove(key.len());
+    }
     if let Some(guarded) = guarded.filter(|_| outcomes.events.len() > key.len()) {
         let outcome = outcomes.events.remove(key.len());
         write_guard::require_passed(state, (&guarded, write), outcomes.index, &outcome).await?;

@@ -81,13 +81,15 @@ pub(in crate::api) fn check(state: &ApiState, events: &[Event]) -> Result<Option
     Ok((has_level && (impact.total() > FEW || is_counted || is_part())).then_some(write))
 }
 
-/// The id of the list that this request is a part of. Older members cannot record it.
+/// The id of the list that this request is a part of. Older members cannot record it. The tokens of several
+/// resellers can count as the same author, so they could join each other's lists.
 pub(in crate::api) fn list(state: &ApiState) -> Option<&str> {
     state
         .write_request()?
         .list
         .get()
         .map(String::as_str)
+        .filter(|_| state.reseller().is_none())
         .filter(|_| state.read(|projector| projector.has_level(features::BULK_LISTS)))
 }
 
@@ -220,7 +222,7 @@ fn guarded(state: &ApiState, caller: &Caller, events: &[Event], what: String, ev
         author: caller.principal(state).0,
         is_person: caller.has_user_limits(),
         right: right.to_owned(),
-        what,
+        what: state.reseller().map(|name| format!("{what} for the reseller {name}")).unwrap_or(what),
         hit_by_rules,
         alone_max: alone_max(state, caller, events).map(|max| if hit_in_all > max { 0 } else { max }),
         by: description.author.map_or_else(|| caller.to_string(), str::to_owned),

@@ -378,6 +378,7 @@ pub fn name_of_change(event: &Event) -> Option<String> {
         | Event::WriteConditioned(_)
         | Event::WriteAttributed(_)
         | Event::WriteListed(_)
+        | Event::WriteScoped(_)
         | Event::WriteGuarded(_) => None,
         other => Some(other.name().to_owned()),
     }

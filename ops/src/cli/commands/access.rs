@@ -38,7 +38,16 @@ pub(crate) struct LoginArguments {
 pub(crate) async fn run(global: &Global, command: AccessCommand) -> Result<()> {
     match command {
         AccessCommand::Show => global.print(&global.api()?.identity().await?, |own| {
-            format!("{} ({}) has these permissions: {}", own.name, own.role, own.rights.join(", "))
+            let days = control::views::sales::quotas_text(&own.quotas);
+            let scope =
+                own.reseller.as_ref().map(|name| format!("\nit sells only as {name}; days left: {days}"));
+            format!(
+                "{} ({}) has these permissions: {}{}",
+                own.name,
+                own.role,
+                own.rights.join(", "),
+                scope.unwrap_or_default()
+            )
         }),
         AccessCommand::List { roles: true } => {
             let list = global.api()?.get(endpoints::LIST_ACCESS).await?;

@@ -1,42 +1,38 @@
 //! `muster code`: activation codes.
 
-mod batches;
+pub(super) mod batches;
 mod catalog;
+mod quota;
 mod reference_file;
 mod sale;
 mod unsent;
+mod void_list;
 
 use crate::cli::shared::answer::fields;
 use crate::cli::shared::code_input::{code_or_id, read_code};
 use crate::cli::shared::interrupt::Interrupt;
 use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::{Global, Signature};
-use crate::cli::shared::{durations, lists, naming};
+use crate::cli::shared::{durations, naming};
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
-use control::exit_code::code_of;
 use control::output::counted;
 use control::times::{self, Unit};
 use control::uploads::register_codes;
-use control::views::sales;
+use control::views::sales::{self, Serials, license_status};
 use events::ids::{CodeBatchId, LicenseId};
 use events::vocabulary::license::Plan;
-use nodes_api::{
-    CodeFate, CodeFound, Done, FindCode, PlainCode, ROWS_MAX, RefusalCode, RowDone, RowsDone, VoidCode,
-    VoidCodes, VoidSale, endpoints,
-};
-use nodes_client::confirmation::Confirmation;
-use nodes_client::exit::{INTERRUPTED, REFUSED, answered, catch_refusal, in_words, refusal_of, usage};
+use nodes_api::{CodeFate, CodeFound, Done, FindCode, VoidSale, endpoints};
+use nodes_client::exit::usage;
 use nodes_client::stderr::say;
 use nodes_common::entropy::{EntropyRng, OsEntropy};
 use provisioning::codes::{IssuedCodes, SaleTerms, TopUpKind, VoidOrder, read_void_list};
 use reference_file::ReferenceFile;
-use serde::Serialize;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::time::timeout;
 use unsent::UnsentNote;
-use zeroize::Zeroizing;
+use void_list::void;
 
 #[derive(Subcommand)]
 pub(crate) enum CodeCommand {
@@ -72,6 +68,7 @@ pub(crate) enum CodeCommand {
         signature: Signature,
     },
     Replace(sale::ReplaceArguments),
+    Quota(quota::QuotaArguments),
     /// Void a code, or the codes of a list, order or batch, so that they cannot be redeemed
     Void {
         /// An unused code
@@ -99,6 +96,12 @@ pub(crate) enum CodeCommand {
         /// All unused codes of this batch (cba_…)
         #[arg(long, value_name = "BATCH", conflicts_with_all = ["list", "sale", "id"], requires = "reason")]
         batch: Option<CodeBatchId>,
+        /// With --batch: only the codes with these serial numbers, such as 21-40 or 7,9-12
+        #[arg(long, value_name = "RANGES", requires = "batch")]
+        serials: Option<Serials>,
+        /// With --order: only this reseller's order
+        #[arg(long, value_name = "NAME", requires = "order")]
+        reseller: Option<String>,
         /// Reason for voiding the codes, recorded in the log
         #[arg(long, value_name = "TEXT", conflicts_with = "list")]
         reason: Option<String>,
@@ -151,7 +154,7 @@ pub(crate) struct IssueArguments {
     /// Allow the top-up codes to extend only licenses with the same plan
     #[arg(long, requires = "top_up")]
     same_plan: bool,
-    /// Reseller that sells the codes [default: direct]
+    /// Reseller that sells the codes [default: that of your token, or direct]
     #[arg(long, value_name = "NAME")]
     reseller: Option<String>,
     /// Order reference; can be changed or erased later. It is also saved in FILE.reference, for --resume
@@ -192,14 +195,14 @@ fn term_text(plan: &Plan) -> String {
 }
 
 /// The default terms.
-fn usual() -> SaleTerms {
+fn usual(reseller: Option<String>) -> SaleTerms {
     let plan = Plan {
         name: "basic".to_owned(),
         entitlements: vec![],
         term_seconds: 365 * 86_400,
         lease_seconds: 72 * 3_600,
     };
-    SaleTerms { plan, reseller: "direct".to_owned() }
+    SaleTerms { plan, reseller: reseller.unwrap_or_else(|| "direct".to_owned()) }
 }
 
 pub(crate) async fn run(global: &Global, command: CodeCommand) -> Result<()> {
@@ -217,6 +220,7 @@ pub(crate) async fn run(global: &Global, command: CodeCommand) -> Result<()> {
                 false => format!("the code is valid again; done at log index {}", done.index),
             })
         }
+        CodeCommand::Quota(arguments) => quota::run(global, arguments).await,
         CodeCommand::Replace(arguments) => sale::replace(global, arguments).await,
         CodeCommand::Void { list: Some(list), consent, .. } => {
             let orders = read_void_list(&list)?;
@@ -229,13 +233,19 @@ pub(crate) async fn run(global: &Global, command: CodeCommand) -> Result<()> {
             void(global, &[VoidOrder { line: 1, code, reason }], None, consent).await
         }
         CodeCommand::Void { reference: Some(reference), reason: Some(reason), consent, .. } => {
-            sale::void(global, VoidSale { reference, use_ledger: false, by: None, reason }, consent).await
+            sale::void(
+                global,
+                VoidSale { reference, use_ledger: false, reseller: None, by: None, reason },
+                consent,
+            )
+            .await
         }
-        CodeCommand::Void { order: Some(reference), reason: Some(reason), consent, .. } => {
-            sale::void(global, VoidSale { reference, use_ledger: true, by: None, reason }, consent).await
+        CodeCommand::Void { order: Some(reference), reseller, reason: Some(reason), consent, .. } => {
+            sale::void(global, VoidSale { reference, use_ledger: true, reseller, by: None, reason }, consent)
+                .await
         }
-        CodeCommand::Void { id, batch, reason: Some(reason), consent, .. } => {
-            super::license::change_list::void_codes(global, (id, batch), consent, reason).await
+        CodeCommand::Void { id, batch, serials, reason: Some(reason), consent, .. } => {
+            super::license::change_list::void_codes(global, (id, batch, serials), consent, reason).await
         }
         CodeCommand::Void { .. } => {
             Err(usage("specify --list, or --reason with a code, --order, --id or --batch"))
@@ -264,7 +274,9 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
     let (mut codes, file) = match (&arguments.resume, arguments.count, &arguments.out) {
         (Some(file), _, _) => (as_sold(file, &arguments)?, file.clone()),
         (None, Some(count), Some(out)) => {
-            let sold = arguments.sold(&usual());
+            let identity = timeout(Duration::from_secs(2), api.get(endpoints::ME)).await;
+            let reseller = identity.ok().and_then(|identity| identity.ok()?.reseller);
+            let sold = arguments.sold(&usual(reseller));
             let issued = IssuedCodes::issue(sold, count, &mut EntropyRng(&OsEntropy));
             let kind = if arguments.same_plan { TopUpKind::SamePlan } else { TopUpKind::AnyPlan };
             let mut codes =
@@ -368,28 +380,6 @@ fn as_sold(file: &Path, arguments: &IssueArguments) -> Result<IssuedCodes> {
     )))
 }
 
-/// The result for one line of a list.
-#[derive(Serialize)]
-struct VoidResult {
-    line: usize,
-    #[serde(flatten, skip_serializing_if = "Option::is_none")]
-    done: Option<Done>,
-    /// Why the code was not voided.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    refused: Option<String>,
-}
-
-impl VoidResult {
-    fn of(line: usize, index: u64, RowDone { duplicate, refused, .. }: RowDone) -> Self {
-        let done = refused.is_none().then_some(Done { index, duplicate, warning: None });
-        VoidResult {
-            line,
-            done,
-            refused: refused.map(|refusal| format!("DECLINED: {}; {}", refusal.message, refusal.what_to_do)),
-        }
-    }
-}
-
 async fn find(global: &Global) -> Result<()> {
     let code = read_code()?;
     let found = global.api()?.look_up(endpoints::FIND_CODE, &FindCode { code }).await?;
@@ -402,89 +392,9 @@ async fn find(global: &Global) -> Result<()> {
             (CodeFate::Void, _) => format!("void: it can no longer be redeemed; {sold}"),
             (CodeFate::Used, Some(license)) => {
                 let (id, device) = (license.license, license.device);
-                format!("redeemed: {id} of {device}, {}; {sold}", license.state.into_str())
+                format!("redeemed: {id} of {device}, {}; {sold}", license_status(license))
             }
             (CodeFate::Used, None) => format!("redeemed; {sold}"),
         }
     })
-}
-
-/// If the cluster refuses a code, the others are still voided. Every line gets a result.
-async fn void(
-    global: &Global,
-    orders: &[VoidOrder],
-    question: Option<String>,
-    consent: Consent,
-) -> Result<()> {
-    let api = global.api()?;
-    let mut results = Vec::with_capacity(orders.len());
-    let mut has_lists = true;
-    let send = async |some: &[VoidOrder]| {
-        let request = |order: &VoidOrder| VoidCode {
-            code: PlainCode(Zeroizing::new(order.code.to_string())),
-            reason: order.reason.clone(),
-        };
-        if has_lists {
-            let codes = some.iter().map(request).collect();
-            match api.post(endpoints::VOID_CODES, &VoidCodes { codes }).await {
-                Ok(RowsDone { index, rows }) => {
-                    results.extend(
-                        some.iter().zip(rows).map(|(order, row)| VoidResult::of(order.line, index, row)),
-                    );
-                    return Ok(());
-                }
-                // Fall back to one request per code if the node is older, or to find the malformed lines.
-                Err(error) => match refusal_of(&error) {
-                    Some(RefusalCode::NotFound) => has_lists = false,
-                    Some(RefusalCode::Malformed) => {}
-                    _ if Confirmation::current() == Confirmation::DryRun => return Err(error),
-                    _ => {
-                        let refused = |order: &VoidOrder| VoidResult {
-                            line: order.line,
-                            done: None,
-                            refused: Some(in_words(&error)),
-                        };
-                        results.extend(some.iter().map(refused));
-                        return Err(error);
-                    }
-                },
-            }
-        }
-        for order in some {
-            let done: Result<Done> = api.post(endpoints::VOID_CODE, &request(order)).await;
-            let refused = done.as_ref().err().map(in_words);
-            results.push(VoidResult { line: order.line, done: done.as_ref().ok().cloned(), refused });
-            let _ = catch_refusal(done)?;
-        }
-        Ok(())
-    };
-    let sent =
-        consent.send_in_parts(global, question, (orders.len(), "code"), orders.chunks(ROWS_MAX), send).await;
-    let code = sent.as_ref().err().map_or(REFUSED, code_of);
-    if sent.is_err() && results.is_empty() && code != INTERRUPTED {
-        return sent;
-    }
-    let why = if code == INTERRUPTED { "not tried: interrupted" } else { "not tried: no node could answer" };
-    let left = orders.iter().skip(results.len());
-    results.extend(left.map(|order| VoidResult {
-        line: order.line,
-        done: None,
-        refused: Some(why.to_owned()),
-    }));
-    global.print(&results, |results| human_voided(results))?;
-    let left = results.iter().filter(|line| line.refused.is_some()).count();
-    let what_to_do = "correct the refused lines, and run the command again";
-    match left {
-        0 => Ok(()),
-        _ => Err(answered(code, format!("{left} of {} codes are not void; {what_to_do}", results.len()))),
-    }
-}
-
-fn human_voided(results: &[VoidResult]) -> String {
-    let done: Vec<_> = results.iter().filter_map(|line| line.done.as_ref()).collect();
-    let before = done.iter().filter(|done| done.duplicate).count();
-    let refused = results.iter().filter_map(|line| Some((line.line, line.refused.as_deref()?)));
-    let mut lines = vec![format!("voided {}; already void: {before}", counted(done.len() - before, "code"))];
-    lines.extend(lists::by_reason(refused));
-    lines.join("\n")
 }

@@ -1,5 +1,6 @@
 //! `muster find`: looks up a device, license or source by an identifier that a customer provides.
 
+use super::code::batches::RESELLERS;
 use super::device::ask_story;
 use super::license::statement::COLUMNS;
 use crate::cli::shared::device_text::human_present;
@@ -7,15 +8,17 @@ use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
 use control::output::{Format, or_dash, table};
-use control::views::search::{found_by, license_text, network_text, only_device, search, service_text};
+use control::views::search::{
+    found_by, license_text, network_text, only_device, search_with_invoices, service_text,
+};
 use nodes_api::{SearchAnswer, SearchResult};
 use nodes_client::Api;
 use nodes_client::exit::{CHECK_FAILED, answered};
 
 /// Look up a device, license or source by any identifier that a customer provides
 ///
-/// Accepts a device ID prefix, the label printed on the terminal, an activation code, a customer or order reference, a
-/// NATS user (source), an IP address, the `adr_…` or `cst_…` digest in a flag, or the case number that a restricted
+/// Accepts a device ID prefix, the label printed on the terminal, an activation code, a customer or order reference, an
+/// invoice number, a reseller's name, a NATS user (source), an IP address, the `adr_…` or `cst_…` digest in a flag, or the case number that a restricted
 /// terminal shows. Case, spaces and dashes are ignored.
 ///
 /// If exactly one device matches, the command also shows its state, the reason, how long it lasts, and what to do. If
@@ -29,14 +32,16 @@ pub(crate) struct FindArguments {
 
 pub(crate) async fn run(global: &Global, arguments: FindArguments) -> Result<()> {
     let api = global.api()?;
-    let answer = search(&api, &arguments.words.join(" ")).await?;
+    let answer = search_with_invoices(&api, &arguments.words.join(" ")).await?;
     let present = match global.format() {
         Format::Human => present(&api, &answer).await,
         Format::Json => None,
     };
     let network = answer.network.as_ref().map(|it| network_text(it) + "\n").unwrap_or_default();
-    global.print(&answer, |answer| network + &human(answer) + &present.unwrap_or_default())?;
-    if !answer.found.is_empty() || !answer.licenses.is_empty() {
+    let reseller =
+        answer.reseller.as_ref().map(|it| table(std::slice::from_ref(it), RESELLERS)).unwrap_or_default();
+    global.print(&answer, |answer| network + &reseller + &human(answer) + &present.unwrap_or_default())?;
+    if !answer.found.is_empty() || !answer.licenses.is_empty() || answer.reseller.is_some() {
         return Ok(());
     }
     let unknown =
@@ -57,6 +62,7 @@ fn human(answer: &SearchAnswer) -> String {
         (found, _) if !answer.licenses.is_empty() => {
             format!("{}\n{}", table(&answer.licenses, COLUMNS), human_table(found))
         }
+        ([], _) if answer.reseller.is_some() => String::new(),
         ([], []) => "nothing found".to_owned(),
         ([], similar) => format!("nothing found, but these are similar:\n{}", human_table(similar)),
         (found, _) if answer.more => {

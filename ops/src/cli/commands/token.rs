@@ -58,6 +58,9 @@ pub(crate) struct CreateArguments {
     /// Role for a user: reader, support, billing, analyst, operator or admin; can be repeated
     #[arg(long = "user-role", aliases = ["job", "jobs"], value_name = "ROLE", value_delimiter = ',', conflicts_with = "role")]
     job: Vec<String>,
+    /// Limit a seller or shop token to this reseller's codes, orders and licenses
+    #[arg(long, value_name = "NAME", requires = "role")]
+    reseller: Option<String>,
     /// When the token expires, such as 2027-06-30 or 90d
     #[arg(long, visible_alias = "for", value_name = "TIME")]
     until: String,
@@ -86,8 +89,16 @@ pub(crate) async fn run(global: &Global, command: TokenCommand) -> Result<()> {
 }
 
 async fn create(global: &Global, arguments: CreateArguments) -> Result<()> {
-    let CreateArguments { name, role, job, until, far_off, out, signature: Signature { reason, by } } =
-        arguments;
+    let CreateArguments {
+        name,
+        role,
+        job,
+        reseller,
+        until,
+        far_off,
+        out,
+        signature: Signature { reason, by },
+    } = arguments;
     let (expires, api) = (durations::until(&until, far_off)?, global.api()?);
     let expires = durations::later_log_time(&api)
         .await
@@ -105,6 +116,7 @@ async fn create(global: &Global, arguments: CreateArguments) -> Result<()> {
         name,
         role: role.map(normalized),
         jobs: job.into_iter().map(normalized).collect(),
+        reseller,
         sha256: TokenDigest::of(&secret).to_string(),
         expires,
         by: Some(by),
@@ -200,4 +212,5 @@ const COLUMNS: &[Column<TokenView>] = &[
     ("created", |token| time_text::when(token.created_at)),
     ("expires", |token| time_text::when(token.expires)),
     ("status", |token| token.status.clone()),
+    ("reseller", |token| token.reseller.clone().unwrap_or_else(|| "all".to_owned())),
 ];

@@ -94,7 +94,7 @@ fn facts(sold: &FoundLicense) -> Markup {
                 dt { "Entitlements" } dd { bdi { (entitlements_text(&plan.entitlements)) } }
             }
             @if let Some((reseller, batch)) = sold.reseller.as_ref().zip(sold.batch) {
-                dt { "Sold by" } dd { (reseller_link(reseller)) ", in " a href={ "/batch/" (batch) } { "this batch" } }
+                dt { "Sold by" } dd { (reseller_link(reseller)) ", in " a href={ "/batch/" (batch) } { "this batch" } @if let Some(serial) = sold.serial { ", with the serial number " (serial) } }
             }
             @if let Some((page, reference)) = order_page(sold).zip(sold.reference.as_ref()) { dt { "Order" } dd { a href=(page) { (reference) } } }
         }

@@ -4,8 +4,9 @@ use super::act::{Act, action_bar};
 use super::customers::create_license;
 use super::forms::{Forms, hidden};
 use super::labels::named;
-use super::license::{end_date, term_badge};
+use super::license::{end_date, term_badge, term_facts};
 use super::license_acts::sold_plans;
+use super::license_timeline::timeline;
 use super::parts::{address, brief, since, table};
 use super::sale::action_fields;
 use super::service::device_status;
@@ -78,6 +79,7 @@ pub(in crate::console) async fn show(
             }
             (license_table(&licenses, Some(&devices)))
             (action_bar(&forms, acts, 2))
+            @for license in &licenses { (statement(license)) }
             @if let Some(next) = next { p.more { a href=(address(&format!("/customer/{id}"), [("after", next.0.as_str())])) { "More licenses" } } }
         }
     };
@@ -91,7 +93,7 @@ fn change_all(forms: &Forms, license: LicenseId, plans: &[Plan]) -> Act {
         name: "Change all licenses",
         right: endpoints::CHANGE_LICENSES.right(),
         is_risky: false,
-        effect: html! { "A payment skips canceled licenses, and the other actions skip those that have ended." },
+        effect: html! { "Payments and days skip canceled licenses, and the other actions skip those that have ended." },
         fields: html! { (hidden("customer_of", license)) (hidden("every", "yes")) (action_fields(forms, plans, false)) },
     }
 }
@@ -130,27 +132,38 @@ pub(in crate::console) async fn export(
 
 /// The last columns describe `devices`, or else name each license's customer.
 pub(super) fn license_table(licenses: &[LicenseDetails], devices: Option<&[DeviceSummary]>) -> Markup {
-    let now = control::times::now();
-    let row = |license: &LicenseDetails| {
-        let summary = devices.into_iter().flatten().find(|summary| Some(summary.device) == license.device);
-        html! {
-            tr {
-                td { a href={ "/license/" (license.license) } { @match &license.reference { Some(reference) => (reference), None => (brief(&license.license.to_string())) } } }
-                td { (term_badge(&license.term)) }
-                td.minor { bdi { (license.plan) } }
-                td.minor { (end_date(&license.term)) }
-                td { @match license.device { Some(device) => (named(device, license.device_label.as_deref())), None => span.quiet { "none" } } }
-                @if devices.is_some() {
-                    td.minor { @if let Some(summary) = summary { (device_status(summary)) } }
-                    td.minor { @if let Some(summary) = summary { (since(summary.last_heard, now)) } }
-                } @else {
-                    td.minor { @if let Some(customer) = &license.customer { a href={ "/customer/" (license.license) } { bdi { (customer) } } } }
-                }
-            }
+    let rows = licenses.iter().map(|license| html! { tr { (license_cells(license, devices)) } });
+    html! { section.panel { (table(&license_heads(devices.is_some()), rows)) } }
+}
+
+pub(super) fn license_heads(has_devices: bool) -> Vec<&'static str> {
+    let last: &[&str] = if has_devices { &["Service.minor", "Last seen.minor"] } else { &["Customer.minor"] };
+    [&["License", "Status", "Plan.minor", "Ends.minor", "Device"], last].concat()
+}
+
+fn license_name(license: &LicenseDetails) -> Markup {
+    html! { @match &license.reference { Some(reference) => bdi { (reference) }, None => (brief(&license.license.to_string())) } }
+}
+
+pub(super) fn license_cells(license: &LicenseDetails, devices: Option<&[DeviceSummary]>) -> Markup {
+    let summary = devices.into_iter().flatten().find(|summary| Some(summary.device) == license.device);
+    html! {
+        td { a href={ "/license/" (license.license) } { (license_name(license)) } }
+        td { (term_badge(&license.term)) }
+        td.minor { bdi { (license.plan) } }
+        td.minor { (end_date(&license.term)) }
+        td { @match license.device { Some(device) => (named(device, license.device_label.as_deref())), None => span.quiet { "none" } } }
+        @if devices.is_some() {
+            td.minor { @if let Some(summary) = summary { (device_status(summary)) } }
+            td.minor { @if let Some(summary) = summary { (since(summary.last_heard, control::times::now())) } }
+        } @else {
+            td.minor { @if let Some(customer) = &license.customer { a href={ "/customer/" (license.license) } { bdi { (customer) } } } }
         }
-    };
-    let last: &[&str] =
-        if devices.is_some() { &["Service.minor", "Last seen.minor"] } else { &["Customer.minor"] };
-    let heads = [&["License", "Status", "Plan.minor", "Ends.minor", "Device"], last].concat();
-    html! { section.panel { (table(&heads, licenses.iter().map(row))) } }
+    }
+}
+
+/// The payments, holds and history of one license, for the customer to read.
+fn statement(license: &LicenseDetails) -> Markup {
+    let title = html! { "Statement for " (license_name(license)) };
+    html! { div.statement { (timeline(&Forms::read_only(), license, &title, &html! { dl { (term_facts(license)) } })) } }
 }

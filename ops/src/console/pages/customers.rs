@@ -1,7 +1,6 @@
-//! The lists of customers, licenses and plans.
+//! The lists of customers and plans.
 
 use super::act::{Act, action_bar};
-use super::customer::license_table;
 use super::forms::{Forms, hidden};
 use super::labels::named;
 use super::license::{end_date, term_badge};
@@ -21,7 +20,7 @@ use nodes_api::{Cursor, endpoints};
 use projector::view::{LicenseDetails, PlanView};
 use serde::Deserialize;
 
-const SHOWN: usize = 50;
+pub(in crate::console) const SHOWN: usize = 50;
 const TABS: [(&str, &str); 4] =
     [("/customers", "Customers"), ("/licenses", "Licenses"), ("/plans", "Plans"), ("/sales", "Codes")];
 
@@ -29,7 +28,6 @@ const TABS: [(&str, &str); 4] =
 #[serde(default)]
 pub(in crate::console) struct Selection {
     after: Option<Cursor>,
-    unassigned: bool,
 }
 
 pub(super) fn tabs(path: &str) -> Markup {
@@ -40,7 +38,9 @@ pub(in crate::console) async fn customers(
     State(console): Shared,
     Query(selection): Query<Selection>,
 ) -> Page {
-    let (licenses, more) = read(&console, "/customers", selection, Some(true)).await?;
+    let query =
+        LicenseDetailsQuery { after: selection.after, one_per_customer: Some(true), ..Default::default() };
+    let (licenses, next) = read(&console, query).await?;
     let row = |license: &LicenseDetails| {
         html! {
             tr {
@@ -62,23 +62,9 @@ pub(in crate::console) async fn customers(
         } @else {
             section.panel { (table(&["Customer", "Latest license", "Plan", "Ends.minor", "Device.minor"], licenses.iter().map(row))) }
         }
-        (more)
+        (older_link("/customers", [], next.as_ref()))
     };
     Ok(page(&console, "/customers", "Customers", &main))
-}
-
-pub(in crate::console) async fn licenses(State(console): Shared, Query(selection): Query<Selection>) -> Page {
-    let (link, name) = match selection.unassigned {
-        true => ("/licenses", "Show all"),
-        false => ("/licenses?unassigned=true", "Only those without a device"),
-    };
-    let (licenses, more) = read(&console, "/licenses", selection, None).await?;
-    let main = html! {
-        div.title { h1 { "Licenses" } (tabs("/licenses")) a.aside href=(link) { (name) } }
-        @if licenses.is_empty() { div.nothing { h2 { "No licenses" } } } @else { (license_table(&licenses, None)) }
-        (more)
-    };
-    Ok(page(&console, "/customers", "Licenses", &main))
 }
 
 pub(in crate::console) async fn plans(State(console): Shared) -> Page {
@@ -103,35 +89,29 @@ pub(in crate::console) async fn plans(State(console): Shared) -> Page {
     Ok(page(&console, "/customers", "Plans", &main))
 }
 
-/// The newest licenses, and the link to older ones.
-async fn read(
+/// The newest licenses that match, and the cursor for older ones.
+pub(super) async fn read(
     console: &Console,
-    path: &str,
-    selection: Selection,
-    one_per_customer: Option<bool>,
-) -> Result<(Vec<LicenseDetails>, Markup)> {
-    let mut query = LicenseDetailsQuery {
-        after: selection.after,
-        limit: Some(SHOWN),
-        has_device: selection.unassigned.then_some(false),
-        descending: Some(true),
-        one_per_customer,
-        ..Default::default()
-    };
+    query: LicenseDetailsQuery,
+) -> Result<(Vec<LicenseDetails>, Option<Cursor>)> {
+    let mut query = LicenseDetailsQuery { limit: Some(SHOWN), descending: Some(true), ..query };
     // Each request scans only some of the licenses.
-    let found = loop {
+    loop {
         let found = console.api.get(endpoints::LIST_LICENSE_DETAILS.with(&query)).await?;
         if !found.licenses.is_empty() || found.next.is_none() {
-            break found;
+            return Ok((found.licenses, found.next));
         }
         query.after = found.next;
-    };
-    let filter = selection.unassigned.then_some(("unassigned", "true"));
-    let older = found.next.map(|next| address(path, filter.into_iter().chain([("after", next.0.as_str())])));
-    Ok((
-        found.licenses,
-        html! { @if let Some(older) = older { p.more { a.button.plain href=(older) { "Older" } } } },
-    ))
+    }
+}
+
+pub(super) fn older_link<'a>(
+    path: &str,
+    filter: impl IntoIterator<Item = (&'a str, &'a str)>,
+    next: Option<&'a Cursor>,
+) -> Markup {
+    let older = next.map(|next| address(path, filter.into_iter().chain([("after", next.0.as_str())])));
+    html! { @if let Some(older) = older { p.more { a.button.plain href=(older) { "Older" } } } }
 }
 
 /// `customer` is a known customer, with one of their licenses.

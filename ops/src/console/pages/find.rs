@@ -4,7 +4,8 @@ use super::code::{order_page, screen as code};
 use super::customer::license_table;
 use super::forms::Forms;
 use super::labels::named;
-use super::parts::{sentence, source_link, table};
+use super::license::reseller_link;
+use super::parts::{address, sentence, source_link, table};
 use super::service::status;
 use super::{Page, page_with_words};
 use crate::console::form::Form;
@@ -12,18 +13,10 @@ use crate::console::{Console, Shared};
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::response::{IntoResponse, Redirect, Response};
-use control::listing::pages;
-use control::views::search::{found_by, license_text, network_text, only_device, search};
+use control::views::search::{found_by, license_text, network_text, only_device, search_with_invoices};
 use events::ids::{CodeBatchId, DeviceId, FlagId, LotId, RolloutId};
 use maud::{Markup, html};
-use nodes_api::billing::LicenseDetailsQuery;
-use nodes_api::endpoints;
 use nodes_api::{FoundBy, FoundLicense, SearchAnswer, SearchResult};
-use nodes_client::Api;
-use nodes_client::exit::is_unsupported;
-use std::time::Duration;
-
-const INVOICES_SHOWN: usize = 50;
 
 /// The search uses a form, so that no code and no customer's name is in a URL.
 pub(in crate::console) async fn show(State(console): Shared, body: Bytes) -> Response {
@@ -34,6 +27,10 @@ pub(in crate::console) async fn show(State(console): Shared, body: Bytes) -> Res
     }
     match search_with_invoices(&console.api, words).await {
         Ok(answer) => match only_device(&answer) {
+            _ if let Some(one) = answer.reseller.as_ref().filter(|_| answer.found.is_empty()) => {
+                Redirect::to(&address("/sales", [("reseller", one.reseller.as_str())])).into_response()
+            }
+            _ if answer.reseller.is_some() => screen(&console, words, &answer).into_response(),
             _ if let Some(page) = customer_or_license(words, &answer) => Redirect::to(&page).into_response(),
             // A user who searches for a code wants to see its status.
             _ if only_code(&answer).is_some() => screen(&console, words, &answer).into_response(),
@@ -45,27 +42,6 @@ pub(in crate::console) async fn show(State(console): Shared, body: Bytes) -> Res
         },
         Err(error) => super::PageError::from(error).into_response(),
     }
-}
-
-/// Invoice numbers have no index, so they are searched only if nothing else matches exactly, or for a plain number.
-async fn search_with_invoices(api: &Api, words: &str) -> anyhow::Result<SearchAnswer> {
-    let mut answer = search(api, words).await?;
-    let is_known = !answer.licenses.is_empty() || answer.found.iter().any(|found| found.whole);
-    if !is_known || words.parse::<u64>().is_ok() {
-        let query = LicenseDetailsQuery { payment: Some(words.to_owned()), ..Default::default() };
-        match pages::first(api, endpoints::LIST_LICENSE_DETAILS.with(&query), INVOICES_SHOWN, Duration::MAX)
-            .await
-        {
-            Ok(mut licenses) => {
-                licenses.retain(|license| !answer.licenses.contains(license));
-                answer.licenses.extend(licenses);
-            }
-            // Older nodes lack the parameter or the route.
-            Err(error) if is_unsupported(&error) => {}
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(answer)
 }
 
 /// The page of the customer with this reference, or of the only match if that is a license.
@@ -127,6 +103,7 @@ fn screen(console: &Console, words: &str, answer: &SearchAnswer) -> Page {
     let main = html! {
         div.title { h1 { "Results for “" (words) "”" } }
         @if let Some(network) = &answer.network { p { (network_text(network)) } }
+        @if let Some(one) = &answer.reseller { p { "Reseller " (reseller_link(&one.reseller)) } }
         @if !answer.licenses.is_empty() { (license_table(&answer.licenses, None)) }
         @if !answer.found.is_empty() {
             (list(&answer.found))
@@ -146,7 +123,7 @@ fn screen(console: &Console, words: &str, answer: &SearchAnswer) -> Page {
 fn advice(why: Option<&str>) -> Markup {
     html! {
         @if let Some(why) = why { p { (sentence(why)) } }
-        p.quiet { "You can search for part of a terminal label or an order reference, a complete customer reference, invoice number or activation code, or the case number that the terminal displays." }
+        p.quiet { "You can search for part of a terminal label or an order reference, a complete customer reference, invoice number, reseller's name or activation code, or the case number that the terminal displays." }
     }
 }
 

@@ -23,6 +23,11 @@ impl<'a> Forms<'a> {
         Forms { may: Box::new(|right| console.may(right)), refused }
     }
 
+    /// Offers no action.
+    pub(super) fn read_only() -> Self {
+        Forms { may: Box::new(|_| false), refused: None }
+    }
+
     /// The context for a user with these permissions, after the form `refused` was rejected.
     #[cfg(test)]
     pub(super) fn example(rights: &'a [Right], refused: &str) -> Self {

@@ -40,7 +40,7 @@ pub(in crate::console) async fn show(State(console): Shared, Path(id): Path<Stri
                 }
                 (action_bar(&forms, others, LIKELY_ACTIONS))
             }
-            (timeline(&forms, &license, &action_bar(&forms, payments, usize::MAX)))
+            (timeline(&forms, &license, &html! { "Payments and changes" }, &action_bar(&forms, payments, usize::MAX)))
         }
     };
     Ok(page(&console, "/customers", "License", &main))
@@ -57,7 +57,7 @@ pub(super) fn license_facts(license: &LicenseDetails) -> Markup {
     }
 }
 
-fn term_facts(license: &LicenseDetails) -> Markup {
+pub(super) fn term_facts(license: &LicenseDetails) -> Markup {
     let term = &license.term;
     html! {
         dt { @if has_ended(term) && term.ends.is_some() { "Ended" } @else if is_in_grace(term) { "Ran out" } @else { "Ends" } } dd { strong { (end_date(term)) } }
@@ -66,7 +66,7 @@ fn term_facts(license: &LicenseDetails) -> Markup {
         @if let Some(start) = term.ends.and(term.paid_again_at) { dt { "Paid again from" } dd { (time(start)) } }
         @if term.credit_seconds >= 60 { dt { "Unused credit" } dd { (credit_text(term.credit_seconds)) } }
         @if let Some((cancelled, end)) = license.cancellation.as_ref().zip(term.cancels_at) {
-            dt { "Cancelled" } dd { @if Some(end) != term.ends { "as of " (time(end)) ", " } "by " bdi { (cancelled.by) } ": " bdi { (cancelled.reason) } }
+            dt { "Cancelled" } dd { @if Some(end) != term.ends { "as of " (time(end)) " " } span.internal { "by " bdi { (cancelled.by) } ": " bdi { (cancelled.reason) } } }
         }
         @if let Some(successor) = license.successor { dt { "Successor" } dd { a href={ "/code/" (successor) } { (successor) } } }
         dt { "Plan" } dd { bdi { (license.plan) } " (" bdi { (entitlements_text(&license.entitlements)) } ")" }
@@ -101,7 +101,7 @@ pub(super) fn end_date(term: &LicenseTerm) -> Markup {
 }
 
 pub(super) fn term_badge(term: &LicenseTerm) -> Markup {
-    let color = match term.status.as_str() {
+    let color = match term.stage() {
         "active" if is_in_grace(term) => "suspect",
         "active" => "legitimate",
         "paused" | "on_hold" => "suspect",
@@ -118,6 +118,7 @@ pub(super) fn license_state(license: &LicenseView) -> Markup {
             LicenseState::Active if license.cancellation.is_some() => span.state.suspect { "active, cancelled" },
             LicenseState::Active => span.state.legitimate { (status) },
             LicenseState::Suspended => span.state.suspect { (status) },
+            LicenseState::Expired if license.starts_at.is_some() => span.state.provisioned { (status) },
             LicenseState::Expired => span.state.restricted { (status) },
         }
     }

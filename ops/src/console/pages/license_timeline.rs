@@ -11,7 +11,8 @@ use projector::view::{LicenseDetails, LicenseOperation};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-pub(super) fn timeline(forms: &Forms, license: &LicenseDetails, payment_actions: &Markup) -> Markup {
+/// Authors and reasons are for staff, so a printed statement leaves them out.
+pub(super) fn timeline(forms: &Forms, license: &LicenseDetails, title: &Markup, head: &Markup) -> Markup {
     let action = |action: &str, name: &str, index: LogIndex, inputs: &dyn Fn(Fields) -> Markup| {
         let id = format!("{action}-{index}");
         let fields = forms.fields(&id);
@@ -30,7 +31,7 @@ pub(super) fn timeline(forms: &Forms, license: &LicenseDetails, payment_actions:
     let undo = |name, index| action("undo", name, index, &|_| hidden("change", index));
     let undo_if_latest = |index| html! { @if license.undoable == Some(index) { (undo("Undo", index)) } };
     let change_at = |index: LogIndex| license.changes.iter().find(|change| change.index == index);
-    let author = |index| html! { @if let Some(change) = change_at(index) { ", by " bdi { (change.by) } ": " bdi { (change.reason) } } };
+    let author = |index| html! { @if let Some(change) = change_at(index) { span.internal { ", by " bdi { (change.by) } ": " bdi { (change.reason) } } } };
     let mut items = Vec::new();
     for payment in &license.payments {
         let counts = !payment.refunded && !payment.superseded;
@@ -61,7 +62,7 @@ pub(super) fn timeline(forms: &Forms, license: &LicenseDetails, payment_actions:
                         @if let Some(reference) = hold.reference.as_ref().filter(|_| hold.name != "pause") { bdi { (reference) } ", " }
                         @match change_at(hold.index) {
                             Some(change) => { (time(change.stamp)) (author(hold.index)) }
-                            None => { @if let Some(owner) = &hold.owner { "by " bdi { (owner) } } }
+                            None => { @if let Some(owner) = &hold.owner { span.internal { "by " bdi { (owner) } } } }
                         }
                     }
                     div.actions {
@@ -95,8 +96,8 @@ pub(super) fn timeline(forms: &Forms, license: &LicenseDetails, payment_actions:
     items.sort_by_key(|(index, _)| Reverse(*index));
     html! {
         section.panel {
-            h2 { "Payments and changes" }
-            (payment_actions)
+            h2 { (title) }
+            (head)
             ol.story.timeline {
                 @for (_, item) in items { (item) }
                 li { p { "Created" } small { (time(license.created_at)) } }

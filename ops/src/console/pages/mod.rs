@@ -29,6 +29,7 @@ pub(super) mod license;
 mod license_acts;
 pub(super) mod license_preview;
 mod license_timeline;
+pub(super) mod licenses;
 pub(super) mod login;
 pub(super) mod logins;
 mod new_rollout;

@@ -23,14 +23,19 @@ use maud::{Markup, html};
 use nodes_api::roles::Right;
 use nodes_api::{BatchPage, CodeFate, Cursor, PageQuery, SalePage, SaleQuery, SoldCode, endpoints};
 use nodes_client::Api;
-use projector::view::LicenseState;
+use projector::view::{LicenseState, LicenseView};
 use serde::Deserialize;
+use std::collections::BTreeSet;
 
 /// Codes on one page.
 pub(in crate::console) const SHOWN: usize = 200;
 
+/// An action that has its own route in the API.
+pub(in crate::console) const ADD_DAYS: &str = "add_days";
+
 /// The action in the API with the hold that it lifts, its display name, and the permission that it needs.
-const ACTIONS: [(&str, &str, Right); 9] = [
+const ACTIONS: [(&str, &str, Right); 10] = [
+    (ADD_DAYS, "Add days", endpoints::RECORD_PAYMENTS.right()),
     ("renew", "Record a payment until a date", endpoints::RENEW_LICENSE.right()),
     ("cancel", "Cancel on a date", endpoints::CANCEL_LICENSE.right()),
     ("pause", "Pause until a date", endpoints::PAUSE_LICENSE.right()),
@@ -134,6 +139,7 @@ async fn list(
         html! {
             tr {
                 td { @if may_change { input type="checkbox" name="license" value=(id) checked[fields.has("license", &id)] aria-label={ "Select " (id) }; } }
+                td.number { @if let Some(serial) = code.serial { (serial) } }
                 (cells(code))
                 td.minor { @if let Some(reference) = &code.reference { a href={ "/sale/" (id) } { bdi { (reference) } } } }
             }
@@ -143,11 +149,12 @@ async fn list(
         if is_whole { format!("All {}", codes.len()) } else { "All, including other pages".to_owned() };
     html! {
         form.decide.sold method="post" action="/act/selection" aria-label="Change the selection" {
-            (table(&["Select", "Device or code", "Status", "Service.minor", "Plan.minor", "Expires", "Order.minor"], rows))
+            (table(&["Select", "Serial.number", "Device or code", "Status", "Service.minor", "Plan.minor", "Expires", "Order.minor"], rows))
             @if may_change {
                 div.bar {
                     (hidden(kind, id))
                     label.check { input type="checkbox" name="every" value="yes" checked[fields.has("every", "yes")]; (every) }
+                    label { "Or serial numbers" input name="serials" value=(fields.value("serials", "")) placeholder="21-40" autocomplete="off"; }
                     (action_fields(forms, &plans, true))
                     button { "Apply" }
                 }
@@ -167,6 +174,9 @@ pub(super) fn action_fields(forms: &Forms, plans: &[Plan], has_codes: bool) -> M
             }
         }
         label { "Date" input type="date" name="until" value=(fields.value("until", "")); }
+        label { "Days" input type="number" name="days" min="1" max="9000" value=(fields.value("days", "")); }
+        // The reference of the added days, so that sending the form twice adds them once.
+        (hidden("grant", fields.value("grant", &format!("days-{}", control::times::now().as_millis()))))
         label { "Plan" input name="plan" list="plans" value=(fields.value("plan", "")) maxlength="64" autocomplete="off"; }
         (plan_list(plans))
         (fields.reason())
@@ -200,6 +210,7 @@ fn void(forms: &Forms, id: LicenseId, reference: &str, codes: &[SoldCode], is_wh
     let top_ups = codes.iter().filter(|code| code.extended.is_some()).count();
     let redeemed = codes.iter().filter_map(|code| code.redeemed.as_ref());
     let running = redeemed.filter(|license| license.state != LicenseState::Expired).count();
+    let resellers = BTreeSet::from_iter(codes.iter().map(|code| &code.reseller));
     (unused + running + top_ups > 0 || !is_whole).then(|| Act {
         id: "sale-void",
         action: "sale-void",
@@ -211,13 +222,23 @@ fn void(forms: &Forms, id: LicenseId, reference: &str, codes: &[SoldCode], is_wh
             @if top_ups > 0 { " It removes the time added by " strong { (counted(top_ups, "top-up")) } "." }
             @if !is_whole { strong { " This also applies to the order's codes on other pages." } }
         },
-        fields: html! { (hidden("sale", id)) (hidden("reference", reference)) (forms.fields("sale-void").reason()) },
+        fields: html! {
+            (hidden("sale", id)) (hidden("reference", reference))
+            @if resellers.len() > 1 {
+                label.short { "Only the codes of" select name="reseller" required { option value="" { "choose" } @for name in &resellers { option value=(name) { (name) } } } }
+            }
+            (forms.fields("sale-void").reason())
+        },
     })
 }
 
 const COLUMNS: &[Column<SoldCode>] = &[
     ("license", |code| code.license.to_string()),
-    ("status", |code| code_status(code).to_owned()),
+    // Released exports call a license that starts later expired.
+    ("status", |code| {
+        let redeemed = code.redeemed.clone().map(|license| LicenseView { starts_at: None, ..license });
+        code_status(&SoldCode { redeemed, ..code.clone() }).to_owned()
+    }),
     ("plan", |code| code.redeemed.as_ref().map_or(&code.plan, |license| &license.plan).name.clone()),
     ("device", |code| code.device.as_ref().map(|device| device.device.to_string()).unwrap_or_default()),
     ("label", |code| code.device.as_ref().and_then(|device| device.label.clone()).unwrap_or_default()),
@@ -236,6 +257,7 @@ const COLUMNS: &[Column<SoldCode>] = &[
     ("reference", |code| code.reference.clone().unwrap_or_default()),
     ("reseller", |code| code.reseller.clone()),
     ("batch", |code| code.batch.to_string()),
+    ("serial", |code| code.serial.map(|serial| serial.to_string()).unwrap_or_default()),
 ];
 
 pub(in crate::console) async fn export_order(

@@ -9,7 +9,7 @@ use axum::extract::{Query, State};
 use axum::response::Response;
 use control::listing::pages;
 use control::output::{Column, thousands};
-use control::views::sales::{kind_text, term_text};
+use control::views::sales::{kind_text, quotas_text, term_text};
 use maud::{Markup, html};
 use nodes_api::{BatchQuery, Cursor, endpoints};
 use projector::names::same;
@@ -36,7 +36,7 @@ impl Selection {
 pub(in crate::console) async fn show(State(console): Shared, Query(selection): Query<Selection>) -> Page {
     let mut resellers = pages::all(&console.api, endpoints::LIST_RESELLERS).await?;
     resellers.retain(|one| selection.reseller.as_ref().is_none_or(|name| same(&one.reseller, name)));
-    resellers.retain(|one| one.batches > 0);
+    resellers.retain(|one| one.batches > 0 || !one.quotas.is_empty() || selection.reseller.is_some());
     resellers.sort_by_key(|one| std::cmp::Reverse(one.issued));
     // Each API request scans only some of the batches, so keep paging until the list is full.
     let (mut batches, mut after) = (Vec::new(), selection.after.clone());
@@ -65,8 +65,9 @@ pub(in crate::console) async fn show(State(console): Shared, Query(selection): Q
         } @else {
             section.panel #resellers {
                 h2 { @if own().is_some() { "Totals" } @else { "Resellers" } }
-                (table(&["Reseller", "Batches.number.minor", "Issued.number", "Used.number", "Void.number.minor", "Unused.number"], resellers.iter().take(RESELLERS_SHOWN).map(reseller_row)))
+                (table(&["Reseller", "Batches.number.minor", "Issued.number", "Used.number", "Void.number.minor", "Unused.number", "Days left.minor"], resellers.iter().take(RESELLERS_SHOWN).map(reseller_row)))
                 p.quiet { "A reissued code counts once." @if resellers.len() > RESELLERS_SHOWN { " The CSV file also includes smaller resellers." } }
+                @if own().is_some() { p { a href=(address("/licenses", own())) { "Licenses of this reseller" } } }
             }
             section.panel #batches {
                 h2 { "Batches, newest first" }
@@ -89,6 +90,7 @@ fn reseller_row(one: &ResellerView) -> Markup {
             td { strong { (reseller_link(&one.reseller)) } }
             td.number.minor { (thousands(one.batches)) }
             (counts([one.issued, one.used, one.void, one.unused()]))
+            td.minor { bdi { (quotas_text(&one.quotas)) } }
         }
     }
 }

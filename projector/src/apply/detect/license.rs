@@ -2,6 +2,7 @@
 //! payment already has its device and its plan.
 
 use crate::apply::licensing::license_edit::LicenseEdit;
+use crate::apply::licensing::trial::TRIAL_PLAN;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::features;
@@ -106,6 +107,9 @@ impl Step<'_> {
             signal.device = signal.device.or_else(|| self.state.device_at(self.state.attached_slot(at)?));
             self.state.fill_from_sale(at, &mut signal);
             self.state.fill_from_license(at, &mut signal);
+            if self.state.has_only_trials(at) {
+                signal.plan = Some(TRIAL_PLAN.to_owned());
+            }
             self.signal(signal);
         }
     }

@@ -220,6 +220,7 @@ impl Step<'_> {
                     Plan { name: String::new(), entitlements: Vec::new(), term_seconds: 0, lease_seconds: 0 };
                 let reseller = known.reseller.clone().unwrap_or_default();
                 let at = self.state.code_batches.push(CodeBatch {
+                    is_charged: false,
                     batch,
                     plan,
                     reseller,
@@ -235,7 +236,7 @@ impl Step<'_> {
         let license = u32::try_from(self.state.licenses.len()).unwrap_or(u32::MAX);
         let digest = CodeDigest::from_bytes(*known.device.as_bytes());
         let code = self.state.codes.push(Code { digest, batch, status: CodeStatus::Used(license) });
-        self.state.index.add_code(&self.state.stored.codes, code);
+        self.state.index.add_code(&self.state.stored, code);
         self.state.licenses.push(License::new(code, slot, self.index, self.now));
         Index::recount(&mut self.state.index.licenses, None, LicenseState::Active);
         if let Some((row, record)) = self.state.device_mut(slot) {

@@ -82,7 +82,7 @@ impl Step<'_> {
         for digest in event.codes {
             if self.state.code_at(&digest).is_none() {
                 let code = self.state.codes.push(Code { digest, batch: at, status: CodeStatus::Unused });
-                self.state.index.add_code(&self.state.stored.codes, code);
+                self.state.index.add_code(&self.state.stored, code);
                 added += 1;
             }
         }
@@ -92,6 +92,7 @@ impl Step<'_> {
         if let Some(batch) = self.state.code_batches.get_mut(at) {
             batch.issued += added;
         }
+        self.state.charge_codes(at, added.into());
         Outcome::Accepted
     }
 
@@ -104,6 +105,7 @@ impl Step<'_> {
             used: 0,
             void: 0,
             kind,
+            is_charged: self.reseller.as_ref().is_some_and(|it| self.state.quotas_of(it).is_some()),
         };
         let at = self.state.code_batches.push(batch);
         self.state.index.add_code_batch(&self.state.stored, at);
@@ -134,10 +136,11 @@ impl Step<'_> {
             }
         }
         let new = self.state.codes.push(Code { digest: event.new, batch, status: CodeStatus::Unused });
-        self.state.index.add_code(&self.state.stored.codes, new);
+        self.state.index.add_code(&self.state.stored, new);
         if let Some(batch) = self.state.code_batches.get_mut(batch) {
             batch.issued += 1;
         }
+        self.state.charge_codes(batch, 1);
         let reference = self.state.references.get(at).unwrap_or_default().to_owned();
         self.refer(new, &reference);
         self.void(at, Some(new), &event.reason)
@@ -190,10 +193,15 @@ impl Step<'_> {
         }
     }
 
-    /// Also updates the counts of the code's batch.
+    /// Also updates the counts of the code's batch, and its reseller's quota.
     pub(crate) fn set_code_status(&mut self, at: u32, to: CodeStatus) {
         let Some(code) = self.state.codes.get_mut(at) else { return };
         let (from, batch) = (std::mem::replace(&mut code.status, to), code.batch);
+        match (from, to) {
+            (CodeStatus::Unused, CodeStatus::Void) => self.state.charge_codes(batch, -1),
+            (CodeStatus::Void, CodeStatus::Unused) => self.state.charge_codes(batch, 1),
+            _ => {}
+        }
         let Some(batch) = self.state.code_batches.get_mut(batch) else { return };
         for (status, step) in [(from, -1), (to, 1)] {
             let count = match status {

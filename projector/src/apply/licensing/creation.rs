@@ -271,7 +271,7 @@ impl Step<'_> {
             batch,
             status: CodeStatus::Used(at),
         });
-        self.state.index.add_code(&self.state.stored.codes, code);
+        self.state.index.add_code(&self.state.stored, code);
         if let Some(batch) = self.state.code_batches.get_mut(batch) {
             batch.issued += 1;
             batch.used += 1;
@@ -313,6 +313,7 @@ impl Step<'_> {
                         used: 0,
                         void: 0,
                         kind,
+                        is_charged: false,
                     });
                     self.state.index.code_batches.insert(batch, at);
                     return at;

@@ -4,6 +4,7 @@ use super::license_edit::LicenseEdit;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
+use crate::rules::signal::LicenseChangeKind;
 use crate::state::ledger::{Fact, HoldId, LEDGER_ENTRIES_MAX, Ledger, Origin, PeriodTerms};
 use crate::state::license::{CodeStatus, code_of};
 use crate::text::clip;
@@ -283,6 +284,11 @@ impl Step<'_> {
                 && let Some(code) = step.state.code_at(code)
             {
                 step.set_code_status(code, CodeStatus::ToppedUp(edit.at));
+                step.continue_trial(edit, code);
+            }
+            // The license was created before it was known to be a trial.
+            if operation == LicenseOperation::Paid && ledger.entries.len() == 1 && ledger.has_only_trials() {
+                step.signal_license(edit.at, LicenseChangeKind::Created);
             }
             // A shop lifts the hold of every paid invoice, whether or not there is one.
             let lifts_nothing = operation == LicenseOperation::HoldLifted
@@ -313,6 +319,7 @@ impl Step<'_> {
                 && let Some(code) = self.state.code_at(&digest)
             {
                 self.set_code_status(code, CodeStatus::Unused);
+                self.withdraw_plan_after_trial(edit, change);
             }
         }
         // Undoing an import frees the device for a corrected one.

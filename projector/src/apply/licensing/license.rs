@@ -258,7 +258,7 @@ impl Step<'_> {
         code.status = CodeStatus::Replaced(at);
         let batch = code.batch;
         let new = self.state.codes.push(Code { digest, batch, status: CodeStatus::Used(at) });
-        self.state.index.add_code(&self.state.stored.codes, new);
+        self.state.index.add_code(&self.state.stored, new);
         *self.state.index.reissued.entry(batch).or_default() += 1;
         if let Some(batch) = self.state.code_batches.get_mut(batch) {
             batch.issued += 1;

@@ -12,5 +12,8 @@ mod license;
 pub(super) mod license_edit;
 mod period_plan;
 mod plan;
+mod quota;
 mod recall;
+pub(crate) mod reseller;
+pub(crate) mod trial;
 pub(crate) mod v1;

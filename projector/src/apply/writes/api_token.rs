@@ -11,9 +11,13 @@ use events::vocabulary::{ApiTokenCreated, ApiTokenRevoked};
 const EXPIRED_KEPT_MILLIS: u64 = 30 * DAY_MILLIS;
 
 impl Step<'_> {
-    /// A known token that is revoked, or has another name or role, does not change.
-    pub(crate) fn api_token_created(&mut self, event: ApiTokenCreated) -> Outcome {
-        if !self.state.has_level(features::API_TOKENS) {
+    /// A known token that is revoked, or has another name, role or reseller, does not change.
+    pub(crate) fn api_token_created(&mut self, event: ApiTokenCreated, reseller: Option<String>) -> Outcome {
+        if !self.state.has_level(if reseller.is_some() {
+            features::RESELLER_TOKENS
+        } else {
+            features::API_TOKENS
+        }) {
             return Outcome::Declined(Decline::Unsupported);
         }
         let ApiTokenCreated {
@@ -31,8 +35,8 @@ impl Step<'_> {
         let keeps_issuers = self.state.has_level(features::COMPLETE_BULK_LIMITS);
         let (tokens, now) = (&mut self.state.additions.api_tokens, self.now);
         if let Some(known) = tokens.get_mut(&token_id) {
-            let is_same = (known.sha256, &known.name, &known.roles, known.is_person)
-                == (sha256, &name, &roles, is_person);
+            let is_same = (known.sha256, &known.name, &known.roles, known.is_person, &known.reseller)
+                == (sha256, &name, &roles, is_person, &reseller);
             if !is_same || known.revoked.is_some() || known.expires == expires {
                 return Outcome::Duplicate;
             }
@@ -59,6 +63,7 @@ impl Step<'_> {
             renewed: now,
             expires,
             revoked: None,
+            reseller,
         };
         tokens.insert(token_id, token);
         Outcome::Accepted

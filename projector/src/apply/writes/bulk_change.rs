@@ -385,7 +385,7 @@ impl Step<'_> {
         changes.tidy(self.now);
     }
 
-    fn decline_rest(&mut self, decline: Decline) -> Outcome {
+    pub(crate) fn decline_rest(&mut self, decline: Decline) -> Outcome {
         self.keyed = RequestStatus::Settled(Outcome::Declined(decline));
         Outcome::Declined(decline)
     }

@@ -18,6 +18,12 @@ pub(crate) struct PeriodTerms {
     pub is_goodwill: bool,
 }
 
+impl PeriodTerms {
+    pub(crate) fn is_trial(&self) -> bool {
+        self.is_goodwill && self.plan.is_some()
+    }
+}
+
 #[derive(Clone, Copy)]
 pub(crate) struct Period<'a> {
     pub position: usize,
@@ -58,7 +64,8 @@ impl Ledger {
         rank: impl Fn(&str) -> usize,
     ) -> Option<Period<'_>> {
         self.periods().find(|it| it.terms.plan.is_some())?;
-        let mut begun = Vec::from_iter(self.periods().filter(|it| !it.is_refunded && !it.terms.is_goodwill));
+        let counts = |it: &Period<'_>| !it.is_refunded && (!it.terms.is_goodwill || it.terms.is_trial());
+        let mut begun = Vec::from_iter(self.periods().filter(counts));
         let mut before = now.plus_millis(1);
         loop {
             begun.retain(|it| it.starts < before);
@@ -124,6 +131,25 @@ impl Ledger {
         self.entries.retain(|entry| !entry.fact.sets_cancellation());
         let status = self.status_with_grace(now, GRACE_SECONDS_MAX);
         status.is_running || status.paid_again_at.is_some()
+    }
+
+    pub(crate) fn has_only_trials(&self) -> bool {
+        let payments = self.facts().filter_map(Fact::payment_reference).count();
+        payments > 0 && self.periods().filter(|it| it.terms.is_trial()).count() == payments
+    }
+
+    /// Whether an invoice is expected after this time, or was until a grace period before it.
+    pub(crate) fn is_billed(&self, now: Timestamp) -> bool {
+        let is_recent = |end: Timestamp| now.millis_since(end) < u64::from(GRACE_SECONDS_MAX) * 1_000;
+        let mut billed =
+            self.periods().filter(|it| (it.is_recurring || it.terms.is_trial()) && !it.is_refunded);
+        billed.any(|it| it.until.time().is_some_and(is_recent))
+    }
+
+    /// All paid time, past and future, with a grace period after each stretch of recurring periods.
+    pub(crate) fn total_service_millis(&self, grace_seconds: u32) -> i128 {
+        let graces = self.recurring().coverage(u64::MAX).stretches.len() as i128;
+        i128::from(self.coverage(u64::MAX).unpaused_millis) + graces * i128::from(grace_seconds) * 1_000
     }
 
     /// The ledger without the payments after which no invoice is expected.

@@ -39,7 +39,7 @@ pub(super) struct Coverage {
     /// Ascending, and separated by unpaid time.
     pub stretches: Vec<Range<u64>>,
     pub credit_millis: u64,
-    unpaused_millis: u64,
+    pub unpaused_millis: u64,
 }
 
 /// A time in which the credit stays, or changes at a constant rate.

@@ -58,9 +58,9 @@ const ROWS: &[Row] = &[
         "Codes in a sale that is voided by its reference", "For larger sales, void and cancel with lists"),
     Count("nodes/src/api/enforcement/cases.rs", "CASES_MAX", "Cases per decision", "The CLI splits longer lists"),
     Count("nodes/src/api/licensing/codes.rs", "MADE_MAX", "Codes that a node generates per request", ""),
-    Count("nodes/src/api/auth/access.rs", "FEW_DEVICES_AT_ONCE",
+    Count("nodes/src/api/auth/write_limits.rs", "FEW_DEVICES_AT_ONCE",
         "Devices or licenses that the `support` role can change at once", "Error `FORBIDDEN`; ask an operator"),
-    Count("nodes/src/api/auth/access.rs", "FEW_DEVICES_AN_HOUR",
+    Count("nodes/src/api/auth/write_limits.rs", "FEW_DEVICES_AN_HOUR",
         "Devices or licenses that the `support` role can change per hour", "Error `FORBIDDEN`; ask an operator"),
     Count("nodes/src/api/http/cursor.rs", "PAGE_MAX", "Items per page", "Follow `next` for more"),
 

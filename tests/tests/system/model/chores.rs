@@ -1,9 +1,11 @@
 //! Administration that no customer may notice.
 
-use super::client::{ADMINISTER, ASSIST, DETECT, LICENSE, OPERATE};
+use super::client::{ADMINISTER, ASSIST, DETECT, LICENSE, OPERATE, SELL};
 use super::customer::{DAY, MINUTE};
+use super::laws::Law;
 use super::office::{Cluster as _, text};
 use super::outcome::{Outcome, was_taken};
+use super::shops::codes;
 use super::world::World;
 use events::identity::in_memory_factory::InMemoryFactory;
 use events::identity::key::SigningKey;
@@ -11,6 +13,7 @@ use events::ids::{RolloutId, StationId};
 use events::time::Timestamp;
 use events::update::{Offer, UpdateScope};
 use events::vocabulary::StationCertified;
+use nodes::config::TokenDigest;
 use nodes_api::Base64;
 use serde_json::json;
 
@@ -30,12 +33,26 @@ impl World<'_> {
             self.write(ADMINISTER, &format!("/v1/logins/{verb}"), json!({ "name": name }))?;
         }
         self.write(ADMINISTER, &format!("/v1/tokens/{id}/revoke"), json!({}))?;
+        if self.books.level == projector::SNAPSHOT_VERSION && self.books.has_catalog {
+            self.add_reseller(&name)?;
+        }
         self.write(
             ADMINISTER,
             "/v1/heartbeat-interval",
             json!({ "heartbeat_ms": if self.customer == 0 { 40_000 } else { 60_000 } }),
         )
         .map(drop)
+    }
+
+    /// `quotas.rs` has the law for what it sells.
+    fn add_reseller(&mut self, name: &str) -> Outcome {
+        let secret = format!("{name:-<32}");
+        let token = json!({ "name": name, "role": "seller", "reseller": name, "sha256": TokenDigest::of(&secret).to_string(),
+            "expires": self.cluster.now() + DAY });
+        self.write(ADMINISTER, "/v1/tokens", token)?;
+        self.write(SELL, "/v2/quotas", json!({ "reseller": name, "plan": "basic", "add_days": 1 }))?;
+        let (status, response) = self.post(&secret, "/v1/codes", codes(name, "basic", 1, 1));
+        Law::QuotasHold.check(status == 200, || response.to_string())
     }
 
     fn manage_fleet(&mut self) -> Outcome {

@@ -230,28 +230,31 @@ fn a_void_finds_the_time_of_a_code_from_before_ledgers() {
     ]);
 }
 
-/// The last payment is an expected failure of its own.
+#[test]
+fn a_period_for_a_smaller_plan_is_a_downgrade_for_its_length() {
+    let other = |days| PayOtherPlan { at_once: true, days };
+    assert_laws_kept([[Subscribe(30), other(30), other(10)]]);
+}
+
 #[test]
 fn a_plan_returns_after_the_periods_that_named_it_are_400_days_old() {
     let other = PayOtherPlan { at_once: true, days: 10 };
     let actions = [SubscribeLater(30), other, PayMany(1), Pay { gap: 20, days: 10 }, other];
-    Search::expecting_gaps().run(&steps(&actions)).unwrap_or_else(|failure| panic!("{failure}"));
+    assert_laws_kept([actions]);
 }
 
-/// The last payment is an expected failure of its own.
 #[test]
 fn editing_plans_one_by_one_keeps_the_plan_of_paused_time() {
     let other = |days| PayOtherPlan { at_once: true, days };
     let actions = [Import(1), other(365), AddPause, Wait(12), other(30), EditPlan];
-    Search::expecting_gaps().run(&steps(&actions)).unwrap_or_else(|failure| panic!("{failure}"));
+    assert_laws_kept([actions]);
 }
 
-/// The last payment is an expected failure of its own.
 #[test]
 fn paused_time_keeps_its_plan_for_a_payment_after_400_days() {
     let other = PayOtherPlan { at_once: true, days: 30 };
     let actions = [Buy(0), Pause(V1, 30), ChangePlan(V2, 3), Wait(410), other];
-    Search::expecting_gaps().run(&steps(&actions)).unwrap_or_else(|failure| panic!("{failure}"));
+    assert_laws_kept([actions]);
 }
 
 #[test]

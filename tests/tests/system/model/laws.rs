@@ -28,6 +28,8 @@ pub enum Law {
     /// 7. With the default thresholds and without `push`, an image that breaks every terminal within the first phase reaches
     ///    no later phase. No image takes a terminal's identity, and a good one reaches every terminal that it suits.
     UpdatesAreSafe,
+    /// 8. All that a reseller's customers play, or can redeem, has been taken from its quota for that plan.
+    QuotasHold,
     /// The screen, the authorizer, the API and the console give the same dates and reasons.
     AllAgree,
     /// Nobody exceeds their role.
@@ -59,6 +61,12 @@ pub fn may_take(action: Action) -> bool {
             | Hold(_) | Suspend | SuspendMany(..)
             | Detach | Retire | Restrict(_) | Revoke | MarkStolen
     )
+}
+
+/// Law 1: a shop asks for a downgrade with a period for the smaller plan that starts at once. Laws 2 and 3 still say
+/// exactly what plays.
+pub fn is_downgrade(action: Action, has_larger_plan: bool) -> bool {
+    has_larger_plan && matches!(action, PayOtherPlan { at_once: true, .. })
 }
 
 /// Law 1: these move paid time. They move no date that somebody has set for a cancellation, a restriction, a plan or an add-on.
@@ -113,4 +121,16 @@ pub fn no_image_takes_an_identity(will_have_its_lot_file: bool) -> Outcome {
 /// Law 7.
 pub fn a_bad_image_stays_in_the_first_phase(phase: u8, evidence: impl Fn() -> String) -> Outcome {
     Law::UpdatesAreSafe.check(phase == 1, evidence)
+}
+
+/// Law 8, in days.
+pub fn a_quota_pays_for_all_time(
+    granted: u64,
+    given: u64,
+    left: i64,
+    evidence: impl Fn() -> String,
+) -> Outcome {
+    let is_kept = u64::try_from(left).is_ok_and(|left| given + left <= granted);
+    Law::QuotasHold
+        .check(is_kept, || format!("{given} of {granted} days are given, and {left} left\n{}", evidence()))
 }

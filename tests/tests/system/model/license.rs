@@ -33,8 +33,6 @@ pub struct License {
     pub special_order: Option<BTreeSet<&'static str>>,
     /// When renewals have included the credit in their date.
     pub renewals: Vec<u64>,
-    /// A payment for the smaller plan overlaps paid time until then.
-    pub overlaps_until: u64,
     pub has_add_on: bool,
     pub add_on_until: u64,
 }

@@ -12,7 +12,6 @@ mod customer;
 mod desk;
 mod disputes;
 mod exemptions;
-mod gaps;
 mod known;
 mod known_disputes;
 mod late_payment;
@@ -23,14 +22,18 @@ mod manual;
 mod office;
 mod outcome;
 mod outlook;
+mod quotas;
 mod refusals;
+mod resellers;
 mod rollouts;
 mod search;
+mod shops;
 mod simulated;
 mod stripe;
 mod sweep;
 mod tally;
 mod terms;
+mod trials;
 mod world;
 
 pub use billing::RESELLER;
@@ -42,7 +45,7 @@ use std::time::{Duration, Instant};
 
 #[test]
 fn fixed_seeds_keep_every_law() {
-    let mut search = Search::expecting_gaps();
+    let mut search = Search::new();
     for seed in 1..=24 {
         search.try_seed(seed).unwrap_or_else(|failure| panic!("{failure}"));
     }
@@ -55,10 +58,11 @@ fn fresh_seeds_keep_every_law() {
     let first = setting("MUSTER_MODEL_SEED", u64::MAX).unwrap_or_else(|| getrandom::u32().unwrap().into());
     let deadline =
         Instant::now() + Duration::from_secs(setting("MUSTER_MODEL_SECONDS", u32::MAX.into()).unwrap_or(0));
-    let mut search = Search::expecting_gaps();
+    let mut search = Search::new();
     let mut failed = Vec::new();
     for seed in first..=u64::MAX {
-        if let Err(failure) = search.try_seed(seed).and_then(|()| rollouts::try_seed(seed)) {
+        let result = search.try_seed(seed).and_then(|()| rollouts::try_seed(seed));
+        if let Err(failure) = result.and_then(|()| quotas::try_seed(&mut search.rig, seed)) {
             eprintln!("{failure}\n");
             failed.push(seed);
         }

@@ -3,7 +3,6 @@
 
 use super::action::Action;
 use super::customer::{Books, DAY, Dispute, MINUTE, NEVER};
-use super::gaps::Gap;
 use super::laws;
 use super::license::License;
 use super::office::Cluster as _;
@@ -104,7 +103,11 @@ impl World<'_> {
         }
         let has_set_dates = former.license.as_ref().is_some_and(|license| license.has_set_dates(now))
             || self.books.devices[terminal].restricted_until > now;
-        if laws::may_take(action) || laws::moves_paid_time(action) && has_set_dates {
+        let has_sports = former.license.as_ref().is_some_and(|license| license.has_sports_at(now));
+        if laws::may_take(action)
+            || laws::is_downgrade(action, has_sports)
+            || laws::moves_paid_time(action) && has_set_dates
+        {
             return Ok(());
         }
         let license = self.books.license_on(terminal);
@@ -113,9 +116,7 @@ impl World<'_> {
         let without_pauses = former.license.filter(|_| laws::moves_paid_time(action));
         let without_pauses = without_pauses.map(|license| without_pauses_from(now, license, &before.books));
         let before = self.outlook(before, &times, inherits);
-        let result = laws::asking_for_more_never_gives_less(&before, without_pauses.as_ref(), &after);
-        let overlaps = self.books.license_on(terminal).is_some_and(|license| now < license.overlaps_until);
-        self.expect(overlaps.then_some(Gap::OverlappingPlans), result)
+        laws::asking_for_more_never_gives_less(&before, without_pauses.as_ref(), &after)
     }
 
     /// Unless it `inherits`, time without a plan is paid only for the smaller plan.

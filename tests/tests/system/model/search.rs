@@ -41,12 +41,6 @@ impl Search {
         Search { rig: Rig::new() }
     }
 
-    pub fn expecting_gaps() -> Self {
-        let mut search = Search::new();
-        search.rig.expects_gaps = true;
-        search
-    }
-
     pub fn try_seed(&mut self, seed: u64) -> Result<(), String> {
         self.run(&draw(seed, STEPS)).map_err(|failure| {
             format!(

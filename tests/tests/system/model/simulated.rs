@@ -27,8 +27,6 @@ pub struct Rig {
     /// The accepted kinds of event, and the service reasons on which all agreed.
     pub seen: BTreeSet<String>,
     pub tally: Tally,
-    /// Whether the [expected failures](super::gaps) are only counted.
-    pub expects_gaps: bool,
 }
 
 impl Rig {
@@ -39,7 +37,6 @@ impl Rig {
             template,
             seen: BTreeSet::new(),
             tally: Tally::default(),
-            expects_gaps: false,
         }
     }
 }

@@ -1,7 +1,6 @@
 //! Counts how often each action was taken, skipped or refused, so that a run shows what it has not tested.
 
 use super::action::Action;
-use super::gaps::Gap;
 use super::manual::Citation;
 use super::outcome::{Outcome, Stop};
 use std::collections::BTreeMap;
@@ -10,7 +9,6 @@ use std::fmt;
 #[derive(Clone, Default)]
 pub struct Tally {
     actions: BTreeMap<&'static str, Counts>,
-    pub gaps: BTreeMap<Gap, u32>,
 }
 
 #[derive(Clone, Default)]
@@ -41,6 +39,6 @@ impl fmt::Display for Tally {
                 }
             }
         }
-        self.gaps.iter().try_for_each(|(gap, count)| writeln!(f, "expected failure {gap:?}: {count} times"))
+        Ok(())
     }
 }

@@ -41,9 +41,6 @@ impl<C: Cluster> Model<C> {
                 let has_sports = !license.has_sports_at(now);
                 let body = json!({ "reference": reference, "starts": starts, "until": until, "plan": self.books.plan(has_sports).0 });
                 license.add_period(PaymentKind::Recurring, Some(reference), now, starts..until);
-                if at_once && !has_sports {
-                    license.overlaps_until = license.overlaps_until.max(until);
-                }
                 license.invoices.last_mut().unwrap().has_sports = Some(has_sports);
                 self.change(V2, "payments", body)
             }

@@ -53,6 +53,7 @@ mod tests {
             renewed: day(0),
             expires: day(expires),
             revoked: None,
+            reseller: None,
         };
         let warnings = |tokens: &[ManagedToken], now| {
             expiring(&(0..).map(|id: u8| id.to_string()).zip(tokens.to_vec()).collect(), day(now)).len()

@@ -4,7 +4,7 @@ use crate::cli::shared::options::Global;
 use anyhow::Result;
 use control::listing::{Listing, pages};
 use control::output::{Column, table};
-use control::views::sales::{kind_text, term_text};
+use control::views::sales::{kind_text, quotas_text, term_text};
 use nodes_api::{BatchQuery, CodePage, endpoints};
 use projector::view::{CodeBatchView, ResellerView};
 
@@ -19,13 +19,14 @@ const BATCHES: &[Column<CodeBatchView>] = &[
     ("kind", |batch| kind_text(batch.kind).to_owned()),
 ];
 
-const RESELLERS: &[Column<ResellerView>] = &[
+pub(crate) const RESELLERS: &[Column<ResellerView>] = &[
     ("reseller", |reseller| reseller.reseller.clone()),
     ("batches", |reseller| reseller.batches.to_string()),
     ("issued", |reseller| reseller.issued.to_string()),
     ("used", |reseller| reseller.used.to_string()),
     ("void", |reseller| reseller.void.to_string()),
     ("unused", |reseller| reseller.unused().to_string()),
+    ("days left", |reseller| quotas_text(&reseller.quotas)),
 ];
 
 pub(super) async fn list(global: &Global, reseller: Option<String>) -> Result<()> {

@@ -18,8 +18,10 @@ use zeroize::Zeroizing;
 pub(super) async fn read(api: &Api) -> Result<Vec<PlanView>> {
     match api.get(endpoints::LIST_PLANS).await {
         Ok(catalog) => Ok(catalog.plans),
-        // Older nodes have no catalog.
-        Err(error) if refusal_of(&error) == Some(RefusalCode::NotFound) => Ok(Vec::new()),
+        // Older nodes have no catalog, and the roles `seller` and `factory` may not read it.
+        Err(error) if matches!(refusal_of(&error), Some(RefusalCode::NotFound | RefusalCode::Forbidden)) => {
+            Ok(Vec::new())
+        }
         Err(error) => Err(error),
     }
 }

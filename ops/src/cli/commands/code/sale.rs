@@ -8,7 +8,7 @@ use crate::cli::shared::options::{Global, Signature};
 use anyhow::{Context as _, Result};
 use clap::Args;
 use control::listing::{Listing, pages};
-use control::output::{Column, counted};
+use control::output::{Column, counted, or_dash};
 use control::views::sales::{Sale, code_status};
 use events::ids::{CodeBatchId, LicenseId};
 use nodes_api::{
@@ -45,6 +45,7 @@ const COLUMNS: &[Column<SoldCode>] = &[
     ("plan", |code| code.redeemed.as_ref().map_or(&code.plan, |license| &license.plan).name.clone()),
     ("device", |code| code.redeemed.as_ref().map_or("-".to_owned(), |license| license.device.to_string())),
     ("reseller", |code| code.reseller.clone()),
+    ("serial", |code| or_dash(code.serial)),
 ];
 
 pub(super) async fn list(global: &Global, reference: String) -> Result<()> {
@@ -68,7 +69,8 @@ async fn sold(api: &Api, reference: &str) -> Result<Vec<SoldCode>> {
 
 pub(super) async fn void(global: &Global, sale: VoidSale, consent: Consent) -> Result<()> {
     let (api, reference) = (global.api()?, &sale.reference);
-    let sold = sold(&api, reference).await?;
+    let mut sold = sold(&api, reference).await?;
+    sold.retain(|code| sale.reseller.as_ref().is_none_or(|name| name.eq_ignore_ascii_case(&code.reseller)));
     let count = |fate, noun| counted(sold.iter().filter(|code| code.fate == fate).count(), noun);
     let (codes, licenses) = (count(CodeFate::Unused, "unused code"), count(CodeFate::Used, "license"));
     let ended = match sale.use_ledger {

@@ -9,7 +9,7 @@ use control::listing::pages;
 use control::output::counted;
 use control::times;
 use control::times::now;
-use control::views::sales::{Sale, is_included, left_out};
+use control::views::sales::{Sale, Serials, is_included, left_out};
 use events::ids::{CodeBatchId, LicenseId};
 use events::text::bare;
 use events::time::Timestamp;
@@ -78,7 +78,7 @@ pub(super) async fn run(global: &Global, api: &Api, arguments: ChangeArguments) 
         (None, Some(sale)) => {
             let [action, ends, plan] = [action, ends, plan].map(Option::unwrap_or_default);
             let change = read_change(LicenseId::from_bytes([0; LicenseId::BYTES]), &action, &ends, &plan);
-            lines_of(api, &sale, &change.map_err(usage)?).await?
+            lines_of(api, &sale, None, &change.map_err(usage)?).await?
         }
         (None, None) => return Err(usage("specify --list, --reference or --batch")),
     };
@@ -88,7 +88,7 @@ pub(super) async fn run(global: &Global, api: &Api, arguments: ChangeArguments) 
 /// Voids unused codes by their ids, or all of a batch.
 pub(crate) async fn void_codes(
     global: &Global,
-    (ids, batch): (Vec<LicenseId>, Option<CodeBatchId>),
+    (ids, batch, serials): (Vec<LicenseId>, Option<CodeBatchId>, Option<Serials>),
     consent: Consent,
     reason: String,
 ) -> Result<()> {
@@ -100,7 +100,8 @@ pub(crate) async fn void_codes(
     });
     let lines = match batch {
         Some(batch) => {
-            lines_of(&api, &Sale::Batch(batch), &row(LicenseId::from_bytes([0; LicenseId::BYTES]))).await?
+            lines_of(&api, &Sale::Batch(batch), serials, &row(LicenseId::from_bytes([0; LicenseId::BYTES])))
+                .await?
         }
         None => BTreeSet::from_iter(ids).into_iter().map(|id| (None, row(id))).collect(),
     };
@@ -108,8 +109,14 @@ pub(crate) async fn void_codes(
 }
 
 /// Builds a copy of `change` for each code in the sale to which it applies.
-async fn lines_of(api: &Api, sale: &Sale, change: &LicenseRow) -> Result<Vec<NumberedRow>> {
-    let codes = sale.codes(api).await?;
+async fn lines_of(
+    api: &Api,
+    sale: &Sale,
+    serials: Option<Serials>,
+    change: &LicenseRow,
+) -> Result<Vec<NumberedRow>> {
+    let mut codes = sale.codes(api).await?;
+    serials.map_or(Ok(()), |serials| serials.select(&mut codes)).map_err(usage)?;
     if codes.is_empty() {
         return Err(coded(REFUSED, format!("{sale} has no codes")));
     }

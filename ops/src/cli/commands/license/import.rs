@@ -22,7 +22,7 @@ const PLANS_NAMED_MAX: usize = 20;
 /// Import existing subscribers from a CSV file
 ///
 /// The columns are customer, plan and ends, and optionally device (an ID or a label) and reference (your ID of the
-/// subscription). `ends` is the last paid day, a time, or `never`. An assigned terminal starts to play without a code.
+/// subscription). `ends` is the last paid day, a time, Unix seconds or `never`. An assigned terminal starts to play without a code.
 /// For the export of a billing system, name its columns with --column.
 ///
 /// You can run the command again, after an interruption or with a newer export. It never shortens a license. With

@@ -20,6 +20,8 @@ use std::path::Path;
 /// A file with this many invalid lines is read no further.
 const INVALID_LINES_MAX: usize = 1_000;
 const YEAR_2000: Timestamp = Timestamp::from_millis(946_684_800_000);
+/// From the year 2000 to 2286. Dates such as 20270625 are shorter, and times in milliseconds longer.
+const UNIX_SECONDS: std::ops::Range<u64> = 946_684_800..10_000_000_000;
 
 pub(super) struct ImportLine {
     pub(super) line: usize,
@@ -52,8 +54,7 @@ pub(super) fn read(file: &Path, format: &ImportFormat) -> Result<Vec<ImportLine>
         }
     }
     let is_cut_short = incomplete == INVALID_LINES_MAX;
-    let ends: Vec<_> =
-        rows.iter().map(|row| (row.line, layout.cell(row, Field::Ends).unwrap_or_default())).collect();
+    let ends: Vec<_> = rows.iter().map(|row| (row.line, format.end(&layout, row))).collect();
     let (ends, order) =
         year_first(&ends, format.date_order).map_err(|error| usage(format!("{name}, {error}")))?;
     let order = order.map(|order| format!("as {} ", order.in_words())).unwrap_or_default();
@@ -94,7 +95,7 @@ struct LineReader<'a> {
 impl<'a> LineReader<'a> {
     fn status(&self, row: &Row) -> Option<Status> {
         match self.layout.has(Field::Status) {
-            true => Status::parse(self.layout.cell(row, Field::Status)?),
+            true => self.format.status(self.layout.cell(row, Field::Status)?),
             false => Some(Status::Running),
         }
     }
@@ -110,7 +111,7 @@ impl<'a> LineReader<'a> {
     fn is_complete(&self, row: &Row) -> bool {
         let cell = |field| self.layout.cell(row, field);
         let has_end = |order| {
-            year_first(&[(row.line, cell(Field::Ends).unwrap_or_default())], Some(order))
+            year_first(&[(row.line, self.format.end(self.layout, row))], Some(order))
                 .is_ok_and(|(ends, _)| self.end(&ends[0]).is_ok())
         };
         cell(Field::Customer).and(cell(Field::Plan)).and(self.status(row)).is_some_and(|status| {
@@ -146,6 +147,9 @@ impl<'a> LineReader<'a> {
         let [customer, plan, device, reference] =
             [Field::Customer, Field::Plan, Field::Device, Field::Reference]
                 .map(|field| self.layout.cell(row, field));
+        // A database writes the same word for every missing value.
+        let is_null = |cell: &&str| ["NULL", "\\N"].contains(cell) && self.format.means_no_end(cell);
+        let [device, reference] = [device, reference].map(|cell| cell.filter(|it| !is_null(it)));
         // Skipped lines count too, so that the others keep their identity in a later export.
         let position = customer
             .filter(|_| device.or(reference).is_none())
@@ -163,7 +167,7 @@ impl<'a> LineReader<'a> {
         let plan = plan.and_then(|cell| self.format.plan(cell)).ok_or("the plan is empty")?;
         let status = self
             .status(row)
-            .ok_or("the status is unknown; expected one such as active, suspended or canceled")?;
+            .ok_or("the status is unknown; expected one such as active, suspended or canceled, or state its meaning, as in --status 1=active --status 0=suspended")?;
         let unpaid = status == Status::Stopped;
         let paid_until = if unpaid { None } else { self.end(ends)? };
         match status {
@@ -192,6 +196,11 @@ impl<'a> LineReader<'a> {
         if text.eq_ignore_ascii_case("never") {
             return Ok(None);
         }
+        if let Ok(seconds) = text.trim_end_matches(".0").parse::<u64>()
+            && UNIX_SECONDS.contains(&seconds)
+        {
+            return Ok(Some(Timestamp::from_millis(seconds * 1_000)));
+        }
         // Spreadsheets and databases append midnight to a plain date.
         let text = [" 00:00:00", " 0:00:00", " 00:00", " 0:00"]
             .iter()
@@ -202,12 +211,17 @@ impl<'a> LineReader<'a> {
         {
             Some(_) if text.starts_with("9999") => Ok(None),
             Some(end) if end >= YEAR_2000 => Ok(Some(end)),
-            _ if text.is_empty() => Err("the end date is empty; write `never` for a license without an end"),
-            _ if text.parse::<f64>().is_ok() => {
-                Err("the end date is a number; format the column as dates, such as 2027-06-25")
+            _ if text.is_empty() => Err(
+                "the end date is empty or 0; if that means no end, write `never`, or pass --no-end '' or --no-end 0",
+            ),
+            _ if text.eq_ignore_ascii_case("null") => {
+                Err("the end date is NULL; if that means no end, pass --no-end NULL")
             }
+            _ if text.parse::<f64>().is_ok() => Err(
+                "the end date is a number, but not in Unix seconds; format the column as dates, such as 2027-06-25",
+            ),
             _ => Err(
-                "the end date is invalid; expected a date from the year 2000 on, such as 2027-06-25, or `never`",
+                "the end date is invalid; expected a date from the year 2000 on, such as 2027-06-25, `never`, or a value of --no-end",
             ),
         }
     }

@@ -15,6 +15,12 @@ pub(super) struct ImportFormat {
     /// The plan for a value in the plan column, such as a price ID; can be repeated. Without PLAN, skip these lines
     #[arg(long = "plan", value_name = "VALUE=PLAN", value_parser = parse_plan)]
     plans: Vec<(String, String)>,
+    /// The meaning of a value in the status column, such as 1=active or 0=suspended; can be repeated
+    #[arg(long = "status", value_name = "VALUE=STATUS", value_parser = parse_status)]
+    statuses: Vec<(String, Status)>,
+    /// A value in the end column that means no end, such as NULL or 0; can be repeated
+    #[arg(long, value_name = "VALUE", allow_negative_numbers = true)]
+    no_end: Vec<String>,
     /// The order of day and month in dates such as 01/02/2028 [default: the only order that fits all dates]
     #[arg(long, value_name = "ORDER", ignore_case = true)]
     pub(super) date_order: Option<DateOrder>,
@@ -64,7 +70,7 @@ pub(super) enum Status {
 
 impl Status {
     /// Reads the statuses of Stripe, WooCommerce Subscriptions, WHMCS and Chargebee.
-    pub(super) fn parse(cell: &str) -> Option<Status> {
+    fn parse(cell: &str) -> Option<Status> {
         Some(match name_of(cell).trim_start_matches("wc_") {
             "active"
             | "trialing"
@@ -100,8 +106,12 @@ impl Layout {
         let is_missing = |cell: &str| {
             cell.is_empty() || field == Field::Ends && cell.chars().all(|it| "0-/.: ".contains(it))
         };
-        let columns = self.0.iter().enumerate().filter(|(_, (known, _))| *known == field);
-        columns.map(|(at, _)| row.cell(at)).find(|cell| !is_missing(cell))
+        self.cells(row, field).find(|cell| !is_missing(cell))
+    }
+
+    fn cells<'a>(&self, row: &'a Row, field: Field) -> impl Iterator<Item = &'a str> {
+        let columns = self.0.iter().enumerate().filter(move |(_, (known, _))| *known == field);
+        columns.map(|(at, _)| row.cell(at))
     }
 }
 
@@ -156,7 +166,7 @@ impl ImportFormat {
         let ignored_like = |parts: &[&str]| {
             ignored.iter().find(|name| parts.iter().any(|part| name_of(name).contains(part)))
         };
-        if let Some(name) = ignored_like(&["status"]).filter(|_| !layout.has(Field::Status)) {
+        if let Some(name) = ignored_like(&["status", "enabled"]).filter(|_| !layout.has(Field::Status)) {
             notes.push(format!("warning: canceled subscriptions get their time too, unless you read `{name}` with --column status=NAME"));
         }
         if let Some(name) =
@@ -172,6 +182,24 @@ impl ImportFormat {
             notes.push(format!("warning: {doubt}"));
         }
         Ok((layout, notes))
+    }
+
+    pub(super) fn status(&self, cell: &str) -> Option<Status> {
+        let stated = self.statuses.iter().find(|(value, _)| value.eq_ignore_ascii_case(cell));
+        stated.map(|(_, status)| *status).or_else(|| Status::parse(cell))
+    }
+
+    pub(super) fn means_no_end(&self, cell: &str) -> bool {
+        self.no_end.iter().any(|value| value.trim().eq_ignore_ascii_case(cell))
+    }
+
+    /// The end date of a row, or `never`.
+    pub(super) fn end<'a>(&self, layout: &Layout, row: &'a Row) -> &'a str {
+        match layout.cell(row, Field::Ends) {
+            Some(cell) if !self.means_no_end(cell) => cell,
+            _ if layout.cells(row, Field::Ends).any(|cell| self.means_no_end(cell)) => "never",
+            _ => "",
+        }
     }
 
     /// `None` if lines with this value are skipped. WooCommerce lists products as `product_id:12|name:…;product_id:…`.
@@ -200,4 +228,10 @@ fn parse_column(text: &str) -> Result<(Field, String), &'static str> {
 fn parse_plan(text: &str) -> Result<(String, String), &'static str> {
     let (value, plan) = text.rsplit_once('=').ok_or("expected VALUE=PLAN")?;
     Ok((value.trim().to_owned(), plan.trim().to_owned()))
+}
+
+fn parse_status(text: &str) -> Result<(String, Status), &'static str> {
+    let status =
+        text.rsplit_once('=').and_then(|(value, name)| Some((value.trim().to_owned(), Status::parse(name)?)));
+    status.ok_or("expected VALUE=STATUS, where STATUS is one such as active, suspended or canceled")
 }

@@ -172,6 +172,7 @@ pub(super) async fn run(global: &Global, api: &Api, command: LedgerCommand) -> R
                 credit_seconds: credit,
                 plan,
                 goodwill,
+                trial: false,
                 by: Some(by),
                 reason,
             };

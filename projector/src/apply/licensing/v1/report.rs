@@ -24,6 +24,11 @@ struct ReportedEnd {
 impl Step<'_> {
     pub(super) fn store_request(&mut self, edit: &LicenseEdit<'_>, request: Request) {
         let ledger = self.state.ledger_after_request(edit.at, &edit.license, request);
+        if let Request::TopUp(code) = request
+            && let Some(code) = self.state.code_at(&code)
+        {
+            self.continue_trial(edit, code);
+        }
         if matches!(request, Request::Suspend | Request::Resume) {
             self.let_license_go(edit.license.slot);
         }

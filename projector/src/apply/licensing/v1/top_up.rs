@@ -1,4 +1,4 @@
-//! Top-ups: the term of a code is added to a license. The license keeps its plan.
+//! Top-ups: the term of a code is added to a license. The license keeps its plan, unless that is a trial.
 
 use super::request::Request;
 use crate::apply::clones::holder::Terminal;
@@ -61,16 +61,19 @@ impl WorkingState {
     /// extend acts as an ordinary code.
     pub(crate) fn extended_by(&self, slot: Slot, code: &CodeDigest) -> Option<u32> {
         let code = self.code(code).filter(|code| code.status == CodeStatus::Unused)?;
-        let batch = self.code_batches.get(code.batch).filter(|batch| batch.kind.is_top_up())?;
-        let at = self.records.get(slot)?.license?;
+        let (batch, at) = (self.code_batches.get(code.batch)?, self.records.get(slot)?.license?);
+        if self.follows_trial(at, batch) {
+            return Some(at);
+        }
         let license = self.licenses.get(at).filter(|license| license.expires != Timestamp::ZERO)?;
-        let has_same_plan = self.plan_of(license)?.name == batch.plan.name;
+        let has_same_plan =
+            self.plan_after_trial(at).unwrap_or(&self.plan_of(license)?.name) == batch.plan.name;
         let fits = match license.has_ended() && !self.starts_again(at) {
             // After a cancellation the terminal may have a new owner.
             true => has_same_plan && self.cancellation(at).is_none(),
             false => has_same_plan || batch.kind == CodeKind::TopUp,
         };
-        fits.then_some(at)
+        (fits && batch.kind.is_top_up()).then_some(at)
     }
 
     /// Anybody can buy a top-up code, so it must not give a copy a session that only the license's own code may open.

@@ -202,7 +202,7 @@ impl Step<'_> {
         Ok(())
     }
 
-    pub(super) fn restore_plan(&mut self, edit: &LicenseEdit<'_>, reversal: &Reversal) {
+    pub(crate) fn restore_plan(&mut self, edit: &LicenseEdit<'_>, reversal: &Reversal) {
         let old = reversal.from.subscription;
         let new = reversal.to.subscription;
         self.change_subscription(edit.at, |it| (it.plan, it.next_plan) = (new.plan, new.next_plan));

@@ -1,0 +1,75 @@
+//! What support and resellers do on the command line.
+
+use super::Business;
+use serde_json::{Value, json};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reseller_sells_within_its_quota_and_voids_a_range_of_stolen_cards() {
+    let business = Business::start(&tests::programs().agent).await;
+    business.json("token create --name north --role shop --reseller north --for 9d --out north --reason new");
+    assert_eq!(business.json("token list")["tokens"][0]["reseller"], "north");
+    business.json("code quota north --plan basic --add 300 --reason paid");
+    let as_north = |line: &str| {
+        let words = line.split(' ').chain(["--json", "--context", "north/context.json"]);
+        crate::support::muster(business.staged.dir.path(), &Vec::from_iter(words))
+    };
+    let issued = as_north("code issue --count 10 --for 30d --plan basic --out cards.csv");
+    assert_eq!(issued.code, 0, "{}", issued.stderr);
+    assert_eq!(as_north("code issue --count 1 --for 30d --plan basic --out more.csv").code, 4);
+    let batch = serde_json::from_str::<Value>(&issued.stdout).unwrap()["batch"].as_str().unwrap().to_owned();
+    let void = |serials: &str| {
+        as_north(&format!("code void --batch {batch} --serials {serials} --reason stolen --yes")).code
+    };
+    assert_eq!([void("9-11"), void("4-3"), void("3-5,8")], [2, 2, 0]);
+    assert_eq!(business.json("find North")["reseller"]["quotas"][0]["left_days"], 120);
+
+    let file = std::fs::read_to_string(business.staged.dir.path().join("cards.csv")).unwrap();
+    for line in file.lines().skip(1) {
+        let (code, serial) = (line.split(',').next().unwrap(), line.rsplit(',').next().unwrap());
+        let found = business.json(&format!("find {code}"))["found"][0]["license"].take();
+        assert_eq!(
+            [&found["serial"].to_string(), &found["is_void"].to_string()],
+            [serial, &"3458".contains(serial).to_string()]
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_invoice_finds_its_license_which_starts_later_and_is_billed() {
+    let business = Business::start(&tests::programs().agent).await;
+    let created =
+        business.json("license create --reference sub_1 --customer cus_1 --plan basic --reason new");
+    let license = created["license"]["license"].as_str().unwrap();
+    business.json(&format!(
+        "license pay {license} --reference TV-2040-17 --from 2040-01-01 --until 2040-01-31 --reason paid"
+    ));
+    assert_eq!(business.json("find tv-2040-17")["licenses"][0]["license"], license);
+    assert!(business.run("license list").stdout.contains("starts later"));
+    let api = &business.staged.stage.cluster.api;
+    let released: Value = api.get(&format!("/v1/licenses/{license}")).await.unwrap();
+    assert_eq!((&released["state"], released["starts_at"].is_u64()), (&json!("expired"), true));
+    let canceled = business.json(&format!("license cancellation {license} --at-period-end --reason call"));
+    assert!(canceled["warning"].as_str().unwrap().contains(&projector::view::shop_advice("cancel")));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_panels_export_needs_the_meaning_of_its_values() {
+    let business = Business::start(&tests::programs().agent).await;
+    let export = "username,bouquet,exp_date,enabled,mac\na,basic,2224231200,1,BOX-1\nb,basic,NULL,1,NULL\nc,basic,2224231200,0,NULL\n";
+    let columns = "--column customer=username --column plan=bouquet --column ends=exp_date --column status=enabled --column device=mac";
+    let statuses = format!("{columns} --status 1=active --status 0=suspended");
+    for (flags, missing) in [(columns, "--status"), (&statuses, "--no-end")] {
+        let refused = business.import(export, flags);
+        assert!(refused.code == 2 && refused.stderr.contains(missing), "{}", refused.stderr);
+    }
+    let imported = business.import(export, &format!("{statuses} --no-end NULL"));
+    assert_eq!(imported.code, 0, "{}{}", imported.stdout, imported.stderr);
+    for (customer, expected) in [
+        ("a", json!(["active", 2_224_231_200_000_u64, false])),
+        ("b", json!(["active", null, true])),
+        ("c", json!(["not_started", null, false])),
+    ] {
+        let term = business.licenses_of(customer).await[0]["term"].take();
+        assert_eq!(json!([term["status"], term["ends"], term["endless"]]), expected);
+    }
+}
