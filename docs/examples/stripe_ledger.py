@@ -17,6 +17,9 @@ AUTHOR = "the Stripe handler"
 MERGED_AFTER = 399 * DAY
 NOT_PAID = "Stripe has credited this time, or the debit failed"
 CONTINUES = "the subscription continues"
+MOVED = "the payment has moved to the terminal's license"
+REFUNDED = " was refunded"
+DISPUTED = " was lost in a dispute"
 ADD_ON_REASON = re.compile(r"(.+?) gives (.+?) until (\S+Z)(?:, and others until (\S+Z))?")
 
 
@@ -31,7 +34,7 @@ class Request:
     fallback: "Request | None" = None
 
 
-@dataclass
+@dataclass(eq=False)
 class Box:
     """One terminal's license, and the subscriptions that pay for it."""
 
@@ -42,6 +45,8 @@ class Box:
     device: str = ""
     # For a new license.
     reference: str = ""
+    # The licenses that waited for this terminal, and whose payments move to this one.
+    replaced: list[Object] = field(default_factory=list)
 
 
 def is_own(change: Object) -> bool:
@@ -82,20 +87,89 @@ def paid_until(known: Object, numbers: set[str]) -> int:
     return max((it["until"] or 1 for it in payments), default=0)
 
 
+def payments_for(known: Object, grants: list[Grant]) -> list[Object]:
+    """The license's periods for these grants, unless they were refunded."""
+    periods = (it for it in known["payments"] if it["kind"] == "period" and not it["refunded"])
+    return [it for it in periods if any(f"{it['reference']}/to-".startswith(f"{grant.reference}/to-") for grant in grants)]
+
+
+def was_replaced(service: Service, known: Object) -> bool:
+    """Whether its invoices have moved to the terminal's license."""
+    if known["device"] or not any(is_own(it) and it["reason"] == MOVED for it in known["changes"]):
+        return False
+    numbers = {line.number for lines in service.debits.values() for line in lines}
+    return not any(str(it["reference"]).partition("/")[0] in numbers and not it["refunded"] for it in known["payments"])
+
+
+def is_playing(known: Object | None) -> bool:
+    return bool(known and known["device"] and known["term"]["status"] == "active")
+
+
+def last_add_on_change(known: Object, name: str) -> tuple[str, int, int]:
+    """From the handler's last change of an add-on: the grant's source, the end that it set, and the end that others had set."""
+    for change in reversed(known["changes"]):
+        found = ADD_ON_REASON.fullmatch(change["reason"]) if is_own(change) else None
+        if found and name in found[2].split(", "):
+            return found[1], from_text(found[3]), from_text(found[4])
+    return "", 0, 0
+
+
+def given_until(known: Object | None, grants: list[Grant]) -> int:
+    """The end of the add-ons that the license has from these grants. It is 0 if there are none."""
+    sources, names = {it.source for it in grants}, {name for it in grants for name in it.offer.entitlements}
+    changes = [last_add_on_change(known, name) for name in names] if known else []
+    return max((until for source, until, others in changes if source in sources and until > others), default=0)
+
+
+def box_for_add_ons(service: Service, boxes: list[Box], grants: list[Grant], device: str) -> Box | None:
+    """Where a subscription that has only add-ons plays: on the terminal that it names, or where it has played so far."""
+    # A license that has neither a terminal nor a subscription for its time will never play.
+    boxes = [box for box in boxes if box.known and box.known["device"] or any(service.sells_time(*it) for it in box.members)]
+    running = [box for box in boxes if any(service.continues(*it) for it in box.members)]
+    former = sorted((box for box in boxes if given_until(box.known, grants)), key=lambda it: -given_until(it.known, grants))
+    present = [box for box in former if box in running or is_playing(box.known)]
+    if not device:
+        only = running or [box for box in boxes if is_playing(box.known)]
+        return next(iter(present + (only if len(only) == 1 else []) + former), None)
+    named = [box for box in boxes if box.known and box.known["customer"] and has_device(box.known, device)]
+    # Support may have moved the license to a replacement, while the subscriptions still name the old terminal.
+    named += sorted((box for box in boxes if box.device == device), key=lambda it: it not in running)
+    return next(iter([box for box in present if box in named] + named + former), None)
+
+
 def find_boxes(service: Service, licenses: list[Object]) -> list[Box]:
-    """Gives each box of each subscription a license. A customer's subscriptions for the same terminal share one."""
+    """Gives each box of each subscription a license. A customer's subscriptions for the same terminal share one. Some have no members."""
     account = service.account
-    boxes = [Box(known) for known in licenses]
+    boxes = [Box(known) for known in licenses if not was_replaced(service, known)]
     missing: list[tuple[str, int, str]] = []
+    packs: list[tuple[str, int, str]] = []
 
     def join(box: Box, subscription: str, position: int, device: str) -> None:
         box.members.append((subscription, position))
         if device and (not box.device or not has_ended(account.subscriptions[subscription])):
             box.device = device
 
+    def without(subscription: str) -> list[Box]:
+        return [box for box in boxes if all(subscription != member for member, _ in box.members)]
+
+    def add_box(subscription: str, position: int) -> Box:
+        taken = {it["reference"] for it in licenses} | {box.reference for box in boxes}
+        references = (box_reference(subscription, it) for it in [position, *range(len(taken) + 1)])
+        boxes.append(Box(None, reference=next(it for it in references if it not in taken)))
+        return boxes[-1]
+
+    def can_replace(holder: Object | None, device: str) -> bool:
+        """Whether the terminal already plays on a license of this customer, such as a prepaid one."""
+        if not holder or holder["customer"] != account.customer or not is_playing(holder):
+            return False
+        return has_device(holder, device) and (not holder["cancellation"] or is_own(holder["cancellation"]))
+
     for subscription in sorted(account.subscriptions, key=lambda it: account.subscriptions[it]["created"]):
         count = service.box_count(subscription)
         devices = dict(enumerate((account.devices(subscription) + [""] * count)[:count]))
+        if not service.sells_time(subscription, 0):
+            packs += [(subscription, position, device) for position, device in devices.items()]
+            continue
         numbers = {str(line.number) for line in service.debits[subscription]}
         own = [(box, box.known) for box in boxes if box.known and subscription_in(box.known["reference"]) == subscription]
         if len(own) < count:
@@ -106,34 +180,34 @@ def find_boxes(service: Service, licenses: list[Object]) -> list[Box]:
                 own.remove(match)
                 join(match[0], subscription, position, devices.pop(position))
         own.sort(key=lambda it: (-paid_until(it[1], numbers), len(it[1]["reference"] or ""), it[1]["reference"] or ""))
-        for (box, _), position in zip(own, list(devices)):
+        for (box, known), position in zip(own, list(devices)):
+            if awaits_device(known) and not any(map(is_import, known["payments"])) and not has_ended(account.subscriptions[subscription]):
+                holder = next((it for it in without(subscription) if can_replace(it.known, devices[position])), None)
+                if holder and known not in holder.replaced:
+                    holder.replaced.append(known)
+                box = holder or box
             join(box, subscription, position, devices.pop(position))
-        missing += [(subscription, position, device) for position, device in devices.items()]
+        for position, device in devices.items():
+            (missing if service.sells_time(subscription, position) else packs).append((subscription, position, device))
 
-    def sells_time(subscription: str, position: int) -> bool:
-        offers = [it.offer for it in service.grants(subscription, position, set())] + [it for _, it in service.items(subscription, position)]
-        return any(not it.is_add_on for it in offers)
-
-    for subscription, position, device in sorted(missing, key=lambda it: not sells_time(it[0], it[1])):
-        others = [box for box in boxes if all(subscription != member for member, _ in box.members)]
+    for subscription, position, device in missing:
+        others = without(subscription)
         found = [box for box in others if box.known and box.known["customer"] and has_device(box.known, device)]
         found += [box for box in others if device and box.device == device and (not box.known or awaits_device(box.known))]
-        if not device and not sells_time(subscription, position):
-            running = [box for box in others if any(service.continues(*it) for it in box.members)]
-            found = running if len(running) == 1 else []
-        if not found:
-            taken = {box.known["reference"] if box.known else box.reference for box in boxes}
-            references = (box_reference(subscription, it) for it in [position, *range(len(taken) + 1)])
-            found = [Box(None, reference=next(it for it in references if it not in taken))]
-            boxes += found
-        join(found[0], subscription, position, device)
-    return [box for box in boxes if box.members]
+        join(found[0] if found else add_box(subscription, position), subscription, position, device)
+    for subscription, position, device in packs:
+        chosen = box_for_add_ons(service, without(subscription), service.grants(subscription, position, set()), device)
+        (chosen or add_box(subscription, position)).members.append((subscription, position))
+    for box in boxes:
+        # Another subscription still pays for that license.
+        box.replaced = [known for known in box.replaced if not any(it.known is known and it.members for it in boxes)]
+    return boxes
 
 
-def refunded_invoices(licenses: list[Object]) -> set[str]:
-    """The invoices that the handler has refunded. A key that cannot read charges sees a refund only once, in its event."""
+def returned_invoices(licenses: list[Object], suffix: str) -> set[str]:
+    """The invoices that the handler has taken back for this reason. A key that cannot read charges sees that only once, in its event."""
     reasons = ((known, it["reason"]) for known in licenses for it in known["changes"] if is_own(it))
-    return {it.removesuffix(" was refunded") for known, it in reasons if it.endswith(" was refunded") and not was_undone(known, it)}
+    return {it.removesuffix(suffix) for known, it in reasons if it.endswith(suffix) and not was_undone(known, it)}
 
 
 def as_text(time: int) -> str:
@@ -158,7 +232,7 @@ class Comparison:
             "payments": [], "changes": [], "add_ons": [], "term": {"paid_until": None, "cancels_at": None},
         }
         self.grants = self.read_grants(set())
-        refunded = {it for it in refunded if not was_undone(self.known, f"{it} was refunded")}
+        refunded = {it for it in refunded if not any(was_undone(self.known, it + suffix) for suffix in (REFUNDED, DISPUTED))}
         invoices = {it.invoice for it in self.grants if it.invoice and self.is_refunded_in_ledger(it)}
         refunded |= {it for it in invoices if all(map(self.is_refunded_in_ledger, self.refundable(it)))}
         self.grants = [replace(it, until=it.starts) if self.is_refunded_in_ledger(it) else it for it in self.read_grants(refunded)]
@@ -251,7 +325,7 @@ class Comparison:
         if not self.known["plan"]:
             return []
         cancellation = list(self.cancellation())
-        periods = [it for it in self.known["payments"] if it["kind"] == "period" and not it["refunded"]]
+        periods = self.periods()
         additions, removals = self.period_requests(periods, is_capped=not cancellation)
         extensions, ends = self.add_on_requests(periods)
         return extensions + additions + removals + list(self.refunds()) + ends + cancellation
@@ -302,7 +376,8 @@ class Comparison:
 
     def refunds(self) -> Iterator[Request]:
         for grant in (it for it in self.grants if it.is_refunded and it in self.refundable(it.invoice)):
-            entries, reason = self.entries(grant), f"{grant.invoice} was refunded"
+            entries = self.entries(grant)
+            reason = f"{grant.invoice}{DISPUTED if grant.invoice in self.service.account.disputed else REFUNDED}"
             for entry in (it for it in entries if not it["refunded"]):
                 yield Request("refunds", reason, {"reference": entry["reference"]}, is_cut=self.is_current(grant))
             is_missing = all(it["kind"] == "refund" for it in entries) and self.should_record(grant)
@@ -321,19 +396,25 @@ class Comparison:
         is_expected = grant.kind == "paid" and name in grant.renewing and not any(it.is_cut and name in it.offer.entitlements for it in later)
         return grant.until + (self.catalog.grace(self.plan_at(periods, grant.until - 1)) if is_expected else 0)
 
-    def last_add_on_change(self, name: str) -> tuple[str, int, int]:
-        """From the handler's last change of an add-on: the grant's source, the end that it set, and the end that others had set."""
-        for change in reversed(self.known["changes"]):
-            found = ADD_ON_REASON.fullmatch(change["reason"]) if is_own(change) else None
-            if found and name in found[2].split(", "):
-                return found[1], from_text(found[3]), from_text(found[4])
-        return "", 0, 0
+    def moved_add_ons(self, elsewhere: list[Grant]) -> list[Request]:
+        """Ends the add-ons whose grants now play on other licenses."""
+        moved: set[str] = set()
+        for grant in elsewhere:
+            # If the subscription still has the item for this box, its line is only missing.
+            offers = [it for member in self.box.members if member[0] == grant.subscription for _, it in self.service.items(*member)]
+            offers += [it.offer for it in self.grants if it.source == grant.source]
+            names = grant.offer.entitlements.difference(*(it.entitlements for it in offers))
+            moved.update(it for it in names if last_add_on_change(self.known, it)[0] == grant.source)
+        return self.add_on_requests(self.periods(), frozenset(moved))[1] if moved else []
 
-    def add_on_requests(self, periods: list[Object]) -> tuple[list[Request], list[Request]]:
+    def periods(self) -> list[Object]:
+        return [it for it in self.known["payments"] if it["kind"] == "period" and not it["refunded"]]
+
+    def add_on_requests(self, periods: list[Object], moved: frozenset[str] = frozenset()) -> tuple[list[Request], list[Request]]:
         """Add-ons give whatever is paid for and missing from the plan that applies. Returns the extensions and the removals."""
         # By whether it is a cut, the grant's source, the new end and the end that others had set.
         changes: dict[tuple[bool, str, int, int], list[str]] = {}
-        for name in sorted({name for it in self.grants for name in it.offer.entitlements} - set(self.known["add_ons"])):
+        for name in sorted((moved or {name for it in self.grants for name in it.offer.entitlements}) - set(self.known["add_ons"])):
             grants = [it for it in self.grants if name in it.offer.entitlements]
             entitled, needed = (self.now, ""), (0, "")
             for grant in sorted((it for it in grants if it.plays), key=lambda it: it.starts):
@@ -345,14 +426,14 @@ class Comparison:
                     if not grant.is_replaced and (grant.offer.is_add_on or any(name not in self.catalog.entitlements(it) for it in plans)):
                         needed = max(needed, (end, grant.source))
             present = self.known.get("temporary_add_ons", {}).get(name, 0)
-            source, given, others = self.last_add_on_change(name)
+            source, given, others = last_add_on_change(self.known, name)
             # The handler ends an add-on before it gives a shorter one, and may have been interrupted in between.
             if present != given and (present or given > self.now):
                 others = present
             others = others if others > self.now else 0
             if max(needed[0], others) > present and (needed[0] or given <= self.now):
                 changes.setdefault((False, needed[1] or source, max(needed[0], others), others), []).append(name)
-            elif given == present > max(entitled[0], others) and any(it.source == source for it in grants):
+            elif given == present > max(entitled[0], others) and (moved or any(it.source == source for it in grants)):
                 changes.setdefault((True, entitled[1] or source, max(entitled[0], others), others), []).append(name)
         extensions: list[Request] = []
         removals: list[Request] = []
@@ -395,7 +476,8 @@ class Comparison:
         last = max((subscriptions[it] for it, _ in self.box.members), key=lambda it: it["ended_at"] or 0)
         if last["status"] == "incomplete":
             return
-        reason, ended = f"{last['id']} ended", (last["ended_at"] or 0) * 1000 or paid_from
+        reason = f"{last['id']} ended" if has_ended(last) else f"{last['id']} no longer pays for this license's plan"
+        ended = (last["ended_at"] or 0) * 1000 or paid_from
         manual = [it.get("operation") for it in known["changes"] if not is_own(it) and it["stamp"] > ended]
         if not was_undone(known, reason, since=ended) and "cancelled" not in manual and "cancellation_withdrawn" not in manual:
             yield Request("cancellation", reason, {"at_period_end": True}, is_cut=bool(term.get("grace_until")) and term["ends"] <= self.now)

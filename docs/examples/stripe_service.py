@@ -169,6 +169,8 @@ class Account:
     pending_items: list[Object] = field(default_factory=list)
     # The numbers of the invoices whose money has gone back.
     returned: set[str] = field(default_factory=set)
+    # Those of them that were lost in a dispute.
+    disputed: set[str] = field(default_factory=set)
     # By the number of an unpaid invoice: whether its payment is processing. An invoice is absent if that is unknown.
     processing: dict[str, bool] = field(default_factory=dict)
 
@@ -241,6 +243,11 @@ class Service:
     def box_count(self, subscription: str) -> int:
         items = [item_boxes(it, offer) for it, offer in self.items(subscription, 0)]
         return max([it.boxes_before + it.quantity for it in self.debits[subscription]] + items, default=0)
+
+    def sells_time(self, subscription: str, box: int) -> bool:
+        """Whether the box has, or has had, more than add-ons."""
+        offers = [it.offer for it in self.grants(subscription, box, set())] + [it for _, it in self.items(subscription, box)]
+        return any(not it.is_add_on for it in offers)
 
     def continues(self, subscription: str, box: int) -> bool:
         """Whether further invoices will pay for the box's time."""

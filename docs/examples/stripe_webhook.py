@@ -26,7 +26,7 @@ import stripe  # type: ignore[import-not-found, unused-ignore]
 import stripe_ledger as ledger
 import stripe_service as billing
 from stripe_ledger import Box, Comparison, Request
-from stripe_service import DAY, Account, Catalog, Object, Offer, Service, pick
+from stripe_service import DAY, Account, Catalog, Grant, Object, Offer, Service, pick
 
 BODY_BYTES_MAX = 1 << 20
 BOXES_MAX = 1000
@@ -87,6 +87,8 @@ def call(path: str, **fields: Any) -> Any:
         except OSError as error:
             if isinstance(error, urllib.error.HTTPError):
                 text = error.read().decode()
+                if error.code == 401:
+                    raise ConnectionError(f"muster does not accept the token in MUSTER_TOKEN_FILE: {text}") from error
                 if error.code < 500 and error.code not in (408, 429) or fields.get("trial") and "feature level" in text:
                     raise Refused(text) from error
             log.warning("%s: %s", NODES[0], error)
@@ -149,8 +151,11 @@ def read_payments(invoice: Object) -> list[Object]:
     return list(read_all("invoice_payments", invoice=invoice["id"]))
 
 
-def has_gone_back(payment: Object, reported: Object) -> bool:
-    """`reported` is the charge or dispute of a signed event. It counts only where the key cannot read the present state."""
+def read_returns(payment: Object, reported: Object) -> tuple[int, list[Object]]:
+    """The refunded amount and the lost disputes.
+
+    `reported` is the charge or dispute of a signed event. It counts only where the key cannot read the present state.
+    """
     intent = pick(payment, "payment.payment_intent.id", "payment.payment_intent")
     reported = reported if intent and reported.get("payment_intent") == intent else {}
     charge = pick(payment, "payment.payment_intent.latest_charge")
@@ -160,7 +165,7 @@ def has_gone_back(payment: Object, reported: Object) -> bool:
     else:
         charge = reported
     lost = [it for it in ([reported] if disputes is None else disputes) if it.get("status") == "lost"]
-    return billing.is_returned(payment, charge.get("amount_refunded", 0), lost)
+    return charge.get("amount_refunded", 0), lost
 
 
 def read_payment_state(account: Account, invoice: Object, reported: Object) -> None:
@@ -172,8 +177,11 @@ def read_payment_state(account: Account, invoice: Object, reported: Object) -> N
     # If the customer's balance has paid most of an invoice, a refund of the rest is a partial one.
     elif invoice["status"] == "paid" and invoice["amount_paid"] > max(invoice["total"], 0) / 2:
         payments = [it for it in read_payments(invoice) if it["status"] == "paid"]
-        if sum(it["amount_paid"] for it in payments) >= invoice["amount_paid"] and all(has_gone_back(it, reported) for it in payments):
+        returns = [(it, *read_returns(it, reported)) for it in payments]
+        if sum(it["amount_paid"] for it in payments) >= invoice["amount_paid"] and all(billing.is_returned(*it) for it in returns):
             account.returned.add(billing.number_of(invoice))
+            if any(lost for _, _, lost in returns):
+                account.disputed.add(billing.number_of(invoice))
 
 
 def read_account(customer: str, named: str | None, reported: Object) -> Account:
@@ -229,6 +237,16 @@ def assign(known: Object, device: str) -> None:
     waiting.pop(known["license"], None)
 
 
+def advice_for(device: str, customer: str) -> str | None:
+    """Anyone can type any label in Stripe, so only support may give a terminal's license to a customer."""
+    with contextlib.suppress(Refused):
+        for holder in licenses(device=device) if device else []:
+            if holder["customer"] != customer:
+                command = f"muster license set {holder['license']} --customer {customer}"
+                return f"{device} has a license of another or no customer; if this customer owns it, run `{command}` and then `reconcile`"
+    return None
+
+
 def find_waiting() -> None:
     for known in licenses(has_device="false"):
         is_billed = str(known["reference"]).startswith("sub_") and not all(map(ledger.is_import, known["payments"]))
@@ -264,18 +282,33 @@ class Reconciliation:
     cuts_max: float = float("inf")
     cuts: int = 0
     changes: list[str] = field(default_factory=list)
+    # The paid add-ons that their licenses have received.
+    given: list[tuple[Box, Grant]] = field(default_factory=list)
     # Each problem, with the subscriptions that it concerns.
     problems: list[tuple[set[str], str]] = field(default_factory=list)
 
     def run(self) -> "Reconciliation":
         service = Service(self.account, self.catalog)
         found = read_licenses(service)
-        refunded = self.account.returned | ledger.refunded_invoices(found)
-        for box in ledger.find_boxes(service, found):
+        self.account.disputed |= ledger.returned_invoices(found, ledger.DISPUTED)
+        refunded = self.account.returned | self.account.disputed | ledger.returned_invoices(found, ledger.REFUNDED)
+        boxes = ledger.find_boxes(service, found)
+        for box in (it for it in boxes if it.members):
             try:
                 self.update(service, box, refunded)
             except ValueError as error:
                 self.refuse(box, str(error))
+        for box in boxes:
+            elsewhere = [grant for other, grant in self.given if other is not box and ledger.given_until(box.known, [grant]) > now()]
+            if box.known and elsewhere:
+                requests = Comparison(service, box, refunded, self.named, now()).moved_add_ons(elsewhere)
+                count = len(self.problems)
+                try:
+                    self.send_all(box, box.known, requests)
+                except ValueError as error:
+                    self.refuse(box, str(error))
+                for concerned, _ in self.problems[count:]:
+                    concerned.update(it.subscription for it in elsewhere)
         return self
 
     def refuse(self, box: Box, problem: str) -> None:
@@ -290,7 +323,10 @@ class Reconciliation:
         if not box.known:
             if not comparison.known["plan"]:
                 if any(it.offer.is_add_on for it in current):
-                    self.refuse(box, f"{box.reference} has an add-on, but no license; set its metadata `device` to a terminal that has a plan")
+                    subscription, position = box.members[0]
+                    device = "".join(self.account.devices(subscription)[position : position + 1])
+                    advice = advice_for(device, self.account.customer) or "set its metadata `device` to a terminal that has a plan"
+                    self.refuse(box, f"{box.reference} has an add-on, but no license; {advice}")
                 return
             self.changes.append(f"{box.reference}: create a license with the plan {comparison.known['plan']}")
             if not self.is_dry_run:
@@ -299,11 +335,19 @@ class Reconciliation:
                 comparison = Comparison(service, box, refunded, self.named, now())
         known = comparison.known
         requests = comparison.requests()
-        self.send_all(box, known, requests)
+        is_complete = self.send_all(box, known, requests)
         if not self.is_dry_run and any(it.fields.get("trial") for it in requests):
             # Below feature level 15, a trial names no plan, so add-ons may have to give its entitlements.
             requests = Comparison(service, box, refunded, self.named, now()).requests()
             self.send_all(box, known, [it for it in requests if it.route == "add-ons" and not it.is_cut])
+        if is_complete:
+            self.given += [(box, it) for it in current if it.offer.is_add_on]
+            for replaced in box.replaced:
+                self.withdraw_payments(box, replaced, comparison.grants)
+        for subscription, position in (it for it in box.members if any(it[0] == grant.subscription for grant in current)):
+            device = "".join(self.account.devices(subscription)[position : position + 1])
+            if box.known and device and device != box.device and not ledger.has_device(known, device):
+                log.warning("%s names %s, but stays on the license %s", subscription, device, known["license"])
 
         # The rest comes last, so that a mistake in it loses no payment.
         if box.known and (reference := comparison.new_reference()) and not self.is_dry_run:
@@ -316,9 +360,25 @@ class Reconciliation:
                 return
             self.changes.append(f"{known['reference']}: assign {box.device}")
             if not self.is_dry_run:
-                assign(known, box.device)
+                try:
+                    assign(known, box.device)
+                except Refused as error:
+                    remedy = advice_for(box.device, self.account.customer) if "device_licensed" in str(error) else None
+                    raise Refused(f"{error}; {remedy}" if remedy else str(error)) from error
 
-    def send_all(self, box: Box, known: Object, requests: list[Request]) -> None:
+    def withdraw_payments(self, box: Box, replaced: Object, grants: list[Grant]) -> None:
+        """The terminal's license has these payments now, and an invoice must not count twice."""
+        requests = []
+        for payment in ledger.payments_for(replaced, grants):
+            refund = Request("refunds", ledger.MOVED, {"reference": payment["reference"]})
+            requests.append(Request("undo", ledger.MOVED, {"change": payment["index"]}, fallback=refund))
+        if not self.is_dry_run:
+            waiting.pop(replaced["license"], None)
+        self.send_all(box, replaced, requests)
+
+    def send_all(self, box: Box, known: Object, requests: list[Request]) -> bool:
+        """Returns whether muster has accepted them all."""
+        count = len(self.problems)
         if any(it.is_cut for it in requests):
             if self.cuts >= self.cuts_max:
                 raise ValueError(f"{known['reference']} was not changed, because the run has reached its limit of cuts")
@@ -337,6 +397,7 @@ class Reconciliation:
             except Refused as error:
                 lacks_payment |= request.route == "payments"
                 self.refuse(box, f"{known['reference']}: {request.route}: {error}")
+        return len(self.problems) == count
 
 
 def read_catalog() -> Catalog:

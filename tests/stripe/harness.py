@@ -146,8 +146,8 @@ def last_log():
 
 
 def selected(cases):
-    """STRIPE_CASE selects the cases whose names contain it."""
-    return [it for it in cases if os.environ.get("STRIPE_CASE", "") in it.__name__]
+    """STRIPE_CASE selects the cases whose names contain it, or one of its parts between commas."""
+    return [it for it in cases if any(part in it.__name__ for part in os.environ.get("STRIPE_CASE", "").split(","))]
 
 
 sleep(0)

@@ -298,6 +298,28 @@ def test_errors_have_their_status(s):
     assert harness.licenses_of("cus_mistyped")[0]["term"]["status"] == "active"
 
 
+def test_an_invalid_shop_token_gives_503(s):
+    s.subscribe()
+    with patch.object(harness.handler, "TOKEN", "muster_" + "stale" * 8):
+        s.deliver(503)
+    assert "MUSTER_TOKEN_FILE" in harness.last_log()
+
+
+def test_a_lost_dispute_has_its_own_reason(s):
+    Api.permissions = RELEASED_PERMISSIONS
+    invoice = s.subscribe({"base": "basic", "pack": "football"}).invoices[0]
+    s.go(1)
+    invoice.dispute()
+    s.deliver()
+    s.run()
+    s.expect(NOTHING)
+    reasons = [it["reason"] for it in s.license()["changes"]]
+    assert f"{invoice.number} was lost in a dispute" in reasons and "was refunded" not in str(reasons), reasons
+    harness.support(s.device, "undo", change=s.license()["payments"][0]["refund_index"])
+    s.repeat_events()
+    s.expect(BASIC | FOOTBALL)
+
+
 def test_a_run_reads_every_page(s):
     """STRIPE_MANY sets the number of subscriptions, and prints how long the runs take."""
     count = int(os.environ.get("STRIPE_MANY", "105"))

@@ -127,8 +127,21 @@ def a_second_box_gets_its_license(s):
     assert s.license() == before
 
 
+def shared_pack_leaves_its_license_without_a_terminal(s):
+    s.subscribe()
+    s.subscribe(device=s.other, customer="named")
+    s.subscribe("football", device="")
+    named = s.subscribe("football", device="", customer="named")
+    s.go(5)
+    named.metadata["device"] = s.other
+    switch(s, changes=True)
+    s.expect(BASIC | FOOTBALL, BASIC | FOOTBALL)
+    assert not any(it["cancellation"] for it in s.licenses())
+    s.expect_on(45, BASIC | FOOTBALL, BASIC | FOOTBALL)
+
+
 CASES = [
     renewals_and_plan_changes, refunds_and_disputes, cancellations, work_of_support_and_imports,
-    a_lost_base_package_returns, wrong_ends_are_corrected, a_second_box_gets_its_license,
+    a_lost_base_package_returns, wrong_ends_are_corrected, a_second_box_gets_its_license, shared_pack_leaves_its_license_without_a_terminal,
 ]
 stage.play(map(with_released_handler, CASES))
