@@ -99,6 +99,18 @@ pub fn license_text(license: &FoundLicense) -> String {
 /// `may play`, or the reason why not. A dash if the node does not report it.
 #[must_use]
 pub fn service_text(service: Option<&Service>) -> String {
+    if service.is_some_and(starts_later) { "starts later".to_owned() } else { reason_text(service) }
+}
+
+/// Whether the device waits for a period that is already paid.
+#[must_use]
+pub fn starts_later(service: &Service) -> bool {
+    service.reason == Some(projector::view::ServiceReason::Expired) && service.until.is_some()
+}
+
+/// Like [`service_text`], with the values of released exports.
+#[must_use]
+pub fn reason_text(service: Option<&Service>) -> String {
     match service.map(|service| service.reason) {
         None => "-".to_owned(),
         Some(None) => "may play".to_owned(),

@@ -3,6 +3,7 @@
 use super::pages::page_query;
 use super::{CodeFate, Cursor, FoundDevice, PlainCode, Refusal, VoidCode};
 use events::ids::{CodeBatchId, LicenseId, LogIndex};
+use events::time::Timestamp;
 use events::vocabulary::license::Plan;
 use projector::view::{CodeBatchView, LicenseView, QuotaView, ResellerView};
 use serde::{Deserialize, Serialize};
@@ -98,6 +99,12 @@ pub struct SoldCode {
     pub serial: Option<u32>,
     pub plan: Plan,
     pub reseller: String,
+    /// Left out for codes from before feature level 15.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub issued_at: Option<Timestamp>,
+    /// Left out for a top-up whose payment has been merged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub used_at: Option<Timestamp>,
     pub redeemed: Option<LicenseView>,
     /// For a code that was used as a top-up: the license that it extended.
     #[serde(default, skip_serializing_if = "Option::is_none")]

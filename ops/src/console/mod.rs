@@ -143,6 +143,7 @@ impl Console {
             .route("/changes", get(pages::changes::show))
             .route("/logins", get(pages::logins::show).post(pages::logins::switch))
             .route("/sales", get(pages::sales::show))
+            .route("/statement.csv", get(pages::statement::export))
             .route("/sales.csv", get(pages::sales::export))
             .route("/sale/{id}", get(pages::sale::order))
             .route("/sale/{id}/codes.csv", get(pages::sale::export_order))

@@ -18,7 +18,7 @@ use events::ids::LicenseId;
 use nodes_api::billing::{LicenseDetailsQuery, LicenseResult, PaymentRow, RecordPayments};
 use nodes_api::{ChangeLicenses, LicenseAction, LicenseRow, ROWS_MAX, RowDone, endpoints};
 use nodes_client::confirmation::{Confirmation, Stop, as_one_list, note};
-use projector::view::Impact;
+use projector::view::{Impact, LicenseTerm};
 use std::collections::BTreeMap;
 
 /// How many warnings are shown for one form. Any others are only counted.
@@ -55,7 +55,7 @@ pub(super) async fn change(console: &Console, form: &Form) -> Result<Notice> {
         .map(|license| LicenseRow { license, action, ends, plan: plan.clone() })
         .collect();
     let done = post_in_parts(console, form, &rows).await?;
-    let mut notice = summary(&done, others, action);
+    let mut notice = summary(&done, others, left_out(action));
     notice.warnings.extend(ends.and_then(|ends| times::far_off_warning(ends, now)));
     Ok(notice)
 }
@@ -65,6 +65,8 @@ async fn add_days(console: &Console, form: &Form) -> Result<Notice> {
     let days = form.get("days").parse::<u32>().ok().filter(|days| *days > 0);
     let days = days.context("this action needs a number of days")?;
     let (licenses, others) = selected(console, form, LicenseAction::Renew).await?;
+    let is_of_sale = form.all("filter").next().is_none() && form.get("customer_of").is_empty();
+    let why = if is_of_sale { left_out(LicenseAction::Renew) } else { NO_DAYS };
     let row = |license| PaymentRow {
         license,
         reference: form.get("grant").to_owned(),
@@ -82,10 +84,21 @@ async fn add_days(console: &Console, form: &Form) -> Result<Notice> {
     let count = if form.get("every").is_empty() { 0 } else { u32::try_from(rows.len())? };
     require_confirmed(Impact { count, says, ..Impact::none() })?;
     let done = post_in_parts(console, form, &rows).await?;
-    Ok(summary(&done, others, LicenseAction::Renew))
+    let mut notice = summary(&done, others, why);
+    notice.warnings.push("added days follow the paid time, and run during a grace period".to_owned());
+    Ok(notice)
 }
 
-fn summary(done: &[RowDone], others: usize, action: LicenseAction) -> Notice {
+const NO_DAYS: &str =
+    "without an end, canceled for a fixed date, or not running (filter by status to include those)";
+
+/// Days would start a license that is not running, so that needs a filter for its status.
+fn gains_days(term: &LicenseTerm, query: &LicenseDetailsQuery) -> bool {
+    let is_chosen = !has_ended(term) || query.status.is_some() && term.cancels_at.is_none();
+    is_chosen && !term.endless && (term.cancels_at.is_none() || term.cancels_at_period_end)
+}
+
+fn summary(done: &[RowDone], others: usize, why_skipped: &str) -> Notice {
     let mut refused = BTreeMap::<_, usize>::new();
     done.iter()
         .filter_map(|row| row.refused.as_ref())
@@ -96,7 +109,7 @@ fn summary(done: &[RowDone], others: usize, action: LicenseAction) -> Notice {
         text += &format!(" {before} already in that state.");
     }
     if others > 0 {
-        text += &format!(" {others} skipped: {}.", left_out(action));
+        text += &format!(" {others} skipped: {why_skipped}.");
     }
     text.extend(refused.iter().map(|(why, count)| format!(" {count} refused: {why}.")));
     let mut warnings: Vec<_> = done.iter().filter_map(|row| row.warning.clone()).collect();
@@ -124,6 +137,7 @@ async fn selected(console: &Console, form: &Form, action: LicenseAction) -> Resu
         let all = pages::all(&console.api, endpoints::LIST_LICENSE_DETAILS.with(&query)).await?;
         ensure!(ticked.is_empty() || ticked.len() == all.len().min(LICENSES_SHOWN), ALL_OR_SOME);
         let included = all.iter().filter(|it| match action {
+            _ if form.get("action") == ADD_DAYS => gains_days(&it.term, &query),
             LicenseAction::Renew => it.cancellation.is_none(),
             _ => !has_ended(&it.term),
         });

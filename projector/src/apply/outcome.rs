@@ -215,6 +215,8 @@ pub enum Decline {
     QuotaExceeded,
     #[error("a quota cannot count this time")]
     OutsideQuota,
+    #[error("the customer has paid for time on this license with another seller's card")]
+    PaidElsewhere,
 }
 
 /// A granted session, with everything that the answer needs.

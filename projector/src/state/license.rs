@@ -30,6 +30,8 @@ pub(crate) struct CodeBatch {
     /// Its codes count against the reseller's quota, unless they are void.
     #[serde(with = "Since::<15>")]
     pub is_charged: bool,
+    #[serde(with = "Since::<15>")]
+    pub issued_at: Option<Timestamp>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

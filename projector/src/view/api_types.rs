@@ -393,6 +393,9 @@ pub struct CodeBatchView {
     #[serde(default, skip_serializing_if = "CodeKind::is_activation")]
     #[cfg_attr(feature = "schema", schema(value_type = String))]
     pub kind: CodeKind,
+    /// Left out for batches from before feature level 15.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub issued_at: Option<Timestamp>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

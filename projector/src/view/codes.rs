@@ -138,11 +138,11 @@ impl Projector {
     /// The batch at this position in order of issue.
     #[must_use]
     pub fn code_batch_numbered(&self, at: u32) -> Option<CodeBatchView> {
-        let CodeBatch { batch, plan, reseller, issued, used, void, kind, .. } =
+        let CodeBatch { batch, plan, reseller, issued, used, void, kind, issued_at, .. } =
             self.state.code_batches.get(at)?.clone();
         let reissued = self.state.index.reissued.get(&at).copied().unwrap_or(0);
         let (issued, used) = (issued.saturating_sub(reissued), used.saturating_sub(reissued));
-        Some(CodeBatchView { batch, plan, reseller, issued, used, void, kind })
+        Some(CodeBatchView { batch, plan, reseller, issued, used, void, kind, issued_at })
     }
 
     /// The catalog's plan of this name, or else that of the latest codes with it, compared case-insensitively.

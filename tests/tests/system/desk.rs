@@ -155,7 +155,9 @@ async fn console_forms_change_filtered_licenses_and_ranges_of_cards() {
     };
     let day = |days: u64| Timestamp::from_millis(now().as_millis() + days * DAY_MILLIS);
     let mut paths = Vec::new();
-    for (name, plan, days) in [("soon", "gold", 3), ("later", "gold", 30), ("other", "silver", 3)] {
+    for (name, plan, days) in
+        [("soon", "gold", 3), ("later", "gold", 30), ("other", "silver", 3), ("leaving", "gold", 4)]
+    {
         post("/v2/plans", json!({ "name": plan, "entitlements": [plan] })).await;
         let created =
             post("/v2/licenses", json!({ "reference": name, "customer": name, "plan": plan })).await;
@@ -163,8 +165,11 @@ async fn console_forms_change_filtered_licenses_and_ranges_of_cards() {
         let payment = json!({ "reference": format!("INV-{name}"), "until": day(days) });
         post(&format!("{}/payments", paths.last().unwrap()), payment).await;
     }
+    post(&format!("{}/cancellation", paths[3]), json!({ "at_period_end": true })).await;
+    let unpaid =
+        post("/v2/licenses", json!({ "reference": "unpaid", "customer": "u", "plan": "gold" })).await;
     let ends = async || {
-        let mut ends = [0; 3];
+        let mut ends = [0; 4];
         for (end, path) in ends.iter_mut().zip(&paths) {
             *end = api.get::<Value>(path.as_str()).await.unwrap()["term"]["ends"].as_u64().unwrap();
         }
@@ -177,15 +182,27 @@ async fn console_forms_change_filtered_licenses_and_ranges_of_cards() {
     let filter = format!("/licenses?plan=Gold&status=active&ends_until={}", &day(7).to_string()[..10]);
     desk.page = desk.visitor.get(&filter).await.unwrap().text;
     let export = desk.download("Licenses as CSV");
-    assert_eq!(Vec::from_iter(export.lines().skip(1).map(|line| line.split(',').nth(1))), [Some("soon")]);
+    assert_eq!(
+        Vec::from_iter(export.lines().skip(1).map(|line| line.split(',').nth(1))),
+        [Some("soon"), Some("leaving")]
+    );
     desk.press("Apply", &[("every", "yes"), ("action", "add_days"), ("days", "3"), ("reason", "an outage")]);
     assert_eq!(ends().await, before, "the change waits for its number");
     let confirmation = desk.page.clone();
     for _ in 0..2 {
         desk.page.clone_from(&confirmation);
-        desk.press("Apply the change", &[("number", "1")]);
-        assert_eq!(ends().await, [before[0] + 3 * DAY_MILLIS, before[1], before[2]]);
+        desk.press("Apply the change", &[("number", "2")]);
+        assert_eq!(
+            ends().await,
+            [before[0] + 3 * DAY_MILLIS, before[1], before[2], before[3] + 3 * DAY_MILLIS]
+        );
     }
+    desk.page = desk.visitor.get("/licenses?plan=gold").await.unwrap().text;
+    desk.press("Apply", &[("every", "yes"), ("action", "add_days"), ("days", "1"), ("reason", "an outage")]);
+    desk.press("Apply the change", &[("number", "3")]);
+    assert_eq!(ends().await[1], before[1] + DAY_MILLIS);
+    let unpaid = format!("/v2/licenses/{}", unpaid["license"]["license"].as_str().unwrap());
+    assert_eq!(api.get::<Value>(unpaid.as_str()).await.unwrap()["term"]["status"], "not_started");
 
     post(&format!("{}/holds", paths[1]), json!({ "name": "unpaid", "reference": "dunning-4" })).await;
     desk.find("INV-later");
@@ -196,12 +213,26 @@ async fn console_forms_change_filtered_licenses_and_ranges_of_cards() {
     let plan =
         json!({ "name": "gold", "entitlements": ["gold"], "term_seconds": 86_400, "lease_seconds": 86_400 });
     let order = json!({ "count": 6, "reseller": "north", "reference": "box-12", "plan": plan });
-    api.post::<_, Value>("/v1/codes", &order).await.unwrap();
+    let issued: Value = api.post("/v1/codes", &order).await.unwrap();
+    post(&format!("{}/top-up", paths[0]), json!({ "code": issued["codes"][3] })).await;
     desk.find("box-12");
+    desk.open("box-12");
     desk.press("Apply", &[("serials", "2-3, 6"), ("action", "void"), ("reason", "stolen")]);
     desk.press("Apply the change", &[("number", "3")]);
     let export = desk.download("Codes as CSV");
     let void =
-        export.lines().filter(|line| line.contains(",void,")).map(|line| line.rsplit(',').next().unwrap());
+        export.lines().filter(|line| line.contains(",void,")).map(|line| line.rsplit(',').nth(2).unwrap());
     assert_eq!(BTreeSet::from_iter(void), ["2", "3", "6"].into());
+
+    desk.page = desk.visitor.get("/sales?reseller=north&serial=4").await.unwrap().text;
+    desk.open("cba_");
+    assert!(desk.open("extended license").contains("INV-soon"));
+    for (first, codes, used) in [(0, 6, 1), (2, 0, 0)] {
+        let [from, until] =
+            [Timestamp::from_millis(day(first).as_millis() - DAY_MILLIS), day(9)].map(|it| it.to_string());
+        let path = format!("/statement.csv?reseller=North&from={}&until={}", &from[..10], &until[..10]);
+        let statement = desk.visitor.get(&path).await.unwrap().text;
+        let rows = Vec::from_iter(statement.lines().skip(1));
+        assert_eq!((rows.len(), rows.iter().filter(|row| !row.ends_with(',')).count()), (codes, used));
+    }
 }

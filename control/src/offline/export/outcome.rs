@@ -68,6 +68,7 @@ const fn decline_value(decline: Decline) -> &'static str {
         Decline::MemberConflict => "a member of this id is known with another name, region or address",
         Decline::QuotaExceeded => "the reseller's quota for this plan has too few days left",
         Decline::OutsideQuota => "a quota cannot count this time",
+        Decline::PaidElsewhere => "the license has time from another seller's card",
         Decline::UnknownCase => "the case is unknown",
         Decline::CaseWasDecided => "a person decided the case otherwise before",
         Decline::NothingAsked => "nobody is asked to allow anything in this case, or no longer",

@@ -77,5 +77,5 @@ pub(in crate::api) fn limit_reach(
     } else {
         return Ok(());
     };
-    Err(forbidden(state, why, "ask someone with the role operator"))
+    Err(forbidden(state, why, "ask an operator or, for licenses, someone with the role billing"))
 }

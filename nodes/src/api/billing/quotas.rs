@@ -29,5 +29,8 @@ pub(in crate::api) async fn change_quota(
     let warning = (!has_token && !remove).then(|| {
         format!("a quota limits only tokens from `muster token create --reseller`, and {reseller} has none")
     });
+    let overdrawn = quotas.iter().find(|it| it.left_days < 0);
+    let warning = warning
+        .or(overdrawn.map(|it| format!("{reseller} has used more days of {} than it now has", it.plan)));
     Ok(Json(QuotaDone { index: done.index, duplicate: done.duplicate, quotas, warning }))
 }

@@ -401,6 +401,8 @@ fn of_code(projector: &Projector, code: &CodeDigest, by: FoundBy) -> Option<Sear
     let slot = license.as_ref().and_then(|license| projector.slot_of(&license.device));
     let issue = projector.code_batch_of(code);
     let reference = license.as_ref().and_then(|license| license.reference.clone());
+    let is_top_up = matches!(projector.code_use(code), Some(CodeUse::Extended(_)));
+    let origin = license.as_ref().filter(|_| !is_top_up);
     let sold = FoundLicense {
         license: license
             .as_ref()
@@ -409,15 +411,12 @@ fn of_code(projector: &Projector, code: &CodeDigest, by: FoundBy) -> Option<Sear
         code: license.is_none().then_some(own),
         state: license.as_ref().map(|license| license.state),
         is_void: state == CodeState::Void,
-        batch: license.as_ref().map(|license| license.batch).or(issue.as_ref().map(|issue| issue.batch)),
-        reseller: license
-            .as_ref()
-            .map(|license| license.reseller.clone())
-            .or(issue.as_ref().map(|issue| issue.reseller.clone())),
+        batch: origin.map(|license| license.batch).or(issue.as_ref().map(|issue| issue.batch)),
+        reseller: origin.map(|it| it.reseller.clone()).or(issue.as_ref().map(|issue| issue.reseller.clone())),
         reference: reference.or_else(|| projector.reference(&own).map(ToOwned::to_owned)),
         kind: issue.as_ref().map(|issue| issue.kind).unwrap_or_default(),
         plan: issue.map(|issue| issue.plan),
-        is_top_up: matches!(projector.code_use(code), Some(CodeUse::Extended(_))),
+        is_top_up,
         serial: projector.serial_of(code),
         is_restorable: projector.is_restorable(code),
         refused_by: projector.typed_at(code).and_then(|slot| found_device(projector, slot)),

@@ -208,6 +208,9 @@ impl Refused {
                 "give it an end, the license's own plan, and at most the entitlements and the lease of the catalog; issue \
                  top-up codes for the same plan only. Only staff can restore a code from before the quota"
             }
+            Decline::PaidElsewhere => {
+                "refund your own payments, cancel at the period end, or ask the operator"
+            }
             Decline::HoldNotOwned => "ask its owner, or someone with the role support",
             Decline::UnknownTerminal => {
                 "`muster-agent status` on the customer's terminal shows its epoch; if a copy has just taken over that session, read it again after the next heartbeat"

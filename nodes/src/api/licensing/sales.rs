@@ -45,7 +45,7 @@ pub(in crate::api) async fn list(
 }
 
 pub(in crate::api) fn sold(state: &ApiState, projector: &Projector, code: &CodeDigest) -> Option<SoldCode> {
-    let (license, CodeBatchView { batch, plan, reseller, .. }) =
+    let (license, CodeBatchView { batch, plan, reseller, issued_at, .. }) =
         (license_of(code), projector.code_batch_of(code)?);
     let (fate, redeemed, extended) = match projector.code_use(code) {
         Some(CodeUse::Created(license)) => (CodeFate::Used, Some(projector.license(&license)?), None),
@@ -53,6 +53,9 @@ pub(in crate::api) fn sold(state: &ApiState, projector: &Projector, code: &CodeD
         None if projector.code(code) == CodeState::Unused => (CodeFate::Unused, None, None),
         None => (CodeFate::Void, None, None),
     };
+    let payments = extended.and_then(|it| projector.license_details(&it)).map(|it| it.payments);
+    let top_up = payments.into_iter().flatten().find(|it| it.reference == Some(license.to_string()));
+    let used_at = redeemed.as_ref().map(|it| it.created_at).or(top_up.map(|it| it.recorded_at));
     let (extended, serial) =
         (extended.filter(|it| state.sees_license(projector, it)), projector.serial_of(code));
     let slot = redeemed.as_ref().and_then(|redeemed| projector.slot_of(&redeemed.device));
@@ -61,7 +64,20 @@ pub(in crate::api) fn sold(state: &ApiState, projector: &Projector, code: &CodeD
     let (device, reference) =
         (slot.and_then(|slot| found_device(projector, slot)), projector.reference(&license));
     let reference = reference.map(ToOwned::to_owned);
-    Some(SoldCode { license, fate, batch, serial, plan, reseller, redeemed, extended, reference, device })
+    Some(SoldCode {
+        license,
+        fate,
+        batch,
+        serial,
+        plan,
+        reseller,
+        issued_at,
+        used_at,
+        redeemed,
+        extended,
+        reference,
+        device,
+    })
 }
 
 /// A license has the id of the code that creates it.

@@ -44,7 +44,8 @@ pub(crate) fn human_detail(detail: &DeviceDetail) -> String {
         text.push_str(&format!("label         {label}\n"));
     }
     if let Some(service @ Service { action, until, .. }) = &summary.service {
-        let until = until.map(|until| format!(" until {until}")).unwrap_or_default();
+        let word = if control::views::search::starts_later(service) { ", at" } else { " until" };
+        let until = until.map(|until| format!("{word} {until}")).unwrap_or_default();
         let action = action.map(|action| format!("; the customer's next step: {action}")).unwrap_or_default();
         text.push_str(&format!("service       {}{until}{action}\n", service_text(Some(service))));
     }

@@ -93,7 +93,7 @@ fn change_all(forms: &Forms, license: LicenseId, plans: &[Plan]) -> Act {
         name: "Change all licenses",
         right: endpoints::CHANGE_LICENSES.right(),
         is_risky: false,
-        effect: html! { "Payments and days skip canceled licenses, and the other actions skip those that have ended." },
+        effect: html! { "A payment skips canceled licenses, and the other actions skip those that have ended." },
         fields: html! { (hidden("customer_of", license)) (hidden("every", "yes")) (action_fields(forms, plans, false)) },
     }
 }

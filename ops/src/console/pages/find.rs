@@ -67,6 +67,10 @@ fn page_of(id: &str) -> Option<String> {
     flag().or_else(rollout).or_else(lot).or_else(batch)
 }
 
+fn serial_page(serial: u32) -> String {
+    format!("/sales?serial={serial}#batches")
+}
+
 /// The URL of a device's page, with the anchor of a case if the device was found by that case number.
 fn place(device: DeviceId, answer: &SearchAnswer) -> String {
     let case = answer.found.iter().find_map(|found| found.case);
@@ -103,6 +107,7 @@ fn screen(console: &Console, words: &str, answer: &SearchAnswer) -> Page {
     let main = html! {
         div.title { h1 { "Results for “" (words) "”" } }
         @if let Some(network) = &answer.network { p { (network_text(network)) } }
+        @if let Ok(serial) = words.parse() { p { a href=(serial_page(serial)) { "Cards with the serial number " (serial) } } }
         @if let Some(one) = &answer.reseller { p { "Reseller " (reseller_link(&one.reseller)) } }
         @if !answer.licenses.is_empty() { (license_table(&answer.licenses, None)) }
         @if !answer.found.is_empty() {

@@ -45,6 +45,7 @@ pub(super) mod sales;
 pub(super) mod scenarios;
 mod service;
 mod source;
+pub(super) mod statement;
 
 use super::guard::IS_REFRESH;
 use super::{Console, Notice};

@@ -15,7 +15,7 @@ use axum::extract::{Path, Query, State};
 use axum::response::Response;
 use control::output::{Column, counted, thousands};
 use control::views::sales::{Sale, code_status, entitlements_text, kind_text, term_text};
-use control::views::search::{search, service_text};
+use control::views::search::{reason_text, search};
 use events::ids::{CodeBatchId, LicenseId};
 use events::time::Timestamp;
 use events::vocabulary::license::Plan;
@@ -51,6 +51,8 @@ const ACTIONS: [(&str, &str, Right); 10] = [
 #[serde(default)]
 pub(in crate::console) struct PageStart {
     after: Option<Cursor>,
+    /// Shows only the code of a batch that has this serial number.
+    serial: Option<u32>,
 }
 
 /// A URL identifies an order by the ID of one of its codes, because a reference may be a customer's name.
@@ -98,11 +100,15 @@ pub(in crate::console) async fn batch(
 ) -> Page {
     let id: CodeBatchId = id.parse().map_err(anyhow::Error::from)?;
     let is_first = start.after.is_none();
-    let BatchPage { batch, codes, next } = console
+    let BatchPage { batch, mut codes, mut next } = console
         .api
         .get(endpoints::SHOW_CODE_BATCH.at(id).with(&PageQuery { after: start.after, limit: Some(SHOWN) }))
         .await?;
-    let (forms, is_whole) = (Forms::of(&console), is_first && next.is_none());
+    if start.serial.is_some() {
+        (codes, next) = (Sale::Batch(id).codes(&console.api).await?, None);
+        codes.retain(|code| code.serial == start.serial);
+    }
+    let (forms, is_whole) = (Forms::of(&console), is_first && next.is_none() && start.serial.is_none());
     let main = html! {
         div.live data-live="" {
             div.title { h1 { "Batch" } code.whole { (id) } a.aside href={ "/batch/" (id) "/codes.csv" } download { "Codes as CSV" } }
@@ -115,7 +121,7 @@ pub(in crate::console) async fn batch(
                     dt { "Kind" } dd { (kind_text(batch.kind)) }
                     dt { "Plan" } dd { bdi { (batch.plan.name) } ", " (term_text(&batch.plan)) }
                     dt { "Entitlements" } dd { bdi { (entitlements_text(&batch.plan.entitlements)) } }
-                    dt { "Sold by" } dd { (reseller_link(&batch.reseller)) }
+                    dt { "Sold by" } dd { (reseller_link(&batch.reseller)) @if let Some(time) = batch.issued_at { ", from " (day(time)) } }
                 }
             }
             (list(&console, &forms, ("batch", &id.to_string()), &codes, (next, is_whole)).await)
@@ -149,7 +155,7 @@ async fn list(
         if is_whole { format!("All {}", codes.len()) } else { "All, including other pages".to_owned() };
     html! {
         form.decide.sold method="post" action="/act/selection" aria-label="Change the selection" {
-            (table(&["Select", "Serial.number", "Device or code", "Status", "Service.minor", "Plan.minor", "Expires", "Order.minor"], rows))
+            (table(&["Select", "Serial.number", "Device or code", "Status", "Service.minor", "Plan.minor", "Used.minor", "Expires", "Order.minor"], rows))
             @if may_change {
                 div.bar {
                     (hidden(kind, id))
@@ -189,6 +195,7 @@ fn cells(code: &SoldCode) -> Markup {
             @match &code.device {
                 Some(device) => (named(device.device, device.label.as_deref())),
                 None if code.redeemed.is_some() => a href={ "/license/" (code.license) } { "no device" },
+                None if code.extended.is_some() => a href=[code.extended.map(|it| format!("/license/{it}"))] { "extended license" },
                 None => a href={ "/code/" (code.license) } { "code " span.id { (code.license.to_string().get(..12).unwrap_or_default()) "…" } },
             }
         }
@@ -200,6 +207,7 @@ fn cells(code: &SoldCode) -> Markup {
         }
         td.minor { @if let Some(device) = &code.device { (status(device.legitimacy, device.service.as_ref())) } }
         td.minor { bdi { (code.redeemed.as_ref().map_or(&code.plan, |license| &license.plan).name) } }
+        td.minor { @if let Some(used) = code.used_at { (day(used)) } }
         td { @if let Some(license) = &code.redeemed { (day(license.expires)) } }
     }
 }
@@ -232,7 +240,7 @@ fn void(forms: &Forms, id: LicenseId, reference: &str, codes: &[SoldCode], is_wh
     })
 }
 
-const COLUMNS: &[Column<SoldCode>] = &[
+pub(super) const COLUMNS: &[Column<SoldCode>] = &[
     ("license", |code| code.license.to_string()),
     // Released exports call a license that starts later expired.
     ("status", |code| {
@@ -243,7 +251,7 @@ const COLUMNS: &[Column<SoldCode>] = &[
     ("device", |code| code.device.as_ref().map(|device| device.device.to_string()).unwrap_or_default()),
     ("label", |code| code.device.as_ref().and_then(|device| device.label.clone()).unwrap_or_default()),
     ("service", |code| {
-        code.device.as_ref().map(|device| service_text(device.service.as_ref())).unwrap_or_default()
+        code.device.as_ref().map(|device| reason_text(device.service.as_ref())).unwrap_or_default()
     }),
     ("activated", |code| {
         code.redeemed.as_ref().map(|license| license.created_at.to_string()).unwrap_or_default()
@@ -258,6 +266,8 @@ const COLUMNS: &[Column<SoldCode>] = &[
     ("reseller", |code| code.reseller.clone()),
     ("batch", |code| code.batch.to_string()),
     ("serial", |code| code.serial.map(|serial| serial.to_string()).unwrap_or_default()),
+    ("issued_at", |code| code.issued_at.map(|time| time.to_string()).unwrap_or_default()),
+    ("used_at", |code| code.used_at.map(|time| time.to_string()).unwrap_or_default()),
 ];
 
 pub(in crate::console) async fn export_order(

@@ -2,7 +2,7 @@
 
 use super::csv_file::download;
 use super::license::reseller_link;
-use super::parts::{address, table};
+use super::parts::{address, day, table};
 use super::{Page, PageError, page};
 use crate::console::Shared;
 use axum::extract::{Query, State};
@@ -25,6 +25,8 @@ const RESELLERS_SHOWN: usize = 200;
 pub(in crate::console) struct Selection {
     reseller: Option<String>,
     after: Option<String>,
+    /// Lists the batches that have a code with this serial number.
+    serial: Option<u32>,
 }
 
 impl Selection {
@@ -47,13 +49,19 @@ pub(in crate::console) async fn show(State(console): Shared, Query(selection): Q
             ..selection.conditions()
         };
         let found = console.api.get(endpoints::CODES.with(&query)).await?;
-        batches.extend(found.batches.into_iter().filter(|batch| batch.kind != CodeKind::Direct));
+        batches.extend(
+            found
+                .batches
+                .into_iter()
+                .filter(|batch| batch.kind != CodeKind::Direct && Some(batch.issued) >= selection.serial),
+        );
         after = found.next.map(|Cursor(next)| next);
         if after.is_none() {
             break;
         }
     }
     let own = || selection.reseller.as_deref().map(|name| ("reseller", name));
+    let serial = selection.serial.map(|serial| serial.to_string());
     let main = html! {
         div.title {
             h1 { @match &selection.reseller { Some(name) => { "Reseller " bdi { (name) } } None => "Codes" } }
@@ -67,14 +75,22 @@ pub(in crate::console) async fn show(State(console): Shared, Query(selection): Q
                 h2 { @if own().is_some() { "Totals" } @else { "Resellers" } }
                 (table(&["Reseller", "Batches.number.minor", "Issued.number", "Used.number", "Void.number.minor", "Unused.number", "Days left.minor"], resellers.iter().take(RESELLERS_SHOWN).map(reseller_row)))
                 p.quiet { "A reissued code counts once." @if resellers.len() > RESELLERS_SHOWN { " The CSV file also includes smaller resellers." } }
-                @if own().is_some() { p { a href=(address("/licenses", own())) { "Licenses of this reseller" } } }
+                @if let Some(name) = &selection.reseller {
+                    p { a href=(address("/licenses", own())) { "Licenses of this reseller" } }
+                    (super::statement::form(name))
+                }
             }
             section.panel #batches {
-                h2 { "Batches, newest first" }
-                (table(&["Batch", "Plan", "Kind.minor", "Reseller.minor", "Issued.number", "Used.number", "Void.number.minor", "Unused.number"], batches.iter().map(batch_row)))
+                h2 { "Batches" @if let Some(serial) = selection.serial { " with the serial number " (serial) } ", newest first" }
+                form.filter method="get" action="/sales" aria-label="Find a card" {
+                    @if let Some(name) = &selection.reseller { (super::forms::hidden("reseller", name)) }
+                    label { "Serial number" input type="number" name="serial" min="1" value=[selection.serial] required; }
+                    button { "Find the card" }
+                }
+                (table(&["Batch", "Date.minor", "Plan", "Kind.minor", "Reseller.minor", "Issued.number", "Used.number", "Void.number.minor", "Unused.number"], batches.iter().map(|batch| batch_row(batch, selection.serial))))
             }
         }
-        @if let Some(after) = &after { p.more { a.button.plain href=(address("/sales", own().into_iter().chain([("after", after.as_str())]))) { "Older batches" } } }
+        @if let Some(after) = &after { p.more { a.button.plain href=(address("/sales", own().into_iter().chain(serial.as_deref().map(|it| ("serial", it))).chain([("after", after.as_str())]))) { "Older batches" } } }
     };
     Ok(page(&console, "/customers", "Codes", &main))
 }
@@ -95,10 +111,11 @@ fn reseller_row(one: &ResellerView) -> Markup {
     }
 }
 
-fn batch_row(batch: &CodeBatchView) -> Markup {
+fn batch_row(batch: &CodeBatchView, serial: Option<u32>) -> Markup {
     html! {
         tr {
-            td { a.id href={ "/batch/" (batch.batch) } { (batch.batch) } }
+            td { a.id href={ "/batch/" (batch.batch) @if let Some(serial) = serial { "?serial=" (serial) } } { (batch.batch) } }
+            td.minor { @if let Some(time) = batch.issued_at { (day(time)) } }
             td { bdi { (batch.plan.name) } ", " (term_text(&batch.plan)) }
             td.minor { (kind_text(batch.kind)) }
             td.minor { (reseller_link(&batch.reseller)) }
@@ -126,6 +143,7 @@ const BATCHES: &[Column<CodeBatchView>] = &[
     ("used", |batch| batch.used.to_string()),
     ("void", |batch| batch.void.to_string()),
     ("unused", |batch| batch.unused().to_string()),
+    ("issued_at", |batch| batch.issued_at.map(|time| time.to_string()).unwrap_or_default()),
 ];
 
 /// All resellers, or the batches of one.

@@ -221,6 +221,7 @@ impl Step<'_> {
                 let reseller = known.reseller.clone().unwrap_or_default();
                 let at = self.state.code_batches.push(CodeBatch {
                     is_charged: false,
+                    issued_at: None,
                     batch,
                     plan,
                     reseller,

@@ -105,6 +105,7 @@ impl Step<'_> {
             used: 0,
             void: 0,
             kind,
+            issued_at: self.state.has_level(features::RESELLER_TOKENS).then_some(self.now),
             is_charged: self.reseller.as_ref().is_some_and(|it| self.state.quotas_of(it).is_some()),
         };
         let at = self.state.code_batches.push(batch);

@@ -314,6 +314,7 @@ impl Step<'_> {
                         void: 0,
                         kind,
                         is_charged: false,
+                        issued_at: None,
                     });
                     self.state.index.code_batches.insert(batch, at);
                     return at;

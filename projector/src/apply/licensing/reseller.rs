@@ -6,9 +6,10 @@ use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
 use crate::state::billing::catalog_key;
+use crate::state::ledger::Fact;
 use crate::state::license::code_of;
 use events::ids::{CodeDigest, DeviceId, LicenseId};
-use events::vocabulary::billing::LedgerChange;
+use events::vocabulary::billing::{HoldName, LedgerChange};
 use events::vocabulary::{CodesIssued, Event, WriteScoped, WriteSubject};
 
 /// The state as one reseller's token may change it.
@@ -45,7 +46,12 @@ impl Scope<'_> {
             Event::CodesIssued(event) => self.admit_codes(event, true)?,
             Event::TopUpCodesIssued(event) => self.admit_codes(&event.codes, event.same_plan)?,
             Event::ReferenceSet(event) => event.codes.iter().try_for_each(|code| self.require_code(code))?,
-            Event::SaleVoided(event) => event.codes.iter().try_for_each(|code| self.require_code(code))?,
+            Event::SaleVoided(event) => {
+                for code in &event.codes {
+                    self.require_code(code)?;
+                    self.require_only_own_time(&LicenseId::from_bytes(*code.as_bytes()))?;
+                }
+            }
             Event::CodeVoided(event) => self.require_code(&event.code)?,
             Event::CodeReplaced(event) => self.require_code(&event.code)?,
             Event::CodeRestored(event) => {
@@ -61,6 +67,10 @@ impl Scope<'_> {
             Event::LicenseAssigned(event) => {
                 self.require_license(&event.license)?;
                 self.require_device(event.device)?;
+                if self.state.license_by_id(&event.license).is_some_and(|at| self.state.is_on_its_device(at))
+                {
+                    self.require_only_own_time(&event.license)?;
+                }
             }
             Event::LicenseCodeIssued(event) => self.require_license(&event.license)?,
             Event::CustomerSet(event) => self.require_license(&event.license)?,
@@ -68,6 +78,13 @@ impl Scope<'_> {
                 self.require_license(&event.license)?;
                 match &event.change {
                     LedgerChange::RedeemCode { code } => self.require_code(code)?,
+                    LedgerChange::Refund { reference } => {
+                        require(!self.is_foreign_card(reference), Decline::PaidElsewhere)?;
+                    }
+                    LedgerChange::PlaceHold { name: HoldName::Pause, .. } => {}
+                    LedgerChange::PlaceHold { .. } | LedgerChange::Cancel { .. } => {
+                        self.require_only_own_time(&event.license)?;
+                    }
                     LedgerChange::Undo { .. } => return Err(Decline::Unsupported),
                     _ => {}
                 }
@@ -89,6 +106,22 @@ impl Scope<'_> {
 
     fn require_license(self, license: &LicenseId) -> Result<(), Decline> {
         require(self.owns(&code_of(license)), Decline::UnknownLicense)
+    }
+
+    /// A refund may precede its payment, so the card need not have been used yet.
+    fn is_foreign_card(self, reference: &str) -> bool {
+        let code = reference.parse().ok().map(|id| code_of(&id));
+        code.is_some_and(|code| self.state.code(&code).is_some() && !self.owns(&code))
+    }
+
+    /// A customer can enter any seller's top-up card, whose time this reseller must not stop.
+    fn require_only_own_time(self, license: &LicenseId) -> Result<(), Decline> {
+        let Some(ledger) = self.state.license_by_id(license).map(|at| self.state.ledger(at)) else {
+            return Ok(());
+        };
+        let mut payments = ledger.facts().filter_map(Fact::payment_reference);
+        let has_card = payments.any(|it| self.is_foreign_card(it) && !ledger.is_refunded(it));
+        require(!has_card || ledger.status(self.state.stamp).credit_millis == 0, Decline::PaidElsewhere)
     }
 
     fn require_device(self, device: Option<DeviceId>) -> Result<(), Decline> {

@@ -45,6 +45,9 @@ async fn an_invoice_finds_its_license_which_starts_later_and_is_billed() {
     ));
     assert_eq!(business.json("find tv-2040-17")["licenses"][0]["license"], license);
     assert!(business.run("license list").stdout.contains("starts later"));
+    let device = business.json("find BOX-1")["found"][0]["device"]["device"].take();
+    business.json(&format!("license assign {license} --to {} --reason new", device.as_str().unwrap()));
+    assert!(business.run("device list").stdout.contains("starts later"));
     let api = &business.staged.stage.cluster.api;
     let released: Value = api.get(&format!("/v1/licenses/{license}")).await.unwrap();
     assert_eq!((&released["state"], released["starts_at"].is_u64()), (&json!("expired"), true));

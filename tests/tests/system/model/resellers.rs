@@ -232,3 +232,31 @@ fn a_token_keeps_its_reseller_and_needs_a_role_that_sells() {
     );
     assert_eq!(shops.ok(NORTH, "/v1/me", Value::Null)["reseller"], "north");
 }
+
+#[test]
+fn a_reseller_cannot_stop_the_time_of_another_resellers_card() {
+    let mut rig = Rig::new();
+    let mut shops = Shops::new(&mut rig);
+    let first =
+        shops.ok(NORTH, "/v1/codes", with(codes("north", "basic", 30, 1), json!({ "reference": "o" })));
+    let card =
+        shops.ok(SOUTH, "/v1/codes", with(codes("south", "basic", 90, 1), json!({ "top_up": "same_plan" })));
+    for issued in [&first, &card] {
+        shops.type_code(0, &issued["codes"][0]);
+    }
+    let found = shops.admin(&format!("/v1/search?words={}", text(&card["codes"][0])), Value::Null);
+    assert_eq!(found["found"][0]["license"]["reseller"], "south");
+    let license = shops.ok(NORTH, "/v2/licenses", Value::Null)["licenses"][0].take();
+    let path = format!("/v2/licenses/{}", text(&license["license"]));
+    for (route, body) in [
+        ("refunds", json!({ "reference": license["payments"][1]["reference"] })),
+        ("cancellation", json!({})),
+        ("holds", json!({ "name": "unpaid" })),
+        ("detach", json!({})),
+    ] {
+        assert_eq!(shops.refused(NORTH, &format!("{path}/{route}"), body), "paid_elsewhere", "{route}");
+    }
+    shops.ok(NORTH, "/v1/sales/void", json!({ "reference": "o", "use_ledger": true }));
+    shops.ok(NORTH, &format!("{path}/cancellation"), json!({ "at_period_end": true }));
+    assert_eq!(shops.outlook(&[0], 130).iter().filter(|day| !day[0].is_empty()).count(), 90);
+}
