@@ -17,7 +17,6 @@ AUTHOR = "the Stripe handler"
 MERGED_AFTER = 399 * DAY
 NOT_PAID = "Stripe has credited this time, or the debit failed"
 CONTINUES = "the subscription continues"
-MOVED = "the payment has moved to the terminal's license"
 REFUNDED = " was refunded"
 DISPUTED = " was lost in a dispute"
 ADD_ON_REASON = re.compile(r"(.+?) gives (.+?) until (\S+Z)(?:, and others until (\S+Z))?")
@@ -45,8 +44,6 @@ class Box:
     device: str = ""
     # For a new license.
     reference: str = ""
-    # The licenses that waited for this terminal, and whose payments move to this one.
-    replaced: list[Object] = field(default_factory=list)
 
 
 def is_own(change: Object) -> bool:
@@ -87,18 +84,14 @@ def paid_until(known: Object, numbers: set[str]) -> int:
     return max((it["until"] or 1 for it in payments), default=0)
 
 
-def payments_for(known: Object, grants: list[Grant]) -> list[Object]:
-    """The license's periods for these grants, unless they were refunded."""
-    periods = (it for it in known["payments"] if it["kind"] == "period" and not it["refunded"])
-    return [it for it in periods if any(f"{it['reference']}/to-".startswith(f"{grant.reference}/to-") for grant in grants)]
+def is_prepaid(known: Object) -> bool:
+    """Whether a card activated the license, or a dealer sold it. A plan's invoices must not go there.
 
-
-def was_replaced(service: Service, known: Object) -> bool:
-    """Whether its invoices have moved to the terminal's license."""
-    if known["device"] or not any(is_own(it) and it["reason"] == MOVED for it in known["changes"]):
+    The card's period would run at the same time as theirs, and the dealer's token could refund them.
+    """
+    if str(known["reference"]).startswith("sub_") or any(map(is_import, known["payments"])):
         return False
-    numbers = {line.number for lines in service.debits.values() for line in lines}
-    return not any(str(it["reference"]).partition("/")[0] in numbers and not it["refunded"] for it in known["payments"])
+    return bool(known["batch"] or known["reseller"] != "direct")
 
 
 def is_playing(known: Object | None) -> bool:
@@ -134,13 +127,15 @@ def box_for_add_ons(service: Service, boxes: list[Box], grants: list[Grant], dev
     named = [box for box in boxes if box.known and box.known["customer"] and has_device(box.known, device)]
     # Support may have moved the license to a replacement, while the subscriptions still name the old terminal.
     named += sorted((box for box in boxes if box.device == device), key=lambda it: it not in running)
+    # A card's license keeps its terminal after it has ended, until the subscription's license is assigned.
+    named.sort(key=lambda it: not (it in running or is_playing(it.known)))
     return next(iter([box for box in present if box in named] + named + former), None)
 
 
 def find_boxes(service: Service, licenses: list[Object]) -> list[Box]:
     """Gives each box of each subscription a license. A customer's subscriptions for the same terminal share one. Some have no members."""
     account = service.account
-    boxes = [Box(known) for known in licenses if not was_replaced(service, known)]
+    boxes = [Box(known) for known in licenses]
     missing: list[tuple[str, int, str]] = []
     packs: list[tuple[str, int, str]] = []
 
@@ -158,12 +153,6 @@ def find_boxes(service: Service, licenses: list[Object]) -> list[Box]:
         boxes.append(Box(None, reference=next(it for it in references if it not in taken)))
         return boxes[-1]
 
-    def can_replace(holder: Object | None, device: str) -> bool:
-        """Whether the terminal already plays on a license of this customer, such as a prepaid one."""
-        if not holder or holder["customer"] != account.customer or not is_playing(holder):
-            return False
-        return has_device(holder, device) and (not holder["cancellation"] or is_own(holder["cancellation"]))
-
     for subscription in sorted(account.subscriptions, key=lambda it: account.subscriptions[it]["created"]):
         count = service.box_count(subscription)
         devices = dict(enumerate((account.devices(subscription) + [""] * count)[:count]))
@@ -180,27 +169,19 @@ def find_boxes(service: Service, licenses: list[Object]) -> list[Box]:
                 own.remove(match)
                 join(match[0], subscription, position, devices.pop(position))
         own.sort(key=lambda it: (-paid_until(it[1], numbers), len(it[1]["reference"] or ""), it[1]["reference"] or ""))
-        for (box, known), position in zip(own, list(devices)):
-            if awaits_device(known) and not any(map(is_import, known["payments"])) and not has_ended(account.subscriptions[subscription]):
-                holder = next((it for it in without(subscription) if can_replace(it.known, devices[position])), None)
-                if holder and known not in holder.replaced:
-                    holder.replaced.append(known)
-                box = holder or box
+        for (box, _), position in zip(own, list(devices)):
             join(box, subscription, position, devices.pop(position))
         for position, device in devices.items():
             (missing if service.sells_time(subscription, position) else packs).append((subscription, position, device))
 
     for subscription, position, device in missing:
         others = without(subscription)
-        found = [box for box in others if box.known and box.known["customer"] and has_device(box.known, device)]
+        found = [box for box in others if box.known and box.known["customer"] and has_device(box.known, device) and not is_prepaid(box.known)]
         found += [box for box in others if device and box.device == device and (not box.known or awaits_device(box.known))]
         join(found[0] if found else add_box(subscription, position), subscription, position, device)
     for subscription, position, device in packs:
         chosen = box_for_add_ons(service, without(subscription), service.grants(subscription, position, set()), device)
         (chosen or add_box(subscription, position)).members.append((subscription, position))
-    for box in boxes:
-        # Another subscription still pays for that license.
-        box.replaced = [known for known in box.replaced if not any(it.known is known and it.members for it in boxes)]
     return boxes
 
 

@@ -237,13 +237,26 @@ def assign(known: Object, device: str) -> None:
     waiting.pop(known["license"], None)
 
 
-def advice_for(device: str, customer: str) -> str | None:
+def advice_for_pack(device: str, customer: str) -> str | None:
     """Anyone can type any label in Stripe, so only support may give a terminal's license to a customer."""
     with contextlib.suppress(Refused):
         for holder in licenses(device=device) if device else []:
             if holder["customer"] != customer:
                 command = f"muster license set {holder['license']} --customer {customer}"
                 return f"{device} has a license of another or no customer; if this customer owns it, run `{command}` and then `reconcile`"
+    return None
+
+
+def advice_for_plan(device: str, known: Object) -> str | None:
+    """The card's time becomes credit on the subscription's license, which the card's dealer cannot reach."""
+    with contextlib.suppress(Refused):
+        for holder in filter(ledger.is_prepaid, licenses(device=device)):
+            return (
+                f"{device} has a prepaid license; if this customer owns the terminal, move its time with "
+                f"`muster license cancel {holder['license']} --now --keep-code FILE --reason TEXT` and "
+                f"`muster license pay {known['license']} --code --yes --reason TEXT`, which reads that code from standard input, "
+                "and then run `reconcile`"
+            )
     return None
 
 
@@ -325,7 +338,7 @@ class Reconciliation:
                 if any(it.offer.is_add_on for it in current):
                     subscription, position = box.members[0]
                     device = "".join(self.account.devices(subscription)[position : position + 1])
-                    advice = advice_for(device, self.account.customer) or "set its metadata `device` to a terminal that has a plan"
+                    advice = advice_for_pack(device, self.account.customer) or "set its metadata `device` to a terminal that has a plan"
                     self.refuse(box, f"{box.reference} has an add-on, but no license; {advice}")
                 return
             self.changes.append(f"{box.reference}: create a license with the plan {comparison.known['plan']}")
@@ -342,8 +355,6 @@ class Reconciliation:
             self.send_all(box, known, [it for it in requests if it.route == "add-ons" and not it.is_cut])
         if is_complete:
             self.given += [(box, it) for it in current if it.offer.is_add_on]
-            for replaced in box.replaced:
-                self.withdraw_payments(box, replaced, comparison.grants)
         for subscription, position in (it for it in box.members if any(it[0] == grant.subscription for grant in current)):
             device = "".join(self.account.devices(subscription)[position : position + 1])
             if box.known and device and device != box.device and not ledger.has_device(known, device):
@@ -363,18 +374,10 @@ class Reconciliation:
                 try:
                     assign(known, box.device)
                 except Refused as error:
-                    remedy = advice_for(box.device, self.account.customer) if "device_licensed" in str(error) else None
-                    raise Refused(f"{error}; {remedy}" if remedy else str(error)) from error
-
-    def withdraw_payments(self, box: Box, replaced: Object, grants: list[Grant]) -> None:
-        """The terminal's license has these payments now, and an invoice must not count twice."""
-        requests = []
-        for payment in ledger.payments_for(replaced, grants):
-            refund = Request("refunds", ledger.MOVED, {"reference": payment["reference"]})
-            requests.append(Request("undo", ledger.MOVED, {"change": payment["index"]}, fallback=refund))
-        if not self.is_dry_run:
-            waiting.pop(replaced["license"], None)
-        self.send_all(box, replaced, requests)
+                    # The advice replaces muster's own, which does not keep the card's time.
+                    if "device_licensed" in str(error) and (remedy := advice_for_plan(box.device, known)):
+                        raise Refused(remedy) from error
+                    raise
 
     def send_all(self, box: Box, known: Object, requests: list[Request]) -> bool:
         """Returns whether muster has accepted them all."""

@@ -55,12 +55,12 @@ def exchange(path, body, headers):
         return node.getresponse()
 
 
-def muster(role, path, /, **fields):
+def muster(role, path, status=200, /, **fields):
     body = json.dumps({name: it for name, it in {"reason": "a test", **fields}.items() if it is not None}) if fields else None
     headers = {"Authorization": f"Bearer {os.environ[role.upper() + '_TOKEN']}", "Content-Type": "application/json"}
     response = exchange(path, body, headers)
     result = json.load(response)
-    assert response.status == 200, (path, result)
+    assert response.status == status, (path, result)
     return result
 
 

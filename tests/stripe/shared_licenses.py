@@ -1,5 +1,8 @@
 """Which license a separately billed pack plays on, and terminals that have a prepaid license."""
 
+import hashlib
+import os
+import secrets
 from unittest.mock import patch
 
 import harness
@@ -7,19 +10,53 @@ from account import DAY
 from stage import BASIC, FOOTBALL, NOTHING, SPORTS
 
 
+def create_dealer(name):
+    """Creates the token for the role `dealer`."""
+    token = os.environ["DEALER_TOKEN"] = f"muster_{secrets.token_hex(20)}"
+    digest = f"sha256:{hashlib.sha256(token.encode()).hexdigest()}"
+    harness.muster("admin", "/v1/tokens", name=f"{name}-shop", role="shop", reseller=name, sha256=digest, expires=(harness.now() + 200 * DAY) * 1000)
+
+
 def prepay(s, days):
-    """Gives the first terminal a license with credit, and another customer than the one in Stripe."""
-    known = harness.muster("shop", "/v2/licenses", reference=f"card {s.customer}", customer="a dealer", plan="basic")["license"]
-    harness.muster("shop", f"/v2/licenses/{known['license']}/payments", reference="card", credit_seconds=days * DAY)
+    """Gives the first terminal a dealer's license with a fixed period, as a card does. These terminals cannot enter a code."""
+    create_dealer("north")
+    known = harness.muster("dealer", "/v2/licenses", reference=f"card {s.customer}", customer="a buyer", plan="basic", reseller="north")["license"]
+    harness.muster("dealer", f"/v2/licenses/{known['license']}/payments", reference="card", until=s.millis(days))
     harness.muster("support", f"/v2/licenses/{known['license']}/device", device=s.device)
 
 
-def follow_advice(s):
+def follow_advice_for_pack(s):
     card = s.license()
     s.deliver(422)
     assert f"muster license set {card['license']} --customer cus_{s.customer}" in harness.last_log(), harness.last_log()
     assert s.license()["changes"] == card["changes"]
     harness.support(s.device, "customer", customer=f"cus_{s.customer}", reason=None)
+
+
+def follow_advice_for_plan(s, subscription):
+    card = s.license()
+    s.deliver(422)
+    s.run(status=1)
+    (own,) = (it["license"] for it in s.licenses() if it["reference"] == subscription.id)
+    error = harness.last_log().splitlines()[-1]
+    assert f"muster license cancel {card['license']} --now --keep-code" in error and f"muster license pay {own} --code" in error, error
+    assert "device_licensed" not in error and "--customer" not in error, error
+    assert s.license()["changes"] == card["changes"]
+    for name in card.get("temporary_add_ons", {}):
+        harness.support(s.device, "add-ons", add_ons=[name], until=harness.now() * 1000 - 1000)
+    code = harness.muster("support", f"/v1/licenses/{card['license']}/convert-to-code", by="support")["code"]
+    harness.muster("support", f"/v2/licenses/{own}/top-up", code=code)
+    s.run()
+    assert s.license()["license"] == own
+    assert "0 differed" in s.run() and not harness.handler.waiting
+
+
+def expect_dealer_has_no_access(s, subscription):
+    known = s.license()
+    for route, fields in [("refunds", {"reference": subscription.invoices[0].number}), ("holds", {"name": "unpaid"})]:
+        assert harness.muster("dealer", f"/v2/licenses/{known['license']}/{route}", 409, **fields)["reason"] == "unknown_license"
+    harness.muster("dealer", f"/v1/licenses/{known['license']}/suspend", 403, by="the dealer")
+    assert s.license()["changes"] == known["changes"]
 
 
 def replace_terminal(s):
@@ -94,37 +131,32 @@ def test_shared_item_moves_only_once_the_other_box_has_it(s):
 def test_shared_prepaid_terminal_gets_a_pack(s):
     prepay(s, 90)
     s.subscribe("football")
-    follow_advice(s)
+    follow_advice_for_pack(s)
     s.run()
     s.expect_on(45, BASIC | FOOTBALL)
     assert not s.license()["cancellation"]
 
 
-def test_shared_prepaid_terminal_gets_a_plan_and_keeps_its_credit(s):
-    prepay(s, 40)
+def test_shared_prepaid_time_follows_the_subscription(s):
+    prepay(s, 30)
+    subscription = s.subscribe("sports")
+    follow_advice_for_plan(s, subscription)
+    expect_dealer_has_no_access(s, subscription)
+    s.expect(SPORTS)
+    s.repeat_events()
+    subscription.cancel()
+    s.expect_on(59, SPORTS)
+    s.expect_on(60, NOTHING)
+
+
+def test_shared_prepaid_license_with_a_pack_gets_no_plan(s):
+    prepay(s, 90)
+    s.subscribe("football")
+    follow_advice_for_pack(s)
+    s.run()
     s.go(10)
     subscription = s.subscribe("sports")
-    follow_advice(s)
-    s.go(12)
-    send = harness.handler.send
-
-    def fail_to_undo(known, request):
-        if request.route == "undo":
-            raise ConnectionError
-        send(known, request)
-
-    with patch.object(harness.handler, "send", fail_to_undo):
-        s.run(status=1)
-    s.run()
-    s.expect(SPORTS)
-    assert "0 differed" in s.run() and not harness.handler.waiting
-    replace_terminal(s)
-    s.repeat_events()
-    s.expect_on(45, NOTHING, SPORTS)
-    payments = [it["reference"] for known in s.licenses() for it in known["payments"]]
-    assert sorted(payments) == sorted(["card", *(it.number for it in subscription.invoices)]), payments
-    assert [it["term"]["status"] for it in s.licenses()].count("active") == 1
-    # Two paid months from day 10, and then the card's other 30 days, which continue the last plan.
-    subscription.cancel()
-    s.expect_on(99, NOTHING, SPORTS)
-    s.expect_on(100, NOTHING, NOTHING)
+    follow_advice_for_plan(s, subscription)
+    expect_dealer_has_no_access(s, subscription)
+    s.expect(SPORTS | FOOTBALL)
+    s.expect_on(45, SPORTS | FOOTBALL)
