@@ -74,6 +74,7 @@ if (part()) {
 // A double click sends a form once. Else it would make two codes, and show one.
 document.addEventListener("submit", (event) => {
   const form = event.target;
+  if (form.method === "get") return;
   if (event.timeStamp - form.sentAt < PATIENCE) event.preventDefault();
   else form.sentAt = event.timeStamp;
 });

@@ -90,7 +90,7 @@ async fn add_days(console: &Console, form: &Form) -> Result<Notice> {
 }
 
 const NO_DAYS: &str =
-    "without an end, canceled for a fixed date, or not running (filter by status to include those)";
+    "without an end, canceled for a fixed date, or ended or not started (filter by status to include those)";
 
 /// Days would start a license that is not running, so that needs a filter for its status.
 fn gains_days(term: &LicenseTerm, query: &LicenseDetailsQuery) -> bool {

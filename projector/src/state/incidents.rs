@@ -63,7 +63,7 @@ pub(crate) struct Incidents {
     /// The device has a home, and its last re-key followed a login from elsewhere.
     #[serde(with = "Since::<15>")]
     pub has_rekeyed_away: bool,
-    /// The [`network_tag`](super::networks::network_tag) of the login before the last re-key.
+    /// The [`network_tag`](super::networks::network_tag) of the login before the last re-key; zero if unknown.
     #[serde(with = "Since::<15>")]
     pub rekey_network: u16,
     /// The last re-key from any other network; zero if there was none.

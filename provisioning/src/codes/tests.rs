@@ -31,7 +31,7 @@ fn codes_and_their_grants_round_trip_through_a_private_file() {
     let codes = issued(50);
     codes.write_csv(&path).unwrap();
     assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
-    assert!(fs::read_to_string(&path).unwrap().starts_with(HEAD));
+    assert!(fs::read_to_string(&path).unwrap().starts_with(&HEAD.replace('\n', ",serial\n")));
     let read = IssuedCodes::read_csv(&path).unwrap();
     assert_eq!((read.batch, &read.sold, &read.codes), (codes.batch, &codes.sold, &codes.codes));
     assert_eq!(read_codes(&path).unwrap(), codes.codes);

@@ -226,6 +226,7 @@ async fn console_forms_change_filtered_licenses_and_ranges_of_cards() {
 
     desk.page = desk.visitor.get("/sales?reseller=north&serial=4").await.unwrap().text;
     desk.open("cba_");
+    assert!(!desk.page.contains("name=\"every\""), "a page with one card must not select its batch");
     assert!(desk.open("extended license").contains("INV-soon"));
     for (first, codes, used) in [(0, 6, 1), (2, 0, 0)] {
         let [from, until] =

@@ -36,6 +36,10 @@ pub(super) fn data_of(event: &Event) -> Result<Value> {
             fields.insert("plan_name".to_owned(), json!(event.plan));
             fields.insert("paid_until".to_owned(), json!(event.paid_until.map(End::to_expiry)));
         }
+        Event::QuotaChanged(event) => {
+            fields.remove("plan");
+            fields.insert("plan_name".to_owned(), json!(event.plan));
+        }
         // `change` is a log index in `LicenseChangeUndone`.
         Event::LedgerChanged(event) => {
             fields.remove("change");

@@ -159,7 +159,7 @@ async fn list(
             @if may_change {
                 div.bar {
                     (hidden(kind, id))
-                    label.check { input type="checkbox" name="every" value="yes" checked[fields.has("every", "yes")]; (every) }
+                    @if is_whole || codes.len() > 1 { label.check { input type="checkbox" name="every" value="yes" checked[fields.has("every", "yes")]; (every) } }
                     label { "Or serial numbers" input name="serials" value=(fields.value("serials", "")) placeholder="21-40" autocomplete="off"; }
                     (action_fields(forms, &plans, true))
                     button { "Apply" }

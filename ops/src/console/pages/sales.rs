@@ -88,6 +88,7 @@ pub(in crate::console) async fn show(State(console): Shared, Query(selection): Q
                     button { "Find the card" }
                 }
                 (table(&["Batch", "Date.minor", "Plan", "Kind.minor", "Reseller.minor", "Issued.number", "Used.number", "Void.number.minor", "Unused.number"], batches.iter().map(|batch| batch_row(batch, selection.serial))))
+                @if batches.is_empty() && selection.serial.is_some() { p.quiet { "No batch has that many codes." } }
             }
         }
         @if let Some(after) = &after { p.more { a.button.plain href=(address("/sales", own().into_iter().chain(serial.as_deref().map(|it| ("serial", it))).chain([("after", after.as_str())]))) { "Older batches" } } }

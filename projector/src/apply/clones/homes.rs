@@ -99,7 +99,7 @@ impl WorkingState {
     /// A copy's re-keys must not delay a terminal at a home. Elsewhere, those from one network must not delay a second one.
     pub(crate) fn login_ends_cooldown(&self, slot: Slot, network: &Network) -> bool {
         let Some(incidents) = self.records.get(slot).map(|record| &record.incidents) else { return false };
-        let is_second_network = self.has_level(features::HOME_NETWORKS)
+        let is_second_network = incidents.rekey_network != 0
             && !self.shows_no_copy(slot)
             && network_tag(network) != incidents.rekey_network
             && self.stamp.millis_since(incidents.rekeyed_elsewhere_at) >= REKEY_REST_MILLIS;
