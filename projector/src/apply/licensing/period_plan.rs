@@ -6,7 +6,7 @@ use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
 use crate::state::billing::{catalog_key, same_entitlements};
-use crate::state::ledger::{Ledger, RankedPlan};
+use crate::state::ledger::{Ledger, Period, RankedPlan};
 use crate::state::license::License;
 use crate::state::subscription::{PlanContext, Subscription};
 use events::time::Timestamp;
@@ -45,7 +45,7 @@ impl WorkingState {
     }
 
     /// The plan for each time, apart from pauses. Of the latest period and the explicit `choice`, the one that started
-    /// later wins.
+    /// later wins. A period without a plan takes no larger plan from another one that it overlaps.
     fn named_plans<'a>(
         &'a self,
         license: &License,
@@ -57,9 +57,13 @@ impl WorkingState {
         let chosen_at = self.plan_in(choice).map(|(_, starts)| starts);
         Some(move |time| {
             let rank = |name: &str| self.plan_rank(name);
-            let period =
-                ledger.latest_period(time, chosen_rank, rank).filter(|it| Some(it.starts) > chosen_at);
-            (period, period.and_then(|it| it.terms.plan.as_deref()).map_or(chosen_rank, rank))
+            let ranked = |period: Option<Period<'a>>| {
+                let period = period.filter(|it| Some(it.starts) > chosen_at);
+                (period, period.and_then(|it| it.terms.plan.as_deref()).map_or(chosen_rank, rank))
+            };
+            let continued = ledger.continued_periods(time, chosen_rank, rank).into_iter().map(ranked);
+            let latest = ranked(ledger.latest_period(time, chosen_rank, rank));
+            continued.fold(latest, |largest, other| if other.1 > largest.1 { other } else { largest })
         })
     }
 

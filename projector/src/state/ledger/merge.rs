@@ -18,9 +18,9 @@ impl Ledger {
         let has_nested_plan = || {
             let named = Vec::from_iter(self.periods().filter(|it| it.terms.plan.is_some()));
             let mut unnamed = self.periods().filter(|it| it.terms.plan.is_none());
-            named.len() > 1
-                && unnamed
-                    .any(|outer| named.iter().any(|it| outer.starts <= it.starts && it.until < outer.until))
+            unnamed.any(|outer| {
+                named.iter().any(|it| End::At(outer.starts) < it.until && it.until < outer.until)
+            })
         };
         self.entries.len() < UNMERGED_ENTRIES_MAX && (self.has_pauses() || has_nested_plan())
     }

@@ -10,7 +10,7 @@ mod saved_plan;
 mod status;
 
 pub(crate) use holds::{Hold, HoldId};
-pub(crate) use periods::{PeriodTerms, RENEWAL_PREFIX, is_import};
+pub(crate) use periods::{Period, PeriodTerms, RENEWAL_PREFIX, is_import};
 pub(crate) use saved_plan::RankedPlan;
 pub(crate) use status::LedgerStatus;
 

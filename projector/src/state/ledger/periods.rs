@@ -35,6 +35,12 @@ pub(crate) struct Period<'a> {
     is_recurring: bool,
 }
 
+impl Period<'_> {
+    fn affects_plan(&self) -> bool {
+        !self.is_refunded && (!self.terms.is_goodwill || self.terms.is_trial())
+    }
+}
+
 impl Ledger {
     pub(crate) fn periods(&self) -> impl Iterator<Item = Period<'_>> {
         let refunded: BTreeSet<_> = self.facts().filter_map(Fact::refund_reference).collect();
@@ -64,8 +70,7 @@ impl Ledger {
         rank: impl Fn(&str) -> usize,
     ) -> Option<Period<'_>> {
         self.periods().find(|it| it.terms.plan.is_some())?;
-        let counts = |it: &Period<'_>| !it.is_refunded && (!it.terms.is_goodwill || it.terms.is_trial());
-        let mut begun = Vec::from_iter(self.periods().filter(counts));
+        let mut begun = Vec::from_iter(self.periods().filter(Period::affects_plan));
         let mut before = now.plus_millis(1);
         loop {
             begun.retain(|it| it.starts < before);
@@ -73,9 +78,7 @@ impl Ledger {
             let covering = begun.iter().filter(|it| it.until >= covered_until);
             let named = covering.clone().filter_map(|it| Some((it, it.terms.plan.as_deref()?)));
             let latest = named.max_by_key(|(it, plan)| (it.starts, rank(plan), *plan));
-            let import = covering.clone().find(|it| {
-                it.position == 0 && self.entries[0].fact.payment_reference().is_some_and(is_import)
-            });
+            let import = covering.clone().find(|it| self.is_first_import(it));
             match (latest, import) {
                 (Some((period, plan)), Some(import))
                     if period.starts < import.starts && rank(plan) < sold =>
@@ -88,6 +91,29 @@ impl Ledger {
             }
             before = covering.map(|it| it.starts).max()?;
         }
+    }
+
+    /// If several periods cover the present and none names a plan, the plan that each continues, as in [`Ledger::latest_period`].
+    pub(crate) fn continued_periods(
+        &self,
+        now: Timestamp,
+        sold: usize,
+        rank: impl Fn(&str) -> usize,
+    ) -> Vec<Option<Period<'_>>> {
+        let covers = |it: &Period<'_>| it.affects_plan() && it.starts <= now && End::At(now) < it.until;
+        let covering = Vec::from_iter(self.periods().filter(covers));
+        if covering.len() < 2 || covering.iter().any(|it| it.terms.plan.is_some()) {
+            return Vec::new();
+        }
+        let continued = |it: &Period<'_>| {
+            let before = Timestamp::from_millis(it.starts.as_millis().saturating_sub(1));
+            self.latest_period(before, sold, &rank).filter(|_| !self.is_first_import(it))
+        };
+        covering.iter().map(continued).collect()
+    }
+
+    fn is_first_import(&self, period: &Period<'_>) -> bool {
+        period.position == 0 && self.entries[0].fact.payment_reference().is_some_and(is_import)
     }
 
     /// The next time at which another period may decide the plan.

@@ -37,6 +37,7 @@ impl World<'_> {
         self.cluster.terminal(owner).disputed_until = NEVER;
         if is_first {
             self.cluster.terminal(owner).copied_at = self.cluster.now();
+            self.cluster.terminal(owner).stopped_copies = 0;
         }
     }
 
@@ -45,7 +46,9 @@ impl World<'_> {
         for (copy, terminal) in Vec::from_iter(cluster.terminals.extract_if(.., |_, it| it.copy_of.is_some()))
         {
             cluster.fleet.cut_power(copy);
-            cluster.terminal(terminal.copy_of.unwrap()).disputed_until = cluster.now() + DISPUTE_LASTS;
+            let (now, owner) = (cluster.now(), cluster.terminal(terminal.copy_of.unwrap()));
+            owner.disputed_until = now + DISPUTE_LASTS;
+            owner.stopped_copies += 1;
         }
         Ok(())
     }
@@ -96,6 +99,7 @@ impl World<'_> {
 
     pub fn may_lose_to_copy(&mut self, terminal: usize) -> bool {
         let copies = self.cluster.terminals.values().filter(|it| it.copy_of == Some(terminal)).count();
+        let copies = copies + self.cluster.terminals[&terminal].stopped_copies;
         let days = (self.cluster.now() - self.cluster.terminals[&terminal].copied_at) / DAY;
         self.is_undecided(terminal)
             && (!self.books.protects_owners()

@@ -258,6 +258,13 @@ fn paused_time_keeps_its_plan_for_a_payment_after_400_days() {
 }
 
 #[test]
+fn a_payment_without_a_plan_keeps_the_larger_plan_of_time_that_it_overlaps() {
+    let downgrade = PayOtherPlan { at_once: true, days: 2 };
+    let before = [Subscribe(10), PauseLater, Renew(30), ChangePlan(V2, 0), Wait(12), Cancel(V1, 0)];
+    assert_laws_kept([[&before[..], &[downgrade, RenewUntil(30), PayMany(1)]].concat()]);
+}
+
+#[test]
 fn an_approval_says_why_its_write_was_rejected() {
     let mut steps = steps(&[Import(52), SuspendMany(25, Review::Reject), SuspendMany(25, Review::Keep)]);
     steps.push(Step(0, Role::Operator, SellTerminal));

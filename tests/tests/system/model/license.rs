@@ -261,8 +261,13 @@ impl License {
     /// By the periods at `at`, and by the explicit plan changes until `now`.
     fn is_sports_named(&self, at: u64, now: u64) -> bool {
         let choice = self.choices.iter().copied().rfind(|(at, _)| *at <= now);
-        let latest = self.paid_plan(at).into_iter().chain(choice).max_by_key(|(starts, _)| *starts);
-        latest.map_or(self.has_sports, |(_, has_sports)| has_sports)
+        let is_sports = |at| {
+            let latest = self.paid_plan(at).into_iter().chain(choice).max_by_key(|(starts, _)| *starts);
+            latest.map_or(self.has_sports, |(_, has_sports)| has_sports)
+        };
+        // Of overlapping periods without a plan, the one that continues the larger plan decides.
+        let mut covering = self.invoices.iter().filter(|it| !it.is_refunded && it.period.contains(&at));
+        is_sports(at) || !self.names_plan_at(at) && covering.any(|it| is_sports(it.period.start - 1))
     }
 
     /// When the time that was paused on the plan `sports` is made up for, after a period has named the smaller plan.
