@@ -87,7 +87,13 @@ impl Browser {
     /// Calls a method that navigates, and waits until the new page has loaded.
     pub(crate) fn until_loaded(&mut self, method: &str, parameters: Value) {
         self.send(method, parameters);
-        while self.next()["method"] != "Page.loadEventFired" {}
+        loop {
+            let said = self.next();
+            assert_ne!(said["method"], "Page.downloadWillBegin", "a download instead of a page: {said}");
+            if said["method"] == "Page.loadEventFired" {
+                return;
+            }
+        }
     }
 
     pub(crate) fn go(&mut self, address: &str) {
@@ -212,6 +218,9 @@ impl Browser {
 
     /// Sends the form that has the focus.
     pub(crate) fn enter(&mut self) {
+        // The browser would not send the form, and no page would load.
+        let invalid = self.ask("document.activeElement.form?.querySelector(':invalid')?.outerHTML");
+        assert!(invalid.is_null(), "a field is invalid: {invalid}");
         let key = json!({ "type": "keyDown", "key": "Enter", "code": "Enter", "text": "\r", "windowsVirtualKeyCode": 13 });
         self.until_loaded("Input.dispatchKeyEvent", key);
     }

@@ -233,7 +233,7 @@ fn void(forms: &Forms, id: LicenseId, reference: &str, codes: &[SoldCode], is_wh
         fields: html! {
             (hidden("sale", id)) (hidden("reference", reference))
             @if resellers.len() > 1 {
-                label.short { "Only the codes of" select name="reseller" required { option value="" { "choose" } @for name in &resellers { option value=(name) { (name) } } } }
+                label.short { "The codes of" select name="reseller" { option value="" { "all resellers without a token" } @for name in &resellers { option value=(name) { (name) } } } }
             }
             (forms.fields("sale-void").reason())
         },
