@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// One shard for each value of a device id's first byte.
-const SHARDS: usize = 256;
+/// Not a power of two, so that fleets of round sizes do not land just above the capacity of the shards, which then doubles.
+const SHARDS: usize = 320;
 
 pub(super) type Shard = HashMap<DeviceId, Device>;
 
@@ -108,7 +108,8 @@ impl Default for DeviceTable {
 
 impl DeviceTable {
     pub(super) fn shard_of(&self, device: &DeviceId) -> MutexGuard<'_, Shard> {
-        self.shards[usize::from(device.as_bytes()[0])].lock()
+        let [first, second, ..] = *device.as_bytes();
+        self.shards[usize::from(u16::from_le_bytes([first, second])) % SHARDS].lock()
     }
 
     /// Locks the shards one at a time.

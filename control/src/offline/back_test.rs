@@ -2,12 +2,17 @@
 //! replays the remaining entries.
 
 use super::moment::Moment;
-use super::replay::{Replay, check_reached};
-use super::signals::{Coverage, NeededSignals, SignalStore, SignalWriter};
+use super::replay::{Replay, ReplayedEntry, check_reached};
+use super::signals::{Coverage, EntryNotes, NeededSignals, SignalStore, SignalWriter};
 use anyhow::Result;
 use events::ids::LogIndex;
 use projector::Projector;
 use projector::scenario::{BackTest, BackTestReport, FleetWatch, ScenarioSet, TrialRules, TrialStart};
+use std::sync::mpsc::sync_channel;
+
+/// Entries are passed between threads in chunks, since a wake-up costs more than most entries.
+const CHUNK_ENTRIES: usize = 64;
+const CHUNKS_AHEAD: usize = 8;
 
 /// A running back-test.
 pub struct LogBackTest {
@@ -77,26 +82,39 @@ impl LogBackTest {
         &mut self,
         replay: &mut Replay,
         store: Option<&SignalStore>,
-
         mut on_entry: impl FnMut(&Replay),
     ) -> Result<Option<String>> {
         let next = self.next();
         let mut writer = store.map(|store| SignalWriter::from(store, next));
-        let mut fleet = FleetWatch::default();
-        while let Some(mut folded) = replay.next_up_to(self.until)? {
-            on_entry(replay);
-            if folded.index < next {
-                continue;
+        let LogBackTest { test, until, .. } = self;
+        std::thread::scope(|scope| {
+            // One core replays, and another stores and evaluates the notes.
+            let (sender, chunks) = sync_channel::<Vec<EntryNotes>>(CHUNKS_AHEAD);
+            let writer = &mut writer;
+            scope.spawn(move || {
+                for entry in chunks.into_iter().flatten() {
+                    writer.iter_mut().for_each(|writer| writer.take(&entry));
+                    if !entry.notes.is_empty() {
+                        test.take(entry.index, entry.stamp, entry.notes);
+                    }
+                }
+            });
+            let (mut fleet, mut chunk) = (FleetWatch::default(), Vec::new());
+            while let Some(ReplayedEntry { index, noted: mut notes, file, .. }) = replay.next_up_to(*until)? {
+                on_entry(replay);
+                if index < next {
+                    continue;
+                }
+                fleet.add_to(&mut notes, replay.state());
+                chunk.push(EntryNotes { index, stamp: replay.stamp(), file, notes });
+                // Sending fails only after a panic of the other thread, which the scope passes on.
+                if chunk.len() == CHUNK_ENTRIES && sender.send(std::mem::take(&mut chunk)).is_err() {
+                    break;
+                }
             }
-            let mut notes = std::mem::take(&mut folded.noted);
-            fleet.add_to(&mut notes, replay.state());
-            if let Some(writer) = &mut writer {
-                writer.take(replay, &folded, &notes);
-            }
-            if !notes.is_empty() {
-                self.test.take(folded.index, replay.stamp(), notes);
-            }
-        }
+            let _ = sender.send(chunk);
+            anyhow::Ok(())
+        })?;
         replay.check_reached(self.until)?;
         let (index, stamp) = (replay.state().applied(), replay.stamp());
         self.known = Some(Coverage { index, stamp, is_all: replay.ended() });

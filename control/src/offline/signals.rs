@@ -9,7 +9,6 @@
 
 mod file;
 
-use super::replay::{Replay, ReplayedEntry};
 use crate::dirs::create_dir;
 use anyhow::{Context as _, Result};
 use events::ids::LogIndex;
@@ -225,6 +224,14 @@ pub struct SignalWriter<'a> {
     failed: Option<String>,
 }
 
+/// The notes of one entry, and the log file that contains it.
+pub struct EntryNotes {
+    pub index: LogIndex,
+    pub stamp: Timestamp,
+    pub file: Arc<Path>,
+    pub notes: Vec<Note>,
+}
+
 struct PendingFile {
     file: Arc<Path>,
     origin: Option<Origin>,
@@ -244,18 +251,17 @@ impl<'a> SignalWriter<'a> {
     }
 
     /// Must be called for every entry, even one without signals.
-    pub fn take(&mut self, replay: &Replay, folded: &ReplayedEntry, notes: &[Note]) {
-        if folded.index < self.from || self.failed.is_some() {
+    pub fn take(&mut self, &EntryNotes { index, stamp, ref file, ref notes }: &EntryNotes) {
+        if index < self.from || self.failed.is_some() {
             return;
         }
-        let (index, stamp) = (folded.index, replay.stamp());
-        let is_over = |open: &PendingFile| open.file != folded.file || open.notes.len() >= NOTES_MAX;
+        let is_over = |open: &PendingFile| open.file != *file || open.notes.len() >= NOTES_MAX;
         if self.open.as_ref().is_some_and(is_over) {
             self.close(false);
         }
         let open = self.open.get_or_insert_with(|| PendingFile {
-            file: Arc::clone(&folded.file),
-            origin: self.store.origin(&folded.file),
+            file: Arc::clone(file),
+            origin: self.store.origin(file),
             covered: EntryRange { first: index, last: index, until: stamp, ends: false },
             notes: Vec::new(),
         });

@@ -93,6 +93,6 @@ impl PastChanges {
     fn snapshot_before(&self, after: LogIndex) -> Option<Projector> {
         let newest = self.snapshots.newest().ok()??;
         newest.meta.last_log_id.filter(|last| last.index <= after)?;
-        snapshot::read(&newest).ok().map(|(fold, _)| fold)
+        snapshot::read(&newest).ok().map(|decoded| decoded.state)
     }
 }

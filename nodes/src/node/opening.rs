@@ -15,7 +15,7 @@ use nodes_common::shared_keyring::SharedKeyring;
 use nodes_storage::bootstrap::{BIRTH_FILE, EmptyLogPolicy};
 use nodes_storage::disk::Disk;
 use nodes_storage::gaps::{BACKFILL_FOLDER, GapTracker};
-use nodes_storage::log::{DurableLog, LogOptions};
+use nodes_storage::log::{DurableLog, LogOptions, prepare};
 use nodes_storage::lost_writes::LossDetection;
 use nodes_storage::node_history::NodeHistory;
 use nodes_storage::snapshot_file::{SnapshotFiles, SnapshotOptions};
@@ -46,14 +46,23 @@ pub(super) async fn open_disk(
         let boot_id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok();
         let loss_detection = Some(LossDetection { boot_id, is_only_voter });
         let own_log = LogOptions { loss_detection, ..log_options(&config, keys) };
-        let log = Arc::new(DurableLog::open(disk.clone(), entropy.clone(), own_log)?);
-        let gaps = Arc::new(GapTracker::open(disk.clone(), data.join(BACKFILL_FOLDER))?);
-        let shelf = Arc::new(SnapshotStore(SnapshotFiles::open(disk, entropy, options)?));
+        let lock = prepare(&*disk, &own_log.dir)?;
+        let recovery = |error: std::io::Error| NodeError::Recovery(error.to_string());
+        let (log, snapshots) = std::thread::scope(|scope| {
+            let snapshots = scope.spawn(|| {
+                let shelf = SnapshotStore(SnapshotFiles::open(disk.clone(), entropy.clone(), options)?);
+                Ok::<_, NodeError>((shelf.decode_last().map_err(recovery)?, Arc::new(shelf)))
+            });
+            let log = DurableLog::open_locked(disk.clone(), entropy.clone(), own_log, lock);
+            (log, snapshots.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+        });
+        let log = Arc::new(log?);
+        let (last, shelf) = snapshots?;
+        let gaps = Arc::new(GapTracker::open(disk, data.join(BACKFILL_FOLDER))?);
         let purged = log.clone();
         let floor = Arc::new(move || purged.standing().floor.map_or(0, |floor| floor.index));
-        let recovery = |error: std::io::Error| NodeError::Recovery(error.to_string());
         let refused = RefusedSnapshots::new(log.clone(), measures);
-        let mut machine = Machine::open(projector, shelf.clone(), floor, refused).map_err(recovery)?;
+        let mut machine = Machine::open(projector, shelf.clone(), last, floor, refused);
         machine.log_replay_through(log.standing().committed.map_or(0, |committed| committed.index));
         machine.reach_floor(&history).map_err(recovery)?;
         Ok::<_, NodeError>((log, machine, shelf, gaps))

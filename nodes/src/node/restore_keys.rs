@@ -56,7 +56,7 @@ fn possible_keys(plan: &RestorePlan<'_>, list: KeyList) -> Option<BTreeSet<u32>>
 pub(super) fn restored_state(plan: &RestorePlan<'_>) -> Result<Projector, Box<dyn std::error::Error>> {
     let stored = plan.snapshot()?.filter(|stored| snapshot::other_level(&stored.state).is_none());
     let (from, mut state) = match stored {
-        Some(stored) => (stored.index + 1, snapshot::read(&Snapshot::of(stored)?)?.0),
+        Some(stored) => (stored.index + 1, snapshot::read(&Snapshot::of(stored)?)?.state),
         None => match plan.initial_state()? {
             Some((at, _, state)) => (at.index + 1, Projector::from_snapshot(&state)?),
             None => (0, Projector::new()),

@@ -8,9 +8,9 @@
 
 use super::log_store::{encode_membership, entry_from_log};
 use super::refused_snapshot::{RefusedSnapshots, is_full};
-use super::snapshot::{self, Snapshot, SnapshotStore};
+use super::snapshot::{self, DecodedSnapshot, Snapshot, SnapshotStore};
 use super::snapshot_bytes::SnapshotBytes;
-use super::snapshotting::LogGrowth;
+use super::snapshotting::{LogGrowth, Progress};
 use crate::applied_tree::with_frontier;
 use crate::raft_types::{EncodedOutcomes, EntryPayload, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::rare_log::RareLog;
@@ -26,9 +26,10 @@ use nodes_storage::view::LogEntry;
 use openraft::OptionalSend;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::type_config::alias::SnapshotOf;
-use projector::{FrozenState, Projector, SNAPSHOT_VERSION};
+use projector::{FrozenState, Projector};
 use std::io;
 use std::sync::Arc;
+use std::time::Instant;
 
 /// The projector as openraft drives it.
 pub struct Machine {
@@ -54,13 +55,14 @@ pub type Floor = Arc<dyn Fn() -> LogIndex + Send + Sync>;
 const READ_BYTES: usize = 4 * 1024 * 1024;
 
 impl Machine {
-    /// Opens a machine with the state of the last snapshot; openraft applies the log after it.
+    /// Opens a machine with the state of [`SnapshotStore::decode_last`]; openraft applies the log after it.
     pub fn open(
         projector: SharedProjector,
         shelf: Arc<SnapshotStore>,
+        last: Option<DecodedSnapshot>,
         floor: Floor,
         refused: RefusedSnapshots,
-    ) -> Result<Self, io::Error> {
+    ) -> Self {
         let (applied, membership, grown) = (None, StoredMembership::default(), LogGrowth::default());
         let mut machine = Machine {
             projector,
@@ -70,32 +72,14 @@ impl Machine {
             grown,
             applied,
             membership,
-            folds_anew: true,
+            folds_anew: last.is_none(),
             replay_through: 0,
             replay_log: RareLog::default(),
         };
-        if let Some(kept) = machine.last_of_this_level()? {
-            let (fold, frontier) = snapshot::read(&kept)?;
-            machine.stand_at(&kept, fold, frontier);
-            machine.folds_anew = false;
+        if let Some(last) = last {
+            machine.stand_at(last);
         }
-        Ok(machine)
-    }
-
-    /// A snapshot of a different feature level is set aside, since its state must be rebuilt by replay.
-    fn last_of_this_level(&self) -> Result<Option<Snapshot>, io::Error> {
-        while let Some(kept) = self.shelf.last()? {
-            let Some(level) = kept.other_level()? else { return Ok(Some(kept)) };
-            let at = kept.meta.last_log_id.map_or(0, |log_id| log_id.index);
-            tracing::warn!(
-                at,
-                level,
-                own = SNAPSHOT_VERSION,
-                "ignoring a snapshot of a different feature level"
-            );
-            self.shelf.set_aside(&kept)?;
-        }
-        Ok(None)
+        machine
     }
 
     /// Logs the progress of Raft's replay up to this index, which can take minutes after a bulk change.
@@ -132,8 +116,7 @@ impl Machine {
 
     /// Continues from this snapshot, because the entries before it have expired.
     pub fn skip_to(&mut self, snapshot: &Snapshot) -> Result<(), io::Error> {
-        let (state, frontier) = snapshot::read(snapshot)?;
-        self.stand_at(snapshot, state, frontier);
+        self.stand_at(snapshot::read(snapshot)?);
         self.grown.lost_one();
         Ok(())
     }
@@ -180,12 +163,12 @@ impl Machine {
         Ok(())
     }
 
-    fn stand_at(&mut self, Snapshot { meta, data }: &Snapshot, fold: Projector, frontier: Option<Frontier>) {
-        self.grown.kept(self.grown.mark(), data.total());
+    fn stand_at(&mut self, DecodedSnapshot { meta, bytes, state, frontier }: DecodedSnapshot) {
+        self.grown.kept(self.grown.mark(), bytes);
         self.applied = meta.last_log_id;
-        self.membership = meta.last_membership.clone();
+        self.membership = meta.last_membership;
         self.projector.tree().stand_at(frontier);
-        self.projector.replace(fold);
+        self.projector.replace(state);
     }
 
     fn meta(&self) -> SnapshotMeta {
@@ -214,8 +197,9 @@ impl Machine {
             EntryPayload::Normal(payload) => {
                 // An entry that this version cannot read, or that does not follow the last one, must stop the node,
                 // since skipping it would fork the state.
+                let began = Instant::now();
                 let outcomes = self.projector.apply(log_id.index, &payload.0).map_err(io::Error::other)?;
-                self.grown.apply(payload.0.len());
+                self.grown.apply(payload.0.len(), began.elapsed());
                 if wanted {
                     encoded.0 = Bytes::from(postcard::to_stdvec(&outcomes).map_err(io::Error::other)?);
                 }
@@ -282,16 +266,16 @@ impl RaftStateMachine<TypeConfig> for Machine {
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: SnapshotBytes) -> Result<(), io::Error> {
         let (shelf, snapshot) = (self.shelf.clone(), Snapshot { meta: meta.clone(), data });
-        let (snapshot, (fold, frontier)) = off_the_runtime(move || {
+        let decoded = off_the_runtime(move || {
             // Decode it before storing it, since an unreadable snapshot must not replace a readable one.
-            let fold = snapshot::read(&snapshot)?;
+            let decoded = snapshot::read(&snapshot)?;
             shelf.keep(&snapshot)?;
-            Ok((snapshot, fold))
+            Ok(decoded)
         })
         .await
         .map_err(|error| self.refused.end_log(error))
         .inspect_err(|error| self.projector.halt(error))?;
-        self.stand_at(&snapshot, fold, frontier);
+        self.stand_at(decoded);
         Ok(())
     }
 
@@ -320,7 +304,7 @@ pub struct Builder {
     refused: RefusedSnapshots,
     grown: LogGrowth,
     /// The amount of log growth that this snapshot covers.
-    mark: u64,
+    mark: Progress,
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for Builder {

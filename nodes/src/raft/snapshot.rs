@@ -10,7 +10,9 @@ use events::log::merkle::Frontier;
 use events::log::record::LogPosition;
 use nodes_storage::snapshot_cores::on_all_cores;
 use nodes_storage::snapshot_file::{SnapshotFiles, StoredSnapshot};
-use projector::{Projector, SNAPSHOT_LEVEL_BYTES, SNAPSHOT_LEVELS, snapshot_level};
+use projector::{
+    DoAll, Projector, SNAPSHOT_LEVEL_BYTES, SNAPSHOT_LEVELS, SNAPSHOT_VERSION, SnapshotError, snapshot_level,
+};
 use std::io;
 use std::sync::Arc;
 
@@ -36,12 +38,28 @@ impl Snapshot {
     }
 }
 
-/// The projector that a snapshot holds, and the frontier of its log if it has one. Its applied index must be that of the
-/// metadata.
-pub fn read(snapshot: &Snapshot) -> Result<(Projector, Option<Frontier>), io::Error> {
+/// A snapshot whose state is ready to apply entries.
+pub struct DecodedSnapshot {
+    pub meta: SnapshotMeta,
+    /// The size of its encoding.
+    pub bytes: u64,
+    pub state: Projector,
+    /// The frontier of the log's Merkle tree, if the snapshot has one.
+    pub frontier: Option<Frontier>,
+}
+
+/// Decodes a snapshot. Its applied index must be that of the metadata.
+pub fn read(snapshot: &Snapshot) -> Result<DecodedSnapshot, io::Error> {
+    read_with(snapshot, Projector::from_snapshot_with)
+}
+
+fn read_with(
+    snapshot: &Snapshot,
+    decode: fn(&[u8], DoAll<'_>) -> Result<Projector, SnapshotError>,
+) -> Result<DecodedSnapshot, io::Error> {
     let bytes = snapshot.data.whole()?;
     let (state, frontier) = split_frontier(&bytes);
-    let fold = Projector::from_snapshot_with(state, &on_all_cores).map_err(io::Error::other)?;
+    let fold = decode(state, &on_all_cores).map_err(io::Error::other)?;
     let named = snapshot.meta.last_log_id.map_or(0, |log_id| log_id.index);
     if fold.applied() != named {
         let why = format!("the snapshot contains the state at {}, but is named for {named}", fold.applied());
@@ -51,7 +69,7 @@ pub fn read(snapshot: &Snapshot) -> Result<(Projector, Option<Frontier>), io::Er
         let why = format!("the snapshot at {named} contains the frontier of a tree of {size} entries");
         return Err(io::Error::other(why));
     }
-    Ok((fold, frontier))
+    Ok(DecodedSnapshot { meta: snapshot.meta.clone(), bytes: snapshot.data.total(), state: fold, frontier })
 }
 
 /// A Raft snapshot of a past state. `membership` may be newer than the state, since the log's own entries supersede it.
@@ -92,17 +110,30 @@ impl SnapshotStore {
         self.0.load_newest()?.snapshot.map(Snapshot::of).transpose()
     }
 
+    /// Decodes the last intact snapshot. One of a different feature level is set aside, since its state must be rebuilt
+    /// by replay.
+    pub fn decode_last(&self) -> Result<Option<DecodedSnapshot>, io::Error> {
+        while let Some(kept) = self.last()? {
+            let Some(level) = kept.other_level()? else {
+                return read_with(&kept, Projector::from_authenticated_snapshot).map(Some);
+            };
+            let at = kept.meta.last_log_id.map_or(0, |log_id| log_id.index);
+            tracing::warn!(
+                at,
+                level,
+                own = SNAPSHOT_VERSION,
+                "ignoring a snapshot of a different feature level"
+            );
+            self.0.set_aside_other_level(at)?;
+        }
+        Ok(None)
+    }
+
     /// The last stored snapshot, to be read in pieces.
     pub fn newest(&self) -> Result<Option<Snapshot>, io::Error> {
         let Some((file, meta)) = self.0.open_newest()? else { return Ok(None) };
         let meta = read_meta(file.index(), &meta)?;
         Ok(Some(Snapshot { meta, data: SnapshotBytes::OnDisk(Arc::new(file)) }))
-    }
-
-    /// Hides this snapshot, since it is of another level.
-    pub fn set_aside(&self, snapshot: &Snapshot) -> Result<(), io::Error> {
-        let index = snapshot.meta.last_log_id.map_or(0, |log_id| log_id.index);
-        Ok(self.0.set_aside_other_level(index)?)
     }
 }
 

@@ -91,7 +91,7 @@ impl HorizonStore {
         let mut failure = None;
         for dir in &self.dirs {
             let read = self.open(dir, horizon.index).and_then(|file| {
-                let state = file.read_all()?;
+                let state = file.state()?;
                 require_digest(&file, &Sha256::digest(&state), horizon).map(|()| state)
             });
             match read {
@@ -104,7 +104,7 @@ impl HorizonStore {
     }
 
     pub fn load(&self, horizon: &Horizon) -> Result<ReplayStart, PointError> {
-        let state = Projector::from_snapshot_with(&self.read(horizon)?, &on_all_cores)?;
+        let state = Projector::from_authenticated_snapshot(&self.read(horizon)?, &on_all_cores)?;
         Ok(ReplayStart { state, tree: horizon.tree() })
     }
 

@@ -107,8 +107,18 @@ impl DurableLog {
         entropy: Arc<dyn Entropy>,
         options: LogOptions,
     ) -> Result<DurableLog, StorageError> {
+        let lock = prepare(&*disk, &options.dir)?;
+        DurableLog::open_locked(disk, entropy, options, lock)
+    }
+
+    /// Like [`DurableLog::open`], with the lock that [`prepare`] returned for its directory.
+    pub fn open_locked(
+        disk: Arc<dyn Disk>,
+        entropy: Arc<dyn Entropy>,
+        options: LogOptions,
+        lock: Box<dyn DiskLock>,
+    ) -> Result<DurableLog, StorageError> {
         let (dir, owner) = (&options.dir, options.owner());
-        let lock = prepare(&*disk, dir)?;
         refuse_if_needed(&*disk, dir, &owner)?;
         let RecoveredLog { view, next, birth, had_torn_tail } =
             recover(&*disk, dir, &owner, options.cache_bytes_max, options.needs_history)?;
@@ -283,7 +293,7 @@ impl Entries {
 }
 
 /// Creates the directory durably, and locks it for this process.
-pub(crate) fn prepare(disk: &dyn Disk, dir: &Path) -> Result<Box<dyn DiskLock>, StorageError> {
+pub fn prepare(disk: &dyn Disk, dir: &Path) -> Result<Box<dyn DiskLock>, StorageError> {
     create_dir_durably(disk, dir)?;
     disk.lock(&dir.join("lock")).map_err(|source| match source.kind() {
         ErrorKind::WouldBlock => StorageError::InUse { dir: dir.to_owned() },

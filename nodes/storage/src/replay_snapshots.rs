@@ -300,9 +300,8 @@ impl OpenPoint {
         self,
         is_early: impl Fn(LogIndex, Timestamp) -> bool,
     ) -> Result<Option<ReplayStart>, PointError> {
-        let (header, content) = (&self.file.header, self.file.read_all()?);
-        let state = Projector::from_snapshot_with(&content[header.meta_length as usize..], &on_all_cores)?;
-        if state.applied() != header.index {
+        let state = Projector::from_authenticated_snapshot(&self.file.state()?, &on_all_cores)?;
+        if state.applied() != self.file.index() {
             return Err(PointError::Malformed);
         }
         Ok(is_early(state.applied(), state.stamp()).then_some(ReplayStart { state, tree: self.binding.tree }))

@@ -305,11 +305,8 @@ impl SnapshotFiles {
     }
 
     pub(crate) fn load(&self, index: LogIndex) -> Result<StoredSnapshot, StorageError> {
-        let snapshot = self.open_file(index)?;
-        let mut state = snapshot.read_all()?;
-        // Remove the metadata in place, since copying the state would take as long as reading it.
-        let meta = state.drain(..snapshot.header.meta_length as usize).collect();
-        Ok(StoredSnapshot { index, meta, state })
+        let snapshot = self.open_at(self.path(index, "snap"), index)?;
+        Ok(StoredSnapshot { index, meta: snapshot.meta()?, state: snapshot.state()? })
     }
 
     pub(crate) fn open_header(

@@ -134,17 +134,25 @@ impl SnapshotOnDisk {
         self.file.write_at(offset, &part).map_err(StorageError::write(&self.path, offset))
     }
 
-    /// Reads the metadata followed by the state, using all cores.
-    pub(crate) fn read_all(&self) -> Result<Vec<u8>, StorageError> {
-        let mut content = vec![0; self.length() as usize];
-        let mut read: Vec<_> = content.chunks(PART_BYTES).map(|_| Ok(())).collect();
-        let parts = content.chunks_mut(PART_BYTES).zip(&mut read).zip(0..);
-        let works = parts.map(|((part, read), number)| -> Work<'_> {
-            Box::new(move || *read = self.read_part(number).map(|bytes| part.copy_from_slice(&bytes)))
-        });
+    /// Reads the whole state, using all cores.
+    pub(crate) fn state(&self) -> Result<Vec<u8>, StorageError> {
+        let mut state = vec![0; self.total() as usize];
+        // The state begins within a part, after the metadata.
+        let (first, skipped) =
+            (self.header.meta_length / PART_BYTES as u64, self.header.meta_length as usize % PART_BYTES);
+        let head_bytes = state.len().min(PART_BYTES - skipped);
+        let (head, rest) = state.split_at_mut(head_bytes);
+        let head = (!head.is_empty()).then_some(head);
+        let pieces = Vec::from_iter(head.into_iter().chain(rest.chunks_mut(PART_BYTES)));
+        let mut results: Vec<_> = pieces.iter().map(|_| Ok(())).collect();
+        let works =
+            pieces.into_iter().zip(&mut results).zip(first..).map(|((piece, result), number)| -> Work<'_> {
+                let copy = move |part: Vec<u8>| piece.copy_from_slice(&part[part.len() - piece.len()..]);
+                Box::new(move || *result = self.read_part(number).map(copy))
+            });
         on_all_cores(works.collect());
-        read.into_iter().collect::<Result<(), _>>()?;
-        Ok(content)
+        results.into_iter().collect::<Result<(), _>>()?;
+        Ok(state)
     }
 }
 

@@ -42,7 +42,8 @@ fn machine(disk: &MemDisk, floor: u64) -> Option<(Machine, Arc<DurableLog>, Arc<
     let refused = RefusedSnapshots::new(log.clone(), measures.clone());
     let projector = SharedProjector::new(Projector::new());
     let shelf = Arc::new(SnapshotStore(files));
-    let machine = Machine::open(projector, shelf, Arc::new(move || floor), refused).ok()?;
+    let last = shelf.decode_last().ok()?;
+    let machine = Machine::open(projector, shelf, last, Arc::new(move || floor), refused);
     Some((machine, log, measures))
 }
 

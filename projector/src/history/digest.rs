@@ -59,6 +59,14 @@ impl Projector {
     pub fn digest(&mut self) -> StateDigest {
         StateDigest::of(&mut self.state)
     }
+
+    /// Like [`Projector::digest`], on all cores that `do_all` has.
+    #[must_use]
+    pub fn digest_with(&mut self, do_all: DoAll<'_>) -> StateDigest {
+        // The digest meets any error again.
+        let _ = hash(&self.state, do_all);
+        self.digest()
+    }
 }
 
 impl FrozenState {
@@ -87,7 +95,7 @@ fn interval(devices: usize) -> u64 {
 }
 
 /// Hashes most of a state in advance, on all cores, so that the next digest, on one core, costs little.
-pub(crate) fn hash(state: &State, do_all: DoAll<'_>) -> Result<(), postcard::Error> {
+fn hash(state: &State, do_all: DoAll<'_>) -> Result<(), postcard::Error> {
     state.rows.hash_all(do_all)?;
     state.records.hash_all(do_all)?;
     state.codes.hash_all(do_all)?;

@@ -10,7 +10,6 @@
 //! computed by different rules, so a node that continued from it would permanently diverge from one that replayed the
 //! whole log.
 
-use super::digest::hash;
 use super::invariants::{Violation, check_indexed};
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
@@ -63,11 +62,7 @@ impl Projector {
 
     /// Like [`Projector::from_snapshot`], on all cores that `do_all` has.
     pub fn from_snapshot_with(bytes: &[u8], do_all: DoAll<'_>) -> Result<Projector, SnapshotError> {
-        let (level, rest) = split_level(bytes).ok_or(SnapshotError::NotASnapshot)?;
-        if !LEVELS.contains(&level) {
-            return Err(SnapshotError::OtherLevel(level));
-        }
-        let (checksum, body) = rest.split_first_chunk::<32>().ok_or(SnapshotError::Damaged)?;
+        let Parts { level, checksum, body } = Parts::of(bytes)?;
         let (damaged, mut state) = (AtomicBool::new(false), Err(SnapshotError::Damaged));
         do_all(vec![
             Box::new(|| damaged.store(Sha256::digest(body).as_slice() != checksum, Ordering::Relaxed)),
@@ -81,11 +76,36 @@ impl Projector {
         if damaged.into_inner() {
             return Err(SnapshotError::Damaged);
         }
-        let stored = state?;
+        Projector::restore(state?, do_all)
+    }
+
+    /// Like [`Projector::from_snapshot_with`], but skips the checksum. The caller must have authenticated all bytes.
+    pub fn from_authenticated_snapshot(bytes: &[u8], do_all: DoAll<'_>) -> Result<Projector, SnapshotError> {
+        let Parts { level, body, .. } = Parts::of(bytes)?;
+        Projector::restore(decode(level, body)?, do_all)
+    }
+
+    fn restore(stored: State, do_all: DoAll<'_>) -> Result<Projector, SnapshotError> {
         let state = WorkingState { index: Index::of(&stored, do_all), stored, ..WorkingState::default() };
         check_indexed(&state, do_all)?;
-        hash(&state, do_all).map_err(|e| SnapshotError::Malformed(e.to_string()))?;
         Ok(Projector { state })
+    }
+}
+
+struct Parts<'a> {
+    level: u16,
+    checksum: &'a [u8; 32],
+    body: &'a [u8],
+}
+
+impl Parts<'_> {
+    fn of(bytes: &[u8]) -> Result<Parts<'_>, SnapshotError> {
+        let (level, rest) = split_level(bytes).ok_or(SnapshotError::NotASnapshot)?;
+        if !LEVELS.contains(&level) {
+            return Err(SnapshotError::OtherLevel(level));
+        }
+        let (checksum, body) = rest.split_first_chunk().ok_or(SnapshotError::Damaged)?;
+        Ok(Parts { level, checksum, body })
     }
 }
 

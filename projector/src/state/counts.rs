@@ -84,7 +84,9 @@ impl Groups {
         now: Timestamp,
     ) -> Option<Overflow> {
         let Counted { group, count, distinct, with, index, .. } = counted;
-        let mut bucket = self.take(group).unwrap_or_else(|| Group { empty_at: now, ..Group::default() });
+        let stored = self.groups.get(group).map(|(empty_at, bucket)| Group { empty_at, ..bucket });
+        self.slots -= stored.as_ref().map_or(0, Group::slots);
+        let mut bucket = stored.unwrap_or_else(|| Group { empty_at: now, ..Group::default() });
         let size = scenario.bucket_for(counted.active);
         bucket.set_leak(scenario, size.leak_every_millis, now);
         let empty_before = bucket.empty_at;
@@ -119,7 +121,7 @@ impl Groups {
 
     /// Empties a group's bucket, after an operator closed the flag.
     pub(crate) fn empty(&mut self, group: &FlagSubject) {
-        let _ = self.take(group);
+        self.slots -= self.groups.remove(group).map_or(0, |(_, bucket)| bucket.slots());
         self.observations.0.remove(group);
     }
 
@@ -157,14 +159,14 @@ impl Groups {
         self.groups.memory_bytes() + self.observations.0.memory_bytes()
     }
 
-    fn take(&mut self, group: &FlagSubject) -> Option<Group> {
-        let (empty_at, bucket) = self.groups.remove(group)?;
-        self.slots -= bucket.slots();
-        Some(Group { empty_at, ..bucket })
-    }
-
+    /// Replaces a group's bucket, whose former slots have been released.
     fn put(&mut self, group: &FlagSubject, bucket: Group, slots_max: usize, now: Timestamp) {
-        if bucket.empty_at <= now {
+        let is_empty = bucket.empty_at <= now;
+        // The former bucket must not be evicted as if it were another group's.
+        if is_empty || self.slots + bucket.slots() > slots_max {
+            self.groups.remove(group);
+        }
+        if is_empty {
             return;
         }
         while self.slots + bucket.slots() > slots_max {

@@ -17,6 +17,9 @@ use std::sync::Arc;
 const RUN_BYTES_MAX: usize = 1_536;
 /// The two index entries of a run, in trees whose nodes are partly empty, and its allocation.
 const RUN_OVERHEAD_BYTES: usize = 200;
+/// Initial capacities: an entry without its value, and the entries of a run.
+const ENTRY_BYTES_USUAL: usize = 32;
+const RUN_ENTRIES_USUAL: usize = RUN_BYTES_MAX / ENTRY_BYTES_USUAL;
 
 #[derive(Clone, Debug)]
 pub(crate) struct ExpiringMap<T> {
@@ -31,18 +34,26 @@ pub(crate) struct ExpiringMap<T> {
     values: PhantomData<T>,
 }
 
+/// A run stores an entry as `key length ‖ subject ‖ deadline ‖ value length ‖ value`, so that a search decodes no subject.
 struct Entry<'a> {
-    subject: FlagSubject,
+    /// The encoded subject.
+    key: &'a [u8],
     until: Timestamp,
     value: &'a [u8],
-    /// All three, as they are stored.
+    /// All three, as they are hashed.
     encoded: &'a [u8],
+    /// The same with the key's length.
+    stored: &'a [u8],
 }
 
 impl Entry<'_> {
     fn hash(&self) -> u128 {
         let hash = Sha256::digest(self.encoded);
         u128::from_le_bytes(std::array::from_fn(|at| hash[at]))
+    }
+
+    fn subject(&self) -> Option<FlagSubject> {
+        postcard::from_bytes(self.key).ok()
     }
 
     fn decode<T: DeserializeOwned>(&self) -> Option<(Timestamp, T)> {
@@ -52,15 +63,18 @@ impl Entry<'_> {
 
 fn entries(mut run: &[u8]) -> impl Iterator<Item = Entry<'_>> {
     std::iter::from_fn(move || {
-        let ((subject, until, value), rest) = postcard::take_from_bytes(run).ok()?;
-        let encoded = &run[..run.len() - rest.len()];
+        let (key_bytes, from_key) = postcard::take_from_bytes(run).ok()?;
+        let (key, after_key) = from_key.split_at_checked(key_bytes)?;
+        let ((until, value), rest) = postcard::take_from_bytes(after_key).ok()?;
+        let (encoded, stored) = (&from_key[..from_key.len() - rest.len()], &run[..run.len() - rest.len()]);
         run = rest;
-        Some(Entry { subject, until, value, encoded })
+        Some(Entry { key, until, value, encoded, stored })
     })
 }
 
 fn earliest(entries: &[Entry<'_>]) -> Option<(Timestamp, FlagSubject)> {
-    entries.iter().min_by_key(|entry| entry.until).map(|entry| (entry.until, entry.subject.clone()))
+    let entry = entries.iter().min_by_key(|entry| entry.until)?;
+    Some((entry.until, entry.subject()?))
 }
 
 impl<T> ExpiringMap<T> {
@@ -84,42 +98,47 @@ impl<T> ExpiringMap<T> {
         self.runs.range(..=subject).next_back().or(self.runs.first_key_value()).map(|(_, run)| run)
     }
 
-    /// Replaces the subject's entry, or removes it if `encoded` is empty.
-    fn replace(&mut self, subject: &FlagSubject, encoded: &[u8]) {
+    /// Replaces the subject's entry, or removes it if `stored` is empty.
+    fn replace(&mut self, subject: &FlagSubject, stored: &[u8]) {
         let run = self.run_of(subject).cloned().unwrap_or_default();
-        let mut all = Vec::from_iter(entries(&run));
-        if let Some((first, earliest)) = all.first().zip(earliest(&all)) {
-            self.runs.remove(&first.subject);
+        let mut all = Vec::with_capacity(RUN_ENTRIES_USUAL);
+        all.extend(entries(&run));
+        let key = key_of(subject);
+        let found = all.iter().position(|entry| entry.key == key);
+        if found.map_or(&[][..], |at| all[at].stored) == stored {
+            return;
+        }
+        if let Some((first, earliest)) = all.first().and_then(Entry::subject).zip(earliest(&all)) {
+            self.runs.remove(&first);
             self.order.remove(&earliest);
         }
-        let at = all.partition_point(|entry| entry.subject < *subject);
-        if all.get(at).is_some_and(|entry| entry.subject == *subject) {
-            let old = all.remove(at);
+        if let Some(old) = found.map(|at| all.remove(at)) {
             self.checksum = self.checksum.wrapping_sub(old.hash());
-            self.bytes -= old.encoded.len();
+            self.bytes -= old.stored.len();
             self.len -= 1;
         }
-        if let Some(new) = entries(encoded).next() {
+        if let Some(new) = entries(stored).next() {
             self.count(&new);
-            all.insert(at, new);
+            let is_before = |entry: &Entry<'_>| entry.subject().as_ref() < Some(subject);
+            all.insert(found.unwrap_or_else(|| all.partition_point(is_before)), new);
         }
         self.store(&all);
     }
 
     fn count(&mut self, new: &Entry<'_>) {
         self.checksum = self.checksum.wrapping_add(new.hash());
-        self.bytes += new.encoded.len();
+        self.bytes += new.stored.len();
         self.len += 1;
     }
 
     fn store(&mut self, entries: &[Entry<'_>]) {
-        let run = Vec::from_iter(entries.iter().map(|entry| entry.encoded)).concat();
+        let run = Vec::from_iter(entries.iter().map(|entry| entry.stored)).concat();
         if run.len() > RUN_BYTES_MAX && entries.len() > 1 {
             let (low, high) = entries.split_at(entries.len() / 2);
             self.store(low);
             self.store(high);
-        } else if let Some(first) = entries.first() {
-            self.runs.insert(first.subject.clone(), run.into());
+        } else if let Some(first) = entries.first().and_then(Entry::subject) {
+            self.runs.insert(first, run.into());
             self.order.extend(earliest(entries));
         }
     }
@@ -127,15 +146,18 @@ impl<T> ExpiringMap<T> {
 
 fn encode<T: Serialize>(subject: &FlagSubject, until: Timestamp, value: &T) -> Vec<u8> {
     let value = in_snapshot_of(VERSION, || postcard::to_stdvec(value)).unwrap_or_default();
-    [postcard::to_stdvec(&(subject, until, value.len())).unwrap_or_default(), value].concat()
+    let (key, room) = (key_of(subject), Vec::with_capacity(ENTRY_BYTES_USUAL + value.len()));
+    postcard::to_extend(&(key, until, value), room).unwrap_or_default()
+}
+
+fn key_of(subject: &FlagSubject) -> Vec<u8> {
+    postcard::to_extend(subject, Vec::with_capacity(ENTRY_BYTES_USUAL)).unwrap_or_default()
 }
 
 impl<T: Serialize + DeserializeOwned> ExpiringMap<T> {
     pub(crate) fn get(&self, subject: &FlagSubject) -> Option<(Timestamp, T)> {
-        entries(self.run_of(subject)?)
-            .find(|entry| entry.subject >= *subject)
-            .filter(|entry| entry.subject == *subject)?
-            .decode()
+        let (run, key) = (self.run_of(subject)?, key_of(subject));
+        entries(run).find(|entry| entry.key == key)?.decode()
     }
 
     pub(crate) fn insert(&mut self, subject: &FlagSubject, until: Timestamp, value: &T) {
@@ -166,9 +188,9 @@ impl<T: Serialize + DeserializeOwned> ExpiringMap<T> {
         let runs = self.runs.values().filter(|run| memchr::memmem::find(run, bytes).is_some());
         for run in Vec::from_iter(runs.cloned()) {
             for entry in entries(&run).filter(|entry| memchr::memmem::find(entry.value, bytes).is_some()) {
-                if let Some((until, mut value)) = entry.decode() {
+                if let Some((subject, (until, mut value))) = entry.subject().zip(entry.decode()) {
                     change(&mut value);
-                    self.insert(&entry.subject, until, &value);
+                    self.insert(&subject, until, &value);
                 }
             }
         }
@@ -205,8 +227,9 @@ impl<T: Serialize + DeserializeOwned> Serialize for ExpiringMap<T> {
         }
         let mut map = serializer.serialize_map(Some(self.len))?;
         for entry in self.entries() {
-            let pair = entry.decode::<T>().ok_or_else(|| serde::ser::Error::custom("an unreadable entry"))?;
-            map.serialize_entry(&entry.subject, &pair)?;
+            let decoded = entry.subject().zip(entry.decode::<T>());
+            let (subject, pair) = decoded.ok_or_else(|| serde::ser::Error::custom("an unreadable entry"))?;
+            map.serialize_entry(&subject, &pair)?;
         }
         map.end()
     }
@@ -280,7 +303,13 @@ mod tests {
             prop_assert_eq!(&stored, &postcard::to_stdvec(&model).unwrap());
             let read: ExpiringMap<String> = postcard::from_bytes(&stored).unwrap();
             prop_assert_eq!((read.checksum, read.bytes, read.next_due()), (map.checksum, map.bytes, map.next_due()));
-            prop_assert_eq!(read, map);
+            prop_assert_eq!(&read, &map);
+            // Digests of released versions contain this sum.
+            let hash = |(subject, (until, text)): (&FlagSubject, &(Timestamp, String))| {
+                let hashed = postcard::to_stdvec(&(subject, until, postcard::to_stdvec(text).unwrap())).unwrap();
+                u128::from_le_bytes(Sha256::digest(hashed)[..16].try_into().unwrap())
+            };
+            prop_assert_eq!(map.checksum, model.iter().map(hash).fold(0, u128::wrapping_add));
         }
     }
 }

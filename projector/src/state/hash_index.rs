@@ -63,7 +63,8 @@ impl<K> std::fmt::Debug for HashIndex<K> {
 impl<K: Key> HashIndex<K> {
     /// Builds the index of the first `items`; of items with the same key only the first is kept.
     pub(crate) fn of(items: usize, key_of: impl Fn(u32) -> Option<K>) -> Self {
-        let mut finder = HashIndex::default();
+        let parts = (0..PARTS).map(|_| HashTable::with_capacity(items / PARTS)).collect();
+        let mut finder = HashIndex { parts, keys: PhantomData };
         (0..items as u32).for_each(|at| {
             finder.insert(at, &key_of);
         });

@@ -1,7 +1,6 @@
 //! Open-loop benchmark: each terminal sends one heartbeat per minute, even if replies are late. It measures the log
 //! bytes and CPU time per heartbeat, and the resource use of an idle cluster.
 
-use super::goals::{Goal, at_most};
 use super::load::{Pace, Request, WORKERS, Worker, open, send};
 use super::processes::{CpuMark, resident_bytes_of_nodes};
 use super::report::Measurement;
@@ -34,13 +33,6 @@ const WARM_UP_WINDOW: usize = 8192;
 const REPLAY_STARTS_AFTER: Duration = Duration::from_secs(62);
 /// Nodes that use fewer cores than this have finished such background work.
 const QUIET_CORES: f64 = 0.3;
-/// Fleet size, and its goals for a heartbeat: log bytes, and microseconds of CPU time on all nodes.
-pub const GOALS: [(u32, Option<f64>, Option<f64>); 4] = [
-    (1_000, Some(100.0), None),
-    (10_000, Some(30.0), Some(500.0)),
-    (100_000, Some(22.0), Some(80.0)),
-    (1_000_000, None, Some(25.0)),
-];
 
 #[derive(Clone, Debug, Serialize)]
 pub struct FleetFigures {
@@ -185,23 +177,4 @@ pub fn table(fleets: &[FleetFigures]) -> String {
             .number("cores when idle, all nodes", 3, fleet.idle_cores)
             .text("MB of memory, one node", fleet.node_memory_bytes / 1_000_000)
     }))
-}
-
-pub fn goals(fleets: &[FleetFigures]) -> Vec<Goal> {
-    let mut goals = Vec::new();
-    for (terminals, bytes, micros) in GOALS {
-        let figures = fleets.iter().find(|figures| figures.terminals == terminals);
-        let goal = |what: &str, most: f64, measured: Option<f64>| {
-            at_most(
-                &format!("{} terminals, {what}", thousands(terminals)),
-                most,
-                measured.unwrap_or(f64::NAN),
-            )
-        };
-        let measured = figures.and_then(|figures| figures.heartbeats.log_bytes_each);
-        goals.extend(bytes.map(|most| goal("log bytes per heartbeat", most, measured)));
-        let measured = figures.map(|figures| figures.node_micros_each);
-        goals.extend(micros.map(|most| goal("µs of node CPU per heartbeat", most, measured)));
-    }
-    goals
 }

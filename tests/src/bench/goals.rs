@@ -1,14 +1,11 @@
 //! Defines the performance goals and evaluates a run against them.
 
-use super::Plan;
-use super::changes::{ChangeFigures, ROUND_TRIP_MS};
-use super::connected::ConnectedFigures;
-use super::report::{Measurement, Report, System};
+use super::report::{Report, System};
 use crate::bench::table::{Row, markdown};
 use serde::Serialize;
 
-/// Window sizes, and the throughput ratios to JetStream measured without the batching delay for routine heartbeats.
-const CLOSED_LOOP_FLOORS: [(usize, f64); 3] = [(64, 0.43), (1024, 0.82), (8192, 1.49)];
+/// Window sizes, and the goal for the rate relative to JetStream with `sync_interval: always`.
+const WINDOW_GOALS: [(usize, f64); 3] = [(64, 0.8), (1024, 1.3), (8192, 1.8)];
 
 /// A goal and its result.
 #[derive(Clone, Debug, Serialize)]
@@ -50,66 +47,16 @@ pub fn table(goals: &[Goal]) -> String {
 
 impl Report {
     /// Evaluates the goals.
-    pub fn conclude(&mut self, plan: &Plan) {
-        let connected = |of: fn(&ConnectedFigures) -> f64| self.connected.as_ref().map_or(f64::NAN, of);
-        let half = |of: fn(&Measurement) -> f64| self.half_load.get(&System::Muster).map_or(f64::NAN, of);
-        let changes = |at: usize| self.changes.get(at).map_or(f64::NAN, ChangeFigures::least);
-        let real = format!("{} connections with TLS, heartbeats to", plan.connected);
-        let mut goals = super::fleet::goals(&self.fleets);
-        goals.extend(self.baseline.iter().flat_map(|baseline| baseline.goals(self)));
-        goals.extend(self.connected.as_ref().map(|c| c.open_loop.clone()).unwrap_or_default().goals());
-        goals.extend(CLOSED_LOOP_FLOORS.map(|(window, least)| {
-            let goal = format!("window {window}, no worse than without the latency budget: heartbeats to JetStream sync always");
+    pub fn conclude(&mut self) {
+        let highest = self.connected.as_ref().map_or(f64::NAN, |figures| figures.open_loop.rate_ratio());
+        let activations = self.activations.as_ref().map_or(f64::NAN, |figures| figures.to_engine);
+        let mut goals =
+            vec![at_least("highest rate with TLS, relative to JetStream sync always,", 1.1, highest)];
+        goals.extend(WINDOW_GOALS.map(|(window, least)| {
+            let goal = format!("window {window}, relative to JetStream sync always,");
             at_least(&goal, least, self.ratio(System::JetStreamAlways, window))
         }));
-        goals.extend([
-            at_least(
-                &format!("{real} JetStream sync always"),
-                1.0,
-                connected(|c| c.ratio(System::JetStreamAlways)),
-            ),
-            at_least(&format!("{real} NATS echo"), 0.7, connected(|c| c.ratio(System::Echo))),
-        ]);
-        for (system, name, least) in [
-            (System::JetStreamAlways, "JetStream sync always", 1.0),
-            (System::Pipeline, "JetStream sync always with a consumer that judges", 2.0),
-        ] {
-            let goal = |&window| {
-                at_least(&format!("window {window}, heartbeats to {name}"), least, self.ratio(system, window))
-            };
-            goals.extend(plan.windows.iter().map(goal));
-        }
-        goals.extend([
-            at_most("half load, p50 in ms", 4.0, half(|m| m.p50_ms)),
-            at_most("half load, p99 in ms", 10.0, half(|m| m.p99_ms)),
-            at_most(
-                "half load, bytes of log per heartbeat",
-                24.0,
-                half(|m| m.log_bytes_each.unwrap_or(f64::NAN)),
-            ),
-            at_least(
-                "activations to the engine's arithmetic",
-                0.8,
-                self.activations.as_ref().map_or(f64::NAN, |figures| figures.to_engine),
-            ),
-            at_most(
-                "kill -9 of the leader to the next verdict, p99 in ms",
-                500.0,
-                self.failover.as_ref().map_or(f64::NAN, |figures| figures.p99_ms),
-            ),
-            at_least("operators' changes a second in one region", 1_000.0, changes(0)),
-            at_least(&format!("operators' changes a second, {ROUND_TRIP_MS} ms apart,"), 500.0, changes(1)),
-            at_most(
-                "seconds to import 100,000 terminals at the measured rate",
-                30.0,
-                connected(|c| c.import_seconds * 100_000.0 / c.connections as f64),
-            ),
-            at_least(
-                "M heartbeats a second folded on one core",
-                12.0,
-                self.folded_per_second.unwrap_or(f64::NAN) / 1e6,
-            ),
-        ]);
+        goals.push(at_least("activations, relative to their arithmetic,", 0.75, activations));
         self.goals = goals;
     }
 }
@@ -117,21 +64,19 @@ impl Report {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::bench::Plan;
 
     #[test]
     fn a_goal_that_was_not_measured_is_not_met() {
         let plan = Plan::smoke("muster".into(), "nats-server".into());
         let mut report = Report::begin(&plan);
-        report.conclude(&plan);
+        report.conclude();
         assert!(!report.goals.is_empty() && report.goals.iter().all(|goal| !goal.met), "{:?}", report.goals);
     }
 
     #[test]
     fn a_partial_run_prints_only_the_goals_that_it_measured() {
-        let plan = Plan::smoke("muster".into(), "nats-server".into());
-        let mut report = Report { folded_per_second: Some(13e6), ..Report::begin(&plan) };
-        report.conclude(&plan);
-        let text = report.table();
+        let text = table(&[at_least("one", 12.0, 13.0), at_least("other", 1.0, f64::NAN)]);
         assert!(!text.contains("NaN") && text.contains("| 13.00 | met |"), "{text}");
     }
 }

@@ -1,4 +1,4 @@
-//! The duration of `muster license import`, and the memory of licenses with a year of monthly payments.
+//! The duration of `muster license import`, the memory of licenses with a year of monthly payments, and a restart after them.
 
 use super::Plan;
 use super::machine::Machine;
@@ -16,6 +16,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
+use testbed::cluster::members::DevCluster;
 use testbed::cluster::{LocalCluster, LocalPlan};
 use testbed::generated::ActiveFleet;
 use testbed::wait;
@@ -38,6 +39,8 @@ struct ImportFigures {
     seconds: f64,
     /// How much the largest node's resident memory grew through the import and the payments.
     added_bytes: Option<u64>,
+    /// From the start of a node that was killed after the last payment, until it responds.
+    restart_seconds: f64,
 }
 
 /// Each size gets a new cluster that has a device for every row.
@@ -52,7 +55,7 @@ pub async fn run(plan: &Plan, sizes: &[u32], nodes: u64, say: &dyn Fn(&str)) -> 
             fleet: Some(&fleet),
             ..LocalPlan::new(&plan.muster, &plan.nats_server, dir.path(), nodes)
         };
-        let cluster = LocalCluster::start(local).await?;
+        let mut cluster = LocalCluster::start(local).await?;
         let api = &cluster.nodes.api;
         let basic = json!({ "name": "basic", "entitlements": ["tv"], "reason": "benchmark" });
         let define = async || Ok(api.post::<_, Value>("/v2/plans", &basic).await.ok());
@@ -72,9 +75,20 @@ pub async fn run(plan: &Plan, sizes: &[u32], nodes: u64, say: &dyn Fn(&str)) -> 
             say(&format!("{} MB added; recording payment {}", added() / 1_000_000, month + 1));
             pay(api, &licenses, month).await?;
         }
-        imports.push(ImportFigures { rows, seconds, added_bytes: is_last.then(added) });
+        let added_bytes = is_last.then(added);
+        let restart_seconds = restart(&mut cluster.nodes).await?.as_secs_f64();
+        imports.push(ImportFigures { rows, seconds, added_bytes, restart_seconds });
     }
     Ok(LicensesReport { machine: Machine::this(), nodes, imports })
+}
+
+async fn restart(cluster: &mut DevCluster) -> Result<Duration> {
+    cluster.kill(1)?;
+    let started = Instant::now();
+    cluster.start(1)?;
+    let responds = async || Ok(cluster.statuses().await.into_iter().find(|status| status.node == 1));
+    wait::answer("the node responds", Duration::from_secs(900), responds).await?;
+    Ok(started.elapsed())
 }
 
 fn subscribers(fleet: &ActiveFleet, rows: u32) -> String {
@@ -125,11 +139,11 @@ impl LicensesReport {
     #[must_use]
     pub fn text(&self) -> String {
         let mut text = format!("{}\n\nnodes: {}\n", self.machine, self.nodes);
-        for ImportFigures { rows, seconds, added_bytes } in &self.imports {
+        for ImportFigures { rows, seconds, added_bytes, restart_seconds } in &self.imports {
             let ratio = seconds / self.imports[0].seconds;
             let _ = writeln!(
                 text,
-                "{} rows: {seconds:.1} s, {ratio:.1} times the first import",
+                "{} rows: {seconds:.1} s, {ratio:.1} times the first import; restart in {restart_seconds:.1} s",
                 thousands(*rows)
             );
             if let Some(bytes) = added_bytes {
@@ -137,6 +151,6 @@ impl LicensesReport {
                     writeln!(text, "with {PAYMENTS} payments each: {} MB more per node", bytes / 1_000_000);
             }
         }
-        text + "targets: 100,000 rows in 60 s; 1,000,000 rows in 12 times as long, and in 600 MB"
+        text + "goal: a restart in 15 s after a million payments"
     }
 }

@@ -17,10 +17,11 @@
 //!   processes.rs   CPU and memory by process      log_bytes.rs   log size on disk
 //!   open_files.rs  the connection limit set by file descriptors
 //!   report.rs      JSON or table output; goals.rs: performance goals; machine.rs: hardware description
-//!   cost.rs        nats-server and the nodes at the real heartbeat rate: `muster-bench cost`
+//!   chart.rs       the rates of muster and its peers, as a picture
+//!   cost/          nats-server and the nodes at the real heartbeat rate: `muster-bench cost`
 //!   alone.rs       only (c), for profiling: `muster-bench alone`
 //!   detection.rs   (c) with all rules and without any: `muster-bench detection`
-//!   back_test.rs   a back-test on one month of a million terminals: `muster-bench back-test`
+//!   back_test.rs   a back-test on one week of a million terminals: `muster-bench back-test`
 //!   age/           the same jobs on a short and on a long history: `muster-bench age`
 //!   restart.rs     restart time of a node with a large fleet, and queries.rs on it: `muster-bench restart`
 //!   logins/        all terminals of a region log in through the auth callout at once: `muster-bench logins`
@@ -42,6 +43,7 @@ pub mod back_test;
 mod baseline;
 pub mod botnet;
 mod changes;
+mod chart;
 mod connected;
 pub mod cost;
 pub mod detection;
@@ -163,7 +165,7 @@ impl Plan {
             connected: 10_000,
             newcomers: 0,
             sessions_kept: None,
-            fleets: fleet::GOALS.map(|(terminals, ..)| terminals).into(),
+            fleets: vec![1_000, 10_000, 100_000, 1_000_000],
             only: Vec::new(),
             windows: vec![64, GOAL_WINDOW, 8192],
             rounds: 3,
@@ -245,7 +247,7 @@ pub async fn run(plan: &Plan, say: &dyn Fn(&str)) -> Result<Report> {
         say("folding a log");
         report.folded_per_second = Some(replay::fold_rate(plan, own_folder()?.path())?);
     }
-    report.conclude(plan);
+    report.conclude();
     Ok(report)
 }
 

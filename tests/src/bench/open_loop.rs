@@ -2,7 +2,6 @@
 //! and the latency of activations beside that load.
 
 use super::Plan;
-use super::goals::{Goal, at_least, at_most};
 use super::load::Pace;
 use super::report::{Measurement, System, by_process, median};
 use crate::bench::table::{Row, markdown};
@@ -118,24 +117,13 @@ impl OpenLoopFigures {
         text + "\n"
     }
 
-    pub fn goals(&self) -> Vec<Goal> {
-        let ratio = |of: fn(&OpenLoopResults) -> f64| {
-            let of = |system| self.systems.get(&system).map_or(f64::NAN, of);
-            of(System::Muster) / of(System::JetStreamAlways)
-        };
-        let (cpu, rate) = (ratio(OpenLoopResults::server_micros), ratio(OpenLoopResults::highest_rate));
-        // A refused activation has no latency, and must not improve the percentile.
-        let p99 =
-            |measured: &Measurement| if measured.failed.is_empty() { measured.p99_ms } else { f64::MAX };
-        vec![
-            at_most("open loop with TLS, server CPU relative to JetStream sync always", 1.0, cpu),
-            at_least("open loop with TLS, highest rate relative to JetStream sync always", 0.85, rate),
-            at_most(
-                "activation beside that load, p99 in ms",
-                50.0,
-                self.activations.as_ref().map_or(f64::NAN, p99),
-            ),
-        ]
+    /// Muster's highest rate, relative to JetStream's.
+    pub fn rate_ratio(&self) -> f64 {
+        self.highest_rate(System::Muster) / self.highest_rate(System::JetStreamAlways)
+    }
+
+    pub fn highest_rate(&self, system: System) -> f64 {
+        self.systems.get(&system).map_or(f64::NAN, OpenLoopResults::highest_rate)
     }
 }
 

@@ -53,6 +53,11 @@ impl MemoryMark {
     }
 }
 
+/// The resident memory of this process and its children, by process.
+pub fn resident_megabytes() -> BTreeMap<String, f64> {
+    by_name(|pid| Some(resident_kib(pid)? * 1024.0 / 1e6))
+}
+
 /// The resident memory of the largest node.
 pub fn resident_bytes_of_nodes() -> u64 {
     let nodes = by_name(resident_kib).into_iter().filter(|(name, _)| name.starts_with("node "));

@@ -241,6 +241,10 @@ impl Report {
             }
         }
         text.extend(self.failover.as_ref().map(FailoverFigures::line));
+        text.extend(
+            self.folded_per_second
+                .map(|rate| format!("replay on one core: {:.1} M heartbeats/s\n", rate / 1e6)),
+        );
         text.extend(self.baseline.as_ref().map(BaselineFigures::table));
         self.failures(&mut text);
         text + &goals::table(&self.goals)

@@ -9,6 +9,7 @@
 //! page cache, as after a process crash. It runs without NATS.
 
 use super::age::flags_ending_now;
+use super::goals::{self, at_most};
 use super::machine::Machine;
 use super::processes::resident_bytes_of_nodes;
 use super::queries::{self, RequestLatency};
@@ -45,6 +46,8 @@ const START_TIMEOUT: Duration = Duration::from_secs(900);
 #[derive(Clone, Debug)]
 pub struct RestartPlan {
     pub muster: PathBuf,
+    /// An older program, which makes the history and is restarted on it first.
+    pub baseline: Option<PathBuf>,
     pub devices: u32,
     pub heartbeats: u64,
     /// Entries since the last snapshot: a node makes one every 5,000 by default.
@@ -67,6 +70,7 @@ pub struct RestartReport {
     pub open_seconds: f64,
     /// The time until the node is the leader and has applied all committed entries.
     pub in_service_seconds: f64,
+    pub baseline_in_service_seconds: Option<f64>,
     pub memory_bytes: u64,
     pub queries: Vec<RequestLatency>,
 }
@@ -76,7 +80,8 @@ pub async fn run(plan: &RestartPlan, say: &dyn Fn(&str)) -> Result<RestartReport
     let dir = super::own_folder()?;
     say(&format!("making a log of {} devices and {} heartbeats", plan.devices, plan.heartbeats));
     let (folder, flags) = (std::path::absolute(dir.path())?, flags_ending_now(plan.devices, plan.heartbeats));
-    let cluster = GeneratedCluster::lay_out(&plan.muster, &folder, &flags, |config| config)?;
+    let oldest = plan.baseline.as_ref().unwrap_or(&plan.muster);
+    let cluster = GeneratedCluster::lay_out(oldest, &folder, &flags, |config| config)?;
     let log = &cluster.log;
     say("replaying it up to its last snapshot");
     let (data, keyring) = (log.data.clone(), read_keyring(&log.keyring)?);
@@ -85,6 +90,12 @@ pub async fn run(plan: &RestartPlan, say: &dyn Fn(&str)) -> Result<RestartReport
         tokio::task::spawn_blocking(move || keep_snapshot(&data, &keyring, index)).await??;
     say(&format!("restarting a node with {} entries after its snapshot", log.last - kept));
 
+    let mut baseline_in_service_seconds = None;
+    if let Some(baseline) = &plan.baseline {
+        let began = Instant::now();
+        let _node = cluster.start(baseline, START_TIMEOUT).await?;
+        baseline_in_service_seconds = Some(began.elapsed().as_secs_f64());
+    }
     let began = Instant::now();
     let responds = wait::answer("the API responds", START_TIMEOUT, async || {
         Ok(statuses(&cluster.api).await.pop().map(|_| began.elapsed().as_secs_f64()))
@@ -101,6 +112,7 @@ pub async fn run(plan: &RestartPlan, say: &dyn Fn(&str)) -> Result<RestartReport
         entries_behind: log.last - kept,
         open_seconds,
         in_service_seconds,
+        baseline_in_service_seconds,
         memory_bytes,
         queries: queries::measure(&cluster.api, plan.query_for).await?,
     })
@@ -145,9 +157,14 @@ impl RestartReport {
     pub fn text(&self) -> String {
         let RestartReport { devices, heartbeats, entries_behind, open_seconds, in_service_seconds, .. } =
             self;
+        let baseline = self.baseline_in_service_seconds.unwrap_or(f64::NAN);
+        let goals = goals::table(&[
+            at_most("seconds until it is in service", 3.0, *in_service_seconds),
+            at_most("the same relative to the baseline", 0.2, in_service_seconds / baseline),
+        ]);
         format!(
             "{}\n\n{devices} devices, {heartbeats} heartbeats, {} MB of log, {} MB of snapshot, {entries_behind} entries after it\n\
-             open after {open_seconds:.2} s, in service after {in_service_seconds:.2} s, {} MB of memory\n\n{}",
+             open after {open_seconds:.2} s, in service after {in_service_seconds:.2} s, {} MB of memory\n\n{}\n{goals}",
             self.machine,
             self.log_bytes / 1_000_000,
             self.snapshot_bytes / 1_000_000,

@@ -55,10 +55,13 @@ struct Arguments {
     /// The nodes' `limits.sessions_kept` in the part `fleet`
     #[arg(long, value_name = "N")]
     sessions_kept: Option<u32>,
-    /// Also measure the fleets, the failover, `cost` and the checks of `botnet` with this `muster` program, such as that of
-    /// the last release
+    /// Also measure the fleets, the failover, `restart`, `back-test` and the checks of `botnet` with this `muster` program,
+    /// such as that of the last release
     #[arg(long, value_name = "FILE")]
     baseline: Option<PathBuf>,
+    /// Draw the rates of muster and its peers into this SVG file
+    #[arg(long, value_name = "FILE")]
+    chart: Option<PathBuf>,
     /// Only these parts
     #[arg(long, value_name = "PART", value_delimiter = ',')]
     only: Vec<Part>,
@@ -71,6 +74,9 @@ struct Arguments {
     /// Replay one log and print the measurements (`replay` starts this itself)
     #[arg(long, hide = true, value_name = "JSON")]
     fold: Option<String>,
+    /// Measure one number of connections and print the result (`cost` starts this itself)
+    #[arg(long, hide = true, value_name = "JSON")]
+    cost: Option<String>,
     /// Run as the auth endpoint that always answers 200 (`authorizer` starts this itself)
     #[arg(long, hide = true, value_name = "ADDRESS")]
     always_allow: Option<SocketAddr>,
@@ -107,14 +113,13 @@ enum Command {
         #[arg(long, value_name = "N", default_value_t = 15)]
         rounds: usize,
     },
-    /// Measure how long it takes to back-test a rule on a month of 1,000,000 devices; needs 20 GB of disk and half an hour,
-    /// most of it to make the log
+    /// Measure how long it takes to back-test the shipped rules on a week of 1,000,000 devices; needs 4 GB of disk
     BackTest {
         /// Number of devices in the fleet
         #[arg(long, value_name = "N", default_value_t = 1_000_000)]
         devices: u32,
         /// Length of the history; the goal is scaled to it
-        #[arg(long, value_name = "N", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..))]
+        #[arg(long, value_name = "N", default_value_t = 7, value_parser = clap::value_parser!(u64).range(1..))]
         days: u64,
     },
     /// Score the shipped rules on stories of frauds and of legitimate customers, among many other terminals
@@ -139,9 +144,9 @@ enum Command {
     /// Measure what paying terminals notice of zombies that flood the service, reconnect in a loop and leak connections,
     /// and of zombies that overload an API; needs root, nginx, nftables and iproute2, and takes ten minutes or more
     Botnet(Botnet),
-    /// Measure the memory and CPU time of nats-server and the nodes, and activations, beside --baseline; takes ten minutes
+    /// Measure the memory and CPU time of nats-server and the nodes with 3,000 and 18,000 connections; takes 15 minutes
     Cost,
-    /// Measure `license import`, and the memory of licenses with twelve payments each
+    /// Measure `license import`, the memory of licenses with twelve payments each, and a restart after them
     Licenses {
         /// The sizes of the imports; memory is measured for the last one
         #[arg(long, value_name = "N", value_delimiter = ',', default_value = "100000,1000000", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
@@ -273,9 +278,17 @@ async fn main() -> Result<()> {
     if let Some(task) = &arguments.fold {
         return line(&serde_json::to_string(&fold::fold(task)?).context("writing the figures")?);
     }
+    if let Some(task) = &arguments.cost {
+        return line(&serde_json::to_string(&cost::measure(task).await?).context("writing the figures")?);
+    }
     let (smoke, (muster, nats_server)) = (arguments.common.smoke, programs(&arguments.common)?);
     match &arguments.command {
-        None => show(json, &run(&plan_of(&arguments)?, &say).await?, |report| report.table()),
+        None => {
+            let report = run(&plan_of(&arguments)?, &say).await?;
+            show(json, &report, |report| report.table())?;
+            let draw = |file| std::fs::write(file, report.chart()).context("writing the chart");
+            arguments.chart.as_ref().map_or(Ok(()), draw)
+        }
         Some(Command::Replay(flags)) => {
             let report = replay::run(&replay_plan_of(&arguments.common, flags)?, &say).await?;
             show(json, &report, |report| report.table())?;
@@ -289,12 +302,20 @@ async fn main() -> Result<()> {
         &Some(Command::Restart(Restart { devices, heartbeats, behind })) => {
             let (devices, heartbeats) = if smoke { (50, 20_000) } else { (devices, heartbeats) };
             let query_for = Duration::from_millis(if smoke { 50 } else { 5_000 });
-            let plan = RestartPlan { muster, devices, heartbeats, behind, query_for };
+            let plan = RestartPlan {
+                muster,
+                baseline: plan_of(&arguments)?.baseline,
+                devices,
+                heartbeats,
+                behind,
+                query_for,
+            };
             show(json, &restart::run(&plan, &say).await?, |report| report.text())
         }
         Some(Command::Frauds(plan)) => show(json, &frauds::run(plan, smoke, &say)?, |report| report.text()),
         &Some(Command::BackTest { devices, days }) => {
-            show(json, &back_test::run(&muster, if smoke { 500 } else { devices }, days, &say)?, |report| {
+            let programs = Vec::from_iter([&*muster].into_iter().chain(arguments.baseline.as_deref()));
+            show(json, &back_test::run(&programs, if smoke { 500 } else { devices }, days, &say)?, |report| {
                 report.text()
             })
         }

@@ -191,7 +191,8 @@ fn replayed(
         (replay.skipped().clone(), replay.compensated_damage(), replay.ended().then_some(report.uncommitted));
     let projector = replay.projector();
     let counts = projector.counts();
-    let (digesting, digest) = (Spent::mark(), projector.digest().to_string());
+    let (digesting, digest) =
+        (Spent::mark(), projector.digest_with(&nodes_storage::snapshot_cores::on_all_cores).to_string());
     ReplayReport {
         cluster: report.cluster,
         node: report.node,

@@ -37,14 +37,13 @@ impl Step<'_> {
             let other = other.as_ref().filter(|other| scenario.is_other(other, signal))?;
             Some((signal.subject(other.same)?, other.within_millis))
         };
-        let limit = scenario.after.as_ref().map_or(0, |after| self.state.keys_max(after.same));
-        let awaited = &mut self.state.stored.detection.awaited;
-        if let Some((subject, within)) = named(&scenario.after) {
-            let until = self.now.plus_millis(within);
+        if let Some(((subject, within), after)) = named(&scenario.after).zip(scenario.after.as_ref()) {
+            let (until, limit) = (self.now.plus_millis(within), self.state.keys_max(after.same));
+            let awaited = &mut self.state.detection.awaited;
             awaited.entry(scenario.name.clone()).or_default().remember(&subject, until, self.index, limit);
         }
-        if let (Some((subject, _)), Some(awaited)) =
-            (named(&scenario.without), awaited.get_mut(&scenario.name))
+        if let Some((subject, _)) = named(&scenario.without)
+            && let Some(awaited) = self.state.detection.awaited.get_mut(&scenario.name)
         {
             awaited.pending.remove(&subject);
         }

@@ -11,6 +11,7 @@ use crate::state::flag::{Participant, ScenarioMatch};
 use crate::state::observations::{OBSERVATIONS_KEPT, Observation, keep_latest};
 use crate::vocabulary::FlagClass;
 use crate::vocabulary::subject::FlagSubject;
+use std::collections::BTreeMap;
 
 impl Step<'_> {
     /// Flags raised here are signals too. Scenarios never depend on themselves, so the loop terminates.
@@ -21,23 +22,28 @@ impl Step<'_> {
         let mut judged = Vec::new();
         while !self.signals.is_empty() {
             let mut signals = std::mem::take(&mut self.signals);
+            let mut listeners = BTreeMap::new();
+            for signal in &signals {
+                listeners.entry(signal.kind).or_insert_with(|| Vec::from_iter(set.listening_to(signal.kind)));
+            }
             if let Some(trial) = &mut self.state.trial {
                 signals.iter_mut().for_each(|signal| trial.fill_lot(signal));
-                signals.iter().for_each(|signal| trial.note_missing_facts(&set, signal));
+                signals.iter().for_each(|signal| trial.note_missing_facts(&listeners[&signal.kind], signal));
             }
-            for signal in signals.iter().filter(|signal| set.listens_to(signal.kind)) {
-                if self.is_allowed(signal) {
+            for signal in &signals {
+                let scenarios = &listeners[&signal.kind];
+                if scenarios.is_empty() || self.is_allowed(signal) {
                     continue;
                 }
-                for scenario in set.iter().filter(|scenario| scenario.is_about(signal)) {
+                for scenario in scenarios.iter().filter(|scenario| scenario.is_about(signal)) {
                     if let Some(counted) = self.counted(scenario, signal) {
                         self.count_in_order(scenario, signal, counted);
                     }
                 }
             }
             // Done last, so that the order of signals within an entry does not matter.
-            for scenario in set.iter().filter(|one| one.after.is_some() || one.without.is_some()) {
-                signals.iter().for_each(|signal| self.note_other_signal(scenario, signal));
+            for signal in &signals {
+                listeners[&signal.kind].iter().for_each(|scenario| self.note_other_signal(scenario, signal));
             }
             judged.extend(signals);
         }
@@ -89,7 +95,7 @@ impl Step<'_> {
         if let Some(trial) = &mut self.state.trial {
             let held =
                 overflow.as_ref().map_or_else(|| groups.held(&group, self.now, scenario), |over| over.count);
-            trial.tallies.entry(scenario.name.clone()).or_default().count(count, held, &group);
+            trial.tally(scenario).count(count, held, &group);
         }
         let Some(overflow) = overflow else { return };
         let is_on_trial = scenario.status == Status::Experimental;

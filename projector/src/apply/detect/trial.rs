@@ -2,7 +2,7 @@
 
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::rules::scenario::ScenarioSet;
+use crate::rules::scenario::{Scenario, ScenarioSet};
 use crate::rules::signal::{GroupSizes, Signal};
 use crate::state::device::{FactoryData, Record};
 use crate::state::index::Index;
@@ -106,9 +106,14 @@ pub(crate) struct Trial {
 }
 
 impl Trial {
-    pub(crate) fn note_missing_facts(&mut self, set: &ScenarioSet, signal: &Signal) {
-        for (scenario, missing) in set.iter().filter_map(|one| Some((one, one.missing_facts(signal)?))) {
-            let tally = self.tallies.entry(scenario.name.clone()).or_default();
+    pub(crate) fn tally(&mut self, scenario: &Scenario) -> &mut Tally {
+        self.tallies.entry(scenario.name.clone()).or_default()
+    }
+
+    pub(crate) fn note_missing_facts(&mut self, scenarios: &[&Scenario], signal: &Signal) {
+        for (scenario, missing) in scenarios.iter().filter_map(|one| Some((one, one.missing_facts(signal)?)))
+        {
+            let tally = self.tally(scenario);
             tally.candidates += 1;
             missing.into_iter().for_each(|field| *tally.missing.entry(field.to_string()).or_default() += 1);
         }

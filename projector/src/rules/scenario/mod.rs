@@ -254,6 +254,10 @@ impl ScenarioSet {
     }
 
     pub(crate) fn listens_to(&self, kind: SignalKind) -> bool {
-        self.iter().any(|scenario| scenario.signals().any(|needed| needed == kind))
+        self.listening_to(kind).next().is_some()
+    }
+
+    pub(crate) fn listening_to(&self, kind: SignalKind) -> impl Iterator<Item = &Scenario> {
+        self.iter().filter(move |scenario| scenario.signals().any(|needed| needed == kind))
     }
 }

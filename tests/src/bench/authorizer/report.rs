@@ -46,7 +46,7 @@ impl AuthorizerReport {
         self.goals = vec![
             at_least(
                 "requests/s through nginx, relative to an endpoint that always answers 200,",
-                0.8,
+                0.9,
                 median_of(&self.throughput, |round| {
                     round.authorizer.per_second / round.always_200.per_second
                 }),
@@ -57,7 +57,7 @@ impl AuthorizerReport {
                 0.7,
                 median_of(&self.sessions, |round| round.authorizer.per_second / round.arithmetic.per_second),
             ),
-            at_most(&format!("peak memory in MB with {devices} active devices"), 400.0, peak_megabytes),
+            at_most(&format!("peak memory in MB with {devices} active devices"), 300.0, peak_megabytes),
             at_most(
                 &format!("seconds to serve after a restart with {devices} devices"),
                 5.0,

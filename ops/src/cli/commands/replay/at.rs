@@ -60,7 +60,7 @@ pub(super) fn run(global: &Global, files: &Files, arguments: &AtArguments) -> Re
         Some(AtSubject::Device { device }) => Some(detail(&replay, *device)?),
         None => arguments.device.map(|device| detail(&replay, device)).transpose()?,
     };
-    let digest = replay.projector().digest().to_string();
+    let digest = replay.projector().digest_with(&nodes_storage::snapshot_cores::on_all_cores).to_string();
     let skipped = replay.skipped().clone();
     let projector = replay.state();
     let report = StateAt {
