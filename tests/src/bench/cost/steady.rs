@@ -132,5 +132,5 @@ async fn reconnect(clients: &[&Client], mut cost: Cost) -> Result<Cost> {
 }
 
 fn sum(by_process: &BTreeMap<String, f64>, program: &str) -> f64 {
-    by_process.iter().filter(|(name, _)| name.starts_with(program)).map(|(_, value)| value).sum()
+    by_process.iter().filter(|(name, _)| name.starts_with(program)).fold(0.0, |sum, (_, value)| sum + value)
 }

@@ -112,7 +112,9 @@ async fn clients_of_a_release_get_the_same_answers_webhooks_and_metrics() {
             if let Some(issues) = was.answer["troubles"].as_array().filter(|_| was.path == "/v1/status") {
                 tests::wait::until_true("the node has reported its health issues", async || {
                     let status = stored.request("GET", &was.path).send().await.unwrap().text().await.unwrap();
-                    parsed(&status)["troubles"].as_array().is_some_and(|now| now.len() >= issues.len())
+                    // A count could be reached with issues that pass, such as a missing leader.
+                    let now = parsed(&status)["troubles"].as_array().cloned().unwrap_or_default();
+                    issues.iter().all(|issue| now.iter().any(|it| it["code"] == issue["code"]))
                 })
                 .await;
             }
