@@ -47,6 +47,11 @@ impl WorkingState {
         self.ownership(slot).is_decided() && self.follows_evidence(slot)
     }
 
+    /// If a copy has taken over a session, its original is unknown until it resumes.
+    fn may_miss_owner(&self, slot: Slot) -> bool {
+        self.claimants(slot).iter().any(|it| it.evidence.was_at_home && !it.evidence.is_seen_at_home())
+    }
+
     fn is_active(&self, terminal: &Claimant<'_>) -> bool {
         self.stamp.millis_since(terminal.row.last_heard)
             < ACTIVE_MILLIS.max(3 * u64::from(self.heartbeat_millis))
@@ -207,6 +212,19 @@ impl Step<'_> {
         {
             change(&mut record.incidents.contest.course);
         }
+    }
+
+    /// Ends the provisional rulings. Their deadline for the lease floor would now count as its earliest time.
+    pub(crate) fn enforce_by_person(&mut self, slot: Slot) {
+        let drops_deadline = self.state.is_provisional(slot)
+            && !self.state.may_miss_owner(slot)
+            && !self.state.may_have_untracked_owner(slot);
+        self.change_course(slot, |course| {
+            course.is_enforced_by_person = true;
+            if drops_deadline {
+                course.floor_due = Timestamp::ZERO;
+            }
+        });
     }
 
     pub(crate) fn review_dispute(&mut self, slot: Slot) {
@@ -447,14 +465,9 @@ impl Step<'_> {
             return;
         };
         let contest = &record.incidents.contest;
-        // If a copy has taken over a session, its original is unknown until it resumes.
-        let may_miss_owner = self
-            .state
-            .claimants(slot)
-            .iter()
-            .any(|it| it.evidence.was_at_home && !it.evidence.is_seen_at_home());
         let others_are_ready = self.now >= contest.course.floor_due
-            || !may_miss_owner && contest.holders.iter().all(|it| is_bound(it) || it.held.lease >= awaited);
+            || !self.state.may_miss_owner(slot)
+                && contest.holders.iter().all(|it| is_bound(it) || it.held.lease >= awaited);
         if record.held.lease >= awaited && others_are_ready && !self.state.may_have_untracked_owner(slot) {
             self.change_floor(slot, |floor| {
                 (floor.to_open, floor.to_continue, floor.awaited) = (awaited, awaited, 0)

@@ -208,7 +208,7 @@ impl Step<'_> {
             self.withdraw(slot, |kind| kind == OperationKind::Restrict);
         }
         if self.state.is_contested(slot) && self.state.is_decided_by_person(event) {
-            self.change_course(slot, |course| course.is_enforced_by_person = true);
+            self.enforce_by_person(slot);
         }
         if self.state.is_ruled_by_evidence(slot, event.kind, &event.cause) {
             self.renew_playing_terminals(slot);

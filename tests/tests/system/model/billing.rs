@@ -130,7 +130,7 @@ impl<C: Cluster> Model<C> {
                 let expires = if action == Renew(days) { last_paid } else { now } + days * DAY;
                 let kind = if self.books.has_ledgers() { PaymentKind::Recurring } else { PaymentKind::Once };
                 license.restart(now);
-                license.renew(kind, now, expires);
+                license.renew(kind, now, expires, self.books.level >= 15);
                 self.change(V1, "renew", json!({ "expires": expires }))
             }
             VoidOrder(version) => {

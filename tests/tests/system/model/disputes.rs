@@ -255,8 +255,9 @@ impl World<'_> {
         let terminals = self.cluster.terminals.iter().filter(|(_, it)| it.copy_of == Some(owner));
         let terminals = Vec::from_iter(terminals.map(|(at, _)| *at).chain([owner]));
         let playing = terminals.iter().filter(|it| self.cluster.play(**it).is_ok()).count();
+        let device = self.get(&self.device_path(owner, ""));
         Law::NothingElsePlays.check(playing < terminals.len().max(2), || {
-            format!("terminal {owner} and all its copies play although it is restricted")
+            format!("terminal {owner} and all its copies play although it is restricted\n{device}")
         })?;
         self.command(owner, "reinstate", None)?;
         self.note_reinstatement(owner);

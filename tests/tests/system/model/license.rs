@@ -151,12 +151,13 @@ impl License {
         earlier
     }
 
-    /// A renewal names the new end, so it buys the time between the present end and that date.
-    pub fn renew(&mut self, kind: PaymentKind, now: u64, end: u64) {
+    /// A renewal names the new end, so it buys the time between the present end and that date. Before
+    /// feature level 15, it keeps no record of paused time.
+    pub fn renew(&mut self, kind: PaymentKind, now: u64, end: u64, includes_pauses: bool) {
         let paid = self.paid_until(now);
         if paid <= end {
             self.renewals.push(now);
-            self.holds.iter_mut().for_each(|hold| hold.included.push(now..paid));
+            self.holds.iter_mut().for_each(|hold| hold.included.extend(includes_pauses.then_some(now..paid)));
             self.add_period(kind, None, now, now..end);
         }
     }
@@ -310,6 +311,14 @@ impl License {
 
     pub fn names_plan_at(&self, at: u64) -> bool {
         self.invoices.iter().any(|it| !it.is_refunded && it.has_sports.is_some() && it.period.contains(&at))
+    }
+
+    /// Whether no invoice covers this time, and the last plan that one names is the smaller one. Such time continues the
+    /// plan of whichever period comes last: docs/reference/ledger.md#which-plan-applies.
+    pub fn is_unbilled_after_downgrade(&self, at: u64) -> bool {
+        let paid = || self.invoices.iter().filter(|it| !it.is_refunded);
+        let named = paid().filter_map(|it| Some((it.period.start, it.has_sports?))).max();
+        named.is_some_and(|(_, has_sports)| !has_sports) && !paid().any(|it| it.period.contains(&at))
     }
 
     /// Whether the latest period begins before one that names a plan, and outlasts it. That plan then turns out to be a
