@@ -137,7 +137,14 @@ impl<C: Cluster> Model<C> {
                 let order = license.order.clone().ok_or(Stop::Skipped(NO_ORDER))?;
                 // The books would use up merged credit earlier than the ledger does.
                 let merged = license.payments.iter().filter(|it| now >= it.recorded + 400 * DAY);
-                require(merged.map(|it| it.credit.min(400 * DAY)).sum::<u64>() <= 365 * DAY, NO_PAYMENT)?;
+                let has_old_code = merged.clone().any(|it| it.kind == PaymentKind::FirstCode);
+                let has_later_payment = license.invoices.iter().any(|it| it.is_recurring);
+                let credit = merged.map(|it| it.credit.min(400 * DAY)).sum::<u64>();
+                // Nor does the ledger charge merged credit for the time between a voided code and a later invoice.
+                require(
+                    credit <= 365 * DAY && !(credit > 0 && has_old_code && has_later_payment),
+                    NO_PAYMENT,
+                )?;
                 license.import = None;
                 license.void(now, version == V2);
                 let body = json!({ "reference": order, "use_ledger": version == V2 });

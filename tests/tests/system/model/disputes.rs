@@ -251,7 +251,11 @@ impl World<'_> {
 
     /// An operator's restriction in an undecided dispute must stop somebody. That may be the owner, so support lifts it.
     pub fn review_restriction(&mut self, owner: usize) -> Outcome {
-        self.cluster.pass(70);
+        // If a copy is being reset, the owner gets its new token a heartbeat later.
+        let now = self.cluster.now();
+        let mut copies = self.cluster.terminals.values().filter(|it| it.copy_of == Some(owner));
+        let is_resetting = copies.any(|it| it.resets.last().is_some_and(|at| now < at + MINUTE));
+        self.cluster.pass(if is_resetting { 130 } else { 70 });
         let terminals = self.cluster.terminals.iter().filter(|(_, it)| it.copy_of == Some(owner));
         let terminals = Vec::from_iter(terminals.map(|(at, _)| *at).chain([owner]));
         let playing = terminals.iter().filter(|it| self.cluster.play(**it).is_ok()).count();
@@ -296,7 +300,9 @@ impl World<'_> {
     }
 
     pub fn reset_copies(&mut self) -> Outcome {
-        for (copy, _) in self.cluster.terminals.iter().filter(|(_, it)| it.copy_of.is_some()) {
+        let now = self.cluster.now();
+        for (copy, known) in self.cluster.terminals.iter_mut().filter(|(_, it)| it.copy_of.is_some()) {
+            known.resets.push(now);
             self.cluster.fleet.reset(*copy);
             self.cluster.fleet.switch_on(*copy);
         }

@@ -4,7 +4,7 @@ use super::action::Action::{self, *};
 use super::action::Review;
 use super::action::Step;
 use super::action::Version::{V1, V2};
-use super::client::Role::Usual;
+use super::client::Role::{Billing, Usual};
 use super::known::assert_laws_kept;
 use super::search::Search;
 
@@ -71,28 +71,14 @@ fn a_copys_login_before_the_upgrade_becomes_no_home() {
 
 #[test]
 fn an_operators_restriction_does_not_delay_the_refusal_of_a_copy() {
+    // The other customers' steps put the restriction just after the automatic one.
+    #[rustfmt::skip]
     let steps = [
-        (0, Buy(365)),
-        (1, Buy(365)),
-        (2, Buy(30)),
-        (2, TypeVoidCode),
-        (1, Settle),
-        (1, Unbind),
-        (1, Suspend),
-        (0, Watch),
-        (2, Reinstate),
-        (0, Watch),
-        (1, Settle),
-        (0, Watch),
-        (1, MarkStolen),
-        (0, VoidOrder(V2)),
-        (0, Watch),
-        (0, Offline { minutes: 10 }),
-        (2, StartCopy),
-        (0, Watch),
-        (0, Watch),
-        (2, Restrict(10)),
+        (0, Buy(365)), (1, Buy(365)), (2, Buy(30)), (2, TypeVoidCode), (1, Settle), (1, Unbind), (1, Suspend), (0, Watch),
+        (2, Reinstate), (0, Watch), (1, Settle), (0, Watch), (1, MarkStolen), (0, VoidOrder(V2)), (0, Watch),
+        (0, Offline { minutes: 10 }), (2, StartCopy), (0, Watch), (0, Watch), (2, Restrict(10)),
     ];
-    let steps = steps.map(|(customer, action)| Step(customer, Usual, action));
+    let mut steps = steps.map(|(customer, action)| Step(customer, Usual, action));
+    steps[4].1 = Billing;
     Search::new().run(&steps).unwrap_or_else(|failure| panic!("{failure}"));
 }

@@ -343,6 +343,11 @@ impl World<'_> {
                 cluster.terminal(terminal).keeps_token_until = now + 3 * DAY;
                 cluster.terminal(terminal).activated_with = None;
             }
+            // The token of a lost renewal stays valid, too.
+            let has_ended = self.books.license_on(terminal).is_some_and(|it| it.service_ends(now) == now);
+            if has_ended && before.entitlements(terminal, now).is_some() {
+                cluster.terminal(terminal).keeps_token_until = now + 3 * DAY;
+            }
         }
         cluster.lenient_until = cluster.lenient_until.max(now + 11 * MINUTE);
         cluster.heal_within(10 * MINUTE);
