@@ -177,6 +177,7 @@ pub(super) struct RaftFile {
     #[serde(deserialize_with = "span::millis")]
     pub(super) proposal_ms_max: u64,
     /// Entries between snapshots. The log must also have grown by a quarter of the last snapshot's size.
+    /// Entries that would take over 8 s to replay can cause one sooner.
     /// [unit: entries]
     pub(super) snapshot_entries: u64,
     /// Entries kept for lagging peers after a snapshot, in addition to those needed by a peer that is receiving a

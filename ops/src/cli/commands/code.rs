@@ -274,7 +274,12 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
     let (mut codes, file) = match (&arguments.resume, arguments.count, &arguments.out) {
         (Some(file), _, _) => (as_sold(file, &arguments)?, file.clone()),
         (None, Some(count), Some(out)) => {
-            let identity = timeout(Duration::from_secs(2), api.get(endpoints::ME)).await;
+            // Both must end within the time that an interrupted command has left.
+            let patience = Duration::from_secs(2);
+            let (identity, plans) = tokio::join!(
+                timeout(patience, api.get(endpoints::ME)),
+                timeout(patience, catalog::read(&api))
+            );
             let reseller = identity.ok().and_then(|identity| identity.ok()?.reseller);
             let sold = arguments.sold(&usual(reseller));
             let issued = IssuedCodes::issue(sold, count, &mut EntropyRng(&OsEntropy));
@@ -282,7 +287,7 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
             let mut codes =
                 IssuedCodes { top_up: arguments.top_up.then_some(kind), ..issued.map_err(usage)? };
             // Codes can be issued offline. They then get their lease before they are registered.
-            match timeout(Duration::from_secs(2), catalog::read(&api)).await {
+            match plans {
                 Ok(Ok(plans)) => {
                     if let Some(seconds) =
                         catalog::check(&plans, &codes)?.filter(|_| arguments.lease_hours.is_none())
