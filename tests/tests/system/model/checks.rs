@@ -82,7 +82,6 @@ impl World<'_> {
         let is_harmed = is_restricted && self.is_undecided(terminal) && !self.may_lose_to_copy(terminal);
         Law::CopiesHarmNoOwner
             .check(!is_harmed, || format!("terminal {terminal} waits for its code\n{screen:?}"))?;
-        self.cluster.terminal(terminal).stopped_copies = 0;
         // Without a dispute, an assigned license must reach the terminal by itself.
         Ok(license.code.filter(|_| was_disputed).map(|code| self.type_code(terminal, &code)).is_some())
     }

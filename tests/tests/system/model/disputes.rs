@@ -37,7 +37,6 @@ impl World<'_> {
         self.cluster.terminal(owner).disputed_until = NEVER;
         if is_first {
             self.cluster.terminal(owner).copied_at = self.cluster.now();
-            self.cluster.terminal(owner).stopped_copies = 0;
         }
     }
 
@@ -46,9 +45,7 @@ impl World<'_> {
         for (copy, terminal) in Vec::from_iter(cluster.terminals.extract_if(.., |_, it| it.copy_of.is_some()))
         {
             cluster.fleet.cut_power(copy);
-            let (now, owner) = (cluster.now(), cluster.terminal(terminal.copy_of.unwrap()));
-            owner.disputed_until = now + DISPUTE_LASTS;
-            owner.stopped_copies += 1;
+            cluster.terminal(terminal.copy_of.unwrap()).disputed_until = cluster.now() + DISPUTE_LASTS;
         }
         Ok(())
     }
@@ -99,7 +96,6 @@ impl World<'_> {
 
     pub fn may_lose_to_copy(&mut self, terminal: usize) -> bool {
         let copies = self.cluster.terminals.values().filter(|it| it.copy_of == Some(terminal)).count();
-        let copies = copies + self.cluster.terminals[&terminal].stopped_copies;
         let days = (self.cluster.now() - self.cluster.terminals[&terminal].copied_at) / DAY;
         self.is_undecided(terminal)
             && (!self.books.protects_owners()
@@ -251,11 +247,7 @@ impl World<'_> {
 
     /// An operator's restriction in an undecided dispute must stop somebody. That may be the owner, so support lifts it.
     pub fn review_restriction(&mut self, owner: usize) -> Outcome {
-        // If a copy is being reset, the owner gets its new token a heartbeat later.
-        let now = self.cluster.now();
-        let mut copies = self.cluster.terminals.values().filter(|it| it.copy_of == Some(owner));
-        let is_resetting = copies.any(|it| it.resets.last().is_some_and(|at| now < at + MINUTE));
-        self.cluster.pass(if is_resetting { 130 } else { 70 });
+        self.cluster.pass(70);
         let terminals = self.cluster.terminals.iter().filter(|(_, it)| it.copy_of == Some(owner));
         let terminals = Vec::from_iter(terminals.map(|(at, _)| *at).chain([owner]));
         let playing = terminals.iter().filter(|it| self.cluster.play(**it).is_ok()).count();
@@ -300,9 +292,7 @@ impl World<'_> {
     }
 
     pub fn reset_copies(&mut self) -> Outcome {
-        let now = self.cluster.now();
-        for (copy, known) in self.cluster.terminals.iter_mut().filter(|(_, it)| it.copy_of.is_some()) {
-            known.resets.push(now);
+        for (copy, _) in self.cluster.terminals.iter().filter(|(_, it)| it.copy_of.is_some()) {
             self.cluster.fleet.reset(*copy);
             self.cluster.fleet.switch_on(*copy);
         }

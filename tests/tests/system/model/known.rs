@@ -265,15 +265,11 @@ fn a_payment_without_a_plan_keeps_the_larger_plan_of_time_that_it_overlaps() {
 }
 
 #[test]
-fn paused_time_and_goodwill_follow_the_documented_plan_around_renewals() {
+fn a_renewal_before_level_15_saves_no_paused_time() {
     let other = |at_once, days| PayOtherPlan { at_once, days };
     let upgrade =
         [StartAtLevel(13), Import(1), RaiseLevel, PauseLater, Wait(12), RenewUntil(365), RaiseLevel];
-    let paused = [Subscribe(30), Pause(V2, 30), other(true, 30), Renew(30)];
-    assert_laws_kept([
-        [&upgrade[..], &[PauseLater, other(true, 365), other(false, 30)]].concat(),
-        [&paused[..], &[AllowTime(365), other(true, 30), Renew(10)]].concat(),
-    ]);
+    assert_laws_kept([[&upgrade[..], &[PauseLater, other(true, 365), other(false, 30)]].concat()]);
 }
 
 #[test]

@@ -313,14 +313,6 @@ impl License {
         self.invoices.iter().any(|it| !it.is_refunded && it.has_sports.is_some() && it.period.contains(&at))
     }
 
-    /// Whether no invoice covers this time, and the last plan that one names is the smaller one. Such time continues the
-    /// plan of whichever period comes last: docs/reference/ledger.md#which-plan-applies.
-    pub fn is_unbilled_after_downgrade(&self, at: u64) -> bool {
-        let paid = || self.invoices.iter().filter(|it| !it.is_refunded);
-        let named = paid().filter_map(|it| Some((it.period.start, it.has_sports?))).max();
-        named.is_some_and(|(_, has_sports)| !has_sports) && !paid().any(|it| it.period.contains(&at))
-    }
-
     /// Whether the latest period begins before one that names a plan, and outlasts it. That plan then turns out to be a
     /// temporary upgrade, which later periods do not continue: docs/reference/ledger.md#which-plan-applies.
     pub fn has_enclosed_plan(&self) -> bool {

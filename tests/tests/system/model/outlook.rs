@@ -139,7 +139,6 @@ impl World<'_> {
             let paid = books.license_on(terminal).and_then(|license| {
                 let named = books.entitlements_of(license, at);
                 let lasting = lasting.get_or_insert_with(|| named.clone());
-                let inherits = inherits && !license.is_unbilled_after_downgrade(at);
                 lasting.retain(|it| named.contains(it) && (inherits || *it != "sports"));
                 (license.paid_until(at) > at)
                     .then(|| if license.names_plan_at(at) { named } else { lasting.clone() })

@@ -74,8 +74,6 @@ pub struct Terminal {
     pub moves: usize,
     /// When its first copy that is still in use was switched on.
     pub copied_at: u64,
-    /// Its copies that were switched off since it last entered the code. A restriction that they caused outlasts them.
-    pub stopped_copies: usize,
     /// A restore lost its license, and the token stays valid until this time.
     pub keeps_token_until: u64,
     /// The license with which it has played.
