@@ -69,8 +69,20 @@ impl Ledger {
         sold: usize,
         rank: impl Fn(&str) -> usize,
     ) -> Option<Period<'_>> {
+        self.latest_period_before(self.entries.len(), now, sold, rank)
+    }
+
+    /// Considers only the periods that were recorded before this position.
+    fn latest_period_before(
+        &self,
+        position: usize,
+        now: Timestamp,
+        sold: usize,
+        rank: impl Fn(&str) -> usize,
+    ) -> Option<Period<'_>> {
         self.periods().find(|it| it.terms.plan.is_some())?;
-        let mut begun = Vec::from_iter(self.periods().filter(Period::affects_plan));
+        let mut begun =
+            Vec::from_iter(self.periods().filter(|it| it.position < position && it.affects_plan()));
         let mut before = now.plus_millis(1);
         loop {
             begun.retain(|it| it.starts < before);
@@ -94,22 +106,28 @@ impl Ledger {
     }
 
     /// If several periods cover the present and none names a plan, the plan that each continues, as in [`Ledger::latest_period`].
+    /// Goodwill continues the plan that it had before those periods were recorded.
     pub(crate) fn continued_periods(
         &self,
         now: Timestamp,
         sold: usize,
         rank: impl Fn(&str) -> usize,
     ) -> Vec<Option<Period<'_>>> {
-        let covers = |it: &Period<'_>| it.affects_plan() && it.starts <= now && End::At(now) < it.until;
-        let covering = Vec::from_iter(self.periods().filter(covers));
-        if covering.len() < 2 || covering.iter().any(|it| it.terms.plan.is_some()) {
+        let covering =
+            self.periods().filter(|it| !it.is_refunded && it.starts <= now && End::At(now) < it.until);
+        let (covering, goodwill): (Vec<_>, Vec<_>) = covering.partition(Period::affects_plan);
+        let first = covering.first().map(|it| it.position);
+        let after_goodwill = first.filter(|first| goodwill.iter().any(|it| it.position < *first));
+        if covering.len() < 2 && after_goodwill.is_none() || covering.iter().any(|it| it.terms.plan.is_some())
+        {
             return Vec::new();
         }
         let continued = |it: &Period<'_>| {
             let before = Timestamp::from_millis(it.starts.as_millis().saturating_sub(1));
             self.latest_period(before, sold, &rank).filter(|_| !self.is_first_import(it))
         };
-        covering.iter().map(continued).collect()
+        let of_goodwill = after_goodwill.and_then(|end| self.latest_period_before(end, now, sold, &rank));
+        covering.iter().map(continued).chain(of_goodwill.map(Some)).collect()
     }
 
     fn is_first_import(&self, period: &Period<'_>) -> bool {

@@ -265,6 +265,12 @@ fn a_payment_without_a_plan_keeps_the_larger_plan_of_time_that_it_overlaps() {
 }
 
 #[test]
+fn a_payment_without_a_plan_keeps_the_larger_plan_of_goodwill() {
+    let other = PayOtherPlan { at_once: true, days: 30 };
+    assert_laws_kept([[Subscribe(30), Pause(V2, 30), other, Renew(30), AllowTime(365), other, Renew(10)]]);
+}
+
+#[test]
 fn a_renewal_before_level_15_saves_no_paused_time() {
     let other = |at_once, days| PayOtherPlan { at_once, days };
     let upgrade =

@@ -40,6 +40,7 @@ pub struct License {
 #[derive(Clone, Debug)]
 pub struct Invoice {
     pub reference: Option<String>,
+    pub recorded: u64,
     pub period: Range<u64>,
     pub has_sports: Option<bool>,
     pub is_recurring: bool,
@@ -100,6 +101,7 @@ impl License {
         if kind != PaymentKind::Goodwill {
             self.invoices.push(Invoice {
                 reference: reference.clone(),
+                recorded: now,
                 period: period.clone(),
                 has_sports: None,
                 is_recurring: kind == PaymentKind::Recurring,
@@ -268,7 +270,19 @@ impl License {
         };
         // Of overlapping periods without a plan, the one that continues the larger plan decides.
         let mut covering = self.invoices.iter().filter(|it| !it.is_refunded && it.period.contains(&at));
-        is_sports(at) || !self.names_plan_at(at) && covering.any(|it| is_sports(it.period.start - 1))
+        let of_goodwill =
+            self.plan_of_goodwill(at).filter(|(starts, _)| choice.is_none_or(|it| it.0 < *starts));
+        is_sports(at)
+            || !self.names_plan_at(at)
+                && (covering.any(|it| is_sports(it.period.start - 1)) || of_goodwill.is_some_and(|it| it.1))
+    }
+
+    /// The plan that goodwill had at this time, before a payment covered it too.
+    fn plan_of_goodwill(&self, at: u64) -> Option<(u64, bool)> {
+        let first = self.invoices.iter().position(|it| !it.is_refunded && it.period.contains(&at))?;
+        let mut goodwill = self.payments.iter().filter(|it| it.kind == PaymentKind::Goodwill);
+        goodwill.find(|it| it.period.contains(&at) && it.recorded < self.invoices[first].recorded)?;
+        License { invoices: self.invoices[..first].to_vec(), ..License::default() }.paid_plan(at)
     }
 
     /// When the time that was paused on the plan `sports` is made up for, after a period has named the smaller plan.
