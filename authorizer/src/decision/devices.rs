@@ -42,6 +42,7 @@ pub(super) struct Device {
     min_lease_to_continue: u32,
     /// The listing in progress has not included this device yet.
     is_unlisted: bool,
+    has_ended_after_restore: bool,
     pub is_confined: bool,
     pub is_disputed: bool,
     pub owner_lease: u32,
@@ -67,6 +68,7 @@ impl Default for Device {
             min_lease_to_open: 0,
             min_lease_to_continue: 0,
             is_unlisted: false,
+            has_ended_after_restore: false,
             is_confined: false,
             is_disputed: false,
             owner_lease: 0,
@@ -162,6 +164,7 @@ impl DeviceTable {
             device.refusal = row.refusal;
             device.is_disputed = row.disputed;
             device.owner_lease = row.owner_lease;
+            device.has_ended_after_restore = row.ended_after_restore;
             device.license = row.license.unwrap_or(device.license);
             device.plan = row.plan.and_then(|at| plans.get(at as usize).copied()).unwrap_or(NO_PLAN);
             (device.min_lease_to_open, device.min_lease_to_continue) =
@@ -216,6 +219,7 @@ impl DeviceTable {
                     confined: device.is_confined,
                     disputed: device.is_disputed,
                     owner_lease: device.owner_lease,
+                    ended_after_restore: device.has_ended_after_restore,
                 }
             };
             let devices = shard.lock().iter().map(row).collect();
@@ -267,10 +271,7 @@ impl DeviceTable {
                     min_lease: device.min_lease_to_open,
                 })
             }
-            Some(reason)
-                if !reason.concerns_license()
-                    || !is_newer && !self.is_lost(token, reason, is_same_license) =>
-            {
+            Some(reason) if !reason.concerns_license() || !is_newer && !self.is_lost(token, device) => {
                 Err(Refusal::Device(reason))
             }
             None | Some(_) => {
@@ -279,11 +280,13 @@ impl DeviceTable {
         }
     }
 
-    fn is_lost(&self, token: Licensed, reason: ServiceReason, is_same_license: bool) -> bool {
+    fn is_lost(&self, token: Licensed, device: &Device) -> bool {
         let was_issued_in = |lost: &LostPeriod| {
             lost.recovery_point < token.as_of.plus_millis(999) && token.as_of < lost.until
         };
-        (!is_same_license || reason == ServiceReason::Expired)
+        let may_be_renewed =
+            device.refusal == Some(ServiceReason::Expired) && !device.has_ended_after_restore;
+        (device.license != token.license || may_be_renewed)
             && self.lost_periods.read().iter().any(was_issued_in)
     }
 }

@@ -47,6 +47,7 @@ impl Terminal {
             confined: false,
             disputed: false,
             owner_lease: 0,
+            ended_after_restore: false,
             device: self.id,
             refusal: None,
             license: Some(self.license),

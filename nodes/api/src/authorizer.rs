@@ -137,6 +137,9 @@ pub struct DeviceAuthorization {
     /// In a dispute, the `lctr` of the terminal at a home. Its sessions are admitted although copies hold all slots.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub owner_lease: u32,
+    /// Its license was refunded or canceled after the last restore, so a token from a lost period proves no renewal.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ended_after_restore: bool,
 }
 
 fn is_zero(number: &u32) -> bool {

@@ -208,6 +208,7 @@ impl<'a> PageBuilder<'a> {
             confined: authorization.confined,
             disputed: authorization.disputed,
             owner_lease: authorization.owner_lease,
+            ended_after_restore: authorization.ended_after_restore,
         });
     }
 }

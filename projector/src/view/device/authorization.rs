@@ -3,6 +3,7 @@
 use super::DeviceView;
 use crate::apply::projector::Projector;
 use crate::state::holder::Location;
+use crate::state::subscription::ends_before;
 use crate::state::usage::AuthorizerKeyNumbers;
 use crate::view::explanation::UsageView;
 use events::ids::LicenseId;
@@ -26,6 +27,8 @@ pub struct Authorization<'a> {
     pub disputed: bool,
     /// In a dispute, the lease counter of the terminal at a home; otherwise zero.
     pub owner_lease: u32,
+    /// A request has shortened its expired license since the last restore, so a token from the lost period proves no renewal.
+    pub ended_after_restore: bool,
 }
 
 impl<'a> DeviceView<'a> {
@@ -35,15 +38,26 @@ impl<'a> DeviceView<'a> {
         let plan = license.and_then(|license| self.state.plan_of(license));
         let floor = license.map(|license| license.floor).unwrap_or_default();
         let is_at_home = self.record.incidents.contest.evidence.location() == Location::Home;
+        let refusal = self.service().reason;
         Authorization {
-            refusal: self.service().reason,
+            refusal,
             license: self.license().zip(plan),
             min_lease_to_open: floor.to_open,
             min_lease_to_continue: floor.to_continue,
             confined: self.state.is_confined(self.slot),
             disputed: self.state.needs_locations(self.slot),
             owner_lease: if is_at_home { self.record.held.lease } else { 0 },
+            ended_after_restore: refusal == Some(ServiceReason::Expired)
+                && self.was_shortened_after_restore(),
         }
+    }
+
+    fn was_shortened_after_restore(&self) -> bool {
+        let license = self.record.license.zip(self.state.license_at(self.slot));
+        license.zip(self.state.restored_at()).is_some_and(|((at, license), restored)| {
+            let changes = self.state.changes_of(at).rev().take_while(|it| it.stamp >= restored);
+            changes.filter_map(|it| it.before).any(|before| ends_before(license.expires, before.expires))
+        })
     }
 
     /// Newest first.

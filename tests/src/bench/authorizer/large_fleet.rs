@@ -101,6 +101,7 @@ fn write_cache(dir: &Path, issuer: &Issuer, fleet: &[Licensee]) -> Result<u64> {
         confined: false,
         disputed: false,
         owner_lease: 0,
+        ended_after_restore: false,
         hardware_key: None,
         device: licensee.device,
         refusal: None,
