@@ -47,8 +47,8 @@ pub(super) fn rule(terminals: &[Evidence], situation: Situation) -> Ruling {
         _ if latest_code.is_some() => Basis::CodeElsewhere,
         Some(basis @ (Basis::Challenge | Basis::Likely)) => basis,
         _ if situation.is_overdue => Basis::Overdue,
-        // The owner's session has forked, so it must be found again.
-        Some(basis) if unknown.is_some() => basis,
+        // The owner's session has forked, so it must be found again. Where it entered the code says nothing about that.
+        Some(basis) if unknown.is_some() && basis != Basis::CodeElsewhere => basis,
         _ => return Ruling::Undecided,
     };
     let winner = winner.filter(|_| situation.basis == Some(basis));

@@ -48,8 +48,10 @@ impl WorkingState {
                 .get(slot)
                 .and_then(|record| record.directive())
                 .is_some_and(|it| it.kind == OperationKind::Rekey);
-        // The copies of a confirmed owner play until a heartbeat shows that the new token has arrived.
-        let stops_copies = (self.confirmed_owner(slot).is_some() || self.is_provisional(slot))
+        // The copies of an identified owner play until a heartbeat shows that the new token has arrived.
+        let stops_copies = (self.confirmed_owner(slot).is_some()
+            || self.is_provisional(slot)
+            || self.course(slot).is_enforced_by_person)
             && self.license_at(slot).is_some_and(|license| license.floor.awaited != 0);
         // The first heartbeat ties the grant's token to this terminal.
         let contest = self.records.get(slot).map(|record| &record.incidents.contest);

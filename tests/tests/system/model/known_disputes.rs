@@ -59,6 +59,11 @@ fn a_token_from_a_jump_of_one_day_does_not_outlast_its_license() {
 }
 
 #[test]
+fn a_token_from_a_lost_period_does_not_outlast_a_refund() {
+    assert_laws_kept([[Buy(365), StartCopy, Wait(2), NodeClocks(1), Refund(2)]]);
+}
+
+#[test]
 fn an_operators_restriction_stops_somebody() {
     assert_laws_kept([[Buy(365), Wait(4), Watch, StartCopy, Settle, Resume, Watch, Restrict(0)]]);
 }
@@ -80,5 +85,31 @@ fn an_operators_restriction_does_not_delay_the_refusal_of_a_copy() {
     ];
     let mut steps = steps.map(|(customer, action)| Step(customer, Usual, action));
     steps[4].1 = Billing;
+    Search::new().run(&steps).unwrap_or_else(|failure| panic!("{failure}"));
+}
+
+#[test]
+fn a_copy_that_resets_does_not_delay_an_operators_restriction() {
+    #[rustfmt::skip]
+    let steps = [
+        (0, Buy(365)), (1, Buy(365)), (2, Buy(30)), (2, TypeVoidCode), (1, Settle), (1, Unbind), (1, Suspend), (0, Watch),
+        (2, Reinstate), (0, Watch), (1, Settle), (0, Watch), (1, MarkStolen), (0, VoidOrder(V2)), (0, Watch),
+        (0, Offline { minutes: 10 }), (2, StartCopy), (0, Watch), (1, Erase), (0, Watch), (2, ResetCopies), (2, Restrict(10)),
+    ];
+    let mut steps = steps.map(|(customer, action)| Step(customer, Usual, action));
+    steps[4].1 = Billing;
+    Search::new().run(&steps).unwrap_or_else(|failure| panic!("{failure}"));
+}
+
+#[test]
+fn a_second_copy_does_not_get_an_identified_owner_restricted() {
+    #[rustfmt::skip]
+    let steps = [
+        (1, Buy(0)), (0, Rename), (0, Watch), (0, ShareToken), (0, Browse), (1, Wait(4)), (0, TypeCodeOnCopy),
+        (0, BuyByPlanName(30)), (0, AddPause), (1, PauseLater), (0, Watch), (1, StartCopy), (0, Watch), (1, Move), (1, Unbind),
+        (0, AddPause), (1, ImportAgain), (0, Watch), (0, ShareToken), (1, AddPause), (0, Rename), (0, Watch), (0, Rename),
+        (1, StartCopy), (0, Move), (0, Watch), (1, StopCopies),
+    ];
+    let steps = steps.map(|(customer, action)| Step(customer, Usual, action));
     Search::new().run(&steps).unwrap_or_else(|failure| panic!("{failure}"));
 }
