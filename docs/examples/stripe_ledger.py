@@ -411,6 +411,7 @@ class Comparison:
             # The handler ends an add-on before it gives a shorter one, and may have been interrupted in between.
             if present != given and (present or given > self.now):
                 others = present
+            others = max(others, self.known.get("shorter_add_ons", {}).get(name, 0))
             others = others if others > self.now else 0
             if max(needed[0], others) > present and (needed[0] or given <= self.now):
                 changes.setdefault((False, needed[1] or source, max(needed[0], others), others), []).append(name)

@@ -169,6 +169,17 @@ def test_a_longer_add_on_from_support_stays(s):
     s.expect_on(50, BASIC)
 
 
+def test_a_shorter_add_on_from_support_stays(s):
+    subscription = s.subscribe({"base": "basic", "pack": "football"})
+    s.go(1)
+    harness.support(s.device, "add-ons", add_ons=["football"], until=s.millis(20))
+    s.go(2)
+    subscription.update("basic")
+    s.expect_on(19, BASIC | FOOTBALL)
+    s.expect_on(20, BASIC)
+    assert "0 differed" in s.run()
+
+
 def test_an_interrupted_change_of_an_add_on_is_completed(s):
     subscription = s.subscribe()
     s.go(1)

@@ -79,6 +79,9 @@ pub(crate) struct PlanContext {
     /// The change itself omits the add-ons that a plan outside the catalog includes anyway. They count again with the next plan.
     #[serde(with = "Since::<15>")]
     pub all_add_ons: Vec<String>,
+    /// The latest end that was requested for an add-on while it already lasted longer.
+    #[serde(with = "Since::<15>")]
+    pub shorter_add_on_ends: BTreeMap<String, Timestamp>,
 }
 
 impl ChangeDetail {

@@ -70,6 +70,9 @@ pub struct LicenseDetails {
     /// The end of each other add-on.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub temporary_add_ons: BTreeMap<String, Timestamp>,
+    /// The latest end that was requested for such an add-on while it already lasted longer.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub shorter_add_ons: BTreeMap<String, Timestamp>,
     /// The lifetime of its license tokens.
     pub lease_seconds: u32,
     pub next_plan: Option<PlanChange>,
@@ -189,7 +192,8 @@ impl Projector {
         let ledger = state.ledger(at);
         let slot = state.attached_slot(at);
         let payments = ledger.entries.iter().enumerate();
-        let temporary_add_ons = state.plan_context(license.subscription.plan).add_on_ends;
+        let context = state.plan_context(license.subscription.plan);
+        let temporary_add_ons = context.add_on_ends;
         let mut add_ons = state.add_ons_of(license);
         add_ons.retain(|name| !temporary_add_ons.contains_key(name));
         Some(LicenseDetails {
@@ -205,6 +209,7 @@ impl Projector {
             lease_seconds: plan.lease_seconds,
             add_ons,
             temporary_add_ons,
+            shorter_add_ons: context.shorter_add_on_ends,
             next_plan: state
                 .plan_in(license.subscription.next_plan)
                 .map(|(plan, starts)| PlanChange::of(plan, starts)),

@@ -70,12 +70,14 @@ impl WorkingState {
             }
             PlanSelection::AddOns { .. } | PlanSelection::TemporaryAddOns { .. } => {
                 let (names, ends) = self.selected_add_ons(license, selection);
+                let context = self.plan_context(license.subscription.plan);
                 let now = select(&current.name, &self.without_add_ons(current, add_ons), &names, self.stamp)?;
                 if now.plan == *current
                     && now.add_ons == add_ons
                     && (!self.has_level(features::EXACT_PAID_TIME)
                         || same_entitlements(&names, &self.add_ons_of(license)))
-                    && ends == self.plan_context(license.subscription.plan).add_on_ends
+                    && ends == context.add_on_ends
+                    && self.shorter_add_on_ends(license, selection, &ends) == context.shorter_add_on_ends
                 {
                     return Err(Outcome::Duplicate);
                 }
@@ -132,6 +134,23 @@ impl WorkingState {
         ends.retain(|name, until| *until > self.stamp && !names.contains(name));
         names.extend(ends.keys().cloned());
         (names, ends)
+    }
+
+    /// Keeps the requests that `ends` outlasts, so that a shop can return to them when it takes its own add-on back.
+    fn shorter_add_on_ends(
+        &self,
+        license: &License,
+        selection: &PlanSelection,
+        ends: &BTreeMap<String, Timestamp>,
+    ) -> BTreeMap<String, Timestamp> {
+        let mut shorter = self.plan_context(license.subscription.plan).shorter_add_on_ends;
+        if let PlanSelection::TemporaryAddOns { entitlements, until } = selection {
+            for name in entitlements.iter().filter(|it| *until > self.stamp && ends.get(*it) > Some(until)) {
+                shorter.entry(name.clone()).and_modify(|end| *end = (*end).max(*until)).or_insert(*until);
+            }
+        }
+        shorter.retain(|name, _| ends.contains_key(name));
+        shorter
     }
 
     /// The entitlements after a `PlanChanged` event that names these.
@@ -198,6 +217,7 @@ impl Step<'_> {
     ) -> Result<(), Outcome> {
         let (names, add_on_ends) = self.state.selected_add_ons(&edit.license, selection);
         let context = PlanContext {
+            shorter_add_on_ends: self.state.shorter_add_on_ends(&edit.license, selection, &add_on_ends),
             add_on_ends,
             all_add_ons: if self.state.has_level(features::EXACT_PAID_TIME) { names } else { Vec::new() },
             is_automatic: edit.before.is_none(),
