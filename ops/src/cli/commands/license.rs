@@ -6,6 +6,7 @@ mod date_column;
 mod import;
 mod import_file;
 mod import_layout;
+mod import_suspensions;
 mod ledger;
 mod renew;
 mod set;

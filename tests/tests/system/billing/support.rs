@@ -60,7 +60,7 @@ async fn a_panels_export_needs_the_meaning_of_its_values() {
     let business = Business::start(&tests::programs().agent).await;
     let export = "username,bouquet,exp_date,enabled,mac\na,basic,2224231200,1,BOX-1\nb,basic,NULL,1,NULL\nc,basic,2224231200,0,NULL\n";
     let columns = "--column customer=username --column plan=bouquet --column ends=exp_date --column status=enabled --column device=mac";
-    let statuses = format!("{columns} --status 1=active --status 0=suspended");
+    let statuses = format!("{columns} --status 1=active --status 0=disabled");
     for (flags, missing) in [(columns, "--status"), (&statuses, "--no-end")] {
         let refused = business.import(export, flags);
         assert!(refused.code == 2 && refused.stderr.contains(missing), "{}", refused.stderr);
@@ -70,9 +70,21 @@ async fn a_panels_export_needs_the_meaning_of_its_values() {
     for (customer, expected) in [
         ("a", json!(["active", 2_224_231_200_000_u64, false])),
         ("b", json!(["active", null, true])),
-        ("c", json!(["not_started", null, false])),
+        ("c", json!(["on_hold", 2_224_231_200_000_u64, false])),
     ] {
         let term = business.licenses_of(customer).await[0]["term"].take();
         assert_eq!(json!([term["status"], term["ends"], term["endless"]]), expected);
+    }
+
+    // A later export lifts only the import's own suspension, and takes no service away.
+    let held = business.licenses_of("b").await[0]["license"].take();
+    let hold = json!({ "changes": [{ "license": held, "action": "suspend" }], "use_ledger": true, "reason": "abuse" });
+    let _: Value = business.staged.stage.cluster.api.post("/v1/license-changes", &hold).await.unwrap();
+    let later = export.replace("0,NULL", "1,NULL").replace("1,BOX-1", "0,BOX-1");
+    for (export, status_of_c) in [(export, "on_hold"), (&later, "active"), (export, "active")] {
+        assert_eq!(business.import(export, &format!("{statuses} --no-end NULL")).code, 0);
+        for (customer, status) in [("a", "active"), ("b", "on_hold"), ("c", status_of_c)] {
+            assert_eq!(business.licenses_of(customer).await[0]["term"]["status"], status, "{customer}");
+        }
     }
 }

@@ -1,10 +1,11 @@
 //! `muster license import`: creates the licenses of existing subscribers.
 
 use super::import_file::{self, ImportLine};
-use super::import_layout::ImportFormat;
+use super::import_layout::{ImportFormat, Status};
+use super::import_suspensions;
 use crate::cli::shared::lists::{by_reason, fail_if_refused, send_in_parts};
 use crate::cli::shared::options::{Global, Signature};
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use clap::Args;
 use control::listing::pages;
 use control::output::{counted, thousands};
@@ -55,16 +56,32 @@ struct LineResult<'a> {
 pub(super) async fn run(global: &Global, api: &Api, arguments: ImportArguments) -> Result<()> {
     let ImportArguments { file, format, reseller, dry_run, signature: Signature { reason, by } } = arguments;
     let lines = import_file::read(&file, &format)?;
-    let mut request =
-        ImportLicenses { licenses: Vec::new(), reseller, validate_only: dry_run, by: Some(by), reason };
-    let mut results = Vec::with_capacity(lines.len());
-    let send = async |part: &[ImportLine]| {
-        request.licenses = part.iter().map(|line| line.license.clone()).collect();
-        let done = api.post(endpoints::IMPORT_LICENSES, &request).await?;
-        results.extend(done.rows);
-        Ok(())
+    let request = ImportLicenses {
+        licenses: Vec::new(),
+        reseller,
+        validate_only: dry_run,
+        by: Some(by.clone()),
+        reason,
     };
-    as_one_list(send_in_parts(global, (lines.len(), "line"), lines.chunks(ROWS_MAX), send)).await?;
+    let import = async {
+        if dry_run || !format.can_disable() {
+            return send(global, api, &request, lines.iter().map(|it| it.license.clone())).await;
+        }
+        // A disabled line gets its time only once it is suspended, so it never plays.
+        let mut results = send(global, api, &request, lines.iter().map(without_disabled_time)).await?;
+        let followed = import_suspensions::follow(api, &lines, &results, &by).await;
+        followed.context("the disabled lines have no paid time yet; run the same command again")?;
+        let disabled = lines.iter().zip(&mut results);
+        let disabled = Vec::from_iter(
+            disabled.filter(|(it, done)| it.status == Status::Disabled && done.refused.is_none()),
+        );
+        let paid = send(global, api, &request, disabled.iter().map(|(it, _)| it.license.clone())).await?;
+        for ((_, created), paid) in disabled.into_iter().zip(paid) {
+            *created = LicenseResult { duplicate: created.duplicate && paid.duplicate, ..paid };
+        }
+        Ok(results)
+    };
+    let results = as_one_list(import).await?;
     warn_about_plans(api, &lines).await;
     let output = lines.iter().zip(&results).map(|(line, result)| LineResult {
         line: line.line,
@@ -73,6 +90,32 @@ pub(super) async fn run(global: &Global, api: &Api, arguments: ImportArguments) 
     });
     global.print(&Vec::from_iter(output), |_| summary(&lines, &results, dry_run))?;
     fail_if_refused(results.iter().filter(|result| result.refused.is_some()).count(), results.len(), "line")
+}
+
+async fn send(
+    global: &Global,
+    api: &Api,
+    request: &ImportLicenses,
+    licenses: impl Iterator<Item = ImportedLicense>,
+) -> Result<Vec<LicenseResult>> {
+    let licenses = Vec::from_iter(licenses);
+    let mut results = Vec::with_capacity(licenses.len());
+    let send_part = async |part: &[ImportedLicense]| {
+        let request = ImportLicenses { licenses: part.to_vec(), ..request.clone() };
+        results.extend(api.post(endpoints::IMPORT_LICENSES, &request).await?.rows);
+        Ok(())
+    };
+    send_in_parts(global, (licenses.len(), "line"), licenses.chunks(ROWS_MAX), send_part).await?;
+    Ok(results)
+}
+
+fn without_disabled_time(line: &ImportLine) -> ImportedLicense {
+    match line.status {
+        Status::Disabled => {
+            ImportedLicense { paid_until: None, endless: false, unpaid: true, ..line.license.clone() }
+        }
+        _ => line.license.clone(),
+    }
 }
 
 async fn warn_about_plans(api: &Api, lines: &[ImportLine]) {

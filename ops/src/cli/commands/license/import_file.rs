@@ -26,6 +26,7 @@ const UNIX_SECONDS: std::ops::Range<u64> = 946_684_800..10_000_000_000;
 pub(super) struct ImportLine {
     pub(super) line: usize,
     pub(super) license: ImportedLicense,
+    pub(super) status: Status,
 }
 
 /// Fails with all invalid lines, so that nothing is imported from a file that was saved wrongly.
@@ -64,7 +65,7 @@ pub(super) fn read(file: &Path, format: &ImportFormat) -> Result<Vec<ImportLine>
     let mut invalid = Vec::new();
     for (row, ends) in rows.iter().zip(&ends) {
         match reader.read(row, ends) {
-            Ok(license) => lines.extend(license.map(|license| ImportLine { line: row.line, license })),
+            Ok(line) => lines.extend(line),
             Err(why) => invalid.push((row.line, why)),
         }
     }
@@ -143,7 +144,7 @@ impl<'a> LineReader<'a> {
         invalid
     }
 
-    fn read(&mut self, row: &'a Row, ends: &str) -> Result<Option<ImportedLicense>, &'static str> {
+    fn read(&mut self, row: &'a Row, ends: &str) -> Result<Option<ImportLine>, &'static str> {
         let [customer, plan, device, reference] =
             [Field::Customer, Field::Plan, Field::Device, Field::Reference]
                 .map(|field| self.layout.cell(row, field));
@@ -167,18 +168,22 @@ impl<'a> LineReader<'a> {
         let plan = plan.and_then(|cell| self.format.plan(cell)).ok_or("the plan is empty")?;
         let status = self
             .status(row)
-            .ok_or("the status is unknown; expected one such as active, suspended or canceled, or state its meaning, as in --status 1=active --status 0=suspended")?;
+            .ok_or("the status is unknown; expected one such as active, suspended or canceled, or state its meaning, as in --status 1=active --status 0=disabled")?;
         let unpaid = status == Status::Stopped;
         let paid_until = if unpaid { None } else { self.end(ends)? };
         match status {
-            Status::Stopped => self.notes.push((row.line, "no paid time, because of the status")),
+            Status::Stopped => self.notes.push((
+                row.line,
+                "no paid time, because of the status; to keep it, pass --status VALUE=disabled",
+            )),
+            Status::Disabled => self.notes.push((row.line, "paid time, but suspended because of the status")),
             Status::Overdue => self.notes.push((row.line, "overdue, but served until the end date")),
             Status::Running | Status::Ended => {}
         }
         if reference.is_some_and(|reference| !self.references.insert(reference)) {
             return Err("an earlier line has the same reference");
         }
-        Ok(Some(ImportedLicense {
+        let license = ImportedLicense {
             customer: customer.to_owned(),
             plan: plan.to_owned(),
             paid_until,
@@ -187,7 +192,8 @@ impl<'a> LineReader<'a> {
             device: device.map(str::to_owned),
             reference: reference.map(str::to_owned),
             position,
-        }))
+        };
+        Ok(Some(ImportLine { line: row.line, license, status }))
     }
 
     /// Relative times are refused, because each run would read them differently.

@@ -15,7 +15,8 @@ pub(super) struct ImportFormat {
     /// The plan for a value in the plan column, such as a price ID; can be repeated. Without PLAN, skip these lines
     #[arg(long = "plan", value_name = "VALUE=PLAN", value_parser = parse_plan)]
     plans: Vec<(String, String)>,
-    /// The meaning of a value in the status column, such as 1=active or 0=suspended; can be repeated
+    /// The meaning of a value in the status column, such as 1=active or 0=disabled; can be repeated. `disabled` keeps the
+    /// paid time, and suspends the license
     #[arg(long = "status", value_name = "VALUE=STATUS", value_parser = parse_status)]
     statuses: Vec<(String, Status)>,
     /// A value in the end column that means no end, such as NULL or 0; can be repeated
@@ -65,6 +66,8 @@ pub(super) enum Status {
     Overdue,
     /// It has no service, but may be paid later.
     Stopped,
+    /// It is paid for, but switched off. Only `--status` gives this meaning.
+    Disabled,
     Ended,
 }
 
@@ -189,6 +192,10 @@ impl ImportFormat {
         stated.map(|(_, status)| *status).or_else(|| Status::parse(cell))
     }
 
+    pub(super) fn can_disable(&self) -> bool {
+        self.statuses.iter().any(|(_, status)| *status == Status::Disabled)
+    }
+
     pub(super) fn means_no_end(&self, cell: &str) -> bool {
         self.no_end.iter().any(|value| value.trim().eq_ignore_ascii_case(cell))
     }
@@ -231,7 +238,9 @@ fn parse_plan(text: &str) -> Result<(String, String), &'static str> {
 }
 
 fn parse_status(text: &str) -> Result<(String, Status), &'static str> {
+    let meaning =
+        |name| if name_of(name) == "disabled" { Some(Status::Disabled) } else { Status::parse(name) };
     let status =
-        text.rsplit_once('=').and_then(|(value, name)| Some((value.trim().to_owned(), Status::parse(name)?)));
-    status.ok_or("expected VALUE=STATUS, where STATUS is one such as active, suspended or canceled")
+        text.rsplit_once('=').and_then(|(value, name)| Some((value.trim().to_owned(), meaning(name)?)));
+    status.ok_or("expected VALUE=STATUS, where STATUS is one such as active, disabled, unpaid or canceled")
 }
