@@ -24,7 +24,7 @@ pub(crate) const REQUESTS_AT_ONCE: usize = 8;
 /// From this many rows on, progress is shown even without a TTY.
 const LONG_ROWS: usize = 1_000;
 
-#[derive(Args, Clone, Copy)]
+#[derive(Args, Clone, Copy, Default)]
 pub(crate) struct Consent {
     /// Confirm a bulk or harmful change. Without a TTY there is no prompt, and only a deletion, or a bulk change
     /// with a personal token, needs this flag

@@ -70,7 +70,13 @@ pub(super) fn term_facts(license: &LicenseDetails) -> Markup {
         }
         @if let Some(successor) = license.successor { dt { "Successor" } dd { a href={ "/code/" (successor) } { (successor) } } }
         dt { "Plan" } dd { bdi { (license.plan) } " (" bdi { (entitlements_text(&license.entitlements)) } ")" }
-        @for (name, until) in &license.temporary_add_ons { dt { "Add-on" } dd { bdi { (name) } " until " (time(*until)) } }
+        @for (name, until) in &license.temporary_add_ons {
+            dt { "Add-on" }
+            dd {
+                bdi { (name) } " until " (time(*until))
+                @if let Some(shorter) = license.shorter_add_ons.get(name) { " (also given until " (time(*shorter)) ")" }
+            }
+        }
         @if let Some(next) = &license.next_plan {
             dt { "Next plan" } dd { bdi { (next.name) } " (" bdi { (entitlements_text(&next.entitlements)) } ") from " (time(next.starts)) }
         }

@@ -40,6 +40,9 @@ pub(crate) struct ImportArguments {
     /// Check every line against the cluster, and change nothing
     #[arg(long)]
     dry_run: bool,
+    /// Confirm the holds for disabled lines
+    #[arg(long, conflicts_with = "dry_run")]
+    yes: bool,
     #[command(flatten)]
     signature: Signature,
 }
@@ -54,32 +57,34 @@ struct LineResult<'a> {
 }
 
 pub(super) async fn run(global: &Global, api: &Api, arguments: ImportArguments) -> Result<()> {
-    let ImportArguments { file, format, reseller, dry_run, signature: Signature { reason, by } } = arguments;
+    let ImportArguments { file, format, reseller, dry_run, signature: Signature { reason, by }, .. } =
+        arguments;
     let lines = import_file::read(&file, &format)?;
-    let request = ImportLicenses {
-        licenses: Vec::new(),
-        reseller,
-        validate_only: dry_run,
-        by: Some(by.clone()),
-        reason,
-    };
+    let request =
+        ImportLicenses { licenses: Vec::new(), reseller, validate_only: dry_run, by: Some(by), reason };
     let import = async {
-        if dry_run || !format.can_disable() {
-            return send(global, api, &request, lines.iter().map(|it| it.license.clone())).await;
-        }
         // A disabled line gets its time only once it is suspended, so it never plays.
-        let mut results = send(global, api, &request, lines.iter().map(without_disabled_time)).await?;
-        let followed = import_suspensions::follow(api, &lines, &results, &by).await;
-        followed.context("the disabled lines have no paid time yet; run the same command again")?;
+        let first = |line: &ImportLine| match line.status {
+            Status::Disabled if !dry_run => {
+                ImportedLicense { paid_until: None, endless: false, unpaid: true, ..line.license.clone() }
+            }
+            _ => line.license.clone(),
+        };
+        let mut results = send(global, api, &request, lines.iter().map(first)).await?;
+        if format.can_disable() {
+            let followed = import_suspensions::follow(global, api, &request, &lines, &mut results).await;
+            followed.context("the import is incomplete until it has placed its holds, and is run again")?;
+        }
         let disabled = lines.iter().zip(&mut results);
         let disabled = Vec::from_iter(
-            disabled.filter(|(it, done)| it.status == Status::Disabled && done.refused.is_none()),
+            disabled.filter(|(it, done)| it.status == Status::Disabled && !dry_run && done.refused.is_none()),
         );
         let paid = send(global, api, &request, disabled.iter().map(|(it, _)| it.license.clone())).await?;
         for ((_, created), paid) in disabled.into_iter().zip(paid) {
-            *created = LicenseResult { duplicate: created.duplicate && paid.duplicate, ..paid };
+            let warning = created.warning.take().or(paid.warning);
+            *created = LicenseResult { duplicate: created.duplicate && paid.duplicate, warning, ..paid };
         }
-        Ok(results)
+        anyhow::Ok(results)
     };
     let results = as_one_list(import).await?;
     warn_about_plans(api, &lines).await;
@@ -107,15 +112,6 @@ async fn send(
     };
     send_in_parts(global, (licenses.len(), "line"), licenses.chunks(ROWS_MAX), send_part).await?;
     Ok(results)
-}
-
-fn without_disabled_time(line: &ImportLine) -> ImportedLicense {
-    match line.status {
-        Status::Disabled => {
-            ImportedLicense { paid_until: None, endless: false, unpaid: true, ..line.license.clone() }
-        }
-        _ => line.license.clone(),
-    }
 }
 
 async fn warn_about_plans(api: &Api, lines: &[ImportLine]) {

@@ -176,9 +176,8 @@ impl<'a> LineReader<'a> {
                 row.line,
                 "no paid time, because of the status; to keep it, pass --status VALUE=disabled",
             )),
-            Status::Disabled => self.notes.push((row.line, "paid time, but suspended because of the status")),
             Status::Overdue => self.notes.push((row.line, "overdue, but served until the end date")),
-            Status::Running | Status::Ended => {}
+            Status::Running | Status::Disabled | Status::Ended => {}
         }
         if reference.is_some_and(|reference| !self.references.insert(reference)) {
             return Err("an earlier line has the same reference");

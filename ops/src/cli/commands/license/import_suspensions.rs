@@ -2,67 +2,93 @@
 
 use super::import_file::ImportLine;
 use super::import_layout::Status;
-use anyhow::{Result, bail};
+use crate::cli::shared::lists::Consent;
+use crate::cli::shared::options::Global;
+use anyhow::Result;
 use control::listing::pages;
 use events::ids::LicenseId;
-use nodes_api::billing::{LicenseDetailsQuery, LicenseResult};
+use nodes_api::billing::{ImportLicenses, LicenseDetailsQuery, LicenseResult};
 use nodes_api::{ChangeLicenses, LicenseAction, LicenseRow, ROWS_MAX, endpoints};
 use nodes_client::Api;
-use std::collections::{BTreeSet, HashMap};
+use projector::view::LicenseDetails;
+use std::collections::{BTreeMap, HashMap};
 
-/// Tells an import's suspensions from those of support.
+/// Tells an import's holds from those of support.
 const REASON: &str = "disabled in the imported file";
 /// A `suspension` cannot be placed on a license that has not started.
 const HOLD: &str = "unpaid";
 
-/// Takes the results of an import in which the disabled lines had no time. A license that plays is not suspended, because an
-/// import takes no service away.
+/// Adds its changes to the `results` of an import in which the disabled lines had no time.
 pub(super) async fn follow(
+    global: &Global,
     api: &Api,
+    import: &ImportLicenses,
     lines: &[ImportLine],
-    results: &[LicenseResult],
-    by: &str,
+    results: &mut [LicenseResult],
 ) -> Result<()> {
     let all = pages::all(api, endpoints::LIST_LICENSE_DETAILS.with(&LicenseDetailsQuery::default())).await?;
     let known = HashMap::<_, _>::from_iter(all.iter().map(|it| (it.license, it)));
-    let (mut suspended, mut resumed) = (BTreeSet::new(), BTreeSet::new());
+    let mut changes = BTreeMap::<LicenseId, _>::new();
     for (line, result) in lines.iter().zip(results).filter(|(_, result)| result.refused.is_none()) {
-        let Some(license) = result.license.and_then(|id| known.get(&id)) else { continue };
-        let open = Vec::from_iter(license.holds.iter().filter(|it| it.name == HOLD && it.is_open()));
-        let is_own = !open.is_empty() && open.iter().all(|it| it.reason.as_deref() == Some(REASON));
-        match line.status {
-            Status::Disabled if open.is_empty() && license.term.status != "active" => {
-                suspended.insert(license.license)
-            }
-            Status::Running | Status::Overdue if is_own => resumed.insert(license.license),
-            _ => continue,
-        };
+        let Some(license) = result.license else { continue };
+        let Some((action, note)) = action_for(line.status, known.get(&license).copied()) else { continue };
+        result.warning = Some(result.warning.take().map_or(note.to_owned(), |it| format!("{note}; {it}")));
+        if let Some(action) = action {
+            result.duplicate = false;
+            changes.insert(license, (action, result));
+        }
     }
-    change(api, LicenseAction::Resume, resumed, by).await?;
-    change(api, LicenseAction::Suspend, suspended, by).await
-}
-
-async fn change(api: &Api, action: LicenseAction, licenses: BTreeSet<LicenseId>, by: &str) -> Result<()> {
-    let rows = Vec::from_iter(licenses.into_iter().map(|license| LicenseRow {
-        license,
-        action,
-        ends: None,
-        plan: None,
-    }));
-    for part in rows.chunks(ROWS_MAX) {
-        let request = ChangeLicenses {
-            changes: part.to_vec(),
-            use_ledger: true,
-            hold: Some(HOLD.to_owned()),
-            by: Some(by.to_owned()),
-            reason: REASON.to_owned(),
+    // Suspensions come last, because they may wait for a second approver.
+    for wanted in
+        [LicenseAction::Resume, LicenseAction::Suspend].into_iter().filter(|_| !import.validate_only)
+    {
+        let chosen = changes.iter().filter(|(_, (action, _))| *action == wanted);
+        let rows = Vec::from_iter(chosen.map(|(&license, _)| LicenseRow {
+            license,
+            action: wanted,
+            ends: None,
+            plan: None,
+        }));
+        let send = async |part: &[LicenseRow]| {
+            let request = ChangeLicenses {
+                changes: part.to_vec(),
+                use_ledger: true,
+                hold: Some(HOLD.to_owned()),
+                by: import.by.clone(),
+                reason: REASON.to_owned(),
+            };
+            for (row, done) in part.iter().zip(api.post(endpoints::CHANGE_LICENSES, &request).await?.rows) {
+                changes.entry(row.license).and_modify(|(_, result)| result.refused = done.refused);
+            }
+            Ok(())
         };
-        let done = api.post(endpoints::CHANGE_LICENSES, &request).await?;
-        if let Some((license, why)) =
-            part.iter().zip(done.rows).find_map(|(row, it)| Some((row.license, it.refused?)))
-        {
-            bail!("{license}: {}", why.message);
+        if !rows.is_empty() {
+            Consent::default()
+                .send_in_parts(global, None, (rows.len(), "license"), rows.chunks(ROWS_MAX), send)
+                .await?;
         }
     }
     Ok(())
+}
+
+/// What a line's status does to its license, and what to tell the user. The license is unknown in a dry run of its first import.
+fn action_for(
+    status: Status,
+    license: Option<&LicenseDetails>,
+) -> Option<(Option<LicenseAction>, &'static str)> {
+    let holds = license.iter().flat_map(|it| &it.holds);
+    let open = Vec::from_iter(holds.filter(|it| it.name == HOLD && it.is_open()));
+    let is_own = !open.is_empty() && open.iter().all(|it| it.reason.as_deref() == Some(REASON));
+    Some(match status {
+        Status::Disabled if license.is_some_and(|it| it.term.status == "active") => {
+            (None, "disabled, but keeps playing, because an import takes no service away")
+        }
+        Status::Disabled if open.is_empty() => {
+            (Some(LicenseAction::Suspend), "on hold, because the line is disabled")
+        }
+        Status::Running | Status::Overdue if is_own => {
+            (Some(LicenseAction::Resume), "no longer on hold, because the line is active")
+        }
+        _ => return None,
+    })
 }

@@ -111,7 +111,8 @@ fn requested_add_ons(
     let mut running = arguments.add_on.iter().filter_map(temporary);
     match running.find(|(_, end)| arguments.duration.is_some() || **end > until) {
         Some((name, end)) => Err(usage(format!(
-            "{name} already lasts until {end}; give a later day in --until, or end it with --remove-add-on"
+            "{name} already lasts until {end}; give a later day in --until, or end it with --remove-add-on. A shorter \
+             gift that outlasts a shop's credit can be given in the console"
         ))),
         None => Ok((arguments.add_on.clone(), Some(until))),
     }
