@@ -25,6 +25,8 @@ pub(super) struct Activity {
     /// An exposed session was seen since the last report.
     pub was_exposed: bool,
     pub sessions: Vec<Session>,
+    /// The last use of a session with another proof than its latest. A copy may have continued the owner's session.
+    pub earlier_proof: Option<Box<Session>>,
     pub handover: Option<Box<Handover>>,
     /// When a new session began to wait for an old one from its network to stop. A handover resets it.
     pub restart_began: u32,
@@ -133,6 +135,9 @@ impl Activity {
                 (*known, session)
             };
             let previous_token = if other.token == latest.token { known.previous_token } else { other.token };
+            if (other.lease, other.renewed_from) != (latest.lease, latest.renewed_from) {
+                **self.earlier_proof.get_or_insert_with(|| Box::new(other)) = other;
+            }
             self.sessions[at] = Session { used: now, network: session.network, previous_token, ..latest };
         } else if of_app().count() < limit.per_app as usize {
             self.sessions.reserve_exact(1);

@@ -81,6 +81,7 @@ impl Authorizer {
                 {
                     violations.truncate(before);
                 }
+                activity.earlier_proof.take_if(|session| session.used < since);
                 activity.sessions.retain(|session| session.used.abs_diff(now) <= kept_for);
                 activity
                     .sessions
@@ -103,6 +104,7 @@ impl Authorizer {
                 age_seconds: 0,
                 renewed_seconds_ago: 0,
                 refused: true,
+                proved: false,
             },
         );
         let mut sessions: Vec<_> = refused.collect();
@@ -168,7 +170,9 @@ impl Authorizer {
             for (device, is_disputed, activity) in
                 unbound.filter_map(|(id, device)| Some((*id, device.is_disputed, device.activity.as_ref()?)))
             {
-                for session in activity.sessions.iter().filter(|it| it.used >= since && !it.is_exposed) {
+                let sessions =
+                    activity.sessions.iter().chain(activity.earlier_proof.as_deref().filter(|_| is_disputed));
+                for session in sessions.filter(|it| it.used >= since && !it.is_exposed) {
                     let (all, room) = match crowds.is_crowded(session.network) {
                         true => (crowded, room_for(others)),
                         false => (others, room_for(crowded)),
@@ -185,11 +189,13 @@ impl Authorizer {
                     into.extend((is_disputed || *taken <= SESSIONS_OF_NETWORK_MAX).then(|| {
                         ReportedSession {
                             device,
-                            address: session.network.address(),
+                            address: if is_disputed { session.renewed_from } else { session.network }
+                                .address(),
                             lease: session.lease,
                             age_seconds: now.saturating_sub(activity.since),
                             renewed_seconds_ago: now.saturating_sub(session.renewed),
                             refused: false,
+                            proved: is_disputed,
                         }
                     }));
                 }

@@ -204,6 +204,10 @@ pub struct ReportedSession {
     /// True if the session was rejected because its license token is superseded, or because the device has too many.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub refused: bool,
+    /// Only for a `disputed` device: `address` is where this license token was presented, instead of where the session was
+    /// last used. Only such a session, or a refused one, locates a terminal.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub proved: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

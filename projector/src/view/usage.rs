@@ -34,6 +34,8 @@ pub struct SessionSeen {
     /// The time since its license token was last presented.
     pub renewed_seconds_ago: u32,
     pub refused: bool,
+    /// The license token was presented at `address`. Otherwise another terminal may have used the same session there.
+    pub is_proved: bool,
 }
 
 /// The sessions of one report, each with its data from the state. It is filled in chunks, so that no read of the state
@@ -147,7 +149,8 @@ impl SessionSurvey {
         let is_first = state.has_level(features::HOME_NETWORKS)
             && !state.locates_terminals()
             && self.sightings.is_empty();
-        if is_first || state.located_by(slot, &seen).is_some() {
+        let may_log = session.is_proved || !state.needs_locations(slot);
+        if may_log && (is_first || state.located_by(slot, &seen).is_some()) {
             let is_home = state.is_home(slot, address.as_bytes());
             let kept = self.sightings.entry((device, lease)).or_insert((is_home, seen));
             if is_home {
@@ -175,6 +178,7 @@ impl SessionSurvey {
                 (&state.records.get(slot)?.incidents.service_addresses, address.as_bytes());
             // A copy must not become the first known address of a terminal that is switched off.
             if self.learns_addresses
+                && may_log
                 && (state.has_level(features::HOME_NETWORKS) || row.places.includes(network) != Some(true))
                 && (!is_silent || known.contains(network, state.stamp))
                 && state.address_update(slot, &seen).is_some()

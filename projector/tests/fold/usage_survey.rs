@@ -35,6 +35,7 @@ pub(crate) fn session(terminal: &Terminal, address: AddressDigest) -> SessionSee
         age_seconds: 600,
         renewed_seconds_ago: 10,
         refused: false,
+        is_proved: true,
     }
 }
 

@@ -109,6 +109,7 @@ impl World<'_> {
             age_seconds,
             renewed_seconds_ago: age_seconds % RENEWS_SECONDS,
             refused: false,
+            is_proved: true,
         })
     }
 }

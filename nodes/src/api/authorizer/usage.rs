@@ -170,6 +170,7 @@ pub fn usage_entries(
             age_seconds: session.age_seconds,
             renewed_seconds_ago: session.renewed_seconds_ago,
             refused: session.refused,
+            is_proved: session.proved || session.refused,
         });
         let seen: Vec<_> = seen.collect();
         projector.read(|projector| projector.survey(&mut survey, &seen, report.window_seconds));

@@ -92,6 +92,20 @@ impl WorkingState {
             && self.follows_evidence(slot)
     }
 
+    /// Whether a restriction is meant only for copies: the clone flag has caused it, or an operator's has spared a terminal.
+    pub(super) fn is_for_clone(&self, slot: Slot, order: u32) -> bool {
+        let flag = self.open_clone(slot).and_then(|at| self.flags.get(at));
+        let command = self.operations.get(order).filter(|it| it.directive.kind == OperationKind::Restrict);
+        let spares_one = self.records.get(slot).is_some_and(|record| {
+            let others = record.incidents.contest.holders.iter().map(|it| it.bound_by);
+            others.chain([record.incidents.bound_by]).any(|bound_by| bound_by != Some(order))
+        });
+        flag.zip(command).is_some_and(|(flag, command)| match command.cause {
+            Cause::Flag(cause) => cause == flag.id,
+            Cause::Operator { .. } => spares_one && self.has_level(features::HOME_NETWORKS),
+        })
+    }
+
     /// Whether another terminal with this identity is restricted or revoked.
     pub(crate) fn others_are_bound(&self, slot: Slot) -> bool {
         self.records.get(slot).is_some_and(|record| record.incidents.contest.holders.iter().any(is_bound))
@@ -252,7 +266,8 @@ impl Step<'_> {
         record.incidents.suspect_until = Timestamp::ZERO;
         let bound_by = record.incidents.bound_by;
         let order = bound_by.and_then(|at| self.state.operations.get(at));
-        let by_person = order.is_some_and(|order| matches!(order.cause, Cause::Operator { .. }));
+        let by_person = order.is_some_and(|order| matches!(order.cause, Cause::Operator { .. }))
+            && bound_by.is_some_and(|order| !self.state.is_for_clone(slot, order));
         // Owning the identity does not excuse a flood, so such a restriction ends only with its own flag.
         let for_usage = bound_by.is_some_and(|order| self.state.usage_flag_of(order).is_some());
         // Each revocation was approved by an operator.

@@ -160,13 +160,6 @@ impl WorkingState {
         self.follows_evidence(slot) && bound_by.is_none_or(|order| self.is_for_clone(slot, order))
     }
 
-    fn is_for_clone(&self, slot: Slot, order: u32) -> bool {
-        let flag = self.open_clone(slot).and_then(|at| self.flags.get(at));
-        flag.zip(self.operations.get(order)).is_some_and(|(flag, order)| {
-            order.cause == Cause::Flag(flag.id) && order.directive.kind == OperationKind::Restrict
-        })
-    }
-
     /// The terminals, those that are active first, and the ruling on them.
     fn ruling(&self, slot: Slot) -> (Vec<HolderPosition>, Ruling) {
         let ownership = self.ownership(slot);

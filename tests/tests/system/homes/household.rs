@@ -2,9 +2,13 @@
 
 use events::ids::LicenseId;
 use events::license::ActivationCode;
-use events::time::DAY_MILLIS;
+use events::time::{DAY_MILLIS, Timestamp};
 use events::vocabulary::billing::End;
-use events::vocabulary::{LicenseCreated, LicenseReissued, OwnerConfirmed, PlanDefined, StepApproved};
+use events::vocabulary::operation::Cause;
+use events::vocabulary::shared::OperationKind;
+use events::vocabulary::{
+    LicenseCreated, LicenseReissued, OperationOrdered, OwnerConfirmed, PlanDefined, StepApproved,
+};
 use projector::view::{FlagSubject, HolderView};
 use projector::{CaseStatus, CaseView, DeviceView};
 use simulation::{Chance, DrivenFleet, Identity, Rules};
@@ -146,11 +150,16 @@ impl Household {
         }
     }
 
-    /// A full copy of the owner's terminal, which is switched off.
+    /// A copy of the owner's terminal, which is switched off. Its player opens a session of its own.
     pub fn copy(&mut self) -> usize {
         let identity = self.players[OWNER].identity.clone();
         self.players.push(Player { is_modified: true, identity, ..Player::default() });
         self.fleet.copy(OWNER)
+    }
+
+    /// Gives a copy the owner's session at the authorizer, as the files of the local proxy do.
+    pub fn share_session(&mut self, copy: usize) {
+        self.players[copy].access_token = self.players[OWNER].access_token.clone();
     }
 
     pub fn start_copy(&mut self, network: u8) -> usize {
@@ -280,6 +289,19 @@ impl Household {
     pub fn lend_token(&self, terminal: usize, network: u8) {
         let token = self.players[terminal].access_token.as_deref();
         let _served_or_not = self.edge.authorizer.check(token, None, address(network), self.fleet.now());
+    }
+
+    /// An operator restricts the device.
+    pub fn restrict(&mut self) {
+        let cause = Cause::Operator { name: "operator".into(), reason: "clone".into() };
+        let device = self.fleet.device(OWNER);
+        self.fleet.commit(&[OperationOrdered {
+            kind: OperationKind::Restrict,
+            device,
+            cause,
+            expires: Timestamp::ZERO,
+        }
+        .into()]);
     }
 
     fn request(&self, terminal: usize) -> u16 {

@@ -251,6 +251,31 @@ fn a_copy_borrows_neither_the_owners_login_nor_its_sessions() {
 }
 
 #[test]
+fn a_copy_that_continues_the_owners_session_is_not_at_home() {
+    for delay in [0, 14, 28, 42] {
+        let mut home = Household::settled(WithCode);
+        home.pass(delay);
+        let copy = home.copy();
+        home.share_session(copy);
+        home.switch_on(copy, ABROAD);
+        for _ in 0..REFUSED_WITHIN {
+            // Before each report, the latest request is the owner's.
+            home.lend_token(OWNER, HOME);
+            home.pass(1);
+            let epoch = home.fleet.epoch(copy);
+            assert!(
+                home.terminals().iter().all(|it| Some(it.epoch) != epoch || it.at_home != Some(true)),
+                "{}",
+                home.history()
+            );
+        }
+        home.restrict();
+        home.watch(10 * MINUTE, &[OWNER], &[copy]);
+        home.assert_owner_noticed_nothing();
+    }
+}
+
+#[test]
 fn an_idle_owner_is_not_taken_to_be_away() {
     let mut home = Household::settled(WithCode);
     home.players[OWNER].is_playing = false;

@@ -199,6 +199,23 @@ fn support_can_correct_a_confirmed_copy_after_the_owner_was_reset() {
 }
 
 #[test]
+fn the_code_admits_an_owner_whom_an_operator_has_restricted_as_a_copy() {
+    for network in [HOME, 50] {
+        let (mut home, copy) = with_refused_copy();
+        // Support takes the copy for the owner.
+        home.confirm_owner(copy);
+        home.pass(5 * MINUTE);
+        home.restrict();
+        home.switch_on(OWNER, network);
+        home.pass(2 * MINUTE);
+        home.watch(MINUTE, &[copy], &[OWNER]);
+        home.fleet.type_code(OWNER);
+        home.until_served(OWNER, true, 2 * MINUTE);
+        home.watch(10 * MINUTE, &[OWNER], &[]);
+    }
+}
+
+#[test]
 fn between_two_terminals_at_home_the_code_decides() {
     let mut home = Household::settled(WithCode);
     let neighbor = home.start_copy(HOME);

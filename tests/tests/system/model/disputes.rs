@@ -34,6 +34,10 @@ impl World<'_> {
             _ => Dispute::Open,
         };
         self.cluster.terminal(copy).copy_of = Some(owner);
+        // Every second copy also has the owner's session at the authorizer.
+        if self.number.is_multiple_of(2) {
+            self.cluster.terminal(copy).access_token = self.cluster.terminal(owner).access_token.clone();
+        }
         self.cluster.terminal(owner).disputed_until = NEVER;
         if is_first {
             self.cluster.terminal(owner).copied_at = self.cluster.now();
