@@ -322,7 +322,9 @@ impl DeviceView<'_> {
             Some(taken) => format!("{standing} {}", self.why_and_until(&taken)),
             None => standing.to_string(),
         };
-        let next = match self.open_clone() {
+        // The code does not lift what an operator has ordered for all terminals.
+        let is_by_operator = self.taken().is_some_and(|it| matches!(it.order.cause, Cause::Operator { .. }));
+        let next = match self.open_clone() && !is_by_operator {
             true => self.by_code(),
             false => self.by_answer().unwrap_or_else(|| {
                 NextStep::new(

@@ -59,7 +59,7 @@ impl DeviceView<'_> {
         }
         let whom = match self.state.ownership(self.slot).spares_primary() {
             true => "the one that failed the challenge",
-            false => "both until the customer types the activation code",
+            false => "both until you reinstate the device",
         };
         let next = format!(
             "`muster device challenge {device} --prove code` asks both for the activation code; `muster device restrict \

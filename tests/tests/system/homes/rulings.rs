@@ -216,6 +216,17 @@ fn the_code_admits_an_owner_whom_an_operator_has_restricted_as_a_copy() {
 }
 
 #[test]
+fn an_operators_restriction_of_all_terminals_is_explained_as_needing_a_reinstatement() {
+    let mut home = Household::settled(WithCode);
+    home.start_copy(HOME);
+    home.pass(10 * MINUTE);
+    home.restrict();
+    home.pass(2 * MINUTE);
+    let actions = home.device(|device| device.explain()).actions;
+    assert_eq!(serde_json::json!(actions), serde_json::json!([{ "action": "reinstate" }]));
+}
+
+#[test]
 fn between_two_terminals_at_home_the_code_decides() {
     let mut home = Household::settled(WithCode);
     let neighbor = home.start_copy(HOME);

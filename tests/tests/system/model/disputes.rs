@@ -37,6 +37,10 @@ impl World<'_> {
         // Every second copy also has the owner's session at the authorizer.
         if self.number.is_multiple_of(2) {
             self.cluster.terminal(copy).access_token = self.cluster.terminal(owner).access_token.clone();
+            // A hardware key protects only the renewal of an access token.
+            if self.books.devices[owner].is_bound {
+                self.cluster.terminal(copy).keeps_token_until = self.cluster.now() + 5 * MINUTE;
+            }
         }
         self.cluster.terminal(owner).disputed_until = NEVER;
         if is_first {

@@ -74,7 +74,7 @@ pub struct Terminal {
     pub moves: usize,
     /// When its first copy that is still in use was switched on.
     pub copied_at: u64,
-    /// A restore lost its license, and the token stays valid until this time.
+    /// A restore lost its license, or it has copied an access token. That token stays valid until this time.
     pub keeps_token_until: u64,
     /// The license with which it has played.
     pub activated_with: Option<String>,
