@@ -98,6 +98,10 @@ def is_playing(known: Object | None) -> bool:
     return bool(known and known["device"] and known["term"]["status"] == "active")
 
 
+def has_no_time(known: Object) -> bool:
+    return known["term"]["status"] not in ("active", "paused", "on_hold") and not known["term"].get("paid_again_at")
+
+
 def last_add_on_change(known: Object, name: str) -> tuple[str, int, int]:
     """From the handler's last change of an add-on: the grant's source, the end that it set, and the end that others had set."""
     for change in reversed(known["changes"]):

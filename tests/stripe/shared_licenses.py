@@ -17,10 +17,10 @@ def create_dealer(name):
     harness.muster("admin", "/v1/tokens", name=f"{name}-shop", role="shop", reseller=name, sha256=digest, expires=(harness.now() + 200 * DAY) * 1000)
 
 
-def prepay(s, days):
+def prepay(s, days, card="card"):
     """Gives the first terminal a dealer's license with a fixed period, as a card does. These terminals cannot enter a code."""
     create_dealer("north")
-    known = harness.muster("dealer", "/v2/licenses", reference=f"card {s.customer}", customer="a buyer", plan="basic", reseller="north")["license"]
+    known = harness.muster("dealer", "/v2/licenses", reference=f"{card} {s.customer}", customer="a buyer", plan="basic", reseller="north")["license"]
     harness.muster("dealer", f"/v2/licenses/{known['license']}/payments", reference="card", until=s.millis(days))
     harness.muster("support", f"/v2/licenses/{known['license']}/device", device=s.device)
 
@@ -135,6 +135,24 @@ def test_shared_prepaid_terminal_gets_a_pack(s):
     s.run()
     s.expect_on(45, BASIC | FOOTBALL)
     assert not s.license()["cancellation"]
+
+
+def test_shared_pack_outlives_its_card(s):
+    prepay(s, 90)
+    pack = s.subscribe("football")
+    follow_advice_for_pack(s)
+    s.run()
+    s.go(5)
+    harness.muster("dealer", f"/v2/licenses/{s.license()['license']}/refunds", reference="card")
+    s.expect(NOTHING)
+    s.run(status=1)
+    assert pack.id in harness.last_log().splitlines()[-1]
+    prepay(s, 90, "second card")
+    s.run(status=1)
+    assert f"muster license set {s.license()['license']} --customer cus_{s.customer}" in harness.last_log().splitlines()[-1]
+    harness.support(s.device, "customer", customer=f"cus_{s.customer}", reason=None)
+    s.run()
+    s.expect_on(45, BASIC | FOOTBALL)
 
 
 def test_shared_prepaid_time_follows_the_subscription(s):
