@@ -133,6 +133,9 @@ pub struct ImportedLicense {
     /// Counts a customer's rows that have neither `reference` nor `device`, from 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub position: Option<u32>,
+    /// If false, a new license gets its time and the hold `unpaid`. If true, that hold is lifted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub enabled: Option<bool>,
 }
 
 /// The result of each row, in request order. A rejected row does not affect the others.

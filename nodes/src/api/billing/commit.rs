@@ -5,6 +5,7 @@ use crate::api::auth::access::Caller;
 use crate::api::http::extract::{Id, UnchangedSince};
 use crate::api::http::freshness::require_current;
 use crate::api::http::refusal::{ApiResult, Refused};
+use crate::api::licensing::licenses::joined;
 use crate::api::writes::levels;
 use crate::api::writes::write::{author_and_reason, commit_unless_changed, done, propose};
 use crate::api::writes::write_guard::amend_impact;
@@ -102,11 +103,20 @@ fn advised(state: &ApiState, license: LicenseId, refused: Refused) -> Refused {
     }
 }
 
+pub(super) struct ListRow {
+    pub(super) license: LicenseId,
+    pub(super) event: Event,
+    /// It is committed in the same entry, unless `event` would be declined.
+    pub(super) follower: Option<Event>,
+    /// Tells the caller what was done.
+    pub(super) note: Option<&'static str>,
+}
+
 /// Commits the rows that would change something in one entry, so that repeating a list does not grow the log.
 pub(super) async fn commit_list(
     state: &ApiState,
     key: Option<WriteKeyed>,
-    rows: Vec<Result<(LicenseId, Event), Refused>>,
+    rows: Vec<Result<ListRow, Refused>>,
     validate_only: bool,
 ) -> ApiResult<LicenseResults> {
     let rejected = |row: usize, refused: Refused| LicenseResult {
@@ -127,15 +137,18 @@ pub(super) async fn commit_list(
     for (row, item) in rows.into_iter().enumerate() {
         results.push(match item {
             Err(refused) => rejected(row, refused),
-            Ok((license, event)) => {
-                let (outcome, warning) = state.read(|projector| {
+            Ok(ListRow { license, event, follower, note }) => {
+                let (mut outcome, warning) = state.read(|projector| {
                     (projector.expected_outcome(&event), projector.license_warning(&event))
                 });
-                if outcome == Outcome::Accepted && !validate_only {
-                    proposed.push((row, license));
-                    events.push(event);
+                if outcome == Outcome::Duplicate && follower.is_some() {
+                    outcome = Outcome::Accepted;
                 }
-                result(row, license, &outcome, warning)
+                if outcome == Outcome::Accepted && !validate_only {
+                    proposed.push((row, license, 1 + follower.iter().len()));
+                    events.extend([event].into_iter().chain(follower));
+                }
+                result(row, license, &outcome, joined([note.map(str::to_owned), warning]))
             }
         });
     }
@@ -143,8 +156,13 @@ pub(super) async fn commit_list(
         true => (state.read(|projector| projector.applied()), Vec::new()),
         false => propose(state, key, events).await?,
     };
-    for ((row, license), outcome) in proposed.into_iter().zip(outcomes) {
-        results[row] = result(row, license, &outcome, results[row].warning.take());
+    let mut outcomes = outcomes.iter();
+    for (row, license, count) in proposed {
+        // A refusal outweighs a change, and a change outweighs a duplicate.
+        let weight = |outcome: &&Outcome| done(0, outcome).map_or(2, |done| u8::from(!done.duplicate));
+        if let Some(outcome) = outcomes.by_ref().take(count).max_by_key(weight) {
+            results[row] = result(row, license, outcome, results[row].warning.take());
+        }
     }
     Ok(Json(LicenseResults { index, rows: results }))
 }

@@ -2,6 +2,7 @@
 
 use super::commit::{Target, commit_list, require_ready};
 use super::devices::device_named;
+use super::import_holds;
 use crate::api::ApiState;
 use crate::api::devices::naming::name;
 use crate::api::http::extract::{UnchangedSince, Write};
@@ -43,13 +44,16 @@ pub(in crate::api) async fn import_licenses(
     Refused::unless_some("licenses", "licenses", body.licenses.len(), ROWS_MAX)?;
     let signature = author_and_reason(&caller, body.by, body.reason)?;
     require_ready(&state).await?;
+    let actor = caller.actor(&state);
     let row = |row: ImportedLicense| {
         if [row.paid_until.is_some(), row.endless, row.unpaid].into_iter().filter(|it| *it).count() != 1 {
             return Err(Refused::malformed("expected one of `paid_until`, `endless` and `unpaid`"));
         }
-        creation(&state, row, body.reseller.as_deref(), signature.clone())
-            .map(|event| state.read(|projector| projector.continued_import(event)))
-            .map(|event| (event.license, event.into()))
+        let enabled = row.enabled;
+        let event = creation(&state, row, body.reseller.as_deref(), signature.clone())?;
+        state.read(|projector| {
+            import_holds::row(projector, &actor, projector.continued_import(event), enabled)
+        })
     };
     commit_list(&state, key, body.licenses.into_iter().map(row).collect(), body.validate_only).await
 }

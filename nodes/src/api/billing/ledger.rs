@@ -1,6 +1,6 @@
 //! Payments, refunds, holds and cancellations.
 
-use super::commit::{Target, commit_list, require_ready};
+use super::commit::{ListRow, Target, commit_list, require_ready};
 use super::creation::required;
 use crate::api::ApiState;
 use crate::api::http::extract::Write;
@@ -62,7 +62,7 @@ pub(in crate::api) async fn record_payments(
             by: by.clone(),
             reason: reason.clone(),
         };
-        Ok((license, event.into()))
+        Ok(ListRow { license, event: event.into(), follower: None, note: None })
     };
     commit_list(&state, key, body.payments.into_iter().map(row).collect(), false).await
 }

@@ -4,6 +4,7 @@ mod commit;
 pub(super) mod creation;
 pub(super) mod details;
 pub(super) mod devices;
+mod import_holds;
 pub(super) mod ledger;
 pub(super) mod plans;
 pub(super) mod quotas;

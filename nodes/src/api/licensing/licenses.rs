@@ -351,7 +351,7 @@ fn warning(state: &ApiState, event: &Event) -> Option<String> {
     joined([state.read(|projector| projector.license_warning(event)), ignored])
 }
 
-pub(super) fn joined(warnings: [Option<String>; 2]) -> Option<String> {
+pub(in crate::api) fn joined(warnings: [Option<String>; 2]) -> Option<String> {
     warnings.into_iter().flatten().reduce(|first, second| format!("{first}. Also, {second}"))
 }
 

@@ -6,7 +6,6 @@ mod date_column;
 mod import;
 mod import_file;
 mod import_layout;
-mod import_suspensions;
 mod ledger;
 mod renew;
 mod set;

@@ -15,7 +15,7 @@ use crate::state::index::Index;
 use crate::state::ledger::{Fact, Ledger, Origin, PeriodTerms, is_import};
 use crate::state::license::{Code, CodeBatch, CodeStatus, License, NO_DEVICE, code_of};
 use crate::vocabulary::{CodeKind, LicenseMove, LicenseOperation, LicenseState};
-use events::ids::{CodeBatchId, Slot};
+use events::ids::{CodeBatchId, LicenseId, Slot};
 use events::limits::NAMING_CHARS_MAX;
 use events::vocabulary::billing::{End, derived_license_id};
 use events::vocabulary::license::Plan;
@@ -166,6 +166,11 @@ impl WorkingState {
             && !self.is_on_its_device(at)
     }
 
+    /// A hold on such a license takes nothing from anybody.
+    pub(crate) fn awaits_corrected_import(&self, at: u32) -> bool {
+        self.maps_to_ledger() && self.is_undone_import(at) && !self.has_code(at)
+    }
+
     /// Whether a code was ever issued for the license.
     pub(crate) fn has_code(&self, at: u32) -> bool {
         self.licenses.get(at).is_some_and(|license| {
@@ -176,6 +181,12 @@ impl WorkingState {
 }
 
 impl Projector {
+    /// Whether the license does not exist, or has belonged to nobody since its import was undone.
+    #[must_use]
+    pub fn is_first_import(&self, license: &LicenseId) -> bool {
+        self.state.license_by_id(license).is_none_or(|at| self.state.awaits_corrected_import(at))
+    }
+
     /// Directs an imported row that would be refused to the license that it continues. Either support has changed that
     /// license's customer, or the customer has subscribed again while it is still paid.
     #[must_use]

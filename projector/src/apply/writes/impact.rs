@@ -29,6 +29,7 @@ struct Targets<'a> {
     codes: BTreeSet<&'a CodeDigest>,
     stations: BTreeSet<&'a StationId>,
     findings: BTreeSet<u32>,
+    imported: BTreeSet<&'a LicenseId>,
 }
 
 impl WorkingState {
@@ -36,7 +37,7 @@ impl WorkingState {
     pub(crate) fn hits_of(&self, events: &[Event], hit_by_rules: u32) -> Hits {
         let mut targets = Targets::default();
         events.iter().for_each(|event| self.add_targets(event, &mut targets));
-        let Targets { mut terminals, sources, codes, stations, findings } = targets;
+        let Targets { mut terminals, sources, codes, stations, findings, .. } = targets;
         let cut_off = self.on_sources(sources.into_iter()).into_values().flatten();
         terminals.extend(cut_off.map(|slot| (slot, Harm::LosesService)));
         let unattached: Vec<_> = terminals.extract_if(.., |(slot, _)| *slot == NO_DEVICE).collect();
@@ -192,7 +193,16 @@ impl WorkingState {
             Guarded::LicenseChangeUndone(event) => {
                 add_if_supported(self.hit_by_undo(&event.license, event.change))
             }
-            Guarded::LicenseCreated(event) => add_if_supported(self.hit_by_creation(event)),
+            Guarded::LicenseCreated(event) => {
+                add_if_supported(self.hit_by_creation(event));
+                targets.imported.insert(&event.license);
+            }
+            // An import holds the licenses that it creates.
+            Guarded::LedgerChanged(event)
+                if targets.imported.contains(&event.license)
+                    && self
+                        .license_by_id(&event.license)
+                        .is_some_and(|at| self.awaits_corrected_import(at)) => {}
             Guarded::LedgerChanged(event) => add_if_supported(self.hit_by_ledger(event)),
             Guarded::PlanSelected(event) => add_if_supported(self.hit_by_selection(event)),
             Guarded::LicenseAssigned(event) => add_if_supported(self.hit_by_assignment(event)),

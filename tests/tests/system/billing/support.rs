@@ -61,7 +61,10 @@ async fn a_panels_export_needs_the_meaning_of_its_values() {
     let export = "username,bouquet,exp_date,enabled,mac\na,basic,2224231200,1,BOX-1\nb,basic,NULL,1,NULL\nc,basic,2224231200,0,NULL\n";
     let columns = "--column customer=username --column plan=bouquet --column ends=exp_date --column status=enabled --column device=mac";
     let statuses = format!("{columns} --status 1=active --status 0=disabled");
-    for (flags, missing) in [(columns, "--status"), (&statuses, "--no-end")] {
+    let without_column = statuses.replace("--column status=enabled ", "");
+    for (flags, missing) in
+        [(columns, "--status"), (&statuses, "--no-end"), (&without_column, "--column status=")]
+    {
         let refused = business.import(export, flags);
         assert!(refused.code == 2 && refused.stderr.contains(missing), "{}", refused.stderr);
     }
@@ -84,7 +87,7 @@ async fn a_panels_export_needs_the_meaning_of_its_values() {
     for (export, status_of_c, is_changed) in
         [(export, "on_hold", false), (&later, "active", true), (export, "active", false)]
     {
-        for flag in ["--dry-run", "--yes"] {
+        for flag in ["--dry-run", ""] {
             let done = business.import(export, &format!("{statuses} --no-end NULL --json {flag}"));
             let lines: Value = serde_json::from_str(&done.stdout).unwrap();
             assert_eq!((done.code, &lines[2]["duplicate"]), (0, &json!(!is_changed)), "{lines}");
@@ -93,4 +96,52 @@ async fn a_panels_export_needs_the_meaning_of_its_values() {
             assert_eq!(business.licenses_of(customer).await[0]["term"]["status"], status, "{customer}");
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_holds_of_an_import_take_no_service_away_and_belong_to_its_shop() {
+    let business = Business::start(&tests::programs().agent).await;
+    let export = |plan: &str, status: &str| {
+        let lines = (1..=8).map(|number| format!("k{number},{plan},2040-01-01,{status}\n"));
+        format!("customer,plan,ends,status\n{}", String::from_iter(lines))
+    };
+    let import = |shop: &str, export: &str, flag: &str| {
+        std::fs::write(business.staged.dir.path().join("list.csv"), export).unwrap();
+        let line = format!(
+            "license import list.csv --column status=status --status 1=active --status 0=disabled --reason move --context {shop}/context.json {flag}"
+        );
+        crate::support::muster(business.staged.dir.path(), &Vec::from_iter(line.split_whitespace())).code
+    };
+    let state = async || {
+        let license = business.licenses_of("k8").await[0].take();
+        json!([license["plan"], license["term"]["status"], license["term"]["ends"].is_u64()])
+    };
+    for shop in ["one", "two"] {
+        business.json(&format!("token create --name {shop} --role shop --for 9d --out {shop} --reason new"));
+    }
+
+    // Nothing counts toward the limit, so no hold can wait for an approval.
+    assert_eq!(import("one", &export("sports", "0"), ""), 0);
+    let change = business.json("bulk-change list")[0].take();
+    assert_eq!(json!([change["impact"]["count"], change["impact"]["effects"][0]["count"]]), json!([0, 8]));
+    business.json(&format!("bulk-change undo {} --yes --reason mistake", change["id"]));
+    assert_eq!(import("one", &export("basic", "0"), ""), 0);
+    assert_eq!(business.json("bulk-change list")[0]["impact"]["count"], 0);
+    assert_eq!(state().await, json!(["basic", "on_hold", true]));
+
+    for flag in ["--dry-run", ""] {
+        assert_eq!(import("two", &export("basic", "1"), flag), 4);
+    }
+    assert_eq!(import("one", &export("basic", "1"), ""), 0);
+    assert_eq!(state().await, json!(["basic", "active", true]));
+
+    // An old export neither holds a license that has run out since, nor lets it play.
+    let license = business.licenses_of("k8").await[0].take();
+    let (id, payment) = (license["license"].as_str().unwrap(), &license["payments"][0]["reference"]);
+    business
+        .json(&format!("license refund {id} --reference {} --yes --reason left", payment.as_str().unwrap()));
+    assert_eq!(import("one", &export("basic", "0").replace("2040", "2041"), ""), 0);
+    let license = business.licenses_of("k8").await[0].take();
+    assert!(["expired", "not_started"].contains(&license["term"]["status"].as_str().unwrap()), "{license}");
+    assert_eq!(license["holds"].as_array().unwrap().len(), 1);
 }

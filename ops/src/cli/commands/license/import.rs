@@ -1,11 +1,10 @@
 //! `muster license import`: creates the licenses of existing subscribers.
 
 use super::import_file::{self, ImportLine};
-use super::import_layout::{ImportFormat, Status};
-use super::import_suspensions;
+use super::import_layout::ImportFormat;
 use crate::cli::shared::lists::{by_reason, fail_if_refused, send_in_parts};
 use crate::cli::shared::options::{Global, Signature};
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use clap::Args;
 use control::listing::pages;
 use control::output::{counted, thousands};
@@ -40,9 +39,6 @@ pub(crate) struct ImportArguments {
     /// Check every line against the cluster, and change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Confirm the holds for disabled lines
-    #[arg(long, conflicts_with = "dry_run")]
-    yes: bool,
     #[command(flatten)]
     signature: Signature,
 }
@@ -57,36 +53,18 @@ struct LineResult<'a> {
 }
 
 pub(super) async fn run(global: &Global, api: &Api, arguments: ImportArguments) -> Result<()> {
-    let ImportArguments { file, format, reseller, dry_run, signature: Signature { reason, by }, .. } =
-        arguments;
+    let ImportArguments { file, format, reseller, dry_run, signature: Signature { reason, by } } = arguments;
     let lines = import_file::read(&file, &format)?;
     let request =
         ImportLicenses { licenses: Vec::new(), reseller, validate_only: dry_run, by: Some(by), reason };
-    let import = async {
-        // A disabled line gets its time only once it is suspended, so it never plays.
-        let first = |line: &ImportLine| match line.status {
-            Status::Disabled if !dry_run => {
-                ImportedLicense { paid_until: None, endless: false, unpaid: true, ..line.license.clone() }
-            }
-            _ => line.license.clone(),
-        };
-        let mut results = send(global, api, &request, lines.iter().map(first)).await?;
-        if format.can_disable() {
-            let followed = import_suspensions::follow(global, api, &request, &lines, &mut results).await;
-            followed.context("the import is incomplete until it has placed its holds, and is run again")?;
-        }
-        let disabled = lines.iter().zip(&mut results);
-        let disabled = Vec::from_iter(
-            disabled.filter(|(it, done)| it.status == Status::Disabled && !dry_run && done.refused.is_none()),
-        );
-        let paid = send(global, api, &request, disabled.iter().map(|(it, _)| it.license.clone())).await?;
-        for ((_, created), paid) in disabled.into_iter().zip(paid) {
-            let warning = created.warning.take().or(paid.warning);
-            *created = LicenseResult { duplicate: created.duplicate && paid.duplicate, warning, ..paid };
-        }
-        anyhow::Ok(results)
+    let mut results = Vec::with_capacity(lines.len());
+    let send = async |part: &[ImportLine]| {
+        let licenses = part.iter().map(|line| line.license.clone()).collect();
+        let request = ImportLicenses { licenses, ..request.clone() };
+        results.extend(api.post(endpoints::IMPORT_LICENSES, &request).await?.rows);
+        Ok(())
     };
-    let results = as_one_list(import).await?;
+    as_one_list(send_in_parts(global, (lines.len(), "line"), lines.chunks(ROWS_MAX), send)).await?;
     warn_about_plans(api, &lines).await;
     let output = lines.iter().zip(&results).map(|(line, result)| LineResult {
         line: line.line,
@@ -95,23 +73,6 @@ pub(super) async fn run(global: &Global, api: &Api, arguments: ImportArguments) 
     });
     global.print(&Vec::from_iter(output), |_| summary(&lines, &results, dry_run))?;
     fail_if_refused(results.iter().filter(|result| result.refused.is_some()).count(), results.len(), "line")
-}
-
-async fn send(
-    global: &Global,
-    api: &Api,
-    request: &ImportLicenses,
-    licenses: impl Iterator<Item = ImportedLicense>,
-) -> Result<Vec<LicenseResult>> {
-    let licenses = Vec::from_iter(licenses);
-    let mut results = Vec::with_capacity(licenses.len());
-    let send_part = async |part: &[ImportedLicense]| {
-        let request = ImportLicenses { licenses: part.to_vec(), ..request.clone() };
-        results.extend(api.post(endpoints::IMPORT_LICENSES, &request).await?.rows);
-        Ok(())
-    };
-    send_in_parts(global, (licenses.len(), "line"), licenses.chunks(ROWS_MAX), send_part).await?;
-    Ok(results)
 }
 
 async fn warn_about_plans(api: &Api, lines: &[ImportLine]) {

@@ -26,7 +26,6 @@ const UNIX_SECONDS: std::ops::Range<u64> = 946_684_800..10_000_000_000;
 pub(super) struct ImportLine {
     pub(super) line: usize,
     pub(super) license: ImportedLicense,
-    pub(super) status: Status,
 }
 
 /// Fails with all invalid lines, so that nothing is imported from a file that was saved wrongly.
@@ -191,8 +190,9 @@ impl<'a> LineReader<'a> {
             device: device.map(str::to_owned),
             reference: reference.map(str::to_owned),
             position,
+            enabled: (self.format.can_disable() && !unpaid).then_some(status != Status::Disabled),
         };
-        Ok(Some(ImportLine { line: row.line, license, status }))
+        Ok(Some(ImportLine { line: row.line, license }))
     }
 
     /// Relative times are refused, because each run would read them differently.

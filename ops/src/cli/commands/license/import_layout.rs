@@ -148,6 +148,11 @@ impl ImportFormat {
                 missing.join("` or `")
             ));
         }
+        if !self.statuses.is_empty() && !layout.has(Field::Status) {
+            return Err(
+                "--status needs the column of the statuses; name it with --column status=NAME".to_owned()
+            );
+        }
 
         let header = table::header(text, &layout.names()).map_err(|error| error.to_string())?;
         let ignored = Vec::from_iter(
