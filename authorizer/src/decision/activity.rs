@@ -8,6 +8,7 @@ use super::network_usage::NetworkUsage;
 use super::rotation::{KeyOrigin, Rotation};
 use super::token::SessionId;
 use crate::config::SessionLimit;
+use smallvec::SmallVec;
 
 /// After a pause of this many seconds, a terminal may have been switched off and on.
 const PAUSE_SECONDS: u32 = 120;
@@ -16,20 +17,16 @@ pub(super) const RESTART_SECONDS: u32 = 2;
 /// The maximum number of sessions that share one slot.
 const HANDOVER_SESSIONS_MAX: usize = 4;
 
-/// Times are seconds since 1970.
+/// Times are seconds since 1970. A device with one session and one network needs only this allocation.
 #[derive(Default)]
 pub(super) struct Activity {
     pub allowance: Allowance,
-    /// Exposed sessions have their own allowance, so that a thief cannot use up that of a terminal with new keys.
-    pub exposed_allowance: Allowance,
     /// An exposed session was seen since the last report.
     pub was_exposed: bool,
-    pub sessions: Vec<Session>,
+    pub sessions: SmallVec<[Session; 1]>,
     /// The last use of a session with another proof than its latest. A copy may have continued the owner's session.
     pub earlier_proof: Option<Box<Session>>,
     pub handover: Option<Box<Handover>>,
-    /// When a new session began to wait for an old one from its network to stop. A handover resets it.
-    pub restart_began: u32,
     /// The time and network of the first session. Copies appear later than their original, so it is probably the owner's.
     pub first_network: Option<(u32, Network)>,
     pub networks: NetworkUsage,
@@ -39,6 +36,16 @@ pub(super) struct Activity {
     pub since: u32,
     /// Few devices have any, so this is allocated on demand.
     pub violations: Option<Box<Violations>>,
+    pub rare: Option<Box<RareActivity>>,
+}
+
+/// Values that few devices ever have.
+#[derive(Default)]
+pub(super) struct RareActivity {
+    /// Exposed sessions have their own allowance, so that a thief cannot use up that of a terminal with new keys.
+    pub exposed_allowance: Allowance,
+    /// When a new session began to wait for an old one from its network to stop. A handover resets it.
+    restart_began: u32,
     /// For a device with a hardware key: the first and the last report window of its current violations.
     pub violating: Option<(u32, u32)>,
 }
@@ -103,7 +110,8 @@ impl Activity {
     /// Forgets the violations to which a thief may have contributed.
     pub(super) fn discard_exposed_evidence(&mut self) {
         if std::mem::take(&mut self.was_exposed) || self.sessions.iter().any(|session| session.is_exposed) {
-            (self.violations, self.violating, self.networks) = Default::default();
+            (self.violations, self.networks) = Default::default();
+            self.rare.iter_mut().for_each(|rare| rare.violating = None);
         }
     }
 
@@ -182,10 +190,11 @@ impl Activity {
         if new.is_exposed || !nearby.any(|old| new.used.saturating_sub(old.used) < RESTART_SECONDS) {
             return false;
         }
-        if new.used.abs_diff(self.restart_began) > limit.idle_after {
-            self.restart_began = new.used;
+        let began = &mut self.rare.get_or_insert_default().restart_began;
+        if new.used.abs_diff(*began) > limit.idle_after {
+            *began = new.used;
         }
-        new.used.abs_diff(self.restart_began) < RESTART_SECONDS
+        new.used.abs_diff(*began) < RESTART_SECONDS
     }
 
     fn begin_handover(&mut self, new: Session) -> bool {
@@ -207,7 +216,7 @@ impl Activity {
         if may_join {
             handover.sessions.push((new.id, new.used));
             self.sessions.push(new);
-            self.restart_began = 0;
+            self.rare.iter_mut().for_each(|rare| rare.restart_began = 0);
         }
         may_join
     }
@@ -251,6 +260,11 @@ impl Activity {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_activity_fits_the_allocation_that_the_sizing_guide_assumes() {
+        assert!(size_of::<Activity>() <= 192, "{}", size_of::<Activity>());
+    }
 
     #[test]
     fn the_tokens_before_and_after_a_renewal_are_verified_once() {

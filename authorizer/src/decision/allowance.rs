@@ -77,8 +77,11 @@ impl Authorizer {
         if target.is_recheck {
             return Ok(None);
         }
-        let allowance =
-            if session.is_exposed { &mut activity.exposed_allowance } else { &mut activity.allowance };
+        let allowance = if session.is_exposed {
+            &mut activity.rare.get_or_insert_default().exposed_allowance
+        } else {
+            &mut activity.allowance
+        };
         let mut verdict = Verdict::default();
         let mut take = || {
             let limit = limits.requests;

@@ -133,7 +133,7 @@ impl Authorizer {
         if running.limits.paths != config.limits.paths {
             self.for_each_activity(|activity| {
                 activity.allowance.refill_paths();
-                activity.exposed_allowance.refill_paths();
+                activity.rare.iter_mut().for_each(|rare| rare.exposed_allowance.refill_paths());
             });
         }
         if running.apps != config.apps {

@@ -2,6 +2,7 @@
 
 use super::network::Network;
 use crate::config::Config;
+use smallvec::SmallVec;
 
 /// A network is remembered for at least this many seconds after its last use.
 const NETWORK_SECONDS: u32 = 120;
@@ -13,7 +14,7 @@ pub(super) const OPEN_ENDED_REPORTS: u32 = 5;
 const OPEN_ENDED_BEYOND_LIMIT: u32 = 4;
 
 #[derive(Default)]
-pub(super) struct NetworkUsage(Vec<NetworkUse>);
+pub(super) struct NetworkUsage(SmallVec<[NetworkUse; 1]>);
 
 /// Times are seconds since 1970.
 struct NetworkUse {

@@ -124,9 +124,10 @@ impl Authorizer {
     /// outlast a token therefore show that the terminal itself is involved.
     fn outlasts_a_token(config: &Config, activity: &mut Activity, now: u32) -> bool {
         let longest = config.token_lifetime + 2 * config.report_interval;
-        let going_on = activity.violating.filter(|(_, last)| now.saturating_sub(*last) <= longest);
+        let violating = &mut activity.rare.get_or_insert_default().violating;
+        let going_on = violating.filter(|(_, last)| now.saturating_sub(*last) <= longest);
         let first = going_on.map_or(now, |(first, _)| first);
-        activity.violating = Some((first, now));
+        *violating = Some((first, now));
         now.saturating_sub(first) > longest
     }
 

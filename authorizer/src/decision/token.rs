@@ -100,7 +100,7 @@ impl Claims {
     }
 
     pub(super) fn set_first(&mut self, (since, network): (u32, Network), keys: &KeySet) {
-        let bits = network.0 ^ self.first_mask(keys.current(), since);
+        let bits = u64::from(network) ^ self.first_mask(keys.current(), since);
         self.first = Some((since, [(bits >> 32) as u32, bits as u32]));
     }
 
@@ -155,7 +155,7 @@ impl<'a> ParsedToken<'a> {
             self.claims.first.filter(|(since, _)| known.is_none_or(|(known, _)| *since < known))?;
         Some((
             since,
-            Network((u64::from(high) << 32 | u64::from(low)) ^ self.claims.first_mask(self.key, since)),
+            Network::from((u64::from(high) << 32 | u64::from(low)) ^ self.claims.first_mask(self.key, since)),
         ))
     }
 
