@@ -21,7 +21,7 @@ use NextActionKind::{
     ApplyCode, MoveLicenseHere, Reinstate, RetryUpdate, ReverseCase, TransferLicense, UnbanSource,
 };
 use events::case_number::CaseNumber;
-use events::time::Timestamp;
+use events::time::{HOUR_MILLIS, Timestamp};
 use events::vocabulary::heartbeat::condition;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::rejection::RejectionReason;
@@ -136,8 +136,10 @@ impl DeviceView<'_> {
         if self.state.confirmed_owner(self.slot).is_some() {
             sentence +=
                 "; support has confirmed the owner's terminal, so a terminal that was reset gets no service";
+            // A copy that was confirmed by mistake is heard between the owner's attempts.
             let was_refused = self.record.incidents.refused.iter().any(|refused| {
-                refused.reason == RejectionReason::NotLicensed && refused.last > self.last_heard()
+                refused.reason == RejectionReason::NotLicensed
+                    && refused.last.plus_millis(HOUR_MILLIS) > self.last_heard()
             });
             if self.state.awaits_reset_terminal(self.slot) {
                 let text = "ask the customer to restart the terminal: a terminal that was reset is admitted within 15 minutes \
@@ -145,7 +147,7 @@ impl DeviceView<'_> {
                 next_step = Some(NextStep::new(text, &[]));
             } else if (was_refused || self.is_silent()) && self.is_licensed() {
                 let text = format!(
-                    "if the customer has reset the terminal, verify the caller's identity, and run `muster device \
+                    "if the customer's terminal is refused, verify the caller's identity, and run `muster device \
                      confirm-owner {device}` while it is switched on"
                 );
                 next_step = Some(NextStep::new(text, &[]));

@@ -169,6 +169,20 @@ fn the_owner_plays_through_a_restore_and_an_outage_of_its_connection() {
 }
 
 #[test]
+fn a_reset_copy_that_a_restore_has_admitted_is_refused_again() {
+    let (mut home, copy) = with_refused_copy();
+    for _ in 0..2 {
+        home.reset(copy);
+        home.pass(4 * MINUTE);
+    }
+    let backup = home.fleet.back_up();
+    home.restore(&backup);
+    home.pass(16 * MINUTE);
+    home.watch(10 * MINUTE, &[OWNER], &[copy]);
+    home.assert_owner_lost_nothing();
+}
+
+#[test]
 fn an_owner_returns_to_two_copies_that_are_restricted_for_a_missing_code() {
     let mut home = Household::settled(WithCode);
     home.switch_off(OWNER);

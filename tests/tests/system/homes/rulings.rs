@@ -186,6 +186,7 @@ fn support_can_correct_a_confirmed_copy_after_the_owner_was_reset() {
         home.reset(OWNER);
         home.pass(5 * MINUTE);
         assert_eq!(home.fleet.epoch(OWNER), None);
+        assert!(home.device(|device| device.explain()).next_step.is_some());
 
         // The owner has no epoch, so this confirms the copy again. It must admit the owner without serving it.
         home.confirm_owner(OWNER);
