@@ -98,8 +98,9 @@ def is_playing(known: Object | None) -> bool:
     return bool(known and known["device"] and known["term"]["status"] == "active")
 
 
-def has_no_time(known: Object) -> bool:
-    return known["term"]["status"] not in ("active", "paused", "on_hold") and not known["term"].get("paid_again_at")
+def is_stopped(known: Object) -> bool:
+    """The license does not play, and no paid period will start by itself."""
+    return known["term"]["status"] != "active" and not known["term"].get("paid_again_at")
 
 
 def last_add_on_change(known: Object, name: str) -> tuple[str, int, int]:

@@ -355,7 +355,7 @@ class Reconciliation:
             self.send_all(box, known, [it for it in requests if it.route == "add-ons" and not it.is_cut])
         if is_complete:
             self.given += [(box, it) for it in current if it.offer.is_add_on]
-        if box.known and ledger.has_no_time(known) and not any(service.sells_time(*it) for it in box.members):
+        if box.known and ledger.is_stopped(known) and not any(service.sells_time(*it) for it in box.members):
             self.report_idle_packs(box, known, current)
         for subscription, position in (it for it in box.members if any(it[0] == grant.subscription for grant in current)):
             device = "".join(self.account.devices(subscription)[position : position + 1])
@@ -386,8 +386,8 @@ class Reconciliation:
         for subscription, position in box.members:
             if any(it.subscription == subscription and it.until > now() for it in current):
                 device = "".join(self.account.devices(subscription)[position : position + 1]) or known["device"] or ""
-                advice = advice_for_pack(device, self.account.customer) or "give the terminal a plan, or cancel and refund the subscription"
-                self.problems.append((set(), f"{subscription} pays for an add-on, but its license {known['license']} has ended; {advice}"))
+                advice = advice_for_pack(device, self.account.customer) or "give the terminal a plan that plays, or cancel and refund the subscription"
+                self.problems.append((set(), f"{subscription} pays for an add-on, but its license {known['license']} does not play; {advice}"))
 
     def send_all(self, box: Box, known: Object, requests: list[Request]) -> bool:
         """Returns whether muster has accepted them all."""
