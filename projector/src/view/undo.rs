@@ -53,9 +53,9 @@ impl Projector {
                     .chain(findings)
                     .chain(codes)
                     .chain(undo.bindings(change))
-                    .chain(undo.ledgers(change))
-                    .chain(undo.plans(change))
                     .map(|event| vec![event])
+                    .chain(undo.ledgers(change))
+                    .chain(undo.plans(change).map(|event| vec![event]))
                     .chain(orders)
                     .chain(moves)
             },
@@ -227,20 +227,22 @@ impl<'a> Undo<'a> {
         })
     }
 
-    /// Removes the facts that the change stated. The API replaces the actor with its caller.
-    fn ledgers(self, change: &'a BulkChange) -> impl Iterator<Item = Event> + 'a {
+    /// Removes the facts that the change stated, for each license the latest first. The API replaces the actor with its caller.
+    fn ledgers(self, change: &'a BulkChange) -> impl Iterator<Item = Vec<Event>> + 'a {
         let state = &self.fold.state;
-        change.ledgers.into_iter().flat_map(|(lowest, highest)| lowest..=highest).flat_map(move |at| {
-            let entries = state.stored_ledger(at).unwrap_or_default().entries.into_iter();
+        change.ledgers.into_iter().flat_map(|(lowest, highest)| lowest..=highest).filter_map(move |at| {
+            let entries = state.stored_ledger(at)?.entries.into_iter();
             let stated = entries.filter(|entry| entry.origin == Origin::Stated).map(|entry| entry.index);
             let own: BTreeSet<_> =
                 stated.filter(|index| change.entries.binary_search(index).is_ok()).collect();
-            own.into_iter().filter_map(move |index| {
+            let license = state.id_of_license(at).filter(|_| !own.is_empty())?;
+            let undo = |index| {
                 let (by, reason) = self.signature();
                 let actor = Actor { name: by.clone(), authority: HoldAuthority::None };
-                let change = LedgerChange::Undo { change: index };
-                Some(LedgerChanged { license: state.id_of_license(at)?, change, actor, by, reason }.into())
-            })
+                LedgerChanged { license, change: LedgerChange::Undo { change: index }, actor, by, reason }
+                    .into()
+            };
+            Some(own.into_iter().rev().map(undo).collect())
         })
     }
 

@@ -36,7 +36,13 @@ pub(super) fn row(
             (Some(change(hold)), Some("on hold, because the line is disabled"))
         }
         Some(false) if known.as_ref().is_some_and(|it| it.term.status == "active") => {
-            (None, Some("disabled, but keeps playing, because an import takes no service away"))
+            created.paid_until = None;
+            (
+                None,
+                Some(
+                    "disabled, so no time was added; it keeps playing, because an import takes no service away",
+                ),
+            )
         }
         Some(false) if open.is_empty() => {
             created.paid_until = None;

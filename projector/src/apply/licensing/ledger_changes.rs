@@ -244,7 +244,8 @@ impl WorkingState {
                     return Err(Outcome::Declined(Decline::HoldNotOwned));
                 }
                 Fact::Period { .. } | Fact::Credit { .. } | Fact::Refund { .. }
-                    if ledger.is_superseded(position) =>
+                    if ledger.is_superseded(position)
+                        || self.maps_to_ledger() && ledger.is_continued_import(position) =>
                 {
                     return Err(Outcome::Declined(Decline::ChangedSince));
                 }

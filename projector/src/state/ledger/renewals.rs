@@ -49,6 +49,13 @@ impl Ledger {
                 && self.entries[position..].iter().any(|it| self.is_paid_renewal(it))
     }
 
+    /// Whether a later import has continued the time of this one. It recorded only what was missing, so it depends on this one.
+    pub(crate) fn is_continued_import(&self, position: usize) -> bool {
+        let imports = |entry: &Entry| entry.fact.payment_reference().is_some_and(super::is_import);
+        let own = &self.entries[position];
+        imports(own) && self.entries[position..].iter().any(|later| later.index > own.index && imports(later))
+    }
+
     pub(super) fn is_paid_renewal(&self, entry: &Entry) -> bool {
         matches!(entry.fact, Fact::Renewal { .. })
             && !self.is_refunded(&format!("{RENEWAL_PREFIX}{}", entry.index))

@@ -145,3 +145,36 @@ async fn the_holds_of_an_import_take_no_service_away_and_belong_to_its_shop() {
     assert!(["expired", "not_started"].contains(&license["term"]["status"].as_str().unwrap()), "{license}");
     assert_eq!(license["holds"].as_array().unwrap().len(), 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undo_or_a_disabled_line_takes_nothing_from_a_newer_import() {
+    let business = Business::start(&tests::programs().agent).await;
+    let export = |ends: &str| {
+        let lines = (1..=8).map(|number| format!("k{number},sports,{ends}\n"));
+        format!("customer,plan,ends\n{}", String::from_iter(lines))
+    };
+    let status = async |customer| business.licenses_of(customer).await[0]["term"]["status"].take();
+    business.json("token create --name shop --role shop --for 9d --out shop --reason new");
+    assert_eq!(business.import(&export("2040-01-01"), "").code, 0);
+    let older = business.json("bulk-change list")[0]["id"].take();
+    std::fs::write(business.staged.dir.path().join("list.csv"), export("2041-01-01")).unwrap();
+    let line = "license import list.csv --reason move --context shop/context.json";
+    assert_eq!(crate::support::muster(business.staged.dir.path(), &Vec::from_iter(line.split(' '))).code, 0);
+    let newer = business.json("bulk-change list")[0]["id"].take();
+
+    assert_eq!(business.run(&format!("bulk-change undo {older} --yes --reason mistake")).code, 4);
+    assert_eq!(status("k8").await, "active");
+    for change in [newer, older] {
+        business.json(&format!("bulk-change undo {change} --yes --reason mistake"));
+    }
+    assert_eq!(status("k8").await, "not_started");
+
+    let flags = "--column status=status --status 1=active --status 0=disabled";
+    let import = async |line: &str| {
+        let export = format!("reference,customer,plan,ends,status,device\n{line},BOX-1\n");
+        assert_eq!(business.import(&export, flags).code, 0);
+        let license = business.licenses_of("kim").await[0].take();
+        json!([license["plan"], license["term"]["ends"]])
+    };
+    assert_eq!(import("first,kim,basic,2040-01-01,1").await, import("second,kim,sports,2041-01-01,0").await);
+}
