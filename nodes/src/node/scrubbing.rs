@@ -162,7 +162,8 @@ impl ScrubTask {
         let (mut goes_on, _stop) = at_leisure(REST_RATIO);
         let snapshots = self.snapshots.clone();
         // Each damaged snapshot was already logged when it was set aside.
-        let checked = blocking(move || snapshots.0.check_all(&mut goes_on)).await;
+        let checked =
+            blocking(move || snapshots.0.check_all(&mut goes_on)).await.map(|damaged| damaged.len());
         checked.inspect_err(|error| tracing::warn!(%error, "the snapshots could not be checked")).unwrap_or(0)
     }
 

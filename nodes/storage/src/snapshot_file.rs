@@ -7,7 +7,7 @@
 //! When the disk fills up, the log has priority: snapshots that would use its reserved space are refused.
 
 use super::disk::{Disk, DiskFile};
-use super::error::{CorruptionKind, StorageError};
+use super::error::{Corruption, CorruptionKind, StorageError};
 use super::files::{create_dir_durably, length_of, remove_if_there, rename_durably, sync_dir};
 use super::segment_file::Owner;
 use super::snapshot_on_disk::{DAMAGED, SnapshotOnDisk, set_aside};
@@ -155,9 +155,9 @@ impl SnapshotFiles {
                     loaded.snapshot = Some(snapshot);
                     break;
                 }
-                Err(error @ StorageError::Corrupt(_)) => {
-                    self.set_aside(index, &error);
-                    loaded.damaged.push(error);
+                Err(StorageError::Corrupt(damage)) => {
+                    self.set_aside(index, &damage);
+                    loaded.damaged.push(damage.into());
                 }
                 Err(error) => return Err(error),
             }
@@ -222,7 +222,7 @@ impl SnapshotFiles {
             let opened = self.open_file(index).and_then(|snapshot| Ok((snapshot.meta()?, snapshot)));
             match opened {
                 Ok((meta, snapshot)) => return Ok(Some((snapshot, meta))),
-                Err(error @ StorageError::Corrupt(_)) => self.set_aside(index, &error),
+                Err(StorageError::Corrupt(damage)) => self.set_aside(index, &damage),
                 Err(error) => return Err(error),
             }
         }
@@ -230,16 +230,16 @@ impl SnapshotFiles {
     }
 
     /// Reads every snapshot completely and renames damaged ones, while a new one can still be made. `goes_on` is
-    /// called after each part and may block. Returns how many were damaged.
-    pub fn check_all(&self, mut goes_on: impl FnMut() -> bool) -> Result<usize, StorageError> {
-        let mut damaged = 0;
+    /// called after each part and may block. Returns the first damage in each.
+    pub fn check_all(&self, mut goes_on: impl FnMut() -> bool) -> Result<Vec<Corruption>, StorageError> {
+        let mut damaged = Vec::new();
         for index in self.indices()? {
             match self.open_file(index).and_then(|snapshot| snapshot.check_while(&mut goes_on)) {
                 Ok(true) => {}
                 Ok(false) => return Ok(damaged),
-                Err(error @ StorageError::Corrupt(_)) => {
-                    self.set_aside(index, &error);
-                    damaged += 1;
+                Err(StorageError::Corrupt(damage)) => {
+                    self.set_aside(index, &damage);
+                    damaged.push(damage);
                 }
                 Err(StorageError::Io { source, .. }) if source.kind() == ErrorKind::NotFound => {}
                 Err(error) => return Err(error),
@@ -249,10 +249,10 @@ impl SnapshotFiles {
     }
 
     /// Renames it, unless the reader that found the damage did so already.
-    fn set_aside(&self, index: LogIndex, error: &StorageError) {
+    fn set_aside(&self, index: LogIndex, damage: &Corruption) {
         let path = self.path(index, "snap");
         if self.disk.open_read(&path).is_ok() {
-            set_aside(&*self.disk, &path, error);
+            set_aside(&*self.disk, &path, damage);
         }
     }
 

@@ -4,7 +4,7 @@
 //! transfer would fail at the same place.
 
 use super::disk::{Disk, DiskFile};
-use super::error::{CorruptionKind, StorageError};
+use super::error::{Corruption, CorruptionKind, StorageError};
 use super::snapshot_cores::on_all_cores;
 use super::unreadable::read_whole;
 use events::ids::LogIndex;
@@ -100,10 +100,10 @@ impl SnapshotOnDisk {
 
     fn part(&self, number: u64) -> Result<Vec<u8>, StorageError> {
         self.read_part(number).inspect_err(|error| {
-            if let (StorageError::Corrupt(_), Some(disk)) = (error, &self.shelf)
+            if let (StorageError::Corrupt(damage), Some(disk)) = (error, &self.shelf)
                 && self.has_its_name(&**disk)
             {
-                set_aside(&**disk, &self.path, error);
+                set_aside(&**disk, &self.path, damage);
             }
         })
     }
@@ -164,9 +164,10 @@ fn part_offset(number: u64) -> u64 {
 pub(crate) const DAMAGED: &str = "snap.damaged";
 
 /// Renames a damaged snapshot, so that Raft neither installs nor sends it.
-pub(crate) fn set_aside(disk: &dyn Disk, path: &Path, error: &StorageError) {
+pub(crate) fn set_aside(disk: &dyn Disk, path: &Path, damage: &Corruption) {
     let aside = path.with_extension(DAMAGED);
-    tracing::error!(%error, aside = %aside.display(), "quarantined a damaged snapshot");
+    let Corruption { offset, what, .. } = damage;
+    tracing::error!(offset, %what, aside = %aside.display(), "quarantined a damaged snapshot; check the disk");
     if let Err(error) = disk.rename(path, &aside) {
         tracing::error!(%error, file = %path.display(), "cannot rename a damaged snapshot");
     }

@@ -1,20 +1,22 @@
-//! Where a backup ends if the files do not record the commit of the last entries yet.
+//! Backups of a node whose files are damaged, or do not record the commit of the last entries yet.
 
 use crate::support::{CLUSTER, NODE, append, at, keys, open_with, options};
 use events::ids::LogIndex;
 use events::keyring::Keyring;
 use events::log::record::EntryBody;
+use events::log::snapshot::PART_BYTES;
 use events::time::Timestamp;
 use nodes_common::entropy::{EntropyRng, OsEntropy};
-use nodes_storage::LOG_FOLDER;
 use nodes_storage::backup::{
-    Backup, BackupStore, RestorePlan, RestoreRequest, RestoreTarget, TakeOptions, take,
+    Backup, BackupError, BackupStore, RestorePlan, RestoreRequest, RestoreTarget, TakeOptions, take,
 };
 use nodes_storage::config::StorageConfig;
 use nodes_storage::disk::{Disk, OsDisk};
 use nodes_storage::history_record::RecordedMember;
 use nodes_storage::log::DurableLog;
+use nodes_storage::snapshot_file::{SnapshotFiles, SnapshotOptions};
 use nodes_storage::view::LogEntry;
+use nodes_storage::{LOG_FOLDER, SNAPSHOT_FOLDER};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::channel;
@@ -55,6 +57,10 @@ impl Node {
     }
 
     fn back_up(&self, to: &str, applied: Option<LogIndex>) -> Backup {
+        self.try_backup(to, applied).unwrap()
+    }
+
+    fn try_backup(&self, to: &str, applied: Option<LogIndex>) -> Result<Backup, BackupError> {
         let to = self.dir.path().join(to);
         let options = TakeOptions {
             config: &self.config,
@@ -65,9 +71,9 @@ impl Node {
             full: false,
             now: Timestamp::from_millis(2_000),
         };
-        let new = take(&BackupStore::open(&self.config, &to).unwrap(), &options, &mut |_, _| {}).unwrap();
+        let new = take(&BackupStore::open(&self.config, &to).unwrap(), &options, &mut |_, _| {})?;
         assert_eq!(new.not_included, Vec::<String>::new());
-        new.backup
+        Ok(new.backup)
     }
 
     fn restored(&self, backup: &Backup, also: &[PathBuf]) -> Vec<LogEntry> {
@@ -115,4 +121,25 @@ fn entries_without_a_record_of_their_commit_are_restored_only_for_a_crashed_sing
         assert_eq!(node.restored(&backup, &[]), expected, "{members} members");
         assert_eq!(node.restored(&earlier, &[backup.dir]), expected, "{members} members, with `--also`");
     }
+}
+
+#[test]
+fn a_damaged_snapshot_is_located_and_blocks_backups_only_until_the_node_has_checked_it() {
+    let node = Node::among(3);
+    let dir = node.config.data_directory.join(SNAPSHOT_FOLDER);
+    let path = dir.join("snapshot-00000000000000000001.snap");
+    let options = SnapshotOptions { dir, cluster: CLUSTER, node: NODE, keys: keys(), reserve_bytes: 0 };
+    let snapshots = SnapshotFiles::open(Arc::new(OsDisk), Arc::new(OsEntropy), options).unwrap();
+    snapshots.save(1, b"meta", &vec![0; 2 * PART_BYTES]).unwrap();
+    let mut bytes = std::fs::read(&path).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    std::fs::write(&path, bytes).unwrap();
+
+    let Err(BackupError::DamagedSnapshot { file, offset }) = node.try_backup("backups", Some(1)) else {
+        panic!("the damage was not reported");
+    };
+    assert_eq!(file, path);
+    assert_eq!(snapshots.check_all(|| true).unwrap()[0].offset, offset);
+    assert!(offset > 2 * PART_BYTES as u64);
+    assert_eq!(node.back_up("backups", Some(1)).summary.last_index, 1);
 }

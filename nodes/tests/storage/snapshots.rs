@@ -243,10 +243,10 @@ fn a_check_of_all_snapshots_quarantines_damaged_ones_and_can_be_stopped() {
     files(&disk).save(2, b"meta", &state(2, 3 * PART_BYTES)).unwrap();
     disk.tamper(&path(2), |bytes| *bytes.last_mut().unwrap() ^= 1);
     let files = files(&disk);
-    assert_eq!(files.check_all(|| false).unwrap(), 0);
-    assert_eq!(files.check_all(|| true).unwrap(), 1);
+    assert_eq!(files.check_all(|| false).unwrap().len(), 0);
+    assert_eq!(files.check_all(|| true).unwrap().len(), 1);
     assert_eq!(disk.files(), [path(1), path(2).with_extension("snap.damaged")]);
-    assert_eq!(files.check_all(|| true).unwrap(), 0);
+    assert_eq!(files.check_all(|| true).unwrap().len(), 0);
 }
 
 #[test]

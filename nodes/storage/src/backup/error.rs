@@ -32,6 +32,11 @@ pub enum BackupError {
          it and all older segments to cold storage"
     )]
     DamagedArchive { file: PathBuf },
+    #[error(
+        "no backup was made, because the node's snapshot {file} is damaged at offset {offset}. Check the disk. Restart \
+         the node, which replaces the snapshot, and run the backup again"
+    )]
+    DamagedSnapshot { file: PathBuf, offset: u64 },
     #[error("{dir} belongs to cluster {found}, but this node belongs to cluster {expected}")]
     OtherCluster { dir: PathBuf, found: ClusterId, expected: ClusterId },
     #[error(

@@ -121,7 +121,8 @@ pub fn take(
     let bytes = copier.copy_one_moment(config, progress)?;
     // The archive may have been unmounted meanwhile.
     check_source(config)?;
-    let state = check_copy(&copier, config, keys).map_err(BackupError::FailedCheck)?;
+    check_snapshot(&copier, config, keys)?;
+    let state = check_log(&copier, config, keys).map_err(BackupError::FailedCheck)?;
     let committed = committed_index(&state);
     // A crash can lose the record of a commit, but a cluster's only node commits every entry that it has stored.
     let tail_end =
@@ -223,24 +224,22 @@ fn committed_index(state: &HardState) -> LogIndex {
     state.committed.max(state.floor).map_or(0, |position| position.index)
 }
 
-/// Decrypts the snapshot and the segments that are new in the copy, and returns the state at the end of its log.
-fn check_copy(
-    copier: &Copier,
-    config: &StorageConfig,
-    keys: &SegmentKeys,
-) -> Result<HardState, StorageError> {
-    let (snapshots, names) = (Path::new(DATA).join(SNAPSHOT_FOLDER), || copier.digests.keys());
-    if let Some(name) = names().find(|name| name.starts_with(&snapshots) && copier.copied.contains(*name)) {
-        let (dir, cluster, node) = (copier.dir.join(&snapshots), config.cluster, config.node);
-        let options = SnapshotOptions { dir, cluster, node, keys: keys.clone(), reserve_bytes: 0 };
-        if SnapshotFiles::open(Arc::new(OsDisk), Arc::new(OsEntropy), options)?.check_all(|| true)? > 0 {
-            return Err(StorageError::corrupt(
-                &config.data_directory.join(files::below_top(name)),
-                0,
-                CorruptionKind::SnapshotPart,
-            ));
-        }
-    }
+/// Decrypts the snapshot, if it is new in the copy.
+fn check_snapshot(copier: &Copier, config: &StorageConfig, keys: &SegmentKeys) -> Result<(), BackupError> {
+    let snapshots = Path::new(DATA).join(SNAPSHOT_FOLDER);
+    let is_new = |name: &&PathBuf| name.starts_with(&snapshots) && copier.copied.contains(*name);
+    let Some(name) = copier.digests.keys().find(is_new) else { return Ok(()) };
+    let (dir, cluster, node) = (copier.dir.join(&snapshots), config.cluster, config.node);
+    let options = SnapshotOptions { dir, cluster, node, keys: keys.clone(), reserve_bytes: 0 };
+    let copies = SnapshotFiles::open(Arc::new(OsDisk), Arc::new(OsEntropy), options);
+    let damaged = copies.and_then(|copies| copies.check_all(|| true)).map_err(BackupError::FailedCheck)?;
+    let file = config.data_directory.join(files::below_top(name));
+    damaged.first().map_or(Ok(()), |damage| Err(BackupError::DamagedSnapshot { file, offset: damage.offset }))
+}
+
+/// Decrypts the segments that are new in the copy, and returns the state at the end of its log.
+fn check_log(copier: &Copier, config: &StorageConfig, keys: &SegmentKeys) -> Result<HardState, StorageError> {
+    let names = || copier.digests.keys();
     let mut state = HardState::default();
     for folder in [BACKFILL_FOLDER, LOG_FOLDER] {
         let log = Path::new(DATA).join(folder);

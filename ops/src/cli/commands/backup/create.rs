@@ -312,6 +312,7 @@ pub(super) fn with_code(error: BackupError) -> anyhow::Error {
         | BackupError::DamagedList { .. }
         | BackupError::Damaged { .. }
         | BackupError::DamagedArchive { .. }
+        | BackupError::DamagedSnapshot { .. }
         | BackupError::FailedCheck(_)
         | BackupError::Unreadable { .. }
         | BackupError::Storage(
