@@ -55,8 +55,8 @@ struct Arguments {
     /// The nodes' `limits.sessions_kept` in the part `fleet`
     #[arg(long, value_name = "N")]
     sessions_kept: Option<u32>,
-    /// Also measure the fleets, the failover, `restart`, `back-test` and the checks of `botnet` with this `muster` program,
-    /// such as that of the last release
+    /// Also measure the fleets, the failover, `restart`, `back-test`, the memory of `authorizer` and the checks of `botnet`
+    /// with this `muster` program, such as that of the last release
     #[arg(long, value_name = "FILE")]
     baseline: Option<PathBuf>,
     /// Draw the rates of muster and its peers into this SVG file

@@ -46,6 +46,7 @@ pub struct LargeFleetFigures {
 
 pub async fn measure(
     plan: &AuthorizerPlan,
+    muster: &Path,
     context: &Path,
     dir: &Path,
     issuer: &Issuer,
@@ -59,7 +60,7 @@ pub async fn measure(
     // Active devices are counted with each usage report.
     let settings = format!("report_interval = \"{}s\"", if plan.cluster.smoke { 1 } else { 5 });
     let began = Instant::now();
-    let authorizer = AuthorizerProcess::start(&plan.cluster.muster, context, dir, &settings).await?;
+    let authorizer = AuthorizerProcess::start(muster, context, dir, &settings).await?;
     let (address, pid) = (authorizer.address(), authorizer.process()?.pid());
     send(address, 1, &first, Pace::Once).await.all_ok("the first check after a restart")?;
     let restart_seconds = began.elapsed().as_secs_f64();

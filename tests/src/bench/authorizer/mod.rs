@@ -173,7 +173,14 @@ pub async fn run(plan: &AuthorizerPlan, say: &dyn Fn(&str)) -> Result<Authorizer
         flood = Some(flood::measure(plan, &nginx, others).await);
     }
     drop(stage);
-    let large_fleet = large_fleet::measure(plan, &context, &dir.join("large-fleet"), &issuer, say).await?;
+    let large_fleet =
+        large_fleet::measure(plan, muster, &context, &dir.join("large-fleet"), &issuer, say).await?;
+    let baseline_large_fleet = match &plan.cluster.baseline {
+        Some(baseline) => {
+            Some(large_fleet::measure(plan, baseline, &context, &dir.join("baseline"), &issuer, say).await?)
+        }
+        None => None,
+    };
     let playback = match &program {
         Some(program) => Some(playback::measure(plan, program, &dir.join("playback"), say).await?),
         None => None,
@@ -188,6 +195,7 @@ pub async fn run(plan: &AuthorizerPlan, say: &dyn Fn(&str)) -> Result<Authorizer
         sessions,
         revocation,
         large_fleet,
+        baseline_large_fleet,
         playback,
         goals,
     }

@@ -28,6 +28,7 @@ pub struct AuthorizerReport {
     pub(super) sessions: Vec<SessionRound>,
     pub(super) revocation: RevocationFigures,
     pub(super) large_fleet: LargeFleetFigures,
+    pub(super) baseline_large_fleet: Option<LargeFleetFigures>,
     pub(super) playback: Option<PlaybackFigures>,
     pub(super) goals: Vec<Goal>,
 }
@@ -95,6 +96,7 @@ impl AuthorizerReport {
         ));
         parts.extend(self.flood.as_ref().map(ToString::to_string));
         parts.push(self.large_fleet.to_string());
+        parts.extend(self.baseline_large_fleet.as_ref().map(|figures| format!("The baseline: {figures}")));
         parts.extend(self.playback.as_ref().map(ToString::to_string));
         parts.join("\n\n") + "\n" + goals::table(&self.goals).trim_end()
     }
