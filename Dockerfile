@@ -3,7 +3,7 @@
 # ./ops/image builds the same images without pulling any. The third image, muster-nats, contains the unmodified official
 # nats-server and is used by ops/deploy/compose:
 #   docker build --target muster-nats .
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /src
 COPY . .
 ENV RUSTFLAGS="-C target-feature=+crt-static"

@@ -18,7 +18,7 @@ jobs:
     timeout-minutes: 90
     # As root, `.ci/run` installs the Debian packages that the tests need.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --init
     steps:
       - uses: actions/checkout@v4
@@ -36,6 +36,6 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - run: rustup toolchain install 1.95 --profile minimal --component clippy && rustup default 1.95
+      - run: rustup toolchain install 1.100 --profile minimal --component clippy && rustup default 1.100
       # The Kubernetes scene needs root to give volumes their owners.
       - run: sudo env "PATH=$PATH" "HOME=$HOME" ./ops/test containers

@@ -17,7 +17,7 @@ jobs:
       matrix:
         suite: [model 30, drills, released]
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --init
     steps:
       - uses: actions/checkout@v4

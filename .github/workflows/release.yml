@@ -12,7 +12,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     # Debian 12 sets the oldest glibc that the packages need.
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     strategy:
       matrix:
         target: [host, armv7, aarch64]

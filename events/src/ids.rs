@@ -148,55 +148,81 @@ macro_rules! binary_id {
 
 binary_id!(
     /// One physical terminal: the first 16 bytes of SHA-384 of its uncompressed public key (self-certifying).
-    DeviceId, 16, "dev_"
+    DeviceId,
+    16,
+    "dev_"
 );
 binary_id!(
     /// Production batch of devices.
-    LotId, 4, "lot_"
+    LotId,
+    4,
+    "lot_"
 );
 binary_id!(
     /// Provisioning station: the first 4 bytes of SHA-384 of its uncompressed public key.
-    StationId, 4, "sta_"
+    StationId,
+    4,
+    "sta_"
 );
 binary_id!(
     /// One cluster, random at `cluster init`.
-    ClusterId, 16, "clu_"
+    ClusterId,
+    16,
+    "clu_"
 );
 binary_id!(
     /// A license: the first 16 bytes of the digest of the code that created it.
-    LicenseId, 16, "lic_"
+    LicenseId,
+    16,
+    "lic_"
 );
 binary_id!(
     /// The keyed digest that identifies an activation code in the log. The log never contains the code itself.
-    CodeDigest, 16, "cod_"
+    CodeDigest,
+    16,
+    "cod_"
 );
 binary_id!(
     /// One batch of activation codes that were issued together.
-    CodeBatchId, 8, "cba_"
+    CodeBatchId,
+    8,
+    "cba_"
 );
 binary_id!(
     /// One start of an agent process, random (protocol.md rule 8).
-    BootId, 16, "boo_"
+    BootId,
+    16,
+    "boo_"
 );
 binary_id!(
     /// The digest of an OTP record as provisioned: the first 16 bytes of its SHA-384.
-    RecordDigest, 16, "rec_"
+    RecordDigest,
+    16,
+    "rec_"
 );
 binary_id!(
     /// A flag: digest of its kind, subject and first evidence.
-    FlagId, 8, "fla_"
+    FlagId,
+    8,
+    "fla_"
 );
 binary_id!(
     /// The network that a device connects from (/24, /48), as a keyed digest.
-    AddressDigest, 8, "adr_"
+    AddressDigest,
+    8,
+    "adr_"
 );
 binary_id!(
     /// A customer's reference, as a keyed digest.
-    CustomerDigest, 10, "cst_"
+    CustomerDigest,
+    10,
+    "cst_"
 );
 binary_id!(
     /// A rollout of software update, random when its offer is signed.
-    RolloutId, 16, "rol_"
+    RolloutId,
+    16,
+    "rol_"
 );
 
 macro_rules! name {
@@ -332,25 +358,30 @@ impl SourceId {
 
 name!(
     /// The name of a NATS user. A region's NATS server restricts the connection to subjects with this `<source>` token.
-    SourceName, SOURCE_NAME_BYTES_MAX
+    SourceName,
+    SOURCE_NAME_BYTES_MAX
 );
 name!(
     /// A connection identity that is unique across regions: `<region>.<source>`. Two regions may use the same NATS user
     /// name for different shops. Omit the region to match that name in all regions. A terminal that connected through
     /// the NATS auth callout has the identity `<region>.gate.<device>`, so that its violations do not count against
     /// other terminals.
-    SourceId, SOURCE_ID_BYTES_MAX, is_source,
+    SourceId,
+    SOURCE_ID_BYTES_MAX,
+    is_source,
     format!(
         "^([a-z0-9-]{{1,{REGION_NAME_BYTES_MAX}}}[.])?([a-z0-9-]{{1,{SOURCE_NAME_BYTES_MAX}}}|gate[.](dev|lot)_[0-9a-z]+)$"
     )
 );
 name!(
     /// A region: a site with its own NATS cluster and at least one node.
-    RegionName, REGION_NAME_BYTES_MAX
+    RegionName,
+    REGION_NAME_BYTES_MAX
 );
 name!(
     /// An app on a terminal that may ask its agent for the license token.
-    AppName, APP_NAME_BYTES_MAX
+    AppName,
+    APP_NAME_BYTES_MAX
 );
 
 #[cfg(test)]

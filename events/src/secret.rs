@@ -89,7 +89,8 @@ mod tests {
 
     secret_bytes!(
         /// For the test.
-        Sample, 32
+        Sample,
+        32
     );
 
     #[test]

@@ -260,7 +260,7 @@ mod tests {
         assert_eq!((year.term_seconds, year.lease_seconds), (365 * DAY, 1_800));
         assert_eq!(plan("31536000").as_ref(), Ok(&year));
         assert!(plan("\"12m\"").unwrap_err().contains("ambiguous") && plan("-1").is_err());
-        assert_eq!(postcard::from_bytes(&postcard::to_stdvec(&year).unwrap()), Ok(year));
+        assert_eq!(postcard::from_bytes(&postcard::to_vec(&year).unwrap()), Ok(year));
     }
 
     proptest! {

@@ -14,9 +14,11 @@ use openraft::raft::{
     AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderError,
     TransferLeaderRequest, VoteRequest, VoteResponse,
 };
+use postcard::SerializerError;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 
 /// A type of openraft that muster sends or stores.
 pub trait RaftFormat: Sized {
@@ -37,12 +39,12 @@ pub fn deserialize<'de, T: RaftFormat, D: Deserializer<'de>>(deserializer: D) ->
     T::from_encoded(T::Encoded::deserialize(deserializer)?).map_err(D::Error::custom)
 }
 
-pub fn to_bytes<T: RaftFormat>(value: &T) -> postcard::Result<Vec<u8>> {
-    postcard::to_stdvec(&value.to_encoded())
+pub fn to_bytes<T: RaftFormat>(value: &T) -> Result<Vec<u8>, SerializerError<Infallible, Infallible>> {
+    postcard::to_vec(&value.to_encoded())
 }
 
 pub fn from_bytes<T: RaftFormat>(bytes: &[u8]) -> Result<T, String> {
-    T::from_encoded(postcard::from_bytes(bytes).map_err(|error| error.to_string())?)
+    T::from_encoded(postcard::from_bytes(bytes).map_err(|error| format!("{error:?}"))?)
 }
 
 /// Term and index.
@@ -334,7 +336,7 @@ mod tests {
         assert_eq!(to_bytes(value).unwrap(), released);
         // Some of these types cannot be compared directly.
         let decoded = from_bytes::<T>(&released).unwrap();
-        assert_eq!(postcard::to_stdvec(&decoded).unwrap(), postcard::to_stdvec(value).unwrap());
+        assert_eq!(postcard::to_vec(&decoded).unwrap(), postcard::to_vec(value).unwrap());
     }
 
     fn membership() -> Membership {
@@ -377,7 +379,7 @@ mod tests {
             (AppendReply::Conflict, &[2]),
             (AppendReply::HigherVote(Vote::new(4, 2)), &[3, 4, 1, 2, 0]),
         ] {
-            assert_eq!(postcard::to_stdvec(&reply).unwrap(), released);
+            assert_eq!(postcard::to_vec(&reply).unwrap(), released);
             assert_eq!(postcard::from_bytes(released), Ok(reply));
         }
         assert_format(&SnapshotResponse::<TypeConfig>::new(Vote::new(4, 2)), "04010200");

@@ -34,8 +34,14 @@ pub enum TlsError {
 
 /// The one provider of cryptography for TLS; named explicitly, so that no process-wide default decides.
 #[must_use]
+#[expect(deprecated, reason = "ring has no post-quantum key exchange; see docs/internals/decisions.md")]
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
+}
+
+/// Makes [`provider`] the default of the process, which reqwest needs. A second call changes nothing.
+pub fn install_provider() {
+    let _ = Arc::unwrap_or_clone(provider()).install_default();
 }
 
 fn file_error(file: &Path, expected: &'static str, why: &dyn std::fmt::Display) -> TlsError {

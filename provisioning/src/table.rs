@@ -22,7 +22,7 @@ use zeroize::Zeroizing;
 /// column's name.
 pub const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
-const SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
+const SEPARATORS: [u8; 4] = *b",;\t|";
 /// The header must be one of the first lines.
 const HEAD_LINES_MAX: usize = 20;
 const HEAD_BYTES_MAX: usize = 128 * 1024;

@@ -15,6 +15,9 @@ use tempfile::TempDir;
 use testbed::dev::DevPlan;
 use testbed::dev::stage::{Stage, set_up};
 use testbed::programs::{Fetch, Programs, find_nats_server};
+// Only the container suite needs it, but a dev-dependency cannot be optional.
+#[cfg(feature = "containers")]
+use testcontainers as _;
 
 /// A test cluster with its directory. Dropping it kills the processes and deletes the directory.
 pub struct TemporaryStage {
@@ -50,9 +53,10 @@ pub fn nats_server() -> PathBuf {
 #[must_use]
 pub fn programs() -> Programs {
     let test = std::env::current_exe().unwrap_or_else(|error| panic!("finding this test: {error}"));
-    // The test programs are in `deps/` beside the programs.
-    let beside = test.parent().and_then(Path::parent).unwrap_or(Path::new(""));
-    Programs::of(beside.join("muster"), nats_server()).unwrap_or_else(|error| panic!("{error:#}"))
+    // Cargo puts the test programs into a subdirectory of the directory with the programs.
+    let muster = test.ancestors().map(|dir| dir.join("muster")).find(|program| program.is_file());
+    let muster = muster.unwrap_or_else(|| panic!("muster is not built; run ./ops/test"));
+    Programs::of(muster, nats_server()).unwrap_or_else(|error| panic!("{error:#}"))
 }
 
 /// Starts three nodes, a nats-server, three agents and a fleet, and waits until all terminals are legitimate.

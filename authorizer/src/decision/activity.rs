@@ -23,7 +23,7 @@ pub(super) struct Activity {
     pub allowance: Allowance,
     /// An exposed session was seen since the last report.
     pub was_exposed: bool,
-    pub sessions: SmallVec<[Session; 1]>,
+    pub sessions: SmallVec<Session, 1>,
     /// The last use of a session with another proof than its latest. A copy may have continued the owner's session.
     pub earlier_proof: Option<Box<Session>>,
     pub handover: Option<Box<Handover>>,

@@ -14,7 +14,7 @@ pub(super) const OPEN_ENDED_REPORTS: u32 = 5;
 const OPEN_ENDED_BEYOND_LIMIT: u32 = 4;
 
 #[derive(Default)]
-pub(super) struct NetworkUsage(SmallVec<[NetworkUse; 1]>);
+pub(super) struct NetworkUsage(SmallVec<NetworkUse, 1>);
 
 /// Times are seconds since 1970.
 struct NetworkUse {

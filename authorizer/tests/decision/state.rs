@@ -14,7 +14,7 @@ fn every_api_denial_reason_ends_a_running_session_with_the_same_reason_name() {
     let authorizer = world.authorizer(Config::default(), &[&terminal]);
     let token = world.open(&authorizer, &terminal).unwrap();
     for reason in [Revoked, Banned, Restricted, HardwareChanged, Suspended, Cancelled, Expired, NoLicense] {
-        let license = Some(terminal.license).filter(|_| reason != NoLicense);
+        let license = (reason != NoLicense).then_some(terminal.license);
         world.change(&authorizer, DeviceAuthorization { refusal: Some(reason), license, ..terminal.row() });
         let refusal = world.check(&authorizer, &token).unwrap_err();
         assert_eq!((refusal.status(), refusal.reason().into()), (403, serde_json::to_value(reason).unwrap()));

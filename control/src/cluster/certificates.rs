@@ -231,7 +231,7 @@ mod tests {
         let mut roots = rustls::RootCertStore::empty();
         let root = CertificateDer::from_pem_slice(authority.own().certificate.as_bytes()).unwrap();
         roots.add(root).unwrap();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = nodes::tls::provider();
         let verifier = rustls::client::WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider);
         let leaf = CertificateDer::from_pem_slice(certified.certificate.as_bytes()).unwrap();
         let name = ServerName::try_from(name.to_owned()).unwrap();

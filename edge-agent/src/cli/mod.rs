@@ -41,7 +41,6 @@ pub fn command() -> clap::Command {
 }
 
 /// Parses the command line, runs the command, and returns the documented exit code.
-#[must_use]
 pub fn main() -> ExitCode {
     let args = Args::parse();
     log::start();

@@ -166,7 +166,7 @@ impl SavedState {
         let mut bytes = Vec::with_capacity(CAPACITY);
         bytes.push(LAYOUT);
         #[allow(clippy::expect_used, reason = "plain data of known lengths always encodes")]
-        let bytes = postcard::to_extend(self, bytes).expect("a state can be encoded");
+        postcard::to_extend(self, &mut bytes).expect("a state can be encoded");
         Zeroizing::new(bytes)
     }
 

@@ -138,7 +138,7 @@ mod tests {
         ) {
             let made = Timestamp::from_millis(made);
             let body = SpooledBody { boot_count, number, uptime_seconds, firmware, made, condition };
-            prop_assert!(postcard::to_stdvec(&body).unwrap().len() <= Spool::BODY_BYTES_MAX);
+            prop_assert!(postcard::to_vec(&body).unwrap().len() <= Spool::BODY_BYTES_MAX);
         }
     }
 }

@@ -19,7 +19,7 @@ impl NoProxy {
 
     pub(super) fn contains(&self, host: &str) -> bool {
         let url = if host.contains(':') { format!("http://[{host}]") } else { format!("http://{host}") };
-        let matcher = Matcher::builder().all("http://proxy").no(self.as_str()).build();
+        let matcher = Matcher::builder().all("http://proxy").no(self.as_str()).build_lossy();
         self.0.split(',').any(|entry| entry == "*")
             || url.parse().is_ok_and(|uri: Uri| matcher.intercept(&uri).is_none())
     }

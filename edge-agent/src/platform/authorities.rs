@@ -7,6 +7,7 @@ use fileio::text_file::read_pem;
 use parking_lot::Mutex;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::CryptoProvider;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -93,8 +94,14 @@ pub enum Dates {
     Ignored,
 }
 
+/// The cryptography of all TLS connections.
+#[expect(deprecated, reason = "ring has no post-quantum key exchange; see docs/internals/decisions.md")]
+pub fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
+
 pub fn build_config(roots: Roots, clock: &TrustedClock, dates: Dates) -> Result<ClientConfig, Error> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = provider();
     let verifier = Verifier {
         roots,
         dates,

@@ -6,7 +6,9 @@ use crate::platform::state_file::{StateFile, StateFileError, read_only};
 use events::envelope::UpdateReport;
 use events::ids::RolloutId;
 use events::update::{Offer, TerminalPlan, UpdateFailure};
+use postcard::SerializerError;
 use serde::{Deserialize, Serialize};
+use std::convert::Infallible;
 
 /// The first byte of the payload. If a new version fails to boot, the previous version reads the newer journal, and
 /// needs the floor and the failed version from it. A newer layout must therefore only append fields to
@@ -24,7 +26,7 @@ pub enum JournalError {
     #[error("the update worker stopped: {0}")]
     Ended(String),
     #[error("cannot encode the update journal: {0}")]
-    Encode(postcard::Error),
+    Encode(SerializerError<Infallible, Infallible>),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -210,10 +212,10 @@ pub fn read<F: Flash>(flash: &F) -> Result<UpdateState, JournalError> {
     Ok(found.payload.as_deref().and_then(|payload| decode(payload)).unwrap_or_default())
 }
 
-fn encode(kept: &UpdateState) -> Result<Vec<u8>, postcard::Error> {
+fn encode(kept: &UpdateState) -> Result<Vec<u8>, SerializerError<Infallible, Infallible>> {
     let UpdateState { floor, job, failed, unsettled, installed, said } = kept.clone();
-    let job = job.as_ref().map(postcard::to_stdvec).transpose()?;
-    postcard::to_extend(&(StoredUpdateState { floor, failed, unsettled, installed, job }, said), vec![LAYOUT])
+    let job = job.as_ref().map(postcard::to_vec).transpose()?;
+    postcard::to_vec(&(LAYOUT, StoredUpdateState { floor, failed, unsettled, installed, job }, said))
 }
 
 fn decode(payload: &[u8]) -> Option<UpdateState> {
@@ -275,7 +277,7 @@ mod tests {
             installed: kept.installed,
             job: Some(vec![0xff; 3]),
         };
-        let newer = postcard::to_extend(&of_another_kind, vec![LAYOUT + 1]).unwrap();
+        let newer = postcard::to_vec(&(LAYOUT + 1, of_another_kind)).unwrap();
         let lost = UpdateState { job: None, said: ReportState::default(), ..kept };
         assert_eq!(decode(&newer), Some(lost), "the job alone is lost, and what came after");
     }
@@ -284,7 +286,7 @@ mod tests {
     #[test]
     fn a_journal_in_the_released_layout_is_read_with_its_job() {
         let rollout = RolloutId::from_bytes([3; 16]);
-        let job = postcard::to_stdvec(&(vec![1_u8, 2], Step::Installing { tries: 1 }, Source::Cluster, true));
+        let job = postcard::to_vec(&(vec![1_u8, 2], Step::Installing { tries: 1 }, Source::Cluster, true));
         let written = StoredUpdateState {
             floor: 7,
             failed: Some((rollout, UpdateFailure::Digest as u8)),
@@ -292,7 +294,7 @@ mod tests {
             installed: Some(InstalledVersion { rollout, firmware: 6 }),
             job: Some(job.unwrap()),
         };
-        let bytes = postcard::to_extend(&written, vec![LAYOUT_WITHOUT_PLANS]).unwrap();
+        let bytes = postcard::to_vec(&(LAYOUT_WITHOUT_PLANS, &written)).unwrap();
         let id = format!("10{}", "03".repeat(16));
         let golden = format!("0407 01{id}03 01{id}0808 01{id}06 0107 02010202010001").replace(' ', "");
         assert_eq!(HEXLOWER.encode(&bytes), golden);

@@ -40,7 +40,7 @@ fn serve_since(year: i32, authority: &Authority, name: &str, artifact: Vec<u8>) 
     let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();
     params.not_before = rcgen::date_time_ymd(year, 1, 1);
     let certificate = params.signed_by(&key, authority).unwrap();
-    let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+    let config = ServerConfig::builder_with_provider(edge_agent::platform::authorities::provider())
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_no_client_auth()

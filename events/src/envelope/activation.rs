@@ -53,7 +53,8 @@ pub const ACTIVATION_BYTES_MIN: usize =
 
 secret_bytes!(
     /// A secret that both sides export from the HPKE context. The agent keeps it until it has the answer.
-    ExporterSecret, 48
+    ExporterSecret,
+    48
 );
 
 /// The encrypted body of an activation. Without a code it is a re-key (protocol.md rule 6).

@@ -19,7 +19,8 @@ use zeroize::Zeroizing;
 
 secret_bytes!(
     /// Authenticates the next resume, and is the source of an epoch's session keys.
-    ResumptionSecret, 48
+    ResumptionSecret,
+    48
 );
 
 /// The keys of one epoch. They are expanded for each message, because a node caches those of its whole fleet, and

@@ -224,11 +224,13 @@ impl std::fmt::Debug for SigningKey {
 
 secret_bytes!(
     /// 32 random bytes that are stored only in the encrypted OTP record (protocol.md rule 21).
-    DeviceSeed, 32
+    DeviceSeed,
+    32
 );
 secret_bytes!(
     /// The secret that device and cluster share from provisioning on: the HPKE pre-shared key for activation.
-    PreSharedKey, 48
+    PreSharedKey,
+    48
 );
 
 impl DeviceSeed {

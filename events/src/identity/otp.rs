@@ -56,7 +56,8 @@ plain_enum! {
 
 secret_bytes!(
     /// The secret that the `seed` profile writes to fuses. It is an input to the record's encryption key.
-    FuseSecret, 32
+    FuseSecret,
+    32
 );
 
 /// A well-formed record; nothing in it is verified yet.
@@ -301,12 +302,9 @@ impl VerifiedRecord {
 fn opened(plain: &[u8], policy: &ComponentPolicy, fingerprint: &Fingerprint) -> OpenedRecord {
     let (seed, slots) = plain.split_at(DeviceSeed::BYTES);
     let seed = DeviceSeed::from_bytes(std::array::from_fn(|i| seed[i]));
-    let digests = slots.chunks_exact(DIGEST_BYTES);
-    let burned: Vec<_> = policy
-        .slots()
-        .zip(digests)
-        .map(|(kind, slot)| ComponentDigest { kind, digest: std::array::from_fn(|i| slot[i]) })
-        .collect();
+    let (digests, _) = slots.as_chunks::<DIGEST_BYTES>();
+    let burned: Vec<_> =
+        policy.slots().zip(digests).map(|(kind, &digest)| ComponentDigest { kind, digest }).collect();
     let comparison = compare(&burned, &fingerprint.digests(&seed), policy);
     OpenedRecord { seed, burned, comparison }
 }
@@ -340,8 +338,8 @@ fn plaintext(seed: &DeviceSeed, digests: &[ComponentDigest]) -> Zeroizing<[u8; P
     let mut plain = Zeroizing::new([0; PLAIN_BYTES]);
     let (seed_part, slots) = plain.split_at_mut(DeviceSeed::BYTES);
     seed_part.copy_from_slice(seed.as_bytes());
-    for (slot, component) in slots.chunks_exact_mut(DIGEST_BYTES).zip(digests) {
-        slot.copy_from_slice(&component.digest);
+    for (slot, component) in slots.as_chunks_mut::<DIGEST_BYTES>().0.iter_mut().zip(digests) {
+        *slot = component.digest;
     }
     plain
 }

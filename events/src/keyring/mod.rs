@@ -32,15 +32,18 @@ use zeroize::Zeroizing;
 
 secret_bytes!(
     /// A key-encryption key for secrets in events or at rest. Only keys derived from it encrypt data.
-    WrappingKey, 32
+    WrappingKey,
+    32
 );
 secret_bytes!(
     /// Authenticates tickets.
-    TicketKey, 32
+    TicketKey,
+    32
 );
 secret_bytes!(
     /// The HMAC key for the digests of activation codes in the log.
-    CodeKey, 32
+    CodeKey,
+    32
 );
 
 /// A key and its number.

@@ -70,7 +70,7 @@ impl NetworkKey {
     pub fn seal(&self, logins: &[Login], with_facts: bool) -> Vec<u8> {
         let pair = |login: &Login| [&login.device.as_bytes()[..], &login.network].concat();
         let (label, mut message) = match with_facts {
-            true => (WITH_FACTS, postcard::to_stdvec(logins).unwrap_or_default()),
+            true => (WITH_FACTS, postcard::to_vec(logins).unwrap_or_default()),
             false => (WITHOUT_FACTS, logins.iter().flat_map(pair).collect()),
         };
         let tag = self.tag(label, &message);

@@ -35,7 +35,7 @@ pub struct Probe {
 impl Probe {
     #[must_use]
     pub fn seal(&self, key: &TicketKey) -> Bytes {
-        seal_probe(key, &postcard::to_stdvec(self).unwrap_or_default()).into()
+        seal_probe(key, &postcard::to_vec(self).unwrap_or_default()).into()
     }
 
     /// Ignores trailing fields, which a later version may add.

@@ -71,12 +71,12 @@ impl RetentionTask {
         let mut due = tokio::time::interval(Duration::from_secs(self.config.check_seconds));
         due.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut report = ArchiveView::default();
-        for looks in 0_u64.. {
+        for looks in (0..LOOKS_PER_CHECK).cycle() {
             due.tick().await;
             let _without_expiry = archive_lock.lock().await;
             let mut waiting_segments = 0;
             let failure = self.look(&mut waiting_segments).await.err();
-            if looks % LOOKS_PER_CHECK == 0 || report.failure.is_some() || report.mixed.is_some() {
+            if looks == 0 || report.failure.is_some() || report.mixed.is_some() {
                 let (logs, identity) = (self.logs.clone(), self.identity.clone());
                 report =
                     tokio::task::spawn_blocking(move || check(&logs, &identity)).await.unwrap_or_default();

@@ -308,13 +308,14 @@ pub fn encode<T: Serialize>(message: &T) -> Result<Bytes, MessageError> {
 }
 
 /// Encodes a request or a reply, appending it to `head`.
-pub(super) fn encode_after<T: Serialize>(head: Vec<u8>, message: &T) -> Result<Vec<u8>, MessageError> {
-    postcard::to_extend(message, head).map_err(|e| MessageError(e.to_string()))
+pub(super) fn encode_after<T: Serialize>(mut head: Vec<u8>, message: &T) -> Result<Vec<u8>, MessageError> {
+    postcard::to_extend(message, &mut head).map_err(|e| MessageError(format!("{e:?}")))?;
+    Ok(head)
 }
 
 /// Decodes a request or a reply; bytes that are left over are refused.
 pub fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, MessageError> {
-    let (message, rest) = postcard::take_from_bytes(bytes).map_err(|e| MessageError(e.to_string()))?;
+    let (message, rest) = postcard::take_from_bytes(bytes).map_err(|e| MessageError(format!("{e:?}")))?;
     if rest.is_empty() { Ok(message) } else { Err(MessageError(format!("{} trailing bytes", rest.len()))) }
 }
 

@@ -201,7 +201,7 @@ impl Machine {
                 let outcomes = self.projector.apply(log_id.index, &payload.0).map_err(io::Error::other)?;
                 self.grown.apply(payload.0.len(), began.elapsed());
                 if wanted {
-                    encoded.0 = Bytes::from(postcard::to_stdvec(&outcomes).map_err(io::Error::other)?);
+                    encoded.0 = Bytes::from(postcard::to_vec(&outcomes).map_err(io::Error::other)?);
                 }
             }
         }

@@ -58,7 +58,7 @@ impl Receiver {
 
     fn client(hook: &WebhookConfig) -> Result<reqwest::Client, ReceiverError> {
         let refused = |why: String| ReceiverError { name: hook.name.clone(), why };
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        crate::tls::install_provider();
         let mut http = reqwest::Client::builder()
             .tls_backend_rustls()
             .user_agent(nodes_common::USER_AGENT)

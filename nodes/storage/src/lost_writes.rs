@@ -102,7 +102,7 @@ impl SyncMark {
 /// The fields, followed by their SHA-256 digest.
 fn encode(last: Option<LogPosition>, boot_id: Option<&str>) -> Vec<u8> {
     let fields = (last.map(|last| (last.term, last.index)), boot_id);
-    let mut bytes = postcard::to_stdvec(&fields).unwrap_or_default();
+    let mut bytes = postcard::to_vec(&fields).unwrap_or_default();
     let digest = Sha256::digest(&bytes);
     bytes.extend_from_slice(&digest);
     bytes

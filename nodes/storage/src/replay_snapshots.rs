@@ -329,7 +329,7 @@ impl Binding {
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         // Numbers and bytes always have an encoding.
-        postcard::to_stdvec(&(self.leaf, self.tree.encode(), self.place)).unwrap_or_default()
+        postcard::to_vec(&(self.leaf, self.tree.encode(), self.place)).unwrap_or_default()
     }
 
     #[must_use]

@@ -118,7 +118,7 @@ async fn a_node_that_is_behind_its_leader_reports_by_how_much() {
 /// A repair may take hours, and a liveness probe must not kill the node meanwhile.
 #[tokio::test(flavor = "multi_thread")]
 async fn before_its_log_is_open_a_node_is_live_and_not_ready() {
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    nodes::tls::install_provider();
     let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new());
     let mut config = config(dir.path(), 1, 1, timers());
     certify(&mut config.api, &authority, dir.path());

@@ -38,7 +38,7 @@ impl Kept {
         roots
             .add(CertificateDer::from_pem_slice(served.authority.certificate().as_bytes()).unwrap())
             .unwrap();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = nodes::tls::provider();
         let config = rustls::ClientConfig::builder_with_provider(provider);
         let config = config.with_safe_default_protocol_versions().unwrap();
         let config = Arc::new(config.with_root_certificates(roots).with_no_client_auth());

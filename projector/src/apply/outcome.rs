@@ -376,6 +376,6 @@ mod tests {
     fn a_thousand_usual_rows_are_encoded_in_a_few_bytes() {
         let mut outcomes = HeartbeatOutcomes::new(60_000);
         (0..1000).for_each(|_| outcomes.push(HeartbeatOutcome::usual(60_000)));
-        assert!(postcard::to_stdvec(&outcomes).unwrap().len() < 24);
+        assert!(postcard::to_vec(&outcomes).unwrap().len() < 24);
     }
 }

@@ -8,6 +8,10 @@ use crate::state::level::VERSION;
 use events::limits::DIGEST_INDEX_INTERVAL;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
+use std::convert::Infallible;
+
+/// The reason why a part of the state cannot be encoded for hashing.
+pub(crate) type EncodeError = postcard::SerializerError<Infallible, Infallible>;
 
 /// This many devices are hashed within a few milliseconds.
 const DEVICES_AT_ONCE: usize = 16_384;
@@ -95,7 +99,7 @@ fn interval(devices: usize) -> u64 {
 }
 
 /// Hashes most of a state in advance, on all cores, so that the next digest, on one core, costs little.
-fn hash(state: &State, do_all: DoAll<'_>) -> Result<(), postcard::Error> {
+fn hash(state: &State, do_all: DoAll<'_>) -> Result<(), EncodeError> {
     state.rows.hash_all(do_all)?;
     state.records.hash_all(do_all)?;
     state.codes.hash_all(do_all)?;
@@ -104,10 +108,10 @@ fn hash(state: &State, do_all: DoAll<'_>) -> Result<(), postcard::Error> {
 }
 
 /// The hashing order is that of feature level 10, whose digests users have recorded.
-fn digest(state: &mut State) -> Result<[u8; 32], postcard::Error> {
+fn digest(state: &mut State) -> Result<[u8; 32], EncodeError> {
     let State { applied, stamp, cluster, generation, quiet_until, heartbeat_millis, heartbeats, .. } = *state;
     let mut all = Sha256::new();
-    all.update(postcard::to_stdvec(&(
+    all.update(postcard::to_vec(&(
         applied,
         stamp,
         cluster,
@@ -135,7 +139,7 @@ fn digest(state: &mut State) -> Result<[u8; 32], postcard::Error> {
     ];
     pages.iter().for_each(|page| all.update(page));
     let State { lots, stations, buckets, timers, batches, breaker, requests, checkpoints, .. } = &*state;
-    all.update(postcard::to_stdvec(&(
+    all.update(postcard::to_vec(&(
         lots,
         stations,
         buckets,
@@ -156,8 +160,7 @@ fn digest(state: &mut State) -> Result<[u8; 32], postcard::Error> {
     let last_changes = std::mem::take(&mut state.additions.last_changes);
     let audit = std::mem::take(&mut state.additions.audit);
     let State { members, detection, reactions, groups, bans, moves_seen, round, additions, .. } = &*state;
-    let rest =
-        postcard::to_stdvec(&(members, detection, reactions, groups, bans, moves_seen, round, additions));
+    let rest = postcard::to_vec(&(members, detection, reactions, groups, bans, moves_seen, round, additions));
     let audited = audit.digest();
     state.additions.billing = billing;
     state.additions.device_facts = device_facts;

@@ -17,7 +17,6 @@ use crate::parallel::{DoAll, one_by_one};
 use crate::state::State;
 use crate::state::index::Index;
 use crate::state::level::{LEVELS, VERSION, in_snapshot_of};
-use postcard::ser_flavors::Size;
 use sha2::{Digest, Sha256};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -112,7 +111,7 @@ impl Parts<'_> {
 fn decode(level: u16, body: &[u8]) -> Result<State, SnapshotError> {
     let read = in_snapshot_of(level, || postcard::take_from_bytes::<State>(body));
     let wrong = match read {
-        Err(error) => error.to_string(),
+        Err(error) => format!("{error:?}"),
         Ok((_, left)) if !left.is_empty() => format!("{} bytes follow the state", left.len()),
         Ok((state, _)) if state.level_in_force() != level => format!("its state is not of level {level}"),
         Ok((state, _)) => return Ok(state),
@@ -140,14 +139,13 @@ fn split_level(bytes: &[u8]) -> Option<(u16, &[u8])> {
 )]
 pub(crate) fn encode(state: &State) -> Vec<u8> {
     let level = state.level_in_force();
-    let length = in_snapshot_of(level, || postcard::serialize_with_flavor(state, Size::default()));
-    let length: usize = length.expect("a state has a length");
+    let length = in_snapshot_of(level, || postcard::serialized_size(state));
+    let length = length.expect("a state has a length");
     let mut snapshot = Vec::with_capacity(HEADER + length + SPARE_BYTES);
     snapshot.extend_from_slice(MAGIC);
     snapshot.extend_from_slice(&level.to_le_bytes());
     snapshot.resize(HEADER, 0);
-    let mut snapshot =
-        in_snapshot_of(level, || postcard::to_extend(state, snapshot)).expect("a state has an encoding");
+    in_snapshot_of(level, || postcard::to_extend(state, &mut snapshot)).expect("a state has an encoding");
     let digest = Sha256::digest(&snapshot[HEADER..]);
     snapshot[LEVEL_BYTES..HEADER].copy_from_slice(&digest);
     snapshot

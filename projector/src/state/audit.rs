@@ -4,6 +4,7 @@
 
 use super::level::Since;
 use super::pages::Pages;
+use crate::history::digest::EncodeError;
 use events::ids::{DeviceId, LogIndex};
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -64,10 +65,10 @@ impl AuditTrail {
     }
 
     /// None while it is empty, as it is before feature level 11.
-    pub(crate) fn digest(&self) -> Result<Option<[u8; 32]>, postcard::Error> {
+    pub(crate) fn digest(&self) -> Result<Option<[u8; 32]>, EncodeError> {
         let mut all = Sha256::new();
         for (name, Login { last_revoked, is_revoked, older, newer }) in &self.logins {
-            all.update(postcard::to_stdvec(&(
+            all.update(postcard::to_vec(&(
                 name,
                 last_revoked,
                 is_revoked,

@@ -5,6 +5,7 @@ use super::ledger::Ledger;
 use super::level::Since;
 use super::names::Names;
 use super::pages::Pages;
+use crate::history::digest::EncodeError;
 use events::ids::LogIndex;
 use events::time::Timestamp;
 use events::vocabulary::license::Plan;
@@ -68,11 +69,11 @@ pub(crate) fn same_entitlements(one: &[String], other: &[String]) -> bool {
 
 impl Billing {
     /// Empty while nothing is stored, as before feature level 13.
-    pub(crate) fn digest(&self) -> Result<Vec<u8>, postcard::Error> {
+    pub(crate) fn digest(&self) -> Result<Vec<u8>, EncodeError> {
         if *self == Billing::default() {
             return Ok(Vec::new());
         }
-        postcard::to_stdvec(&(self.accounts.digest()?, self.customers.digest()?, &self.catalog))
+        postcard::to_vec(&(self.accounts.digest()?, self.customers.digest()?, &self.catalog))
     }
 }
 

@@ -1,6 +1,7 @@
 //! The cached digest of a part of a list. Copies of the state share it until one of them changes the part, so hashing a
 //! frozen copy also fills the projector's cache.
 
+use crate::history::digest::EncodeError;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 use std::sync::OnceLock;
@@ -39,11 +40,11 @@ impl CachedDigest {
     pub(super) fn get_or_hash<T: Serialize>(
         &self,
         items: impl FnOnce() -> T,
-    ) -> Result<[u8; 32], postcard::Error> {
+    ) -> Result<[u8; 32], EncodeError> {
         if let Some(digest) = self.shared().get() {
             return Ok(*digest);
         }
-        let digest = Sha256::digest(postcard::to_stdvec(&items())?).into();
+        let digest = Sha256::digest(postcard::to_vec(&items())?).into();
         Ok(*self.shared().get_or_init(|| digest))
     }
 }

@@ -6,6 +6,7 @@
 
 use super::State;
 use super::pages::Pages;
+use crate::history::digest::EncodeError;
 use crate::vocabulary::SessionStart;
 pub(crate) use events::time::HOUR_MILLIS;
 use events::time::Timestamp;
@@ -77,8 +78,8 @@ impl Ring {
 }
 
 impl Charts {
-    pub(crate) fn digest(&self) -> Result<[u8; 32], postcard::Error> {
-        let now = postcard::to_stdvec(&(self.hour, &self.counted_before))?;
+    pub(crate) fn digest(&self) -> Result<[u8; 32], EncodeError> {
+        let now = postcard::to_vec(&(self.hour, &self.counted_before))?;
         let (hours, days) = (self.hours.0.digest()?, self.days.0.digest()?);
         Ok(Sha256::new().chain_update(now).chain_update(hours).chain_update(days).finalize().into())
     }

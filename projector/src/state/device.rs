@@ -308,9 +308,9 @@ mod tests {
                     let (directives, incidents, story) =
                         (&record.directives, &record.incidents, &record.story);
                     let before = (factory, session, transcripts, numbers, spooled, license, held);
-                    postcard::to_stdvec(&(before, directives, incidents, story)).unwrap()
+                    postcard::to_vec(&(before, directives, incidents, story)).unwrap()
                 };
-                let stored = postcard::to_stdvec(&record).unwrap();
+                let stored = postcard::to_vec(&record).unwrap();
                 assert_eq!(stored, with(&model));
                 assert_eq!(postcard::from_bytes(&stored), Ok(record.clone()));
                 assert_eq!(postcard::from_bytes::<Record>(&with(&[])).is_ok(), resumes);

@@ -306,7 +306,7 @@ mod tests {
     fn a_device_history_is_stored_as_three_parts_and_round_trips() {
         let mut story = DeviceHistory::default();
         for index in 0..=100 {
-            let stored = postcard::to_stdvec(&story).unwrap();
+            let stored = postcard::to_vec(&story).unwrap();
             assert_eq!(postcard::from_bytes::<DeviceHistory>(&stored).unwrap(), story);
             let parts: (Vec<StoredHistoryLine>, Vec<StoredHistoryLine>, u64) =
                 postcard::from_bytes(&stored).unwrap();

@@ -145,13 +145,17 @@ impl<T> ExpiringMap<T> {
 }
 
 fn encode<T: Serialize>(subject: &FlagSubject, until: Timestamp, value: &T) -> Vec<u8> {
-    let value = in_snapshot_of(VERSION, || postcard::to_stdvec(value)).unwrap_or_default();
-    let (key, room) = (key_of(subject), Vec::with_capacity(ENTRY_BYTES_USUAL + value.len()));
-    postcard::to_extend(&(key, until, value), room).unwrap_or_default()
+    let value = in_snapshot_of(VERSION, || postcard::to_vec(value)).unwrap_or_default();
+    let capacity = ENTRY_BYTES_USUAL + value.len();
+    encode_with_capacity(&(key_of(subject), until, value), capacity)
 }
 
 fn key_of(subject: &FlagSubject) -> Vec<u8> {
-    postcard::to_extend(subject, Vec::with_capacity(ENTRY_BYTES_USUAL)).unwrap_or_default()
+    encode_with_capacity(subject, ENTRY_BYTES_USUAL)
+}
+
+fn encode_with_capacity(value: &impl Serialize, capacity: usize) -> Vec<u8> {
+    postcard::serialize_with_flavor(value, Vec::with_capacity(capacity)).unwrap_or_default()
 }
 
 impl<T: Serialize + DeserializeOwned> ExpiringMap<T> {
@@ -299,14 +303,14 @@ mod tests {
                     }
                 }
             }
-            let stored = postcard::to_stdvec(&map).unwrap();
-            prop_assert_eq!(&stored, &postcard::to_stdvec(&model).unwrap());
+            let stored = postcard::to_vec(&map).unwrap();
+            prop_assert_eq!(&stored, &postcard::to_vec(&model).unwrap());
             let read: ExpiringMap<String> = postcard::from_bytes(&stored).unwrap();
             prop_assert_eq!((read.checksum, read.bytes, read.next_due()), (map.checksum, map.bytes, map.next_due()));
             prop_assert_eq!(&read, &map);
             // Digests of released versions contain this sum.
             let hash = |(subject, (until, text)): (&FlagSubject, &(Timestamp, String))| {
-                let hashed = postcard::to_stdvec(&(subject, until, postcard::to_stdvec(text).unwrap())).unwrap();
+                let hashed = postcard::to_vec(&(subject, until, postcard::to_vec(text).unwrap())).unwrap();
                 u128::from_le_bytes(Sha256::digest(hashed)[..16].try_into().unwrap())
             };
             prop_assert_eq!(map.checksum, model.iter().map(hash).fold(0, u128::wrapping_add));

@@ -198,11 +198,11 @@ mod tests {
             assert_eq!(NONE, Incidents::default());
             let mut written: LazyBox<Incidents> = LazyBox(Some(Box::default()));
             assert!(written.0.is_some() && written == LazyBox::default());
-            let stored = postcard::to_stdvec(&written).unwrap();
-            assert_eq!(stored, postcard::to_stdvec(&NONE).unwrap());
+            let stored = postcard::to_vec(&written).unwrap();
+            assert_eq!(stored, postcard::to_vec(&NONE).unwrap());
             assert!(postcard::from_bytes::<LazyBox<Incidents>>(&stored).unwrap().0.is_none());
             written.bound_by = Some(7);
-            let stored = postcard::to_stdvec(&written).unwrap();
+            let stored = postcard::to_vec(&written).unwrap();
             assert_eq!(postcard::from_bytes::<LazyBox<Incidents>>(&stored).unwrap(), written);
         });
     }

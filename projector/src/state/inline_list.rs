@@ -115,8 +115,8 @@ mod tests {
                 change(&mut list);
                 prop_assert_eq!(matches!(usual, InlineList::Here(_)), list.len() == 3);
                 prop_assert_eq!(&usual[..], &list[..]);
-                let stored = postcard::to_stdvec(&usual).unwrap();
-                prop_assert_eq!(&stored, &postcard::to_stdvec(&list).unwrap());
+                let stored = postcard::to_vec(&usual).unwrap();
+                prop_assert_eq!(&stored, &postcard::to_vec(&list).unwrap());
                 prop_assert_eq!(&postcard::from_bytes::<InlineList<u32, 3>>(&stored).unwrap(), &usual);
             }
         }

@@ -4,6 +4,7 @@
 //! parts, which copies of the state share. Parts are dropped as a whole: the oldest first, after a day or when there
 //! are too many keys.
 
+use crate::history::digest::EncodeError;
 use events::ids::LogIndex;
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -110,12 +111,12 @@ impl KeyedWrites {
     }
 
     /// This structure's contribution to the state digest.
-    pub(crate) fn digest(&self) -> Result<[u8; 32], postcard::Error> {
+    pub(crate) fn digest(&self) -> Result<[u8; 32], EncodeError> {
         let parts = |parts: &VecDeque<Part>| -> Vec<_> {
             parts.iter().map(|part| (part.began, part.last, part.sum)).collect()
         };
         let all: Vec<_> = self.callers.iter().map(|(caller, of)| (*caller, parts(of))).collect();
-        Ok(Sha256::digest(postcard::to_stdvec(&all)?).into())
+        Ok(Sha256::digest(postcard::to_vec(&all)?).into())
     }
 
     /// Checks that each key occurs once, no part is empty, and each sum matches its part's keys.
@@ -220,7 +221,7 @@ mod tests {
         for n in 0..10 {
             bench.write(n % 3, u64::from(n));
         }
-        let bytes = postcard::to_stdvec(&bench.writes).unwrap();
+        let bytes = postcard::to_vec(&bench.writes).unwrap();
         let mut read: KeyedWrites = postcard::from_bytes(&bytes).unwrap();
         assert_eq!((&read, read.digest()), (&bench.writes, bench.writes.digest()));
         let mut known = read.known();

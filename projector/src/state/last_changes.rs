@@ -1,6 +1,7 @@
 //! When each device and each license changed last, so that a reader can ask for only what changed.
 
 use super::pages::Pages;
+use crate::history::digest::EncodeError;
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -36,11 +37,11 @@ impl Times {
 
 impl LastChanges {
     /// Empty before feature level 11.
-    pub(crate) fn digest(&self) -> Result<Vec<u8>, postcard::Error> {
+    pub(crate) fn digest(&self) -> Result<Vec<u8>, EncodeError> {
         if self.all == Timestamp::ZERO {
             return Ok(Vec::new());
         }
-        postcard::to_stdvec(&(
+        postcard::to_vec(&(
             self.all,
             self.devices.0.digest()?,
             self.licenses.0.digest()?,

@@ -1,6 +1,7 @@
 //! Labels of units and references of codes, by slot and by the code's index. An unnamed item costs one pointer.
 
 use super::pages::Pages;
+use crate::history::digest::EncodeError;
 use crate::text::names::{key, same};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -35,7 +36,7 @@ impl Names {
         true
     }
 
-    pub(crate) fn digest(&self) -> Result<[u8; 32], postcard::Error> {
+    pub(crate) fn digest(&self) -> Result<[u8; 32], EncodeError> {
         self.texts.digest()
     }
 
@@ -95,7 +96,7 @@ mod tests {
         assert_eq!((names.get(70), names.get(69), names.get(71)), (Some("SN 0070"), None, None));
         assert!(!names.set(500, ""), "who has no name loses none");
         assert!(names.set(70, "") && names.get(70).is_none());
-        let bytes = postcard::to_stdvec(&names).unwrap();
+        let bytes = postcard::to_vec(&names).unwrap();
         assert!(!bytes.windows(4).any(|part| part == b"0070"));
         assert!(names.is_sound());
     }

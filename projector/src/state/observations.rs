@@ -31,7 +31,7 @@ pub struct Observation {
 
 impl Observation {
     pub(crate) fn of(rule: &Scenario, signal: &Signal, index: LogIndex, at: Timestamp) -> Self {
-        let network = Some(signal.facts.network).filter(|_| Self::has_network(rule)).unwrap_or_default();
+        let network = if Self::has_network(rule) { signal.facts.network } else { Default::default() };
         Observation {
             index,
             at,

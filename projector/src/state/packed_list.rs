@@ -61,7 +61,7 @@ impl Bytes {
             clippy::expect_used,
             reason = "postcard fails on maps of unknown length only; no item has one"
         )]
-        let encoded = postcard::to_stdvec(difference).expect("an item has an encoding");
+        let encoded = postcard::to_vec(difference).expect("an item has an encoding");
         let bytes = [self.all(), &encoded].concat().into_boxed_slice();
         *self = Bytes::Elsewhere { count: self.count() + 1, bytes };
     }
@@ -185,8 +185,8 @@ mod tests {
                 }
                 prop_assert_eq!((packed.len(), packed.last()), (list.len(), list.last().copied()));
                 prop_assert!(packed.iter().eq(list.iter().copied()));
-                let stored = postcard::to_stdvec(&packed).unwrap();
-                prop_assert_eq!(&stored, &postcard::to_stdvec(&list).unwrap());
+                let stored = postcard::to_vec(&packed).unwrap();
+                prop_assert_eq!(&stored, &postcard::to_vec(&list).unwrap());
                 prop_assert_eq!(&postcard::from_bytes::<PackedList<u64>>(&stored).unwrap(), &packed);
             }
         }

@@ -5,6 +5,7 @@
 //! All nodes must use the same parts; the page size matters only to the allocator.
 
 use super::cached_digest::CachedDigest;
+use crate::history::digest::EncodeError;
 use crate::parallel::{DoAll, in_parts};
 use serde::de::{SeqAccess, Visitor};
 use serde::ser::SerializeSeq;
@@ -152,7 +153,7 @@ fn full_page<T, const PAGE: usize>(items: Vec<T>) -> Option<Arc<[T; PAGE]>> {
 
 impl<T: Serialize, const PAGE: usize> Pages<T, PAGE> {
     /// SHA-256 over the number of items and the digests of the parts, each over its items' postcard bytes.
-    pub(crate) fn digest(&self) -> Result<[u8; 32], postcard::Error> {
+    pub(crate) fn digest(&self) -> Result<[u8; 32], EncodeError> {
         let mut all = Sha256::new();
         all.update((self.len() as u64).to_le_bytes());
         for part in 0..self.len().div_ceil(PART) {
@@ -162,7 +163,7 @@ impl<T: Serialize, const PAGE: usize> Pages<T, PAGE> {
     }
 
     /// Hashes every full part, so that the next digest need not.
-    pub(crate) fn hash_all(&self, do_all: DoAll<'_>) -> Result<(), postcard::Error>
+    pub(crate) fn hash_all(&self, do_all: DoAll<'_>) -> Result<(), EncodeError>
     where
         T: Send + Sync,
     {
@@ -170,7 +171,7 @@ impl<T: Serialize, const PAGE: usize> Pages<T, PAGE> {
         in_parts(self.digests.len(), PARTS_AT_ONCE, do_all, hash).into_iter().collect()
     }
 
-    fn digest_of(&self, part: usize) -> Result<[u8; 32], postcard::Error> {
+    fn digest_of(&self, part: usize) -> Result<[u8; 32], EncodeError> {
         let indices = part * PART..self.len().min((part + 1) * PART);
         let items = || Vec::from_iter(indices.filter_map(|index| self.get(index as u32)));
         self.digests.get(part).unwrap_or(&CachedDigest::default()).get_or_hash(items)
@@ -246,7 +247,7 @@ mod tests {
                 }
             }
             let fresh: Pages<u32> =
-                postcard::from_bytes(&postcard::to_stdvec(&pages).unwrap()).unwrap();
+                postcard::from_bytes(&postcard::to_vec(&pages).unwrap()).unwrap();
             prop_assert_eq!(pages.digest().unwrap(), fresh.digest().unwrap());
         }
     }
@@ -256,7 +257,7 @@ mod tests {
         let mut all = Sha256::new();
         all.update((list.len() as u64).to_le_bytes());
         for part in list.chunks(64) {
-            all.update(Sha256::digest(postcard::to_stdvec(part).unwrap()));
+            all.update(Sha256::digest(postcard::to_vec(part).unwrap()));
         }
         all.finalize().into()
     }
@@ -265,7 +266,7 @@ mod tests {
     fn a_digest_depends_on_parts_of_64_items_and_not_on_pages() {
         for count in [0, 1, 62, 63, 64, 65, 126, 128, 200, 64 * 130 + 1] {
             let list: Vec<u32> = (0..count).collect();
-            let stored = postcard::to_stdvec(&list).unwrap();
+            let stored = postcard::to_vec(&list).unwrap();
             let pages: Pages<u32> = postcard::from_bytes(&stored).unwrap();
             let small: Pages<u32, 18> = postcard::from_bytes(&stored).unwrap();
             small.hash_all(&|works| works.into_iter().rev().for_each(|work| work())).unwrap();
@@ -315,8 +316,8 @@ mod tests {
 
     #[test]
     fn pages_are_stored_as_one_list() {
-        let stored = postcard::to_stdvec(&numbers(130)).unwrap();
-        assert_eq!(stored, postcard::to_stdvec(&(0..130).collect::<Vec<u32>>()).unwrap());
+        let stored = postcard::to_vec(&numbers(130)).unwrap();
+        assert_eq!(stored, postcard::to_vec(&(0..130).collect::<Vec<u32>>()).unwrap());
         assert_eq!(postcard::from_bytes::<Pages<u32>>(&stored).unwrap(), numbers(130));
     }
 

@@ -124,8 +124,8 @@ mod tests {
                 }
                 prop_assert_eq!(&seldom[..], &list[..]);
                 prop_assert_eq!(seldom.0.is_none(), list.is_empty());
-                let stored = postcard::to_stdvec(&seldom).unwrap();
-                prop_assert_eq!(&stored, &postcard::to_stdvec(&list).unwrap());
+                let stored = postcard::to_vec(&seldom).unwrap();
+                prop_assert_eq!(&stored, &postcard::to_vec(&list).unwrap());
                 prop_assert_eq!(&postcard::from_bytes::<RareList<u32>>(&stored).unwrap(), &seldom);
             }
         }

@@ -87,8 +87,8 @@ mod tests {
             let wrapped = Wrapped { key: 300, salt: [7; 16], sealed: (0..length).map(|n| n as u8).collect() };
             let kept = InlineSecret::from(wrapped.clone());
             assert_eq!(Wrapped::from(&kept), wrapped);
-            let stored = postcard::to_stdvec(&wrapped).unwrap();
-            assert_eq!(postcard::to_stdvec(&kept).unwrap(), stored);
+            let stored = postcard::to_vec(&wrapped).unwrap();
+            assert_eq!(postcard::to_vec(&kept).unwrap(), stored);
             assert_eq!(postcard::from_bytes::<InlineSecret>(&stored).unwrap(), kept);
         }
     }

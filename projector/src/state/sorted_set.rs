@@ -120,8 +120,8 @@ mod tests {
             for (sorted, model) in copies {
                 prop_assert!(sorted.iter().eq(model.iter()));
                 prop_assert!(sorted.runs.iter().all(|run| (1..=RUN_MAX).contains(&run.len())));
-                let stored = postcard::to_stdvec(&sorted).unwrap();
-                prop_assert_eq!(&stored, &postcard::to_stdvec(&model).unwrap());
+                let stored = postcard::to_vec(&sorted).unwrap();
+                prop_assert_eq!(&stored, &postcard::to_vec(&model).unwrap());
                 prop_assert_eq!(postcard::from_bytes::<SortedSet<u16>>(&stored).unwrap(), sorted);
             }
         }

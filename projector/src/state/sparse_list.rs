@@ -5,6 +5,7 @@
 
 use super::cached_digest::CachedDigest;
 use super::level::Since;
+use crate::history::digest::EncodeError;
 use serde::ser::SerializeSeq;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -153,12 +154,12 @@ impl<T: Clone> SparseList<T> {
 }
 
 impl<T: Serialize> SparseList<T> {
-    pub(crate) fn digest(&self) -> Result<[u8; 32], postcard::Error> {
+    pub(crate) fn digest(&self) -> Result<[u8; 32], EncodeError> {
         let mut all = Sha256::new_with_prefix(u64::from(self.next).to_le_bytes());
         for part in self.parts.values() {
             all.update(part.digest.get_or_hash(|| &*part.items)?);
         }
-        all.update(postcard::to_stdvec(&self.layout())?);
+        all.update(postcard::to_vec(&self.layout())?);
         Ok(all.finalize().into())
     }
 }
@@ -214,7 +215,7 @@ mod tests {
             }
             let later = list.numbered_from(list.partition_point(|item| *item < limit));
             prop_assert!(later.eq(model.range(limit..).map(|(number, item)| (*number, item))));
-            let mut read: SparseList<u32> = in_snapshot_of(VERSION, || postcard::from_bytes(&postcard::to_stdvec(&list).unwrap())).unwrap();
+            let mut read: SparseList<u32> = in_snapshot_of(VERSION, || postcard::from_bytes(&postcard::to_vec(&list).unwrap())).unwrap();
             prop_assert_eq!((read.digest(), read.push(0)), (list.digest(), 200));
         }
     }

@@ -61,7 +61,7 @@ impl Step {
                 starts: Some(self.starts(world)),
                 until: End::At(later),
             },
-            6 => LedgerChange::LiftHold { name: Some(name).filter(|_| self.choice > 2), reference: None },
+            6 => LedgerChange::LiftHold { name: (self.choice > 2).then_some(name), reference: None },
             7 if self.choice < 6 => LedgerChange::Cancel { ends: Some(later) },
             7 => LedgerChange::WithdrawCancellation,
             8 => LedgerChange::Undo { change: details(world).holds.last().map_or(0, |hold| hold.index) },

@@ -221,7 +221,7 @@ proptest! {
             let batch = world.batch(&events, &rows);
             let outcomes = world.commit_batch(&batch).outcomes;
             prop_assert!(!outcomes.duplicate);
-            let travelled = postcard::to_stdvec(&outcomes).unwrap();
+            let travelled = postcard::to_vec(&outcomes).unwrap();
             prop_assert_eq!(postcard::from_bytes::<projector::Outcomes>(&travelled).unwrap(), outcomes);
             match spice {
                 0..8 => prop_assert!(world.commit_batch(&batch).outcomes.duplicate),

@@ -114,14 +114,14 @@ impl Owner {
         }
         let (mut parts, mut sealed) = (Vec::new(), Vec::new());
         for (kind, entries) in kinds {
-            let plain = postcard::to_stdvec(&packed(entries)).map_err(io::Error::other)?;
+            let plain = postcard::to_vec(&packed(entries)).map_err(io::Error::other)?;
             let small = snap::raw::Encoder::new().compress_vec(&plain).map_err(io::Error::other)?;
             let part = cipher.encrypt(&nonce(kind), small.as_slice()).map_err(|_| sealing())?;
             parts.push(Part { kind, sealed_bytes: part.len() as u64 });
             sealed.extend(part);
         }
         let head = FileHeader { level: SNAPSHOT_VERSION, covered, origin, key, salt, parts };
-        let head = postcard::to_stdvec(&head).map_err(io::Error::other)?;
+        let head = postcard::to_vec(&head).map_err(io::Error::other)?;
         let tag = cipher.encrypt(&nonce(HEAD), Payload { msg: &[], aad: &head }).map_err(|_| sealing())?;
         let length = u32::try_from(head.len()).map_err(io::Error::other)?.to_le_bytes();
         let file = [MAGIC.as_slice(), &length, &head, &tag, &sealed].concat();

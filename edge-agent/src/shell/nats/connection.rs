@@ -228,6 +228,8 @@ fn no_node_decided(waited: Duration, round_trip: Duration) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::platform::authorities::Dates;
+    use crate::platform::trusted_clock::TrustedClock;
 
     #[tokio::test]
     async fn a_program_that_takes_over_the_loopback_port_gets_no_login() {
@@ -244,6 +246,25 @@ mod tests {
         let (client, first) = tokio::join!(connect, next_login());
         assert!(client.is_ok() && first.contains("hunter2"));
         assert_eq!(next_login().await, "");
+    }
+
+    #[tokio::test]
+    async fn a_direct_connection_requires_tls_only_with_an_own_authority() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let server: ServerAddr = listener.local_addr().unwrap().to_string().parse().unwrap();
+        let _plain_server = tokio::spawn(async move {
+            let mut clients = Vec::new();
+            while let Ok((mut client, _)) = listener.accept().await {
+                client.write_all(b"INFO {}\r\nPONG\r\n").await.unwrap();
+                clients.push(client);
+            }
+        });
+        let connects = async |roots| {
+            let transport = Transport { proxy: None, roots, clock: TrustedClock::default(), dates: Dates::Checked };
+            Connection::direct(&transport, &server, |_: &[u8]| Auth::new(), STEP_TIMEOUT).await.is_ok()
+        };
+        assert!(connects(Roots::System).await);
+        assert!(!connects(Roots::Listed(Vec::new())).await);
     }
 
     #[test]

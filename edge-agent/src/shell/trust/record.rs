@@ -102,7 +102,7 @@ impl Record {
     fn write_to(&self, folder: &Path) -> io::Result<()> {
         let (mut file, _) = StateFile::open(FolderFlash::open(folder)?).map_err(io::Error::other)?;
         sync_folder_of(folder)?;
-        let payload = postcard::to_extend(self, Vec::new()).map_err(io::Error::other)?;
+        let payload = postcard::to_vec(self).map_err(io::Error::other)?;
         file.save(&payload).map_err(|error| match error.lacks_space() {
             true => io::Error::new(io::ErrorKind::StorageFull, error),
             false => io::Error::other(error),

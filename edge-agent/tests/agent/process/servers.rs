@@ -103,8 +103,9 @@ async fn addresses_advertised_by_a_cluster_are_not_dialed() {
                     break;
                 }
             }
-            // Accept the agent's connection, and then close it.
-            let _gone = stream.write_all(b"PONG\r\n").await;
+            // Accept the agent's connection, advertise the address again, and then close the connection.
+            let _gone = stream.write_all(format!("PONG\r\n{greeting}").as_bytes()).await;
+            let _subscription = stream.read_line(&mut line).await;
         }
     };
     tokio::select! {

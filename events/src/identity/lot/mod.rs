@@ -18,11 +18,13 @@ use zeroize::Zeroizing;
 secret_bytes!(
     /// An input to the encryption key of every OTP record of the lot. Every firmware image of the lot contains it, so
     /// it gives little confidentiality (protocol.md rule 24).
-    LotSecret, 32
+    LotSecret,
+    32
 );
 secret_bytes!(
     /// The key with which terminals of the lot report a record that they cannot decrypt (protocol.md rule 25).
-    TamperKey, 32
+    TamperKey,
+    32
 );
 
 impl LotSecret {

@@ -48,7 +48,8 @@ impl IndexFolder<'_> {
         let Some(start) = chunks.first().map(|first| first.entries().start) else { return Ok(()) };
         let (TreeIndex { disk, cluster, keys, .. }, path) = (self.index, self.path(start));
         let unwritable = |error| StorageError::io("encoding", &path)(std::io::Error::other(error));
-        let mut content = postcard::to_extend(chunks, FORMAT.to_vec()).map_err(unwritable)?;
+        let mut content = FORMAT.to_vec();
+        postcard::to_extend(chunks, &mut content).map_err(unwritable)?;
         let mut salt = [0; SALT_BYTES];
         entropy.fill(&mut salt);
         let key = keys.newest();

@@ -118,7 +118,7 @@ pub fn certify(api: &mut ApiConfig, authority: &Authority, dir: &Path) {
 /// A client that trusts the CA, and presents a certificate for `name` if given.
 pub fn client(authority: &Authority, name: Option<&str>) -> reqwest::Client {
     // reqwest asks for a process-wide provider; the nodes name theirs.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    nodes::tls::install_provider();
     let root = reqwest::Certificate::from_pem(authority.certificate().as_bytes()).unwrap();
     let mut client =
         reqwest::Client::builder().tls_backend_rustls().tls_certs_only([root]).no_proxy().timeout(PATIENCE);

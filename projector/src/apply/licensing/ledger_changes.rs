@@ -295,7 +295,7 @@ impl Step<'_> {
             let lifts_nothing = operation == LicenseOperation::HoldLifted
                 && ledger.open_holds(step.now).count()
                     == step.state.ledger(edit.at).open_holds(step.now).count();
-            step.store_ledger(edit, ledger, Some(operation).filter(|_| !lifts_nothing));
+            step.store_ledger(edit, ledger, (!lifts_nothing).then_some(operation));
             Ok(())
         })
     }

@@ -58,7 +58,8 @@ impl WorkingState {
     }
 
     pub(crate) fn attached_slot(&self, at: u32) -> Option<Slot> {
-        Some(self.licenses.get(at)?.slot).filter(|_| self.is_on_its_device(at))
+        let slot = self.licenses.get(at)?.slot;
+        self.is_on_its_device(at).then_some(slot)
     }
 
     pub(crate) fn terms(&self, at: u32) -> Option<Terms> {

@@ -46,7 +46,7 @@ pub(crate) fn overlap(held: (&[Event], Timestamp), write: (&[Event], Timestamp))
 impl Terms {
     fn of(parameters: &impl serde::Serialize) -> Self {
         Terms {
-            digest: postcard::to_stdvec(parameters).ok().map(|bytes| Sha256::digest(bytes).into()),
+            digest: postcard::to_vec(parameters).ok().map(|bytes| Sha256::digest(bytes).into()),
             ..Terms::default()
         }
     }

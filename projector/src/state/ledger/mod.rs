@@ -206,8 +206,8 @@ impl Ledger {
         self.recode(|value, previous| value.wrapping_sub(std::mem::replace(previous, value)));
         let terms = Vec::from_iter(self.periods().map(|period| period.terms));
         let packed = match terms.iter().all(|terms| **terms == PeriodTerms::default()) {
-            true => postcard::to_stdvec(&self.entries),
-            false => postcard::to_stdvec(&(&self.entries, terms)),
+            true => postcard::to_vec(&self.entries),
+            false => postcard::to_vec(&(&self.entries, terms)),
         };
         packed.unwrap_or_default().as_slice().into()
     }

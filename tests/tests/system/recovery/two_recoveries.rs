@@ -103,7 +103,7 @@ impl Drill {
     fn add(&mut self, new: Site) {
         let (api, sales, site) = (new.api(), self.sales.clone(), self.sites.len());
         self.clients.spawn(async move {
-            for number in 0.. {
+            for number in 0..u64::MAX {
                 let (name, sent_at) = (format!("shop-{site}-{number}"), Instant::now());
                 if let Some(index) = sell(&api, &name).await {
                     sales.lock().push(ConfirmedSale {

@@ -129,7 +129,7 @@ pub fn https_server(not_before: SystemTime) -> (Authorizer, String) {
     // OpenSSL treats a certificate that has the same name as its issuer as self-signed.
     params.distinguished_name.push(rcgen::DnType::CommonName, "site");
     let chain = vec![params.signed_by(&key, &authority).unwrap().der().clone()];
-    let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+    let config = ServerConfig::builder_with_provider(edge_agent::platform::authorities::provider())
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_no_client_auth()
