@@ -72,11 +72,10 @@ impl Connection {
     ) -> Result<Self, ConnectError> {
         let (sender, errors) = mpsc::channel(4);
         let started = Instant::now();
-        let options = options(auth, sender)
-            .ping_interval(keepalive)
-            .ignore_discovered_servers()
-            .require_tls(transport.roots != Roots::System)
-            .tls_client_config(transport.tls_config()?);
+        let options =
+            options(auth, sender).ping_interval(keepalive).tls_client_config(transport.tls_config()?);
+        let options =
+            if transport.roots == Roots::System { options.tls_optional() } else { options.require_tls(true) };
         let error = match options.connect(server.clone()).await {
             Ok(client) => {
                 // Its attempt to reconnect must not bypass the login spread.
@@ -168,6 +167,7 @@ fn options(auth: impl Login, errors: mpsc::Sender<String>) -> ConnectOptions {
         ready(auth.lock().take().map(|auth| auth(&nonce)).ok_or_else(|| AuthError::new("closed")))
     })
     .name(&*CLIENT_NAME)
+    .ignore_discovered_servers()
     .max_reconnects(1)
     .connection_timeout(2 * STEP_TIMEOUT)
     .event_callback(move |event| {
@@ -260,7 +260,8 @@ mod tests {
             }
         });
         let connects = async |roots| {
-            let transport = Transport { proxy: None, roots, clock: TrustedClock::default(), dates: Dates::Checked };
+            let transport =
+                Transport { proxy: None, roots, clock: TrustedClock::default(), dates: Dates::Checked };
             Connection::direct(&transport, &server, |_: &[u8]| Auth::new(), STEP_TIMEOUT).await.is_ok()
         };
         assert!(connects(Roots::System).await);
