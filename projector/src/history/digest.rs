@@ -4,14 +4,11 @@ use super::frozen::FrozenState;
 use crate::apply::projector::Projector;
 use crate::parallel::DoAll;
 use crate::state::State;
+use crate::state::cached_digest::EncodeError;
 use crate::state::level::VERSION;
 use events::limits::DIGEST_INDEX_INTERVAL;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-use std::convert::Infallible;
-
-/// The reason why a part of the state cannot be encoded for hashing.
-pub(crate) type EncodeError = postcard::SerializerError<Infallible, Infallible>;
 
 /// This many devices are hashed within a few milliseconds.
 const DEVICES_AT_ONCE: usize = 16_384;

@@ -2,9 +2,9 @@
 //!
 //! Each name has its own list, so a program that writes all day cannot push out a user's records.
 
+use super::cached_digest::EncodeError;
 use super::level::Since;
 use super::pages::Pages;
-use crate::history::digest::EncodeError;
 use events::ids::{DeviceId, LogIndex};
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};

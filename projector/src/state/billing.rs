@@ -1,11 +1,11 @@
 //! The ledgers and customers of licenses, and the plan catalog.
 
 use super::State;
+use super::cached_digest::EncodeError;
 use super::ledger::Ledger;
 use super::level::Since;
 use super::names::Names;
 use super::pages::Pages;
-use crate::history::digest::EncodeError;
 use events::ids::LogIndex;
 use events::time::Timestamp;
 use events::vocabulary::license::Plan;

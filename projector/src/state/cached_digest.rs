@@ -1,11 +1,14 @@
 //! The cached digest of a part of a list. Copies of the state share it until one of them changes the part, so hashing a
 //! frozen copy also fills the projector's cache.
 
-use crate::history::digest::EncodeError;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
+use std::convert::Infallible;
 use std::sync::OnceLock;
 use triomphe::Arc;
+
+/// The reason why a part of the state cannot be encoded for hashing.
+pub(crate) type EncodeError = postcard::SerializerError<Infallible, Infallible>;
 
 type Shared = Arc<OnceLock<[u8; 32]>>;
 

@@ -5,8 +5,8 @@
 //! start of that hour. Devices are checked once an hour.
 
 use super::State;
+use super::cached_digest::EncodeError;
 use super::pages::Pages;
-use crate::history::digest::EncodeError;
 use crate::vocabulary::SessionStart;
 pub(crate) use events::time::HOUR_MILLIS;
 use events::time::Timestamp;

@@ -4,7 +4,7 @@
 //! parts, which copies of the state share. Parts are dropped as a whole: the oldest first, after a day or when there
 //! are too many keys.
 
-use crate::history::digest::EncodeError;
+use super::cached_digest::EncodeError;
 use events::ids::LogIndex;
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};

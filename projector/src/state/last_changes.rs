@@ -1,7 +1,7 @@
 //! When each device and each license changed last, so that a reader can ask for only what changed.
 
+use super::cached_digest::EncodeError;
 use super::pages::Pages;
-use crate::history::digest::EncodeError;
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
 

@@ -17,7 +17,7 @@ pub(crate) mod billing;
 pub(crate) mod breaker;
 mod bucket;
 pub(crate) mod bulk_change;
-mod cached_digest;
+pub(crate) mod cached_digest;
 pub(crate) mod case;
 mod census;
 pub(crate) mod charts;

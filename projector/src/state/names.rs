@@ -1,7 +1,7 @@
 //! Labels of units and references of codes, by slot and by the code's index. An unnamed item costs one pointer.
 
+use super::cached_digest::EncodeError;
 use super::pages::Pages;
-use crate::history::digest::EncodeError;
 use crate::text::names::{key, same};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;

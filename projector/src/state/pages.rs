@@ -4,8 +4,7 @@
 //! devices takes milliseconds. For the digest, items are hashed in parts, and only changed parts are hashed again.
 //! All nodes must use the same parts; the page size matters only to the allocator.
 
-use super::cached_digest::CachedDigest;
-use crate::history::digest::EncodeError;
+use super::cached_digest::{CachedDigest, EncodeError};
 use crate::parallel::{DoAll, in_parts};
 use serde::de::{SeqAccess, Visitor};
 use serde::ser::SerializeSeq;

@@ -3,9 +3,8 @@
 //! Until an item is removed, its digest equals that of [`Pages`](super::pages::Pages), and so does its encoding below
 //! feature level 13.
 
-use super::cached_digest::CachedDigest;
+use super::cached_digest::{CachedDigest, EncodeError};
 use super::level::Since;
-use crate::history::digest::EncodeError;
 use serde::ser::SerializeSeq;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};

@@ -33,8 +33,8 @@ pub enum BackupError {
     )]
     DamagedArchive { file: PathBuf },
     #[error(
-        "no backup was made, because the node's snapshot {file} is damaged at offset {offset}. Check the disk. Restart \
-         the node, which replaces the snapshot, and run the backup again"
+        "no backup was made, because the node's snapshot {file} is damaged in the part at offset {offset}. Check the disk. \
+         Restart the node, which stops using that snapshot, and run the backup again"
     )]
     DamagedSnapshot { file: PathBuf, offset: u64 },
     #[error("{dir} belongs to cluster {found}, but this node belongs to cluster {expected}")]
