@@ -1,8 +1,8 @@
 //! The hardware key of a device.
 
 use super::State;
+use super::legacy;
 use super::session::{Link, Session};
-use crate::features;
 use events::identity::hardware_key::HardwareKey;
 use events::ids::{LogIndex, Slot};
 use events::time::Timestamp;
@@ -30,13 +30,13 @@ impl Link {
 }
 
 impl State {
-    /// The epoch that was granted last. Before level 15, an older one that was never confirmed counted instead.
+    /// The epoch that was granted last.
     pub(crate) fn latest_link<'a>(&self, session: &'a Session) -> Option<&'a Link> {
         let links = session.current.iter().chain(session.pending.last());
-        match self.has_level(features::HOME_NETWORKS) {
-            true => links.max_by_key(|link| link.epoch),
-            false => links.last(),
+        if legacy::prefers_pending_epoch(self) {
+            return links.last();
         }
+        links.max_by_key(|link| link.epoch)
     }
 
     pub(crate) fn key_record(&self, slot: Slot) -> Option<&KeyRecord> {

@@ -43,6 +43,7 @@ mod keyed_writes;
 pub(crate) mod keys;
 pub(crate) mod last_changes;
 pub(crate) mod ledger;
+mod legacy;
 pub(crate) mod level;
 pub(crate) mod license;
 mod log_times;

@@ -2,12 +2,12 @@
 //! the results.
 
 use super::holder::Terminal;
+use super::legacy;
 use crate::apply::decide::POLICY;
 use crate::apply::enforcement::operation::clipped;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::device::Record;
 use crate::state::device_history::HistoryEvent;
 use crate::state::holder::{Challenge, ChallengeResult, HEARD_ENOUGH, Proof};
@@ -53,7 +53,10 @@ impl WorkingState {
     /// terminal answered. A copy that alternates with its original passes every other challenge, so only the activation
     /// code can identify the owner.
     fn repeated_clone(&self, slot: Slot, order: u32) -> Option<u32> {
-        let at = self.open_clone(slot).filter(|_| self.has_level(features::OWNER_RECOVERY))?;
+        if legacy::ignores_earlier_clone_flags(self) {
+            return None;
+        }
+        let at = self.open_clone(slot)?;
         let flag = self.flags.get(at).filter(|flag| {
             self.operations.get(order).is_some_and(|order| order.cause == Cause::Flag(flag.id))
         })?;
@@ -68,8 +71,10 @@ impl WorkingState {
 
     /// Whether a policy challenged a cloned device for other factors than a code that its customer has.
     pub(super) fn code_can_break_tie(&self, slot: Slot, asked: &Challenge) -> bool {
-        self.has_level(features::LASTING_OWNERS)
-            && !asked.factors.has(Factor::Code)
+        if legacy::leaves_ties_undecided(self) {
+            return false;
+        }
+        !asked.factors.has(Factor::Code)
             && !self.lacks_code(slot)
             && self.operations.get(asked.order).is_some_and(|order| matches!(order.cause, Cause::Flag(_)))
     }
@@ -107,7 +112,7 @@ impl WorkingState {
 
     /// If a challenge cannot decide between several terminals, each is also asked for the activation code.
     pub(crate) fn with_code(&self, slot: Slot, proof: &Proof) -> Proof {
-        match self.has_level(features::CODE_CHALLENGES) && self.asks_all_for_code(slot) {
+        match self.asks_all_for_code(slot) {
             true => Proof {
                 asked: proof.asked.and(Factors::CODE),
                 proven: proof.proven.without(Factors::CODE),
@@ -116,17 +121,21 @@ impl WorkingState {
             false => *proof,
         }
     }
-}
 
-/// Whether the terminal in the row is the only one that continues the session opened by the license's code. A copy of
-/// its flash would continue that session too. The row also keeps superseded epochs, whichever terminal is in it, so with
-/// `is_strict` they do not count against a rival.
-fn brought_code(record: &Record, coded: Option<Epoch>, is_strict: bool) -> bool {
-    let (session, contest) = (&record.session, &record.incidents.contest);
-    let is_live = session.current.iter().chain(session.pending.iter()).any(|link| Some(link.branch) == coded);
-    session.has_branch(coded)
-        && (is_live || !is_strict || contest.holders.is_empty())
-        && record.sessions().filter(|other| other.has_branch(coded)).count() == 1
+    /// Whether the terminal in the row is the only one that continues the session opened by the license's code. A copy of
+    /// its flash would continue that session too. The row also keeps superseded epochs, whichever terminal is in it, so they
+    /// do not count against a rival.
+    fn brought_code(&self, slot: Slot) -> bool {
+        let Some(record) = self.records.get(slot) else { return false };
+        let coded = self.code_branch(slot);
+        let session = &record.session;
+        let is_live =
+            session.current.iter().chain(session.pending.iter()).any(|link| Some(link.branch) == coded);
+        let has_rival = !record.incidents.contest.holders.is_empty();
+        session.has_branch(coded)
+            && (is_live || !has_rival || legacy::superseded_epoch_proves_code(self))
+            && record.sessions().filter(|other| other.has_branch(coded)).count() == 1
+    }
 }
 
 impl Step<'_> {
@@ -216,10 +225,8 @@ impl Step<'_> {
     pub(crate) fn require_proof(&mut self, terminal: Terminal, factors: Factors) {
         let slot = terminal.slot;
         self.proof_changed(terminal);
-        let coded = self.state.code_branch(slot);
-        let is_strict = self.state.has_level(features::LASTING_OWNERS);
+        let proven = if self.state.brought_code(slot) { Factors::CODE } else { Factors::NONE };
         let Some(record) = self.state.records.get_mut(slot) else { return };
-        let proven = if brought_code(record, coded, is_strict) { Factors::CODE } else { Factors::NONE };
         record.incidents.contest.proof = Proof { proven, ..Proof::asks(factors) };
     }
 
@@ -267,10 +274,11 @@ impl Step<'_> {
     /// A terminal whose deadline expired while the cluster was down has not failed the challenge. It is challenged
     /// again.
     pub(crate) fn ask_again_after_outage(&mut self, slot: Slot) {
+        if legacy::ignores_outages(self.state) {
+            return;
+        }
         let before = self.state.round.last_entry;
-        if !self.state.has_level(features::CHALLENGE_AFTER_OUTAGE)
-            || self.now.millis_since(before) < OUTAGE_MILLIS
-        {
+        if self.now.millis_since(before) < OUTAGE_MILLIS {
             return;
         }
         let Some(asked) =

@@ -2,10 +2,10 @@
 //! it cannot outweigh a home.
 
 use super::holder::HolderPosition;
+use super::legacy;
 use super::ownership::Ownership;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::holder::{Basis, Evidence};
 use crate::vocabulary::LicenseMove;
 use events::ids::Slot;
@@ -92,8 +92,9 @@ impl Step<'_> {
     }
 
     pub(super) fn renew_code_reservation(&mut self, slot: Slot) {
-        if self.state.has_level(features::HOME_NETWORKS) {
-            self.state.reserve_code_branch_until(slot, self.now.plus_millis(RESERVED_MILLIS));
+        if legacy::reserves_for_code_forever(self.state) {
+            return;
         }
+        self.state.reserve_code_branch_until(slot, self.now.plus_millis(RESERVED_MILLIS));
     }
 }

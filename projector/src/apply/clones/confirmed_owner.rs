@@ -5,9 +5,9 @@
 //! longer recognize the owner: with a new clone flag, and when a restore has lost the owner's session.
 
 use super::holder::Terminal;
+use super::legacy;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::holder::ConfirmedOwner;
 use events::ids::{BootId, Slot};
 use events::time::{MINUTE_MILLIS, Timestamp};
@@ -45,8 +45,10 @@ impl WorkingState {
     /// Whether support expects a terminal that was reset, although the confirmed one is still in use. That may be a copy.
     /// A terminal that arrives is restricted like the others, but then has an epoch that support can confirm.
     fn may_have_confirmed_copy(&self, slot: Slot) -> bool {
-        self.has_level(features::HOME_NETWORKS)
-            && self.is_contested(slot)
+        if legacy::trusts_confirmed_terminal(self) {
+            return false;
+        }
+        self.is_contested(slot)
             && self
                 .admission(slot)
                 .zip(self.rows.get(slot))
@@ -87,7 +89,7 @@ impl WorkingState {
 impl Step<'_> {
     /// Records the terminal in the row as the owner, and forgets the epochs that only others can hold.
     pub(super) fn keep_owner(&mut self, slot: Slot, may_be_reset: bool) {
-        if !self.state.has_level(features::LASTING_OWNERS) {
+        if legacy::owners_do_not_last(self.state) {
             return;
         }
         self.forget_forks(slot);

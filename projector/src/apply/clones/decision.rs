@@ -13,11 +13,11 @@
 
 use super::claimants::Claimant;
 use super::holder::{HolderPosition, Terminal};
+use super::legacy;
 use super::ownership::Ownership;
 use crate::apply::decide::POLICY;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::rules::signal::{Detail, Signal, SignalKind};
 use crate::state::holder::{Basis, Challenge, ChallengeResult, Holder, Proof};
 use crate::state::row::Row;
@@ -54,7 +54,7 @@ impl WorkingState {
         if row.last_heard < asked.asked_at {
             return Claim::Silent;
         }
-        let can_answer_later = self.has_level(features::LASTING_OWNERS) && session.supports_challenges();
+        let can_answer_later = session.supports_challenges() && !legacy::ignores_pending_abilities(self);
         if !session.answers_challenges() && !can_answer_later {
             return Claim::Unable;
         }
@@ -102,7 +102,7 @@ impl WorkingState {
         });
         flag.zip(command).is_some_and(|(flag, command)| match command.cause {
             Cause::Flag(cause) => cause == flag.id,
-            Cause::Operator { .. } => spares_one && self.has_level(features::HOME_NETWORKS),
+            Cause::Operator { .. } => spares_one && !legacy::keeps_operator_restrictions(self),
         })
     }
 
@@ -123,7 +123,7 @@ impl WorkingState {
 
 impl Step<'_> {
     /// Checks whether a new proof decides who owns the identity.
-    pub(crate) fn weigh_answer(&mut self, slot: Slot, place: HolderPosition) {
+    pub(crate) fn weigh_answer(&mut self, slot: Slot, position: HolderPosition) {
         let Some(record) = self.state.records.get(slot) else { return };
         let late = |at: usize| {
             let proof = record.incidents.contest.holders.get(at).map(|holder| holder.proof);
@@ -132,11 +132,11 @@ impl Step<'_> {
         };
         let may_reopen = match self.state.ownership(slot) {
             Ownership::Decided(basis) => {
-                basis == Basis::Challenge || !self.state.has_level(features::HOME_NETWORKS)
+                basis == Basis::Challenge || legacy::reopens_any_decision(self.state)
             }
             _ => false,
         };
-        match place {
+        match position {
             // The first terminal was accepted too early, so the decision is made again.
             HolderPosition::Secondary(at) if may_reopen && late(at) => {
                 self.judge(slot, ChallengeResult::Undecided);
@@ -155,8 +155,9 @@ impl Step<'_> {
         };
         let claims = self.state.claims(slot, &asked);
         let count = |claim: Claim| claims.iter().filter(|(_, other)| *other == claim).count();
-        let first = claims.iter().find(|(_, claim)| *claim == Claim::Proven).map(|(place, _)| *place);
-        let has_rival = claims.iter().any(|(place, claim)| Some(*place) != first && *claim != Claim::Silent);
+        let first = claims.iter().find(|(_, claim)| *claim == Claim::Proven).map(|(position, _)| *position);
+        let has_rival =
+            claims.iter().any(|(position, claim)| Some(*position) != first && *claim != Claim::Silent);
         let may_show_up = self.state.open_clone(slot).is_some() && self.now < asked.until();
         self.note_failures(slot, &claims);
         match (count(Claim::Proven), count(Claim::Failed), count(Claim::Unable)) {
@@ -176,10 +177,9 @@ impl Step<'_> {
                     has_rival.then_some(Basis::Challenge),
                 );
             }
+            (1, _, _) if legacy::old_agent_prevents_decision(self.state) => self.leave_to_people(slot, first),
             // Old software can also present the code.
-            (1, _, _)
-                if asked.factors.has(Factor::Code) && self.state.has_level(features::CODE_CHALLENGES) =>
-            {
+            (1, _, _) if asked.factors.has(Factor::Code) => {
                 self.settle_for(
                     slot,
                     first.unwrap_or(HolderPosition::Primary),
@@ -193,9 +193,10 @@ impl Step<'_> {
     }
 
     fn note_failures(&mut self, slot: Slot, claims: &[(HolderPosition, Claim)]) {
-        if self.state.has_level(features::HOME_NETWORKS)
-            && claims.iter().any(|(_, claim)| *claim == Claim::Proven)
-        {
+        if legacy::keeps_no_evidence(self.state) {
+            return;
+        }
+        if claims.iter().any(|(_, claim)| *claim == Claim::Proven) {
             let asks_code =
                 self.state.challenge_at(slot).is_some_and(|asked| asked.factors.has(Factor::Code));
             // An owner may be away from the screen, so a missing code is no sign of a copy.
@@ -208,9 +209,10 @@ impl Step<'_> {
     /// Records that the primary terminal is the owner's.
     pub(super) fn decide(&mut self, slot: Slot, basis: Basis) {
         self.judge(slot, ChallengeResult::ForOne);
-        if self.state.has_level(features::HOME_NETWORKS)
-            && let Some(record) = self.state.records.get_mut(slot)
-        {
+        if legacy::stores_no_basis(self.state) {
+            return;
+        }
+        if let Some(record) = self.state.records.get_mut(slot) {
             record.incidents.contest.set_decision(basis);
         }
     }
@@ -294,23 +296,19 @@ impl Step<'_> {
     pub(super) fn settle_for_customer(
         &mut self,
         slot: Slot,
-        place: HolderPosition,
+        position: HolderPosition,
         basis: Basis,
         protect: impl FnOnce(&mut Self),
     ) {
         let Some(at) = self.state.open_clone(slot) else { return };
-        if let HolderPosition::Secondary(holder) = place {
+        if let HolderPosition::Secondary(holder) = position {
             self.give_place_to(slot, holder);
         }
-        let asked_at = self.state.flags.get(at).map_or(self.now, |flag| flag.raised_at);
+        let flagged_at = self.state.flags.get(at).map_or(self.now, |flag| flag.raised_at);
         protect(self);
-        let is_legacy = !self.state.has_level(features::HOME_NETWORKS);
+        let asked_at = legacy::encode_customer_decision(self, slot, flagged_at).unwrap_or(flagged_at);
         let Some(record) = self.state.records.get_mut(slot) else { return };
         let factors = Factors::CODE;
-        let asked_at = match is_legacy {
-            true => record.incidents.contest.encode_customer_decision(asked_at, self.index),
-            false => asked_at,
-        };
         // Other terminals count as rivals, regardless of how long ago they failed the challenge.
         let has_rival =
             record.incidents.contest.holders.iter().any(|holder| holder.row.last_heard >= asked_at);
@@ -326,10 +324,11 @@ impl Step<'_> {
     /// Handles a granted activation that presented the code. From now on, only the code can open a session without a
     /// predecessor, because a copy has all other credentials.
     pub(crate) fn require_code_from_now(&mut self, slot: Slot) {
-        let drops_others = self.state.has_level(features::OWNER_RECOVERY);
-        let Some(record) = self.state.records.get_mut(slot) else { return };
+        let Some(record) = self.state.records.get(slot) else { return };
         let coded = record.session.pending.last().map(|link| link.branch);
-        if drops_others {
+        if !legacy::keeps_rival_epochs(self.state)
+            && let Some(record) = self.state.records.get_mut(slot)
+        {
             // A copy that used its pending epoch first would displace the owner's.
             record.session.pending.retain(|link| Some(link.branch) == coded);
         }
@@ -362,10 +361,10 @@ impl Step<'_> {
         if let HolderPosition::Secondary(at) = owner {
             self.give_place_to(slot, at);
         }
-        if self.state.has_level(features::HOME_NETWORKS) {
+        if legacy::stores_no_basis(self.state) {
+            legacy::encode_likely_owner(self, slot);
+        } else {
             self.decide(slot, Basis::Likely);
-        } else if let Some(record) = self.state.records.get_mut(slot) {
-            record.incidents.contest.encode_likely_owner(self.now, self.index);
         }
         self.for_others(slot, |step, other| step.require_proof(other, Factors::CODE));
         self.spare(slot);

@@ -7,14 +7,13 @@
 //!            the losers are removed ◀──── settled ┴ not settled ──▶ one session again, until the next fork
 //! ```
 //!
-//! This applies only after policies were adopted. Before that, two terminals take one session from each other, as at
-//! older feature levels.
+//! This applies only after policies were adopted. Before that, two terminals take one session from each other.
 
 use super::decision::is_bound;
+use super::legacy;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
-use crate::state::holder::{Course, Evidence, HOLDERS_KEPT, Holder, Location, Proof};
+use crate::state::holder::{Course, Evidence, HOLDERS_KEPT, Holder, Location, OwnershipDispute, Proof};
 use crate::state::index::Index;
 use crate::state::row::{Row, marks};
 use crate::state::session::{Link, OTHER_BRANCHES_KEPT, SUPERSEDED_KEPT, Session, SupersededEpoch};
@@ -24,6 +23,9 @@ use events::ids::{BootId, Epoch, Slot};
 use events::limits::PENDING_SUCCESSORS_MAX;
 use events::time::Timestamp;
 use events::vocabulary::shared::{Factors, Legitimacy};
+
+/// The most superseded epochs that a session keeps, including those of other terminals.
+pub(super) const SUPERSEDED_MAX: usize = SUPERSEDED_KEPT + OTHER_BRANCHES_KEPT;
 
 /// Where the state stores a terminal that uses a device's identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -184,19 +186,8 @@ impl Step<'_> {
         let is_of_refused =
             !origin.is_primary && bound.is_some() && row.last_heard >= incidents.contest.evidence.since;
         let may_play = !is_of_refused && self.state.admits_unlocated(origin.slot, bound);
-        let evidence = match self.state.has_level(features::HOME_NETWORKS) {
-            true if is_of_refused => {
-                Evidence { code_entered_at: Timestamp::ZERO, ..incidents.contest.evidence }
-            }
-            true => Evidence::since(row.last_heard.max(incidents.contest.course.began)),
-            false => Evidence::NONE,
-        };
-        // The tokens of the epoch that it returns to are not its own.
-        let evidence = match session.current.is_some() && evidence != Evidence::NONE {
-            true => Evidence { since: self.now, ..evidence },
-            false => evidence,
-        };
-        let inherited = bound.filter(|_| is_of_refused && self.state.has_level(features::HOME_NETWORKS));
+        let evidence = self.initial_evidence(&incidents.contest, &row, &session, is_of_refused);
+        let inherited = bound.filter(|_| is_of_refused && !legacy::inherits_no_restriction(self.state));
         let record = self.state.records.get_mut(origin.slot)?;
         let contest = &mut *record.incidents.contest;
         let lost = contest.holders.iter().find(|holder| is_bound(holder));
@@ -245,6 +236,28 @@ impl Step<'_> {
         Some(silent)
     }
 
+    /// What is known about a terminal that was just found. If it continues a refused terminal, it gets that one's location.
+    fn initial_evidence(
+        &self,
+        dispute: &OwnershipDispute,
+        row: &Row,
+        session: &Session,
+        is_of_refused: bool,
+    ) -> Evidence {
+        if legacy::keeps_no_evidence(self.state) {
+            return Evidence::NONE;
+        }
+        let evidence = match is_of_refused {
+            true => Evidence { code_entered_at: Timestamp::ZERO, ..dispute.evidence },
+            false => Evidence::since(row.last_heard.max(dispute.course.began)),
+        };
+        // The tokens of the epoch that it returns to are not its own.
+        match session.current.is_some() && evidence != Evidence::NONE {
+            true => Evidence { since: self.now, ..evidence },
+            false => evidence,
+        }
+    }
+
     pub(crate) fn remove_holder(&mut self, slot: Slot, at: usize) {
         if let Some(record) = self.state.records.get_mut(slot) {
             record.incidents.contest.holders.remove(at);
@@ -275,56 +288,64 @@ impl Step<'_> {
             return;
         }
         self.challenge_changed(slot);
-        let (now, generation) = (self.index, self.state.generation);
         let is_confirmed = self.state.confirmed_owner(slot).is_some();
         let coded = self.state.code_branch(slot);
-        let recovers_owner = self.state.has_level(features::OWNER_RECOVERY);
         let Some(record) = self.state.records.get_mut(slot) else { return };
         let contest = &mut *record.incidents.contest;
         let settled = contest.decision().is_some();
         let others = contest.close();
-        let is_decided_by_code = recovers_owner && record.session.has_branch(coded);
+        let is_decided_by_code = record.session.has_branch(coded) && !legacy::keeps_rival_epochs(self.state);
         let has_lost = |holder: &Holder| {
             (settled && (is_confirmed || is_bound(holder)))
                 || (is_decided_by_code && !holder.session.has_branch(coded))
         };
         for holder in others.iter().filter(|holder| !has_lost(holder)) {
-            if let Some(link) = holder.session.current.clone()
-                && has_room(&mut record.session, recovers_owner)
-            {
-                let window = holder.row.window;
-                record.session.superseded.push(SupersededEpoch {
-                    link,
-                    window,
-                    at: now,
-                    generation,
-                    confirmed: true,
-                });
-            }
-            // Epochs that were granted just now may be used with the next message.
-            let pending = &mut record.session.pending;
-            let places = PENDING_SUCCESSORS_MAX.saturating_sub(pending.len());
-            holder.session.pending.iter().rev().take(places).for_each(|link| pending.push(link.clone()));
+            self.merge_session(slot, holder);
         }
-        let (is_free, subject) =
-            (record.incidents.bound_by.is_none(), FlagSubject::Device(record.factory.device));
-        if is_free {
+        let Some(record) = self.state.records.get(slot) else { return };
+        let subject = FlagSubject::Device(record.factory.device);
+        if record.incidents.bound_by.is_none() {
             // Any restriction applied to another terminal, which has now been removed or shares the session, so its
             // cases end.
             self.state.bound_for(&subject).into_iter().for_each(|flag| self.end_case(flag));
         }
     }
-}
 
-/// Whether one more epoch of another terminal can be kept. An unused epoch is evicted first. Failing that, the oldest
-/// is evicted if `evicts` is set, because a running terminal has priority.
-fn has_room(session: &mut Session, evicts: bool) -> bool {
-    let places = SUPERSEDED_KEPT + OTHER_BRANCHES_KEPT;
-    if session.superseded.len() == places {
-        session.drop_unused();
+    /// Adds another terminal's epochs to the device's session, as far as there is room.
+    fn merge_session(&mut self, slot: Slot, holder: &Holder) {
+        let generation = self.state.generation;
+        let current = holder.session.current.clone().filter(|_| self.make_room_for_epoch(slot));
+        let Some(record) = self.state.records.get_mut(slot) else { return };
+        if let Some(link) = current {
+            let window = holder.row.window;
+            record.session.superseded.push(SupersededEpoch {
+                link,
+                window,
+                at: self.index,
+                generation,
+                confirmed: true,
+            });
+        }
+        // Epochs that were granted just now may be used with the next message.
+        let pending = &mut record.session.pending;
+        let room = PENDING_SUCCESSORS_MAX.saturating_sub(pending.len());
+        holder.session.pending.iter().rev().take(room).for_each(|link| pending.push(link.clone()));
     }
-    if evicts && session.superseded.len() == places {
-        session.drop_oldest();
+
+    /// Returns whether one more epoch of another terminal can be kept. An unused epoch is evicted first. Failing that, the
+    /// oldest is evicted, because a running terminal has priority.
+    fn make_room_for_epoch(&mut self, slot: Slot) -> bool {
+        if let Some(has_room) = legacy::evict_only_unused_epoch(self.state, slot) {
+            return has_room;
+        }
+        let Some(record) = self.state.records.get_mut(slot) else { return false };
+        let session = &mut record.session;
+        if session.superseded.len() == SUPERSEDED_MAX {
+            session.drop_unused();
+        }
+        if session.superseded.len() == SUPERSEDED_MAX {
+            session.drop_oldest();
+        }
+        session.superseded.len() < SUPERSEDED_MAX
     }
-    session.superseded.len() < places
 }

@@ -5,11 +5,11 @@
 
 use super::claimants::Claimant;
 use super::holder::HolderPosition;
+use super::legacy;
 use super::ownership::Ownership;
 use crate::apply::changes::TerminalLocation;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::holder::{Basis, Evidence, Location, Sighting};
 use crate::state::networks::{Network, network_tag};
 use crate::state::service_addresses::{AddressUpdate, ServiceAddresses};
@@ -171,15 +171,17 @@ impl WorkingState {
 
     /// Empty unless this is an open clone flag.
     pub(crate) fn terminal_locations(&self, flag: u32) -> Vec<TerminalLocation> {
+        if legacy::keeps_no_evidence(self) {
+            return Vec::new();
+        }
         let slot = self.subject_of(flag).and_then(|subject| self.slot_of_subject(&subject));
-        let slot = slot
-            .filter(|slot| self.has_level(features::HOME_NETWORKS) && self.open_clone(*slot) == Some(flag));
+        let slot = slot.filter(|slot| self.open_clone(*slot) == Some(flag));
         slot.iter().flat_map(|slot| self.claimants(*slot)).filter_map(|it| it.location()).collect()
     }
 
     /// Whether a decision may depend on where the device's terminals play.
     pub(crate) fn needs_locations(&self, slot: Slot) -> bool {
-        self.has_level(features::HOME_NETWORKS) && self.is_contested(slot)
+        !legacy::keeps_no_evidence(self) && self.is_contested(slot)
             || self
                 .records
                 .get(slot)
@@ -190,9 +192,10 @@ impl WorkingState {
 impl Step<'_> {
     /// Stores the login network as a service address. It runs before anything else is learned about the device's networks.
     pub(crate) fn keep_login_network(&mut self, slot: Slot) {
-        if self.state.has_level(features::HOME_NETWORKS)
-            && let Some(Cow::Owned(addresses)) = self.state.addresses(slot)
-        {
+        if legacy::learns_no_homes(self.state) {
+            return;
+        }
+        if let Some(Cow::Owned(addresses)) = self.state.addresses(slot) {
             self.change_addresses(slot, |known| *known = addresses);
         }
     }
@@ -208,26 +211,28 @@ impl Step<'_> {
 
     /// A network becomes a home only after a day without a fork, so a copy cannot make one while its original is in use.
     pub(crate) fn restart_new_homes(&mut self, slot: Slot) {
-        self.keep_login_network(slot);
-        if self.state.has_level(features::HOME_NETWORKS) {
-            self.change_addresses(slot, ServiceAddresses::restart_candidates);
+        if legacy::learns_no_homes(self.state) {
+            return;
         }
+        self.keep_login_network(slot);
+        self.change_addresses(slot, ServiceAddresses::restart_candidates);
     }
 
     /// What was decided under the device's former license does not apply to its new one.
     pub(crate) fn begin_license(&mut self, slot: Slot) {
-        if self.state.has_level(features::HOME_NETWORKS) {
-            self.forget_homes(slot);
-            self.state.set_code_branch(slot, None);
+        if legacy::reserves_for_code_forever(self.state) {
+            return;
         }
+        self.forget_homes(slot);
+        self.state.set_code_branch(slot, None);
     }
 
     /// The device has another license or customer, for whom its past is no evidence.
     pub(crate) fn forget_homes(&mut self, slot: Slot) {
-        let Some(row) = self.state.rows.get(slot).filter(|_| self.state.has_level(features::HOME_NETWORKS))
-        else {
+        if legacy::learns_no_homes(self.state) {
             return;
-        };
+        }
+        let Some(row) = self.state.rows.get(slot) else { return };
         let now = self.now;
         // The last login may have been a copy's, and then only proofs can make its network a home.
         let is_doubtful = row.places.uses_other(now) || self.state.is_contested(slot);

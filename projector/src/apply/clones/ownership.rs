@@ -1,7 +1,7 @@
 //! Who owns a device's identity. Every decision about clones reads it from [`Ownership`] and [`Reservation`].
 
+use super::legacy;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::holder::{Basis, ChallengeResult};
 use crate::state::row::marks;
 use crate::vocabulary::subject::FlagSubject;
@@ -109,7 +109,7 @@ impl WorkingState {
     /// Whether the code or support has identified the primary terminal as the owner's, before it got this epoch.
     pub(crate) fn is_owners_epoch(&self, slot: Slot, epoch: Epoch) -> bool {
         let Reservation { by_code, by_support } = self.reservation(slot);
-        let has_won = self.has_level(features::LASTING_OWNERS)
+        let has_won = !legacy::owners_do_not_last(self)
             && self.ownership(slot).is_decided()
             && !self.is_provisional(slot);
         by_code.filter(|_| has_won).into_iter().chain(by_support).any(|first| epoch >= first)

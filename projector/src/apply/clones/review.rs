@@ -6,11 +6,11 @@
 use super::claimants::Claimant;
 use super::decision::is_bound;
 use super::holder::{HolderPosition, Terminal};
+use super::legacy;
 use super::ownership::{Ownership, Stage};
 use super::ruling::{Ruling, Situation, rule};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::rules::policy::{EscalationStep, Policy};
 use crate::state::escalation::{Escalation, EscalationKey, Phase};
 use crate::state::flag::Flag;
@@ -67,13 +67,15 @@ impl WorkingState {
 
     /// Whether only the code can tell the terminals apart.
     pub(super) fn asks_all_for_code(&self, slot: Slot) -> bool {
+        if let Some(asks_all) = legacy::asks_all_for_code(self, slot) {
+            return asks_all;
+        }
         let asks_person = || {
             let case = self.open_clone(slot).and_then(|flag| self.case_of_flag(flag));
             case.is_some_and(|(_, case)| case.ask.as_ref().is_some_and(|ask| !ask.settled))
         };
         match self.ownership(slot) {
             Ownership::Disputed(Stage::AwaitsCode { .. } | Stage::LeftToPeople { .. }) => true,
-            _ if !self.has_level(features::HOME_NETWORKS) => false,
             Ownership::Disputed(Stage::Inconclusive) => self.restricting_escalation(slot).is_some(),
             Ownership::Disputed(Stage::Open) => self.challenge_at(slot).is_none() && asks_person(),
             Ownership::Decided(_) => {
@@ -87,8 +89,11 @@ impl WorkingState {
 
     /// Whether this terminal is not asked for the code, because its home may still decide, or because its rivals are gone.
     pub(super) fn withholds_prompt(&self, slot: Slot, evidence: &Evidence) -> bool {
+        if legacy::always_prompts(self) {
+            return false;
+        }
         let Ownership::Disputed(stage) = self.ownership(slot) else { return false };
-        if !self.has_level(features::HOME_NETWORKS) || self.is_challenged_by_person(slot) {
+        if self.is_challenged_by_person(slot) {
             return false;
         }
         let may_be_decided = match evidence.location() {
@@ -101,10 +106,10 @@ impl WorkingState {
 
     /// Whether terminals are restricted without approval if nobody enters the code.
     pub(crate) fn may_become_overdue(&self, slot: Slot) -> bool {
-        self.has_level(features::HOME_NETWORKS)
-            && self.asks_all_for_code(slot)
-            && !self.lacks_code(slot)
-            && self.restricting_escalation(slot).is_some()
+        if legacy::makes_no_rulings(self) {
+            return false;
+        }
+        self.asks_all_for_code(slot) && !self.lacks_code(slot) && self.restricting_escalation(slot).is_some()
     }
 
     fn is_challenged_by_person(&self, slot: Slot) -> bool {
@@ -115,7 +120,10 @@ impl WorkingState {
 
     /// Whether this step must wait for evidence or for a person, because it might take the service from an owner.
     pub(crate) fn is_premature(&self, slot: Slot, flag: u32, policy: &Policy, step: &EscalationStep) -> bool {
-        if !self.has_level(features::HOME_NETWORKS) || !step.takes() || step.approvals > 0 {
+        if legacy::restricts_without_evidence(self) {
+            return false;
+        }
+        if !step.takes() || step.approvals > 0 {
             return false;
         }
         let mut challenges = policy.ladder.iter().filter(|it| it.kind == OperationKind::Challenge);
@@ -145,8 +153,10 @@ impl WorkingState {
 
     /// The latest restriction that the open clone flag has caused.
     pub(super) fn clone_restriction(&self, slot: Slot) -> Option<u32> {
-        let flag =
-            self.flags.get(self.open_clone(slot)?).filter(|_| self.has_level(features::HOME_NETWORKS))?;
+        if legacy::makes_no_rulings(self) {
+            return None;
+        }
+        let flag = self.flags.get(self.open_clone(slot)?)?;
         let mut commands = self.index.operations_of.get(&self.device_at(slot)?)?.iter().rev().copied();
         commands.find(|at| {
             self.operations.get(*at).is_some_and(|it| {
@@ -188,7 +198,7 @@ impl WorkingState {
 impl Step<'_> {
     /// Handles a new clone flag. `began` is the time of the fork that it proves.
     pub(crate) fn begin_dispute(&mut self, slot: Slot, began: Timestamp) {
-        if !self.state.has_level(features::HOME_NETWORKS) {
+        if legacy::keeps_no_evidence(self.state) {
             return;
         }
         self.change_course(slot, |course| *course = Course { began, home_used_at: began, ..Course::NONE });
@@ -200,9 +210,10 @@ impl Step<'_> {
     }
 
     pub(crate) fn change_course(&mut self, slot: Slot, change: impl FnOnce(&mut Course)) {
-        if self.state.has_level(features::HOME_NETWORKS)
-            && let Some(record) = self.state.records.get_mut(slot)
-        {
+        if legacy::makes_no_rulings(self.state) {
+            return;
+        }
+        if let Some(record) = self.state.records.get_mut(slot) {
             change(&mut record.incidents.contest.course);
         }
     }
@@ -221,7 +232,10 @@ impl Step<'_> {
     }
 
     pub(crate) fn review_dispute(&mut self, slot: Slot) {
-        if !self.state.has_level(features::HOME_NETWORKS) || !self.state.is_contested(slot) {
+        if legacy::makes_no_rulings(self.state) {
+            return;
+        }
+        if !self.state.is_contested(slot) {
             return;
         }
         self.raise_delayed_floor(slot);
@@ -397,13 +411,14 @@ impl Step<'_> {
 
     /// Forgets what is known about the terminal in the device's row.
     pub(crate) fn reset_evidence(&mut self, slot: Slot, since: Timestamp) {
-        if self.state.has_level(features::HOME_NETWORKS) {
-            self.device_changed(slot);
-            self.state
-                .evidence_mut(slot, HolderPosition::Primary)
-                .into_iter()
-                .for_each(|it| *it = Evidence::since(since));
+        if legacy::keeps_no_evidence(self.state) {
+            return;
         }
+        self.device_changed(slot);
+        self.state
+            .evidence_mut(slot, HolderPosition::Primary)
+            .into_iter()
+            .for_each(|it| *it = Evidence::since(since));
     }
 
     /// Asks a person if a second terminal keeps playing, because it is at a home, has the code, or cannot be located.

@@ -1,12 +1,12 @@
 //! Clones of a device whose customer was never given a code, and so cannot prove ownership with one.
 
 use super::holder::HolderPosition;
+use super::legacy;
 use crate::apply::decide::POLICY;
 use crate::apply::decide::asking::ASK_MILLIS;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::rules::policy::{EscalationStep, Policy};
 use crate::state::device_history::HistoryEvent;
 use crate::state::escalation::{Escalation, EscalationKey, Phase};
@@ -43,7 +43,7 @@ impl WorkingState {
     }
 
     /// Whether the flag's case neither restricts anything nor requests approval.
-    fn has_idle_case(&self, flag: u32) -> bool {
+    pub(super) fn has_case_without_action(&self, flag: u32) -> bool {
         self.case_of_flag(flag)
             .is_some_and(|(_, case)| case.is_open() && case.step.is_none() && case.ask.is_none())
     }
@@ -66,9 +66,11 @@ impl Step<'_> {
         let escalation = Escalation { rung: 0, repeats: 0, ..skipped };
         let mut later = (0..).zip(&policy.ladder).skip(skipped.rung.into());
         let asked = later.find(|(_, step)| step.takes() && self.state.fits(&key.0, step));
-        if let Some((rung, _)) = asked.filter(|_| self.state.has_level(features::LASTING_OWNERS)) {
+        if !legacy::refers_without_approval(self.state)
+            && let Some((step, _)) = asked
+        {
             let reached = Some(skipped.reached.unwrap_or_default());
-            return self.request_decision(policy, key, Escalation { rung, reached, ..escalation });
+            return self.request_decision(policy, key, Escalation { rung: step, reached, ..escalation });
         }
         if self.state.case_of_flag(skipped.flag).is_none() {
             self.add_case(skipped.flag, Some(policy.name.clone()), None, Timestamp::ZERO, None);
@@ -87,23 +89,6 @@ impl Step<'_> {
         self.state.set_escalation(key, Some(asking));
     }
 
-    /// Before [`features::LASTING_OWNERS`], a referral requested no approval, and could supersede the owner's token.
-    pub(crate) fn upgrade_referrals(&mut self) {
-        let idle = self.state.reactions.escalations.iter().filter(|(_, it)| {
-            it.phase == Phase::Over && self.state.is_open(it.flag) && self.state.has_idle_case(it.flag)
-        });
-        for (key, escalation) in Vec::from_iter(idle.map(|(key, it)| (key.clone(), it.clone()))) {
-            if let Some(slot) = self.state.slot_of_subject(&key.0).filter(|slot| self.state.lacks_code(*slot))
-                && let Some(policy) = self.state.policy(&key.1).filter(|policy| !policy.simulate).cloned()
-            {
-                if self.state.has_equal_rival(slot) {
-                    self.change_floor(slot, |floor| (floor.to_open, floor.awaited) = (floor.to_continue, 0));
-                }
-                self.refer_to_support(slot, &policy, key, escalation);
-            }
-        }
-    }
-
     /// Nobody has decided in time. If the copies are still in use, they raise a new flag.
     pub(crate) fn close_referral(&mut self, key: &EscalationKey, flag: u32) {
         self.state.set_escalation(key.clone(), None);
@@ -118,9 +103,11 @@ impl Step<'_> {
         let Some(flag) = self.state.open_clone(slot) else { return };
         let Some(subject) = self.state.subject_of(flag) else { return };
         // An earlier restriction is extended while a later step awaits approval, but only against known copies.
-        let extends = self.state.restricting_escalation(slot).is_some_and(|(_, it, step)| {
-            self.state.has_level(features::HOME_NETWORKS) && it.phase == Phase::Asking && step < it.rung
-        });
+        let extends = !legacy::makes_no_rulings(self.state)
+            && self
+                .state
+                .restricting_escalation(slot)
+                .is_some_and(|(_, it, step)| it.phase == Phase::Asking && step < it.rung);
         let referred = self
             .state
             .escalations_of(&subject)
@@ -147,13 +134,13 @@ impl Step<'_> {
             Some(epoch) => claimants
                 .iter()
                 .find(|it| it.session.find(epoch).is_some())
-                .filter(|it| !self.state.has_level(features::LASTING_OWNERS) || it.session.is_held_by(epoch))
+                .filter(|it| it.session.is_held_by(epoch) || legacy::confirms_any_known_epoch(self.state))
                 .map(|it| it.place),
             None => is_undisputed.then_some(HolderPosition::Primary),
         };
         let Some(position) = position else { return Outcome::Declined(Decline::UnknownTerminal) };
         let answerable = self.state.answerable_usage_flags(slot);
-        let was_referred = |flag: u32| self.state.has_idle_case(flag);
+        let was_referred = |flag: u32| self.state.has_case_without_action(flag);
         let mut usage_flags = self.state.open_flags_of(&FlagSubject::Device(event.device));
         usage_flags.retain(|at| {
             answerable.contains(at)

@@ -1,5 +1,6 @@
 //! Applies factory events for lots, stations and devices.
 
+use super::legacy;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::state::device::{FactoryData, Record};
@@ -73,7 +74,7 @@ impl Step<'_> {
             return Outcome::Declined(Decline::UnknownLot);
         }
         let id = event.station;
-        let registered = if self.state.has_level(crate::features::OBSERVED_UPDATES) { self.index } else { 0 };
+        let registered = legacy::station_registration(self.state).unwrap_or(self.index);
         let mut station = Station::new(event, registered);
         if let Some(known) = self.state.stations.get(&id) {
             if known.revoked {
@@ -106,8 +107,8 @@ impl Step<'_> {
     pub(crate) fn device_provisioned(&mut self, event: DeviceProvisioned) -> Outcome {
         let known = self.state.slot_of(&event.device);
         if let Some(record) = known.and_then(|slot| self.state.records.get(slot)) {
-            let number_conflicts = record.factory.unit != event.unit && self.has_unique_unit_numbers();
-            return match record.factory.matches(&event) && !number_conflicts
+            return match record.factory.matches(&event)
+                && !legacy::unit_number_differs(self.state, record, &event)
                 || !record.factory.has_keys() && record.factory.record == event.record
             {
                 true => Outcome::Duplicate,
@@ -149,14 +150,10 @@ impl Step<'_> {
         if self.state.slot_of_record(&event.record).is_some() {
             return Err(Decline::RecordConflict);
         }
-        if self.has_unique_unit_numbers() && self.state.slot_of_unit(event.station, event.unit).is_some() {
+        if legacy::unit_number_is_taken(self.state, event) {
             return Err(Decline::UnitConflict);
         }
         Ok(())
-    }
-
-    fn has_unique_unit_numbers(&self) -> bool {
-        !self.state.has_level(crate::features::REUSED_UNIT_NUMBERS)
     }
 
     fn import(&mut self, event: DeviceProvisioned) -> Slot {

@@ -4,11 +4,11 @@
 //! A copy of a bound terminal's memory can still send heartbeats in the current epoch. Heartbeats of a bound device
 //! therefore never prove a clone, and never cause automation to restrict it.
 
+use super::legacy;
 use crate::apply::clones::holder::Terminal;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::device_history::HistoryEvent;
 use crate::state::hardware_key::KeyRecord;
 use crate::state::row::marks;
@@ -31,8 +31,7 @@ impl WorkingState {
     pub(crate) fn may_bind(&self, slot: Slot, key: Option<HardwareKey>) -> Result<(), Decline> {
         let (row, record) = self.rows.get(slot).zip(self.records.get(slot)).ok_or(Decline::UnknownDevice)?;
         let known = self.key_record(slot).map(|known| known.key);
-        // Only the primary terminal's key is recorded, so a dispute can be the reason that none is known.
-        if known.is_none() && !self.has_level(features::HOME_NETWORKS) {
+        if known.is_none() && legacy::reports_missing_key_first(self) {
             return Err(Decline::NoProvenKey);
         }
         let latest = self.latest_link(&record.session);
@@ -40,9 +39,10 @@ impl WorkingState {
         let is_owner = record.session.has_branch(self.code_branch(slot))
             && self.ownership(slot).is_decided()
             && latest.is_some_and(|link| matches!(link.origin, Origin::Resume(_)));
+        // Only the primary terminal's key is recorded, so a dispute can be the reason that none is known.
         if row.has(marks::FORKED) || (self.open_clone(slot).is_some() && !is_owner) {
             Err(Decline::MayBeCloned)
-        } else if known.is_none() || key.is_none() && self.has_level(features::KEY_REPAIR) {
+        } else if known.is_none() || key.is_none() && !legacy::reports_omitted_key_as_other(self) {
             Err(Decline::NoProvenKey)
         } else if key != known {
             Err(Decline::OtherHardwareKey)
@@ -53,20 +53,24 @@ impl WorkingState {
 
     /// Whether the key has not signed the latest request, or none since the device was unbound. Its chip may be dead.
     pub(crate) fn needs_new_key_proof(&self, slot: Slot) -> bool {
+        if legacy::accepts_old_key_proof(self) {
+            return false;
+        }
         let Some((known, record)) = self.key_record(slot).zip(self.records.get(slot)) else { return false };
         let latest = self.latest_link(&record.session);
         let is_fresh = |link: &Link| link.is_signed_in_hardware() && link.granted >= known.changes[0];
-        self.has_level(features::KEY_REPAIR) && !known.is_bound && !latest.is_some_and(is_fresh)
+        !known.is_bound && !latest.is_some_and(is_fresh)
     }
 
     /// Whether the current session predates the binding. It may be a copy's, so the owner's return is not a fork.
     pub(crate) fn session_predates_binding(&self, slot: Slot) -> bool {
+        if legacy::forks_across_binding(self) {
+            return false;
+        }
         let current = self.records.get(slot).and_then(|record| record.session.current.as_ref());
-        self.has_level(features::KEY_REPAIR)
-            && self
-                .key_record(slot)
-                .zip(current)
-                .is_some_and(|(known, link)| known.is_bound && link.granted < known.changes[0])
+        self.key_record(slot)
+            .zip(current)
+            .is_some_and(|(known, link)| known.is_bound && link.granted < known.changes[0])
     }
 
     /// Whether logging a refusal for this device would give support new information.
@@ -215,8 +219,10 @@ impl Step<'_> {
     }
 
     fn with_device(&mut self, device: &DeviceId, apply: impl FnOnce(&mut Self, Slot) -> Outcome) -> Outcome {
+        if legacy::refuses_hardware_keys(self.state) {
+            return Outcome::Declined(Decline::Unsupported);
+        }
         match self.state.slot_of(device) {
-            _ if !self.state.has_level(features::HARDWARE_KEYS) => Outcome::Declined(Decline::Unsupported),
             Some(slot) => apply(self, slot),
             None => Outcome::Declined(Decline::UnknownDevice),
         }

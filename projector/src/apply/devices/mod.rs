@@ -2,6 +2,7 @@
 
 pub(super) mod factory;
 pub(super) mod hardware_key;
+mod legacy;
 pub(super) mod naming;
 mod storage;
 pub(super) mod theft;

@@ -1,9 +1,9 @@
 //! Records that a terminal cannot save its state. It only informs support, and changes no decision.
 
+use super::legacy;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use events::ids::Slot;
 use events::time::Timestamp;
 use events::vocabulary::StorageFailed;
@@ -18,8 +18,10 @@ impl WorkingState {
     }
 
     pub(crate) fn is_storage_failure_news(&self, slot: Slot) -> bool {
-        self.has_level(features::TERMINAL_FAULTS)
-            && self.storage_failure(slot).is_none()
+        if legacy::ignores_storage_failures(self) {
+            return false;
+        }
+        self.storage_failure(slot).is_none()
             && self.records.get(slot).is_some_and(|it| {
                 self.stamp.millis_since(it.incidents.storage_failed_at) >= FAILURES_APART_MILLIS
             })

@@ -1,11 +1,11 @@
 //! Applies activations with a code, and re-keys without one (protocol.md rules 6 and 16).
 
 use super::judgement::epoch_after;
+use super::legacy;
 use crate::apply::changes::Change;
 use crate::apply::clones::holder::{HolderPosition, Terminal};
 use crate::apply::outcome::{LicenseGrant, Outcome};
 use crate::apply::step::Step;
-use crate::features;
 use crate::rules::signal::{LicenseChangeKind, Signal, SignalKind, minutes_between};
 use crate::state::device_history::HistoryEvent;
 use crate::state::index::Index;
@@ -42,7 +42,7 @@ impl Step<'_> {
         let brings_code = event.code.is_some_and(|code| self.state.extended_by(slot, &code).is_none());
         let license = self.state.records.get(slot).and_then(|record| record.license);
         let usage_flags = self.state.answerable_usage_flags(slot);
-        let place = match self.state.place_of(slot, &event.boot) {
+        let position = match self.state.place_of(slot, &event.boot) {
             // The terminal was off, and would have resumed this session under the previous keys.
             HolderPosition::Unknown
                 if self.state.is_move(slot, &event)
@@ -63,9 +63,9 @@ impl Step<'_> {
             {
                 return Outcome::Refused(RejectionReason::NotLicensed);
             }
-            place => place,
+            position => position,
         };
-        let (place, outcome) = match place {
+        let (position, outcome) = match position {
             HolderPosition::Primary => {
                 (HolderPosition::Primary, self.begin_root(Terminal::primary(slot), event, transcript, seen))
             }
@@ -92,15 +92,15 @@ impl Step<'_> {
         let Outcome::Activated(mut grant) = outcome else { return outcome };
         let has_same_license = self.state.records.get(slot).is_some_and(|record| record.license == license);
         let was_contested = self.state.is_contested(slot);
-        let code_decides = brings_code && self.enter_code(slot, place, !has_same_license);
+        let code_decides = brings_code && self.enter_code(slot, position, !has_same_license);
         if !(code_decides && was_contested) {
-            self.weigh_answer(slot, place);
+            self.weigh_answer(slot, position);
         }
         self.review_dispute(slot);
         // A terminal that is still a secondary holder (not in the device's row) has not been recognized as the
         // identity's owner.
         if self.state.holder_of(slot, grant.epoch).is_none() {
-            if brings_code && self.state.has_level(features::LASTING_OWNERS) {
+            if brings_code && !legacy::leaves_owner_without_token(self.state) {
                 self.forget_lost_activation(slot);
                 grant.license = grant.license.take().or_else(|| self.add_lease(slot, grant.epoch));
             }
@@ -112,7 +112,7 @@ impl Step<'_> {
         }
         // A terminal that was just recognized as the owner needs a new license token, and learns that from the first
         // verdict.
-        if self.state.has_level(features::OWNER_RECOVERY)
+        if !legacy::keeps_interval_of_grant(self.state)
             && let Some(Outcome::Activated(now)) = self.activated_before(slot, &transcript)
         {
             grant.interval_millis = now.interval_millis;
@@ -204,7 +204,7 @@ impl Step<'_> {
         let demanded = is_move || self.state.root_is_demanded(slot, event.code.as_ref(), &event.boot);
         // After a restore, every re-key counts as demanded until one is confirmed, which must not lift the limit.
         // A terminal that appears during a challenge was not asked for its first session.
-        let is_new = self.state.has_level(features::HOME_NETWORKS)
+        let is_new = !legacy::first_session_answers_challenge(self.state)
             && self.state.records.get(slot).is_some_and(|record| record.session.all().next().is_none());
         let is_requested =
             self.state.rekey_is_demanded(slot) || !is_new && self.state.is_asked(slot, &event.boot);
@@ -237,13 +237,6 @@ impl Step<'_> {
             self.signal(signal);
         }
         self.compare_parts(terminal, &event, first);
-        let counts_bursts = self.state.has_level(features::TERMINAL_FAULTS);
-        let is_away = self.state.has_home(slot) && !self.state.has_logged_in_at_home(slot);
-        let row = self.state.rows.get(slot).filter(|_| self.state.has_level(features::HOME_NETWORKS));
-        let network = row.map_or(0, |row| network_tag(row.places.here()));
-        let may_be_copy = self.state.has_level(features::LASTING_OWNERS)
-            && self.state.restored_at().is_some()
-            && self.state.confirmed_owner(slot).is_none();
         let Some(record) = self.state.stored.records.get_mut(slot) else {
             return Outcome::Refused(RejectionReason::NotAuthentic);
         };
@@ -253,22 +246,11 @@ impl Step<'_> {
         let generation = self.state.stored.generation;
         let is_first_in_generation =
             std::mem::replace(&mut record.incidents.rekeyed_in, generation) != generation;
-        if event.code.is_none() && !is_top_up && !is_move {
-            let is_in_burst = self.now < record.incidents.rekeyed_at.plus_millis(REKEY_REST_MILLIS);
-            // A copy's re-keys do not count against a terminal at a home.
-            let follows_copy = record.incidents.has_rekeyed_away && !is_away;
-            let burst = if is_in_burst && !follows_copy { record.incidents.rekey_burst } else { 0 };
-            record.incidents.rekey_burst =
-                burst.saturating_add(u8::from(counts_bursts && !is_requested && !first));
-            record.incidents.has_rekeyed_away = is_away;
-            if std::mem::replace(&mut record.incidents.rekey_network, network) != network {
-                record.incidents.rekeyed_elsewhere_at = record.incidents.rekeyed_at;
-            }
-            // The first terminal to return after a restore may be a copy, which must not make the owner wait.
-            record.incidents.rekeyed_at =
-                if may_be_copy && is_first_in_generation { Timestamp::ZERO } else { self.now };
-        }
         let parent = record.session.current_epoch();
+        if event.code.is_none() && !is_top_up && !is_move {
+            let adds_to_burst = !is_requested && !first && !legacy::counts_no_bursts(self.state);
+            self.count_rekey(slot, adds_to_burst, is_first_in_generation);
+        }
         if is_move && terminal.is_primary && self.state.code_branch(slot).is_some() {
             self.state.set_code_branch(slot, Some(event.epoch));
         }
@@ -296,6 +278,30 @@ impl Step<'_> {
         self.keep_grant(terminal, link, history_event, Outcome::Activated)
     }
 
+    /// Records a granted re-key, for the cooldown of the next one.
+    fn count_rekey(&mut self, slot: Slot, adds_to_burst: bool, is_first_in_generation: bool) {
+        let is_away = self.state.has_home(slot) && !self.state.has_logged_in_at_home(slot);
+        let network = legacy::rekey_network(self.state)
+            .unwrap_or_else(|| self.state.rows.get(slot).map_or(0, |row| network_tag(row.places.here())));
+        // The first terminal to return after a restore may be a copy, which must not make the owner wait.
+        let skips_cooldown = is_first_in_generation
+            && self.state.restored_at().is_some()
+            && self.state.confirmed_owner(slot).is_none()
+            && !legacy::starts_cooldown_after_restore(self.state);
+        let Some(record) = self.state.records.get_mut(slot) else { return };
+        let incidents = &mut *record.incidents;
+        let is_in_burst = self.now < incidents.rekeyed_at.plus_millis(REKEY_REST_MILLIS);
+        // A copy's re-keys do not count against a terminal at a home.
+        let follows_copy = incidents.has_rekeyed_away && !is_away;
+        let burst = if is_in_burst && !follows_copy { incidents.rekey_burst } else { 0 };
+        incidents.rekey_burst = burst.saturating_add(adds_to_burst.into());
+        incidents.has_rekeyed_away = is_away;
+        if std::mem::replace(&mut incidents.rekey_network, network) != network {
+            incidents.rekeyed_elsewhere_at = incidents.rekeyed_at;
+        }
+        incidents.rekeyed_at = if skips_cooldown { Timestamp::ZERO } else { self.now };
+    }
+
     /// Turns an unused code into the device's license. Returns `None` if there was nothing to redeem.
     fn redeem(&mut self, terminal: Terminal, digest: &CodeDigest, source: u32) -> Option<LicenseId> {
         let slot = terminal.slot;
@@ -315,7 +321,7 @@ impl Step<'_> {
         self.withdraw_recall(slot);
         self.release_ended_license(slot);
         self.forget_lost_activation(slot);
-        let source = self.state.has_level(features::LICENSED_SOURCES).then_some(source);
+        let source = (!legacy::stores_no_license_source(self.state)).then_some(source);
         let license = self.state.licenses.push(License {
             expires,
             source,
@@ -326,7 +332,7 @@ impl Step<'_> {
         self.state.codes.get_mut(at)?.status = CodeStatus::Used(license);
         self.state.records.get_mut(slot)?.license = Some(license);
         self.begin_license(slot);
-        if self.state.has_level(features::LEASE_FLOORS) {
+        if !legacy::new_license_requests_no_token(self.state) {
             // A restricted device gets no token with this grant.
             self.refresh_token(license);
         }

@@ -1,8 +1,8 @@
 //! Derives the reply for a new or repeated grant from the state, so that every node sends the same reply.
 
+use super::legacy;
 use crate::apply::outcome::{Grant, LicenseGrant};
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::license::license_id;
 use crate::state::row::Row;
 use crate::state::session::{Link, Origin};
@@ -39,7 +39,7 @@ impl WorkingState {
         let lacks_token = self.license_at(slot).is_some_and(|license| license.leases < license.floor.to_open);
         let usual = self.interval_in(slot, row);
         let is_returning = matches!(link.origin, Origin::Activation(_))
-            && self.has_level(features::RESTORE_RECOVERY)
+            && !legacy::keeps_interval_after_restore(self)
             && self.spoke_before_restore(slot);
         // The terminal may pin another key set than the one that signed its token.
         let must_rekey = self.additions.keys.key_sets.active > 1

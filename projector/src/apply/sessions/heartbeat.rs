@@ -1,11 +1,11 @@
 //! Applies heartbeats that are logged as full events, because they contain more than a routine heartbeat.
 
 use super::judgement::Judgement;
+use super::legacy;
 use crate::apply::clones::holder::Terminal;
 use crate::apply::detect::rollback;
 use crate::apply::outcome::{HeartbeatStatus, Outcome};
 use crate::apply::step::Step;
-use crate::features;
 use crate::rules::signal::{Detail, Signal, SignalKind};
 use crate::state::device::UNHEEDED_MAX;
 use crate::state::row::{HeardHeader, marks};
@@ -162,9 +162,12 @@ impl Step<'_> {
 
     /// An agent reports a re-key as executed once the cluster has answered it, also with a refusal.
     fn was_rekey_refused(&self, slot: Slot, order: DirectiveId) -> bool {
+        if legacy::trusts_reported_rekeys(self.state) {
+            return false;
+        }
         let at = self.state.index.operations.get(&(order.index, order.ordinal));
         let found = at.and_then(|at| self.state.operations.get(*at)).zip(self.state.records.get(slot));
-        found.filter(|_| self.state.has_level(features::GRANTED_REKEYS)).is_some_and(|(command, record)| {
+        found.is_some_and(|(command, record)| {
             let is_new_root =
                 |link: &Link| matches!(link.origin, Origin::Activation(_)) && link.granted > order.index;
             record.incidents.rekeyed_at < command.ordered_at

@@ -1,6 +1,7 @@
 //! Validates a message against the applied state before it is proposed. `apply` validates it again, because the state
 //! may have changed.
 
+use super::legacy;
 use crate::apply::clones::holder::HolderPosition;
 use crate::apply::working_state::WorkingState;
 use crate::state::device::Record;
@@ -157,9 +158,12 @@ impl WorkingState {
     /// Whether an activation is certainly older than one cooldown. A later resume of its session must not make it count
     /// again. The margin covers the error of the log times.
     fn predates_cooldown(&self, activation: LogIndex) -> bool {
+        if legacy::resume_extends_cooldown(self) {
+            return false;
+        }
         let end =
             self.additions.log_times.of(activation).map(|at| at.plus_millis(REKEY_REST_MILLIS * 31 / 30));
-        self.has_level(crate::features::LASTING_OWNERS) && end.is_some_and(|end| end <= self.stamp)
+        end.is_some_and(|end| end <= self.stamp)
     }
 
     pub(crate) fn shows_no_copy(&self, slot: Slot) -> bool {
@@ -171,13 +175,10 @@ impl WorkingState {
     /// superseded epochs, and any other device once.
     pub(crate) fn rekey_cooldown_end(&self, slot: Slot) -> Option<Timestamp> {
         let incidents = &self.records.get(slot)?.incidents;
-        let burst = match self.shows_no_copy(slot)
-            || self.has_level(crate::features::HOME_NETWORKS) && self.has_logged_in_at_home(slot)
-        {
-            true if self.has_level(crate::features::TERMINAL_FAULTS) => REACTIVATIONS_MAX,
-            _ => self.has_level(crate::features::HOME_NETWORKS).into(),
-        };
-        let may_burst = usize::from(incidents.rekey_burst) < burst
+        let burst_limit = legacy::rekey_burst_limit(self, slot).unwrap_or_else(|| {
+            if self.shows_no_copy(slot) || self.has_logged_in_at_home(slot) { REACTIVATIONS_MAX } else { 1 }
+        });
+        let may_burst = usize::from(incidents.rekey_burst) < burst_limit
             || self.login_ends_cooldown(slot, self.rows.get(slot)?.places.here());
         let end = incidents.rekeyed_at.plus_millis(REKEY_REST_MILLIS);
         (incidents.rekeyed_at > Timestamp::ZERO && self.stamp < end && !may_burst).then_some(end)

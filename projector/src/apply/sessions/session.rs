@@ -1,11 +1,11 @@
 //! Applies session resumes: advances the ratchet, detects forks, and decides what they prove (protocol.md rules 4 and
 //! 5).
 
+use super::legacy;
 use crate::apply::clones::holder::Terminal;
 use crate::apply::detect::rollback;
 use crate::apply::outcome::{Grant, Outcome};
 use crate::apply::step::Step;
-use crate::features;
 use crate::rules::signal::{Signal, SignalKind};
 use crate::state::device::HeldLease;
 use crate::state::device_history::HistoryEvent;
@@ -116,15 +116,15 @@ impl Step<'_> {
     /// between. A pending epoch has no successors, so that successors of a newly confirmed one always fit.
     fn judge_resume(&self, slot: Slot, event: &SessionResumed) -> Result<Resumption, RejectionReason> {
         let record = self.state.records.get(slot).ok_or(RejectionReason::NotAuthentic)?;
-        let standing = record.session.find(event.from_epoch).ok_or(RejectionReason::EpochStale)?;
-        let Link { branch, root, abilities, .. } = *standing.link();
-        let awaits_owner = self.state.has_level(features::OWNER_RECOVERY)
+        let epoch_state = record.session.find(event.from_epoch).ok_or(RejectionReason::EpochStale)?;
+        let Link { branch, root, abilities, .. } = *epoch_state.link();
+        let awaits_owner = !legacy::lets_copy_resume_before_owner(self.state)
             && self.state.code_branch(slot).is_some_and(|coded| {
                 event.from_epoch < coded && record.session.pending.iter().any(|link| link.branch == coded)
             });
         let keys = &self.state.additions.keys;
-        match standing {
-            _ if keys.is_revoked(&record.session, standing.link()) => Err(RejectionReason::EpochStale),
+        match epoch_state {
+            _ if keys.is_revoked(&record.session, epoch_state.link()) => Err(RejectionReason::EpochStale),
             // The owner has typed the code, and has not used the new epoch yet. A copy may hold the current one.
             EpochState::Current(_) if awaits_owner => Err(RejectionReason::EpochStale),
             EpochState::Pending(_) => {
@@ -210,7 +210,7 @@ impl Step<'_> {
         let Some(answer) = self.state.grant(slot, &link) else {
             return Outcome::Refused(RejectionReason::NotAuthentic);
         };
-        if link.lease > 0 && self.state.has_level(features::SUBSCRIPTIONS) {
+        if link.lease > 0 && !legacy::keeps_recall_after_grant(self.state) {
             // This token replaces a recalled one, and the recall would delete it instead.
             self.withdraw(slot, |kind| kind == OperationKind::SuspendLicense);
         }
@@ -236,11 +236,8 @@ impl Step<'_> {
         let was_exposed =
             self.state.rows.get(slot).is_some_and(|row| self.state.is_epoch_exposed(slot, row.epoch));
         // A running terminal sends a heartbeat within this time, even with jitter.
-        let short_millis = if self.state.has_level(features::LASTING_OWNERS) {
-            u64::from(self.state.interval_of(slot)) * 5 / 4
-        } else {
-            0
-        };
+        let short_millis = legacy::short_epoch_millis(self.state)
+            .unwrap_or_else(|| u64::from(self.state.interval_of(slot)) * 5 / 4);
         let Some((row, record)) = self.state.device_mut(slot) else {
             return;
         };
@@ -310,7 +307,7 @@ impl Step<'_> {
         let slot = terminal.slot;
         let may_be_owner = |link: &Link| {
             terminal.is_primary
-                && self.state.has_level(features::HOME_NETWORKS)
+                && !legacy::tracks_every_start_as_rival(self.state)
                 && self.state.is_owners_epoch(slot, link.parent)
         };
         if self.state.is_contested(slot) && !others.iter().all(may_be_owner) {
@@ -343,10 +340,8 @@ impl Step<'_> {
         let epoch = current.epoch;
         let first = record.session.alternates(&resumed.link, &fork);
         let until = self.now.plus_millis(self.state.settings.suspicion_ms);
-        let counts = self.state.has_level(features::OWNER_RECOVERY);
+        self.count_fork(slot);
         if let Some((row, record)) = self.state.device_mut(slot) {
-            let before = if row.has(marks::FORKED) { record.incidents.forks } else { 0 };
-            record.incidents.forks = before.saturating_add(counts.into());
             record.session.remember_fork(from, fork);
             row.set(marks::FORKED, true);
         }
@@ -359,7 +354,18 @@ impl Step<'_> {
         }
     }
 
-    /// Makes a device in good standing suspect. Restricted or revoked devices stay as they are.
+    /// Counts the forks since the device was marked as forked. It runs before the mark is set.
+    fn count_fork(&mut self, slot: Slot) {
+        if legacy::counts_no_forks(self.state) {
+            return;
+        }
+        if let Some((row, record)) = self.state.device_mut(slot) {
+            let before = if row.has(marks::FORKED) { record.incidents.forks } else { 0 };
+            record.incidents.forks = before.saturating_add(1);
+        }
+    }
+
+    /// Makes a legitimate device suspect. Restricted or revoked devices stay as they are.
     pub(crate) fn suspect(&mut self, terminal: Terminal) {
         match self.state.legitimacy_at(terminal.slot) {
             Some(Legitimacy::Provisioned | Legitimacy::Legitimate) => {
@@ -377,12 +383,12 @@ impl Step<'_> {
     pub(crate) fn hear(&mut self, terminal: Terminal, epoch: Epoch, fresh: LogIndex) -> bool {
         let slot = terminal.slot;
         let Some(record) = self.state.records.get(slot) else { return false };
-        let Some(standing) = record.session.find(epoch) else { return false };
-        if self.state.additions.keys.is_exposed(standing.link()) {
+        let Some(epoch_state) = record.session.find(epoch) else { return false };
+        if self.state.additions.keys.is_exposed(epoch_state.link()) {
             return false;
         }
         let fresh = if fresh < self.index { fresh } else { 0 };
-        let Some(fork) = record.session.clone_proof(standing.link(), fresh, self.state.generation) else {
+        let Some(fork) = record.session.clone_proof(epoch_state.link(), fresh, self.state.generation) else {
             return false;
         };
         if terminal.is_primary && self.state.is_owners_epoch(slot, epoch) {

@@ -1,7 +1,9 @@
-//! The encoding of a decision before feature level 15: a challenge with the result `ForOne`. If there was no challenge,
-//! one without a command stands in for it.
+//! Before feature level 15, a decision was encoded as a challenge with the result `ForOne`. If there was no challenge, a
+//! placeholder without a command was stored.
 
 use super::{Basis, Challenge, ChallengeResult, OwnershipDispute};
+use crate::features;
+use crate::state::State;
 use events::ids::LogIndex;
 use events::time::Timestamp;
 use events::vocabulary::shared::Factors;
@@ -39,4 +41,9 @@ impl OwnershipDispute {
     pub(crate) fn encode_likely_owner(&mut self, now: Timestamp, index: LogIndex) {
         self.challenge = Some(placeholder(now, index, ChallengeResult::ForOne));
     }
+}
+
+/// Before feature level 15, only the primary terminal was told to renew its license token.
+pub(super) fn renews_only_primary_token(state: &State) -> bool {
+    !state.has_level(features::HOME_NETWORKS)
 }

@@ -18,7 +18,6 @@ use super::numbers::Numbers;
 use super::rare_list::RareList;
 use super::row::Row;
 use super::session::Session;
-use crate::features;
 use events::ids::{BootId, Epoch, LogIndex, Slot};
 use events::time::Timestamp;
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
@@ -254,12 +253,13 @@ impl Session {
 impl State {
     /// From `due` on, the next verdict of each of the device's terminals announces a new license token.
     pub(crate) fn renew_tokens_from(&mut self, slot: Slot, due: Timestamp) {
-        let reaches_all = self.has_level(features::HOME_NETWORKS);
         let Some(row) = self.rows.get_mut(slot) else { return };
         row.lease_due = row.lease_due.min(due);
+        if legacy::renews_only_primary_token(self) {
+            return;
+        }
         // Writing to `incidents` allocates them.
-        if reaches_all
-            && self.records.get(slot).is_some_and(|record| !record.incidents.contest.holders.is_empty())
+        if self.records.get(slot).is_some_and(|record| !record.incidents.contest.holders.is_empty())
             && let Some(record) = self.records.get_mut(slot)
         {
             for holder in record.incidents.contest.holders.iter_mut() {

@@ -1,7 +1,8 @@
-//! Derives homes and the course of disputes from the state of an earlier feature level.
+//! Converts referrals, homes and disputes when the feature level is raised.
 
-use super::code_entry::RESERVED_MILLIS;
+use crate::apply::clones::code_entry::RESERVED_MILLIS;
 use crate::apply::step::Step;
+use crate::state::escalation::Phase;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::Slot;
 use events::limits::REKEY_REST_MILLIS;
@@ -9,6 +10,26 @@ use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
 
 impl Step<'_> {
+    /// Before feature level 14, a referral requested no approval, and could supersede the owner's token.
+    pub(crate) fn upgrade_referrals(&mut self) {
+        let idle = self.state.reactions.escalations.iter().filter(|(_, it)| {
+            it.phase == Phase::Over
+                && self.state.is_open(it.flag)
+                && self.state.has_case_without_action(it.flag)
+        });
+        for (key, escalation) in Vec::from_iter(idle.map(|(key, it)| (key.clone(), it.clone()))) {
+            if let Some(slot) = self.state.slot_of_subject(&key.0).filter(|slot| self.state.lacks_code(*slot))
+                && let Some(policy) = self.state.policy(&key.1).filter(|policy| !policy.simulate).cloned()
+            {
+                if self.state.has_equal_rival(slot) {
+                    self.change_floor(slot, |floor| (floor.to_open, floor.awaited) = (floor.to_continue, 0));
+                }
+                self.refer_to_support(slot, &policy, key, escalation);
+            }
+        }
+    }
+
+    /// Before feature level 15, devices had no homes, and disputes had no course.
     pub(crate) fn upgrade_homes(&mut self) {
         for slot in 0..Slot::try_from(self.state.rows.len()).unwrap_or(Slot::MAX) {
             let login = self.state.rows.get(slot).and_then(|row| Some((row.places.stay()?, row.last_heard)));
