@@ -4,9 +4,7 @@
 //! - `reports` holds the last reports of at most [`REPORTS_KEPT`] devices.
 //! - While `in_first`, only the chosen devices get the offer; they are part of all later phases too.
 
-use super::State;
 use super::level::Since;
-use crate::features;
 use events::ids::{DeviceId, Slot};
 use events::time::Timestamp;
 use events::update::{CANNOT_DOWNLOAD, DOWNLOAD_WORKS, minutes_until_open};
@@ -60,10 +58,10 @@ pub(crate) enum Topic {
     DownloadWorks,
 }
 
-impl State {
-    pub(crate) fn topic_of(&self, report: &UpdateReported) -> Topic {
+impl Topic {
+    pub(crate) fn of(report: &UpdateReported) -> Topic {
         match report.words.as_str() {
-            _ if report.result != 0 || !self.has_level(features::UPDATE_REPORT_TOPICS) => Topic::Result,
+            _ if report.result != 0 => Topic::Result,
             DOWNLOAD_WORKS => Topic::DownloadWorks,
             words if words.starts_with(CANNOT_DOWNLOAD) => Topic::CannotDownload,
             _ => Topic::Result,

@@ -2,8 +2,8 @@
 //! them, so an attacker cannot increase their number.
 
 use super::State;
+use super::legacy;
 use super::level::Since;
-use crate::features;
 use events::ids::SourceId;
 use events::time::Timestamp;
 use events::vocabulary::rejection::RejectionReason;
@@ -34,7 +34,7 @@ impl State {
     #[inline]
     pub(crate) fn count_heartbeat(&mut self, source: u32, is_licensed: bool) {
         self.heartbeats += 1;
-        let is_licensed = is_licensed && self.has_level(features::LICENSED_SOURCES);
+        let is_licensed = is_licensed && !legacy::tracks_no_licensed_sources(self);
         let Some(source) = self.sources.get_mut(source) else { return };
         source.heartbeats += 1;
         source.last_heard = self.stamp;

@@ -1,7 +1,7 @@
 //! Escalation steps that require operator approval.
 
+use super::legacy;
 use crate::apply::step::Step;
-use crate::features;
 use crate::rules::policy::Policy;
 use crate::state::escalation::{Escalation, EscalationKey, Phase};
 use events::time::Timestamp;
@@ -14,26 +14,26 @@ impl Step<'_> {
     /// Requests approval. Meanwhile, the last restriction before this step is extended as far as allowed.
     pub(crate) fn ask(&mut self, policy: &Policy, key: EscalationKey, escalation: Escalation) {
         let asked = usize::from(escalation.rung);
-        let Some(rung) = policy.ladder.get(asked) else { return };
-        let lasts = if rung.kind == OperationKind::Revoke { rung.lasts_ms } else { ASK_MILLIS };
+        let Some(step) = policy.ladder.get(asked) else { return };
+        let lasts = if step.kind == OperationKind::Revoke { step.lasts_ms } else { ASK_MILLIS };
         let until = self.now.plus_millis(lasts);
-        self.open_ask(escalation.flag, &policy.name, rung, until);
+        self.open_ask(escalation.flag, &policy.name, step, until);
         let slot = self.state.slot_of_subject(&key.0);
-        let holds = |at: &usize| {
-            let before = policy.ladder.get(*at);
-            before.is_some_and(|rung| {
-                rung.takes()
-                    && rung.approvals == 0
-                    && !slot.is_some_and(|slot| self.state.is_premature(slot, escalation.flag, policy, rung))
-                    && match self.state.has_level(features::LICENSED_SOURCES) {
-                        true => self.may_enter(&key.0, rung),
-                        false => self.state.fits(&key.0, rung),
-                    }
+        let can_extend = |at: &usize| {
+            policy.ladder.get(*at).is_some_and(|earlier| {
+                earlier.takes()
+                    && earlier.approvals == 0
+                    && !slot
+                        .is_some_and(|slot| self.state.is_premature(slot, escalation.flag, policy, earlier))
+                    && legacy::may_extend(self.state, &key.0, earlier)
+                        .unwrap_or_else(|| self.may_enter(&key.0, earlier))
             })
         };
         let asks = Some(escalation.rung);
-        let held =
-            (0..asked).rev().find(holds).and_then(|at| Some((at as u8, policy.ladder.get(at)?.longest())));
+        let held = (0..asked)
+            .rev()
+            .find(can_extend)
+            .and_then(|at| Some((at as u8, policy.ladder.get(at)?.longest())));
         let escalation = match held {
             Some((rung, repeats)) => Escalation { rung, repeats, asks, ..escalation },
             None => Escalation { phase: Phase::Asking, until, asks, ..escalation },

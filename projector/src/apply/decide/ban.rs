@@ -1,12 +1,12 @@
 //! The `ban_source` step: a policy temporarily bans a NATS user, like `muster source ban`.
 
 use super::breaker::pass_breakers;
+use super::legacy;
 use crate::apply::effects::WantBan;
 use crate::apply::outcome::Decline;
 use crate::apply::projector::Projector;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::rules::policy::EscalationStep;
 use crate::state::escalation::{Escalation, EscalationKey, Phase};
 use crate::state::row::Row;
@@ -144,19 +144,19 @@ impl Step<'_> {
 
     /// Whether this step would ban a NATS user that only an operator may ban, because many terminals or a licensed
     /// terminal use it. A step that requires approval counts as the operator's decision.
-    pub(crate) fn needs_person(&mut self, subject: &FlagSubject, rung: &EscalationStep) -> bool {
-        let (FlagSubject::Source(source), OperationKind::BanSource) = (subject, rung.kind) else {
+    pub(crate) fn needs_person(&mut self, subject: &FlagSubject, step: &EscalationStep) -> bool {
+        let (FlagSubject::Source(source), OperationKind::BanSource) = (subject, step.kind) else {
             return false;
         };
-        if !self.state.has_level(features::LICENSED_SOURCES) {
-            return self.is_shared(source);
+        if let Some(needs_person) = legacy::needs_person(self, source) {
+            return needs_person;
         }
-        rung.approvals == 0 && (self.state.is_licensed(source) || self.is_shared(source))
+        step.approvals == 0 && (self.state.is_licensed(source) || self.is_shared(source))
     }
 
     /// Whether more terminals share this NATS user than automation may cut off at once. The first call in an entry
     /// scans all devices.
-    fn is_shared(&mut self, source: &SourceId) -> bool {
+    pub(super) fn is_shared(&mut self, source: &SourceId) -> bool {
         if let Some(trial) = &self.state.trial {
             return trial.fleet.shares(source);
         }

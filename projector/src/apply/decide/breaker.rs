@@ -2,13 +2,12 @@
 //!
 //! Each rule has a breaker for the fleet, and one for each lot and region (a *part*), which stops a rule that restricts
 //! a large share of that part. Above them is the fleet's breaker, which all rules share and which operators can trip.
-//! Before feature level 14, all rules shared the breakers of the parts too.
 
+use super::legacy;
 use crate::apply::changes::Change;
 use crate::apply::outcome::Decline;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::breaker::{Breaker, Limits, PartBreaker, Parts, PeriodCount, RuleBreakers};
 use crate::state::escalation::EscalationKey;
 use crate::state::row::NO_SOURCE;
@@ -19,7 +18,7 @@ use events::time::DAY_MILLIS;
 use events::vocabulary::shared::FlagKind;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The limits that all rules share, as a multiple of one rule's limits. This is part of feature level 14.
+/// The limits that all rules share, as a multiple of one rule's limits. Replay depends on this value.
 const SHARED_LIMIT_FACTOR: u32 = 3;
 
 /// Whether this is the rule of proven clones, whose steps the shared limit does not hold.
@@ -68,7 +67,10 @@ impl WorkingState {
 
     /// Without policies, automation only restricts clones, so one breaker is enough.
     pub(crate) fn has_rule_breakers(&self) -> bool {
-        self.has_level(features::RULE_BREAKERS) && self.has_policies()
+        if legacy::shares_all_breakers(self) {
+            return false;
+        }
+        self.has_policies()
     }
 
     /// The rule whose breakers count this escalation's steps, if rules have their own.
@@ -148,17 +150,13 @@ impl WorkingState {
         }
     }
 
-    /// The limits for this number of devices. Before feature level 11 there is only an hourly limit.
+    /// The limits for this number of devices.
     pub(crate) fn limits_of(&self, devices: u32) -> Limits {
         use BreakerPeriod::{Day, Hour, Week};
         let settings = &self.settings.breaker;
         let hourly = settings.limit(devices);
         Limits {
-            periods: if self.has_level(features::LONG_BREAKER_WINDOWS) {
-                &[Hour, Day, Week]
-            } else {
-                &[Hour]
-            },
+            periods: legacy::breaker_periods(self).unwrap_or(&[Hour, Day, Week]),
             windows: [0, DAY_MILLIS, 7 * DAY_MILLIS].map(|millis| settings.window_ms.max(millis)),
             most: [1, settings.day_factor, settings.week_factor].map(|factor| hourly.saturating_mul(factor)),
         }
@@ -246,12 +244,14 @@ impl Step<'_> {
     fn parts_allow(&mut self, rule: Option<&str>, parts: &[FleetPart]) -> bool {
         let now = self.now;
         let limits = self.state.limits();
-        let recounts = self.state.has_level(features::LONG_BREAKER_WINDOWS);
-        let has_rested = |PartBreaker { breaker, .. }: &PartBreaker| {
-            recounts && !breaker.is_open() && breaker.deciding_count(now, &limits).restricted == 0
+        let is_idle = |PartBreaker { breaker, .. }: &PartBreaker| {
+            !breaker.is_open() && breaker.deciding_count(now, &limits).restricted == 0
         };
         for part in parts {
-            if self.state.part_breakers_mut(rule).get(part).is_none_or(has_rested) {
+            if legacy::keeps_first_device_count(self.state, part) {
+                continue;
+            }
+            if self.state.part_breakers_mut(rule).get(part).is_none_or(is_idle) {
                 let devices = self.state.devices_of(part);
                 self.state.part_breakers_mut(rule).entry(part.clone()).or_default().devices = devices;
             }

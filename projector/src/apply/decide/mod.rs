@@ -11,6 +11,7 @@ pub(crate) mod breaker;
 mod confinement;
 mod escalation;
 mod held;
+mod legacy;
 mod outdated;
 mod outlived;
 mod reach;

@@ -3,9 +3,9 @@
 //! evidence.
 
 use super::escalation::is_only_told;
+use super::legacy;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::escalation::{Escalation, EscalationKey, Phase};
 use crate::vocabulary::subject::FlagSubject;
 use events::time::Timestamp;
@@ -19,7 +19,7 @@ const BAN_LATE_MILLIS_MAX: u64 = 3 * 3_600_000;
 impl WorkingState {
     /// Whether the flag was last seen too long ago for this step. The time that the policy itself waits does not count.
     pub(crate) fn is_outdated(&self, key: &EscalationKey, escalation: &Escalation) -> bool {
-        if !self.has_level(features::STALE_FLAGS) || escalation.approved {
+        if legacy::escalates_stale_flags(self) || escalation.approved {
             return false;
         }
         let steps = self.policy(&key.1).and_then(|policy| policy.ladder.get(..=usize::from(escalation.rung)));
@@ -50,8 +50,10 @@ impl WorkingState {
 impl Step<'_> {
     /// Records new evidence for a flag at time `when`. Steps for which the flag was too old are requested again.
     pub(crate) fn see_again(&mut self, at: u32, when: Timestamp) {
-        let flag = self.state.flags.get(at).filter(|flag| flag.last_seen() < when);
-        let Some(flag) = flag.filter(|_| self.state.has_level(features::STALE_FLAGS)) else { return };
+        if legacy::escalates_stale_flags(self.state) {
+            return;
+        }
+        let Some(flag) = self.state.flags.get(at).filter(|flag| flag.last_seen() < when) else { return };
         let was_outdated = |(key, escalation): &(&EscalationKey, &Escalation)| {
             escalation.flag == at
                 && escalation.phase == Phase::Wanted
@@ -71,7 +73,7 @@ impl Step<'_> {
 
     /// An operator releases the steps against devices that the circuit breaker blocked, regardless of their age.
     pub(crate) fn resume_held(&mut self) {
-        if !self.state.has_level(features::STALE_FLAGS) {
+        if legacy::escalates_stale_flags(self.state) {
             return;
         }
         let of_device = |(key, _): &(&EscalationKey, &Escalation)| matches!(key.0, FlagSubject::Device(_));

@@ -1,7 +1,7 @@
 //! Computes which devices a flag's step affects.
 
+use super::legacy;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::case::Reach;
 use crate::state::flag::Flag;
 use crate::state::row::NO_SOURCE;
@@ -74,13 +74,13 @@ impl WorkingState {
         }
     }
 
-    /// The terminals that a step for this flag affects now. The case stores this from feature level 11 on. A back-test
-    /// does not know all devices.
+    /// The terminals that a step for this flag affects now. The case stores this. A back-test does not know all
+    /// devices.
     pub(crate) fn reach(&self, flag: u32, kind: OperationKind) -> Option<Reach> {
-        let flag = self
-            .flags
-            .get(flag)
-            .filter(|_| self.has_level(features::FLAG_CONTEXT) && self.trial.is_none())?;
+        if legacy::stores_no_reach(self) {
+            return None;
+        }
+        let flag = self.flags.get(flag).filter(|_| self.trial.is_none())?;
         Some(self.reach_among(flag, kind, &self.concerned(flag)))
     }
 }

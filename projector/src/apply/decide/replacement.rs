@@ -1,8 +1,8 @@
 //! Carries escalations over to newly adopted policies. An escalation is kept as long as its step has the same meaning.
 
+use super::legacy;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::rules::policy::{EscalationStep, Policy, answering};
 use crate::state::escalation::{Escalation, EscalationKey, Phase};
 use std::sync::Arc;
@@ -17,44 +17,53 @@ impl WorkingState {
         let finding = self.finding(flag);
         !answering(policies, &finding).any(|other| other.name == policy.name)
     }
-}
 
-fn is_alike(old: &EscalationStep, new: &EscalationStep) -> bool {
-    old.name() == new.name() || old.takes() && new.takes()
-}
-
-/// Before feature level 11: whether an escalation is kept, at the same step of the new policy.
-fn stays(escalation: &Escalation, old: &Policy, new: &Policy) -> bool {
-    let is_same = |rung: u8| {
-        let rung = usize::from(rung);
-        old.ladder.get(rung).zip(new.ladder.get(rung)).is_some_and(|(old, new)| is_alike(old, new))
-    };
-    match escalation.phase {
-        Phase::Wanted | Phase::Asking => old.ladder == new.ladder,
-        Phase::Running | Phase::Over => {
-            is_same(escalation.rung) && escalation.reached.is_none_or(|(rung, _)| is_same(rung))
-        }
+    /// The old policy with this name, and its replacement. The steps of a simulated policy were never executed.
+    fn replacement_of<'a>(
+        &self,
+        name: &str,
+        before: &'a [Policy],
+        after: &'a [Policy],
+    ) -> Option<(&'a Policy, &'a Policy)> {
+        let old = before.iter().find(|old| old.name == name)?;
+        let is_renamed = |new: &&Policy| {
+            before.iter().all(|known| known.name != new.name)
+                && Policy { name: old.name.clone(), ..(*new).clone() } == *old
+        };
+        let new = match after.iter().find(|new| new.name == name) {
+            Some(new) => new,
+            None if legacy::ignores_renamed_policies(self) => return None,
+            None => after.iter().find(is_renamed)?,
+        };
+        (old.simulate == new.simulate).then_some((old, new))
     }
+}
+
+pub(super) fn is_alike(old: &EscalationStep, new: &EscalationStep) -> bool {
+    old.name() == new.name() || old.takes() && new.takes()
 }
 
 /// The corresponding position in the new policy. A notification does not count as a restriction, and a step that has
 /// not run yet may now need different approvals or a preceding step.
-fn moved(escalation: &Escalation, old: &Policy, new: &Policy) -> Option<Escalation> {
+fn moved(state: &WorkingState, escalation: &Escalation, old: &Policy, new: &Policy) -> Option<Escalation> {
+    if legacy::keeps_step_indexes(state) {
+        return legacy::kept_at_same_step(escalation, old, new);
+    }
     // Prefer the same step index.
     let find = |at: u8, matches: fn(&EscalationStep, &EscalationStep) -> bool| {
         let step = old.ladder.get(usize::from(at))?;
-        let mut places = std::iter::once(at).chain(0..new.ladder.len() as u8);
-        places.find(|at| new.ladder.get(usize::from(*at)).is_some_and(|new| matches(step, new)))
+        let mut indexes = std::iter::once(at).chain(0..new.ladder.len() as u8);
+        indexes.find(|at| new.ladder.get(usize::from(*at)).is_some_and(|new| matches(step, new)))
     };
-    let in_place = |at: u8| find(at, is_alike).filter(|found| *found == at);
-    let anywhere = |at: u8| find(at, |old, new| old.name() == new.name()).or_else(|| in_place(at));
+    let at_same_index = |at: u8| find(at, is_alike).filter(|found| *found == at);
+    let anywhere = |at: u8| find(at, |old, new| old.name() == new.name()).or_else(|| at_same_index(at));
     let here = usize::from(escalation.rung);
     let took = escalation.phase == Phase::Running && old.ladder.get(here)?.takes();
     let rung = match escalation.phase {
         Phase::Wanted | Phase::Asking => {
             (old.ladder.get(..=here) == new.ladder.get(..=here)).then_some(escalation.rung)?
         }
-        Phase::Running if !took => in_place(escalation.rung)?,
+        Phase::Running if !took => at_same_index(escalation.rung)?,
         Phase::Running | Phase::Over => anywhere(escalation.rung)?,
     };
     let reached = match escalation.reached {
@@ -74,26 +83,11 @@ impl Step<'_> {
     /// Puts policies in force. Drops the escalations of removed policies, and starts escalations for open flags that
     /// have none.
     pub(crate) fn replace_policies(&mut self, policies: Vec<Policy>) {
-        let (policies, has_level) = (Arc::new(policies), self.state.has_level(features::RULE_REPLACEMENT));
+        let policies = Arc::new(policies);
         let before = self.state.index.reactions.policies.replace(policies.clone()).unwrap_or_default();
-        // The old policy with this name, and its replacement. The steps of a simulated policy were never executed.
-        let change = |name: &str| {
-            let old = before.iter().find(|old| old.name == name)?;
-            let is_renamed = |new: &&Policy| {
-                has_level
-                    && before.iter().all(|known| known.name != new.name)
-                    && Policy { name: old.name.clone(), ..(*new).clone() } == *old
-            };
-            let new =
-                policies.iter().find(|new| new.name == name).or_else(|| policies.iter().find(is_renamed))?;
-            (old.simulate == new.simulate).then_some((old, new))
-        };
         let after = |(key, escalation): (&EscalationKey, &Escalation)| {
-            let kept = change(&key.1).and_then(|(old, new)| {
-                let kept = match has_level {
-                    true => moved(escalation, old, new)?,
-                    false => stays(escalation, old, new).then(|| escalation.clone())?,
-                };
+            let kept = self.state.replacement_of(&key.1, &before, &policies).and_then(|(old, new)| {
+                let kept = moved(self.state, escalation, old, new)?;
                 (!self.state.is_answered_by_another(new, &kept)).then_some((&new.name, kept))
             });
             let is_same = kept.as_ref().is_some_and(|(name, kept)| **name == key.1 && kept == escalation);
@@ -102,7 +96,8 @@ impl Step<'_> {
         let changed: Vec<_> = self.state.reactions.escalations.iter().filter_map(after).collect();
         for (key, escalation, kept) in changed {
             let still_asks = kept.as_ref().is_some_and(|(_, kept)| kept.asks.is_some());
-            if has_level && escalation.asks.is_some() && !still_asks {
+            if escalation.asks.is_some() && !still_asks && !legacy::leaves_approval_requests_open(self.state)
+            {
                 self.end_ask(escalation.flag);
             }
             let subject = key.0.clone();
@@ -115,7 +110,7 @@ impl Step<'_> {
         for (name, counts) in std::mem::take(&mut self.state.reactions.simulated) {
             let is_same =
                 |(old, new): &(&Policy, &Policy)| **old == Policy { name: name.clone(), ..(*new).clone() };
-            if let Some((_, new)) = change(&name).filter(is_same) {
+            if let Some((_, new)) = self.state.replacement_of(&name, &before, &policies).filter(is_same) {
                 self.state.reactions.simulated.insert(new.name.clone(), counts);
             }
         }

@@ -13,11 +13,11 @@
 
 use super::asking::ASK_MILLIS;
 use super::escalation::is_only_told;
+use super::legacy;
 use crate::apply::clones::claimants::Claimant;
 use crate::apply::clones::holder::HolderPosition;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::rules::policy::EscalationStep;
 use crate::state::escalation::{Escalation, EscalationKey, Phase};
 use crate::vocabulary::subject::FlagSubject;
@@ -75,13 +75,16 @@ impl Step<'_> {
     /// Handles an escalation whose challenge cannot resolve its flag. For a clone, requests approval for the next step
     /// that affects a terminal.
     pub(crate) fn ask_in_place_of_challenge(&mut self, key: &EscalationKey) {
+        if legacy::leaves_challenges_undecided(self.state) {
+            return;
+        }
         let state = &*self.state;
         let (Some(policy), Some(escalation)) = (state.policy(&key.1), state.reactions.escalations.get(key))
         else {
             return;
         };
         let is_clone = state.flags.get(escalation.flag).is_some_and(|flag| flag.kind == FlagKind::Clone);
-        if !state.has_level(features::CODE_CHALLENGES) || !is_clone || escalation.asks.is_some() {
+        if !is_clone || escalation.asks.is_some() {
             return;
         }
         let mut later = policy.ladder.iter().enumerate().skip(escalation.next(policy).0);
@@ -100,12 +103,12 @@ impl Step<'_> {
     /// Handles a message from a terminal with a cloned identity. A challenge may be possible now, or the decision
     /// deadline may have passed.
     pub(crate) fn review_challenge(&mut self, slot: Slot, flag: u32) {
+        if legacy::leaves_challenges_undecided(self.state) {
+            return;
+        }
         let Some(subject) = self.state.subject_of(flag) else { return };
         let is_suspect = self.state.legitimacy_at(slot) == Some(Legitimacy::Suspect);
-        if !self.state.has_level(features::CODE_CHALLENGES)
-            || !is_suspect
-            || self.state.is_let_alone(&subject)
-        {
+        if !is_suspect || self.state.is_let_alone(&subject) {
             return;
         }
         let mut escalations = self.on_step(&subject, OperationKind::Challenge).into_iter();

@@ -9,7 +9,6 @@ use crate::apply::effects::Notice;
 use crate::apply::rollouts::results::Tally;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::update::{ActiveRollout, RolloutEnd, UpdateResult};
 use crate::vocabulary::RolloutEnding;
 use events::ids::Slot;
@@ -36,8 +35,10 @@ impl WorkingState {
 
     /// Whether a result can be expected from this device.
     fn is_useful_canary(&self, slot: Slot, at: u32) -> bool {
-        !self.has_level(features::OBSERVED_UPDATES)
-            || self.attempt(slot).is_some_and(|it| it.rollout == at)
+        if legacy::accepts_any_canary(self) {
+            return true;
+        }
+        self.attempt(slot).is_some_and(|it| it.rollout == at)
             || self.rows.get(slot).is_some_and(|row| row.epoch != 0)
                 && self.is_behind(slot, at)
                 && self.can_install(slot, at)
@@ -63,27 +64,22 @@ impl Step<'_> {
 
     /// A device was written off or replaced. Its rollout no longer waits for it.
     pub(crate) fn leave_rollout(&mut self, slot: Slot) {
-        let lot = self
-            .state
-            .records
-            .get(slot)
-            .map(|record| record.factory.lot)
-            .filter(|_| self.state.has_level(features::ROLLOUT_EXCLUSIONS));
+        if legacy::counts_departed_devices(self.state) {
+            return;
+        }
+        let lot = self.state.records.get(slot).map(|record| record.factory.lot);
         let rollouts = lot.into_iter().flat_map(|lot| self.state.rollouts_of(lot));
         for at in Vec::from_iter(rollouts.map(|(at, _)| at)) {
             self.leave_out(at, [slot]);
         }
     }
 
-    /// Like [`Step::leave_rollout`], for all devices that left while a rollout was aborted, or before feature level 11.
+    /// Like [`Step::leave_rollout`], for all devices that left while a rollout did not track them, as when it was aborted.
     pub(crate) fn review_rollouts(&mut self) {
-        let active = self
-            .state
-            .index
-            .active_rollouts
-            .keys()
-            .filter(|_| self.state.has_level(features::ROLLOUT_EXCLUSIONS));
-        for at in active.copied().collect::<Vec<_>>() {
+        if legacy::counts_departed_devices(self.state) {
+            return;
+        }
+        for at in Vec::from_iter(self.state.index.active_rollouts.keys().copied()) {
             let has_left = |slot: &Slot| !self.state.is_expected(*slot) && self.state.is_in_scope(*slot, at);
             let left: Vec<Slot> = (0..self.state.rows.len() as Slot).filter(has_left).collect();
             self.leave_out(at, left);
@@ -116,8 +112,8 @@ impl Step<'_> {
         if !rollout.is_running() || !rollout.has_next_phase() {
             return;
         }
-        if !self.state.has_level(features::OBSERVED_UPDATES) {
-            return self.pass_phase_by_installations(at);
+        if legacy::advances_by_installations(self.state) {
+            return legacy::pass_phase(self, at);
         }
         let pause = (1 + self.state.rows.len() as u64 / DEVICES_PER_SECOND) * 1_000;
         if self.now < rollout.phase_ends()
@@ -197,9 +193,7 @@ impl Step<'_> {
 
     /// Re-evaluates a rollout after a device reported its result.
     pub(crate) fn weigh_rollout(&mut self, at: u32) {
-        let is_observed = self.state.has_level(features::OBSERVED_UPDATES);
-        if is_observed && self.state.rollouts.get(at).is_some_and(|it| it.is_active() && it.too_many_failed())
-        {
+        if self.state.rollouts.get(at).is_some_and(|it| it.is_active() && it.too_many_failed()) {
             self.forget_doubtful_results(at);
         }
         let Some(rollout) = self.state.rollouts.get(at) else { return };
@@ -213,9 +207,7 @@ impl Step<'_> {
             self.end_rollout(at, RolloutEnding::Aborted, POLICY, &why);
             return self.notice(Notice::UpdateAborted { rollout, failed, results });
         }
-        if !is_observed {
-            self.go_on_after_installation(at);
-        }
+        legacy::advance_after_installation(self, at);
     }
 
     pub(crate) fn end_rollout(&mut self, at: u32, how: RolloutEnding, by: &str, reason: &str) {

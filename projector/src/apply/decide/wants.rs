@@ -1,9 +1,9 @@
 //! Computes the operation that an escalation requests, its duration, and the guards that block it.
 
+use super::legacy;
 use super::may_step;
 use crate::apply::effects::WantOperation;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::rules::policy::{EscalationStep, Finding, Policy, takes};
 use crate::state::escalation::{Escalation, EscalationKey};
 use crate::state::flag::Flag;
@@ -146,7 +146,7 @@ impl WorkingState {
     pub(crate) fn fits(&self, subject: &FlagSubject, rung: &EscalationStep) -> bool {
         let slot = self.slot_of_subject(subject);
         match rung.kind {
-            _ if rung.confine => slot.is_some() && self.has_level(features::CONFINEMENT),
+            _ if rung.confine => slot.is_some() && !legacy::skips_confinement(self),
             OperationKind::Notify => true,
             OperationKind::Challenge
             | OperationKind::Restrict

@@ -1,10 +1,11 @@
 //! Adopts detection rules (scenarios), and manages exceptions to them.
 
+use super::legacy;
 use super::notes::Note;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
-use crate::features;
-use crate::rules::scenario::{ScenarioSet, limits};
+use crate::rules::scenario::{Scenario, ScenarioSet, limits};
+use crate::state::State;
 use crate::state::detection::{Adoption, Allowance};
 use crate::text::clip;
 use crate::vocabulary::subject::FlagSubject;
@@ -23,13 +24,7 @@ impl Step<'_> {
         let Ok(set) = ScenarioSet::read_adopted(&event.text) else {
             return Outcome::Declined(Decline::Malformed);
         };
-        // Older members cannot parse such a set, and all members must agree. A back-test may run it on any part of the
-        // history.
-        let lacks_level = set.needs_level_11() && !self.state.has_level(11)
-            || set.needs_level_12() && !self.state.has_level(12)
-            || set.is_newer_than(13) && !self.state.has_level(features::BUSINESS_RULES)
-            || set.is_newer_than(14) && !self.state.has_level(features::IMPORT_SIGNALS);
-        if lacks_level && self.state.trial.is_none() {
+        if legacy::refuses_scenarios(self.state, &set) {
             return Outcome::Declined(Decline::Malformed);
         }
         if self.state.trial.as_ref().is_some_and(|trial| trial.scenarios_are_given) {
@@ -46,18 +41,14 @@ impl Step<'_> {
             return Outcome::Duplicate;
         }
         let known = self.state.index.scenarios.take().unwrap_or_default();
-        let keeps_progress = self.state.has_level(features::RULE_REPLACEMENT);
-        let successor = |name: &str| {
-            let old = known.get(name)?;
-            let renamed = || set.iter().find(|new| known.get(&new.name).is_none() && new.counts_as(old));
-            let new = match keeps_progress {
-                true => set.get(name).or_else(renamed).filter(|new| new.counts_as(old)),
-                false => set.get(name).filter(|new| *new == old),
-            };
-            new.map(|new| new.name.clone())
-        };
-        hand_over(&mut self.state.detection.counts, successor);
-        hand_over(&mut self.state.detection.awaited, successor);
+        let successors: BTreeMap<&str, &str> = known
+            .iter()
+            .filter_map(|old| {
+                Some((old.name.as_str(), successor(self.state, old, &known, &set)?.name.as_str()))
+            })
+            .collect();
+        hand_over(&mut self.state.detection.counts, &successors);
+        hand_over(&mut self.state.detection.awaited, &successors);
         // From now on, scenarios replace the built-in counting detectors.
         self.state.buckets.empty_all();
         self.state.detection.adopted = Some(Adoption {
@@ -80,9 +71,7 @@ impl Step<'_> {
     }
 
     fn logged_subject(&self, text: &str) -> Option<FlagSubject> {
-        text.parse()
-            .ok()
-            .filter(|it: &FlagSubject| it.is_released() || self.state.has_level(features::BUSINESS_RULES))
+        text.parse().ok().filter(|subject| !legacy::refuses_subject(self.state, subject))
     }
 
     pub(crate) fn allow(
@@ -142,9 +131,23 @@ impl Step<'_> {
     }
 }
 
+/// The scenario of the adopted set that takes over the progress of `old`, which belongs to the `known` set.
+fn successor<'a>(
+    state: &State,
+    old: &Scenario,
+    known: &ScenarioSet,
+    adopted: &'a ScenarioSet,
+) -> Option<&'a Scenario> {
+    if legacy::resets_changed_scenarios(state) {
+        return legacy::unchanged_scenario(old, adopted);
+    }
+    let renamed = || adopted.iter().find(|new| known.get(&new.name).is_none() && new.counts_as(old));
+    adopted.get(&old.name).or_else(renamed).filter(|new| new.counts_as(old))
+}
+
 /// Transfers each scenario's state to its successor, or drops it if there is no successor.
-fn hand_over<T>(kept: &mut BTreeMap<String, T>, successor: impl Fn(&str) -> Option<String>) {
+fn hand_over<T>(kept: &mut BTreeMap<String, T>, successors: &BTreeMap<&str, &str>) {
     for (name, value) in std::mem::take(kept) {
-        kept.extend(successor(&name).map(|name| (name, value)));
+        kept.extend(successors.get(name.as_str()).map(|&name| (name.to_owned(), value)));
     }
 }

@@ -1,7 +1,7 @@
 //! How much a rule may remember. Keys that an attacker can invent are capped, and the others are bounded by the fleet.
 
+use super::legacy;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::rules::scenario::limits::PLACES_MAX;
 use crate::rules::scenario::{OtherSignal, Scenario};
 use crate::rules::signal::{Field, SignalKind};
@@ -10,17 +10,16 @@ use events::limits::ALLOWANCES_MAX;
 impl WorkingState {
     /// How many subjects of this kind the fleet has, or `None` if their number is capped instead.
     pub(crate) fn population(&self, key: Field) -> Option<usize> {
-        // The rules under test would run at the current level, whatever level the history has.
-        let is_tested =
-            self.trial.as_ref().is_some_and(|trial| trial.scenarios_are_given || trial.beside.is_some());
+        if legacy::caps_all_keys(self) {
+            return None;
+        }
         let devices = self.fleet_size() as usize;
-        let size = match key {
-            Field::Device => devices,
-            Field::License | Field::Customer => devices.max(self.licenses.len()),
-            Field::Code => devices.max(self.codes.len()),
-            _ => return None,
-        };
-        (is_tested || self.has_level(features::FLEET_SIZED_BUCKETS)).then_some(size)
+        match key {
+            Field::Device => Some(devices),
+            Field::License | Field::Customer => Some(devices.max(self.licenses.len())),
+            Field::Code => Some(devices.max(self.codes.len())),
+            _ => None,
+        }
     }
 
     pub(crate) fn keys_max(&self, key: Field) -> usize {

@@ -1,5 +1,6 @@
 //! Raises, confirms and closes flags. Detectors raise them, and operators clear them.
 
+use super::legacy;
 use super::notes::Note;
 use crate::apply::changes::Change;
 use crate::apply::decide::POLICY;
@@ -7,7 +8,6 @@ use crate::apply::effects::Notice;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::rules::signal::{Detail, Signal, SignalKind};
 use crate::state::device_history::HistoryEvent;
 use crate::state::escalation::Phase;
@@ -52,7 +52,10 @@ impl WorkingState {
     /// The device that automation restricts for this flag, if its owner could lift the restriction with the code or
     /// another challenge answer. Closing the flag ends the challenge, so the restriction must end too.
     fn restricted_until_answer(&self, at: u32) -> Option<Slot> {
-        let flag = self.flags.get(at).filter(|_| self.has_level(features::OWNER_RECOVERY))?;
+        if legacy::keeps_restriction_of_cleared_flag(self) {
+            return None;
+        }
+        let flag = self.flags.get(at)?;
         let slot = self.slot_of_subject(&flag.subject)?;
         let order = self.operations.get(self.records.get(slot)?.incidents.bound_by?)?;
         let is_answerable = flag.kind == FlagKind::Clone || self.answerable_usage_flags(slot).contains(&at);
@@ -163,7 +166,7 @@ impl Step<'_> {
         }
         let restricted = self.state.restricted_until_answer(at);
         self.close_finding(at, &event.by, &event.reason);
-        if self.state.has_level(features::OWNER_RECOVERY)
+        if !legacy::keeps_case_of_cleared_flag(self.state)
             && self.state.case_of_flag(at).is_some_and(|(_, case)| case.step.is_none())
         {
             self.end_case(at);
@@ -182,7 +185,7 @@ impl Step<'_> {
     pub(crate) fn close_finding(&mut self, at: u32, by: &str, reason: &str) {
         let Some(subject) = self.state.subject_of(at) else { return };
         let is_correct = |flag: &&Flag| {
-            self.state.has_level(features::RULE_BREAKERS)
+            !legacy::always_starts_cool_down(self.state)
                 && flag.confirmed.is_some()
                 && self.state.only_notifies(at)
         };

@@ -1,11 +1,11 @@
 //! Turns every change of a license into a signal. The signals are completed at the end of the entry, so that a sale's
 //! payment already has its device and its plan.
 
+use super::legacy;
 use crate::apply::licensing::license_edit::LicenseEdit;
 use crate::apply::licensing::trial::TRIAL_PLAN;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
-use crate::features;
 use crate::rules::signal::{Detail, LicenseChangeKind as Kind, Signal, SignalKind, minutes_between};
 use crate::state::bulk_change::FEW;
 use crate::state::ledger::Fact;
@@ -22,7 +22,7 @@ const LIFETIME_DAYS: u64 = 36_500;
 
 impl Step<'_> {
     pub(crate) fn customer_key_set(&mut self, event: &CustomerKeySet) -> Outcome {
-        if !self.state.has_level(features::BUSINESS_RULES) {
+        if legacy::refuses_customer_key(self.state) {
             return Outcome::Declined(Decline::Unsupported);
         }
         if self.state.additions.customer_key.is_some() {
@@ -79,7 +79,7 @@ impl Step<'_> {
 
     /// Turns the payment among the signals after the first `earlier` into an import.
     pub(crate) fn signal_payment_as_import(&mut self, earlier: usize) {
-        if !self.state.has_level(features::IMPORT_SIGNALS) {
+        if legacy::signals_imports_as_payments(self.state) {
             return;
         }
         for (_, signal) in self.license_signals.iter_mut().skip(earlier) {

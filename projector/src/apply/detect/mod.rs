@@ -6,6 +6,7 @@ mod bounds;
 mod clone;
 pub(crate) mod code_bruteforce;
 pub(super) mod flag;
+mod legacy;
 mod license;
 mod network;
 pub(crate) mod notes;

@@ -1,8 +1,8 @@
 //! Records the network that a device connects from, and signals when it changes.
 
+use super::legacy;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
-use crate::features;
 use crate::rules::signal::{Detail, NetworkChangeKind, Signal, SignalKind};
 use crate::state::index::Index;
 use crate::state::networks::Network;
@@ -13,7 +13,7 @@ use events::vocabulary::{ConnectionSeen, NetworksDescribed};
 
 impl Step<'_> {
     pub(crate) fn networks_described(&mut self, event: &NetworksDescribed) -> Outcome {
-        if event.entries.len() > USAGE_ENTRIES_MAX || !self.state.has_level(features::BUSINESS_RULES) {
+        if event.entries.len() > USAGE_ENTRIES_MAX || legacy::refuses_network_facts(self.state) {
             return Outcome::Declined(Decline::Malformed);
         }
         self.networks.extend(event.entries.iter().map(|entry| (entry.address, entry.facts)));

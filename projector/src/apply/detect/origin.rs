@@ -1,7 +1,7 @@
 //! Computes when and where a flag's activity began. The flag stores this, because devices move and change licenses.
 
+use super::legacy;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::flag::{Flag, Origin};
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::Slot;
@@ -10,8 +10,10 @@ use std::collections::BTreeMap;
 impl WorkingState {
     /// The origin to store in a new flag. A back-test does not know all devices.
     pub(crate) fn origin_to_keep(&self, flag: &Flag) -> Option<Box<Origin>> {
-        (self.has_level(features::FLAG_CONTEXT) && self.trial.is_none())
-            .then(|| Box::new(self.origin_now(flag)))
+        if legacy::stores_no_origin(self) {
+            return None;
+        }
+        self.trial.is_none().then(|| Box::new(self.origin_now(flag)))
     }
 
     /// Computes a flag's origin from current data: that of its subject, or else that of most of its devices.

@@ -1,9 +1,9 @@
 //! Applies summaries of rejected messages and closed connections, and tamper reports.
 
+use super::legacy;
 use super::{code_bruteforce, replay, tamper};
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
-use crate::features;
 use crate::rules::signal::{CodeTrouble, Detail, Signal, SignalKind};
 use crate::state::incidents::RefusalCount;
 use crate::state::license::CodeStatus;
@@ -77,8 +77,8 @@ impl Step<'_> {
         self.signal(Signal { device, known, ..Signal::of_source(kind, entry.source.clone(), entry.count) });
     }
 
-    /// Handles existing codes that devices tried to use without being entitled to them. From feature level 11 on,
-    /// rejection summaries do not count these.
+    /// Handles existing codes that devices tried to use without being entitled to them. Rejection summaries do
+    /// not count these.
     pub(crate) fn codes_refused(&mut self, event: &CodesRefused) -> Outcome {
         if event.entries.len() > REFUSED_CODES_MAX {
             return Outcome::Declined(Decline::Malformed);
@@ -89,7 +89,7 @@ impl Step<'_> {
             if code.status == CodeStatus::Unused {
                 self.remember_typed_code(slot, &entry.code);
             }
-            if self.state.has_level(features::REFUSED_CODES) {
+            if !legacy::counts_refused_codes_in_summaries(self.state) {
                 let (source, device, count) = (entry.source.clone(), Some(entry.device), entry.count);
                 self.refused(
                     &RejectionCount { source, reason: RejectionReason::CodeRefused, device, count },
@@ -135,7 +135,7 @@ impl Step<'_> {
     }
 
     pub(crate) fn connections_leaked(&mut self, event: &ConnectionsLeaked) -> Outcome {
-        if event.entries.len() > LEAK_ENTRIES_MAX || !self.state.has_level(features::CONNECTION_LEAKS) {
+        if event.entries.len() > LEAK_ENTRIES_MAX || legacy::refuses_connection_leaks(self.state) {
             return Outcome::Declined(Decline::Malformed);
         }
         for entry in &event.entries {

@@ -1,8 +1,8 @@
 //! Applies the scenarios in force to the signals of an entry, in the same way live, in replays and in tests.
 
+use super::legacy;
 use crate::apply::detect::trial::DeviceFacts;
 use crate::apply::step::Step;
-use crate::features;
 use crate::rules::scenario::limits::DISTINCT_MAX;
 use crate::rules::scenario::{Scenario, Status};
 use crate::rules::signal::{Field, Signal};
@@ -85,9 +85,7 @@ impl Step<'_> {
     pub(super) fn count(&mut self, scenario: &Scenario, counted: Counted, signal: Option<&Signal>) {
         let slots_max = self.state.slots_max(scenario);
         let observation = signal
-            .filter(|_| {
-                self.state.has_level(features::FLAG_OBSERVATIONS) && Observation::is_kept_by(scenario)
-            })
+            .filter(|_| !legacy::stores_no_observations(self.state) && Observation::is_kept_by(scenario))
             .map(|signal| Observation::of(scenario, signal, self.index, self.now));
         let groups = self.state.stored.detection.counts.entry(scenario.name.clone()).or_default();
         let overflow = groups.pour(scenario, &counted, observation, slots_max, self.now);
@@ -121,7 +119,6 @@ impl Step<'_> {
             }
             Some(_) => (overflow.new, Vec::new()),
         };
-        let keeps_signal = self.state.has_level(features::FLAG_CONTEXT) || self.state.trial.is_some();
         let says = match scenario.share.is_some() && active > 0 && !scenario.says.is_empty() {
             true => {
                 format!("{} (active devices of that {} then: {active})", scenario.says, scenario.group_by)
@@ -137,7 +134,7 @@ impl Step<'_> {
             reports_only: is_on_trial,
             says,
             tell_customer: scenario.tell_customer.clone(),
-            signal: if keeps_signal { scenario.on.to_string() } else { String::new() },
+            signal: legacy::signal_name(self.state).unwrap_or_else(|| scenario.on.to_string()),
             members,
             honest: scenario.honest.clone(),
             gave_way: overflow.gave_way + forgotten,

@@ -1,9 +1,9 @@
 //! Learns the addresses from which each device uses the service.
 
+use super::legacy;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::service_addresses::AddressUpdate;
 use events::ids::Slot;
 use events::limits::USAGE_ENTRIES_MAX;
@@ -16,7 +16,7 @@ impl WorkingState {
         let (_, issued) = self.held_lease(slot).filter(|(held, _)| *held == seen.lease)?;
         let known = &self.records.get(slot)?.incidents.service_addresses;
         let network = *seen.address.as_bytes();
-        if !self.has_level(features::HOME_NETWORKS) {
+        if legacy::learns_no_homes(self) {
             return known.legacy_update_for(network, issued, self.stamp);
         }
         let is_only_network = known.is_empty() && *self.rows.get(slot)?.places.here() == network;
@@ -26,10 +26,10 @@ impl WorkingState {
 
 impl Step<'_> {
     pub(crate) fn service_addresses_seen(&mut self, event: &ServiceAddressesSeen) -> Outcome {
-        if event.entries.len() > USAGE_ENTRIES_MAX || !self.state.has_level(features::SERVICE_ADDRESSES) {
+        if event.entries.len() > USAGE_ENTRIES_MAX || legacy::refuses_service_addresses(self.state) {
             return Outcome::Declined(Decline::Malformed);
         }
-        self.state.additions.has_session_reports = self.state.has_level(features::HOME_NETWORKS);
+        self.state.additions.has_session_reports = !legacy::learns_no_homes(self.state);
         for seen in &event.entries {
             let Some(slot) = self.state.slot_of(&seen.device) else { continue };
             if let Some(position) = self.state.located_by(slot, seen) {

@@ -1,8 +1,8 @@
 //! Completes signals with known facts about their device.
 
+use super::legacy;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::rules::signal::{Detail, Field, GroupSizes, NetworkChangeKind, Signal, SignalKind};
 use crate::state::networks::Network;
 use crate::state::row::NO_SOURCE;
@@ -102,7 +102,7 @@ impl WorkingState {
     pub(super) fn with_inferred_line(&mut self, slot: Slot, is_return: bool, mut signal: Signal) -> Signal {
         use NetworkChangeKind::{Country, Provider};
         if matches!(signal.detail, Some(Detail::Network(Provider | Country)))
-            && self.has_level(features::INFERRED_FIXED_LINES)
+            && !legacy::infers_no_fixed_lines(self)
             && self.change_provider(slot, is_return)
         {
             signal.facts.network.kind = self.facts_at(slot).network.kind.or(Some(NetworkKind::Fixed));

@@ -1,8 +1,8 @@
 //! Detects silent devices. A periodic scan (a *round*) checks each device in turn, so that routine heartbeats need no
 //! timers.
 
+use super::legacy;
 use crate::apply::step::Step;
-use crate::features;
 use crate::rules::signal::{Signal, SignalKind, minutes_between};
 use crate::state::row::{Row, marks};
 use events::ids::Slot;
@@ -42,15 +42,21 @@ impl Step<'_> {
         for _ in 0..due {
             let slot = self.state.round.next;
             self.state.round.next = if u64::from(slot) + 1 < devices { slot + 1 } else { 0 };
-            if self.state.has_level(features::ACTIVE_DEVICE_COUNTS) {
-                self.state.count_if_active(slot);
-                if self.state.round.next == 0 {
-                    self.state.close_census();
-                }
-            }
+            self.advance_census(slot);
             if self.state.rows.get(slot).is_some_and(|row| self.fell_silent(slot, row)) {
                 self.signal_silence(slot);
             }
+        }
+    }
+
+    /// Counts a device that the round has checked. The census ends with the round.
+    fn advance_census(&mut self, slot: Slot) {
+        if legacy::counts_no_active_devices(self.state) {
+            return;
+        }
+        self.state.count_if_active(slot);
+        if self.state.round.next == 0 {
+            self.state.close_census();
         }
     }
 
@@ -68,9 +74,11 @@ impl Step<'_> {
     /// The longest that a terminal may have delayed its login. The log does not record the jitter window that the
     /// terminal was given, so this uses the longest window that a node can announce.
     fn longest_wait(&self, slot: Slot) -> u64 {
+        if legacy::ignores_login_delays(self.state) {
+            return 0;
+        }
         let link = self.state.records.get(slot).and_then(|record| record.session.current.as_ref());
-        let waits = self.state.has_level(features::LOGIN_SPREAD)
-            && link.is_some_and(|link| link.abilities & SPREADS_LOGINS != 0);
+        let waits = link.is_some_and(|link| link.abilities & SPREADS_LOGINS != 0);
         if waits { spread_millis(self.state.rows.len() as u64, 1).into() } else { 0 }
     }
 

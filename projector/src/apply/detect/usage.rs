@@ -1,10 +1,10 @@
 //! Usage reports of authorizers. The reports of all authorizers about one device are joined into at most one signal for
 //! each kind and window, so that a rule means the same for any number of authorizers.
 
+use super::legacy;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::rules::signal::{Detail, SharingReason, Signal, SignalKind};
 use crate::state::networks::Network;
 use crate::state::usage::UsageRecord;
@@ -59,7 +59,7 @@ impl Step<'_> {
     pub(crate) fn usage_reported(&mut self, event: &UsageReported) -> Outcome {
         let is_bounded = event.entries.len() <= USAGE_ENTRIES_MAX
             && (1..=USAGE_WINDOW_SECONDS_MAX).contains(&event.window_seconds);
-        if !is_bounded || !self.state.has_level(features::AUTHORIZERS) {
+        if !is_bounded || legacy::refuses_usage_reports(self.state) {
             return Outcome::Declined(Decline::Malformed);
         }
         // A thief can issue access tokens in any device's name.

@@ -1,6 +1,7 @@
 //! Approval requests for automated steps that an operator must approve.
 
 use super::case::approval;
+use super::legacy;
 use crate::apply::changes::Change;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
@@ -48,10 +49,7 @@ impl Step<'_> {
 
     pub(crate) fn step_approved(&mut self, event: &StepApproved) -> Outcome {
         let approval = approval(event, self.now);
-        let ignores_case = self.state.has_level(crate::features::APPROVER_NAMES);
-        let is_same = |name: &str| {
-            name == approval.approver || ignores_case && name.eq_ignore_ascii_case(&approval.approver)
-        };
+        let is_same_name = legacy::name_comparison(self.state).unwrap_or(str::eq_ignore_ascii_case);
         let now = self.now;
         let Some(case) = self.state.cases.get_mut(event.case) else {
             return Outcome::Declined(Decline::UnknownCase);
@@ -59,7 +57,7 @@ impl Step<'_> {
         let Some(ask) = case.ask.as_mut().filter(|ask| !ask.settled && ask.until > now) else {
             return Outcome::Declined(Decline::NothingAsked);
         };
-        if ask.given.iter().any(|given| is_same(&given.approver)) {
+        if ask.given.iter().any(|given| is_same_name(&given.approver, &approval.approver)) {
             return Outcome::Duplicate;
         }
         ask.given.push(approval);

@@ -1,11 +1,11 @@
 //! Bans and unbans NATS users. An operator's ban takes precedence: automation neither replaces nor shortens it.
 
+use super::legacy;
 use crate::apply::changes::Change;
 use crate::apply::decide::POLICY;
 use crate::apply::decide::ban::admit_ban;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
-use crate::features;
 use crate::state::bans::Ban;
 use crate::state::device_history::HistoryEvent;
 use events::ids::{FlagId, SourceId};
@@ -77,10 +77,11 @@ impl Step<'_> {
 
     /// Adds a line to the history of each device that last connected as this NATS user.
     fn tell_devices_on(&mut self, source: &SourceId, what: HistoryEvent) {
-        if self.state.has_level(features::BAN_HISTORY) {
-            let slots = self.state.on_sources(std::iter::once(source)).into_values().flatten();
-            slots.for_each(|slot| self.add_history(slot, what));
+        if legacy::omits_bans_from_history(self.state) {
+            return;
         }
+        let slots = self.state.on_sources(std::iter::once(source)).into_values().flatten();
+        slots.for_each(|slot| self.add_history(slot, what));
     }
 
     pub(crate) fn source_unbanned(&mut self, event: &SourceUnbanned) -> Outcome {

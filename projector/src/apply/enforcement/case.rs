@@ -1,9 +1,9 @@
 //! Opens, ends and decides cases.
 
+use super::legacy;
 use crate::apply::changes::Change;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
-use crate::features;
 use crate::state::case::{Approval, Ask, Case, CaseDecision};
 use crate::text::clip;
 use crate::vocabulary::subject::FlagSubject;
@@ -26,7 +26,7 @@ impl Step<'_> {
     ) {
         let known = self.state.index.reactions.cases.get(&flag).copied();
         let reach = known.and_then(|_| self.state.reach(flag, step));
-        let taken_at = self.time_since_level_11();
+        let taken_at = self.step_time();
         if let Some((at, case)) = known.and_then(|at| Some((at, self.state.cases.get_mut(at)?))) {
             let had_ended = !case.is_open();
             case.reach = reach;
@@ -34,7 +34,7 @@ impl Step<'_> {
                 case.taken_at = taken_at;
             }
             (case.step, case.until, case.ended_at) = (Some(step), until, Timestamp::ZERO);
-            if had_ended && self.state.has_level(features::CASE_TIMES) {
+            if had_ended && !legacy::reopens_cases_silently(self.state) {
                 self.report_opened(at);
             }
             return;
@@ -55,7 +55,7 @@ impl Step<'_> {
         }
         let (opened, opened_at, ended_at) = (self.index, self.now, Timestamp::ZERO);
         let reach = step.and_then(|step| self.state.reach(flag, step));
-        let taken_at = if step.is_some() { self.time_since_level_11() } else { Timestamp::ZERO };
+        let taken_at = if step.is_some() { self.step_time() } else { Timestamp::ZERO };
         let case = Case {
             flag,
             policy,
@@ -75,8 +75,8 @@ impl Step<'_> {
         self.report_opened(at);
     }
 
-    fn time_since_level_11(&self) -> Timestamp {
-        if self.state.has_level(features::CASE_TIMES) { self.now } else { Timestamp::ZERO }
+    fn step_time(&self) -> Timestamp {
+        legacy::step_time(self.state).unwrap_or(self.now)
     }
 
     /// Handles the owner of a cloned device proving ownership. If a step also affected the owner, the case records when

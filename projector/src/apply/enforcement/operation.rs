@@ -1,13 +1,13 @@
 //! The lifecycle of commands (operations): a policy or an operator issues one with the same event, the device executes
 //! it, and the projector marks it complete (settled).
 
+use super::legacy;
 use crate::apply::changes::Change;
 use crate::apply::clones::holder::Terminal;
 use crate::apply::decide;
 use crate::apply::effects::{Effect, Notice};
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
-use crate::features;
 use crate::state::command::{Command, CommandResult};
 use crate::state::device::{DIRECTIVES_KEPT, OpenDirective};
 use crate::state::device_history::HistoryEvent;
@@ -256,7 +256,7 @@ impl Step<'_> {
     fn reinstate(&mut self, slot: Slot, cause: &Cause) {
         let is_withheld = |step: &Self| step.state.is_resumed_by_reinstatement(slot);
         // The token of a license that was transferred, paused or canceled must still be deleted.
-        self.readmit(slot, cause, is_withheld(self) || !self.state.has_level(features::SUBSCRIPTIONS));
+        self.readmit(slot, cause, is_withheld(self) || legacy::withdraws_every_recall(self.state));
         let license = self.state.records.get(slot).and_then(|record| record.license);
         if let Some(at) = license.filter(|_| is_withheld(self)) {
             self.lift_suspensions(at);

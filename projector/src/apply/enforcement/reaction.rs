@@ -1,11 +1,11 @@
 //! Adopts policies, and applies those effects of their steps that go beyond a device's legitimacy.
 
+use super::legacy;
 use crate::apply::changes::Change;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::projector::Projector;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::rules::policy;
 use crate::state::detection::Adoption;
 use crate::state::escalation::EscalationKey;
@@ -136,7 +136,10 @@ impl Step<'_> {
 
     /// Ends automation's suspension of a license that has ended meanwhile.
     pub(crate) fn release_ended_license(&mut self, slot: Slot) {
-        if self.state.has_level(features::BILLING) && !self.state.has_customer(slot) {
+        if legacy::holds_ended_licenses(self.state) {
+            return;
+        }
+        if !self.state.has_customer(slot) {
             self.let_license_go(slot);
         }
     }

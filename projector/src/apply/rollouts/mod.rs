@@ -1,5 +1,6 @@
 //! Software updates.
 
+mod legacy;
 pub(super) mod progress;
 pub(crate) mod results;
 pub(super) mod targets;

@@ -2,15 +2,15 @@
 //!
 //! A terminal can only report its own result.
 
+use super::legacy;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
-use crate::state::rollout_progress::{Report, RolloutProgress};
+use crate::state::rollout_progress::{Report, RolloutProgress, Topic};
 use crate::state::update::{ActiveRollout, Rollout, UpdateAttempt, UpdateResult};
 use crate::text::clip;
 use crate::vocabulary::{RolloutEnding, RolloutStatus};
-use events::ids::{DeviceId, LotId, Slot};
+use events::ids::{DeviceId, LotId, RolloutId, Slot};
 use events::limits::{
     GROUP_NAME_BYTES_MAX, GROUPS_MAX, UPDATE_CHOSEN_MAX, UPDATE_WINDOWS_MAX, UPDATE_WORDS_BYTES_MAX,
 };
@@ -23,7 +23,7 @@ impl Step<'_> {
     /// The proposing node checked the signature. Any lots that overlap with a running rollout are removed from that
     /// rollout, which continues with its other lots.
     pub(crate) fn update_planned(&mut self, ordinal: u16, event: UpdatePlanned, requires: u32) -> Outcome {
-        if requires > 0 && !self.state.has_level(features::OBSERVED_UPDATES) {
+        if requires > 0 && legacy::refuses_required_versions(self.state) {
             return Outcome::Declined(Decline::Unsupported);
         }
         let offer = match self.read_offer(&event.offer) {
@@ -136,17 +136,16 @@ impl Step<'_> {
 
     /// A terminal that fails on the new version has nothing to install again, so its failure stays.
     fn forget_failures(&mut self, at: u32, version: u32) {
-        let is_observed = self.state.has_level(features::OBSERVED_UPDATES);
-        let Some(rollout) = self.state.stored.rollouts.get_mut(at) else { return };
-        let failed = |slot: &Slot| {
-            let tried = self.state.stored.records.get(*slot).and_then(|record| record.incidents.tried);
-            let row = self.state.stored.rows.get(*slot);
+        let can_retry = |slot: &Slot| {
+            let tried = self.state.records.get(*slot).and_then(|record| record.incidents.tried);
             tried.is_some_and(|tried| tried.rollout == at && matches!(tried.result, UpdateResult::Failed(_)))
-                && row.is_some_and(|row| {
-                    row.condition & condition::KNOWS_PLANS != 0 && !(is_observed && row.firmware >= version)
+                && self.state.rows.get(*slot).is_some_and(|row| {
+                    row.condition & condition::KNOWS_PLANS != 0
+                        && (row.firmware < version || legacy::retries_on_new_version(self.state))
                 })
         };
-        let again: Vec<Slot> = (0..self.state.stored.records.len() as Slot).filter(failed).collect();
+        let again: Vec<Slot> = (0..self.state.records.len() as Slot).filter(can_retry).collect();
+        let Some(rollout) = self.state.stored.rollouts.get_mut(at) else { return };
         for slot in again {
             let Some(record) = self.state.stored.records.get_mut(slot) else { continue };
             let Some(tried) = record.incidents.tried.take() else { continue };
@@ -159,14 +158,15 @@ impl Step<'_> {
 
     /// Begins the next phase, whatever the result of the present one. For a scheduled rollout, that is its first.
     pub(crate) fn update_pushed(&mut self, event: &UpdatePushed) -> Outcome {
-        let (now, starts_early) = (self.now, self.state.has_level(features::OBSERVED_UPDATES));
+        let now = self.now;
+        let starts_early = self.can_start_early(&event.rollout);
         let Some((at, rollout)) = self.state.rollout_mut(&event.rollout) else {
             return Outcome::Declined(Decline::UnknownUpdate);
         };
         if !rollout.is_active() {
             return Outcome::Declined(Decline::UpdateEnded);
         }
-        if starts_early && rollout.is_scheduled(now) {
+        if starts_early {
             rollout.steering.iter_mut().for_each(|steering| steering.plan.not_before = now);
             rollout.begin_phase(rollout.phase, now);
         } else if event.phase <= rollout.shown_phase() {
@@ -180,6 +180,14 @@ impl Step<'_> {
         self.fill_phase(at);
         self.report_rollout(at);
         Outcome::Accepted
+    }
+
+    fn can_start_early(&self, id: &RolloutId) -> bool {
+        if legacy::keeps_scheduled_start(self.state) {
+            return false;
+        }
+        let rollout = self.state.index.rollouts.get(id).and_then(|at| self.state.rollouts.get(*at));
+        rollout.is_some_and(|rollout| rollout.is_scheduled(self.now))
     }
 
     /// A terminal's report about an update. It is ignored if the terminal did not get the offer, or reported the same
@@ -198,8 +206,9 @@ impl Step<'_> {
         if before.is_none() && !self.state.is_due(slot, at) {
             return Outcome::Declined(Decline::NotApplicable);
         }
-        let (topic, words) = (self.state.topic_of(&event), clip_words(event.words));
-        let count = u8::from(self.state.has_level(features::UPDATE_REPORT_TOPICS));
+        let topic = self.state.topic_of(&event);
+        let words = clip_words(event.words);
+        let count = legacy::report_count(self.state).unwrap_or(1);
         let report =
             Report { attempt: event.attempt, result: event.result, words, at: self.now, topic, count };
         if let Some(steering) =
@@ -313,6 +322,10 @@ impl Step<'_> {
 }
 
 impl WorkingState {
+    fn topic_of(&self, report: &UpdateReported) -> Topic {
+        legacy::report_topic(self).unwrap_or_else(|| Topic::of(report))
+    }
+
     /// Whether a device's report contains anything new.
     pub(crate) fn is_news(&self, slot: Slot, report: &UpdateReported) -> bool {
         let Some(at) = self.index.rollouts.get(&report.rollout) else { return false };

@@ -2,11 +2,11 @@
 //!
 //! A pirate's copy can claim any version and any failure, so a disputed device has no result.
 
+use super::legacy;
 use crate::apply::clones::ownership::Ownership;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::row::Row;
 use crate::state::update::{BOOT_CHECK_FAILED, Rollout, UpdateAttempt, UpdateResult};
 use events::ids::{DeviceId, Slot};
@@ -50,17 +50,23 @@ impl WorkingState {
     }
 
     pub(crate) fn has_doubtful_results(&self, slot: Slot) -> bool {
-        self.has_level(features::OBSERVED_UPDATES) && self.ownership(slot) != Ownership::Sole
+        if legacy::trusts_disputed_devices(self) {
+            return false;
+        }
+        self.ownership(slot) != Ownership::Sole
     }
 
     /// Whether the version that this device has just installed must prove itself before the next one replaces its fallback.
     pub(crate) fn is_on_trial(&self, slot: Slot) -> bool {
+        if legacy::ignores_stability(self) {
+            return false;
+        }
         let tried = self.attempt(slot).filter(|it| it.result == UpdateResult::Installed);
         let trial = |tried: UpdateAttempt| {
             let rollout = self.rollouts.get(tried.rollout).filter(|it| it.is_active())?;
             Some(!is_stable(self.rows.get(slot)?, &tried, rollout))
         };
-        self.has_level(features::OBSERVED_UPDATES) && tried.and_then(trial).unwrap_or(false)
+        tried.and_then(trial).unwrap_or(false)
     }
 
     /// The devices that the operator has named for the first phase, and that need the update but have not received its offer.
@@ -112,11 +118,14 @@ impl WorkingState {
 impl Step<'_> {
     /// Applies the version and the boot check of a heartbeat. Returns false if they say nothing about the device's attempt.
     pub(crate) fn observe_result(&mut self, slot: Slot) -> bool {
+        if legacy::observes_no_results(self.state) {
+            return false;
+        }
         if self.state.has_doubtful_results(slot) {
             self.forget_result(slot);
             return true;
         }
-        let tried = self.state.attempt(slot).filter(|_| self.state.has_level(features::OBSERVED_UPDATES));
+        let tried = self.state.attempt(slot);
         let Some((tried, row)) = tried.zip(self.state.rows.get(slot)) else { return false };
         let is_restricted = row.condition & condition::RESTRICTED != 0;
         let result = match self.offered_version(tried.rollout) {
@@ -142,8 +151,10 @@ impl Step<'_> {
 
     /// An agent also asks for offers by itself, so it may boot a new version before a verdict has announced that.
     pub(crate) fn count_unannounced_update(&mut self, slot: Slot, firmware_before: u32) {
-        let found = self.state.records.get(slot).zip(self.state.rows.get(slot));
-        let Some((record, row)) = found.filter(|_| self.state.has_level(features::OBSERVED_UPDATES)) else {
+        if legacy::observes_no_results(self.state) {
+            return;
+        }
+        let Some((record, row)) = self.state.records.get(slot).zip(self.state.rows.get(slot)) else {
             return;
         };
         let is_installed = |at: &u32| {
@@ -169,8 +180,11 @@ impl Step<'_> {
 
     /// The terminal has booted.
     pub(crate) fn note_start(&mut self, slot: Slot) {
+        if legacy::ignores_stability(self.state) {
+            return;
+        }
         let started = u32::try_from(self.now.as_millis() / 1_000).unwrap_or(u32::MAX);
-        let tried = self.state.attempt(slot).filter(|_| self.state.has_level(features::OBSERVED_UPDATES));
+        let tried = self.state.attempt(slot);
         if let Some((tried, record)) = tried.and_then(|it| Some((it, self.state.records.get_mut(slot)?))) {
             record.incidents.tried = Some(UpdateAttempt { started, ..tried });
         }
@@ -186,7 +200,7 @@ impl Step<'_> {
 
     /// The device leaves the counts of its last rollout, and gets the offer as if for the first time.
     pub(crate) fn terminal_reinstalled(&mut self, event: &TerminalReinstalled) -> Outcome {
-        if !self.state.has_level(features::OBSERVED_UPDATES) {
+        if legacy::refuses_reinstallations(self.state) {
             return Outcome::Declined(Decline::Unsupported);
         }
         let Some(slot) = self.state.slot_of(&event.device) else {
@@ -203,6 +217,9 @@ impl Step<'_> {
 
     /// Reads every device.
     pub(crate) fn forget_doubtful_results(&mut self, at: u32) {
+        if legacy::trusts_disputed_devices(self.state) {
+            return;
+        }
         for slot in 0..self.state.rows.len() as Slot {
             if self.state.attempt(slot).is_some_and(|it| it.rollout == at)
                 && self.state.has_doubtful_results(slot)

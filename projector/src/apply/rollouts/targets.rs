@@ -4,10 +4,10 @@
 //! lot file from such an image loses its identity. Those terminals are held back until an operator includes their lot.
 //! So are those that keep their own file, until others have shown that the image's agent looks for it.
 
+use super::legacy;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::factory::Station;
 use crate::state::row::Row;
 use crate::state::update::{ActiveRollout, Rollout};
@@ -88,13 +88,13 @@ impl WorkingState {
     /// Whether rollouts leave this device out.
     fn is_written_off(&self, row: &Row) -> bool {
         row.legitimacy == Legitimacy::Retired
-            || row.legitimacy == Legitimacy::Revoked && self.has_level(features::ROLLOUT_EXCLUSIONS)
+            || row.legitimacy == Legitimacy::Revoked && !legacy::includes_revoked_devices(self)
     }
 
     /// Whether a phase waits for this device to report. A device whose license was transferred may never connect again.
     pub(crate) fn is_expected(&self, slot: Slot) -> bool {
         let is_replaced = |row: &Row| {
-            self.has_level(features::ROLLOUT_EXCLUSIONS)
+            !legacy::waits_for_replaced_devices(self)
                 && row.epoch != 0
                 && self.records.get(slot).is_some_and(|record| record.license.is_none())
         };
@@ -136,7 +136,7 @@ impl Step<'_> {
     }
 
     pub(crate) fn lot_file_seen(&mut self, event: LotFileSeen) -> Outcome {
-        if !self.state.has_level(features::OBSERVED_UPDATES) {
+        if legacy::refuses_lot_file_reports(self.state) {
             return Outcome::Declined(Decline::Unsupported);
         }
         self.lot_file_seen = Some(event);

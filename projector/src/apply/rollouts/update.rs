@@ -3,11 +3,11 @@
 //! An offer needs neither an event nor a command for each device: it is derived from the state when a heartbeat is
 //! answered. So a rollout to a million devices costs only a few entries of the log.
 
+use super::legacy;
 use crate::apply::changes::Change;
 use crate::apply::decide::POLICY;
 use crate::apply::outcome::{Decline, HeartbeatOutcome, Outcome};
 use crate::apply::step::Step;
-use crate::features;
 use crate::state::factory::Lot;
 use crate::state::update::{ActiveRollout, Rollout, UpdateAttempt, UpdateResult};
 use crate::text::clip;
@@ -174,8 +174,10 @@ impl Step<'_> {
 
     /// The lost part of the log may have stopped a bad image.
     pub(crate) fn pause_rollouts_after_restore(&mut self) {
+        if legacy::continues_after_restore(self.state) {
+            return;
+        }
         let active = self.state.index.active_rollouts.values();
-        let active = active.filter(|_| self.state.has_level(features::OBSERVED_UPDATES));
         for rollout in Vec::from_iter(active.map(|it| it.offer.rollout)) {
             let reason = "the cluster was restored from a backup";
             let _paused_or_duplicate = self.switch_rollout(&rollout, RolloutStatus::Paused, POLICY, reason);
@@ -241,8 +243,10 @@ impl Step<'_> {
 
     /// Counts a device as offered. A rollout that runs beside this one stops waiting for it.
     pub(super) fn begin_attempt(&mut self, slot: Slot, at: u32) -> UpdateAttempt {
-        let is_observed = self.state.has_level(features::OBSERVED_UPDATES);
-        let left = self.state.attempt(slot).filter(|it| is_observed && it.result == UpdateResult::Open);
+        if let Some(attempt) = legacy::begin_attempt(self.state, at) {
+            return attempt;
+        }
+        let left = self.state.attempt(slot).filter(|it| it.result == UpdateResult::Open);
         if let Some(left) =
             left.and_then(|it| self.state.rollouts.get_mut(it.rollout)).filter(|it| it.is_active())
         {
@@ -253,10 +257,7 @@ impl Step<'_> {
         }
         let is_restricted =
             self.state.rows.get(slot).is_some_and(|row| row.condition & condition::RESTRICTED != 0);
-        UpdateAttempt {
-            was_restricted: is_observed && is_restricted,
-            ..UpdateAttempt::new(at, UpdateResult::Open)
-        }
+        UpdateAttempt { was_restricted: is_restricted, ..UpdateAttempt::new(at, UpdateResult::Open) }
     }
 
     fn update_directive(&self, at: u32) -> Option<DirectiveView> {

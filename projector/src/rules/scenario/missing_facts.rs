@@ -14,7 +14,7 @@ pub struct AvailableFacts {
     pub countries: bool,
     pub asns: bool,
     pub kinds: BTreeSet<NetworkKind>,
-    /// Whether [`crate::features::INFERRED_FIXED_LINES`] is active.
+    /// Whether the projector infers fixed lines from changes of provider or country.
     pub infers_fixed_lines: bool,
 }
 

@@ -10,8 +10,7 @@
 pub(crate) mod alteration;
 pub mod cases;
 pub(crate) mod compare;
-mod level_10;
-mod level_11;
+mod legacy;
 mod loops;
 mod missing_facts;
 mod read;

@@ -1,9 +1,9 @@
 //! Scenarios for readers of feature level 11 or later: members and command lines of earlier releases. They reject a whole
 //! text that names an unknown signal or field, so they get a placeholder for each such scenario.
 
-use super::limits::{CAPACITY_MAX, LEAK_MILLIS_MIN, RELEASED_SCENARIOS_MAX};
-use super::{Scenario, ScenarioSet, Status};
 use crate::features;
+use crate::rules::scenario::limits::{CAPACITY_MAX, LEAK_MILLIS_MIN, RELEASED_SCENARIOS_MAX};
+use crate::rules::scenario::{Scenario, ScenarioSet, Status};
 use crate::rules::signal::{Field, LicenseChangeKind, SignalKind, Value};
 
 impl Scenario {

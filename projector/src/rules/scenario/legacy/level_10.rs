@@ -1,8 +1,8 @@
 //! Downgrades scenarios for readers at feature level 10: nodes and command lines of release `8917827`. They reject a
 //! whole text if it has a field that they do not know.
 
-use super::limits::{CAPACITY_MAX, LEAK_MILLIS_MIN};
-use super::{Scenario, ScenarioSet, Status};
+use crate::rules::scenario::limits::{CAPACITY_MAX, LEAK_MILLIS_MIN};
+use crate::rules::scenario::{Scenario, ScenarioSet, Status};
 use crate::rules::signal::{Field, SignalKind};
 
 impl Scenario {
