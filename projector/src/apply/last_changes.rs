@@ -2,8 +2,8 @@
 
 use super::changes::Change;
 use super::clones::holder::Terminal;
+use super::legacy;
 use super::step::Step;
-use crate::features;
 use crate::state::last_changes::LastChanges;
 use crate::state::license::NO_DEVICE;
 use events::ids::{Slot, SourceId};
@@ -39,7 +39,7 @@ impl Step<'_> {
 
     pub(crate) fn proof_changed(&mut self, Terminal { slot, is_primary }: Terminal) {
         let is_shown = is_primary && self.state.legitimacy_at(slot) == Some(Legitimacy::Restricted);
-        if is_shown && self.state.has_level(features::CHALLENGE_CHANGE_TIMES) {
+        if is_shown && !legacy::overlooks_challenge_changes(self.state) {
             self.device_changed(slot);
         }
     }
@@ -63,7 +63,7 @@ impl Step<'_> {
     }
 
     fn note_time(&mut self, note: impl FnOnce(&mut LastChanges, events::time::Timestamp)) {
-        if self.state.has_level(features::CHANGE_TIMES) {
+        if !legacy::omits_change_times(self.state) {
             note(&mut self.state.additions.last_changes, self.now);
         }
     }

@@ -15,6 +15,7 @@ mod devices;
 pub(crate) mod effects;
 mod enforcement;
 mod last_changes;
+mod legacy;
 pub(crate) mod licensing;
 pub(crate) mod lookup;
 pub mod outcome;
@@ -28,7 +29,7 @@ mod time;
 pub(crate) mod working_state;
 pub(crate) mod writes;
 
-use crate::features;
+use crate::state::batches::BOOTS_KEPT;
 use crate::state::level::VERSION;
 use crate::vocabulary::CodeKind;
 use effects::{AppliedEntry, WantOperation};
@@ -70,13 +71,13 @@ pub(crate) fn entry(
         return Err(unreadable(EventError::UnknownKind(later.kind()).into()));
     }
 
-    if state.has_level(features::RETENTION) {
+    if !legacy::keeps_history_forever(state) {
         let before = state.stamp;
         state.additions.retention.pass_time(before, stamp.max(before));
     }
     let mut step = Step::begin(state, index, stamp);
-    let remembers_long = step.state.has_level(features::LONG_BATCH_MEMORY);
-    let duplicate = step.state.batches.is_repetition(batch.batch_id(), remembers_long);
+    let boots_kept = legacy::boots_kept(step.state).unwrap_or(BOOTS_KEPT);
+    let duplicate = step.state.batches.is_repetition(batch.batch_id(), boots_kept);
     step.guarded = GuardedWrite::among(&events);
     let mut heartbeats = HeartbeatOutcomes::new(step.state.heartbeat_millis);
     if duplicate {
@@ -101,7 +102,7 @@ pub(crate) fn entry(
     step.complete_license_signals();
     step.judge_signals();
     step.state.sweep();
-    if step.state.has_level(features::LOG_TIMES) {
+    if !legacy::omits_log_times(step.state) {
         step.state.additions.log_times.note(index, step.now);
     }
     let outcomes = Outcomes { index, stamp: step.now, duplicate, events, heartbeats };
@@ -149,9 +150,12 @@ impl Step<'_> {
     }
 
     fn dispatch(&mut self, ordinal: u16, event: Event) -> Outcome {
+        if let Some(outcome) = legacy::refuse_later_event(self, &event) {
+            return outcome;
+        }
         match event {
             Event::ClusterCreated(event) => self.cluster_created(&event),
-            Event::LevelRaised(event) => self.level_raised(&event),
+            Event::LevelRaised(event) => admin::legacy::raise_level(self, event.level),
             Event::Tick(_) => Outcome::Accepted,
             Event::CheckpointSigned(event) => self.checkpoint_signed(event),
             Event::MemberAdded(event) => self.state.members.add(event),
@@ -206,15 +210,6 @@ impl Step<'_> {
             Event::BundleVersionSeen(event) => self.bundle_version_seen(event),
             Event::KeyringChanged(event) => self.keyring_changed(&event),
             Event::TrustBundlePublished(event) => self.trust_bundle_published(event),
-            Event::RetentionChanged(_)
-            | Event::SegmentBoundary(_)
-            | Event::HorizonAdvanced(_)
-            | Event::DeviceRetired(_)
-            | Event::CustomerErased(_)
-                if !self.state.has_level(features::RETENTION) =>
-            {
-                Outcome::Declined(Decline::Unsupported)
-            }
             Event::RetentionChanged(event) => self.retention_changed(event),
             Event::SegmentBoundary(_) => self.segment_boundary(),
             Event::HorizonAdvanced(event) => self.horizon_advanced(event.horizon),

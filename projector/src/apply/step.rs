@@ -4,11 +4,11 @@ use super::changes::Change;
 use super::clones::holder::Terminal;
 use super::detect::notes::Note;
 use super::effects::{DeviceChanges, Effect, Notice};
+use super::legacy;
 use super::outcome::{HeartbeatOutcome, HeartbeatStatus, LicenseGrant};
 use super::working_state::WorkingState;
 use super::writes::bulk_change::GuardedWrite;
 use super::writes::request::RequestStatus;
-use crate::features;
 use crate::rules::signal::{LicenseChangeKind, Signal};
 use crate::state::device::HeldLease;
 use crate::state::device_history::HistoryEvent;
@@ -193,7 +193,7 @@ impl<'a> Step<'a> {
             record.held = HeldLease::default();
         }
         // A policy's suspension outlasts the paid time, so that a renewal does not lift it.
-        let outlasts = to == LicenseState::Expired && self.state.has_level(features::BILLING);
+        let outlasts = to == LicenseState::Expired && !legacy::ends_suspension_at_expiry(self.state);
         if from == LicenseState::Suspended && !outlasts {
             self.end_suspension(slot);
         }
@@ -218,7 +218,7 @@ impl<'a> Step<'a> {
         }
         // A new token would let a copy pass the lease floor of the terminal that owns the identity.
         if !is_primary
-            && self.state.has_level(features::LEASE_FLOORS)
+            && !legacy::gives_leases_to_copies(self.state)
             && self.state.ownership(slot).is_decided()
             && !self.state.is_provisional(slot)
         {

@@ -1,5 +1,6 @@
 //! Invariants that must hold after every entry. A violation is a bug of the projector, or a forged snapshot.
 
+use super::legacy;
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
 use crate::parallel::{DoAll, in_parts, one_by_one};
@@ -83,7 +84,7 @@ pub(crate) fn check_indexed(state: &WorkingState, do_all: DoAll<'_>) -> Result<(
     check_rollouts(state)?;
     let unique = state.index.devices.len() == records
         && state.index.records.len() == records
-        && (state.index.units.len() == records || state.has_level(crate::features::REUSED_UNIT_NUMBERS))
+        && !legacy::has_forbidden_unit_reuse(state)
         && state.index.codes.len() == state.codes.len()
         && state.index.code_batches.len() == state.code_batches.len()
         && state.index.sources.len() == state.sources.len()

@@ -4,6 +4,7 @@ pub(crate) mod digest;
 pub(crate) mod fleet;
 pub(crate) mod frozen;
 pub mod invariants;
+mod legacy;
 mod plausibility;
 pub(crate) mod snapshot;
 mod trial;

@@ -234,9 +234,7 @@ impl Step<'_> {
                 self.learn_device(&device);
                 self.switch_known_license(&device.device, to);
             }
-            Note::LevelRaised(level) => {
-                self.state.additions.raised_level = self.state.level_in_force().max(level)
-            }
+            Note::LevelRaised(level) => self.state.raise_level(level),
             Note::BreakerReset => drop(self.breaker_reset()),
             Note::BreakerTripped => drop(self.breaker_tripped()),
             Note::Restored => {

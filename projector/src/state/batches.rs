@@ -11,9 +11,7 @@ use std::collections::BTreeMap;
 
 /// Boots remembered per node: those of the lanes of three processes, since a batch of a killed process may still be
 /// in flight when the next one begins.
-const BOOTS_KEPT: usize = 512;
-/// The number of boots remembered before feature level 11, when operators' changes used only one lane.
-const BOOTS_KEPT_AT_10: usize = 16;
+pub(crate) const BOOTS_KEPT: usize = 512;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Batches {
@@ -23,14 +21,14 @@ pub(crate) struct Batches {
 
 impl Batches {
     /// Records this batch, and returns whether it is a duplicate.
-    pub(crate) fn is_repetition(&mut self, id: BatchId, remembers_long: bool) -> bool {
+    pub(crate) fn is_repetition(&mut self, id: BatchId, boots_kept: usize) -> bool {
         let boots = self.nodes.entry(id.node).or_default();
         if let Some((_, highest)) = boots.iter_mut().find(|(boot, _)| *boot == id.boot) {
             let before = id.counter <= *highest;
             *highest = id.counter.max(*highest);
             return before;
         }
-        if boots.len() == if remembers_long { BOOTS_KEPT } else { BOOTS_KEPT_AT_10 } {
+        if boots.len() == boots_kept {
             boots.remove(0);
         }
         boots.push((id.boot, id.counter));
@@ -49,27 +47,27 @@ mod tests {
     #[test]
     fn a_repeated_batch_is_recognised() {
         let mut batches = Batches::default();
-        assert!(!batches.is_repetition(id(7, 1), true));
-        assert!(!batches.is_repetition(id(7, 2), true));
-        assert!(batches.is_repetition(id(7, 2), true));
-        assert!(batches.is_repetition(id(7, 1), true));
-        assert!(!batches.is_repetition(BatchId { node: 2, ..id(7, 1) }, true));
+        assert!(!batches.is_repetition(id(7, 1), BOOTS_KEPT));
+        assert!(!batches.is_repetition(id(7, 2), BOOTS_KEPT));
+        assert!(batches.is_repetition(id(7, 2), BOOTS_KEPT));
+        assert!(batches.is_repetition(id(7, 1), BOOTS_KEPT));
+        assert!(!batches.is_repetition(BatchId { node: 2, ..id(7, 1) }, BOOTS_KEPT));
     }
 
     #[test]
     fn a_late_batch_of_the_boot_before_is_still_known() {
         let mut batches = Batches::default();
-        assert!(!batches.is_repetition(id(7, 9), true));
-        assert!(!batches.is_repetition(id(8, 1), true));
-        assert!(batches.is_repetition(id(7, 9), true));
-        assert!(batches.is_repetition(id(8, 1), true));
+        assert!(!batches.is_repetition(id(7, 9), BOOTS_KEPT));
+        assert!(!batches.is_repetition(id(8, 1), BOOTS_KEPT));
+        assert!(batches.is_repetition(id(7, 9), BOOTS_KEPT));
+        assert!(batches.is_repetition(id(8, 1), BOOTS_KEPT));
     }
 
     #[test]
     fn endless_node_restarts_use_bounded_space() {
-        for (remembers_long, kept) in [(false, 16), (true, BOOTS_KEPT)] {
+        for kept in [16, BOOTS_KEPT] {
             let mut batches = Batches::default();
-            (0..1000).for_each(|boot| assert!(!batches.is_repetition(id(boot, 1), remembers_long)));
+            (0..1000).for_each(|boot| assert!(!batches.is_repetition(id(boot, 1), kept)));
             assert_eq!(batches.nodes[&1].len(), kept);
         }
     }

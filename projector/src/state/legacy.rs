@@ -13,3 +13,8 @@ pub(super) fn prefers_pending_epoch(state: &State) -> bool {
 pub(super) fn tracks_no_licensed_sources(state: &State) -> bool {
     !state.has_level(features::LICENSED_SOURCES)
 }
+
+/// Before feature level 14, only a device without a license needed a code after a restore.
+pub(super) fn ignores_code_decisions_after_restore(state: &State) -> bool {
+    !state.has_level(features::LASTING_OWNERS)
+}

@@ -21,7 +21,13 @@ impl State {
         self.additions.raised_level.max(FIRST)
     }
 
-    /// Whether the rules of this level are in force.
+    /// The level never falls.
+    pub(crate) fn raise_level(&mut self, level: u16) {
+        self.additions.raised_level = self.level_in_force().max(level);
+    }
+
+    /// Whether the rules of this level are in force. Only `legacy` modules ask, so that other code reads as the
+    /// behavior of the newest level.
     pub(crate) fn has_level(&self, level: u16) -> bool {
         level <= self.level_in_force()
     }

@@ -12,7 +12,7 @@ pub(crate) mod api_token;
 pub(crate) mod audit;
 pub(crate) mod awaited;
 pub(crate) mod bans;
-mod batches;
+pub(crate) mod batches;
 pub(crate) mod billing;
 pub(crate) mod breaker;
 mod bucket;
@@ -184,7 +184,7 @@ pub(crate) struct Additions {
     pub audit: AuditTrail,
     #[serde(with = "Since::<11>")]
     pub last_changes: LastChanges,
-    /// The level of the last `LevelRaised` event, or 0 before the first. New projector behavior must check
+    /// The level of the last `LevelRaised` event, or 0 before the first. Read it through
     /// [`State::has_level`].
     #[serde(with = "Since::<11>")]
     pub raised_level: u16,

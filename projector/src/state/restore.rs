@@ -1,8 +1,8 @@
 //! Records of the data that restores from a backup have lost.
 
 use super::State;
+use super::legacy;
 use super::row::Row;
-use crate::features;
 use crate::rules::settings::QUIET_AFTER_RESTORE_MILLIS;
 use crate::vocabulary::LostPeriod;
 use events::ids::Slot;
@@ -52,7 +52,7 @@ impl State {
     /// code has decided a clone case.
     pub(crate) fn needs_code_after_restore(&self, slot: Slot) -> bool {
         self.license_at(slot).is_none()
-            || self.has_level(features::LASTING_OWNERS)
+            || !legacy::ignores_code_decisions_after_restore(self)
                 && self.code_branch(slot).is_some()
                 && self.rows.get(slot).is_some_and(|row| row.generation != self.generation)
     }

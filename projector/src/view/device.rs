@@ -16,13 +16,13 @@ use super::api_types::DeviceSummary;
 use crate::apply::outcome::Grant;
 use crate::apply::sessions::judgement::epoch_after;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::device::Record;
 use crate::state::flag::Flag;
 use crate::state::license::{CodeStatus, license_id};
 use crate::state::row::{Row, marks};
 use crate::state::secret::InlineSecret;
 use crate::state::session::{EpochState, Link, Origin, Session};
+use crate::view::legacy;
 use crate::vocabulary::DirectiveView;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{DeviceId, Epoch, Generation, LicenseId, LotId, RecordDigest, Slot, SourceId};
@@ -300,7 +300,7 @@ impl<'a> DeviceView<'a> {
         self.state.labels.get(self.slot)
     }
 
-    /// When its legitimacy, license, service, flags, label, source or firmware changed last; not known before level 11.
+    /// When its legitimacy, license, service, flags, label, source or firmware changed last, if that is known.
     #[must_use]
     pub fn changed_at(&self) -> Option<Timestamp> {
         let changes = &self.state.additions.last_changes;
@@ -311,7 +311,7 @@ impl<'a> DeviceView<'a> {
         let bans = &self.state.bans;
         let has_got_past =
             is_elsewhere && bans.iter().next().is_some() && bans.has_at_gate(&self.id().to_string());
-        self.state.has_level(features::CHANGE_TIMES).then_some(if has_got_past {
+        (!legacy::omits_change_times(self.state)).then_some(if has_got_past {
             changed.max(self.last_heard())
         } else {
             changed

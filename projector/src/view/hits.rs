@@ -2,10 +2,10 @@
 
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::rules::policy::{answering, takes};
 use crate::state::case::Reach;
 use crate::state::flag::Flag;
+use crate::view::legacy;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{DeviceId, FlagId};
 use events::vocabulary::shared::OperationKind;
@@ -121,7 +121,7 @@ impl Projector {
             let noun = if terminals == 1 { "terminal" } else { "terminals" };
             let is_licensed =
                 matches!(&flag.subject, FlagSubject::Source(source) if state.is_licensed(source));
-            let guard = if !taken && is_licensed && state.has_level(features::LICENSED_SOURCES) {
+            let guard = if !taken && is_licensed && !legacy::bans_licensed_sources(state) {
                 ", so it needs approval"
             } else {
                 ""

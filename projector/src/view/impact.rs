@@ -3,8 +3,8 @@
 use super::license_details::LicenseTerm;
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::bulk_change::{Harm, Hits};
+use crate::view::legacy;
 use events::ids::DeviceId;
 use events::vocabulary::billing::LedgerChange;
 use events::vocabulary::{Event, WriteGuarded};
@@ -167,7 +167,7 @@ const WORDS: [Words; 20] = [
         )
     },
     Words {
-        irreversible: Some("voiding cannot be undone: a void code stays void"),
+        irreversible: Some("after an undo, customers whose code was refused meanwhile must type it again"),
         ..words(Harm::CodeVoided, "code_voided", "codes become void", "codes became void")
     },
     Words {
@@ -240,12 +240,7 @@ impl Impact {
 impl WorkingState {
     pub(crate) fn impact(&self, hits: &Hits, is_past: bool) -> Impact {
         let effect = |words: &Words| {
-            let irreversible = match words.harm {
-                Harm::CodeVoided if self.has_level(features::SUBSCRIPTIONS) => {
-                    Some("after an undo, customers whose code was refused meanwhile must type it again")
-                }
-                _ => words.irreversible,
-            };
+            let irreversible = legacy::irreversible_part(self, words.harm).or(words.irreversible);
             let (effect, irreversible) = (words.effect.to_owned(), irreversible.map(ToOwned::to_owned));
             Some(ImpactEffect { effect, count: *hits.harms.get(&words.harm)?, irreversible })
         };

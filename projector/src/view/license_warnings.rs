@@ -2,11 +2,11 @@
 
 use crate::apply::licensing::v1::request::Request;
 use crate::apply::projector::Projector;
-use crate::features;
 use crate::state::billing::catalog_key;
 use crate::state::ledger::{Fact, Hold, Ledger, LedgerStatus, RENEWAL_PREFIX};
 use crate::state::license::{CodeStatus, LicenseChange, license_id};
 use crate::state::subscription::{ChangeDetail, Subscription, ends_before};
+use crate::view::legacy;
 use events::ids::{CodeDigest, LicenseId};
 use events::span::in_words;
 use events::time::Timestamp;
@@ -18,8 +18,7 @@ impl Projector {
     #[must_use]
     pub fn license_warning(&self, event: &Event) -> Option<String> {
         match event {
-            // The warnings recommend routes that need this level.
-            _ if !self.state.has_level(features::BILLING) => None,
+            _ if legacy::gives_no_license_warnings(&self.state) => None,
             Event::LedgerChanged(event) => {
                 let of_plan = self.code_plan_warning(event).or_else(|| self.period_plan_warning(event));
                 joined([self.shop_warning(event), of_plan, self.ledger_warning(event)])
@@ -193,7 +192,7 @@ impl Projector {
     fn request_warning(&self, event: &Event) -> Option<String> {
         let state = &self.state;
         let (id, request) = match event {
-            _ if !state.maps_to_ledger() => return None,
+            _ if legacy::has_single_end_date(state) => return None,
             Event::LicenseRenewed(event) => (event.license, Request::Renew(event.expires)),
             Event::LicenseToppedUp(event) => (event.license, Request::TopUp(event.code)),
             Event::LicensePaused(event) => (event.license, Request::Pause(event.until)),
@@ -205,7 +204,10 @@ impl Projector {
         let before = state.ledger(at);
         let after = state.ledger_after_request(at, license, request);
         let lost = match request {
-            Request::Renew(end) if state.has_level(features::EXACT_PAID_TIME) => {
+            Request::Renew(end) if legacy::renews_by_setting_end(state) => {
+                legacy::renewal_warning(&before, &after, end)
+            }
+            Request::Renew(end) => {
                 let paid = after.status(state.stamp).paid_until.filter(|paid| *paid > End::from_expiry(end));
                 paid.map(|paid| match paid {
                     End::At(paid) => {
@@ -213,13 +215,6 @@ impl Projector {
                     }
                     End::Never => format!("the license is paid without an end, and does not end {end}"),
                 })
-            }
-            Request::Renew(end) => {
-                let replaced = before.first_effective()..after.first_effective();
-                let mut periods =
-                    before.periods().filter(|it| replaced.contains(&it.position) && !it.is_refunded);
-                (before.last_stated().is_some() && periods.any(|it| it.until > End::from_expiry(end)))
-                    .then(|| format!("this removes the paid time after {end}"))
             }
             Request::TopUp(_) if state.paid_until(at) == Timestamp::ZERO => Some(
                 "the code withdraws the cancellation, and adds no time, because the license has no end"
@@ -367,7 +362,9 @@ LedgerChange::Refund { reference } if is_renewed(&ledger, reference, self.state.
                 (self.renewal_warning(at, event.expires)?, "payments")
             }
             Event::LicenseResumed(_)
-                if !state.maps_to_ledger() && license.is_paused() && self.was_renewed_after(at, is_pause) =>
+                if legacy::has_single_end_date(state)
+                    && license.is_paused()
+                    && self.was_renewed_after(at, is_pause) =>
             {
                 (
                     "the unused part of the pause is subtracted from the date of the last renewal".to_owned(),

@@ -3,9 +3,9 @@
 use super::api_types::{Cancellation, LicenseView};
 use crate::apply::changes::{Change, LicenseMoveView, PlanChange};
 use crate::apply::projector::Projector;
-use crate::features;
 use crate::state::license::{CodeStatus, LicenseChange, NO_DEVICE, UNASSIGNED};
 use crate::state::subscription::ChangeDetail;
+use crate::view::legacy;
 use crate::vocabulary::{LicenseMove, LicenseOperation};
 use events::ids::{CodeDigest, LicenseId, LogIndex, Slot};
 use events::time::Timestamp;
@@ -142,11 +142,11 @@ impl Projector {
         })
     }
 
-    /// When the license with this number last changed; not known before level 11.
+    /// When the license with this number last changed, if that is known.
     #[must_use]
     pub fn license_changed_at(&self, at: u32) -> Option<Timestamp> {
         let changes = &self.state.additions.last_changes;
-        self.state.has_level(features::CHANGE_TIMES).then(|| changes.all.max(changes.licenses.get(at)))
+        (!legacy::omits_change_times(&self.state)).then(|| changes.all.max(changes.licenses.get(at)))
     }
 
     /// When the license with this number expires; zero means never.

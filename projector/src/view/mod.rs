@@ -24,6 +24,7 @@ pub(crate) mod held;
 mod held_steps;
 pub(crate) mod hits;
 mod impact;
+mod legacy;
 mod license_details;
 mod license_warnings;
 mod licenses;

@@ -2,13 +2,13 @@
 
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::projector::Projector;
-use crate::features;
 use crate::state::bulk_change::{BulkChange, Harm};
 use crate::state::command::Command;
 use crate::state::hardware_key::KeyRecord;
 use crate::state::ledger::Origin;
 use crate::state::license::LicenseChange;
 use crate::state::subscription::ChangeDetail;
+use crate::view::legacy;
 use crate::vocabulary::{LicenseMove, LicenseOperation, LicenseState};
 use events::ids::{DeviceId, LicenseId, LogIndex};
 use events::time::Timestamp;
@@ -220,7 +220,7 @@ impl<'a> Undo<'a> {
             let at = changes.iter().position(|index| change.entries.binary_search(index).is_ok())?;
             // Binding a terminal that has since connected without its key would cut it off.
             let latest = state.latest_link(&record.session);
-            let lacks_key = state.has_level(features::KEY_REPAIR)
+            let lacks_key = !legacy::rebinds_without_proof(state)
                 && !is_bound
                 && latest.is_some_and(|link| !link.is_signed_in_hardware());
             Some((record.factory.device, (at == 0 && !lacks_key).then_some(changes[0])))

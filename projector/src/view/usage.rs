@@ -5,8 +5,8 @@
 use super::usage_site::{Location, Uplinks};
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::rules::signal::{Field, SignalKind};
+use crate::view::legacy;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{AddressDigest, DeviceId, Slot};
 use events::time::Timestamp;
@@ -51,8 +51,8 @@ pub struct SessionSurvey {
     addresses: BTreeMap<DeviceId, AddressSeen>,
     /// Sessions that locate a terminal of a disputed device.
     sightings: BTreeMap<(DeviceId, u32), (bool, AddressSeen)>,
-    /// Whether [`features::SERVICE_ADDRESSES`] is active.
-    learns_addresses: bool,
+    /// The result of [`legacy::knows_no_service_addresses`], because the survey is evaluated without the state.
+    knows_no_addresses: bool,
 }
 
 struct Surveyed {
@@ -68,7 +68,7 @@ struct Surveyed {
 impl Projector {
     /// Adds sessions to a survey.
     pub fn survey(&self, survey: &mut SessionSurvey, sessions: &[SessionSeen], window_seconds: u32) {
-        survey.learns_addresses = self.state.has_level(features::SERVICE_ADDRESSES);
+        survey.knows_no_addresses = legacy::knows_no_service_addresses(&self.state);
         // After a restore, terminals need time to come back, and lease counters may have gone back.
         if self.state.stamp >= self.state.quiet_until {
             for session in sessions {
@@ -146,7 +146,7 @@ impl SessionSurvey {
         let SessionSeen { device, address, lease, .. } = *session;
         let seen = AddressSeen { device, lease, address };
         // The first session that is logged tells the projector that there are authorizers.
-        let is_first = state.has_level(features::HOME_NETWORKS)
+        let is_first = !legacy::ignores_terminal_locations(state)
             && !state.locates_terminals()
             && self.sightings.is_empty();
         let may_log = session.is_proved || !state.needs_locations(slot);
@@ -177,9 +177,8 @@ impl SessionSurvey {
             let (known, network) =
                 (&state.records.get(slot)?.incidents.service_addresses, address.as_bytes());
             // A copy must not become the first known address of a terminal that is switched off.
-            if self.learns_addresses
-                && may_log
-                && (state.has_level(features::HOME_NETWORKS) || row.places.includes(network) != Some(true))
+            if may_log
+                && !legacy::skips_service_address(state, row.places.includes(network) == Some(true))
                 && (!is_silent || known.contains(network, state.stamp))
                 && state.address_update(slot, &seen).is_some()
             {
@@ -242,7 +241,7 @@ impl SessionSurvey {
             for (session, is_away) in sessions.iter().zip(are_away) {
                 let (entry, amount) = match session.location.is_silent {
                     true if 10 * silent < 9 * sessions.len() || is_outage(&session.region) => continue,
-                    true if !self.learns_addresses => (session.entry, silent),
+                    true if self.knows_no_addresses => (session.entry, silent),
                     true if is_away => (session.entry, away),
                     true => (session.entry_at_home, silent),
                     false if crowd >= CROWD_MIN => (session.entry, crowd),

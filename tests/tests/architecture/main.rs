@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a check that meets an error has failed")]
 
+mod levels;
 mod links;
 mod modules;
 mod reference;

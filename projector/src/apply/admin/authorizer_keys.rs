@@ -1,8 +1,7 @@
 //! Rotation of the keys that authorizers sign with.
 
-use crate::apply::outcome::{Decline, Outcome};
+use crate::apply::outcome::Outcome;
 use crate::apply::step::Step;
-use crate::features;
 use events::limits::ACCESS_TOKEN_SECONDS_MAX;
 use events::vocabulary::AuthorizerKeysRotated;
 
@@ -12,9 +11,6 @@ const PREVIOUS_MAX: usize = 8;
 
 impl Step<'_> {
     pub(crate) fn authorizer_keys_rotated(&mut self, event: &AuthorizerKeysRotated) -> Outcome {
-        if !self.state.has_level(features::AUTHORIZERS) {
-            return Outcome::Declined(Decline::Malformed);
-        }
         let (now, keys) = (self.now, &mut self.state.additions.authorizer_keys);
         keys.previous.push((keys.current, now.plus_millis(ACCESS_TOKEN_SECONDS_MAX * 1000)));
         keys.previous.retain(|(_, until)| *until > now && !event.revoke_previous);

@@ -1,17 +1,16 @@
 //! Applies cluster creation, restores, and signed log checkpoints.
 
+use super::legacy;
 use crate::apply::detect::notes::Note;
 use crate::apply::effects::Effect;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
-use crate::features;
 use crate::rules::settings::QUIET_AFTER_RESTORE_MILLIS;
 use crate::state::State;
 use crate::state::checkpoints::CheckpointView;
-use crate::state::session::{EpochState, Session};
 use crate::vocabulary::LicenseState;
 use events::log::checkpoint::CHECKPOINT_SIGNATURE_BYTES_MAX;
-use events::vocabulary::{CheckpointSigned, ClusterCreated, HeartbeatIntervalSet, LevelRaised};
+use events::vocabulary::{CheckpointSigned, ClusterCreated, HeartbeatIntervalSet};
 
 impl State {
     /// The shortest lease among unexpired licenses and batches with unused codes.
@@ -56,9 +55,6 @@ impl Step<'_> {
     /// happen within every lease.
     pub(crate) fn heartbeat_interval_set(&mut self, event: &HeartbeatIntervalSet) -> Outcome {
         let (old, new) = (self.state.heartbeat_millis, event.heartbeat_millis);
-        if !self.state.has_level(features::HEARTBEAT_INTERVAL) {
-            return Outcome::Declined(Decline::Unsupported);
-        }
         if new == 0 {
             return Outcome::Declined(Decline::Malformed);
         }
@@ -70,40 +66,10 @@ impl Step<'_> {
             return Outcome::Declined(Decline::LeaseTooShort);
         }
         self.state.additions.interval_changes.record(self.now, old, new);
-        if self.state.has_level(features::BUSINESS_RULES) {
+        if !legacy::omits_online_times(self.state) {
             self.state.keep_online_times(new);
         }
         self.state.heartbeat_millis = new;
-        Outcome::Accepted
-    }
-
-    /// The level only rises, so a new leader may repeat this event.
-    pub(crate) fn level_raised(&mut self, event: &LevelRaised) -> Outcome {
-        if self.state.has_level(event.level) {
-            return Outcome::Duplicate;
-        }
-        let had_lasting_owners = self.state.has_level(features::LASTING_OWNERS);
-        let had_change_times = self.state.has_level(features::CHANGE_TIMES);
-        if !had_change_times {
-            self.state.fill_in_level_11();
-        }
-        self.state.additions.raised_level = event.level;
-        // Change times are recorded from feature level 11 on. Raising the level further changes no device, so
-        // incremental exports can skip all devices.
-        if !had_change_times {
-            self.all_changed();
-        }
-        self.note(|| Note::LevelRaised(event.level));
-        self.review_rollouts();
-        if !had_lasting_owners && self.state.has_level(features::LASTING_OWNERS) {
-            self.upgrade_referrals();
-        }
-        if self.state.has_level(features::HOME_NETWORKS) {
-            self.upgrade_homes();
-        }
-        if self.state.has_level(features::EXACT_PAID_TIME) {
-            self.upgrade_saved_plans();
-        }
         Outcome::Accepted
     }
 
@@ -125,22 +91,5 @@ impl Step<'_> {
         }
         self.state.checkpoints.keep(checkpoint);
         Outcome::Accepted
-    }
-}
-
-impl State {
-    /// Feature level 11 protects customers based on where they last connected. Until then, only the device records have
-    /// that data.
-    fn fill_in_level_11(&mut self) {
-        self.begin_census();
-        for (row, record) in self.rows.iter().zip(self.records.iter()) {
-            if let Some(source) = self.sources.get_mut(row.source).filter(|_| row.is_licensed()) {
-                source.licensed_heard = source.licensed_heard.max(row.last_heard);
-            }
-            if let Some(license) = record.license.and_then(|at| self.licenses.get_mut(at)) {
-                let links = record.sessions().flat_map(Session::all).map(EpochState::link);
-                license.source = links.min_by_key(|link| link.epoch).map(|link| link.source);
-            }
-        }
     }
 }

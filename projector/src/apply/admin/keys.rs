@@ -1,9 +1,9 @@
 //! Key rotation: the keyring's progress, trust bundles, and the re-key that moves a device to a newer key set.
 
+use super::legacy;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::{RENEWALS_APART_MILLIS, Step};
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::keys::SessionPins;
 use crate::vocabulary::DirectiveView;
 use events::envelope::activation::key_set_of;
@@ -44,7 +44,7 @@ impl WorkingState {
         // A factory reset returns to the firmware's key set, and the bundle arrives before that session is confirmed.
         let own = session.pending.iter().filter(|link| link.boot == *boot).max_by_key(|link| link.epoch);
         let after_reset =
-            own.filter(|own| own.pins.key_set < key_set && self.has_level(features::TERMINAL_FAULTS));
+            own.filter(|own| own.pins.key_set < key_set && !legacy::ignores_factory_resets(self));
 
         let is_owner = || session.is_of(boot) || claimed >= latest.branch && session.find(claimed).is_some();
         let moves = session.pending.iter().filter(|link| link.pins.key_set > latest.pins.key_set).count();
@@ -59,9 +59,6 @@ impl WorkingState {
 
 impl Step<'_> {
     pub(crate) fn keyring_changed(&mut self, event: &KeyringChanged) -> Outcome {
-        if !self.state.has_level(features::KEY_ROTATION) {
-            return Outcome::Declined(Decline::Unsupported);
-        }
         let keys = &mut self.state.additions.keys;
         let merged = (keys.key_sets.merged(event.key_sets), keys.ticket_keys.merged(event.ticket_keys));
         if merged == (keys.key_sets, keys.ticket_keys) {
@@ -94,7 +91,7 @@ impl Step<'_> {
     }
 
     pub(crate) fn trust_bundle_published(&mut self, event: TrustBundlePublished) -> Outcome {
-        if !self.state.has_level(features::KEY_ROTATION) || event.bundle.len() > BUNDLE_BYTES_MAX {
+        if event.bundle.len() > BUNDLE_BYTES_MAX {
             return Outcome::Declined(Decline::Malformed);
         }
         let keys = &mut self.state.additions.keys;
@@ -109,9 +106,6 @@ impl Step<'_> {
     }
 
     pub(crate) fn bundle_version_seen(&mut self, event: BundleVersionSeen) -> Outcome {
-        if !self.state.has_level(features::KEY_ROTATION) {
-            return Outcome::Declined(Decline::Unsupported);
-        }
         self.bundle_seen = Some(event);
         Outcome::Accepted
     }

@@ -3,5 +3,6 @@
 pub(super) mod authorizer_keys;
 pub(super) mod cluster;
 pub(super) mod keys;
+pub(super) mod legacy;
 pub(super) mod members;
 pub(super) mod restore;

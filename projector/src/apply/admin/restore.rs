@@ -1,10 +1,10 @@
 //! Records what a restore from a backup has lost: a period of time, and the activations in it.
 
+use super::legacy;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::projector::Projector;
 use crate::apply::step::{RENEWALS_APART_MILLIS, Step};
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::vocabulary::LostPeriod;
 use events::ids::{Epoch, Slot};
 use events::limits::LOG_PAUSE_MILLIS;
@@ -21,7 +21,7 @@ impl Step<'_> {
     /// `last_entry` is the time of the entry before this one.
     pub(crate) fn note_pause(&mut self, last_entry: Timestamp) {
         if self.now.millis_since(last_entry) >= LOG_PAUSE_MILLIS
-            && self.state.has_level(features::RESTORE_RECOVERY)
+            && !legacy::ignores_restore_losses(self.state)
         {
             self.state.additions.restores.last_pause =
                 LostPeriod { recovery_point: last_entry, until: self.now };
@@ -31,12 +31,12 @@ impl Step<'_> {
     /// The leader writes a few entries before it logs the restore, so the restored log ended at the start of the most
     /// recent gap.
     pub(crate) fn note_lost_period(&mut self) {
-        if !self.state.has_level(features::RESTORE_RECOVERY) {
+        if legacy::ignores_restore_losses(self.state) {
             return;
         }
         let (now, restores) = (self.now, &mut self.state.additions.restores);
         let pause = std::mem::take(&mut restores.last_pause);
-        // The gap is unknown if the log was below feature level 12 at the time.
+        // An older gap is not the one that this restore left.
         if now.millis_since(pause.until) <= DECLARED_WITHIN_MILLIS {
             restores.periods.push(LostPeriod { until: now, ..pause });
             restores.periods.drain(..restores.periods.len().saturating_sub(PERIODS_KEPT));
@@ -63,9 +63,7 @@ impl Step<'_> {
     }
 
     pub(crate) fn activation_lost(&mut self, event: &ActivationLost) -> Outcome {
-        let Some(slot) =
-            self.state.slot_of(&event.device).filter(|_| self.state.has_level(features::RESTORE_RECOVERY))
-        else {
+        let Some(slot) = self.state.slot_of(&event.device) else {
             return Outcome::Declined(Decline::Malformed);
         };
         if !self.state.may_have_lost_activation(slot)
@@ -95,7 +93,7 @@ impl Projector {
     #[must_use]
     pub fn is_new_lost_activation(&self, slot: Slot, epoch_claimed: Epoch) -> bool {
         let state = &self.state;
-        state.has_level(features::RESTORE_RECOVERY)
+        !legacy::ignores_restore_losses(state)
             && state.may_have_lost_activation(slot)
             && state.rows.get(slot).is_some_and(|row| epoch_claimed >= row.next_epoch)
             && !state.has_lost_activation(slot)

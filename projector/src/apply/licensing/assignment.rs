@@ -1,5 +1,6 @@
 //! Attaches, detaches, moves and swaps licenses. They keep their IDs, payments and holds.
 
+use super::legacy;
 use super::license_edit::LicenseEdit;
 use crate::apply::changes::Change;
 use crate::apply::clones::holder::Terminal;
@@ -42,7 +43,7 @@ impl WorkingState {
         let soon = Some(End::At(self.stamp.plus_millis(HANDOVER_MILLIS)));
         let status = |at| self.status_with(at, &self.ledger(at));
         let former = self.records.get(slot).and_then(|record| record.license);
-        self.maps_to_ledger()
+        !legacy::refuses_takeovers(self)
             && self.may_take(slot) == Err(Outcome::Declined(Decline::DeviceLicensed))
             && self.license_at(slot).is_some_and(|it| it.state == LicenseState::Active)
             && former.map(status).is_some_and(|it| it.service_ends() <= soon && it.paid_again_at.is_none())

@@ -2,10 +2,10 @@
 //! entitlements. A special order with other entitlements keeps them.
 
 use super::codes::is_valid_plan;
+use super::legacy;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::{RENEWALS_APART_MILLIS, Step};
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::billing::{CATALOG_PLANS_MAX, CatalogPlan, catalog_key, same_entitlements};
 use crate::state::license::License;
 use crate::state::subscription::ChangeDetail;
@@ -117,7 +117,7 @@ impl Step<'_> {
         let (previous, grace) = catalog.remove(&key).map(|known| (known.plan, known.grace)).unzip();
         catalog
             .insert(key, CatalogPlan { plan, index: self.index, previous, grace: grace.unwrap_or_default() });
-        if self.state.has_level(features::EXACT_PAID_TIME) {
+        if !legacy::freezes_plans_of_periods(self.state) {
             self.update_plans_of_periods();
         }
         Outcome::Accepted

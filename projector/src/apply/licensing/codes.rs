@@ -1,10 +1,10 @@
 //! Activation codes: issued, replaced, voided and restored.
 
+use super::legacy;
 use crate::apply::changes::Change;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::billing::catalog_key;
 use crate::state::license::{Code, CodeBatch, CodeStatus, license_id};
 use crate::state::subscription::VoidedCode;
@@ -27,7 +27,7 @@ impl WorkingState {
 
     /// The plan whose entitlements codes get if they name none.
     fn plan_for_codes(&self, event: &CodesIssued) -> Option<&Plan> {
-        if !self.has_level(features::PLANS_FROM_CODES) {
+        if legacy::takes_plans_only_from_catalog(self) {
             return self.catalog_plan(&event.plan.name);
         }
         // A retry must match its first attempt, whatever was sold in between.
@@ -105,7 +105,7 @@ impl Step<'_> {
             used: 0,
             void: 0,
             kind,
-            issued_at: self.state.has_level(features::RESELLER_TOKENS).then_some(self.now),
+            issued_at: (!legacy::omits_issue_times(self.state)).then_some(self.now),
             is_charged: self.reseller.as_ref().is_some_and(|it| self.state.quotas_of(it).is_some()),
         };
         let at = self.state.code_batches.push(batch);
@@ -187,11 +187,12 @@ impl Step<'_> {
 
     fn record_void(&mut self, voided: VoidedCode, reason: &str) {
         self.set_code_status(voided.code, CodeStatus::Void);
-        if self.state.has_level(features::SUBSCRIPTIONS) {
-            let record = self.state.additions.code_history.voided.push(voided);
-            self.state.index.voided.insert(voided.code, record);
-            self.report_code(voided.code, voided.replaced_by, reason);
+        if legacy::omits_code_history(self.state) {
+            return;
         }
+        let record = self.state.additions.code_history.voided.push(voided);
+        self.state.index.voided.insert(voided.code, record);
+        self.report_code(voided.code, voided.replaced_by, reason);
     }
 
     /// Also updates the counts of the code's batch, and its reseller's quota.

@@ -3,12 +3,12 @@
 //! Such a license has a placeholder code whose digest is its ID. No code text has that digest.
 
 use super::codes::NAME_BYTES_MAX;
+use super::legacy;
 use crate::apply::clones::holder::Terminal;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::projector::Projector;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::rules::signal::LicenseChangeKind;
 use crate::state::billing::catalog_key;
 use crate::state::index::Index;
@@ -93,16 +93,14 @@ impl WorkingState {
         let mut ledger = existing.map(|at| self.ledger(at)).unwrap_or_default();
         let reference = format!("import-{}", until.to_expiry().as_millis() / 1_000);
         // Repeating an import closes the gap that undoing an earlier one has left.
-        let may_add = self.has_level(features::SINGLE_LEDGER)
+        let may_add = !legacy::imports_whole_periods(self)
             && ledger.facts().all(|fact| fact.refund_reference().is_none() && !fact.replaces_payments());
         if ledger.payment(&reference).is_some() && !may_add {
             return Ok(None);
         }
         let starts = self.period_start(None, until)?;
-        let periods = match self.has_level(features::SINGLE_LEDGER) {
-            true => ledger.uncovered(starts, until),
-            false => vec![(starts, until)],
-        };
+        let periods =
+            legacy::imported_periods(self, starts, until).unwrap_or_else(|| ledger.uncovered(starts, until));
         let subscription = existing.and_then(|at| self.new_subscription(at, event));
         let is_known = |(_, plan): (_, &Plan)| {
             until <= End::At(self.stamp) || ledger.has_subscription(&plan.name, until)
@@ -143,7 +141,7 @@ impl WorkingState {
 
     /// The former plan and the new one, if a row continues the license of an earlier subscription.
     pub(crate) fn new_subscription(&self, at: u32, event: &LicenseCreated) -> Option<(&Plan, &Plan)> {
-        let license = self.licenses.get(at).filter(|_| self.maps_to_ledger())?;
+        let license = self.licenses.get(at).filter(|_| !legacy::isolates_imports(self))?;
         self.additions.billing.customers.get(at)?;
         let is_same = event.reference.is_empty()
             || self.references.get(license.code) == Some(&event.reference)
@@ -168,7 +166,7 @@ impl WorkingState {
 
     /// A hold on such a license takes nothing from anybody.
     pub(crate) fn awaits_corrected_import(&self, at: u32) -> bool {
-        self.maps_to_ledger() && self.is_undone_import(at) && !self.has_code(at)
+        !legacy::isolates_imports(self) && self.is_undone_import(at) && !self.has_code(at)
     }
 
     /// Whether a code was ever issued for the license.
@@ -194,7 +192,9 @@ impl Projector {
         let state = &self.state;
         let on_device = row.device.and_then(|device| state.records.get(state.slot_of(&device)?)?.license);
         let known = state.license_by_id(&row.license);
-        let Some(at) = known.or(on_device).filter(|_| state.maps_to_ledger()) else { return row };
+        let Some(at) = known.or(on_device).filter(|_| !legacy::isolates_imports(state)) else {
+            return row;
+        };
         let Some(customer) = state.additions.billing.customers.get(at) else { return row };
         let is_refused = |decline| state.creation(&row).err() == Some(Outcome::Declined(decline));
         if !customer.eq_ignore_ascii_case(&row.customer) {

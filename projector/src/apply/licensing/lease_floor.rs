@@ -1,11 +1,11 @@
 //! Supersedes license tokens. A copy of a terminal holds the same token as the original, so the only way to tell them
 //! apart at an authorizer is to give the original a higher lease counter, and to refuse lower ones.
 
+use super::legacy;
 use crate::apply::clones::holder::Terminal;
 use crate::apply::clones::ownership::Ownership;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::holder::Basis;
 use crate::state::timers::Timer;
 use crate::state::usage::LeaseFloor;
@@ -19,7 +19,7 @@ impl WorkingState {
     /// Whether another terminal may have proved as much as the one in the device's row. Either could be the owner's, so
     /// neither loses its token.
     pub(crate) fn has_equal_rival(&self, slot: Slot) -> bool {
-        self.has_level(features::LASTING_OWNERS) && self.ownership(slot).is_in_doubt()
+        !legacy::ignores_equal_rivals(self) && self.ownership(slot).is_in_doubt()
     }
 }
 
@@ -55,7 +55,7 @@ impl Step<'_> {
     /// A new copy of the identified owner looks like its restart, until the owner's next heartbeat shows a fork.
     pub(crate) fn delay_floor_after_restart(&mut self, slot: Slot) {
         let is_decided = self.state.ownership(slot).is_decided() && !self.state.is_provisional(slot);
-        if is_decided && self.state.has_level(features::HOME_NETWORKS) {
+        if is_decided && !legacy::raises_floors_at_once(self.state) {
             let due = self.now.plus_millis(3 * u64::from(self.state.heartbeat_millis));
             self.change_course(slot, |course| course.floor_due = due);
             self.state.timers.set(due, Timer::DirectiveExpires, slot);
@@ -82,7 +82,7 @@ impl Step<'_> {
             && self.state.course(slot).floor_due <= self.now
         {
             self.change_floor(slot, |floor| (floor.to_open, floor.awaited) = (lease, 0));
-            let has_won_by_code = self.state.has_level(features::HOME_NETWORKS)
+            let has_won_by_code = !legacy::lets_copies_continue_after_code(self.state)
                 && self.state.ownership(slot) == Ownership::Decided(Basis::Code);
             let is_enforced = self.state.course(slot).is_enforced_by_person;
             if self.state.confirmed_owner(slot).is_some() || has_won_by_code || is_enforced {
@@ -94,8 +94,10 @@ impl Step<'_> {
     /// The lowest lease that only the terminal in the device's row gets: the one that this entry granted to it, or else
     /// the next one, which becomes due.
     fn exclusive_lease(&mut self, slot: Slot) -> Option<u32> {
-        let leases =
-            self.state.license_at(slot).filter(|_| self.state.has_level(features::LEASE_FLOORS))?.leases;
+        if legacy::lacks_lease_floors(self.state) {
+            return None;
+        }
+        let leases = self.state.license_at(slot)?.leases;
         let index = self.index;
         let (row, record) = self.state.device_mut(slot)?;
         if record.session.pending.last().is_some_and(|link| link.granted == index && link.lease == leases) {

@@ -1,5 +1,6 @@
 //! Validates payments, refunds, holds, cancellations and undos, and adds them to a ledger.
 
+use super::legacy;
 use super::license_edit::LicenseEdit;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
@@ -51,7 +52,9 @@ impl WorkingState {
                         && other.may_be_lifted_by(&event.actor)
                 };
                 let known = ledger.open_holds(self.stamp).map(|hold| hold.id).find(is_same_pause);
-                let id = known.filter(|_| reference.is_some() && self.maps_to_ledger()).unwrap_or(id);
+                let id = known
+                    .filter(|_| reference.is_some() && !legacy::keeps_pauses_apart_by_owner(self))
+                    .unwrap_or(id);
                 self.hold(&ledger, &event.actor, id, starts.unwrap_or_default().max(self.stamp), *until)?
             }
             LedgerChange::LiftHold { name, reference } => {
@@ -143,7 +146,7 @@ impl WorkingState {
             // Staff enter whole days, which end a second before midnight in their time zone. The shop may send the exact times later.
             let is_near =
                 |one: Timestamp, other: Timestamp| one.as_millis().abs_diff(other.as_millis()) < DAY_MILLIS;
-            let is_rounded = self.maps_to_ledger()
+            let is_rounded = !legacy::requires_exact_period_times(self)
                 && end.time().zip(until.time()).is_some_and(|(day, exact)| {
                     day.as_millis() / 1_000 % 900 == 899 && day != exact && is_near(day, exact)
                 })
@@ -245,7 +248,7 @@ impl WorkingState {
                 }
                 Fact::Period { .. } | Fact::Credit { .. } | Fact::Refund { .. }
                     if ledger.is_superseded(position)
-                        || self.maps_to_ledger() && ledger.is_continued_import(position) =>
+                        || !legacy::isolates_imports(self) && ledger.is_continued_import(position) =>
                 {
                     return Err(Outcome::Declined(Decline::ChangedSince));
                 }

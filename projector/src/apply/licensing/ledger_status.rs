@@ -1,9 +1,9 @@
 //! Stores a ledger, and applies its status to the license and its device.
 
+use super::legacy;
 use super::license_edit::LicenseEdit;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::device_history::HistoryEvent;
 use crate::state::ledger::{Entry, Fact, HoldId, Ledger, LedgerStatus, Origin};
 use crate::state::license::{License, NO_DEVICE};
@@ -20,8 +20,11 @@ impl WorkingState {
     }
 
     pub(super) fn merge_old_entries(&self, ledger: &mut Ledger) {
-        if !(self.has_level(features::EXACT_PAID_TIME) && ledger.needs_old_entries()) {
-            ledger.merge_old_entries(self.stamp, self.has_level(features::SINGLE_LEDGER));
+        if legacy::merges_needed_entries(self) {
+            return legacy::merge_old_entries(self, ledger);
+        }
+        if !ledger.needs_old_entries() {
+            ledger.merge_old_entries(self.stamp);
         }
     }
 
@@ -29,7 +32,8 @@ impl WorkingState {
     pub(crate) fn is_resumed_by_reinstatement(&self, slot: Slot) -> bool {
         let manual = HoldId::without_owner(HoldName::Suspension);
         let is_manual = |at| {
-            self.maps_to_ledger() && self.ledger(at).open_holds(self.stamp).any(|hold| hold.id == manual)
+            !legacy::reinstates_manual_suspensions(self)
+                && self.ledger(at).open_holds(self.stamp).any(|hold| hold.id == manual)
         };
         self.license_at(slot).is_some_and(License::is_withheld)
             && !self.records.get(slot).and_then(|record| record.license).is_some_and(is_manual)

@@ -1,6 +1,7 @@
 //! Applies operators' license changes: transfer, renewal, suspension, end of suspension, and reissue. Each is
 //! idempotent by its content, and is recorded with its author and reason.
 
+use super::legacy;
 use super::license_edit::LicenseEdit;
 use super::v1::request::Request;
 use crate::apply::clones::holder::Terminal;
@@ -8,7 +9,6 @@ use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::sessions::judgement::may_redeem;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::rules::signal::{Signal, SignalKind};
 use crate::state::device::Record;
 use crate::state::device_history::HistoryEvent;
@@ -46,7 +46,9 @@ impl Step<'_> {
     /// The former device keeps its identity and history, but has no license any more.
     pub(crate) fn license_transferred(&mut self, event: &LicenseTransferred) -> Outcome {
         self.edit_license((&event.license, &event.by, &event.reason), |step, edit| {
-            if step.state.maps_to_ledger() && (edit.license.slot == NO_DEVICE || event.from == UNASSIGNED) {
+            if (edit.license.slot == NO_DEVICE || event.from == UNASSIGNED)
+                && !legacy::requires_device(step.state)
+            {
                 return step.transfer_unassigned(edit, event);
             }
             step.transfer(edit, event)?;
@@ -139,7 +141,7 @@ impl Step<'_> {
         let former = self
             .state
             .license_at(slot)
-            .filter(|_| self.state.has_level(features::LEASE_FLOORS))
+            .filter(|_| !legacy::lacks_lease_floors(self.state))
             .map_or(0, |license| license.leases);
         if let Some(license) = self.state.licenses.get_mut(at) {
             license.leases = license.leases.max(former);
@@ -212,8 +214,7 @@ impl Step<'_> {
     /// token.
     pub(crate) fn end_suspension(&mut self, slot: Slot) {
         self.let_license_go(slot);
-        // Before policies are first adopted, the projector behaves as at earlier feature levels.
-        if self.state.has_policies() || self.state.has_level(features::SUBSCRIPTIONS) {
+        if !legacy::keeps_token_after_suspension(self.state) {
             self.state.renew_tokens_from(slot, Timestamp::ZERO);
         }
     }

@@ -1,11 +1,11 @@
 //! Records a change of a license, with the terms that it had before.
 
+use super::legacy;
 use crate::apply::changes::Change;
 use crate::apply::clones::holder::Terminal;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::license::{License, LicenseChange, NO_DEVICE};
 use crate::state::subscription::{ChangeDetail, Subscription, Terms};
 use crate::state::timers::Timer;
@@ -29,13 +29,13 @@ pub(crate) struct LicenseEdit<'a> {
     pub reason: &'a str,
     pub before: Option<Terms>,
     pub undoes: Option<LogIndex>,
-    /// Where the customer has typed a top-up code.
-    pub typed_at: Option<Terminal>,
+    /// Where the customer has entered a top-up code.
+    pub entered_at: Option<Terminal>,
 }
 
 impl LicenseEdit<'_> {
     pub(crate) fn terminal(&self) -> Terminal {
-        self.typed_at.unwrap_or(Terminal::primary(self.license.slot))
+        self.entered_at.unwrap_or(Terminal::primary(self.license.slot))
     }
 }
 
@@ -81,8 +81,8 @@ impl WorkingState {
 
     pub(crate) fn edit<'a>(&self, at: u32, by: &'a str, reason: &'a str) -> Option<LicenseEdit<'a>> {
         let (id, license) = (self.id_of_license(at)?, *self.licenses.get(at)?);
-        let before = self.has_level(features::SUBSCRIPTIONS).then(|| self.terms(at)).flatten();
-        Some(LicenseEdit { at, id, license, by, reason, before, undoes: None, typed_at: None })
+        let before = if legacy::keeps_no_former_terms(self) { None } else { self.terms(at) };
+        Some(LicenseEdit { at, id, license, by, reason, before, undoes: None, entered_at: None })
     }
 
     pub(crate) fn edit_by_timer<'a>(&self, at: u32, reason: &'a str) -> Option<LicenseEdit<'a>> {
@@ -97,20 +97,24 @@ impl Step<'_> {
         request: (&LicenseId, &str, &str),
         operation: impl FnOnce(&mut Self, &LicenseEdit<'_>) -> Result<(), Outcome>,
     ) -> Outcome {
-        self.edit_v1_license(request, |step, edit| match step.state.maps_to_ledger() {
-            true => operation(step, edit),
-            false => step.translated(edit, |step| operation(step, edit)),
+        self.edit_v1_license(request, |step, edit| {
+            if legacy::has_single_end_date(step.state) {
+                return legacy::with_ledger_entries(step, edit, |step| operation(step, edit));
+            }
+            operation(step, edit)
         })
     }
 
-    /// Before feature level 14, API version 1 knows no license without a device.
+    /// Runs any operation of API version 1.
     pub(crate) fn edit_v1_license(
         &mut self,
         request: (&LicenseId, &str, &str),
         operation: impl FnOnce(&mut Self, &LicenseEdit<'_>) -> Result<(), Outcome>,
     ) -> Outcome {
         self.edit_any_license(request, |step, edit| match edit.license.slot {
-            NO_DEVICE if !step.state.maps_to_ledger() => Err(Outcome::Declined(Decline::UnknownLicense)),
+            NO_DEVICE if legacy::requires_device(step.state) => {
+                Err(Outcome::Declined(Decline::UnknownLicense))
+            }
             _ => operation(step, edit),
         })
     }

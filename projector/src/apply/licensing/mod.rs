@@ -8,6 +8,7 @@ mod grace;
 mod lease_floor;
 mod ledger_changes;
 mod ledger_status;
+pub(super) mod legacy;
 mod license;
 pub(super) mod license_edit;
 mod period_plan;

@@ -1,10 +1,10 @@
 //! Plan changes that need no request: a period names another plan, or an add-on ends.
 
 use super::catalog::with_add_ons;
+use super::legacy;
 use super::plan::SelectedPlan;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::billing::{catalog_key, same_entitlements};
 use crate::state::ledger::{Ledger, Period, RankedPlan};
 use crate::state::license::License;
@@ -25,21 +25,18 @@ impl WorkingState {
         time: Timestamp,
     ) -> Option<(&str, Vec<String>)> {
         let chosen = self.plan_with(license, Subscription { plan: choice, ..license.subscription })?;
+        if legacy::delays_plans_by_one_period(self) {
+            return Some(legacy::deciding_plan(self, chosen, choice, ledger, time));
+        }
         let named = self.named_plans(license, choice, ledger)?;
-        let period = if self.has_level(features::EXACT_PAID_TIME) {
-            ledger.saved_plan(time, &named).map_or_else(|| named(time).0, |saved| saved.period)
-        } else {
-            let period = ledger
-                .legacy_deciding_period(time, self.plan_rank(&chosen.name), |name| self.plan_rank(name));
-            period.filter(|it| Some(it.starts) > self.plan_in(choice).map(|(_, starts)| starts))
-        };
+        let period = ledger.saved_plan(time, &named).map_or_else(|| named(time).0, |saved| saved.period);
         let due = period.and_then(|it| self.catalog_plan(it.terms.plan.as_ref()?)).unwrap_or(chosen);
         // A special order keeps its own entitlements. Under another plan, it keeps those that its plan lacks.
         let mut own = self.without_add_ons(chosen, self.add_ons_in(choice));
         if catalog_key(&due.name) == catalog_key(&chosen.name) {
             return Some((&due.name, own));
         }
-        let regular = self.catalog_plan(&chosen.name).filter(|_| self.has_level(features::EXACT_PAID_TIME));
+        let regular = self.catalog_plan(&chosen.name);
         own.retain(|it| regular.is_some_and(|plan| !plan.entitlements.contains(it)));
         Some((&due.name, with_add_ons(&due.entitlements, &own)))
     }
@@ -67,13 +64,16 @@ impl WorkingState {
         })
     }
 
-    fn plan_rank(&self, name: &str) -> usize {
+    pub(super) fn plan_rank(&self, name: &str) -> usize {
         self.catalog_plan(name).map_or(0, |plan| plan.entitlements.len())
     }
 
     /// When the paused time that now delays a smaller plan is used up, unless a pause intervenes.
     pub(super) fn saved_plan_ends(&self, at: u32, ledger: &Ledger) -> Option<Timestamp> {
-        let license = self.licenses.get(at).filter(|_| self.has_level(features::EXACT_PAID_TIME))?;
+        if legacy::delays_plans_by_one_period(self) {
+            return None;
+        }
+        let license = self.licenses.get(at)?;
         let named = self.named_plans(license, self.plan_context(license.subscription.plan).choice, ledger)?;
         let saved = ledger.saved_plan(self.stamp, named)?;
         let pause = ledger
@@ -116,7 +116,7 @@ impl WorkingState {
         let (name, base) = self.deciding_plan(license, choice, ledger, self.stamp)?;
         let current = self.plan_of(license)?;
         let is_same_plan = catalog_key(&current.name) == catalog_key(name);
-        if is_same_plan && !(self.has_level(features::EXACT_PAID_TIME) && self.has_plan_of_period(license)) {
+        if is_same_plan && (legacy::freezes_plans_of_periods(self) || !self.has_plan_of_period(license)) {
             return None;
         }
         let due = self.select_plan(current, name, &base, &self.add_ons_of(license), self.stamp).ok()?;
@@ -157,19 +157,6 @@ impl Step<'_> {
         }
     }
 
-    /// Feature level 15 counts paused time differently. This reads every ledger.
-    pub(crate) fn upgrade_saved_plans(&mut self) {
-        let state = &*self.state;
-        let is_affected = |&at: &u32| {
-            state.stored_ledger(at).is_some_and(|it| {
-                state.plan_due(at, &it).is_some() || state.saved_plan_ends(at, &it).is_some()
-            })
-        };
-        for at in Vec::from_iter(state.licenses.numbered().map(|(at, _)| at).filter(is_affected)) {
-            self.recalculate(at);
-        }
-    }
-
     pub(super) fn end_add_ons_when_due(&mut self, at: u32) {
         let Some(edit) = self.state.edit_by_timer(at, "an add-on ended") else { return };
         if self
@@ -189,7 +176,7 @@ impl Step<'_> {
 
     /// Derives the plan and the status again, because the grace period depends on the plan.
     pub(crate) fn recalculate(&mut self, at: u32) {
-        if self.state.has_level(features::SINGLE_LEDGER) {
+        if !legacy::lacks_plan_context(self.state) {
             self.ledger_timer_due(at);
         }
     }

@@ -2,11 +2,11 @@
 
 use super::catalog::{fitting, with_add_ons};
 use super::codes::is_valid_plan;
+use super::legacy;
 use super::license_edit::LicenseEdit;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::billing::{catalog_key, same_entitlements};
 use crate::state::device_history::HistoryEvent;
 use crate::state::license::License;
@@ -74,7 +74,7 @@ impl WorkingState {
                 let now = select(&current.name, &self.without_add_ons(current, add_ons), &names, self.stamp)?;
                 if now.plan == *current
                     && now.add_ons == add_ons
-                    && (!self.has_level(features::EXACT_PAID_TIME)
+                    && (legacy::forgets_redundant_add_ons(self)
                         || same_entitlements(&names, &self.add_ons_of(license)))
                     && ends == context.add_on_ends
                     && self.shorter_add_on_ends(license, selection, &ends) == context.shorter_add_on_ends
@@ -103,7 +103,8 @@ impl WorkingState {
         // Without the catalog, nothing would tell later that such an entitlement is also part of the plan.
         let follows = self.followed_plan(&plan, add_ons).is_some_and(|defined| {
             // A special order can look like the catalog's plan with this add-on.
-            !self.has_level(features::EXACT_PAID_TIME) || same_entitlements(&defined.entitlements, base)
+            legacy::confuses_special_orders_with_add_ons(self)
+                || same_entitlements(&defined.entitlements, base)
         });
         let is_add_on = |it: &&String| !base.contains(it) || follows;
         let add_ons = add_ons.iter().filter(is_add_on).cloned().collect();
@@ -124,7 +125,7 @@ impl WorkingState {
             PlanSelection::AddOns { entitlements } => names.clone_from(entitlements),
             PlanSelection::TemporaryAddOns { entitlements, until } => {
                 // Only a time in the past asks to take an add-on away.
-                let only_extends = *until > self.stamp && self.has_level(features::EXACT_PAID_TIME);
+                let only_extends = *until > self.stamp && !legacy::shortens_add_ons(self);
                 for name in entitlements {
                     let end = ends.entry(name.clone()).or_default();
                     *end = if only_extends { (*end).max(*until) } else { *until };
@@ -155,8 +156,10 @@ impl WorkingState {
 
     /// The entitlements after a `PlanChanged` event that names these.
     pub(crate) fn changed_entitlements(&self, license: &License, named: &[String]) -> Vec<String> {
-        let kept = self.has_level(features::SINGLE_LEDGER).then(|| self.add_ons_of(license));
-        with_add_ons(named, &kept.unwrap_or_default())
+        if legacy::drops_add_ons_with_plan(self) {
+            return named.to_vec();
+        }
+        with_add_ons(named, &self.add_ons_of(license))
     }
 
     pub(super) fn without_add_ons(&self, plan: &Plan, add_ons: &[String]) -> Vec<String> {
@@ -219,7 +222,7 @@ impl Step<'_> {
         let context = PlanContext {
             shorter_add_on_ends: self.state.shorter_add_on_ends(&edit.license, selection, &add_on_ends),
             add_on_ends,
-            all_add_ons: if self.state.has_level(features::EXACT_PAID_TIME) { names } else { Vec::new() },
+            all_add_ons: if legacy::forgets_redundant_add_ons(self.state) { Vec::new() } else { names },
             is_automatic: edit.before.is_none(),
             ..self.state.plan_context(edit.license.subscription.plan)
         };
@@ -238,9 +241,11 @@ impl Step<'_> {
     }
 
     pub(super) fn set_plan_context(&mut self, change: u32, new: PlanContext) {
-        if self.state.has_level(features::SINGLE_LEDGER)
-            && let Some(ChangeDetail::Plan { context, .. }) =
-                self.state.moves.get_mut(change).map(|it| &mut it.detail)
+        if legacy::lacks_plan_context(self.state) {
+            return;
+        }
+        if let Some(ChangeDetail::Plan { context, .. }) =
+            self.state.moves.get_mut(change).map(|it| &mut it.detail)
         {
             *context = Some(Box::new(new));
         }

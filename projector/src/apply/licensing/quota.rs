@@ -7,7 +7,6 @@ use super::codes::NAME_BYTES_MAX;
 use super::reseller::{Scope, require};
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
-use crate::features;
 use crate::state::billing::catalog_key;
 use crate::state::ledger::Ledger;
 use events::ids::CodeDigest;
@@ -92,9 +91,6 @@ impl Scope<'_> {
 impl Step<'_> {
     pub(crate) fn quota_changed(&mut self, event: &QuotaChanged) -> Outcome {
         let (reseller, plan) = (catalog_key(&event.reseller), catalog_key(&event.plan));
-        if !self.state.has_level(features::RESELLER_TOKENS) {
-            return Outcome::Declined(Decline::Unsupported);
-        }
         if !(1..=NAME_BYTES_MAX).contains(&reseller.len()) {
             return Outcome::Declined(Decline::Malformed);
         }

@@ -1,8 +1,8 @@
 //! Recalls the token of a license that a device lost, since the token stays valid until its lease ends.
 
+use super::legacy;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
-use crate::features;
 use crate::state::license::License;
 use crate::vocabulary::{DirectiveView, LicenseMove, LicenseState};
 use events::ids::{DeviceId, LicenseId, Slot};
@@ -37,7 +37,7 @@ impl Step<'_> {
             return Outcome::Duplicate;
         }
         // Without a stored ledger, this command would later pass for the cause of the suspension, which a shop may not lift.
-        if self.state.has_level(features::EXACT_PAID_TIME) && self.state.stored_ledger(at).is_none() {
+        if !legacy::recalls_without_ledger(self.state) && self.state.stored_ledger(at).is_none() {
             self.preserve_suspension(at);
         }
         let id = DirectiveId { generation: self.state.generation, index: self.index, ordinal };
@@ -46,10 +46,10 @@ impl Step<'_> {
         let cause = Cause::Operator { name, reason };
         let order = OperationOrdered { kind, device: event.device, cause, expires };
         let directive = DirectiveView { id, kind, expires };
-        let place = self.record_order(slot, directive, &order);
+        let operation = self.record_order(slot, directive, &order);
         // If it has another license, or gets this one back, the next verdict brings a new token.
         self.state.renew_tokens_from(slot, Timestamp::ZERO);
-        self.direct(slot, place, directive)
+        self.direct(slot, operation, directive)
     }
 
     /// The device of a license that this entry suspended.
@@ -57,7 +57,7 @@ impl Step<'_> {
         let last = self.state.moves.get(*self.state.index.moves_of.get(license)?.last()?)?;
         let owner = self.state.records.get(self.state.licenses.get(at)?.slot)?.factory.device;
         let is_suspended = last.index == self.index && last.what == LicenseMove::Suspended;
-        (is_suspended && self.state.has_level(features::SUSPENSION_RECALL)).then_some(owner)
+        (is_suspended && !legacy::recalls_from_named_device(self.state)).then_some(owner)
     }
 
     /// Whether the token was already recalled since the license last changed.

@@ -4,7 +4,6 @@ use super::quota::Charge;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::billing::catalog_key;
 use crate::state::ledger::Fact;
 use crate::state::license::code_of;
@@ -135,9 +134,6 @@ pub(super) fn require(condition: bool, otherwise: Decline) -> Result<(), Decline
 
 impl Step<'_> {
     pub(crate) fn write_scoped(&mut self, event: WriteScoped) -> Outcome {
-        if !self.state.has_level(features::RESELLER_TOKENS) {
-            return self.decline_rest(Decline::Unsupported);
-        }
         self.reseller = Some(event.reseller);
         Outcome::Accepted
     }

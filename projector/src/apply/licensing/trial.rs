@@ -1,9 +1,9 @@
 //! Trials: licenses whose plan is named as one, and periods that a shop has marked as one.
 
+use super::legacy;
 use super::license_edit::LicenseEdit;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::license::CodeBatch;
 use events::ids::LogIndex;
 use events::vocabulary::billing::PlanSelection;
@@ -19,8 +19,10 @@ fn is_trial_plan(name: &str) -> bool {
 impl WorkingState {
     /// Whether a code of this batch would give the license the plan that follows its running trial.
     pub(crate) fn follows_trial(&self, at: u32, batch: &CodeBatch) -> bool {
-        let license = self.licenses.get(at).filter(|_| self.has_level(features::TRIALS));
-        license.is_some_and(|license| {
+        if legacy::knows_no_trials(self) {
+            return false;
+        }
+        self.licenses.get(at).is_some_and(|license| {
             license.expires > self.stamp
                 && license.subscription.next_plan.is_none()
                 && self.plan_of(license).is_some_and(|plan| is_trial_plan(&plan.name))
@@ -32,7 +34,10 @@ impl WorkingState {
 
     /// The plan that a running trial will have next.
     pub(crate) fn plan_after_trial(&self, at: u32) -> Option<&str> {
-        let license = self.licenses.get(at).filter(|_| self.has_level(features::TRIALS))?;
+        if legacy::knows_no_trials(self) {
+            return None;
+        }
+        let license = self.licenses.get(at)?;
         let (next, _) = self.plan_in(license.subscription.next_plan)?;
         is_trial_plan(&self.plan_of(license)?.name).then_some(next.name.as_str())
     }

@@ -1,5 +1,6 @@
 //! Changes of the maximum age, holds, and the horizon.
 
+use super::legacy;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::state::retention::{RETENTION_HOLDS_MAX, RetentionHold};
@@ -41,13 +42,14 @@ impl Step<'_> {
     }
 
     pub(crate) fn hold_expiry_after_restore(&mut self) {
-        if self.state.has_level(crate::features::RETENTION) {
-            self.state.additions.retention.restored_at = Some(self.index);
-            self.place_restore_hold();
+        if legacy::keeps_history_forever(self.state) {
+            return;
         }
+        self.state.additions.retention.restored_at = Some(self.index);
+        self.add_restore_hold();
     }
 
-    fn place_restore_hold(&mut self) {
+    fn add_restore_hold(&mut self) {
         let retention = &mut self.state.additions.retention;
         if retention.max_age_millis.is_some() || retention.scheduled.is_some() || retention.horizon.is_some()
         {
@@ -80,7 +82,7 @@ impl Step<'_> {
         }
         retention.advance(horizon);
         if is_restored {
-            self.place_restore_hold();
+            self.add_restore_hold();
         }
         Outcome::Accepted
     }

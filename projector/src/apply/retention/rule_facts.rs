@@ -1,10 +1,10 @@
 //! Erases a customer's digest and network facts from buckets, flags and exemptions.
 
 use super::erasure::{ERASED, erase};
+use super::legacy;
 use crate::apply::decide::POLICY;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::rules::signal::{Field, Value};
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{AddressDigest, CustomerDigest, DeviceId};
@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 impl Step<'_> {
     /// Runs while the licenses still have their customer.
     pub(super) fn erase_from_rules(&mut self, licenses: &BTreeSet<u32>, devices: &BTreeSet<DeviceId>) {
-        if !self.state.has_level(features::BUSINESS_RULES) {
+        if legacy::erases_nothing_from_rules(self.state) {
             return;
         }
         let customers = BTreeSet::from_iter(licenses.iter().filter_map(|at| self.state.customer_of(*at)));

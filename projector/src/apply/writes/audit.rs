@@ -1,10 +1,10 @@
 //! Maintains the audit log: records each write that changed something under its caller's name. Logins are revoked by
 //! the same name.
 
+use super::legacy;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::audit::AuditRecord;
 use events::ids::DeviceId;
 use events::vocabulary::description::{Audit, Description};
@@ -32,6 +32,9 @@ impl AttributedWrite {
     /// Returns `None` for a batch that is not an API write.
     pub(crate) fn of(state: &WorkingState, events: &[Event]) -> Option<Self> {
         let (Event::WriteAttributed(caller), events) = events.split_last()? else { return None };
+        if legacy::keeps_no_audit_log(state) {
+            return None;
+        }
         let summary = |event: &Event| {
             let Description { subjects, reason, audit, .. } = event.description();
             let (about, reason, subjects) = match audit {
@@ -49,11 +52,11 @@ impl AttributedWrite {
                 licenses: subjects.iter().filter_map(|subject| state.resolve_license(*subject)).collect(),
             })
         };
-        state.has_level(features::AUDIT_LOG).then(|| Self {
+        Some(Self {
             caller: caller.clone(),
             events: events.iter().map(summary).collect(),
-            is_restore: state.has_level(features::RESTORE_AUDIT)
-                && matches!(events.last(), Some(Event::ClusterCreated(_))),
+            is_restore: matches!(events.last(), Some(Event::ClusterCreated(_)))
+                && !legacy::audits_restore_as_one_change(state),
         })
     }
 }
@@ -80,10 +83,8 @@ impl Step<'_> {
 
     fn add_record(&mut self, caller: WriteAttributed, done: Vec<Summary>) {
         let devices: BTreeSet<_> = done.iter().flat_map(|summary| &summary.devices).copied().collect();
-        let licenses = match self.state.has_level(features::COMPLETE_BULK_LIMITS) {
-            true => BTreeSet::from_iter(done.iter().flat_map(|summary| &summary.licenses)).len(),
-            false => 0,
-        };
+        let licenses = legacy::audited_licenses(self.state)
+            .unwrap_or_else(|| BTreeSet::from_iter(done.iter().flat_map(|summary| &summary.licenses)).len());
         let Some(Summary { kind, about, reason, .. }) = done.into_iter().next() else { return };
         let WriteAttributed { name, role, is_person } = caller;
         self.state.additions.audit.login_mut(&name).add(AuditRecord {
@@ -108,9 +109,7 @@ impl Step<'_> {
     }
 
     pub(crate) fn account_named(&mut self, AccountNamed { account, name }: &AccountNamed) -> Outcome {
-        match self.state.has_level(features::ACCOUNT_NAMES)
-            && self.state.additions.accounts.add(account, name)
-        {
+        match self.state.additions.accounts.add(account, name) {
             true => Outcome::Accepted,
             false => Outcome::Duplicate,
         }
@@ -118,7 +117,7 @@ impl Step<'_> {
 
     fn set_revoked(&mut self, name: &str, is_revoked: bool) -> Outcome {
         let was_revoked = self.state.additions.audit.login(name).is_some_and(|login| login.is_revoked);
-        if was_revoked == is_revoked || !self.state.has_level(features::AUDIT_LOG) {
+        if was_revoked == is_revoked {
             return Outcome::Duplicate;
         }
         let login = self.state.additions.audit.login_mut(name);

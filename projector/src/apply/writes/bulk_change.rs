@@ -10,11 +10,11 @@
 //! An author's writes are parts of one change if they have the same list ID, or else the same description and reason.
 
 use super::held_terms::{Overlap, overlap};
+use super::legacy;
 use super::request::RequestStatus;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::bulk_change::{
     BulkChange, HELD_BYTES_MAX, HELD_EVENTS_MAX, Harm, Hits, PARTS_WITHIN_MILLIS, Signature, WAITING_MAX,
     WAITING_OF_AUTHOR_MAX,
@@ -183,9 +183,6 @@ impl WorkingState {
 
 impl Step<'_> {
     pub(crate) fn write_guarded(&mut self, write: &WriteGuarded) -> Outcome {
-        if !self.state.has_level(features::BULK_CHANGES) {
-            return self.decline_rest(Decline::Unsupported);
-        }
         let hits = self.state.hits_of(&self.guarded.events, write.hit_by_rules);
         if self.state.needs_second_person(write, self.guarded.list.as_deref(), hits.count()) {
             let decline = match self.overlap_with_waiting(write) {
@@ -205,16 +202,12 @@ impl Step<'_> {
         Outcome::Accepted
     }
 
-    /// Compares the write with its author's pending changes. Before feature level 12, [`Step::hold`] compares counts
-    /// instead.
+    /// Compares the write with its author's pending changes.
     fn overlap_with_waiting(&self, write: &WriteGuarded) -> Overlap {
-        let all = self
-            .state
-            .additions
-            .large_changes
-            .all
-            .iter()
-            .filter(|_| self.state.has_level(features::BULK_LISTS));
+        if legacy::compares_writes_by_count(self.state) {
+            return Overlap::Adds;
+        }
+        let all = self.state.additions.large_changes.all.iter();
         let compare = |change: &BulkChange| {
             let is_same_request = change.asked.reason == clip(&write.reason);
             match overlap((&change.held_events(), change.asked.at), (&self.guarded.events, self.now)) {
@@ -242,11 +235,9 @@ impl Step<'_> {
             if write.hit_by_rules > 0 && events != self.guarded.events {
                 continue;
             }
-            let before = self.state.hits_of(&events, write.hit_by_rules).count();
             events.extend(self.guarded.events.iter().cloned());
             let together = self.state.hits_of(&events, write.hit_by_rules);
-            if together.count() == before && !self.state.has_level(features::BULK_LISTS) {
-                // The write repeats one that is already pending.
+            if legacy::repeats_pending_write(self.state, change, write, &together) {
                 return Some(());
             }
             joined = has_room(&change.held).then_some((change.id, together)).or(joined);
@@ -319,7 +310,7 @@ impl Step<'_> {
     /// What was undone still counts toward its author's limit.
     pub(crate) fn large_change_undone(&mut self, event: &LargeChangeUndone) -> Outcome {
         let signature = self.signature(&event.by, &event.reason);
-        let entry = self.state.has_level(features::SUBSCRIPTIONS).then_some(self.index);
+        let entry = (!legacy::omits_undo_entries(self.state)).then_some(self.index);
         match self.state.additions.large_changes.get_mut(event.large_change) {
             Some(change) if change.standing == Done => {
                 change.undo_entries.extend(entry);
@@ -339,7 +330,7 @@ impl Step<'_> {
     /// Records the guarded write, now that the outcomes of its events are known.
     pub(crate) fn close_guarded_write(&mut self, outcomes: &[Outcome]) {
         let GuardedWrite { first, events, admitted, undo, .. } = std::mem::take(&mut self.guarded);
-        if let Some((id, parts)) = undo.filter(|_| self.state.has_level(features::REJECTED_UNDO))
+        if let Some((id, parts)) = undo.filter(|_| !legacy::overlooks_rejected_undo(self.state))
             && !parts.is_empty()
             && parts.iter().all(|at| matches!(outcomes.get(*at), Some(Outcome::Declined(_))))
             && let Some(change) = self.state.additions.large_changes.get_mut(id)

@@ -1,9 +1,9 @@
 //! Computes which devices a write affects, before it is applied.
 
+use super::legacy;
 use crate::apply::decide::breaker::StepBudget;
 use crate::apply::licensing::v1::undo::Reversal;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::rules::policy::takes;
 use crate::state::bulk_change::{Harm, Hits, NAMED_MAX};
 use crate::state::license::{CodeStatus, NO_DEVICE};
@@ -58,7 +58,7 @@ impl WorkingState {
         for (_, harm) in unattached {
             let harm = match harm {
                 Harm::LicenseCreated => harm,
-                _ if !harm.is_gift() && self.has_level(features::COMPLETE_BULK_LIMITS) => {
+                _ if !harm.is_gift() && !legacy::overlooks_unattached_licenses(self) => {
                     Harm::UnattachedReduced
                 }
                 _ => Harm::UnattachedChanged,
@@ -78,10 +78,10 @@ impl WorkingState {
     #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
     fn add_targets<'a>(&'a self, event: &'a Event, targets: &mut Targets<'a>) {
         let Some(event) = event.description().guard.event() else { return };
+        if legacy::is_uncounted(self, &event) {
+            return;
+        }
         let license = |id| self.licenses.get(self.license_by_id(id)?);
-        let mut add_if_supported = |hit: Option<(Slot, Harm)>| {
-            targets.terminals.extend(hit.filter(|_| self.has_level(features::SUBSCRIPTIONS)));
-        };
         match event {
             Guarded::SourceBanned(ban) if self.is_banned_as_long(ban) => {}
             Guarded::SourceBanned(ban) => _ = targets.sources.insert(&ban.source),
@@ -122,10 +122,10 @@ impl WorkingState {
             Guarded::HeldStepAllowed(event) => {
                 let flag = self.index.flags.get(&event.flag);
                 let held = flag.and_then(|flag| self.held_for(*flag, event.policy.as_deref()));
-                if let Some((rung, (_, escalation))) =
+                if let Some((step, (_, escalation))) =
                     held.and_then(|held| Some((self.escalation_step_of(held.0)?, held)))
                 {
-                    self.add_step(escalation.flag, rung.kind, targets);
+                    self.add_step(escalation.flag, step.kind, targets);
                 }
             }
             // A reset releases held steps only up to the limit. The circuit breaker then blocks the rest again.
@@ -133,8 +133,8 @@ impl WorkingState {
                 let mut budget = StepBudget::after_reset(self);
                 for (key, escalation) in self.held() {
                     targets.findings.insert(escalation.flag);
-                    if let Some(rung) = self.escalation_step_of(key).filter(|_| budget.take(key)) {
-                        self.add_step(escalation.flag, rung.kind, targets);
+                    if let Some(step) = self.escalation_step_of(key).filter(|_| budget.take(key)) {
+                        self.add_step(escalation.flag, step.kind, targets);
                     }
                 }
             }
@@ -176,25 +176,25 @@ impl WorkingState {
                     .terminals
                     .extend(self.slot_of(&event.device).filter(is_unbound).zip(Some(Harm::KeyBound)));
             }
-            Guarded::LicensePaused(event) => add_if_supported(self.hit_by_license(&event.license)),
+            Guarded::LicensePaused(event) => targets.terminals.extend(self.hit_by_license(&event.license)),
             Guarded::LicenseConvertedToCode(event) => {
                 let at = self.license_by_id(&event.license);
-                add_if_supported(at.and_then(|at| self.hit_by_end(at, Timestamp::ZERO)));
+                targets.terminals.extend(at.and_then(|at| self.hit_by_end(at, Timestamp::ZERO)));
             }
             Guarded::LicenseRenewed(event) => {
                 let extended = license(&event.license).filter(|it| ends_before(it.expires, event.expires));
-                add_if_supported(extended.map(|license| (license.slot, Harm::Extended)));
+                targets.terminals.extend(extended.map(|license| (license.slot, Harm::Extended)));
             }
             Guarded::LicenseResumed(event) => {
                 let resumed = license(&event.license).filter(|it| it.state == LicenseState::Suspended);
-                add_if_supported(resumed.map(|license| (license.slot, Harm::Resumed)));
+                targets.terminals.extend(resumed.map(|license| (license.slot, Harm::Resumed)));
             }
-            Guarded::PlanChanged(event) => add_if_supported(self.hit_by_plan(event)),
+            Guarded::PlanChanged(event) => targets.terminals.extend(self.hit_by_plan(event)),
             Guarded::LicenseChangeUndone(event) => {
-                add_if_supported(self.hit_by_undo(&event.license, event.change))
+                targets.terminals.extend(self.hit_by_undo(&event.license, event.change))
             }
             Guarded::LicenseCreated(event) => {
-                add_if_supported(self.hit_by_creation(event));
+                targets.terminals.extend(self.hit_by_creation(event));
                 targets.imported.insert(&event.license);
             }
             // An import holds the licenses that it creates.
@@ -203,9 +203,9 @@ impl WorkingState {
                     && self
                         .license_by_id(&event.license)
                         .is_some_and(|at| self.awaits_corrected_import(at)) => {}
-            Guarded::LedgerChanged(event) => add_if_supported(self.hit_by_ledger(event)),
-            Guarded::PlanSelected(event) => add_if_supported(self.hit_by_selection(event)),
-            Guarded::LicenseAssigned(event) => add_if_supported(self.hit_by_assignment(event)),
+            Guarded::LedgerChanged(event) => targets.terminals.extend(self.hit_by_ledger(event)),
+            Guarded::PlanSelected(event) => targets.terminals.extend(self.hit_by_selection(event)),
+            Guarded::LicenseAssigned(event) => targets.terminals.extend(self.hit_by_assignment(event)),
             Guarded::PlanDefined(event) => targets.terminals.extend(self.hit_by_definition(event)),
             Guarded::GracePeriodSet(event) => targets.terminals.extend(self.hit_by_grace(event)),
             // The node that proposes rules evaluates them, and logs the count as `hit_by_rules`.
@@ -267,7 +267,7 @@ impl WorkingState {
     fn hit_by_license(&self, license: &LicenseId) -> Option<(Slot, Harm)> {
         let at = self.license_by_id(license)?;
         let license = self.licenses.get(at)?;
-        if self.attached_slot(at).is_none() && self.has_level(features::COMPLETE_BULK_LIMITS) {
+        if self.attached_slot(at).is_none() && !legacy::overlooks_unattached_licenses(self) {
             return (license.state == LicenseState::Active).then_some((NO_DEVICE, Harm::LosesService));
         }
         let slot = license.slot;

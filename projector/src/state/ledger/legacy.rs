@@ -1,11 +1,17 @@
-//! How feature level 14 delays a smaller plan: only for the pauses in the one period before it. Its results must never change.
+//! How earlier feature levels merged entries and delayed a smaller plan. The results must never change.
 
 use super::Ledger;
 use super::periods::Period;
 use events::time::Timestamp;
 
 impl Ledger {
-    /// The period whose plan applies. A smaller plan waits until the time that pauses have saved of the period before it is used.
+    /// Before feature level 14, neither grace periods nor plans depended on past pauses.
+    pub(crate) fn legacy_merge_old_entries(&mut self, now: Timestamp) {
+        self.merge(now, false);
+    }
+
+    /// Before feature level 15, a smaller plan waited only for the time that pauses had saved of the period before it.
+    /// Returns the period whose plan applies.
     pub(crate) fn legacy_deciding_period(
         &self,
         now: Timestamp,

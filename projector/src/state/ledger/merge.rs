@@ -25,8 +25,12 @@ impl Ledger {
         self.entries.len() < UNMERGED_ENTRIES_MAX && (self.has_pauses() || has_nested_plan())
     }
 
-    /// `keeps_saved_time` is false before feature level 14, where neither grace nor plans depend on past pauses.
-    pub(crate) fn merge_old_entries(&mut self, now: Timestamp, keeps_saved_time: bool) {
+    pub(crate) fn merge_old_entries(&mut self, now: Timestamp) {
+        self.merge(now, true);
+    }
+
+    /// Grace periods and plans depend on the time that past pauses have saved.
+    pub(super) fn merge(&mut self, now: Timestamp, keeps_saved_time: bool) {
         let horizon = Timestamp::from_millis(now.as_millis().saturating_sub(KEPT_MILLIS));
         let old = self.entries.iter().take_while(|entry| entry.recorded <= horizon).count();
         if old < 2 {

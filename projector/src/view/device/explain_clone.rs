@@ -3,10 +3,10 @@
 use super::DeviceView;
 use super::explain::{NextStep, Sentences};
 use crate::apply::clones::ownership::{Ownership, Stage};
-use crate::features;
 use crate::state::holder::ChallengeResult;
 use crate::view::explanation::NextActionKind::{ApproveStep, AskForCode, Reinstate, ReissueCode, Restrict};
 use crate::view::explanation::{HolderView, NextAction};
+use crate::view::legacy;
 use crate::vocabulary::subject::FlagSubject;
 use events::case_number::CaseNumber;
 use events::vocabulary::shared::Factor;
@@ -36,7 +36,7 @@ impl DeviceView<'_> {
             self.state.ownership(self.slot),
             Ownership::Disputed(Stage::AwaitsCode { .. } | Stage::Inconclusive)
         );
-        if is_tied && self.state.has_level(features::HOME_NETWORKS) {
+        if is_tied && !legacy::restricts_tied_terminals(self.state) {
             return (
                 format!("{sentence}, and nothing shows yet which is the owner's; both play"),
                 Some(self.by_code()),

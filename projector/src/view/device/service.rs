@@ -2,9 +2,9 @@
 
 use super::DeviceView;
 use crate::apply::projector::Projector;
-use crate::features;
 use crate::state::ledger::Hold;
 use crate::state::row::marks;
+use crate::view::legacy;
 use crate::vocabulary::LicenseState;
 use events::case_number::CaseNumber;
 use events::ids::{Epoch, Slot};
@@ -101,7 +101,7 @@ impl Projector {
     /// one are told only that the license does not play, since one of them may be the owner's.
     #[must_use]
     pub fn service_notice(&self, slot: Slot, epoch: Epoch) -> Option<ServiceNotice> {
-        let device = self.device(slot).filter(|_| self.state.has_level(features::SUBSCRIPTIONS))?;
+        let device = self.device(slot).filter(|_| !legacy::omits_service_notices(&self.state))?;
         let (row, session) = self.state.speaker(slot, epoch)?;
         let is_about_license = !device.row.has(marks::LICENSED)
             && [row, device.row].iter().all(|it| it.legitimacy != Legitimacy::Restricted);

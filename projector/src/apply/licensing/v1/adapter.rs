@@ -5,7 +5,6 @@ mod legacy;
 use super::pause::shifted;
 use super::request::Request;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::ledger::{Entry, Fact, HoldId, Ledger, Origin, RENEWAL_PREFIX};
 use crate::state::license::{License, license_id};
 use crate::state::subscription::ChangeDetail;
@@ -28,9 +27,10 @@ impl WorkingState {
     pub(crate) fn ledger_after_request(&self, at: u32, license: &License, request: Request) -> Ledger {
         let now = self.stamp;
         let mut draft = Draft { state: self, at, license, ledger: self.ledger(at) };
-        let is_legacy = !self.has_level(features::EXACT_PAID_TIME);
         match request {
-            Request::Renew(expires) if is_legacy => draft.renew_by_setting_end(End::from_expiry(expires)),
+            Request::Renew(expires) if legacy::discards_later_entries(self) => {
+                legacy::renew(&mut draft, End::from_expiry(expires))
+            }
             Request::Renew(expires) => draft.renew(End::from_expiry(expires)),
             Request::TopUp(code) => {
                 self.code_at(&code)
@@ -43,7 +43,7 @@ impl WorkingState {
             Request::Cancel(ends) => draft.cancel(ends),
             Request::Repay(_) => {
                 let ends = if license.has_ended() { license.expires } else { now };
-                draft.add(if is_legacy { legacy::repayment(ends) } else { Fact::Repaid { ends } });
+                draft.add(legacy::repayment(self, ends).unwrap_or(Fact::Repaid { ends }));
                 draft.cancel(ends);
             }
             Request::Pause(until) => draft.add(Fact::Hold { id: PAUSE, starts: now, until: End::At(until) }),
@@ -56,10 +56,13 @@ impl WorkingState {
         draft.ledger
     }
 
-    /// The ledger without a change. `None` if removing entries does not undo it: the change is itself an undo, is older
-    /// than feature level 14, refunded a payment that was merged since, or is overlaid by entries that were derived later.
+    /// The ledger without a change. `None` if removing entries does not undo it: the change is itself an undo, has no
+    /// entries of its own, refunded a payment that was merged since, or is overlaid by entries that were derived later.
     pub(crate) fn ledger_after_undo(&self, at: u32, change: LogIndex) -> Option<Ledger> {
-        let mut ledger = self.maps_to_ledger().then(|| self.ledger(at))?;
+        if legacy::has_single_end_date(self) {
+            return None;
+        }
+        let mut ledger = self.ledger(at);
         let mut own = self.changes_of(at).filter(|it| it.index == change && it.has_terms());
         if own.all(|it| matches!(it.detail, ChangeDetail::Plan { .. })) {
             return Some(ledger);

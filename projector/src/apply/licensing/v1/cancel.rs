@@ -3,11 +3,11 @@
 //! A token is valid offline until its lease ends. The next verdict therefore delivers a token that expires with the
 //! license. If an older token may outlive the license, the device is told to delete it when the license ends.
 
+use super::legacy;
 use super::request::Request;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::ledger::HoldId;
 use crate::state::license::{CodeStatus, LicenseChange, license_id};
 use crate::state::subscription::{ChangeDetail, ends_before};
@@ -41,14 +41,10 @@ impl WorkingState {
         former.filter(|_| !self.is_repaid(at)).unwrap_or(license.expires)
     }
 
-    /// Whether the customer was refunded for the time after the cancellation, and so has no claim to it. Before feature
-    /// level 12, a refund was stored as an immediate cancellation, so each of those counts as a refund.
+    /// Whether the customer was refunded for the time after the cancellation, and so has no claim to it.
     pub(crate) fn is_repaid(&self, at: u32) -> bool {
-        let may_be_refund = |change: &LicenseChange| {
-            change.before.is_none() && change.new_end().is_some_and(|end| end <= change.stamp)
-        };
         self.licenses.get(at).is_some_and(|license| license.subscription.is_repaid)
-            || self.cancellation(at).is_some_and(may_be_refund)
+            || self.cancellation(at).is_some_and(legacy::may_be_refund)
     }
 
     /// The latest time at which a token issued before the cancellation may be valid. An undo or a refund shortens a
@@ -93,11 +89,7 @@ impl Step<'_> {
         let codes: Option<Vec<_>> = event.codes.iter().map(|code| self.state.code_at(code)).collect();
         let Some(codes) = codes else { return Outcome::Declined(Decline::UnknownCode) };
         let mut outcome = Outcome::Duplicate;
-        let refund = if self.state.has_level(features::SUBSCRIPTIONS) {
-            Request::Repay(None)
-        } else {
-            Request::Cancel(self.now)
-        };
+        let refund = legacy::refund_request(self.state, self.now).unwrap_or(Request::Repay(None));
         for (code, digest) in codes.into_iter().zip(&event.codes) {
             let edit = |at| self.state.edit(at, &event.by, &event.reason);
             let is_done = match self.state.codes.get(code).map(|code| code.status) {
@@ -138,8 +130,7 @@ impl Step<'_> {
                 return Err(Outcome::Declined(Decline::LicenseSuspended));
             }
             // A code has one plan.
-            if state.has_level(features::EXACT_PAID_TIME) && state.changes_within_paid_time(edit.at, &license)
-            {
+            if !legacy::converts_mixed_plans(state) && state.changes_within_paid_time(edit.at, &license) {
                 return Err(Outcome::Declined(Decline::NotApplicable));
             }
             let ledger = state.stored_ledger(edit.at).filter(|ledger| ledger.last_stated().is_some());
@@ -203,8 +194,8 @@ impl Step<'_> {
             };
             let id = DirectiveId { generation: self.state.generation, index: self.index, ordinal };
             let directive = DirectiveView { id, kind: order.kind, expires: order.expires };
-            let place = self.record_order(slot, directive, &order);
-            self.direct(slot, place, directive);
+            let operation = self.record_order(slot, directive, &order);
+            self.direct(slot, operation, directive);
         }
     }
 
@@ -220,7 +211,7 @@ impl Step<'_> {
                     self.state.changes_of(at).next_back().filter(|last| last.index == self.index);
                 (
                     self.now.plus_millis(lease_millis),
-                    suspension.filter(|_| self.state.has_level(features::SUBSCRIPTIONS))?,
+                    suspension.filter(|_| !legacy::suspends_without_recall(self.state))?,
                 )
             }
             LicenseState::Expired => {

@@ -1,6 +1,7 @@
 //! The first ledger of a license that a code created. It is stored at the license's first change, so raising the
 //! feature level changes no license.
 
+use super::legacy;
 use super::pause::shifted;
 use crate::apply::working_state::WorkingState;
 use crate::state::ledger::{Entry, Fact, HoldId, Ledger, Origin};
@@ -94,9 +95,12 @@ impl WorkingState {
 
     /// The time that was spent in pauses since the last renewal.
     fn spent_pauses(&self, at: u32) -> Vec<Entry> {
+        if legacy::has_single_end_date(self) {
+            return Vec::new();
+        }
         let mut pauses = Vec::new();
         let mut ended = self.stamp;
-        for change in self.changes_of(at).rev().take_while(|it| self.maps_to_ledger() && !it.is_renewal()) {
+        for change in self.changes_of(at).rev().take_while(|it| !it.is_renewal()) {
             if let ChangeDetail::Pause { until } = change.detail {
                 let fact = Fact::Hold {
                     id: HoldId::without_owner(HoldName::Pause),

@@ -1,10 +1,10 @@
-//! Checks a request of API version 1, and passes it to the engine of the feature level.
+//! Checks a request of API version 1, and runs it.
 
+use super::legacy;
 use crate::apply::licensing::license_edit::LicenseEdit;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::license::{License, NO_DEVICE};
 use crate::state::subscription::ends_before;
 use crate::vocabulary::LicenseState;
@@ -27,21 +27,16 @@ pub(crate) enum Request {
 }
 
 impl WorkingState {
-    /// Back-tests invent licenses and set their states directly.
-    pub(crate) fn maps_to_ledger(&self) -> bool {
-        self.has_level(features::SINGLE_LEDGER) && self.trial.is_none()
-    }
-
-    /// Whether the license is paid for a later period. Requests of version 1 ignore that before feature level 15.
+    /// Whether the license is paid for a later period.
     pub(crate) fn starts_again(&self, at: u32) -> bool {
-        self.has_level(features::EXACT_PAID_TIME)
+        !legacy::ignores_later_periods(self)
             && self.stored_ledger(at).is_some_and(|it| it.status(self.stamp).paid_again_at.is_some())
     }
 
     fn has_time_to_repay(&self, at: u32, license: &License) -> bool {
         license.grace_until > self.stamp
             || ends_before(self.stamp, self.paid_until(at))
-            || self.has_level(features::EXACT_PAID_TIME)
+            || !legacy::ignores_later_periods(self)
                 && self.stored_ledger(at).is_some_and(|it| it.could_play(self.stamp))
     }
 
@@ -103,10 +98,11 @@ impl Step<'_> {
 
     pub(super) fn run_request(&mut self, edit: &LicenseEdit<'_>, request: Request) -> Result<(), Outcome> {
         self.state.check_request(edit.at, &edit.license, request)?;
-        match self.state.maps_to_ledger() {
-            true => self.store_request(edit, request),
-            false => self.translated(edit, |step| step.run_legacy(edit, request)),
+        if legacy::has_single_end_date(self.state) {
+            legacy::run_request(self, edit, request);
+            return Ok(());
         }
+        self.store_request(edit, request);
         Ok(())
     }
 }

@@ -1,12 +1,12 @@
 //! Top-ups: the term of a code is added to a license. The license keeps its plan, unless that is a trial.
 
+use super::legacy;
 use super::request::Request;
 use crate::apply::clones::holder::Terminal;
 use crate::apply::licensing::license_edit::LicenseEdit;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::license::{Code, CodeStatus, License};
 use crate::state::subscription::{ChangeDetail, TYPED_CODE_KEPT_MILLIS};
 use crate::vocabulary::CodeKind;
@@ -79,7 +79,7 @@ impl WorkingState {
     /// Anybody can buy a top-up code, so it must not give a copy a session that only the license's own code may open.
     pub(crate) fn may_top_up(&self, slot: Slot, boot: &BootId) -> bool {
         // In a dispute, the owner may be any of the terminals.
-        let accepts_others = self.reservation(slot).is_open() && !self.tops_up_only_at_primary(slot);
+        let accepts_others = self.reservation(slot).is_open() && !legacy::tops_up_only_at_primary(self, slot);
         self.records.get(slot).is_some_and(|record| record.session.is_of(boot) || accepts_others)
     }
 
@@ -110,14 +110,14 @@ impl Step<'_> {
         let at = self.state.extended_by(terminal.slot, &code);
         let edit =
             at.and_then(|at| self.state.edit(at, "the customer", "typed a top-up code at the terminal"));
-        let edit = edit.map(|edit| LicenseEdit { typed_at: Some(terminal), ..edit });
+        let edit = edit.map(|edit| LicenseEdit { entered_at: Some(terminal), ..edit });
         edit.is_some_and(|edit| self.run_request(&edit, Request::TopUp(code)).is_ok())
     }
 
     /// Remembers a valid code that a licensed terminal refused, so that support can apply it.
     pub(crate) fn remember_typed_code(&mut self, slot: Slot, code: &CodeDigest) {
         let Some(code) = self.state.code_at(code) else { return };
-        if self.state.has_level(features::SUBSCRIPTIONS) && self.state.has_customer(slot) {
+        if !legacy::omits_code_history(self.state) && self.state.has_customer(slot) {
             let (now, typed) = (self.now, &mut self.state.additions.code_history.typed);
             if typed.insert(slot, (code, now)).is_none() {
                 typed.retain(|_, (_, at)| now.millis_since(*at) < TYPED_CODE_KEPT_MILLIS);

@@ -3,12 +3,12 @@
 //! The plan, the end time and the suspension are restored independently. An undo is therefore blocked only by a later
 //! change to the same part, and only until that change is itself undone.
 
+use super::legacy;
 use super::pause::shifted;
 use crate::apply::licensing::license_edit::LicenseEdit;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
 use crate::state::license::{CodeStatus, LicenseChange, NO_DEVICE};
 use crate::state::subscription::{ChangeDetail, Terms};
 use crate::vocabulary::{LicenseMove, LicenseState};
@@ -94,7 +94,7 @@ impl WorkingState {
         }
         // The terms say nothing about a period that has not begun.
         let changes_ledger = || {
-            self.has_level(features::EXACT_PAID_TIME)
+            !legacy::ignores_later_periods(self)
                 && self.ledger_after_undo(at, entry).is_some_and(|ledger| ledger != self.ledger(at))
         };
         if to == from && codes.is_empty() && !changes_ledger() {
@@ -156,7 +156,7 @@ impl WorkingState {
         if parts.contains(&LicenseAspect::Suspension) && !has_ended || hid_suspension {
             (to.state, to.subscription.paused_until) = (before.state, before.subscription.paused_until);
         }
-        let stays_in_grace = self.maps_to_ledger() && !has_ended && to.expires == now.expires;
+        let stays_in_grace = !has_ended && to.expires == now.expires && !legacy::has_single_end_date(self);
         if to.expires != Timestamp::ZERO && to.expires <= self.stamp && !stays_in_grace {
             (to.state, to.subscription.paused_until) = (LicenseState::Expired, Timestamp::ZERO);
         } else if is_paused(&to) && to.subscription.paused_until <= self.stamp {
@@ -197,7 +197,7 @@ impl Step<'_> {
         let undo = LicenseEdit { undoes: Some(change), ..*edit };
         match self.state.ledger_after_undo(edit.at, change) {
             Some(ledger) => self.store_undo(&undo, ledger, &reversal),
-            None => self.translated(edit, |step| step.restore_terms(&undo, &reversal)),
+            None => legacy::undo_change(self, edit, &undo, &reversal),
         }
         Ok(())
     }
@@ -219,7 +219,7 @@ impl Step<'_> {
         for &(code, status) in codes {
             match status {
                 CodeStatus::Void => self.void_for_good(code, edit.reason),
-                CodeStatus::ToppedUp(_) if self.state.has_level(features::RESTORED_TOP_UPS) => {
+                CodeStatus::ToppedUp(_) if !legacy::restores_top_ups_silently(self.state) => {
                     self.set_code_status(code, status);
                     self.report_code(code, None, edit.reason);
                 }

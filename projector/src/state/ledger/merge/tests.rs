@@ -81,12 +81,12 @@ proptest! {
             let entry = Entry { index: today, recorded: day(today), origin: Origin::Stated, fact };
             whole.entries.push(entry.clone());
             merged.entries.push(entry);
-            merged.merge_old_entries(day(today), true);
+            merged.merge_old_entries(day(today));
         }
         let paid_until = whole.coverage(u64::MAX).stretches.last().map_or(0, |stretch| stretch.end);
         let last = paid_until.max(day(today + 600).as_millis()) + 430 * DAY_MILLIS;
         for now in (today..).step_by(19).map(day).take_while(|now| now.as_millis() < last) {
-            merged.merge_old_entries(now, true);
+            merged.merge_old_entries(now);
             prop_assert_eq!(service(&merged, now), service(&whole, now), "at {:?}", now);
             if !may_have_merged_previous_period(&whole, now) {
                 prop_assert_eq!(plan(&merged, now), plan(&whole, now), "at {:?}", now);
@@ -105,7 +105,7 @@ fn a_merge_before_level_14_writes_only_the_balance_that_released_nodes_write() {
         Entry { index: today, recorded: day(today), origin: Origin::Stated, fact }
     }));
     let mut ledger = Ledger { entries: entries.clone() };
-    ledger.merge_old_entries(day(500), false);
+    ledger.legacy_merge_old_entries(day(500));
     let balance = Fact::Balance { credit_millis: 10 * DAY_MILLIS, paid_until: Some(day(100)) };
     assert_eq!(Vec::from_iter(ledger.facts()), [&entries[0].fact, &balance]);
 }

@@ -1,33 +1,17 @@
-//! Infers ledger entries from what `legacy` did, as feature level 13 requires. Also records operators' commands.
+//! Infers ledger entries from what `end_date` did, as feature level 13 requires.
 
-use super::pause::shifted;
+use super::keeps_no_ledgers;
 use crate::apply::licensing::license_edit::LicenseEdit;
+use crate::apply::licensing::v1::pause::shifted;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::features;
-use crate::state::ledger::{Fact, HoldId, Ledger, Origin, RENEWAL_PREFIX};
+use crate::state::ledger::{Fact, HoldId, Ledger, RENEWAL_PREFIX};
 use crate::state::license::{License, LicenseChange, license_id};
 use crate::state::subscription::ChangeDetail;
 use crate::vocabulary::LicenseMove;
-use events::ids::Slot;
 use events::vocabulary::billing::{End, HoldName};
 
 impl WorkingState {
-    /// Back-tests invent licenses and set their states directly.
-    fn keeps_ledgers(&self) -> bool {
-        self.has_level(features::BILLING) && self.trial.is_none()
-    }
-
-    fn derive(&self, ledger: &mut Ledger, fact: Fact) {
-        self.add_entry(ledger, Origin::Derived, fact);
-    }
-
-    fn lift_where(&self, ledger: &mut Ledger, is_meant: impl Fn(&HoldId) -> bool) {
-        for hold in ledger.open_holds(self.stamp).filter(|hold| is_meant(&hold.id)) {
-            self.derive(ledger, Fact::Lift { id: hold.id });
-        }
-    }
-
     fn translate_change(&self, ledger: &mut Ledger, change: &LicenseChange) {
         if let Some(undone) = change.undoes {
             // Time that was spent in a pause stays compensated.
@@ -100,71 +84,34 @@ impl WorkingState {
     }
 }
 
-impl Step<'_> {
-    /// Runs an operation of API version 1, and records what it did.
-    pub(crate) fn translated<T>(
-        &mut self,
-        edit: &LicenseEdit<'_>,
-        operation: impl FnOnce(&mut Self) -> T,
-    ) -> T {
-        if !self.state.keeps_ledgers() {
-            return operation(self);
-        }
-        let mut ledger = self.state.ledger(edit.at);
-        let first = self.state.moves.next_number();
-        let result = operation(self);
-        let state = &*self.state;
-        let changes: Vec<_> = (first..).map_while(|at| state.moves.get(at)).collect();
-        let Some(license) = state.licenses.get(edit.at).filter(|_| !changes.is_empty()) else {
-            return result;
-        };
-        changes.iter().for_each(|change| state.translate_change(&mut ledger, change));
-        state.translate_holds(&mut ledger, edit.at, license);
-        // Once a license has stated payments or holds, only an operation that names an end date overrides them.
-        let names_end = |change: &&LicenseChange| {
-            change.is_renewal() || change.undoes.is_some() && change.new_end().is_some()
-        };
-        if ledger.last_stated().is_none() || changes.iter().any(names_end) {
-            let is_renewal = changes.iter().any(|change| change.is_renewal() && change.undoes.is_none());
-            state.translate_end(&mut ledger, edit.at, license, is_renewal);
-        }
-        state.translate_cancellation(&mut ledger, edit.at, license);
-        self.store_ledger(edit, ledger, None);
-        result
+/// Runs an operation of API version 1, and records what it did.
+pub(crate) fn with_ledger_entries<'a, T>(
+    step: &mut Step<'a>,
+    edit: &LicenseEdit<'_>,
+    operation: impl FnOnce(&mut Step<'a>) -> T,
+) -> T {
+    if keeps_no_ledgers(step.state) {
+        return operation(step);
     }
-
-    /// Records an operator's `suspend-license` command.
-    pub(crate) fn place_suspension(&mut self, slot: Slot, operator: &str) {
-        let Some(at) = self.state.records.get(slot).and_then(|record| record.license) else { return };
-        let id = HoldId { name: HoldName::Suspension, owner: Some(operator.to_owned()), reference: None };
-        self.amend_ledger(at, |state, ledger| {
-            if !ledger.open_holds(state.stamp).any(|hold| hold.id == id) {
-                state.derive(ledger, Fact::Hold { id, starts: state.stamp, until: End::Never });
-            }
-        });
+    let mut ledger = step.state.ledger(edit.at);
+    let first = step.state.moves.next_number();
+    let result = operation(step);
+    let state = &*step.state;
+    let changes: Vec<_> = (first..).map_while(|at| state.moves.get(at)).collect();
+    let Some(license) = state.licenses.get(edit.at).filter(|_| !changes.is_empty()) else {
+        return result;
+    };
+    changes.iter().for_each(|change| state.translate_change(&mut ledger, change));
+    state.translate_holds(&mut ledger, edit.at, license);
+    // Once a license has stated payments or holds, only an operation that names an end date overrides them.
+    let names_end = |change: &&LicenseChange| {
+        change.is_renewal() || change.undoes.is_some() && change.new_end().is_some()
+    };
+    if ledger.last_stated().is_none() || changes.iter().any(names_end) {
+        let is_renewal = changes.iter().any(|change| change.is_renewal() && change.undoes.is_none());
+        state.translate_end(&mut ledger, edit.at, license, is_renewal);
     }
-
-    /// Records an operator's `reinstate` command.
-    pub(crate) fn lift_suspensions(&mut self, at: u32) {
-        self.amend_ledger(at, |state, ledger| {
-            state.lift_where(ledger, |hold| hold.name == HoldName::Suspension)
-        });
-    }
-
-    /// Stores the ledger of a suspended license that is about to expire, which would erase its suspension.
-    pub(crate) fn preserve_suspension(&mut self, at: u32) {
-        if self.state.licenses.get(at).is_some_and(License::is_withheld) {
-            self.amend_ledger(at, |_, _| {});
-        }
-    }
-
-    /// The caller changes the license's state to match.
-    fn amend_ledger(&mut self, at: u32, amend: impl FnOnce(&WorkingState, &mut Ledger)) {
-        if self.state.keeps_ledgers() {
-            let mut ledger = self.state.ledger(at);
-            amend(self.state, &mut ledger);
-            self.state.change_account(at, |account| account.ledger = ledger.pack());
-            self.license_changed(at);
-        }
-    }
+    state.translate_cancellation(&mut ledger, edit.at, license);
+    step.store_ledger(edit, ledger, None);
+    result
 }

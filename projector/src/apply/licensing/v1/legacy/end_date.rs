@@ -1,12 +1,11 @@
 //! The arithmetic on a single end date, with which log entries before feature level 14 are replayed. Its results must never
-//! change. At later levels, it only undoes changes that have no ledger entries of their own. The old rule for top-ups in a
-//! dispute is here too.
+//! change. At later levels, it only undoes changes that have no ledger entries of their own.
 
-use super::pause::shifted;
-use super::request::Request;
-use super::undo::Reversal;
 use crate::apply::clones::holder::Terminal;
 use crate::apply::licensing::license_edit::LicenseEdit;
+use crate::apply::licensing::v1::pause::shifted;
+use crate::apply::licensing::v1::request::Request;
+use crate::apply::licensing::v1::undo::Reversal;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
@@ -14,15 +13,10 @@ use crate::state::device_history::HistoryEvent;
 use crate::state::license::CodeStatus;
 use crate::state::subscription::{ChangeDetail, Terms};
 use crate::vocabulary::{LicenseMove, LicenseState};
-use events::ids::{CodeDigest, LicenseId, Slot};
+use events::ids::{CodeDigest, LicenseId};
 use events::time::Timestamp;
 
 impl WorkingState {
-    /// Before feature level 15, a disputed device accepted a top-up only from its primary terminal.
-    pub(super) fn tops_up_only_at_primary(&self, slot: Slot) -> bool {
-        !self.has_level(features::HOME_NETWORKS) && self.is_contested(slot)
-    }
-
     /// A suspension by a policy or by an operator's command outlasts the paid time.
     fn state_when_reopened(&self, at: u32) -> LicenseState {
         let is_suspended = self.has_level(features::BILLING) && self.is_suspended_by_policy(at)
@@ -32,7 +26,7 @@ impl WorkingState {
 }
 
 impl Step<'_> {
-    pub(super) fn run_legacy(&mut self, edit: &LicenseEdit<'_>, request: Request) {
+    pub(super) fn run_on_end_date(&mut self, edit: &LicenseEdit<'_>, request: Request) {
         let license = edit.license;
         match request {
             Request::Renew(expires) => {
