@@ -2,7 +2,8 @@
 //! a few seconds, so renewing them needs no restart.
 
 use super::boot_clock::Instant;
-use super::trusted_clock::TrustedClock;
+use super::trusted_clock::{TrustedClock, unix_time};
+use events::time::Timestamp;
 use fileio::text_file::read_pem;
 use parking_lot::Mutex;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -176,7 +177,8 @@ impl ServerCertVerifier for Verifier {
                 self.algorithms.all,
             )
         };
-        let issuer = verify_at(now).or_else(|error| self.clock.alternative().map_or(Err(error), verify_at));
+        let alternative = self.clock.for_certificate().alternative.map(unix_time);
+        let issuer = verify_at(now).or_else(|error| alternative.map_or(Err(error), verify_at));
         // Dates are checked first, and would hide a wrong issuer. Each certificate of the chain can narrow the period.
         let undated = (0..=intermediates.len().min(CHAIN_LENGTH_MAX)).fold(issuer.clone(), |result, _| {
             result.or_else(|error| valid_time(&error).map_or(Err(error), verify_at))
@@ -190,7 +192,8 @@ impl ServerCertVerifier for Verifier {
                 .as_ref()
                 .and_then(valid_time)
         {
-            self.clock.accepted_until(end);
+            let end = Timestamp::from_millis(end.as_secs().saturating_mul(1_000));
+            self.clock.update(|timekeeper, _| timekeeper.note_accepted_certificate(end));
         }
         match (issuer, verify_server_name(&certificate, name)) {
             (Err(_), Err(_)) => {

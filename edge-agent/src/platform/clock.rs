@@ -29,7 +29,6 @@ impl Clock {
     }
 }
 
-#[must_use]
-pub fn wall_time() -> Timestamp {
+fn wall_time() -> Timestamp {
     Timestamp::from_millis(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64)
 }

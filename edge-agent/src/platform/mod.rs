@@ -7,10 +7,10 @@ pub mod entropy;
 pub mod flash;
 pub mod memory_flash;
 mod millis;
-pub(crate) mod node_time;
 pub mod reserve;
 pub mod standby;
 pub mod state_file;
+pub mod timekeeper;
 pub mod trusted_clock;
 
 pub use millis::Millis;

@@ -1,6 +1,7 @@
 //! The I/O driver for one state machine. It carries out the machine's requests in order.
 
 mod license;
+mod time;
 
 use super::boot::{self, BootError};
 use super::bus::{Address, Bus, BusError};
@@ -17,10 +18,8 @@ use crate::hardware_key::KeyDevice;
 use crate::hooks::TerminalStanding;
 use crate::machine::{AgentEvent, BootCheck, Command, Machine, RequestId, StateSummary};
 use crate::platform::boot_clock::{Instant, sleep_until_some};
-use crate::platform::clock::Clock;
 use crate::platform::entropy::Entropy;
 use crate::platform::flash::{Flash, FolderFlash};
-use crate::platform::node_time::NodeTime;
 use crate::platform::reserve::is_full;
 use crate::platform::standby::StandbyDetector;
 use crate::platform::state_file::StateFileError;
@@ -29,7 +28,6 @@ use crate::update::UpdateIdentity;
 use bytes::Bytes;
 use events::envelope::UpdateReport;
 use events::keyring::ClusterPublic;
-use events::time::Timestamp;
 use events::update::UpdateFailure;
 use events::vocabulary::challenge::extensions::KEEPS_LOT_FILE;
 use futures::future::OptionFuture;
@@ -68,8 +66,7 @@ pub struct Agent {
     bus: Bus,
     /// None without signers.
     bundles: Option<Box<BundleFollower>>,
-    clock: Clock,
-    trusted_clock: TrustedClock,
+    clock: TrustedClock,
     /// Answers to update requests, which the machine does not handle.
     update_answers: Vec<Bytes>,
     /// Whether no node was listening when the last update request was sent.
@@ -116,15 +113,15 @@ impl Agent {
         let trust = TrustStore::load(config)?;
         let mut machine = machine_from(config, trust.firmware_keys().clone(), check, persisted);
         let known = persisted.and_then(|state| StateSummary::parse(state).ok());
-        let trusted_clock = TrustedClock::of_boot(config.files_of_image(), known.as_ref());
+        let clock = TrustedClock::of_boot(config.files_of_image(), known.as_ref());
         // The first `settle` cancels the login delay if this terminal must not wait.
         let spread = known.map_or(0, |known| known.spread_millis);
-        let bus = Bus::open(&config.with_nats(trust.endpoints()), address, &trusted_clock, &login, spread)?;
-        let clock = Clock::start();
+        let bus = Bus::open(&config.with_nats(trust.endpoints()), address, &clock, &login, spread)?;
         machine.handle_trust(trust.keys(), clock.now(), &mut Entropy);
-        let bundles = config.trust.is_used().then(|| {
-            Box::new(BundleFollower::new(trust, clock, trusted_clock.clone(), machine.boot_check()))
-        });
+        let bundles = config
+            .trust
+            .is_used()
+            .then(|| Box::new(BundleFollower::new(trust, clock.clone(), machine.boot_check())));
         let update_answers = Vec::new();
         Ok(Agent {
             machine,
@@ -134,7 +131,6 @@ impl Agent {
             bus,
             bundles,
             clock,
-            trusted_clock,
             update_answers,
             update_unheard: false,
             update_requests: UPDATE_REQUESTS,
@@ -274,9 +270,8 @@ impl Agent {
     }
 
     fn drain_machine(&mut self, mut needs_spread: bool) -> Vec<AgentEvent> {
-        let node_time = self.trusted_clock.node_time();
-        if let Some(time) = node_time.now().filter(|_| !self.storage.is_saving()) {
-            self.machine.handle_node_time(time, node_time.is_presumed(), self.clock.now());
+        if !self.storage.is_saving() {
+            self.pass_node_time();
         }
         if let Some(snapshot) = self.machine.poll_persist() {
             self.storage.start_save(snapshot);
@@ -285,12 +280,7 @@ impl Agent {
         if needs_spread {
             self.update_spread();
         }
-        self.trusted_clock.set_suspect(self.machine.is_time_suspect());
-        if self.machine.knows_sealed_time() && self.trusted_clock.has_accepted_expired(self.known_time()) {
-            tracing::warn!("reconnecting, because a server's certificate has expired by the cluster's time");
-            self.bus.reconnect();
-        }
-        self.trusted_clock.set(self.known_time(), self.machine.knows_sealed_time());
+        self.follow_known_time();
         self.awaits_code_result =
             self.machine.pending_code().is_some() || self.awaits_code_result && self.is_saving();
         while let Some(transmit) = self.machine.poll_transmit() {
@@ -300,7 +290,7 @@ impl Agent {
         let events: Vec<_> = std::iter::from_fn(|| self.machine.poll_event()).collect();
         if events.iter().any(is_sealed_answer) {
             self.answered = Some(Instant::now());
-            self.trusted_clock.update_node_time(NodeTime::stop_enforcing);
+            self.clock.update(|timekeeper, _| timekeeper.enforce_node_time(false));
             self.storage.retry_in_background();
         }
         events
@@ -377,16 +367,6 @@ impl Agent {
     /// Sets what heartbeats report of the last update.
     pub fn tell_update_failure(&mut self, failure: Option<UpdateFailure>) {
         self.machine.tell_update_failure(failure);
-    }
-
-    #[must_use]
-    pub fn known_time(&self) -> Timestamp {
-        self.machine.known_time(self.clock.now())
-    }
-
-    #[must_use]
-    pub fn trusted_clock(&self) -> &TrustedClock {
-        &self.trusted_clock
     }
 
     /// This terminal's identity for update offers.

@@ -244,7 +244,7 @@ fn open_updates(config: &Config, agent: &Agent) -> Result<(Updater, Option<Insta
         return Ok((Updater::idle(), Some(Instant::now() + LISTEN_AGAIN_AFTER)));
     }
     let identity = agent.update_identity(config)?;
-    Ok(match Updater::open(&config.update, identity, &config.state_dir, agent.trusted_clock().clone()) {
+    Ok(match Updater::open(&config.update, identity, &config.state_dir, agent.clock().clone()) {
         Ok(updates) => (updates, None),
         Err(error) => pause_updates(&error),
     })

@@ -219,7 +219,8 @@ impl HttpClient {
         }
         let date = httpdate::parse_http_date(after).ok()?;
         let now = text(headers, DATE).and_then(|now| httpdate::parse_http_date(now).ok());
-        let now = now.unwrap_or_else(|| UNIX_EPOCH + Duration::from_millis(self.clock.now().as_millis()));
+        let now =
+            now.unwrap_or_else(|| UNIX_EPOCH + Duration::from_millis(self.clock.for_lease().as_millis()));
         Some(date.duration_since(now).unwrap_or(Duration::ZERO))
     }
 

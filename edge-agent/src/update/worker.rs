@@ -178,7 +178,7 @@ impl Worker {
             return Work::Nothing;
         }
         let Some(offer) = job.offer() else { return Work::GiveUp(UpdateFailure::Storage) };
-        if self.clock.now() > offer.not_after {
+        if self.clock.for_lease() > offer.not_after {
             // A clock without a battery may be wrong by decades, so the decision waits for a sealed time.
             let is_certain = self.clock.authenticated() > Some(offer.not_after) || job.source == Source::Hand;
             return if is_certain { Work::GiveUp(UpdateFailure::Expired) } else { Work::Nothing };
@@ -231,14 +231,15 @@ impl Worker {
     }
 
     fn is_over(&self, job: &Job) -> bool {
-        job.offer().is_none_or(|offer| self.clock.now() > offer.not_after)
+        job.offer().is_none_or(|offer| self.clock.for_lease() > offer.not_after)
     }
 
     /// When the job's offer expires, or `None` if it already has.
     fn ends(&self) -> Option<Instant> {
         let job =
             self.journal.kept().job.as_ref().filter(|job| !matches!(job.step, Step::Installed { .. }))?;
-        let (end, now) = (job.offer()?.not_after, self.clock.now());
+        let end = job.offer()?.not_after;
+        let now = self.clock.for_lease();
         let left = Duration::from_millis(end.millis_since(now).saturating_add(1));
         (now <= end).then(|| Instant::now() + left.min(DAY))
     }

@@ -11,4 +11,5 @@ mod proxy;
 mod purity;
 mod support;
 mod systemd;
+mod timekeeper;
 mod update;

@@ -1,4 +1,4 @@
-//! Checks that the state machine is pure: it receives time and randomness as arguments, and does no I/O.
+//! Checks that the state machine and the timekeeper are pure: they receive time and randomness as arguments, and do no I/O.
 
 use std::path::{Path, PathBuf};
 
@@ -42,6 +42,13 @@ fn the_state_machine_source_uses_no_clock_file_socket_or_entropy() {
         let found = offences(&std::fs::read_to_string(&file).unwrap());
         assert!(found.is_empty(), "{}: {found:?}", file.display());
     }
+}
+
+#[test]
+fn the_timekeeper_reads_no_clock() {
+    let source = include_str!("../../src/platform/timekeeper.rs");
+    assert_eq!(offences(source), [""; 0]);
+    assert!(!source.contains("super::") && !source.contains("platform::"), "those modules read clocks");
 }
 
 #[test]

@@ -6,7 +6,7 @@ use super::stream::Transport;
 use crate::platform::authorities::{Dates, Roots};
 use crate::platform::boot_clock::Instant;
 use crate::platform::entropy::Entropy;
-use crate::platform::node_time::NodeTime;
+use crate::platform::timekeeper::Timekeeper;
 use crate::platform::trusted_clock::TrustedClock;
 use crate::shell::bus::BusError;
 use crate::shell::callout_login::CalloutLogin;
@@ -87,10 +87,8 @@ impl Connector {
     /// A clock that is behind accepts an expired certificate, so the first connection of a boot starts with a time request.
     /// It goes on without a response, because older nodes and servers without the auth callout send none.
     pub async fn connect(&self, server: &ServerAddr, hints: PathHints) -> Result<Connection, ConnectError> {
-        let clock = &self.transport.clock;
         let uses_tls = self.transport.roots != Roots::System || matches!(server.scheme(), "tls" | "wss");
-        let knows_time = clock.authenticated().is_some() && !clock.node_time().is_presumed();
-        if !uses_tls || knows_time || clock.node_time().enforced_for().is_some() {
+        if !uses_tls || !self.transport.clock.timekeeper().needs_node_time() {
             return self.log_in(server, hints).await;
         }
         if !self.uses_own_key() && self.login.pre_shared_key.is_some() {
@@ -111,13 +109,13 @@ impl Connector {
     /// The next one is validated by that time.
     async fn unless_expired(&self, connection: Connection, prefix: &str) -> Option<Connection> {
         let clock = &self.transport.clock;
-        let was_presumed = clock.node_time().is_presumed();
+        let was_presumed = clock.timekeeper().is_node_time_presumed();
         let time = self.request_time(&connection, prefix).await;
-        if !time.is_some_and(|time| was_presumed || clock.has_accepted_expired(time)) {
+        if !time.is_some_and(|time| was_presumed || clock.timekeeper().has_accepted_expired(time)) {
             return Some(connection);
         }
         tracing::info!("validating the server's certificate again, by the clock of a node");
-        clock.update_node_time(NodeTime::enforce);
+        clock.update(|timekeeper, _| timekeeper.enforce_node_time(true));
         None
     }
 
@@ -142,8 +140,11 @@ impl Connector {
         server: &ServerAddr,
         hints: PathHints,
     ) -> Result<Connection, ConnectError> {
-        let may_fetch =
-            || self.transport.clock.node_time().enforced_for().is_none_or(|ago| ago >= FETCH_TIME_EVERY);
+        let clock = &self.transport.clock;
+        let may_fetch = || {
+            let age = clock.timekeeper().enforced_age_millis(clock.now());
+            age.is_none_or(|millis| Duration::from_millis(millis) >= FETCH_TIME_EVERY)
+        };
         let dates = match Box::pin(self.connect(server, hints)).await {
             Err(ConnectError::CertificateDates(dates)) if may_fetch() => dates,
             result => return result,
@@ -157,7 +158,7 @@ impl Connector {
                     && !self.uses_own_key()
                     && !self.has_callout.load(Ordering::Relaxed)
                 {
-                    self.transport.clock.update_node_time(NodeTime::discard_enforced);
+                    clock.update(|timekeeper, _| timekeeper.discard_enforced());
                 }
                 Err(ConnectError::CertificateDates(format!("{dates}; cannot fetch the time: {error}")))
             }
@@ -170,7 +171,7 @@ impl Connector {
         let transport = Transport { dates: Dates::Ignored, ..self.transport.clone() };
         let connection = self.log_in_with_key(&transport, server, hints).await?;
         self.request_time(&connection, &self.subject_prefix).await.ok_or(ConnectError::NoTime)?;
-        transport.clock.update_node_time(NodeTime::enforce);
+        transport.clock.update(|timekeeper, _| timekeeper.enforce_node_time(true));
         tracing::info!("fetched the cluster's time to validate the server's certificate");
         Ok(())
     }
@@ -195,15 +196,14 @@ impl Connector {
             // The first node to return may bring a log time that has jumped. Terminals that log in with their key can fetch
             // the time then, whatever the certificate's dates.
             if !self.uses_own_key() {
-                let now = self.transport.clock.now();
-                self.transport.clock.update_node_time(|it| it.presume(now));
+                self.transport.clock.update(Timekeeper::presume_node_time);
             }
             return None;
         };
         // A delayed response must not make an expired certificate valid.
         let time =
             time_request::verify(key, &request, &response)?.plus_millis(sent.elapsed().as_millis() as u64);
-        self.transport.clock.update_node_time(|it| it.set_response(time));
+        self.transport.clock.update(|timekeeper, now| timekeeper.set_node_time(time, now));
         Some(time)
     }
 

@@ -7,7 +7,6 @@ use super::store::TrustStore;
 use super::writer::{Job, Source, Stored, Writer};
 use crate::machine::{AgentEvent, BootCheck, Machine, RequestId, Settings, TransmitKind};
 use crate::platform::boot_clock::sleep_until_some;
-use crate::platform::clock::Clock;
 use crate::platform::entropy::Entropy;
 use crate::platform::trusted_clock::TrustedClock;
 use crate::shell::bus::Bus;
@@ -36,7 +35,7 @@ pub struct BundleFollower {
     store: TrustStore,
     writer: Writer,
     settings: Settings,
-    clock: Clock,
+    clock: TrustedClock,
     nats: Schedule,
     url: Schedule,
     /// Only one bundle is verified for each request, because signatures are slow to check.
@@ -55,12 +54,12 @@ pub struct BundleFollower {
 }
 
 impl BundleFollower {
-    pub fn new(store: TrustStore, clock: Clock, certificates: TrustedClock, check: &BootCheck) -> Self {
+    pub fn new(store: TrustStore, clock: TrustedClock, check: &BootCheck) -> Self {
         let settings = store.config().settings();
         BundleFollower {
             nats: Schedule::new(settings.reply_timeout, &settings),
             url: Schedule::new(3 * settings.reply_timeout, &settings),
-            migration: Migration::new(store.endpoints().clone(), certificates, check),
+            migration: Migration::new(store.endpoints().clone(), clock.clone(), check),
             store,
             writer: Writer::default(),
             settings,

@@ -39,7 +39,7 @@ impl Worker {
         let plan = job.and_then(|job| job.plan.as_ref());
         let windows = plan.map(|plan| &plan.windows[..]).filter(|windows| !windows.is_empty());
         let minutes =
-            windows.map_or(0, |windows| minutes_until_open(windows, local_minutes(self.clock.now())));
+            windows.map_or(0, |windows| minutes_until_open(windows, local_minutes(self.clock.for_lease())));
         // Part of the current minute has passed already.
         let opens = (minutes > 0).then(|| now + Duration::from_secs(60 * u64::from(minutes)).min(super::DAY));
         opens.max(self.not_before.filter(|at| *at > now))

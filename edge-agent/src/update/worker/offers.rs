@@ -120,7 +120,7 @@ impl Worker {
             sku: &self.identity.sku,
             running: self.identity.firmware,
             floor: self.journal.kept().floor,
-            time: self.clock.now(),
+            time: self.clock.for_lease(),
             kinds: self.config.install.keys().map(String::as_str).collect(),
         }
     }
