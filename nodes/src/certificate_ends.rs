@@ -36,7 +36,8 @@ pub enum Nearness {
 }
 
 impl Validity {
-    /// Reads a certificate in DER (RFC 5280, 4.1), and verifies nothing.
+    /// Reads a certificate in DER (RFC 5280, 4.1), and verifies nothing. It decodes only the fields that it needs, so
+    /// that an unusual one cannot hide an expiry date.
     #[must_use]
     pub fn of(certificate: &[u8]) -> Option<Self> {
         let mut fields = fields_of(*fields_of(AnyRef::from_der(certificate).ok()?)?.first()?)?;
@@ -177,6 +178,18 @@ mod tests {
         assert!(read("a", 2050).end.to_string().starts_with("2050-01-01T00:00:00"));
         let whole = certificate("a", 2027);
         assert!((0..whole.len()).all(|length| Validity::of(&whole[..length]).is_none()));
+    }
+
+    #[test]
+    fn an_early_start_or_an_unusual_extension_does_not_hide_the_expiry_or_the_names() {
+        let mut params = rcgen::CertificateParams::new(["node.example".to_owned()]).unwrap();
+        params.not_before = rcgen::date_time_ymd(1969, 1, 1);
+        params.not_after = rcgen::date_time_ymd(2027, 1, 1);
+        params.custom_extensions =
+            vec![rcgen::CustomExtension::from_oid_content(&[2, 25, u64::MAX], vec![5, 0])];
+        let certificate = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
+        assert_eq!(Validity::of(certificate.der()).unwrap().end.as_millis(), NEW_YEAR);
+        assert_eq!(alternative_names(certificate.der()).unwrap(), ["node.example"]);
     }
 
     #[test]
