@@ -9,6 +9,7 @@ use events::ids::{ClusterId, NodeId, RegionName};
 use events::time::{DAY_MILLIS, Timestamp};
 use nodes::config::NodeConfig;
 use nodes::tls::certificates;
+use nodes_api::calendar;
 use nodes_api::roles::AccessRole;
 use nodes_client::context::{ClientCertificate, Context};
 use nodes_client::exit::usage;
@@ -19,9 +20,6 @@ use std::path::{Path, PathBuf};
 /// The base names of the two CAs' files, without `.pem` and `.key`.
 pub(super) const OF_MEMBERS: &str = "ca";
 pub(super) const OF_NATS: &str = "nats-ca";
-
-/// 9999-12-31
-const LAST_DAY: Timestamp = Timestamp::from_millis(253_402_214_400_000);
 
 /// A certificate that the operator must get from an external CA.
 #[derive(Serialize)]
@@ -156,7 +154,7 @@ pub fn enrol(
 ) -> Result<PathBuf> {
     let (context, authority) = authority_in(dir, OF_MEMBERS, this_year)?;
     let certified =
-        authority.certify_operator(context.cluster, role, who, first_day_after(until)?).map_err(usage)?;
+        authority.certify_operator(context.cluster, role, who, first_day_after(until)).map_err(usage)?;
     let (certificate, key) = write(&certified, out, "operator")?;
     let (mut own, files) = context.for_client()?;
     for (name, text) in files {
@@ -194,13 +192,10 @@ fn write(certified: &CertificateWithKey, out: &Path, name: &str) -> Result<(Path
 
 /// The first UTC day that starts at or after `until`. Certificates expire at the start of a day, so this keeps them
 /// valid throughout their last day.
-pub(super) fn first_day_after(until: Timestamp) -> Result<(i32, u8, u8)> {
-    // Cap the date at the latest one that a certificate can have.
-    let next = until.plus_millis(DAY_MILLIS - 1_000).min(LAST_DAY);
-    let text = next.to_string();
-    let mut parts = text.split(['-', 'T']);
-    let mut part = || parts.next().context("a day has a year, a month and a day");
-    Ok((part()?.parse()?, part()?.parse()?, part()?.parse()?))
+pub(super) fn first_day_after(until: Timestamp) -> (i32, u8, u8) {
+    // The calendar ends on the last day that a certificate can have.
+    let day = calendar::date_time(until.plus_millis(DAY_MILLIS - 1_000));
+    (day.year().into(), day.month().cast_unsigned(), day.day().cast_unsigned())
 }
 
 fn name_of(path: &Path) -> PathBuf {
@@ -220,14 +215,10 @@ mod tests {
 
     #[test]
     fn a_certificate_is_valid_through_its_last_day() {
-        let day_after = |text: &str| {
-            let since =
-                humantime::parse_rfc3339(text).unwrap().duration_since(std::time::UNIX_EPOCH).unwrap();
-            first_day_after(Timestamp::from_millis(since.as_millis() as u64)).unwrap()
-        };
-        assert_eq!(day_after("2027-06-30T23:59:59Z"), (2027, 7, 1));
-        assert_eq!(day_after("2027-12-31T10:00:00Z"), (2028, 1, 1));
-        assert_eq!(day_after("2027-06-30T00:00:00Z"), (2027, 6, 30));
-        assert_eq!(day_after("9999-12-31T23:59:59Z"), (9999, 12, 31));
+        let day_after = |text: &str| first_day_after(calendar::timestamp(text.parse().unwrap()));
+        assert_eq!(day_after("2027-06-30T23:59:59"), (2027, 7, 1));
+        assert_eq!(day_after("2027-12-31T10:00:00"), (2028, 1, 1));
+        assert_eq!(day_after("2027-06-30T00:00:00"), (2027, 6, 30));
+        assert_eq!(day_after("9999-12-31T23:59:59"), (9999, 12, 31));
     }
 }

@@ -2,8 +2,14 @@
 
 use super::{TimeError, TimeRole, plain, time};
 use events::time::{DAY_MILLIS, Timestamp};
+use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 use nodes_api::calendar::{self, DayOrMoment};
-use tz::TimeZone;
+use std::path::Path;
+
+/// A zone's name is a path, which is absolute or relative to one of these. jiff's own lookup accepts no absolute path.
+const ZONE_DIRECTORIES: [&str; 3] = ["/usr/share/zoneinfo", "/share/zoneinfo", "/etc/zoneinfo"];
+/// Dates and weekdays repeat after 400 years, and so do a zone's rules.
+const CALENDAR_CYCLE_MILLIS: u64 = 146_097 * DAY_MILLIS;
 
 #[derive(Clone, Debug)]
 pub struct Zone {
@@ -13,7 +19,7 @@ pub struct Zone {
 
 impl Default for Zone {
     fn default() -> Self {
-        Zone { name: "UTC".to_owned(), rules: TimeZone::utc() }
+        Zone { name: "UTC".to_owned(), rules: TimeZone::UTC }
     }
 }
 
@@ -25,12 +31,20 @@ impl std::str::FromStr for Zone {
         if name.eq_ignore_ascii_case("UTC") {
             return Ok(Zone::default());
         }
-        // The colon excludes POSIX rules, in which `UTC+1` means one hour behind UTC.
-        let rules = TimeZone::from_posix_tz(&format!(":{name}")).map_err(|_| {
+        // POSIX rules are not accepted, because `UTC+1` means one hour behind UTC in them.
+        let rules = read_rules(name).ok_or_else(|| {
             format!("`{name}` is not in this system's time zone database (tzdata); expected a name such as Europe/Berlin")
         })?;
         Ok(Zone { name: name.to_owned(), rules })
     }
+}
+
+fn read_rules(name: &str) -> Option<TimeZone> {
+    // The files in `right` count leap seconds, and timestamps do not.
+    let file = name.strip_prefix("right/").unwrap_or(name);
+    let data =
+        ZONE_DIRECTORIES.iter().find_map(|directory| std::fs::read(Path::new(directory).join(file)).ok())?;
+    TimeZone::tzif(name, &data).ok()
 }
 
 impl std::fmt::Display for Zone {
@@ -43,7 +57,10 @@ impl Zone {
     /// The UTC time whose date and time of day are those of `time` in this zone.
     #[must_use]
     pub fn wall_clock(&self, time: Timestamp) -> Timestamp {
-        shifted(time, self.offset_millis(time))
+        // jiff ends with the year 9999, so a later time gets the offset of the same date in an earlier cycle.
+        let millis = time.as_millis().min(CALENDAR_CYCLE_MILLIS + time.as_millis() % CALENDAR_CYCLE_MILLIS);
+        let in_range = jiff::Timestamp::from_millisecond(millis.cast_signed()).unwrap_or_default();
+        shifted(time, self.rules.to_offset(in_range))
     }
 
     /// Like [`time`], but a date or a time without an offset is in this zone.
@@ -56,12 +73,14 @@ impl Zone {
             return time(text, now, role);
         }
         let wall = time(text, self.wall_clock(now), role)?;
-        let [earlier, later] = [-1, 1]
-            .map(|days| shifted(wall, -self.offset_millis(shifted(wall, days * DAY_MILLIS.cast_signed()))));
         // Around a clock change, a time can be missing or occur twice. An end then gets the later reading.
         let is_end = matches!(role, TimeRole::End | TimeRole::Until);
-        let takes_later = self.wall_clock(later) == wall && (is_end || self.wall_clock(earlier) != wall);
-        Ok(if takes_later { later } else { earlier })
+        let offset = match self.rules.to_ambiguous_timestamp(calendar::date_time(wall)).offset() {
+            AmbiguousOffset::Unambiguous { offset } => offset,
+            AmbiguousOffset::Fold { after, .. } if is_end => after,
+            AmbiguousOffset::Fold { before, .. } | AmbiguousOffset::Gap { before, .. } => before,
+        };
+        Ok(shifted(wall, -offset))
     }
 
     /// The start of a day that the user typed, and the start of the next day.
@@ -70,32 +89,31 @@ impl Zone {
         let date = wall.get(..10).unwrap_or_default();
         Ok((self.time(date, now, TimeRole::Since)?, self.time(date, now, TimeRole::Until)?.plus_millis(1)))
     }
-
-    fn offset_millis(&self, time: Timestamp) -> i64 {
-        let local = self.rules.find_local_time_type((time.as_millis() / 1_000).cast_signed());
-        local.map_or(0, |local| i64::from(local.ut_offset()) * 1_000)
-    }
 }
 
-fn shifted(time: Timestamp, millis: i64) -> Timestamp {
-    Timestamp::from_millis(time.as_millis().saturating_add_signed(millis))
+fn shifted(time: Timestamp, offset: Offset) -> Timestamp {
+    Timestamp::from_millis(time.as_millis().saturating_add_signed(i64::from(offset.seconds()) * 1_000))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn central_europe() -> Zone {
+        Zone { name: String::new(), rules: TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap() }
+    }
+
     #[test]
     fn only_times_without_an_offset_are_local() {
-        let zone = Zone {
-            name: String::new(),
-            rules: TimeZone::from_posix_tz("CET-1CEST,M3.5.0,M10.5.0/3").unwrap(),
-        };
+        let zone = central_europe();
         let now = time("2027-01-10T23:30:00Z", Timestamp::ZERO, TimeRole::Start).unwrap();
         for (text, role, expected) in [
             ("2027-03-28", TimeRole::Start, "2027-03-27T23:00:00.000Z"),
             ("2027-03-28", TimeRole::End, "2027-03-28T21:59:59.000Z"),
             ("2027-03-28 02:30", TimeRole::Start, "2027-03-28T01:30:00.000Z"),
+            ("2027-03-28 02:30", TimeRole::End, "2027-03-28T01:30:00.000Z"),
+            ("2027-10-31 02:30", TimeRole::Start, "2027-10-31T00:30:00.000Z"),
+            ("9999-12-31", TimeRole::End, "9999-12-31T22:59:59.000Z"),
             ("2027-10-31 02:30", TimeRole::End, "2027-10-31T01:30:00.000Z"),
             ("2027-06-01T12:00:00Z", TimeRole::End, "2027-06-01T12:00:00.000Z"),
             ("2027-06-01 12:00-05:00", TimeRole::End, "2027-06-01T17:00:00.000Z"),
@@ -105,5 +123,14 @@ mod tests {
             assert_eq!(zone.time(text, now, role).unwrap().to_string(), expected, "{text}");
         }
         assert!("UTC+1".parse::<Zone>().is_err());
+    }
+
+    #[test]
+    fn summer_time_applies_beyond_the_year_9999() {
+        let zone = central_europe();
+        let last = time("9999-12-31T23:59:59Z", Timestamp::ZERO, TimeRole::End).unwrap();
+        assert_eq!(zone.wall_clock(last).to_string(), "10000-01-01T00:59:59.000Z");
+        let summer = last.plus_millis(180 * DAY_MILLIS);
+        assert_eq!(zone.wall_clock(summer).millis_since(summer), 7_200_000);
     }
 }

@@ -58,20 +58,7 @@ pub struct Connection {
 impl Connection {
     /// When it was opened, in Unix milliseconds by the server's clock.
     pub fn opened(&self) -> Option<i64> {
-        let number = |at: usize, digits: usize| self.start.get(at..at + digits)?.parse::<i64>().ok();
-        // Years start in March here, so that a leap day comes last.
-        let months = number(0, 4)? * 12 + number(5, 2)? - 3;
-        let year = months / 12;
-        let day_of_year = (153 * (months % 12) + 2) / 5 + number(8, 2)?;
-        let days = year * 365 + year / 4 - year / 100 + year / 400 + day_of_year - 719_469;
-        let zone = self.start.rfind(['Z', '+', '-'])?;
-        let offset = match self.start.get(zone..=zone)? {
-            "Z" => 0,
-            sign => (number(zone + 1, 2)? * 60 + number(zone + 4, 2)?) * if sign == "-" { -1 } else { 1 },
-        };
-        let minutes = (days * 24 + number(11, 2)?) * 60 + number(14, 2)? - offset;
-        let seconds: f64 = self.start.get(17..zone)?.parse().ok()?;
-        (minutes * 60_000).checked_add((seconds * 1_000.0) as i64)
+        self.start.parse().ok().map(jiff::Timestamp::as_millisecond)
     }
 }
 

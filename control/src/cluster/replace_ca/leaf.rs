@@ -54,7 +54,7 @@ impl Leaf {
 
     pub fn renew(self, authority: &Authority) -> Result<Install> {
         let new = match self.client_until {
-            Some(until) => authority.certify_client(self.subject, self.names, first_day_after(until)?)?,
+            Some(until) => authority.certify_client(self.subject, self.names, first_day_after(until))?,
             None => authority.certify_host(self.subject, self.names)?,
         };
         let (certificate, key) = (&self.install.files[0], &self.install.files[1]);

@@ -6,6 +6,7 @@ use control::output::thousands;
 use control::views::series::{DAY_MILLIS, Part, Series};
 use events::time::Timestamp;
 use maud::{Markup, html};
+use nodes_api::calendar::date_time;
 use std::fmt::Write as _;
 
 /// The width of a bar including its gap, and the height of the plot, in SVG units that the page scales.
@@ -174,14 +175,11 @@ fn ceiling(highest: u64) -> u64 {
 
 /// Formats a time as briefly as the step size allows.
 fn moment(at: Timestamp, step: u64) -> String {
-    const MONTHS: [&str; 12] =
-        ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
     // The projector counts by UTC days.
-    let text = if step == DAY_MILLIS { at } else { zone().wall_clock(at) }.to_string();
-    let part = |from: usize, to: usize| text.get(from..to).unwrap_or_default();
-    let month = part(5, 7).parse().ok().and_then(|month: usize| MONTHS.get(month.checked_sub(1)?));
-    let day = format!("{} {}", part(8, 10).trim_start_matches('0'), month.unwrap_or(&""));
-    if step == DAY_MILLIS { day } else { format!("{day}, {}", part(11, 16)) }
+    match step == DAY_MILLIS {
+        true => date_time(at).strftime("%-d %b").to_string(),
+        false => date_time(zone().wall_clock(at)).strftime("%-d %b, %H:%M").to_string(),
+    }
 }
 
 #[cfg(test)]
