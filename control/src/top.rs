@@ -230,6 +230,8 @@ mod tests {
             flags: [(FlagKind::Clone, 1)].into(),
             flags_by_rule: [("clone".to_owned(), 1)].into(),
             undecided: 0,
+            undecided_is_partial: false,
+            recent_requests: Vec::new(),
             breaker: BreakerView::default(),
             stopped_parts: Vec::new(),
             stopped_rules: Vec::new(),

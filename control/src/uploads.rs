@@ -29,10 +29,15 @@ pub async fn register_codes(api: &Api, codes: &IssuedCodes, reference: Option<St
         codes: plain.collect(),
         count: None,
         reference,
-        top_up: codes.top_up.map(|kind| match kind {
-            TopUpKind::AnyPlan => TopUp::AnyPlan,
-            TopUpKind::SamePlan => TopUp::SamePlan,
-        }),
+        top_up: codes.top_up.map(top_up_of),
     };
     api.patient().post(endpoints::ISSUE_CODES.read_as(), &issue).await
+}
+
+#[must_use]
+pub fn top_up_of(kind: TopUpKind) -> TopUp {
+    match kind {
+        TopUpKind::AnyPlan => TopUp::AnyPlan,
+        TopUpKind::SamePlan => TopUp::SamePlan,
+    }
 }

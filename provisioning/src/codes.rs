@@ -230,7 +230,17 @@ impl IssuedCodes {
 
     /// As [`IssuedCodes::write_csv`]; for a `spreadsheet` with a byte-order mark.
     pub fn write_csv_for(&self, path: &Path, spreadsheet: bool) -> Result<(), CodesError> {
-        let unwritten = |why: String| CodesError::Unwritten { path: path.to_owned(), why };
+        let unwritten =
+            |error: csv::Error| CodesError::Unwritten { path: path.to_owned(), why: error.to_string() };
+        let bytes = self.to_csv(spreadsheet).map_err(unwritten)?;
+        if bytes.len() > LARGE_FILE_BYTES_MAX {
+            return Err(CodesError::FileSize);
+        }
+        Ok(files::create_secret(path, &bytes)?)
+    }
+
+    /// The contents of the file that [`IssuedCodes::write_csv_for`] writes.
+    pub fn to_csv(&self, spreadsheet: bool) -> csv::Result<Zeroizing<Vec<u8>>> {
         let mut writer =
             csv::Writer::from_writer(if spreadsheet { table::BYTE_ORDER_MARK.to_vec() } else { Vec::new() });
         let SaleTerms { plan, reseller } = &self.sold;
@@ -238,7 +248,7 @@ impl IssuedCodes {
             let row = CodeRow {
                 code: Zeroizing::new(code.to_string()),
                 batch: self.batch.to_string(),
-                plan: plan.name.clone(),
+                plan: table::shown(&plan.name).into_owned(),
                 entitlements: table::shown(&plan.entitlements.join(ENTITLEMENT_SEPARATOR)).into_owned(),
                 term_seconds: plan.term_seconds,
                 lease_seconds: plan.lease_seconds,
@@ -246,13 +256,9 @@ impl IssuedCodes {
                 kind: self.top_up,
                 serial: (!self.is_reissue()).then_some(serial),
             };
-            writer.serialize(row).map_err(|error| unwritten(error.to_string()))?;
+            writer.serialize(row)?;
         }
-        let bytes = Zeroizing::new(writer.into_inner().map_err(|error| unwritten(error.to_string()))?);
-        if bytes.len() > LARGE_FILE_BYTES_MAX {
-            return Err(CodesError::FileSize);
-        }
-        Ok(files::create_secret(path, &bytes)?)
+        writer.into_inner().map(Zeroizing::new).map_err(|error| error.into_error().into())
     }
 
     /// Reads the file of one batch. The cluster numbers codes in the order in which it gets them, so they are sorted by

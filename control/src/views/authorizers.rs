@@ -1,7 +1,7 @@
 //! The list of authorizers, as `muster status` and the console show it.
 
 use crate::output::{Table, counted, joined, or_dash, thousands};
-use nodes_api::{AuthorizerView, Status};
+use nodes_api::{AuthorizerView, RequestMinute, Status};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -16,6 +16,13 @@ pub fn most_complete(statuses: &[&Status]) -> Vec<AuthorizerView> {
         (status.authorizers.iter().filter(|authorizer| !authorizer.silent).count(), status.applied)
     });
     best.map(|status| status.authorizers.clone()).unwrap_or_default()
+}
+
+/// The longest of the nodes' request histories. A node that has restarted has a shorter one.
+#[must_use]
+pub fn recent_requests(statuses: &[&Status]) -> Vec<RequestMinute> {
+    let histories = statuses.iter().map(|status| &status.recent_requests);
+    histories.max_by_key(|minutes| minutes.len()).cloned().unwrap_or_default()
 }
 
 #[must_use]
@@ -35,7 +42,7 @@ pub fn allowed(authorizer: &AuthorizerView) -> String {
 
 #[must_use]
 pub fn refused(authorizer: &AuthorizerView) -> String {
-    or_dash(authorizer.requests.as_ref().map(|requests| thousands(total(&requests.refused))))
+    or_dash(authorizer.requests.as_ref().map(|requests| thousands(requests.refused_total())))
 }
 
 #[must_use]

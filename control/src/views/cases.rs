@@ -13,14 +13,12 @@ use nodes_client::exit::catch_refusal;
 use projector::view::{DeviceHistoryLine, FlagGroup, FlagGroups, FlagView};
 use projector::{CaseStatus, CaseView};
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Cases per request, which is also the maximum number that is read.
 pub const PAGE: usize = 1_000;
 /// The time limit for searching old cases. Then the results so far are shown.
 pub(super) const LOOK_FOR: Duration = Duration::from_millis(500);
-/// The maximum number of undecided cases to count.
-pub const COUNTED_MAX: usize = 100;
 /// The number of cases, worst first, whose evidence is read for the list.
 const WITH_HISTORY_MAX: usize = 12;
 const DECIDED_SHOWN: usize = 100;
@@ -171,11 +169,26 @@ pub async fn decided(api: &Api, rule: Option<&str>) -> Result<Vec<CaseView>> {
     Ok(cases)
 }
 
-/// The number of open cases without a decision, at most [`COUNTED_MAX`].
-pub async fn undecided(api: &Api) -> Result<usize> {
-    let query = CaseQuery { open: Some(true), limit: Some(COUNTED_MAX), ..Default::default() };
-    let page = catch_refusal(api.get(endpoints::CASES.with(&query)).await)?;
-    Ok(page.map_or(0, |page| page.cases.iter().filter(|case| needs_decision(case)).count()))
+#[derive(Clone, Copy, Debug, Default)]
+pub struct CaseCount {
+    pub count: usize,
+    /// Older cases were not read.
+    pub is_partial: bool,
+}
+
+/// Counts the open cases without a decision, until it has found [`PAGE`] or its time is over.
+pub async fn undecided(api: &Api) -> Result<CaseCount> {
+    let mut query = CaseQuery { open: Some(true), limit: Some(PAGE), ..Default::default() };
+    let mut count = 0;
+    let began = Instant::now();
+    while let Ok(page) = catch_refusal(api.get(endpoints::CASES.with(&query)).await)? {
+        count += page.cases.iter().filter(|case| needs_decision(case)).count();
+        query.after = page.next;
+        if query.after.is_none() || count >= PAGE || began.elapsed() > LOOK_FOR {
+            break;
+        }
+    }
+    Ok(CaseCount { count, is_partial: query.after.is_some() })
 }
 
 fn needs_decision(case: &CaseView) -> bool {

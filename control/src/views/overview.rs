@@ -3,13 +3,13 @@
 use super::health_issues::{ClusterHealthIssue, Survey};
 use super::series::HOUR_MILLIS;
 use super::{authorizers, cases};
-use crate::output::joined;
+use crate::output::{joined, thousands};
 use anyhow::Result;
 use events::ids::{ClusterId, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::shared::{FlagKind, Legitimacy};
 use nodes_api::health_issues::OLD_STATE;
-use nodes_api::{AuthorizerView, Role, Status, endpoints};
+use nodes_api::{AuthorizerView, RequestMinute, Role, Status, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::{UNREACHABLE, refused};
 use projector::PartView;
@@ -39,8 +39,10 @@ pub struct Overview {
     /// Open flags.
     pub flags: BTreeMap<FlagKind, u32>,
     pub flags_by_rule: BTreeMap<String, u32>,
-    /// Cases that need an operator's decision, at most [`cases::COUNTED_MAX`].
+    /// Cases that need an operator's decision.
     pub undecided: usize,
+    /// Not all cases were read, so `undecided` is a lower bound.
+    pub undecided_is_partial: bool,
     pub breaker: BreakerView,
     /// Lots and regions for which the circuit breaker stopped automation.
     pub stopped_parts: Vec<PartView>,
@@ -48,6 +50,7 @@ pub struct Overview {
     pub stopped_rules: Vec<RuleBreakerView>,
     pub nodes: Vec<NodeState>,
     pub authorizers: Vec<AuthorizerView>,
+    pub recent_requests: Vec<RequestMinute>,
     pub charts: Charts,
 }
 
@@ -111,7 +114,7 @@ fn now_of(
     newest: &Status,
     survey: &Survey,
     charts: Charts,
-    undecided: usize,
+    undecided: cases::CaseCount,
     heartbeats_per_second: Option<f64>,
 ) -> Overview {
     let counts = &newest.counts;
@@ -127,12 +130,14 @@ fn now_of(
         silent: charts.silent.clone(),
         flags: counts.flags.clone(),
         flags_by_rule: counts.named_flags(),
-        undecided,
+        undecided: undecided.count,
+        undecided_is_partial: undecided.is_partial,
         breaker: newest.breaker,
         stopped_parts: newest.stopped_parts.clone(),
         stopped_rules: newest.stopped_rules.clone(),
         nodes: nodes(newest, &survey.answered()),
         authorizers: authorizers::most_complete(&survey.answered()),
+        recent_requests: authorizers::recent_requests(&survey.answered()),
         charts,
     }
 }
@@ -174,11 +179,11 @@ impl Overview {
     /// A sentence that says how many cases need a decision; `None` if no case does.
     #[must_use]
     pub fn work(&self) -> Option<String> {
-        match self.undecided {
-            0 => None,
-            1 => Some("1 case needs a decision".to_owned()),
-            cases::COUNTED_MAX.. => Some(format!("{} or more cases need a decision", cases::COUNTED_MAX)),
-            count => Some(format!("{count} cases need a decision")),
+        match (self.undecided, self.undecided_is_partial) {
+            (0, _) => None,
+            (count, true) => Some(format!("{} or more cases need a decision", thousands(count))),
+            (1, false) => Some("1 case needs a decision".to_owned()),
+            (count, false) => Some(format!("{} cases need a decision", thousands(count))),
         }
     }
 }

@@ -5,6 +5,7 @@ use crate::output::joined;
 use crate::times;
 use anyhow::Result;
 use events::ids::CodeBatchId;
+use events::limits::{RENEWALS_PER_LEASE, RESUME_INTERVAL_MILLIS_MIN};
 use events::text::with_plain_signs;
 use events::vocabulary::license::Plan;
 use nodes_api::{CodeFate, LicenseAction, SaleQuery, SoldCode, endpoints};
@@ -45,6 +46,25 @@ impl std::fmt::Display for Sale {
             Sale::Batch(batch) => write!(f, "the batch {batch}"),
         }
     }
+}
+
+/// The reseller of codes for which none is named.
+pub const DEFAULT_RESELLER: &str = "direct";
+
+/// Only a warning, because released versions accept any lease. A short heartbeat interval is assumed if the caller may not
+/// read the cluster status.
+pub async fn short_lease_warning(api: &Api, lease_seconds: u32) -> Option<String> {
+    let interval = api.get(endpoints::STATUS).await.ok().and_then(|status| status.heartbeat_ms);
+    let interval_millis = u64::from(interval.unwrap_or(0));
+    let (needed_seconds, limit) = if interval_millis < RESUME_INTERVAL_MILLIS_MIN {
+        (RENEWALS_PER_LEASE * RESUME_INTERVAL_MILLIS_MIN / 1_000, "the renewal rate limit allows")
+    } else {
+        ((2 * interval_millis).div_ceil(1_000), "two heartbeat intervals")
+    };
+    (u64::from(lease_seconds) < needed_seconds).then(|| {
+        let needed = times::in_words(needed_seconds);
+        format!("the lease is shorter than {limit} ({needed}), so tokens may expire before they are renewed")
+    })
 }
 
 /// Whether an action on a whole order or batch includes this code. A renewal skips canceled licenses, so that it does

@@ -4,6 +4,7 @@ use super::overview::region_name;
 pub use events::time::DAY_MILLIS;
 pub use events::time::HOUR_MILLIS;
 use events::time::Timestamp;
+use nodes_api::RequestMinute;
 use projector::view::{ChartBar, Charts, SessionStart};
 use std::collections::BTreeMap;
 
@@ -70,6 +71,31 @@ pub fn of(charts: &Charts) -> Vec<Series> {
         ],
     };
     vec![heartbeats, silent, flags, sessions]
+}
+
+/// The requests that authorizers served and refused, from the first minute with a report until `now`.
+#[must_use]
+pub fn of_requests(minutes: &[RequestMinute], now: Timestamp) -> Series {
+    const MINUTE_MILLIS: u64 = 60_000;
+    let began = minutes.first().map_or(now, |minute| minute.began);
+    let index_of = |time: Timestamp| (time.millis_since(began).min(HOUR_MILLIS) / MINUTE_MILLIS) as usize;
+    let length = minutes.iter().map(|minute| index_of(minute.began)).fold(index_of(now), usize::max) + 1;
+    let part = |name: &str, color: usize, count: fn(&RequestMinute) -> u64| {
+        let mut values = vec![0; length];
+        minutes.iter().for_each(|minute| values[index_of(minute.began)] = count(minute));
+        Part { name: name.to_owned(), color, values }
+    };
+    let served = part("served", 0, |minute| minute.allowed);
+    let refused = part("refused", 2, |minute| minute.refused);
+    Series {
+        title: "Requests per minute",
+        unit: "requests",
+        latest: "this minute",
+        began,
+        step: MINUTE_MILLIS,
+        values: served.values.iter().zip(&refused.values).map(|(a, b)| a.saturating_add(*b)).collect(),
+        parts: vec![served, refused],
+    }
 }
 
 /// Gives each part the color of the part with the same name in another chart.

@@ -1,5 +1,6 @@
 //! The status that an authorizer sends, and the form in which nodes list it.
 
+use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -60,6 +61,14 @@ pub struct AuthorizerRequests {
     pub would_refuse: BTreeMap<String, u64>,
 }
 
+/// The requests that all authorizers reported to a node in one minute.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RequestMinute {
+    pub began: Timestamp,
+    pub allowed: u64,
+    pub refused: u64,
+}
+
 /// One authorizer process. The optional fields are null if it sends only usage reports, as version 0.2.0 does.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AuthorizerView {
@@ -87,6 +96,13 @@ pub struct AuthorizerView {
     /// Null if it relays no stream.
     #[serde(default)]
     pub stream_keys: Option<StreamKeys>,
+}
+
+impl AuthorizerRequests {
+    #[must_use]
+    pub fn refused_total(&self) -> u64 {
+        self.refused.values().copied().fold(0, u64::saturating_add)
+    }
 }
 
 impl AuthorizerView {

@@ -51,7 +51,9 @@ mod trust;
 mod typed_subject;
 mod update;
 
-pub use crate::authorizer_status::{AuthorizerRequests, AuthorizerStatus, AuthorizerView, StreamKeys};
+pub use crate::authorizer_status::{
+    AuthorizerRequests, AuthorizerStatus, AuthorizerView, RequestMinute, StreamKeys,
+};
 pub use access::*;
 pub use archive::*;
 pub use authorizer::*;
@@ -231,6 +233,9 @@ pub struct Status {
     /// The authorizers of the whole cluster. Omitted if there are none, and by nodes before 0.3.0.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub authorizers: Vec<AuthorizerView>,
+    /// Their requests in the last hour, oldest first. Omits minutes without a report, and those before this node started.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub recent_requests: Vec<RequestMinute>,
     /// Counters since the process started, by name.
     pub counters: BTreeMap<String, u64>,
     /// Health issues that this node has detected. Older nodes omit it.

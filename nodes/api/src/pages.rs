@@ -82,6 +82,8 @@ page_query! {
         /// Filters by `service.reason`.
         reason: String,
         hardware_key: HardwareKeyFilter,
+        /// Only these devices: their IDs, separated by commas. Unknown devices are omitted.
+        ids: String,
     }
 }
 

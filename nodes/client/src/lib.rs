@@ -169,6 +169,17 @@ impl Api {
         self.send(ApiRequest::post(&to.path(), body, RequestKind::write(None))?).await
     }
 
+    /// Like [`Api::post`], with the caller's idempotency key, so that a repeated call returns the first result.
+    pub async fn post_with_key<B: Serialize + ?Sized, T: DeserializeOwned + Send>(
+        &self,
+        to: impl Address<B, T>,
+        body: &B,
+        key: &str,
+    ) -> Result<T> {
+        let kind = RequestKind::Write { key: key.to_owned(), unchanged_since: None };
+        self.send(ApiRequest::post(&to.path(), body, kind)?).await
+    }
+
     /// Like [`Api::post`], for a read-modify-write. `since` is the log index of the last change that the read showed,
     /// and `is_changed` repeats the read. Returns `None`, and writes nothing, if there was a concurrent change.
     pub async fn post_unless_changed<

@@ -4,6 +4,7 @@
 //! each other, so every node lists every authorizer. Nothing is written to the log.
 
 mod registry;
+mod request_history;
 
 pub use registry::AuthorizerRegistry;
 

@@ -1,7 +1,9 @@
 //! One node's table of authorizers, with a row for each process.
 
+use super::request_history::RequestHistory;
 use bytes::Bytes;
-use nodes_api::authorizer_status::{AuthorizerStatus, AuthorizerView, plain_name};
+use events::time::Timestamp;
+use nodes_api::authorizer_status::{AuthorizerStatus, AuthorizerView, RequestMinute, plain_name};
 use nodes_common::clock::{Clock, SystemClock};
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
@@ -25,6 +27,9 @@ struct Table {
     rows: Vec<Row>,
     /// The monotonic time to which the ages in the rows refer.
     aged_at: u64,
+    /// The same moment by the system clock.
+    now: Timestamp,
+    requests: RequestHistory,
 }
 
 /// Rows contain ages instead of timestamps, so that they do not depend on synchronized clocks.
@@ -96,6 +101,13 @@ impl AuthorizerRegistry {
         views
     }
 
+    /// The requests of all authorizers in the last hour, oldest first.
+    #[must_use]
+    pub fn recent_requests(&self) -> Vec<RequestMinute> {
+        let table = self.table();
+        table.requests.hour_until(table.now)
+    }
+
     /// Encodes the table for peers, unless it is empty. It uses JSON, so that later versions can add fields to a row.
     #[must_use]
     pub fn export(&self) -> Option<Bytes> {
@@ -116,6 +128,7 @@ impl AuthorizerRegistry {
     fn table(&self) -> MutexGuard<'_, Table> {
         let mut table = self.table.lock();
         let now = self.clock.monotonic_millis();
+        table.now = self.clock.now();
         let elapsed = now.saturating_sub(std::mem::replace(&mut table.aged_at, now));
         table.rows.iter_mut().for_each(|row| row.age_millis = row.age_millis.saturating_add(elapsed));
         table
@@ -136,9 +149,18 @@ impl fmt::Debug for AuthorizerRegistry {
 
 impl Table {
     fn insert(&mut self, new: Row) {
-        match self.rows.iter_mut().find(|row| row.is_of(&new.credential, &new.instance)) {
-            Some(row) if row.precedence() < new.precedence() => *row = new,
-            Some(_) => {}
+        let known = self.rows.iter().position(|row| row.is_of(&new.credential, &new.instance));
+        let previous = known.map(|at| &self.rows[at]);
+        if previous.is_some_and(|row| row.precedence() >= new.precedence()) {
+            return;
+        }
+        // A peer may send a row again that this node has counted and pruned.
+        if let Some(status) = new.status().filter(|_| !self.rows.iter().any(|row| row.replaces(&new))) {
+            let reported_at = Timestamp::from_millis(self.now.as_millis().saturating_sub(new.age_millis));
+            self.requests.record(reported_at, previous.and_then(Row::status), status);
+        }
+        match known {
+            Some(at) => self.rows[at] = new,
             None => self.rows.push(new),
         }
         if self.rows.len() > AUTHORIZERS_MAX {

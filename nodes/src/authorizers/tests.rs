@@ -97,3 +97,29 @@ fn a_credential_with_too_many_instances_displaces_only_its_own() {
     (0..2 * AUTHORIZERS_MAX).for_each(|number| registry.record_usage("noisy", &number.to_string(), 30));
     assert_eq!((registry.list().len(), instances(&registry)[0].as_str()), (AUTHORIZERS_MAX, "a"));
 }
+
+#[test]
+fn each_request_is_counted_once_in_the_minute_of_its_report() {
+    let (clock, registry) = registry();
+    let report = |instance: &str, uptime_ms: u64, allowed: u64| {
+        let requests = AuthorizerRequests { allowed, ..AuthorizerRequests::default() };
+        registry.record_status(
+            "edge",
+            AuthorizerStatus { requests, ..status(instance, "disk", "host", uptime_ms) },
+        );
+    };
+    let allowed = || Vec::from_iter(registry.recent_requests().iter().map(|minute| minute.allowed));
+    report("a", 2_000, 5);
+    report("a", 4_000, 7);
+    let earlier = registry.export().unwrap();
+    clock.advance(60_000);
+    report("a", 64_000, 10);
+    registry.merge(&earlier).unwrap();
+    assert_eq!(allowed(), [7, 3]);
+    clock.advance(3_600_000);
+    report("a", 3_664_000, 900);
+    assert_eq!(allowed(), [0; 0], "the time of those requests is unknown");
+    clock.advance(2_000);
+    report("b", 1_000, 4);
+    assert_eq!(allowed(), [4], "a new process counts from zero");
+}

@@ -52,7 +52,8 @@ pub(in crate::api) async fn devices(
     let later = (label, reference, firmware, firmware_below, may_play, changed_since, order, descending);
     let name =
         name + &if_given(later) + &query.activation_lost.map(|it| format!(" {it}")).unwrap_or_default();
-    let name = name + &if_given(query.hardware_key);
+    let name = name + &if_given(query.hardware_key) + &if_given(&query.ids);
+    let ids = query.ids.as_deref().map(device_ids).transpose()?;
     let reason = query.reason.as_deref().map(str::parse::<ServiceReason>).transpose();
     let reason = reason.map_err(|expected| Refused::malformed(format!("query: `reason`: {expected}")))?;
     if reason == Some(ServiceReason::HardwareKey) {
@@ -81,7 +82,9 @@ pub(in crate::api) async fn devices(
             (None, Some(reference)) => {
                 Some(projector.licenses_with_reference(reference).map(|(_, slot)| slot).collect())
             }
-            (None, None) => None,
+            (None, None) => {
+                ids.as_ref().map(|ids| ids.iter().filter_map(|id| projector.slot_of(id)).collect())
+            }
         };
         let (stamp, count, descending) =
             (projector.stamp(), projector.counts().burned, *descending == Some(true));
@@ -93,6 +96,7 @@ pub(in crate::api) async fn devices(
             .device(slot)
             .filter(|it| wanted(projector, &query, it) && has_reason(it))
             .map(|it| it.summary())
+            .filter(|it| ids.as_ref().is_none_or(|ids| ids.contains(&it.device)))
     };
     let ListedPage { items: devices, next, as_of } = listing.page(&state, device).await;
     let unknown_reference = unknown_reference(&state, reference.as_deref(), (&devices, &query.after)).await;
@@ -108,6 +112,11 @@ pub(in crate::api) async fn devices(
         ]
     });
     Ok(Json(DevicePage { devices, next, as_of, warning }))
+}
+
+fn device_ids(list: &str) -> Result<Vec<DeviceId>, Refused> {
+    let ids = list.split(',').map(|id| id.trim().parse::<DeviceId>());
+    ids.collect::<Result<_, _>>().map_err(|error| Refused::malformed(format!("query: `ids`: {error}")))
 }
 
 /// Formats newer filters for a cursor's query name. If none is set, cursors stay compatible with older nodes.

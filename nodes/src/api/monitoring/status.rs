@@ -33,7 +33,13 @@ pub(in crate::api) async fn status(state: ApiState) -> Json<Status> {
     let status = without_troubles(&state, &counted);
     let found = health_issues::all(&state, &status, &counted);
     let authorizers = state.deps.measures.authorizers.list();
-    Json(Status { authorizers, troubles: Some(found.into_iter().map(Into::into).collect()), ..status })
+    let recent_requests = state.deps.measures.authorizers.recent_requests();
+    Json(Status {
+        authorizers,
+        recent_requests,
+        troubles: Some(found.into_iter().map(Into::into).collect()),
+        ..status
+    })
 }
 
 pub(in crate::api) fn without_troubles(state: &ApiState, counted: &FleetCounts) -> Status {
@@ -105,6 +111,7 @@ pub(in crate::api) fn without_troubles(state: &ApiState, counted: &FleetCounts) 
         keys: loaded_keys(&deps.keyring.current()),
         counters: state.counters_by_name().into_iter().map(|(name, it)| (name, it.count)).collect(),
         authorizers: Vec::new(),
+        recent_requests: Vec::new(),
         troubles: None,
     }
 }

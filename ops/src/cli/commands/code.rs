@@ -202,7 +202,7 @@ fn usual(reseller: Option<String>) -> SaleTerms {
         term_seconds: 365 * 86_400,
         lease_seconds: 72 * 3_600,
     };
-    SaleTerms { plan, reseller: reseller.unwrap_or_else(|| "direct".to_owned()) }
+    SaleTerms { plan, reseller: reseller.unwrap_or_else(|| sales::DEFAULT_RESELLER.to_owned()) }
 }
 
 pub(crate) async fn run(global: &Global, command: CodeCommand) -> Result<()> {

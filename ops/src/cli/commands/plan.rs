@@ -8,8 +8,7 @@ use clap::Subcommand;
 use control::output::{Column, table};
 use control::times::{Unit, in_words};
 use control::views::ledger::grace_text;
-use control::views::sales::entitlements_text;
-use events::limits::{RENEWALS_PER_LEASE, RESUME_INTERVAL_MILLIS_MIN};
+use control::views::sales::{entitlements_text, short_lease_warning};
 use nodes_api::billing::{DefinePlan, PlanCatalog};
 use nodes_api::{Done, endpoints};
 use nodes_client::Api;
@@ -92,20 +91,8 @@ pub(crate) async fn run(global: &Global, command: PlanCommand) -> Result<()> {
     }
 }
 
-/// Only warns, because released versions accept any lease. A short heartbeat interval is assumed if the caller may not read
-/// the cluster status.
 pub(super) async fn warn_of_short_lease(api: &Api, lease_seconds: u32, remedy: &str) {
-    let interval = api.get(endpoints::STATUS).await.ok().and_then(|status| status.heartbeat_ms);
-    let interval_millis = u64::from(interval.unwrap_or(0));
-    let (needed_seconds, limit) = if interval_millis < RESUME_INTERVAL_MILLIS_MIN {
-        (RENEWALS_PER_LEASE * RESUME_INTERVAL_MILLIS_MIN / 1_000, "the renewal rate limit allows")
-    } else {
-        ((2 * interval_millis).div_ceil(1_000), "two heartbeat intervals")
-    };
-    if u64::from(lease_seconds) < needed_seconds {
-        say(&format!(
-            "muster: warning: the lease is shorter than {limit} ({}), so tokens may expire before they are renewed; {remedy}",
-            in_words(needed_seconds)
-        ));
+    if let Some(warning) = short_lease_warning(api, lease_seconds).await {
+        say(&format!("muster: warning: {warning}; {remedy}"));
     }
 }
