@@ -80,6 +80,14 @@ document.addEventListener("submit", (event) => {
 });
 addEventListener("pageshow", () => [...document.forms].forEach((form) => delete form.sentAt));
 
+// Escape closes the innermost open menu or form, and returns the focus to its button.
+document.addEventListener("keydown", (event) => {
+  const menu = event.key === "Escape" && event.target.closest?.("details[open]");
+  if (!menu) return;
+  menu.open = false;
+  menu.querySelector("summary").focus();
+});
+
 // Show the hovered bar's value above the chart, in place of the newest value.
 document.addEventListener("pointerover", (event) => {
   const slot = event.target.closest?.(".slot");

@@ -10,6 +10,7 @@
 
 mod actions;
 mod bulk_change_actions;
+mod catalog_actions;
 mod customer_actions;
 mod device_actions;
 mod form;
@@ -68,6 +69,8 @@ struct Notice {
     warnings: Vec<String>,
     /// A new activation code, which cannot be retrieved again.
     code: Option<nodes_api::PlainCode>,
+    /// A new batch of codes, with the form that issued them.
+    issued: Option<(Vec<nodes_api::PlainCode>, form::Form)>,
     /// The rejected form, so that its page can restore the user's input.
     refused: Option<form::Form>,
     /// The page to show next, if not that of the form.
@@ -76,7 +79,15 @@ struct Notice {
 
 impl From<String> for Notice {
     fn from(text: String) -> Self {
-        Notice { text, is_error: false, warnings: Vec::new(), code: None, refused: None, page: None }
+        Notice {
+            text,
+            is_error: false,
+            warnings: Vec::new(),
+            code: None,
+            issued: None,
+            refused: None,
+            page: None,
+        }
     }
 }
 
@@ -139,10 +150,10 @@ impl Console {
             .route("/customers", get(pages::customers::customers))
             .route("/licenses", get(pages::licenses::show))
             .route("/licenses.csv", get(pages::licenses::export))
-            .route("/plans", get(pages::customers::plans))
+            .route("/plans", get(pages::plans::show).post(catalog_actions::create_plan))
             .route("/changes", get(pages::changes::show))
             .route("/logins", get(pages::logins::show).post(pages::logins::switch))
-            .route("/sales", get(pages::sales::show))
+            .route("/sales", get(pages::sales::show).post(catalog_actions::issue_codes))
             .route("/statement.csv", get(pages::statement::export))
             .route("/sales.csv", get(pages::sales::export))
             .route("/sale/{id}", get(pages::sale::order))
@@ -159,6 +170,7 @@ impl Console {
             .route("/act/{what}", post(actions::act))
             .route("/live", get(live::changes))
             .fallback(pages::nothing_here)
+            .layer(axum::middleware::from_fn(pages::labels::track_missing))
             .layer(from_fn_with_state(self.clone(), bulk_change_actions::ask_first))
             .layer(axum::middleware::map_request(form::refuse_too_large))
             .layer(DefaultBodyLimit::max(FORM_BYTES_MAX))

@@ -61,7 +61,15 @@ async fn every_node_lists_each_authorizer_once_across_a_mode_change_and_restarts
     let printed: Value = serde_json::from_str(&muster(dir.path(), &status).stdout).unwrap();
     let list: Vec<AuthorizerView> = serde_json::from_value(printed["authorizers"].clone()).unwrap();
     assert_eq!(row_of_first(&list)["requests"], counts);
-    for text in [muster(dir.path(), &status[..4]).stdout, Observer::of(cluster).await.overview().await] {
+    for status in cluster.statuses().await {
+        let minutes = &status.recent_requests;
+        let allowed: u64 = minutes.iter().map(|minute| minute.allowed).sum();
+        let refused: u64 = minutes.iter().map(|minute| minute.refused).sum();
+        assert_eq!((allowed, refused), (2, 1), "{minutes:?}");
+    }
+    let overview = Observer::of(cluster).await.overview().await;
+    assert!(overview.contains("2 served, 1 refused"), "{overview}");
+    for text in [muster(dir.path(), &status[..4]).stdout, overview] {
         assert!([&listen, "shadow", "2 no_token"].iter().all(|part| text.contains(part)), "{text}");
     }
 

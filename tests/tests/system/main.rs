@@ -10,6 +10,7 @@ mod backup;
 mod billing;
 mod bundles;
 mod command_line;
+mod console_pages;
 mod credential_reload;
 mod credentials;
 mod deploy;

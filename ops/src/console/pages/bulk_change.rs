@@ -8,7 +8,7 @@ use crate::console::bulk_change_actions::ASKED;
 use crate::console::{Console, Shared};
 use axum::extract::{Path, State};
 use axum::response::Html;
-use control::output::{name_of, thousands};
+use control::output::name_of;
 use events::ids::LogIndex;
 use events::time::Timestamp;
 use maud::{Markup, html};
@@ -131,13 +131,13 @@ pub(super) fn list(changes: &[BulkChangeView], reader: &Reader, now: Timestamp) 
     let row = |change: &BulkChangeView| {
         html! {
             tr {
-                td { (since(change.asked.at, now)) }
-                td { strong { (link(change, &change.what)) } }
-                td.number { (thousands(change.impact.total())) }
+                td.minor { (since(change.asked.at, now)) }
+                td.free { (link(change, &change.what)) br; small { (says(change)) } }
                 td { (standing(change)) }
-                td.free {
-                    (change.asked.by) ": " (change.asked.reason)
-                    @if change.can_be_undone { (buttons(change, reader)) }
+                td.free.minor { (change.asked.by) ": " (change.asked.reason) }
+                td {
+                    @let undo = buttons(change, reader);
+                    @if change.can_be_undone && !undo.0.is_empty() { details { summary { "Undo" } (undo) } }
                 }
             }
         }
@@ -146,7 +146,7 @@ pub(super) fn list(changes: &[BulkChangeView], reader: &Reader, now: Timestamp) 
         @if !changes.is_empty() {
             section.panel #large-changes {
                 h2 { "Bulk changes" }
-                (table(&["Requested", "Change", "Affected.number", "Status", "Reason"], changes.iter().map(row)))
+                (table(&["Requested.minor", "Change", "Status", "Reason.minor", "Actions"], changes.iter().map(row)))
             }
         }
     }

@@ -2,8 +2,8 @@
 
 use super::parts::short_number;
 use crate::console::time_zone::zone;
-use control::output::thousands;
-use control::views::series::{DAY_MILLIS, Part, Series};
+use control::output::{joined, thousands};
+use control::views::series::{DAY_MILLIS, HOUR_MILLIS, Part, Series};
 use events::time::Timestamp;
 use maud::{Markup, html};
 use nodes_api::calendar::date_time;
@@ -15,6 +15,8 @@ const GAP: u64 = 2;
 const HEIGHT: u64 = 1_000;
 /// The minimum height of a bar, so that small values stay visible.
 const SEEN_MIN: u64 = 14;
+/// A chart that is still growing has room for this many bars, so that its first ones are not huge.
+const BARS_MIN: usize = 20;
 /// The number of labels below the plot.
 const TICKS: usize = 4;
 
@@ -45,11 +47,21 @@ pub(super) fn whole_chart(series: &Series, remark: &str) -> Markup {
     draw(series, false, (&sum, &format!("in total, {remark}")))
 }
 
+/// A chart of the last hour, with the sum of each part in its caption.
+pub(super) fn recent_chart(series: &Series) -> Markup {
+    let sum = |part: &Part| part.values.iter().copied().fold(0, u64::saturating_add);
+    let sums =
+        joined(series.parts.iter().map(|part| format!("{} {}", thousands(sum(part)), part.name)), ", ");
+    draw(series, true, (&sums, &format!("since {}", moment(series.began, series.step))))
+}
+
 fn draw(series: &Series, goes_on: bool, (last, now): (&str, &str)) -> Markup {
     let length = series.values.len();
-    let ticks = TICKS.min(length);
+    let room = if goes_on { length.max(BARS_MIN) } else { length };
+    let ticks = TICKS.min(room);
     let highest = series.values.iter().copied().max().unwrap_or_default();
-    let (top, width) = (ceiling(highest), length as u64 * BAR);
+    let top = ceiling(highest);
+    let width = room as u64 * BAR;
     let began = series.began.as_millis();
     let when = |bar: usize| moment(Timestamp::from_millis(began + bar as u64 * series.step), series.step);
     let summary = format!("{}: {last} {now}, peak {}", series.title, thousands(highest));
@@ -62,7 +74,7 @@ fn draw(series: &Series, goes_on: bool, (last, now): (&str, &str)) -> Markup {
                     @for (part, shape) in series.parts.iter().zip(shapes(series, top)) {
                         path class=(class_of(part)) d=(shape) {}
                     }
-                    @if goes_on && length > 0 { rect.unfinished x=(width - BAR) y="0" width=(BAR) height=(HEIGHT) {} }
+                    @if goes_on && length > 0 { rect.unfinished x=((length as u64 - 1) * BAR) y="0" width=(BAR) height=(HEIGHT) {} }
                     @for (at, &value) in series.values.iter().enumerate() {
                         rect.slot x=(at as u64 * BAR) y="0" width=(BAR) height=(HEIGHT) {
                             title { (when(at)) ": " (thousands(value)) " " (series.unit) (told_apart(series, at)) }
@@ -74,7 +86,7 @@ fn draw(series: &Series, goes_on: bool, (last, now): (&str, &str)) -> Markup {
                     span.half { (short_number(top / 2)) }
                 }
             }
-            p.axis aria-hidden="true" { @for tick in 0..ticks { span { (when(length * tick / ticks)) } } }
+            p.axis aria-hidden="true" { @for tick in 0..ticks { span { (when(room * tick / ticks)) } } }
             @if series.parts.len() > 1 {
                 ul.legend { @for part in &series.parts { li class=(class_of(part)) { (in_words(part)) } } }
             }
@@ -100,10 +112,10 @@ fn shapes(series: &Series, top: u64) -> Vec<String> {
         for (at, (&value, under)) in
             values.iter().zip(&mut under).enumerate().filter(|(_, (value, _))| **value > 0)
         {
-            let (from, to) = (HEIGHT - height(*under), HEIGHT - height(*under + value));
+            let (from, to) = (HEIGHT - height(*under), HEIGHT - height(under.saturating_add(value)));
             let left = at as u64 * BAR + GAP / 2;
             let _ = write!(shape, "M{left} {from}V{to}h{}V{from}z", BAR - GAP);
-            *under += value;
+            *under = under.saturating_add(value);
         }
         shape
     };
@@ -176,16 +188,16 @@ fn ceiling(highest: u64) -> u64 {
 /// Formats a time as briefly as the step size allows.
 fn moment(at: Timestamp, step: u64) -> String {
     // The projector counts by UTC days.
-    match step == DAY_MILLIS {
-        true => date_time(at).strftime("%-d %b").to_string(),
-        false => date_time(zone().wall_clock(at)).strftime("%-d %b, %H:%M").to_string(),
+    match step {
+        DAY_MILLIS => date_time(at).strftime("%-d %b").to_string(),
+        HOUR_MILLIS.. => date_time(zone().wall_clock(at)).strftime("%-d %b, %H:%M").to_string(),
+        _ => date_time(zone().wall_clock(at)).strftime("%H:%M").to_string(),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use control::views::series::HOUR_MILLIS;
 
     fn series(values: [u64; 3]) -> Series {
         let part = |name: &str, color: usize| Part { name: name.to_owned(), color, values: values.to_vec() };

@@ -8,10 +8,14 @@ use provisioning::table::{BYTE_ORDER_MARK, shown};
 
 /// `name` is used in an HTTP header, so it must not contain user-supplied text.
 pub(super) fn download<T>(name: &str, items: &[T], columns: &[Column<T>]) -> Result<Response, PageError> {
-    let bytes = encode(items, columns).map_err(anyhow::Error::from)?;
+    Ok(attachment(name, encode(items, columns).map_err(anyhow::Error::from)?))
+}
+
+/// As [`download`], for a file that is already encoded.
+pub(in crate::console) fn attachment(name: &str, bytes: Vec<u8>) -> Response {
     let disposition = format!("attachment; filename=\"{name}.csv\"");
-    Ok(([(CONTENT_TYPE, "text/csv; charset=utf-8".to_owned()), (CONTENT_DISPOSITION, disposition)], bytes)
-        .into_response())
+    ([(CONTENT_TYPE, "text/csv; charset=utf-8".to_owned()), (CONTENT_DISPOSITION, disposition)], bytes)
+        .into_response()
 }
 
 fn encode<T>(items: &[T], columns: &[Column<T>]) -> csv::Result<Vec<u8>> {

@@ -9,9 +9,6 @@ use super::{Page, page};
 use crate::console::{Console, Shared};
 use anyhow::Result;
 use axum::extract::{Query, State};
-use control::times::in_words;
-use control::views::ledger::grace_text;
-use control::views::sales::entitlements_text;
 use events::ids::LicenseId;
 use maud::{Markup, html};
 use nodes_api::billing::LicenseDetailsQuery;
@@ -65,28 +62,6 @@ pub(in crate::console) async fn customers(
         (older_link("/customers", [], next.as_ref()))
     };
     Ok(page(&console, "/customers", "Customers", &main))
-}
-
-pub(in crate::console) async fn plans(State(console): Shared) -> Page {
-    let plans = console.api.get(endpoints::LIST_PLANS).await?.plans;
-    let row = |plan: &PlanView| {
-        html! {
-            tr {
-                td { strong { bdi { (plan.name) } } }
-                td { bdi { (entitlements_text(&plan.entitlements)) } }
-                td { (grace_text(plan.grace_seconds)) }
-                td.minor { (in_words(plan.lease_seconds.into())) }
-            }
-        }
-    };
-    let main = html! {
-        div.title { h1 { "Plans" } (tabs("/plans")) }
-        section.panel {
-            (table(&["Plan", "Entitlements", "Grace period", "Plays offline for.minor"], plans.iter().map(row)))
-            p.quiet { "Add or edit a plan with " code { "muster plan set" } "." }
-        }
-    };
-    Ok(page(&console, "/customers", "Plans", &main))
 }
 
 /// The newest licenses that match, and the cursor for older ones.

@@ -57,6 +57,13 @@ impl<'a> Fields<'a> {
         self.typed.map_or(usual, |form| form.get(name))
     }
 
+    /// A text field that keeps the input of a rejected form. `example` is its placeholder.
+    pub(super) fn text(self, label: &str, name: &str, example: &str, is_required: bool) -> Markup {
+        html! {
+            label { (label) input name=(name) value=(self.value(name, "")) placeholder=(example) required[is_required] autocomplete="off"; }
+        }
+    }
+
     /// Whether this checkbox was checked.
     pub(super) fn has(self, name: &'static str, value: &str) -> bool {
         self.typed.is_some_and(|form| form.all(name).any(|ticked| ticked == value))
@@ -84,4 +91,16 @@ impl<'a> Fields<'a> {
 
 pub(super) fn hidden(name: &str, value: impl std::fmt::Display) -> Markup {
     html! { input type="hidden" name=(name) value=(value); }
+}
+
+/// A button that reveals a form, which posts to `path`. It is open if the form was rejected.
+pub(super) fn collapsed(name: &str, path: &str, fields: Fields, contents: &Markup) -> Markup {
+    html! {
+        div.actions {
+            details.act id=(fields.id) open[fields.is_refused()] {
+                summary { (name) }
+                form.panel.create method="post" action=(path) aria-label=(name) { (contents) button { (name) } }
+            }
+        }
+    }
 }

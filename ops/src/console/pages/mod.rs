@@ -10,7 +10,7 @@ pub(super) mod changes;
 mod chart;
 pub(super) mod code;
 pub(super) mod commands;
-mod csv_file;
+pub(super) mod csv_file;
 pub(super) mod customer;
 pub(super) mod customers;
 pub(super) mod device;
@@ -23,7 +23,7 @@ mod forms;
 mod held;
 mod icons;
 pub(super) mod keys;
-mod labels;
+pub(super) mod labels;
 mod lanes;
 pub(super) mod license;
 mod license_acts;
@@ -32,10 +32,12 @@ mod license_timeline;
 pub(super) mod licenses;
 pub(super) mod login;
 pub(super) mod logins;
+mod new_codes;
 mod new_rollout;
 mod next_step;
 pub(super) mod now;
 pub(super) mod parts;
+pub(super) mod plans;
 mod policies;
 pub(super) mod report;
 pub(super) mod rollout;
@@ -44,6 +46,7 @@ pub(super) mod sale;
 pub(super) mod sales;
 pub(super) mod scenarios;
 mod service;
+mod service_state;
 mod source;
 pub(super) mod statement;
 
@@ -102,10 +105,11 @@ fn page_with_words(console: &Console, path: &str, title: &str, words: &str, main
         &navigation(path, words),
         &html! {
             (silent_nodes(console, path))
-            @if let Some(Notice { text, is_error, warnings, code, .. }) = said {
+            @if let Some(Notice { text, is_error, warnings, code, issued, .. }) = said {
                 div.said.bad[is_error] #said role=(if is_error { "alert" } else { "status" }) {
                     p { (parts::sentence(&text)) }
                     @if let Some(code) = code { p { code.newcode { (code.0.as_str()) } } }
+                    @if let Some((codes, form)) = &issued { (new_codes::issued(codes, form)) }
                 }
                 @for warning in warnings { p.said.warn role="alert" { strong { "Warning: " } (parts::with_times(&warning)) "." } }
             }
@@ -129,6 +133,7 @@ fn silent_nodes(console: &Console, path: &str) -> Markup {
                     " did not respond in time. Another node served this page."
                 }
             }
+            (labels::missing_notice())
             @for kind in nodes_client::unknown_kinds::left_out().keys() {
                 p.said.warn { "The cluster is newer than this console, which hides all items of the unknown kind " strong { (kind) } "." }
             }
@@ -170,7 +175,7 @@ fn frame(title: &str, head: &Markup, main: &Markup) -> Html<String> {
             body {
                 a.skip href="#main" { "Skip to content" }
                 header { a.brand href="/" { (mark()) "muster" } (head) (login::account()) }
-                main #main {
+                main #main tabindex="-1" {
                     p.said.bad #old role="alert" hidden { "This page is out of date: no response since " time {} "." }
                     (main)
                 }

@@ -1,16 +1,15 @@
-//! The overview page, which shows any problems and where to look. Each count links to its list.
+//! The overview page: the state of the service, then what needs a decision, then details. Each count links to its list.
 
 use super::attacks::{self, Attack};
 use super::bulk_change::{self, Reader};
 use super::chart::{chart, share};
 use super::forms::Forms;
 use super::icons::icon;
-use super::parts::{address, sentence, standing, table, time, words};
-use super::service::badge;
-use super::{Page, authorizers, page};
+use super::parts::{sentence, standing, table, time, words};
+use super::{Page, authorizers, page, service_state};
 use crate::console::Shared;
 use axum::extract::State;
-use control::output::thousands;
+use control::output::{counted, thousands};
 use control::views::cases::flag_groups;
 use control::views::overview::{NodeState, Overview, region_name};
 use control::views::series;
@@ -18,14 +17,11 @@ use events::time::Timestamp;
 use maud::{Markup, html};
 use nodes_api::health_issues::Severity;
 use nodes_api::{Role, endpoints};
-use projector::view::{BreakerView, BulkChangeView, FlagGroup, FlagGroups, PLAYS, ServiceReason};
+use projector::view::{BreakerView, BulkChangeView, FlagGroup, FlagGroups};
 
 /// How many bulk changes are shown besides the pending ones. The Commands page has the rest.
 const CHANGES_SHOWN: usize = 5;
 const CHANGES_READ: usize = 1_000;
-/// How long a loss of service stays in the headline.
-const NEWS_MILLIS: u64 = 3_600_000;
-const ALL_IS_WELL: &str = "No issues";
 
 pub(in crate::console) async fn show(State(console): Shared) -> Page {
     let now = console.reader.lock().await.read().await?;
@@ -35,31 +31,34 @@ pub(in crate::console) async fn show(State(console): Shared) -> Page {
     };
     let attacks = attacks::read(&console.api, &now.flags_by_rule, &stopped, now.log_time).await;
     let changes = most_urgent(bulk_change::read(&console.api, true, CHANGES_READ).await);
-    let title = news(&changes, now.log_time).into_iter().chain(headline(&now, &attacks));
-    let title = Some(title.collect::<Vec<_>>().join("; ")).filter(|title| !title.is_empty());
-    let main = screen(&now, title.as_deref(), &attacks, &stopped.groups, &changes, &Reader::of(&console));
-    Ok(page(&console, "/", title.as_deref().unwrap_or(ALL_IS_WELL), &main))
+    let headline = service_state::headline(&now);
+    let main = screen(&now, &headline, &attacks, &stopped.groups, &changes, &Reader::of(&console));
+    Ok(page(&console, "/", &headline, &main))
 }
 
 fn screen(
     now: &Overview,
-    headline: Option<&str>,
+    headline: &str,
     attacks: &[Attack],
     stopped: &[FlagGroup],
     changes: &[BulkChangeView],
     reader: &Reader,
 ) -> Markup {
+    let (pending, applied): (Vec<_>, Vec<_>) =
+        changes.iter().cloned().partition(|it| it.waits_until.is_some());
     html! {
         div.live data-live="" {
-            (state(now, headline, &bulk_change::current(changes, reader, now.log_time)))
+            (state(now, headline, attacks::serious(attacks, now.log_time)))
+            (service_state::panels(now))
+            (decisions(now, &pending))
             (attacks::list(attacks, stopped, now.log_time))
             div.tiles {
                 (devices(now))
-                (service(now))
                 (heartbeats(now))
                 (silent(now))
                 (flags(now))
             }
+            (bulk_change::list(&applied, reader, now.log_time))
             section.charts aria-label="Charts" { @for series in series::of(&now.charts) { (chart(&series)) } }
             (nodes(now))
             (authorizers::panel(&now.authorizers))
@@ -77,64 +76,76 @@ fn most_urgent(mut changes: Vec<BulkChangeView>) -> Vec<BulkChangeView> {
     changes
 }
 
-/// A recent loss of service that an operator caused, or else the pending bulk changes.
-fn news(changes: &[BulkChangeView], now: Timestamp) -> Option<String> {
-    let is_news = |change: &&BulkChangeView| {
-        let made = change.confirmed.as_ref().unwrap_or(&change.asked).at;
-        change.can_be_undone && change.impact.takes_service() && now.millis_since(made) < NEWS_MILLIS
-    };
-    let waiting = match changes.iter().filter(|change| change.waits_until.is_some()).count() {
-        0 => None,
-        1 => Some("1 change needs a second approver".to_owned()),
-        count => Some(format!("{count} changes need a second approver")),
-    };
-    changes.iter().find(is_news).map(bulk_change::says).or(waiting)
-}
-
-/// A short summary, in order of priority: health issues, silent authorizers, kinds of attack, then pending decisions.
-fn headline(now: &Overview, attacks: &[Attack]) -> Option<String> {
-    let count_of = |count: usize, one: &str, many: &str| {
-        (count > 0).then(|| format!("{count} {}", if count == 1 { one } else { many }))
-    };
-    let problems = count_of(now.troubles.len(), "health issue", "health issues");
-    let attacks = count_of(attacks::serious(attacks, now.log_time), "attack type", "attack types");
-    let silent = now.authorizers.iter().filter(|authorizer| authorizer.silent).count();
-    let silent = count_of(silent, "silent authorizer", "silent authorizers");
-    let bad: Vec<_> = problems.into_iter().chain(silent).chain(attacks).collect();
-    if !bad.is_empty() {
-        return Some(bad.join(", "));
-    }
-    let flags = now.flags.values().sum::<u32>();
-    let flags = || count_of(flags as usize, "open flag", "open flags");
-    now.work().or_else(flags)
-}
-
-fn state(now: &Overview, news: Option<&str>, changes: &Markup) -> Markup {
-    let headline = news.unwrap_or(ALL_IS_WELL);
-    let work = now.work().filter(|work| !headline.ends_with(work));
-    let is_calm = now.undecided == 0 && now.flags.values().all(|count| *count == 0);
-    let (sign, picture) = match (now.troubles.is_empty(), news.is_none()) {
-        (false, _) if now.troubles[0].trouble.severity > Severity::Warning => ("bad", "look"),
-        (false, _) | (true, false) => ("warn", "look"),
-        (true, true) => ("good", "well"),
+/// The headline, with the cluster's health issues.
+fn state(now: &Overview, headline: &str, attack_types: usize) -> Markup {
+    let (sign, picture) = match now.troubles.first() {
+        Some(worst) if worst.trouble.severity > Severity::Warning => ("bad", "look"),
+        None if attack_types == 0 && now.undecided == 0 => ("good", "well"),
+        _ => ("warn", "look"),
     };
     html! {
         div.headline {
             span class={ "sign " (sign) } { (icon(picture)) }
-            h1 { @if now.troubles.is_empty() && !is_calm { a href="/cases" { (headline) } } @else { (headline) } }
-            p.quiet { (time(now.log_time)) }
+            div {
+                h1 { (headline) }
+                p.facts {
+                    @if now.troubles.is_empty() { span { "The cluster is healthy" } }
+                    @else { strong.bad { (counted(now.troubles.len(), "health issue")) } }
+                    @if attack_types > 0 { a href="#attacks" { (counted(attack_types, "attack type")) } }
+                    (time(now.log_time))
+                }
+            }
         }
-        (changes)
-        @if !now.troubles.is_empty() || work.is_some() {
-            ul.troubles {
+        @if !now.troubles.is_empty() {
+            ul.troubles aria-label="Health issues" {
                 @for one in &now.troubles {
                     li.warn[one.trouble.severity == Severity::Warning] {
                         strong { (sentence(&one.cause())) }
                         p { (sentence(&one.trouble.next_step)) " " code title=(one.trouble.guide) { (one.trouble.code) } }
                     }
                 }
-                @if let Some(work) = &work { li.work { strong { a href="/cases" { (work) } } } }
             }
+        }
+    }
+}
+
+/// What waits for an operator, each with a link to the page on which it is decided.
+fn decisions(now: &Overview, pending: &[BulkChangeView]) -> Markup {
+    let item = |what: &str, detail: &str, to: &str| {
+        html! { li { div { strong { (what) } p.quiet { (detail) } } a.button.plain href=(to) { "Review" } } }
+    };
+    let mut items = Vec::new();
+    for change in pending {
+        let detail = format!(
+            "{}. Requested by {}: {}",
+            bulk_change::says(change),
+            change.asked.by,
+            change.asked.reason
+        );
+        let what = format!("A change needs a second approver: {}", change.what);
+        items.push(item(&what, &detail, &format!("/large-change/{}", change.id)));
+    }
+    if now.breaker.open
+        || now.breaker.tripped
+        || !now.stopped_rules.is_empty()
+        || !now.stopped_parts.is_empty()
+    {
+        items.push(item(
+            "Automation is stopped for some or all rules",
+            "Their steps are held until you release them or resume automation.",
+            "#automation",
+        ));
+    }
+    let flags: u32 = now.flags.values().sum();
+    if let Some(work) = now.work() {
+        items.push(item(&work, "Confirm or reverse what automation did, or approve what it asks.", "/cases"));
+    } else if flags > 0 {
+        items.push(item(&counted(flags, "open flag"), "No case waits for a decision.", "/cases"));
+    }
+    html! {
+        section.panel #decisions {
+            h2 { "Needs a decision" }
+            @if items.is_empty() { p.quiet { "Nothing is waiting." } } @else { ul.decisions { @for item in items { (item) } } }
         }
     }
 }
@@ -151,29 +162,6 @@ fn devices(now: &Overview) -> Markup {
                     tr {
                         th scope="row" { (standing(state)) }
                         td.number { a href={ "/device?legitimacy=" (state) } { (thousands(count)) } }
-                    }
-                }
-            }
-        }
-    }
-}
-
-/// Renders nothing if the nodes do not report service counts.
-fn service(now: &Overview) -> Markup {
-    let counts = &now.charts.service;
-    let dark = || counts.iter().filter(|(reason, _)| *reason != PLAYS);
-    html! {
-        @if !counts.is_empty() {
-            section.tile #service {
-                h2 { "May play" }
-                p.big { a href="/device?may_play=true" { (thousands(counts.get(PLAYS).copied().unwrap_or(0))) } }
-                @if dark().next().is_none() { p.quiet { "All devices may play." } } @else { p.quiet { "Devices without service:" } }
-                table {
-                    @for (reason, &count) in dark() {
-                        tr {
-                            th scope="row" { (badge(Some(reason.parse().unwrap_or(ServiceReason::Other)), &words(reason))) }
-                            td.number { a href=(address("/device", [("reason", reason.as_str())])) { (thousands(count)) } }
-                        }
                     }
                 }
             }
@@ -271,10 +259,15 @@ fn automation(now: &Overview, forms: &Forms) -> Markup {
             @if exempts_clones { p { "This limit does not hold steps against proven clones." } }
             @for (scope, period) in &scopes { p { "Automation is stopped for " strong { (scope) } ", at the limit for " (period) "." } }
             @if forms.may(endpoints::TRIP_BREAKER.right()) {
-                form method="post" action="/act/automation" {
-                    (forms.fields("automation").reason())
-                    @if is_stopped || !scopes.is_empty() { button name="do" value="reset" { "Resume automation" } }
-                    @if !tripped { button.plain.danger name="do" value="trip" { "Stop automation" } }
+                @let fields = forms.fields("automation");
+                @let may_resume = is_stopped || !scopes.is_empty();
+                details open[may_resume || fields.is_refused()] {
+                    summary { "Actions" }
+                    form method="post" action="/act/automation" {
+                        (fields.reason())
+                        @if may_resume { button name="do" value="reset" { "Resume automation" } }
+                        @if !tripped { button.plain.danger name="do" value="trip" { "Stop automation" } }
+                    }
                 }
             }
         }

@@ -1,6 +1,7 @@
 //! Resellers and code batches, with the counts of their codes.
 
 use super::csv_file::download;
+use super::forms::Forms;
 use super::license::reseller_link;
 use super::parts::{address, day, table};
 use super::{Page, PageError, page};
@@ -12,6 +13,7 @@ use control::output::{Column, thousands};
 use control::views::sales::{kind_text, quotas_text, term_text};
 use maud::{Markup, html};
 use nodes_api::{BatchQuery, Cursor, endpoints};
+use nodes_client::exit::catch_refusal;
 use projector::names::same;
 use projector::view::{CodeBatchView, CodeKind, ResellerView};
 use serde::Deserialize;
@@ -60,6 +62,14 @@ pub(in crate::console) async fn show(State(console): Shared, Query(selection): Q
             break;
         }
     }
+    let plans = match console.may(endpoints::ISSUE_CODES.right()) {
+        // Older nodes have no catalog.
+        true => {
+            catch_refusal(console.api.get(endpoints::LIST_PLANS).await)?.ok().map(|catalog| catalog.plans)
+        }
+        false => None,
+    };
+    let forms = Forms::of(&console);
     let own = || selection.reseller.as_deref().map(|name| ("reseller", name));
     let serial = selection.serial.map(|serial| serial.to_string());
     let main = html! {
@@ -68,8 +78,9 @@ pub(in crate::console) async fn show(State(console): Shared, Query(selection): Q
             (super::customers::tabs("/sales"))
             a.aside href=(address("/sales.csv", own())) download { @if own().is_some() { "Batches as CSV" } @else { "Resellers as CSV" } }
         }
+        @if let Some(plans) = &plans { (super::new_codes::form(forms.fields("code-issue"), plans, selection.reseller.as_deref())) }
         @if resellers.is_empty() {
-            div.nothing { h2 { "No codes have been issued" } p.quiet { "Codes come from " code { "muster code issue" } ", or from a shop through the API." } }
+            div.nothing { h2 { "No codes have been issued" } p.quiet { "Codes come from this page, from " code { "muster code issue" } ", or from a shop through the API." } }
         } @else {
             section.panel #resellers {
                 h2 { @if own().is_some() { "Totals" } @else { "Resellers" } }
