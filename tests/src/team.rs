@@ -68,11 +68,15 @@ pub struct TeamConsole {
 impl TeamConsole {
     /// Writes its certificate and its context, and starts nothing.
     pub fn lay_out(cluster: &DevCluster, dir: &Path) -> Result<Self> {
+        Self::lay_out_for(&cluster.context, dir)
+    }
+
+    /// As [`TeamConsole::lay_out`], for a cluster that another process has started.
+    pub fn lay_out_for(context: &Context, dir: &Path) -> Result<Self> {
         let (address, dir) = (testbed::ports::free(1)?[0], dir.join("console"));
         nats::certify(&dir, address, 1)?;
         write_secret(&dir.join("token"), token_of(SERVICE).as_bytes())?;
-        Context { token: Some(dir.join("token")), ..cluster.context.clone() }
-            .save(&dir.join("context.json"))?;
+        Context { token: Some(dir.join("token")), ..context.clone() }.save(&dir.join("context.json"))?;
         Ok(TeamConsole { url: format!("https://{address}"), listen: address, dir, process: None })
     }
 

@@ -241,6 +241,15 @@ impl Browser {
         std::fs::create_dir_all(file.parent().unwrap()).unwrap();
         std::fs::write(file, BASE64.decode(image["data"].as_str().unwrap().as_bytes()).unwrap()).unwrap();
     }
+
+    /// As [`Browser::photograph`], with the part of the page that is below the window.
+    pub(crate) fn photograph_whole_page(&mut self, file: &Path, width: u32, height: u32) {
+        // A taller window keeps fixed elements at the edges. Chromium cannot draw much more than this.
+        let needed = self.ask("Math.min(document.documentElement.scrollHeight, 16000)").as_u64().unwrap();
+        self.size(width, u32::try_from(needed).unwrap());
+        self.photograph(file);
+        self.size(width, height);
+    }
 }
 
 impl Drop for Browser {

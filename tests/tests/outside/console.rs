@@ -25,7 +25,7 @@ const SCREENS: [&str; 7] = ["/", "/cases", "/orders", "/device", "/scenarios", "
 const HOSTILE: &str = "<img src=x onerror=alert(1)>\"'&";
 
 /// Finds text whose contrast with its background is below the WCAG AA requirement.
-const LOW_CONTRAST: &str = r#"(() => {
+pub(crate) const LOW_CONTRAST: &str = r#"(() => {
   const parts = (color) => color.match(/[\d.]+/g).map(Number);
   const light = ([r, g, b]) => [r, g, b].map((c) => c / 255)
     .map((c) => (c <= 0.04045 ? c / 12.92 : ((c + 0.055) / 1.055) ** 2.4))
@@ -235,7 +235,6 @@ fn decide(browser: &mut Browser, origin: &str, clone: DeviceId) {
     browser.go(&format!("{origin}/"));
     assert!(browser.text().contains("Open flags"), "{}", browser.text());
     assert!(browser.text().contains("Copied devices"), "the attack has a name: {}", browser.text());
-    browser.photograph(&picture("console-now.png"));
     browser.follow("a[href='/cases?rule=clone']");
     let waiting = browser.text();
     assert!(waiting.contains("Another terminal uses the identity of this one."), "{waiting}");

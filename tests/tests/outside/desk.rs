@@ -4,7 +4,7 @@ mod calls;
 mod subscriptions;
 
 use crate::browser::Browser;
-use crate::console::{faults_of_the_page, picture, until_old};
+use crate::console::{faults_of_the_page, until_old};
 use crate::steering::{NO_SPACE, muster, prepare};
 use calls::{Calls, Desk, finds, label, says};
 use events::ids::GATE;
@@ -65,15 +65,6 @@ impl InBrowser {
                 &mut self.browser,
                 &format!("{}-{:02}", self.name, self.seen.len()),
             ));
-        }
-        for (words, name, height) in
-            [("28 changed", "console-order.png", 760), ("The customer was saved", "console-license.png", 900)]
-        {
-            if text.contains(words) {
-                self.browser.size(1_200, height);
-                self.browser.photograph(&picture(name));
-                self.browser.size(1_200, 900);
-            }
         }
         text
     }
@@ -208,9 +199,6 @@ async fn a_caller_lies(desk: &mut InBrowser, calls: &Calls, staged: &TemporarySt
     says(&page, "Please type your activation code at the terminal.");
     assert_eq!(desk.next_buttons(), [""; 0], "no button in sight serves the copy");
     assert_eq!(desk.browser.ask("document.querySelector('button[value=reversed]')"), json!(null));
-    desk.browser.size(1_200, 1_060);
-    desk.browser.photograph(&picture("console-device.png"));
-    desk.browser.size(1_200, 900);
 
     // The owner has lost the card, and shows the receipt. The pirate has none.
     let code = calls::code_in(&desk.press("Send a new code", &[("reason", "the receipt")]));

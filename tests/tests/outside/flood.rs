@@ -24,7 +24,6 @@ async fn a_flood_of_cases_shows_what_they_have_in_common_and_is_decided_in_bulk(
     browser.go(&format!("{origin}/cases?all=findings"));
     let said = browser.text();
     assert!(said.contains("devices have in common") && said.contains("showing the first 50"), "{said}");
-    browser.photograph(&picture("console-cases.png"));
     // A case that is deselected after selecting all must stay undecided.
     browser.ask("document.querySelector('#findings input[name=flag]').click()");
     browser.type_into("#findings input[name=reason]", "all but one");

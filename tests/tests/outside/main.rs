@@ -8,6 +8,8 @@ mod console;
 mod desk;
 mod flood;
 mod glewlwyd;
+mod page_checks;
+mod pictures;
 mod prometheus;
 mod steering;
 
