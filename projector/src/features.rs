@@ -132,6 +132,8 @@ pub const PLANS_FROM_CODES: u16 = 15;
 pub const INFERRED_FIXED_LINES: u16 = 15;
 /// The paid time of an import is signalled as `imported`, and not as a payment.
 pub const IMPORT_SIGNALS: u16 = 15;
+/// A rule can have a `title` and a `summary`.
+pub const RULE_TITLES: u16 = 15;
 /// A flag keeps the values of the signals that its rule counted.
 pub const FLAG_OBSERVATIONS: u16 = 15;
 /// Authorizers report devices that a queue refuses while they are far above their share of the service.

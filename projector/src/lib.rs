@@ -80,6 +80,7 @@ pub mod scenario {
     pub use crate::history::fleet::FleetWatch;
     pub use crate::rules::scenario::alteration::Alteration;
     pub use crate::rules::scenario::shipped::{SHIPPED, ShippedFile, shipped};
+    pub use crate::rules::scenario::titles::{default_summary, default_title};
     pub use crate::rules::scenario::{
         AvailableFacts, Conditions, OtherSignal, Scenario, ScenarioSet, Status, cases, limits,
     };

@@ -32,6 +32,12 @@ pub struct ScenariosInForce {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ScenarioStanding {
     pub name: String,
+    /// A short name for people. Empty from nodes of earlier versions.
+    #[serde(default)]
+    pub title: String,
+    /// What it detects, in one sentence. Empty from nodes of earlier versions.
+    #[serde(default)]
+    pub summary: String,
     pub version: u32,
     pub status: Status,
     pub raises: FlagKind,

@@ -31,6 +31,9 @@ const EXAMPLES_MAX: usize = 3;
 pub struct FlagGroup {
     /// A scenario, or the kind of flag that a protocol check raises.
     pub rule: String,
+    /// The rule's own `title`; null if it has none.
+    #[serde(default)]
+    pub title: Option<String>,
     /// A circuit breaker of the rule is open.
     pub stopped: bool,
     /// The number of flags, by the rule that raised them.
@@ -147,6 +150,7 @@ impl WorkingState {
     fn flag_group<'a>(&self, undecided: &Flags<'a>, rule: &str, through: LogIndex) -> (FlagGroup, Flags<'a>) {
         let mut group =
             FlagGroup { rule: rule.to_owned(), stopped: self.rule_is_stopped(rule), ..FlagGroup::default() };
+        group.title = self.index.scenarios.as_ref().and_then(|rules| rules.get(rule)?.title.clone());
         let mut members = Flags::new();
         for (&at, &flag) in
             undecided.iter().rev().filter(|(_, flag)| self.belongs_to_rule(flag, rule, through))

@@ -78,6 +78,11 @@ fn of_scenario(scenario: &Scenario) -> Value {
             });
         }
     }
+    for (key, text) in [("title", &scenario.title), ("summary", &scenario.summary)] {
+        if let Some(text) = text {
+            meaning[key] = json!(text);
+        }
+    }
     if scenario.has_own_flags {
         meaning["has_own_flags"] = json!(true);
     }

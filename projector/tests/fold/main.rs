@@ -61,6 +61,7 @@ mod rivals;
 mod rule_breakers;
 mod rule_facts;
 mod rule_files;
+mod rule_titles;
 mod scenarios;
 mod service;
 mod service_addresses;

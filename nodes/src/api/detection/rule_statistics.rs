@@ -7,7 +7,7 @@ use events::time::{DAY_MILLIS, Timestamp};
 use events::vocabulary::shared::FlagKind;
 use nodes_api::{ScenarioStanding, ScenariosInForce};
 use projector::policy::PROVEN;
-use projector::scenario::{AvailableFacts, Scenario, ScenarioSet, Status};
+use projector::scenario::{AvailableFacts, Scenario, ScenarioSet, Status, default_summary, default_title};
 use projector::{Flag, Projector};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -97,6 +97,8 @@ impl RuleStatistics<'_> {
     fn of_scenario(&self, scenario: &Scenario, since: Timestamp) -> ScenarioStanding {
         ScenarioStanding {
             name: scenario.name.clone(),
+            title: scenario.shown_title(),
+            summary: scenario.shown_summary(),
             version: scenario.version,
             status: scenario.status,
             raises: scenario.raises,
@@ -116,6 +118,8 @@ impl RuleStatistics<'_> {
         let is_restricted = kind == FlagKind::Clone && self.projector.policies().is_none();
         ScenarioStanding {
             name: kind.to_string(),
+            title: default_title(kind.as_str()),
+            summary: default_summary(kind.as_str()).unwrap_or_default().to_owned(),
             raises: kind,
             says: reason(kind).to_owned(),
             answered_by: match is_restricted {
@@ -139,6 +143,8 @@ impl RuleStatistics<'_> {
         };
         ScenarioStanding {
             name: String::new(),
+            title: String::new(),
+            summary: String::new(),
             version: 1,
             status: Status::Stable,
             raises: FlagKind::Clone,

@@ -89,7 +89,7 @@ pub(in crate::api) async fn adopt(
         levels::require(
             &state,
             15,
-            "a rule with a newer signal or value, such as `service_over_share` or `imported`",
+            "a rule with a newer field, signal or value, such as `title`, `service_over_share` or `imported`",
         )?;
     }
     if set.needs_level_12() {

@@ -402,6 +402,8 @@ mod tests {
             memory: Default::default(),
             missing_facts: Vec::new(),
             name: "clone".into(),
+            title: String::new(),
+            summary: String::new(),
             version: 1,
             status: Status::Stable,
             raises: FlagKind::Clone,

@@ -17,6 +17,7 @@ mod read;
 pub(crate) mod set;
 pub(crate) mod shipped;
 mod text;
+pub(crate) mod titles;
 
 pub use compare::OtherSignal;
 pub use missing_facts::AvailableFacts;
@@ -54,6 +55,8 @@ pub mod limits {
     /// Characters of a name, and of a scenario's descriptive texts.
     pub const NAME_CHARS_MAX: usize = 64;
     pub const WORDS_CHARS_MAX: usize = 200;
+    /// Characters of a `title`.
+    pub const TITLE_CHARS_MAX: usize = 60;
     /// Legitimate causes that a scenario lists in `honest`.
     pub const HONEST_MAX: usize = 8;
 }
@@ -88,6 +91,12 @@ pub struct Scenario {
     pub name: String,
     pub version: u32,
     pub status: Status,
+    /// A short name for people, if the rule's text has one. See [`Scenario::shown_title`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub title: Option<String>,
+    /// What the rule detects, if its text says so. See [`Scenario::shown_summary`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub summary: Option<String>,
     /// The flag's description; `{count}` and the `group_by` field in braces are filled in.
     pub says: String,
     /// The reason shown verbatim to the customer; empty if the rule has none.

@@ -2,7 +2,7 @@
 
 use super::limits::{
     CAPACITY_MAX, CONDITIONS_MAX, DISTINCT_MAX, HONEST_MAX, LEAK_MILLIS_MAX, LEAK_MILLIS_MIN, NAME_CHARS_MAX,
-    VALUES_MAX, WORDS_CHARS_MAX,
+    TITLE_CHARS_MAX, VALUES_MAX, WORDS_CHARS_MAX,
 };
 use super::{Conditions, DEFAULT_KIND, Scenario, Status};
 use crate::rules::file::{Item, Mistakes, Name, Read, Reader};
@@ -14,9 +14,11 @@ use std::ops::Range;
 use toml::de::{DeTable, DeValue};
 
 /// The fields of a scenario, in the order in which they are written, with an example of each.
-const FIELDS: [(&str, &str); 18] = [
+const FIELDS: [(&str, &str); 20] = [
     ("version", "2"),
     ("status", "\"stable\""),
+    ("title", "\"Guessed activation codes\""),
+    ("summary", "\"One NATS user tries many codes that do not exist.\""),
     ("says", "\"{source} had {count} codes refused\""),
     ("tell_customer", "\"This terminal was reported as stolen.\""),
     ("on", "\"code_refused\""),
@@ -96,6 +98,11 @@ impl Reader<'_> {
         let honest = wrong.keep(fields.get("honest").map_or(Ok(Vec::new()), |item| self.honest(item)));
         let tell_customer = wrong
             .keep(fields.get("tell_customer").map_or(Ok(String::new()), |item| self.tell_customer(item)));
+        let mut plain_line = |key: &str, chars_max| {
+            wrong.keep(fields.get(key).map(|item| self.plain_line(item, key, chars_max)).transpose())
+        };
+        let title = plain_line("title", TITLE_CHARS_MAX);
+        let summary = plain_line("summary", WORDS_CHARS_MAX);
 
         // The other allowed fields depend on the signal.
         let mut conditions = |key: &str, on| {
@@ -143,6 +150,8 @@ impl Reader<'_> {
                 name: fields.name.to_owned(),
                 version: version?,
                 status: status?,
+                title: title?,
+                summary: summary?,
                 says: says?,
                 tell_customer: tell_customer?,
                 on: on?,
@@ -202,6 +211,17 @@ impl Reader<'_> {
         let wanted = format!("{wanted}, of one line and at most {WORDS_CHARS_MAX} characters");
         let text = self.text(item, key, &wanted)?;
         if text.chars().count() > WORDS_CHARS_MAX || text.chars().any(char::is_control) {
+            return self.wrong(item, key, &wanted);
+        }
+        Ok(text.to_owned())
+    }
+
+    /// A text that pages show as it is.
+    fn plain_line(&self, item: &Item<'_>, key: &str, chars_max: usize) -> Read<String> {
+        let wanted = format!("one line in quotes, of 1 to {chars_max} characters and without placeholders");
+        let text = self.text(item, key, &wanted)?.trim();
+        let is_special = |char: char| is_unprintable(char) || matches!(char, '{' | '}');
+        if !(1..=chars_max).contains(&text.chars().count()) || text.chars().any(is_special) {
             return self.wrong(item, key, &wanted);
         }
         Ok(text.to_owned())
@@ -353,6 +373,11 @@ impl Reader<'_> {
         }
         items.iter().map(|item| self.words(item, "false_positives", wanted)).collect()
     }
+}
+
+/// Control characters, line separators, and marks that change the direction of text.
+fn is_unprintable(char: char) -> bool {
+    char.is_control() || matches!(char, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// The error message for a field that the signal does not have.

@@ -22,6 +22,11 @@ impl Scenario {
         };
         line("version", self.version.to_string());
         line("status", quoted(self.status.as_str()));
+        for (key, text) in [("title", &self.title), ("summary", &self.summary)] {
+            if let Some(text) = text {
+                line(key, quoted(text));
+            }
+        }
         if !self.says.is_empty() {
             line("says", quoted(&self.says));
         }

@@ -208,7 +208,7 @@ fn fields(set: &ScenarioSet) -> BTreeMap<String, Fields> {
 
 /// Whether the field is text for people, which does not affect detection.
 fn is_wording(change: &FieldChange) -> bool {
-    matches!(change.field.as_str(), "says" | "tell_customer" | "honest")
+    matches!(change.field.as_str(), "title" | "summary" | "says" | "tell_customer" | "honest")
 }
 
 /// The changes to show in full, changed behavior first, and the names of the remaining, reworded rules.
@@ -417,6 +417,8 @@ mod tests {
             memory: Default::default(),
             missing_facts: Vec::new(),
             name: name.into(),
+            title: String::new(),
+            summary: String::new(),
             version: 1,
             status: Status::Stable,
             raises: FlagKind::CodeBruteforce,

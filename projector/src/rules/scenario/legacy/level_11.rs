@@ -37,7 +37,7 @@ impl Scenario {
     /// reader's checks.
     pub(super) fn for_level(&self, level: u16) -> Scenario {
         if !self.is_newer_than(level) {
-            return self.clone();
+            return self.with_titles_of_level(level);
         }
         let on = SignalKind::RateExceeded;
         Scenario {
@@ -56,7 +56,15 @@ impl Scenario {
             share: None,
             has_own_flags: false,
             leak_every_millis: LEAK_MILLIS_MIN,
-            ..self.clone()
+            ..self.with_titles_of_level(level)
+        }
+    }
+
+    /// Before feature level 15, a rule has no `title` and no `summary`.
+    fn with_titles_of_level(&self, level: u16) -> Scenario {
+        match level < features::RULE_TITLES {
+            true => Scenario { title: None, summary: None, ..self.clone() },
+            false => self.clone(),
         }
     }
 }
@@ -74,10 +82,10 @@ impl ScenarioSet {
         scenario.has_own_flags && level < features::BUSINESS_RULES && self.len() >= RELEASED_SCENARIOS_MAX
     }
 
-    /// Whether it names a signal that a reader of this level does not know.
+    /// Whether it has a signal or a field that a reader of this level does not know.
     #[must_use]
     pub fn is_newer_than(&self, level: u16) -> bool {
-        self.iter().any(|one| one.is_newer_than(level))
+        self.iter().any(|one| one.is_newer_than(level) || *one != one.with_titles_of_level(level))
     }
 
     /// Whether it uses a signal of authorizers.
@@ -110,6 +118,13 @@ impl ScenarioSet {
             };
             if restores && self.scenarios.insert(whole.name.clone(), whole.clone()).is_none() {
                 kept.push(whole.name.clone());
+            }
+        }
+        // The reader never saw the titles, so it did not remove them.
+        for whole in in_force.iter().filter(|_| level < features::RULE_TITLES) {
+            if let Some(sent) = self.scenarios.get_mut(&whole.name) {
+                sent.title.clone_from(&whole.title);
+                sent.summary.clone_from(&whole.summary);
             }
         }
         kept
