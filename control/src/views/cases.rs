@@ -3,25 +3,24 @@
 use crate::listing::pages;
 use crate::output::{counted, joined};
 use anyhow::Result;
-use events::ids::{DeviceId, FlagId, LogIndex};
+use events::ids::FlagId;
 use events::vocabulary::shared::OperationKind;
-use nodes_api::{
-    CaseQuery, DecidedFlagGroup, DeviceHistory, FlagGroupQuery, FlagQuery, HeldQuery, endpoints,
-};
+use nodes_api::endpoint::{Address, NoBody};
+use nodes_api::{CaseQuery, DecidedFlagGroup, FlagGroupQuery, FlagQuery, HeldQuery, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::catch_refusal;
-use projector::view::{DeviceHistoryLine, FlagGroup, FlagGroups, FlagView};
-use projector::{CaseStatus, CaseView};
+use projector::view::{FlagGroup, FlagGroups, FlagView};
+use projector::{CaseStatus, CaseView, HeldStep};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-/// Cases per request, which is also the maximum number that is read.
+/// Items per request.
 pub const PAGE: usize = 1_000;
-/// The time limit for searching old cases. Then the results so far are shown.
+/// The maximum number of items that are read from one list, and the time limit for that.
+const READ_MAX: usize = 10_000;
+const READ_FOR: Duration = Duration::from_secs(3);
+/// The time limit for optional details. Then the results so far are shown.
 pub(super) const LOOK_FOR: Duration = Duration::from_millis(500);
-/// The number of cases, worst first, whose evidence is read for the list.
-const WITH_HISTORY_MAX: usize = 12;
-const DECIDED_SHOWN: usize = 100;
 
 /// Filters for flags, cases and held steps. An empty text selects everything.
 #[derive(Clone, Copy, Debug, Default)]
@@ -33,6 +32,11 @@ pub struct Selection<'a> {
 }
 
 impl Selection<'_> {
+    /// A query for a name that is also a flag kind returns all rules that raise this kind.
+    fn has_rule(self, rule: &str) -> bool {
+        self.rule.is_empty() || self.rule.eq_ignore_ascii_case(rule)
+    }
+
     #[must_use]
     pub fn held_steps(self) -> HeldQuery {
         let given = |text: &str| (!text.is_empty()).then(|| text.to_owned());
@@ -95,77 +99,48 @@ pub fn left_undecided(decided: &DecidedFlagGroup) -> Option<String> {
     })
 }
 
-/// Everything that needs a decision.
+/// Everything that needs a decision. A flag with a case or a held step is not listed again among the flags.
 #[derive(Debug, Default)]
 pub struct PendingDecisions {
-    /// Cases in which automation restricted a device or asks for an approval.
-    pub cases: Vec<WithHistory<CaseView>>,
-    /// Open flags without a case.
-    pub findings: Vec<WithHistory<FlagView>>,
+    /// Cases that need an approval come first, then those with the largest loss, then the oldest.
+    pub cases: Vec<CaseView>,
+    pub held: Vec<HeldStep>,
+    pub flags: Vec<FlagView>,
+    /// A list was too long to read completely.
+    pub is_partial: bool,
 }
 
-/// A case or a flag, with its device's history.
-#[derive(Debug)]
-pub struct WithHistory<T> {
-    pub what: T,
-    /// `None` if the item is not about a device, or is too far down the list.
-    pub story: Option<DeviceHistory>,
-}
-
-impl<T> WithHistory<T> {
-    /// The lines of the device's history at these log indices.
-    pub fn lines_at(&self, evidence: &[LogIndex]) -> impl Iterator<Item = &DeviceHistoryLine> {
-        let lines = self.story.iter().flat_map(|story| &story.lines);
-        lines.filter(|line| evidence.contains(&line.index))
-    }
-}
-
-/// Reads the open cases and flags, with the device history for the first ones.
+/// Reads what needs a decision. Cases are read even if they are in a flag group, because they may need an approval.
 pub async fn waiting(api: &Api, selection: Selection<'_>) -> Result<PendingDecisions> {
-    let (cases, findings) = undecided_items(api, selection).await?;
-    let (cases, findings) = tokio::join!(
-        with_stories(api, cases, |case| case.subject.device()),
-        with_stories(api, findings, |flag| flag.subject.device())
-    );
-    Ok(PendingDecisions { cases, findings })
-}
-
-/// Reads the open cases and flags without their device histories.
-pub async fn undecided_items(api: &Api, selection: Selection<'_>) -> Result<(Vec<CaseView>, Vec<FlagView>)> {
-    let query = selection.open_cases();
-    let flags = pages::first(api, endpoints::FLAGS.with(&selection.open_flags()), PAGE, LOOK_FOR);
-    let (cases, flags) = tokio::join!(cases_where(api, &query), flags);
-    let mut cases = cases?;
-    let flags = catch_refusal(flags)?.unwrap_or_default();
-    let known: BTreeSet<FlagId> = cases.iter().map(|case| case.flag).collect();
-    let findings: Vec<_> = flags.into_iter().filter(|flag| !known.contains(&flag.id)).collect();
-    cases.retain(needs_decision);
-    // Cases that need an approval come first, then those with the largest loss, then the oldest.
-    cases.sort_by_key(|case| {
+    let of_cases = Selection { except_groups: "", ..selection }.open_cases();
+    let (cases, held, flags) = tokio::try_join!(
+        read_list(api, endpoints::CASES.with(&of_cases)),
+        read_list(api, endpoints::HELD_STEPS.with(&selection.held_steps())),
+        read_list(api, endpoints::FLAGS.with(&selection.open_flags()))
+    )?;
+    let is_partial = cases.is_partial || held.is_partial || flags.is_partial;
+    let mut pending =
+        PendingDecisions { cases: cases.items, held: held.items, flags: flags.items, is_partial };
+    let of_held = pending.held.iter().map(|step| step.flag);
+    let listed: BTreeSet<FlagId> = pending.cases.iter().map(|case| case.flag).chain(of_held).collect();
+    pending.cases.retain(|case| needs_decision(case) && selection.has_rule(case.flag_name()));
+    pending.held.retain(|step| selection.has_rule(step.flag_name()));
+    pending.flags.retain(|flag| !listed.contains(&flag.id) && selection.has_rule(flag.rule()));
+    pending.cases.sort_by_key(|case| {
         (case.standing != CaseStatus::Asks, std::cmp::Reverse(weight(case)), case.opened_at)
     });
-    Ok((cases, findings))
+    Ok(pending)
 }
 
-/// Adds the history to the first items.
-async fn with_stories<T>(
-    api: &Api,
-    items: Vec<T>,
-    device: fn(&T) -> Option<DeviceId>,
-) -> Vec<WithHistory<T>> {
-    let devices: Vec<_> = items.iter().take(WITH_HISTORY_MAX).map(device).collect();
-    let stories = futures::future::join_all(devices.into_iter().map(|device| story(api, device))).await;
-    let stories = stories.into_iter().chain(std::iter::repeat_with(|| None));
-    items.into_iter().zip(stories).map(|(what, story)| WithHistory { what, story }).collect()
-}
-
-/// Cases that are decided or over, the latest first.
-pub async fn decided(api: &Api, rule: Option<&str>) -> Result<Vec<CaseView>> {
-    let selection = Selection { rule: rule.unwrap_or_default(), except_groups: "" };
+/// Cases that are decided or over, the latest first. An empty `rule` selects all rules.
+pub async fn decided(api: &Api, rule: &str) -> Result<Listed<CaseView>> {
+    let selection = Selection { rule, except_groups: "" };
     let query = CaseQuery { open: None, ..selection.open_cases() };
-    let mut cases = cases_where(api, &query).await?;
-    cases.retain(|case| case.decision.is_some() || case.confirmed || case.standing == CaseStatus::Ended);
-    cases.truncate(DECIDED_SHOWN);
+    let mut cases = read_list(api, endpoints::CASES.with(&query)).await?;
+    cases
+        .items
+        .retain(|case| case.decision.is_some() || case.confirmed || case.standing == CaseStatus::Ended);
+    cases.items.retain(|case| selection.has_rule(case.flag_name()));
     Ok(cases)
 }
 
@@ -195,16 +170,23 @@ fn needs_decision(case: &CaseView) -> bool {
     case.standing == CaseStatus::Asks || case.decision.is_none() && !case.confirmed
 }
 
-/// Returns no cases for a node of an earlier version, which does not support them.
-async fn cases_where(api: &Api, query: &CaseQuery) -> Result<Vec<CaseView>> {
-    let cases = pages::first(api, endpoints::CASES.with(query), PAGE, LOOK_FOR).await;
-    Ok(catch_refusal(cases)?.unwrap_or_default())
+/// The items of a list, or its beginning.
+#[derive(Debug)]
+pub struct Listed<T> {
+    pub items: Vec<T>,
+    pub is_partial: bool,
 }
 
-/// Errors are ignored, because the case can be decided without the device history.
-async fn story(api: &Api, device: Option<DeviceId>) -> Option<DeviceHistory> {
-    let device = device?;
-    api.get(endpoints::DEVICE_HISTORY.at(device)).await.ok()
+/// Returns no items if the node is too old to have the list, or the user may not read it.
+async fn read_list<P: pages::Page>(api: &Api, list: impl Address<NoBody, P>) -> Result<Listed<P::Item>> {
+    let began = Instant::now();
+    let mut items = Vec::new();
+    let take = |page| {
+        items.extend(page);
+        Ok(began.elapsed() < READ_FOR)
+    };
+    let has_more = catch_refusal(pages::read::<P>(api, list, READ_MAX, take).await)?;
+    Ok(Listed { items, is_partial: has_more.unwrap_or(false) })
 }
 
 /// How severe the restriction is.

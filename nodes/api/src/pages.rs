@@ -84,6 +84,8 @@ page_query! {
         hardware_key: HardwareKeyFilter,
         /// Only these devices: their IDs, separated by commas. Unknown devices are omitted.
         ids: String,
+        /// Also returns `total`. The node then reads the whole fleet.
+        with_total: bool,
     }
 }
 
@@ -113,6 +115,9 @@ pub enum DeviceOrder {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DevicePage {
     pub devices: Vec<DeviceSummary>,
+    /// With `with_total`: the number of devices that match the filters, on all pages.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub total: Option<u32>,
     /// Pass this as `after` to get the next page.
     pub next: Option<Cursor>,
     /// With `changed_since`: pass the last page's value as `changed_since` in the next poll, so that no change is missed.

@@ -2,7 +2,7 @@
 
 use super::customer_actions;
 use super::form::Form;
-use super::pages::cases::SHOWN;
+use super::pages::cases::{SHOWN, cases_address};
 use super::pages::licenses::Filter;
 use super::pages::parts::address;
 use super::{Console, Notice, Shared, device_actions, sale_actions, selection};
@@ -11,7 +11,7 @@ use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::response::Redirect;
 use control::exit_code::code_of;
-use control::views::cases::{Selection, group_contents, left_undecided, undecided_items};
+use control::views::cases::{PendingDecisions, Selection, group_contents, left_undecided, waiting};
 use control::views::scenarios::{adopted_at, in_force};
 use events::case_number::CaseNumber;
 use events::ids::{CodeBatchId, DeviceId, FlagId, LicenseId, LogIndex, RolloutId, SourceId};
@@ -81,6 +81,9 @@ fn back(what: &str, form: &Form, is_done: bool) -> String {
     if let Ok(device) = form.get("device").parse::<DeviceId>() {
         return format!("/device/{device}");
     }
+    if let Ok(case) = form.get("case_page").parse::<CaseNumber>() {
+        return format!("/case/{case}");
+    }
     if let Ok(license) = form.get("customer_of").parse::<LicenseId>() {
         return format!("/customer/{license}");
     }
@@ -98,7 +101,10 @@ fn back(what: &str, form: &Form, is_done: bool) -> String {
     }
     match (what, form.get("form").parse::<FlagId>()) {
         (_, Ok(flag)) if !is_done => format!("/flag/{flag}"),
-        ("decide" | "held" | "flag-group", _) => "/cases".to_owned(),
+        ("flag-group", _) if is_done => "/cases".to_owned(),
+        ("decide" | "held" | "flag-group", _) => {
+            cases_address(&[("rule", form.get("rule")), ("list", form.get("list"))])
+        }
         ("update", _) => match form.get("rollout").parse::<RolloutId>() {
             Ok(rollout) => format!("/rollouts/{rollout}"),
             Err(_) => "/rollouts".to_owned(),
@@ -207,8 +213,8 @@ async fn decide_group(console: &Console, form: &Form) -> Result<Notice> {
 async fn every(console: &Console, form: &Form) -> Result<(Vec<CaseNumber>, Vec<FlagId>)> {
     let newest: LogIndex = form.get("newest").parse().context("the form has no log index")?;
     let counted: usize = form.get("count").parse().context("the form has no item count")?;
-    let selection = Selection { rule: form.get("rule"), except_groups: form.get("except_groups") };
-    let (mut cases, mut findings) = undecided_items(&console.api, selection).await?;
+    let selection = Selection { rule: form.get("rule"), except_groups: "" };
+    let PendingDecisions { mut cases, flags: mut findings, .. } = waiting(&console.api, selection).await?;
     let list = form.get("every");
     ensure!(["asking", "taken", "findings"].contains(&list), "unknown list");
     let list_of = |case: &CaseView| if case.standing == CaseStatus::Asks { "asking" } else { "taken" };

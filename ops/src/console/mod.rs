@@ -138,6 +138,7 @@ impl Console {
         Router::new()
             .route("/", get(pages::now::show))
             .route("/cases", get(pages::cases::show))
+            .route("/case/{id}", get(pages::case::show))
             .route("/flag/{id}", get(pages::finding::show))
             .route("/orders", get(pages::commands::show))
             .route("/large-change/{id}", get(pages::bulk_change::show).post(bulk_change_actions::decide))
@@ -181,10 +182,12 @@ impl Console {
     }
 }
 
+const STYLESHEET: &str = concat!(include_str!("console.css"), include_str!("cases.css"));
+
 /// Static assets, which contain no cluster data.
 fn files<S: Clone + Send + Sync + 'static>() -> Router<S> {
     Router::new()
-        .route("/console.css", get(|| file("text/css; charset=utf-8", include_bytes!("console.css"))))
+        .route("/console.css", get(|| file("text/css; charset=utf-8", STYLESHEET.as_bytes())))
         .route("/console.js", get(|| file("text/javascript; charset=utf-8", include_bytes!("console.js"))))
         .route("/icon.svg", get(|| file("image/svg+xml", include_bytes!("icon.svg"))))
         .route("/inter.woff2", get(|| file("font/woff2", include_bytes!("inter.woff2"))))

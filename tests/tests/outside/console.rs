@@ -221,7 +221,7 @@ async fn a_step_held_by_the_circuit_breaker_is_listed_with_the_cases_and_release
     browser.let_scripts_run(false);
     browser.go(&format!("{origin}/cases?all=held"));
     let said = browser.text();
-    assert!(said.contains("Held by the circuit breaker") && said.contains("step restrict"), "{said}");
+    assert!(said.contains("Held by the circuit breaker") && said.contains("held: restrict"), "{said}");
     browser.photograph(&picture("held.png"));
     browser.tab_to("#held input[name=reason]");
     browser.type_in("sold on a market");
@@ -237,7 +237,7 @@ fn decide(browser: &mut Browser, origin: &str, clone: DeviceId) {
     assert!(browser.text().contains("Copied devices"), "the attack has a name: {}", browser.text());
     browser.follow("a[href='/cases?rule=clone']");
     let waiting = browser.text();
-    assert!(waiting.contains("Another terminal uses the identity of this one."), "{waiting}");
+    assert!(waiting.contains("Two or more terminals use the identity of one device."), "{waiting}");
     assert!(waiting.contains(HOSTILE), "text of people is text: {waiting}");
     browser.photograph(&picture("cases.png"));
     browser.follow(&format!("a[href='/device/{clone}']"));

@@ -9,6 +9,7 @@ mod authorizer_status;
 mod backup;
 mod billing;
 mod bundles;
+mod cases_page;
 mod command_line;
 mod console_pages;
 mod credential_reload;

@@ -90,11 +90,22 @@ pub(in crate::api) async fn devices(
             (projector.stamp(), projector.counts().burned, *descending == Some(true));
         Listing { ask, stamp, count, among, key, descending, changed_since: *changed_since, changed_at }
     });
+    let matches = |projector: &Projector, device: &DeviceView<'_>| {
+        wanted(projector, &query, device) && (reason.is_none() || device.service().reason == reason)
+    };
+    let total = match query.with_total {
+        Some(true) if label.is_some() || ids.is_some() || changed_since.is_some() => {
+            return Err(Refused::malformed(
+                "query: `with_total` cannot be combined with `label`, `ids` or `changed_since`",
+            ));
+        }
+        Some(true) => Some(count_devices(&state, matches).await),
+        Some(false) | None => None,
+    };
     let device = |projector: &Projector, slot| {
-        let has_reason = |device: &DeviceView<'_>| reason.is_none() || device.service().reason == reason;
         projector
             .device(slot)
-            .filter(|it| wanted(projector, &query, it) && has_reason(it))
+            .filter(|it| matches(projector, it))
             .map(|it| it.summary())
             .filter(|it| ids.as_ref().is_none_or(|ids| ids.contains(&it.device)))
     };
@@ -111,7 +122,22 @@ pub(in crate::api) async fn devices(
             (*legitimacy == Some(Legitimacy::Retired)).then(|| NOBODY_IS_RETIRED.to_owned()),
         ]
     });
-    Ok(Json(DevicePage { devices, next, as_of, warning }))
+    Ok(Json(DevicePage { devices, total, next, as_of, warning }))
+}
+
+/// Counts in parts, so that a large fleet does not keep the node from applying entries.
+async fn count_devices(state: &ApiState, matches: impl Fn(&Projector, &DeviceView<'_>) -> bool) -> u32 {
+    const PART: u32 = 10_000;
+    let fleet = state.read(|projector| projector.counts().burned);
+    let mut total = 0;
+    for first in (0..fleet).step_by(PART as usize) {
+        total += state.read(|projector| {
+            let devices = (first..first.saturating_add(PART)).filter_map(|slot| projector.device(slot));
+            devices.map(|device| u32::from(matches(projector, &device))).sum::<u32>()
+        });
+        tokio::task::yield_now().await;
+    }
+    total
 }
 
 fn device_ids(list: &str) -> Result<Vec<DeviceId>, Refused> {

@@ -1,17 +1,18 @@
 //! The list of attacks on the overview page: what is happening, who is affected, what muster did and will do next, and
 //! links to pending decisions.
 
-use super::bulk::in_words;
-use super::cases::{link, name_of, subject};
+use super::cases::{link, subject};
 use super::finding::standing_on;
 use super::flag_groups::overview_row;
+use super::in_common::in_words;
 use super::labels::Labels;
 use super::parts::{since, words};
+use super::rule_titles::RuleTitles;
 use control::listing::pages::{self, Page as ListPage};
 use control::output::{counted, thousands};
 use control::views::cases::{Selection, grouped_rules};
 use control::views::series::DAY_MILLIS;
-use control::views::shared_properties::{SharedProperty, in_common};
+use control::views::shared_properties::{Distinction, distinctions};
 use events::ids::{DeviceId, FlagId};
 use events::time::Timestamp;
 use events::vocabulary::shared::{FlagKind, OperationKind};
@@ -20,6 +21,7 @@ use maud::{Markup, html};
 use nodes_api::endpoint::{Address, NoBody};
 use nodes_api::endpoints;
 use nodes_client::Api;
+use projector::scenario::default_title;
 use projector::view::{FlagGroup, FlagGroups, FlagSubject, FlagView};
 use projector::{CaseStatus, CaseView, EscalationView};
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,6 +38,7 @@ const ASKED_AT_ONCE: usize = 4;
 /// All open flags of one rule.
 pub(super) struct Attack {
     rule: String,
+    title: String,
     /// Unknown if none of its flags is among the latest.
     kind: Option<FlagKind>,
     count: u32,
@@ -51,8 +54,8 @@ pub(super) struct Attack {
     held: usize,
     /// The escalation state of the most recent subject that has no case.
     ladder: Option<EscalationView>,
-    /// If many devices are involved: how many recent ones were examined, and what they have in common.
-    common: Option<(usize, Vec<SharedProperty>)>,
+    /// What sets its latest devices apart from the fleet, if there are many.
+    common: Vec<Distinction>,
 }
 
 /// Fetches the details of the open flags, except those of stopped rules. `open` has the count for each rule, and `now`
@@ -68,14 +71,18 @@ pub(super) async fn read(
         return Vec::new();
     }
     let ungrouped = Selection { rule: "", except_groups: &grouped_rules(stopped) };
-    let (flags, cases, held) = tokio::join!(
+    let (titles, flags, cases, held) = tokio::join!(
+        RuleTitles::read(api),
         latest(api, endpoints::FLAGS.with(&ungrouped.open_flags())),
         latest(api, endpoints::CASES.with(&ungrouped.open_cases())),
         latest(api, endpoints::HELD_STEPS.with(&ungrouped.held_steps()))
     );
     let attack = |(rule, &count): (&String, &u32)| {
         let held = held.iter().filter(|step| step.flag_name() == rule).count();
-        (Attack { held, ..attack_of(rule, count, &flags, &cases) }, without_case(rule, &flags, &cases))
+        (
+            Attack { held, title: titles.title(rule), ..attack_of(rule, count, &flags, &cases) },
+            without_case(rule, &flags, &cases),
+        )
     };
     let mut attacks: Vec<_> = open.iter().filter(|(_, count)| **count > 0).map(attack).collect();
     attacks.sort_by_key(|(attack, _)| (attack.is_over(now), attack.weight()));
@@ -99,7 +106,7 @@ pub(super) async fn read(
         if let Some(kind) = attack.kind.filter(|_| at == 0 && !attack.is_over(now)) {
             let devices: BTreeSet<DeviceId> =
                 attack.subjects.iter().filter_map(|(subject, _)| subject.device()).collect();
-            attack.common = in_common(api, kind.as_str(), &devices).await;
+            attack.common = distinctions(api, kind.as_str(), &devices).await;
         }
         attack
     });
@@ -134,6 +141,7 @@ fn attack_of(rule: &str, count: u32, flags: &[FlagView], cases: &[CaseView]) -> 
     }
     Attack {
         rule: rule.to_owned(),
+        title: String::new(),
         kind: flags.first().map(|flag| flag.kind),
         count,
         is_on_trial: !flags.is_empty() && flags.iter().all(|flag| flag.reports_only()),
@@ -143,7 +151,7 @@ fn attack_of(rule: &str, count: u32, flags: &[FlagView], cases: &[CaseView]) -> 
         asks: cases.iter().filter(|case| case.standing == CaseStatus::Asks).count(),
         held: 0,
         ladder: None,
-        common: None,
+        common: Vec::new(),
     }
 }
 
@@ -210,6 +218,13 @@ fn did(step: OperationKind, of_copy: bool, count: usize) -> String {
     }
 }
 
+/// The title of a rule that has open flags.
+pub(super) fn title_of(rule: &str, attacks: &[Attack], stopped: &[FlagGroup]) -> String {
+    let of_attack = attacks.iter().find(|attack| attack.rule == rule).map(|attack| attack.title.clone());
+    let of_group = || stopped.iter().find(|group| group.rule == rule)?.title.clone();
+    of_attack.or_else(of_group).unwrap_or_else(|| default_title(rule))
+}
+
 /// The number of attacks that are ongoing or await a decision.
 pub(super) fn serious(attacks: &[Attack], now: Timestamp) -> usize {
     attacks.iter().filter(|attack| !attack.is_over(now)).count()
@@ -231,7 +246,7 @@ pub(super) fn list(attacks: &[Attack], stopped: &[FlagGroup], now: Timestamp) ->
         @if !others.is_empty() {
             section.panel.others {
                 h2 { "Older and experimental flags" }
-                ul.facts { @for attack in others { li { a href=(link(&attack.rule)) { (name_of(&attack.rule)) } " " (thousands(attack.count)) } } }
+                ul.facts { @for attack in others { li { a href=(link(&attack.rule)) { (attack.title) } " " (thousands(attack.count)) } } }
             }
         }
     }
@@ -241,20 +256,14 @@ fn one(found: &Attack, now: Timestamp) -> Markup {
     let Attack { count, latest, subjects, common, .. } = found;
     let more = u64::from(*count).saturating_sub(subjects.len().min(SUBJECTS_SHOWN) as u64);
     html! {
-        h3 { a href=(link(&found.rule)) { (name_of(&found.rule)) } " " span.count { (thousands(*count)) } }
+        h3 { a href=(link(&found.rule)) { (found.title) } " " span.count { (thousands(*count)) } }
         div {
         p.facts {
             @for (who, label) in subjects.iter().take(SUBJECTS_SHOWN) { span { (subject(who, label.as_deref())) } }
             @if more > 0 && !subjects.is_empty() { span { "and " (thousands(more)) " more" } }
             @if *latest > Timestamp::ZERO { span { "latest " (since(*latest, now)) } }
         }
-        @if let Some((looked_at, common)) = common.as_ref().filter(|(_, common)| !common.is_empty()) {
-            p {
-                @if (*looked_at as u64) < u64::from(*count) { "Of the latest " (thousands(*looked_at)) ": " }
-                @for (at, shared) in common.iter().enumerate() { @if at > 0 { ", " } (in_words(shared)) }
-                "."
-            }
-        }
+        @for distinction in common { p { (in_words(distinction)) } }
         (found.reaction())
         }
     }
@@ -263,6 +272,7 @@ fn one(found: &Attack, now: Timestamp) -> Markup {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use control::views::shared_properties::SharedProperty;
 
     fn clones(held: usize, taken: usize) -> Attack {
         let device = |number| (FlagSubject::Device(DeviceId::from_bytes([number; 16])), None);
@@ -270,6 +280,7 @@ mod tests {
             kind: Some(FlagKind::Clone),
             count: 500,
             rule: "clone".to_owned(),
+            title: "Copied devices".to_owned(),
             is_on_trial: false,
             latest: Timestamp::from_millis(1_000),
             subjects: (0..5).map(device).collect(),
@@ -277,10 +288,12 @@ mod tests {
             asks: 0,
             held,
             ladder: None,
-            common: Some((
-                200,
-                vec![SharedProperty { property: "source", value: "eu.<b>".to_owned(), devices: 190 }],
-            )),
+            common: vec![Distinction {
+                shared: SharedProperty { property: "source", value: "eu.<b>".to_owned(), devices: 190 },
+                examined: 200,
+                others: 9_000,
+                others_with_it: 0,
+            }],
         }
     }
 
@@ -291,7 +304,7 @@ mod tests {
             "Copied devices",
             "and 497 more",
             "latest <time",
-            "Of the latest 200: <strong>190</strong> last connected",
+            "<strong>190 of 200</strong> last connected",
             "eu.&lt;b&gt;",
             "Muster <strong>restricted 1 device</strong>.",
             "30 steps are held by the circuit breaker",

@@ -1,268 +1,264 @@
-//! The page of cases that await a decision, most severe first, with their evidence. Several can be decided at once.
+//! The Cases page: a table of pending decisions by rule, the complete lists of one rule or one status, and decided cases.
 
-use super::bulk::{self, overview};
 use super::bulk_change::{self, Reader};
-use super::finding::{attack, title};
-use super::flag_groups::group_forms;
-use super::forms::{Fields, Forms};
-use super::held::{held_form, read_held};
-use super::labels::{Labels, named};
-use super::lanes::lanes;
-use super::parts::{
-    address, brief, event_text, participant, prose, sentence, since, standing, table, time, times, words,
-};
-use super::{Page, page};
-use crate::console::Shared;
+use super::case_lists::Lists;
+use super::case_rows::{COLUMNS, List, Row, case_link, labels_of, rows_of, total};
+use super::flag_groups::{group_form, stopped_badge};
+use super::forms::Forms;
+use super::labels::named;
+use super::parts::{address, brief, since, table, time, words};
+use super::rule_titles::RuleTitles;
+use super::{Page, in_common, page};
+use crate::console::{Console, Shared};
+use anyhow::Result;
 use axum::extract::{Query, State};
-use control::views::cases::{
-    PAGE, PendingDecisions, Selection, WithHistory, decided, flag_groups, grouped_rules, waiting,
-};
-use events::ids::LogIndex;
+use control::output::thousands;
+use control::views::cases::{PAGE, Selection, decided, flag_groups, group_contents, grouped_rules, waiting};
 use events::time::Timestamp;
 use events::vocabulary::policy::Decision;
-use events::vocabulary::shared::FlagKind;
 use maud::{Markup, html};
-use nodes_api::roles::Right;
-use nodes_api::{HeldPage, endpoints};
-use projector::view::{FlagGroups, FlagSubject, FlagView};
-use projector::{AskView, CaseStatus, CaseView};
+use nodes_api::{FlagGroupQuery, endpoints};
+use projector::view::{FlagGroup, FlagSubject};
+use projector::{CaseStatus, CaseView};
 use serde::Deserialize;
-use std::collections::BTreeSet;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
-/// The maximum number of cases on the page. The next ones appear after a decision.
+/// The number of rows on one page of a list.
 pub(in crate::console) const SHOWN: usize = 50;
-const EVIDENCE_SHOWN: usize = 6;
+/// The table by rule divides about this many rows between the rules, within these bounds for each.
+const ROWS_BY_RULE: usize = 30;
+const ROWS_PER_RULE_MIN: usize = 2;
+const ROWS_PER_RULE_MAX: usize = 10;
 /// Explains the Confirm button.
 pub(super) const CONFIRM: &str =
     "“Confirm” only records that the detection was correct. The restriction still expires as scheduled.";
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub(in crate::console) struct Conditions {
+pub(in crate::console) struct Filter {
     #[serde(alias = "kind")]
-    rule: String,
+    pub(super) rule: String,
+    /// Shows only this [`List`].
+    pub(super) list: String,
+    /// Counts from 1.
+    pub(super) page: String,
     /// Shows decided cases instead of open ones.
-    decided: String,
-    /// Selects all cases. This is a link, because the page has no script.
-    all: String,
-    /// Lists the contents of flag groups individually, as a list of one rule does.
-    ungrouped: String,
+    pub(super) decided: String,
+    /// Selects the rows of this [`List`]. This is a link, so that the page needs no script.
+    pub(super) all: String,
 }
 
-pub(in crate::console) async fn show(State(console): Shared, Query(conditions): Query<Conditions>) -> Page {
-    let rule = Some(conditions.rule.as_str()).filter(|rule| !rule.is_empty());
-    let now = control::times::now();
-    let main = if conditions.decided.is_empty() {
-        let groups = match rule.is_none() && conditions.ungrouped.is_empty() {
-            true => flag_groups(&console.api, false).await?,
-            false => FlagGroups::default(),
-        };
-        let except_groups = grouped_rules(&groups);
-        let selection = Selection { rule: &conditions.rule, except_groups: &except_groups };
-        let waiting = waiting(&console.api, selection).await?;
-        let held = read_held(&console.api, selection).await?;
-        let without_story = waiting.findings.iter().take(SHOWN).filter(|item| item.story.is_none());
-        let findings = without_story.map(|item| &item.what.subject);
-        let unnamed = findings.chain(held.steps.iter().map(|step| &step.subject));
-        let unnamed = unnamed.filter_map(FlagSubject::device).collect();
-        let (overview, labels) =
-            tokio::join!(overview(&console.api, &waiting, rule), Labels::of(&console.api, unnamed));
-        let mut changes = bulk_change::read(&console.api, true, PAGE).await;
-        changes.retain(|change| change.waits_until.is_some() && rule.is_none());
-        let changes = bulk_change::current(&changes, &Reader::of(&console), now);
-        let forms = Forms::of(&console);
-        let lists = open(&forms, &waiting, &held, &labels, &conditions, selection, now);
-        html! { div.live data-live="" { (head(rule, false)) (changes) (group_forms(&forms, &groups, now)) (overview) (lists) } }
-    } else {
-        html! { (head(rule, true)) (history(&decided(&console.api, rule).await?, now)) }
-    };
-    Ok(page(&console, "/cases", "Cases", &main))
-}
+impl Filter {
+    /// The index of the first row on the page. Past the end of a list, that is its last page.
+    fn first_row(&self, rows: usize) -> usize {
+        let page = self.page.parse::<usize>().unwrap_or(1).saturating_sub(1);
+        page.min(rows.saturating_sub(1) / SHOWN) * SHOWN
+    }
 
-/// The tabs of this page; `present` is the path of the active one.
-pub(super) fn tabs(present: &str, rule: Option<&str>) -> Markup {
-    let of_rule = rule.map(|rule| form_urlencoded::byte_serialize(rule.as_bytes()).collect::<String>());
-    let with = |start: &str| of_rule.as_ref().map_or_else(String::new, |rule| format!("{start}rule={rule}"));
-    let lists = [
-        ("/cases", "Open", with("?")),
-        ("/cases?decided=yes", "Decided", with("&")),
-        ("/orders", "Commands", String::new()),
-    ];
-    html! {
-        nav.tabs aria-label="Cases" {
-            @for (path, name, query) in lists { a href={ (path) (query) } aria-current=[(path == present).then_some("true")] { (name) } }
-        }
+    pub(super) fn page_of<'a, T>(&self, rows: &'a [T]) -> &'a [T] {
+        let first = self.first_row(rows.len());
+        &rows[first..rows.len().min(first + SHOWN)]
+    }
+
+    /// This page, with the rows of `list` selected.
+    pub(super) fn selecting(&self, list: &str) -> String {
+        cases_address(&[("rule", &self.rule), ("list", &self.list), ("page", &self.page), ("all", list)])
     }
 }
 
-fn head(rule: Option<&str>, is_decided: bool) -> Markup {
-    let list = if is_decided { "/cases?decided=yes" } else { "/cases" };
-    html! {
-        div.title {
-            h1 { "Cases" }
-            (tabs(list, rule))
-            @if let Some(rule) = rule {
-                a.chip href=(list) aria-label="Show all rules" { (name_of(rule)) span aria-hidden="true" { " ×" } }
-            }
-        }
-    }
+/// The URL of the Cases page, without the parameters that are empty.
+pub(in crate::console) fn cases_address(query: &[(&str, &str)]) -> String {
+    let given = query.iter().copied().filter(|(_, value)| !value.is_empty());
+    address("/cases", given).trim_end_matches('?').to_owned()
 }
 
 /// The open cases of a rule.
 pub(super) fn link(rule: &str) -> String {
-    address("/cases", [("rule", rule)])
+    cases_address(&[("rule", rule)])
 }
 
-/// A rule's name in words. A protocol check is named by its kind.
-pub(super) fn name_of(rule: &str) -> String {
-    rule.parse().map_or_else(|_| words(rule), |kind| attack(kind).to_owned())
+pub(in crate::console) async fn show(State(console): Shared, Query(filter): Query<Filter>) -> Page {
+    let titles = RuleTitles::read(&console.api).await;
+    let now = control::times::now();
+    let title = if filter.rule.is_empty() { "Cases".to_owned() } else { titles.title(&filter.rule) };
+    let is_open = filter.decided.is_empty();
+    let body = match is_open {
+        false => history(&console, &filter, &titles, now).await?,
+        true if [&filter.rule, &filter.list, &filter.all].iter().all(|it| it.is_empty()) => {
+            by_rule(&console, &titles, now).await?
+        }
+        true => lists(&console, &filter, &titles, now).await?,
+    };
+    let main = html! {
+        div.live data-live=[is_open.then_some("")] {
+            div.title {
+                h1 { (title) }
+                (tabs(if is_open { "/cases" } else { "/cases?decided=yes" }, Some(filter.rule.as_str()).filter(|rule| !rule.is_empty())))
+                @if !filter.rule.is_empty() || is_open && !filter.list.is_empty() { a.aside href="/cases" { "All cases" } }
+            }
+            @if let Some(summary) = titles.summary(&filter.rule) { p.quiet.summary { (summary) } }
+            (body)
+        }
+    };
+    Ok(page(&console, "/cases", &title, &main))
 }
 
-/// The checkboxes and buttons of one list. They are hidden from users without the permission.
-pub(super) struct Choice<'a> {
-    pub(super) may: bool,
-    fields: Fields<'a>,
-    is_all: bool,
-}
-
-impl<'a> Choice<'a> {
-    pub(super) fn of(forms: &'a Forms, list: &'a str, right: Right, is_all: bool) -> Self {
-        Choice { may: forms.may(right), fields: forms.fields(list), is_all }
+/// The tabs of this page; `present` is the path of the active one.
+pub(super) fn tabs(present: &str, rule: Option<&str>) -> Markup {
+    let rule = ("rule", rule.unwrap_or_default());
+    let tabs = [
+        ("/cases", "Open", cases_address(&[rule])),
+        ("/cases?decided=yes", "Decided", cases_address(&[("decided", "yes"), rule])),
+        ("/orders", "Commands", "/orders".to_owned()),
+    ];
+    html! {
+        nav.tabs aria-label="Cases" {
+            @for (path, name, address) in tabs { a href=(address) aria-current=[(path == present).then_some("true")] { (name) } }
+        }
     }
-
-    pub(super) fn tick(&self, name: &'static str, value: &str, id: &str) -> Markup {
-        let is_ticked = self.is_all || self.fields.has(name, value);
-        html! { @if self.may { input type="checkbox" name=(name) value=(value) id=(id) checked[is_ticked]; } @else { span {} } }
-    }
-
-    pub(super) fn bar(&self, every: &Markup, buttons: &Markup) -> Markup {
-        html! { @if self.may { div.bar { (every) (self.fields.reason()) (buttons) } } }
-    }
 }
 
-fn open(
-    forms: &Forms,
-    waiting: &PendingDecisions,
-    held: &HeldPage,
-    labels: &Labels,
-    conditions: &Conditions,
-    selection: Selection<'_>,
-    now: Timestamp,
-) -> Markup {
-    let (asking, taken): (Vec<_>, Vec<_>) =
-        waiting.cases.iter().partition(|item| item.what.standing == CaseStatus::Asks);
-    let is_chosen = |list: &str| conditions.all == list;
-    let choice = |list, right| Choice::of(forms, list, right, is_chosen(list));
-    let (approvals, restrictions, flags) = (
-        choice("asking", endpoints::APPROVE_STEP.right()),
-        choice("taken", endpoints::DECIDE_CASES.right()),
-        choice("findings", endpoints::CONFIRM_FLAG.right()),
-    );
-    let choose = |list: &'static str, may: bool, count: usize| {
-        let query = [("rule", conditions.rule.as_str()), ("all", if is_chosen(list) { "" } else { list })];
-        let query =
-            query.into_iter().chain((!conditions.ungrouped.is_empty()).then_some(("ungrouped", "yes")));
-        let words = if is_chosen(list) {
-            "Select none".to_owned()
-        } else {
-            format!("Select all {}", bulk::count(count))
+/// The pending decisions of one rule.
+#[derive(Default)]
+struct RuleRows<'a> {
+    rows: Vec<&'a Row<'a>>,
+    /// Set if the rule is stopped or has very many flags. Its flags and held steps are then counted, and not read.
+    group: Option<&'a FlagGroup>,
+}
+
+/// The totals, and the most urgent rows of each rule.
+async fn by_rule(console: &Console, titles: &RuleTitles, now: Timestamp) -> Result<Markup> {
+    let api = &console.api;
+    let groups = flag_groups(api, false).await?;
+    let except_groups = grouped_rules(&groups);
+    let selection = Selection { rule: "", except_groups: &except_groups };
+    let (pending, mut changes) = tokio::join!(waiting(api, selection), bulk_change::read(api, true, PAGE));
+    let pending = pending?;
+    changes.retain(|change| change.waits_until.is_some());
+
+    let rows = rows_of(&pending);
+    let mut rules = BTreeMap::<&str, RuleRows<'_>>::new();
+    rows.iter().for_each(|row| rules.entry(row.rule).or_default().rows.push(row));
+    groups.groups.iter().for_each(|group| rules.entry(&group.rule).or_default().group = Some(group));
+    let mut rules = Vec::from_iter(rules);
+    rules.sort_by_key(|(_, it)| {
+        (it.group.is_none(), it.rows.first().map(|row| row.list), Reverse(it.rows.len()))
+    });
+    let per_rule = (ROWS_BY_RULE / rules.len().max(1)).clamp(ROWS_PER_RULE_MIN, ROWS_PER_RULE_MAX);
+    let shown = Vec::from_iter(rules.iter().flat_map(|(_, it)| it.rows.iter().copied().take(per_rule)));
+    let labels = labels_of(api, &shown).await;
+
+    let count = |list| {
+        let in_group = |group: &FlagGroup| match list {
+            List::Held => group.held,
+            List::Flags => group.flags.values().sum::<u32>().saturating_sub(group.cases + group.held),
+            List::Approvals | List::Restrictions => 0,
         };
-        html! { @if count > 1 && may { a href={ (address("/cases", query)) "#" (list) } { (words) } } }
+        rows.iter().filter(|row| row.list == list).count()
+            + groups.groups.iter().map(in_group).sum::<u32>() as usize
     };
-    let every = |list: &str, count: usize, newest: Option<LogIndex>| {
-        let is_ticked = is_chosen(list) || forms.fields(list).has("every", list);
-        html! { @if count > SHOWN && forms.may(Right::Many) { (bulk::every((list, is_ticked), count, selection, newest.unwrap_or_default())) } }
-    };
-    let newest_of = |cases: &[&WithHistory<CaseView>]| cases.iter().map(|item| item.what.opened).max();
-    // Restoring service to a cloned device also restores it to the clone.
-    let has_copies = taken.iter().any(|item| item.what.kind == FlagKind::Clone);
-    html! {
-        @if waiting.cases.is_empty() && waiting.findings.is_empty() && held.steps.is_empty() && selection.except_groups.is_empty() {
+    Ok(html! {
+        @if rules.is_empty() {
             div.nothing { h2 { "No open cases" } p.quiet { "Devices that automation has restricted, and steps that need your approval, appear here." } }
-        }
-        @if !asking.is_empty() {
-            form.decide #asking method="post" action="/act/decide" {
-                (list_head("Approval needed", asking.len(), &choose("asking", approvals.may, asking.len())))
-                (ways_back(&asking))
-                @for item in asking.iter().take(SHOWN) { (one(item, &approvals, now)) }
-                (approvals.bar(&every("asking", asking.len(), newest_of(&asking)), &html! {
-                    button name="decision" value="approve" { "Approve" }
-                    button.plain name="decision" value="reject" { "Reject" }
-                }))
-            }
-        }
-        (held_form(forms, held, labels, is_chosen("held"), &choose("held", true, held.steps.len()), now))
-        @if !taken.is_empty() {
-            form.decide #taken method="post" action="/act/decide" {
-                (list_head("Restrictions to review", taken.len(), &choose("taken", restrictions.may, taken.len())))
-                (ways_back(&taken))
-                @if restrictions.may { p.ways { (CONFIRM) @if forms.may(endpoints::ORDER_MANY.right()) { " To keep a device restricted, open its page and use “Restrict indefinitely”." } } }
-                @for item in taken.iter().take(SHOWN) { (one(item, &restrictions, now)) }
-                (restrictions.bar(&every("taken", taken.len(), newest_of(&taken)), &html! {
-                    button.plain[has_copies].danger[has_copies] name="decision" value="reversed" { "Restore service" }
-                    button.plain name="decision" value="upheld" { "Confirm" }
-                }))
-            }
-        }
-        @if !waiting.findings.is_empty() {
-            form.decide #findings method="post" action="/act/decide" {
-                (list_head("Other open flags", waiting.findings.len(), &choose("findings", flags.may, waiting.findings.len())))
-                @if flags.may { p.ways { "Closing a flag stops automation for it. “Close as false positive” also lowers the precision of its rule." } }
-                @for item in waiting.findings.iter().take(SHOWN) { (finding(item, labels, &flags, now)) }
-                (flags.bar(&every("findings", waiting.findings.len(), waiting.findings.iter().map(|item| item.what.raised).max()), &html! {
-                    button name="decision" value="settle" { "Confirm and close" }
-                    button.plain name="decision" value="clear" { "Close as false positive" }
-                }))
-            }
-        }
-    }
-}
-
-fn list_head(words: &str, count: usize, choose: &Markup) -> Markup {
-    html! {
-        div.listhead {
-            h2 { (words) " " span.count { (bulk::count(count)) } }
-            @if count > SHOWN { span.quiet { "showing the first " (SHOWN) } }
-            (choose)
-        }
-    }
-}
-
-/// How service is restored, once for all cases of a list.
-fn ways_back(cases: &[&WithHistory<CaseView>]) -> Markup {
-    let ways = cases.iter().take(SHOWN).map(|item| (item.what.flag_name(), item.what.way_back.as_str()));
-    let ways: BTreeSet<_> = ways.filter(|(_, way)| !way.is_empty()).collect();
-    html! {
-        @if !ways.is_empty() {
-            ul.ways { @for (rule, way) in ways { li { strong { (words(rule)) } ": " (prose(way)) "." } } }
-        }
-    }
-}
-
-fn one(item: &WithHistory<CaseView>, choice: &Choice, now: Timestamp) -> Markup {
-    let WithHistory { what: case, story } = item;
-    let id = format!("case-{}", case.case);
-    html! {
-        article.case.asks[case.standing == CaseStatus::Asks] {
-            (choice.tick("case", &case.case.to_string(), &id))
-            div {
-                h3 { label for=(id) { (case.reason) } }
-                p.facts {
-                    (subject(&case.subject, case.label.as_deref()))
-                    @if let Some(story) = story { (standing(story.summary.legitimacy)) }
-                    span { (words(case.flag_name())) }
-                    span { "case " strong { (case.case) } }
-                    span { (since(case.opened_at, now)) }
-                    a href={ "/flag/" (case.flag) } { "Details" }
-                }
-                @if !case.effect.is_empty() { p { (sentence(&case.effect)) " " (ends(case.until)) } }
-                @if let Some(ask) = case.asks.as_ref().filter(|ask| !ask.settled) {
-                    (asked(ask))
-                    @if let Some(device) = case.device.filter(|_| !ask.effect.is_empty()) {
-                        p { strong { (sentence(&ask.effect)) } " " a href={ "/device/" (device) "#confirm-owner" } { "Choose the owner's terminal" } }
+        } @else {
+            div.tiles.totals {
+                @for list in List::ALL {
+                    a.tile id=(list.id()) href=(cases_address(&[("list", list.id())])) {
+                        h2 { (list.heading()) }
+                        p.big { (total(count(list), pending.is_partial)) }
                     }
                 }
-                (evidence(item, &case.evidence, &case.observations))
+            }
+        }
+        (bulk_change::current(&changes, &Reader::of(console), now))
+        @if !rules.is_empty() {
+            section.panel.cases { div.wide { table.list.byrule {
+                thead { tr { @for column in COLUMNS { th.minor[column.ends_with(".minor")] { (column.trim_end_matches(".minor")) } } } }
+                @for (rule, of_rule) in &rules {
+                    tbody id={ "rule-" (rule) } {
+                        (rule_heading(rule, of_rule, per_rule, titles, pending.is_partial))
+                        @for row in of_rule.rows.iter().take(per_rule) { tr { (row.cells(&labels, now)) } }
+                    }
+                }
+            } } }
+        }
+    })
+}
+
+fn rule_heading(
+    rule: &str,
+    of_rule: &RuleRows<'_>,
+    shown: usize,
+    titles: &RuleTitles,
+    is_partial: bool,
+) -> Markup {
+    let count = total(of_rule.rows.len(), is_partial);
+    html! {
+        tr { th scope="rowgroup" colspan=(COLUMNS.len()) { div {
+            h2 { a href=(link(rule)) { (titles.title(rule)) } }
+            @match of_rule.group {
+                Some(group) => {
+                    (stopped_badge(group))
+                    span.count { (group_contents(group)) }
+                    a.rest href={ (link(rule)) "#rule-" (rule) } { "Decide all" }
+                }
+                None => {
+                    span.count { (count) }
+                    @if of_rule.rows.len() > shown { a.rest href=(link(rule)) { "Show all " (count) } }
+                }
+            }
+        } } }
+    }
+}
+
+/// The lists of one rule, or one list of all rules.
+async fn lists(console: &Console, filter: &Filter, titles: &RuleTitles, now: Timestamp) -> Result<Markup> {
+    let api = &console.api;
+    let pending = waiting(api, Selection { rule: &filter.rule, except_groups: "" }).await?;
+    let rows = rows_of(&pending);
+    let wanted = List::ALL.into_iter().filter(|list| filter.list.is_empty() || filter.list == list.id());
+    let lists = wanted.map(|list| (list, Vec::from_iter(rows.iter().filter(|row| row.list == list))));
+    let lists = Vec::from_iter(lists.filter(|(_, rows)| !rows.is_empty()));
+    let shown = Vec::from_iter(lists.iter().flat_map(|(_, rows)| filter.page_of(rows)).copied());
+    let labels = labels_of(api, &shown).await;
+    let (mut groups, mut common) = (Vec::new(), html! {});
+    if !filter.rule.is_empty() {
+        let query = FlagGroupQuery { rule: Some(filter.rule.clone()), only_stopped: None };
+        // Older nodes have no groups.
+        groups.extend(api.get(endpoints::LIST_FLAG_GROUPS.with(&query)).await.ok());
+        common = in_common::panel(api, &pending).await;
+    }
+    let forms = Forms::of(console);
+    let context =
+        Lists { forms: &forms, filter, titles, labels: &labels, is_partial: pending.is_partial, now };
+    Ok(html! {
+        (common)
+        @for read in &groups { @for group in &read.groups { (group_form(&forms, group, read.through, titles)) } }
+        @if lists.is_empty() { div.nothing { h2 { "No open cases" } } }
+        @for (list, rows) in &lists { (context.form(*list, rows)) }
+    })
+}
+
+/// The position in a list, and links to the pages before and after. Renders nothing for a list of one page.
+pub(super) fn pager(filter: &Filter, list: &str, rows: usize) -> Markup {
+    let first = filter.first_row(rows);
+    let last = rows.min(first + SHOWN);
+    let to = |row: usize| {
+        let page = (row / SHOWN + 1).to_string();
+        cases_address(&[
+            ("decided", &filter.decided),
+            ("rule", &filter.rule),
+            ("list", list),
+            ("page", &page),
+        ])
+    };
+    html! {
+        @if rows > SHOWN {
+            nav.pager aria-label="Pages" {
+                span.quiet { (thousands(first + 1)) "–" (thousands(last)) " of " (thousands(rows)) }
+                @if first > 0 { a rel="prev" href=(to(first - 1)) { "Previous" } }
+                @if last < rows { a rel="next" href=(to(last)) { "Next" } }
             }
         }
     }
@@ -273,106 +269,63 @@ pub(super) fn ends(until: Timestamp) -> Markup {
     html! { @if until > Timestamp::ZERO { "This expires at " strong { (time(until)) } "." } @else { strong { "This does not expire." } } }
 }
 
-fn asked(ask: &AskView) -> Markup {
-    html! {
-        p {
-            "Requested action: " strong { (words(ask.kind.as_str())) } ". The request expires at " (time(ask.until)) "."
-            @if ask.needed > 1 { " Approved by " (ask.given.len()) " of " (ask.needed) " approvers" @for given in &ask.given { ", " bdi { (given.by) } " (" bdi { (given.reason) } ")" } "." }
-        }
-    }
-}
-
-/// What was counted or else the history at these log indices, and the terminals that use the identity if there are several.
-fn evidence<T>(
-    item: &WithHistory<T>,
-    indices: &[LogIndex],
-    counted: &[projector::view::ObservationView],
-) -> Markup {
-    let lines: Vec<_> = item.lines_at(indices).take(EVIDENCE_SHOWN).collect();
-    let holders = item.story.as_ref().and_then(|story| story.explanation.as_ref()).map(|why| &why.holders);
-    html! {
-        @if !counted.is_empty() {
-            (super::finding::observations(&counted[counted.len().saturating_sub(EVIDENCE_SHOWN)..]))
-        } @else if !lines.is_empty() {
-            ol.evidence {
-                @for line in &lines { li { (time(line.stamp)) span { (event_text(&line.what)) } } }
-            }
-        } @else { p.quiet { "The evidence is in " (control::output::counted(indices.len(), "earlier event")) "." } }
-        @if let Some(holders) = holders.filter(|holders| !holders.is_empty()) { (lanes(holders)) }
-    }
-}
-
 pub(super) fn subject(subject: &FlagSubject, label: Option<&str>) -> Markup {
     html! {
         @match (subject.device(), subject) {
             (Some(device), subject) => {
-                @if let FlagSubject::Source(_) = subject { span { "connection of" } }
+                @if let FlagSubject::Source(_) = subject { span { "connection of" } " " }
                 (named(device, label))
             }
             (None, FlagSubject::Source(source)) => a href={ "/device?source=" (source) } { "source " (source) },
-            (None, FlagSubject::Lot(lot)) => a href={ "/device?lot=" (lot) } { "lot " (lot) },
-            (None, other) => span title=(other) { (brief(&other.to_string())) },
+            (None, FlagSubject::Lot(lot)) => a href={ "/device?lot=" (lot) } { (with_noun("lot", &lot.to_string())) },
+            (None, FlagSubject::License(license)) => a href={ "/license/" (license) } { "license " (brief(&license.to_string())) },
+            (None, other) => span title=(other) { (with_noun(other.what(), &brief(&other.name()))) },
         }
     }
 }
 
-fn finding(item: &WithHistory<FlagView>, labels: &Labels, choice: &Choice, now: Timestamp) -> Markup {
-    let flag = &item.what;
-    let label = item.story.as_ref().and_then(|story| story.summary.label.as_deref());
-    let label = label.or_else(|| labels.get(flag.subject.device()));
-    let id = format!("flag-{}", flag.id);
-    let found = flag.found.as_ref();
+/// A name after the word for what it names, such as `Order 1001`. A name that begins with this word does not repeat it.
+pub(super) fn with_noun(noun: &str, name: &str) -> Markup {
+    let first_word = name.split(|char: char| !char.is_alphanumeric()).next().unwrap_or_default();
     html! {
-        article.case {
-            (choice.tick("flag", &flag.id.to_string(), &id))
-            div {
-                h3 { label for=(id) { (title(flag, label)) } }
-                p.facts {
-                    (subject(&flag.subject, label))
-                    @if let Some(story) = &item.story { (standing(story.summary.legitimacy)) }
-                    span { (words(flag.rule())) }
-                    span { (times(flag.count)) }
-                    span { (since(flag.raised_at, now)) }
-                    @if let Some(found) = found { span { "rule " a href="/scenarios" { (found.scenario) } } }
-                    a href={ "/flag/" (flag.id) } { "Details" }
-                }
-                @if let Some(found) = found.filter(|found| !found.members.is_empty()) {
-                    p.quiet { "Counted: " @for (at, member) in found.members.iter().take(EVIDENCE_SHOWN).enumerate() { @if at > 0 { ", " } (participant(&member.who)) } @if found.members.len() > EVIDENCE_SHOWN { " and " (found.members.len() - EVIDENCE_SHOWN) " more" } "." }
-                }
-                @if let Some(found) = found.filter(|found| !found.honest.is_empty()) {
-                    p.quiet { "Possible benign causes: " (found.honest.join("; ")) "." }
-                }
-                (evidence(item, &flag.evidence, flag.observations()))
-            }
-        }
+        @if !first_word.eq_ignore_ascii_case(noun) { (noun) " " bdi { (name) } }
+        @else if let Some(rest) = name.get(noun.len()..).filter(|rest| rest.starts_with(' ')) { (noun) bdi { (rest) } }
+        @else { bdi { (name) } }
     }
 }
 
-fn history(cases: &[CaseView], now: Timestamp) -> Markup {
-    html! {
-        @if cases.is_empty() { div.nothing { h2 { "No decided cases" } } } @else {
-            section.panel {
-                (table(&["Case", "Opened", "Subject", "Kind", "Action", "End", "Decision", "Reason"], cases.iter().map(|case| html! {
-                    tr {
-                        td { strong { (case.case) } }
-                        td { (since(case.opened_at, now)) }
-                        td { (subject(&case.subject, case.label.as_deref())) }
-                        td { (words(case.flag_name())) }
-                        td { @if let Some(step) = case.step { (words(step.as_str())) } }
-                        td { @match (case.standing, case.until) { (CaseStatus::Ended, _) => (time(case.ended_at)), (_, Timestamp::ZERO) => "no expiry", (_, until) => (time(until)) } }
-                        @match &case.decision {
-                            Some(decision) => {
-                                td { (verdict(decision.decision)) " " span.quiet { "by " (decision.by) } }
-                                td.free { (decision.reason) }
-                            }
-                            None if case.confirmed => { td { (verdict(Decision::Upheld)) } td {} }
-                            None => { td.quiet { "expired" } td {} }
-                        }
+/// The decided and ended cases, the latest first.
+async fn history(console: &Console, filter: &Filter, titles: &RuleTitles, now: Timestamp) -> Result<Markup> {
+    let cases = decided(&console.api, &filter.rule).await?;
+    let row = |case: &CaseView| {
+        html! {
+            tr {
+                td { (case_link(case.case)) }
+                td.subject { (subject(&case.subject, case.label.as_deref())) }
+                td.minor { (titles.title(case.flag_name())) }
+                td.minor { @if let Some(step) = case.step { (words(step.as_str())) } }
+                td.status {
+                    @match &case.decision {
+                        Some(decision) => { (verdict(decision.decision)) " " small title=(decision.reason) { "by " bdi { (decision.by) } } }
+                        None if case.confirmed => (verdict(Decision::Upheld)),
+                        None => span.quiet { "expired" },
                     }
-                })))
+                }
+                td.minor { (since(case.opened_at, now)) }
+                td.minor { (time(if case.standing == CaseStatus::Ended { case.ended_at } else { case.until })) }
             }
         }
-    }
+    };
+    let columns = ["Case", "Subject", "Rule.minor", "Action.minor", "Decision", "Opened.minor", "End.minor"];
+    Ok(html! {
+        @if cases.items.is_empty() { div.nothing { h2 { "No decided cases" } } } @else {
+            section.panel.cases {
+                (table(&columns, filter.page_of(&cases.items).iter().map(row)))
+                (pager(filter, "", cases.items.len()))
+                @if cases.is_partial { p.quiet { "Older cases are not listed. You can find one by its number or its device." } }
+            }
+        }
+    })
 }
 
 pub(super) fn verdict(decision: Decision) -> Markup {
@@ -381,5 +334,23 @@ pub(super) fn verdict(decision: Decision) -> Markup {
             Decision::Upheld => span.state.restricted { "confirmed" },
             Decision::Reversed => span.state.legitimate { "service restored" },
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_does_not_repeat_its_noun() {
+        let shown = ["1001", "order 1001", "ORDER-7", "orderly <b>"]
+            .map(|name| with_noun("Order", name).into_string());
+        let expected = [
+            "Order <bdi>1001</bdi>",
+            "Order<bdi> 1001</bdi>",
+            "<bdi>ORDER-7</bdi>",
+            "Order <bdi>orderly &lt;b&gt;</bdi>",
+        ];
+        assert_eq!(shown, expected);
     }
 }

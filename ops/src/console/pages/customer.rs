@@ -73,7 +73,7 @@ pub(in crate::console) async fn show(
     let main = html! {
         div.live data-live="" {
             div.title {
-                h1 { "Customer " bdi { (customer) } }
+                h1 { (super::cases::with_noun("Customer", &customer)) }
                 span.quiet { (counted(licenses.len(), "license")) @if next.is_some() { " on this page" } }
                 a.aside href={ "/customer/" (id) "/export.json" } download { "Export the customer's data" }
             }

@@ -1,68 +1,61 @@
 //! The page of one flag: what was detected, the participants, the automated response, and whether it is a true
 //! positive.
 
-use super::cases::subject;
+use super::case_rows::case_link;
+use super::cases::{link, subject};
 use super::devices::first_cells;
 use super::forms::Forms;
 use super::labels::Labels;
-use super::parts::{headline, participant, prose, sentence, since, table, time, times, words};
+use super::parts::{
+    brief, event_text, headline, participant, prose, sentence, since, table, time, times, words,
+};
+use super::rule_titles::RuleTitles;
 use super::{Page, page};
 use crate::console::Shared;
 use axum::extract::{Path, State};
-use control::output::joined;
-use events::ids::FlagId;
+use control::output::{counted, thousands};
+use events::ids::{FlagId, LogIndex};
 use events::time::Timestamp;
-use events::vocabulary::shared::{FlagKind, OperationKind};
+use events::vocabulary::shared::OperationKind;
 use maud::{Markup, html};
 use nodes_api::{FlagDetail, endpoints};
+use nodes_client::Api;
 use projector::EscalationView;
+use projector::scenario::default_title;
 use projector::view::{DeviceSummary, FlagDecision, FlagSubject, FlagView, ObservationView};
 
 /// Participants and devices that are shown.
 const SHOWN: usize = 50;
 
 pub(in crate::console) async fn show(State(console): Shared, Path(flag): Path<String>) -> Page {
+    let api = &console.api;
     let id: FlagId = flag.parse().map_err(anyhow::Error::from)?;
-    let detail = console.api.get(endpoints::SHOW_FLAG.at(id)).await?;
-    let labels = Labels::of(&console.api, detail.flag.subject.device().into_iter().collect()).await;
-    Ok(page(
-        &console,
-        "/cases",
-        &title(&detail.flag, labels.get(detail.flag.subject.device())),
-        &screen(&Forms::of(&console), &detail, &labels, control::times::now()),
-    ))
+    let detail = api.get(endpoints::SHOW_FLAG.at(id)).await?;
+    let flag = &detail.flag;
+    let (titles, labels, evidence) = tokio::join!(
+        RuleTitles::read(api),
+        Labels::of(api, flag.subject.device().into_iter().collect()),
+        evidence(api, &flag.subject, &flag.evidence, flag.observations())
+    );
+    let label = labels.get(flag.subject.device());
+    let main = screen(&Forms::of(&console), &detail, &titles, label, &evidence, control::times::now());
+    Ok(page(&console, "/cases", &titles.title(flag.rule()), &main))
 }
 
-/// A plain-language name for an attack of this kind.
-pub(super) const fn attack(kind: FlagKind) -> &'static str {
-    match kind {
-        FlagKind::Clone => "Copied devices",
-        FlagKind::Replay => "Replayed messages",
-        FlagKind::Forgery => "Forged messages",
-        FlagKind::Flood => "Message floods",
-        FlagKind::Zombie => "Devices that ignore commands",
-        FlagKind::Simulator => "Simulated devices",
-        FlagKind::LotLeak => "Leaked lot secrets",
-        FlagKind::CodeBruteforce => "Guessed activation codes",
-        FlagKind::CodeReuse => "License and account fraud",
-        FlagKind::ImpossibleTravel => "Devices used in several places at once",
-        FlagKind::Rollback => "Software rollbacks",
-        FlagKind::Tamper => "Tampered hardware or records",
-        FlagKind::Silence => "Devices that went silent",
-        FlagKind::Downgrade => "Encryption downgrade attempts",
-    }
-}
-
-/// A one-line summary of a flag. “This terminal” is used only if the subject is a device, and `label` is that device's
-/// label.
+/// What a flag detected, in one line. `label` is that of the subject, if it is a device.
 pub(super) fn title(flag: &FlagView, label: Option<&str>) -> String {
-    flag.says().map(|text| headline(&text, label)).unwrap_or_else(|| {
-        let text = match flag.subject {
-            FlagSubject::Device(_) => events::case_notice::reason(flag.kind),
-            _ => attack(flag.kind),
-        };
-        text.to_owned()
-    })
+    let Some(text) = flag.says() else { return default_title(flag.rule()) };
+    // A rule's text may end with advice for the command line.
+    let sentences = text.trim_end_matches('.').split(". ").enumerate();
+    let kept = sentences.filter(|(at, sentence)| *at == 0 || !sentence.contains("muster "));
+    let text = Vec::from_iter(kept.map(|(_, sentence)| sentence)).join(". ");
+    match flag.subject {
+        FlagSubject::Customer(_)
+        | FlagSubject::License(_)
+        | FlagSubject::Code(_)
+        | FlagSubject::Record(_) => headline(&brief(&text), label),
+        _ => headline(&text, label),
+    }
 }
 
 /// What automation did about a subject, and what it does next.
@@ -77,38 +70,53 @@ pub(super) fn standing_on(ladder: &EscalationView) -> Markup {
     }
 }
 
-fn screen(forms: &Forms, detail: &FlagDetail, labels: &Labels, now: Timestamp) -> Markup {
-    let FlagDetail { flag, right, members, devices, case, ladders, .. } = detail;
+fn screen(
+    forms: &Forms,
+    detail: &FlagDetail,
+    titles: &RuleTitles,
+    label: Option<&str>,
+    evidence: &Markup,
+    now: Timestamp,
+) -> Markup {
+    let flag = &detail.flag;
     html! {
         div.live data-live="" {
             div.title {
-                h1 { (title(flag, labels.get(flag.subject.device()))) }
+                h1 { (titles.title(flag.rule())) }
                 @if flag.cleared.is_none() { span.state.restricted { "open" } } @else { span.state { "closed" } }
-                code.whole { (flag.id) }
+                a.aside href=(link(flag.rule())) { "All cases of this rule" }
             }
-            @if !ladders.is_empty() || case.is_some() || !detail.steps.is_empty() {
-                section.panel {
-                    h2 { "Response" }
-                    @if let Some(case) = case {
-                        p {
-                            "Case "
-                            @match flag.subject.device() {
-                                Some(device) => strong { a href={ "/device/" (device) "#case-" (case.case) } { (case.case) } },
-                                None => strong { (case.case) },
-                            }
-                            @if !case.effect.is_empty() { ": " (prose(&case.effect)) }
-                        }
-                    }
-                    @for ladder in ladders { (steps(ladder)) (standing_on(ladder)) }
-                    (hits(detail))
-                }
+            section.why.bad[flag.cleared.is_none()] {
+                @if flag.found.is_some() { p.lead { (title(flag, label)) "." } }
+                @else if let Some(summary) = titles.summary(flag.rule()) { p.lead { (summary) } }
+                @if let Some(case) = &detail.case { p { "Automation opened case " (case_link(case.case)) "." } }
+                (judge(forms, flag, detail.right))
             }
             div.beside {
-                div { @if !flag.observations().is_empty() { section.panel { h2 { "What was counted" } (observations(flag.observations())) } } (took_part(detail)) (named(devices, now)) @if members.is_empty() && devices.is_empty() { section.panel { p.quiet { "No other participants." } } } }
-                div { (facts(flag, *right, labels, now)) }
+                div { (evidence) (response(&detail.ladders, Some(detail))) (participants(detail, now)) }
+                div { section.panel {
+                    h2 { "Details" }
+                    dl {
+                        dt { "Subject" } dd { (subject(&flag.subject, label)) }
+                        dt { "Flag" } dd { code { (flag.id) } }
+                        (facts(detail, now))
+                    }
+                } }
             }
         }
-        (judge(forms, flag, *right))
+    }
+}
+
+/// What automation did, whom that affects, and what it does next.
+pub(super) fn response(escalations: &[EscalationView], detail: Option<&FlagDetail>) -> Markup {
+    html! {
+        @if !escalations.is_empty() || detail.is_some_and(|detail| !detail.steps.is_empty()) {
+            section.panel {
+                h2 { "Response" }
+                @for escalation in escalations { (steps(escalation)) (standing_on(escalation)) }
+                @if let Some(detail) = detail { (hits(detail)) }
+            }
+        }
     }
 }
 
@@ -140,8 +148,38 @@ fn hits(detail: &FlagDetail) -> Markup {
     }
 }
 
+/// What a rule counted, or else the lines of the device's history at these log indices.
+pub(super) async fn evidence(
+    api: &Api,
+    subject: &FlagSubject,
+    indices: &[LogIndex],
+    signals: &[ObservationView],
+) -> Markup {
+    let history = match subject.device().filter(|_| signals.is_empty()) {
+        Some(device) => api.get(endpoints::DEVICE_HISTORY.at(device)).await.ok(),
+        None => None,
+    };
+    let lines = history.iter().flat_map(|history| &history.lines);
+    let lines = Vec::from_iter(lines.filter(|line| indices.contains(&line.index)));
+    html! {
+        section.panel {
+            h2 { "Evidence" }
+            @if !signals.is_empty() { (observations(signals)) }
+            @else if lines.is_empty() { p.quiet { "The evidence is in " (counted(indices.len(), "logged event")) "." } }
+            @else { ol.evidence { @for line in lines { li { (time(line.stamp)) span { (event_text(&line.what)) } } } } }
+        }
+    }
+}
+
 pub(super) fn observations(observations: &[ObservationView]) -> Markup {
     html! { ol.evidence { @for seen in observations { li { (time(seen.at)) bdi { (seen.description) } } } } }
+}
+
+/// The devices and other subjects that took part. A single device is already shown as the subject.
+pub(super) fn participants(detail: &FlagDetail, now: Timestamp) -> Markup {
+    let is_only_subject =
+        matches!(&detail.devices[..], [only] if Some(only.device) == detail.flag.subject.device());
+    html! { (took_part(detail)) @if !is_only_subject { (named(&detail.devices, now)) } }
 }
 
 fn took_part(detail: &FlagDetail) -> Markup {
@@ -155,7 +193,7 @@ fn took_part(detail: &FlagDetail) -> Markup {
             section.panel {
                 h2 { "Participants" }
                 ul.plainlist { @for member in others.iter().take(SHOWN) { li { (participant(&member.who)) } } }
-                @if others.len() > SHOWN { p.quiet { "and " (others.len() - SHOWN) " more: " code { "muster flag show " (detail.flag.id) " --json" } } }
+                @if others.len() > SHOWN { p.quiet { "and " (thousands(others.len() - SHOWN)) " more" } }
             }
         }
     }
@@ -174,36 +212,23 @@ fn named(devices: &[DeviceSummary], now: Timestamp) -> Markup {
     }
 }
 
-fn facts(flag: &FlagView, right: Option<bool>, labels: &Labels, now: Timestamp) -> Markup {
+/// The entries of a flag in a description list.
+pub(super) fn facts(FlagDetail { flag, right, .. }: &FlagDetail, now: Timestamp) -> Markup {
     let judged = |judged: &FlagDecision| html! { (time(judged.stamp)) " by " bdi { (judged.by) } ": " bdi { (judged.reason) } };
     html! {
-        section.panel {
-            h2 { "Flag" }
-            dl {
-                dt { "Flag" } dd { a href=(super::cases::link(flag.rule())) { (words(flag.rule())) } }
-                dt { "Subject" } dd { (subject(&flag.subject, labels.get(flag.subject.device()))) }
-                dt { "Raised" } dd { (since(flag.raised_at, now)) ", seen " (times(flag.count)) }
-                @if flag.last_seen > flag.raised_at { dt { "Last seen" } dd { (since(flag.last_seen, now)) } }
-                dt { "Evidence" }
-                dd title=(joined(&flag.evidence, ", ")) {
-                    @match flag.observations().last() {
-                        Some(latest) => { "latest: " bdi { (latest.description) } }
-                        None => (control::output::counted(flag.evidence.len(), "event")),
-                    }
-                }
-                dt { "Detected by" }
-                dd {
-                    @match &flag.found {
-                        None => "protocol proof",
-                        Some(found) => { "rule " a href="/scenarios" { (found.scenario) } @if found.reports_only { " (experimental: no automated action)" } }
-                    }
-                }
-                @if let Some(found) = flag.found.as_ref().filter(|found| !found.honest.is_empty()) { dt { "Benign causes" } dd { (found.honest.join("; ")) } }
-                @if let Some(confirmed) = &flag.confirmed { dt { "Confirmed" } dd { (judged(confirmed)) } }
-                @if let Some(cleared) = &flag.cleared { dt { "Closed" } dd { (judged(cleared)) } }
-                @if let Some(right) = right { dt { "Counts as" } dd { @if right { "true positive" } @else { "false positive" } } }
+        dt { "Detected" } dd { (since(flag.raised_at, now)) ", seen " (times(flag.count)) }
+        @if flag.last_seen > flag.raised_at { dt { "Last seen" } dd { (since(flag.last_seen, now)) } }
+        dt { "Detected by" }
+        dd {
+            @match &flag.found {
+                None => "a built-in check",
+                Some(found) => { "rule " a.id href={ "/scenarios#rule-" (found.scenario) } { (found.scenario) } @if found.reports_only { " (experimental: no automated action)" } }
             }
         }
+        @if let Some(found) = flag.found.as_ref().filter(|found| !found.honest.is_empty()) { dt { "Benign causes" } dd { (found.honest.join("; ")) } }
+        @if let Some(confirmed) = &flag.confirmed { dt { "Confirmed" } dd { (judged(confirmed)) } }
+        @if let Some(cleared) = &flag.cleared { dt { "Closed" } dd { (judged(cleared)) } }
+        @if let Some(right) = right { dt { "Counts as" } dd { @if *right { "true positive" } @else { "false positive" } } }
     }
 }
 
@@ -212,18 +237,15 @@ fn judge(forms: &Forms, flag: &FlagView, right: Option<bool>) -> Markup {
     let is_open = flag.cleared.is_none();
     html! {
         @if (is_open || right != Some(true)) && forms.may(endpoints::CONFIRM_FLAG.right()) {
-            section.panel {
-                h2 { "Is this flag correct?" }
-                form method="post" action="/act/decide" {
-                    input type="hidden" name="flag" value=(flag.id);
-                    (forms.fields(&flag.id.to_string()).reason())
-                    @if right != Some(true) { button name="decision" value="confirm" { "Confirm" } }
-                    @if is_open {
-                        button.plain name="decision" value="settle" { "Confirm and close" }
-                        button.plain name="decision" value="clear" { "Close as false positive" }
-                    }
+            form.step #decide method="post" action="/act/decide" {
+                input type="hidden" name="flag" value=(flag.id);
+                (forms.fields(&flag.id.to_string()).reason())
+                @if right != Some(true) { button name="decision" value="confirm" { "Confirm" } }
+                @if is_open {
+                    button.plain name="decision" value="settle" { "Confirm and close" }
+                    button.plain name="decision" value="clear" { "Close as false positive" }
+                    p.effect { "Automation continues while the flag is open. After you close it, no further steps are taken." }
                 }
-                @if is_open { p.quiet { "Automation continues while the flag is open. After you close it, no further steps are taken." } }
             }
         }
     }
@@ -264,7 +286,9 @@ mod tests {
         let shown = screen(
             &Forms::example(&[Right::Detect], ""),
             &detail(json!({ "lot": LotId::from_bytes([1; 4]) }), json!(null)),
-            &Labels::default(),
+            &RuleTitles::default(),
+            None,
+            &html! {},
             Timestamp::ZERO,
         )
         .into_string();
@@ -283,17 +307,21 @@ mod tests {
     #[test]
     fn a_flag_shows_what_was_counted() {
         let detail = crate::fixtures::flag_with_observation("365 days, by <kim>");
-        let shown =
-            screen(&Forms::example(&[], ""), &detail, &Labels::default(), Timestamp::ZERO).into_string();
-        assert!(shown.contains("365 days, by &lt;kim&gt;") && !shown.contains("1 event"), "{shown}");
+        let shown = observations(detail.flag.observations()).into_string();
+        assert!(shown.contains("365 days, by &lt;kim&gt;"), "{shown}");
     }
 
     #[test]
-    fn only_a_device_is_called_a_terminal() {
-        let lot = detail(json!({ "lot": LotId::from_bytes([1; 4]) }), json!(null));
-        assert_eq!(title(&lot.flag, None), "Tampered hardware or records");
-        let device = events::ids::DeviceId::from_bytes([1; 16]);
-        let device = detail(json!({ "device": device }), json!(null));
-        assert_eq!(title(&device.flag, None), "Parts of this terminal were changed.");
+    fn the_headline_of_each_shipped_rule_has_no_placeholder_command_or_doubled_word() {
+        for rule in projector::scenario::shipped().iter() {
+            let found = json!({
+                "scenario": rule.name, "version": 1, "reports_only": false, "says": rule.says, "members": [],
+                "honest": [], "gave_way": 0,
+            });
+            let text = title(&detail(json!({ "lot": LotId::from_bytes([1; 4]) }), found).flag, None);
+            let words = Vec::from_iter(text.split(' '));
+            assert!(!text.contains(['{', '}', '`']) && !words.contains(&"muster"), "{text}");
+            assert!(words.windows(2).all(|pair| !pair[0].eq_ignore_ascii_case(pair[1])), "{text}");
+        }
     }
 }

@@ -1,66 +1,74 @@
-//! One row for all flags, cases and held steps of a rule, with the buttons that decide them.
+//! The form that decides all flags, cases and held steps of a rule at once.
 
+use super::cases::link;
 use super::forms::{Forms, hidden};
 use super::parts::since;
+use super::rule_titles::RuleTitles;
 use control::output::thousands;
 use control::views::cases::group_contents;
+use events::ids::LogIndex;
 use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
 use maud::{Markup, html};
 use nodes_api::endpoints;
-use projector::view::{FlagGroup, FlagGroups};
+use projector::scenario::default_title;
+use projector::view::FlagGroup;
 
-/// The rows of the Cases page.
-pub(super) fn group_forms(forms: &Forms, groups: &FlagGroups, now: Timestamp) -> Markup {
+/// Renders nothing if there is nothing to combine, or the user may not decide it. The group was read at `through`.
+pub(super) fn group_form(forms: &Forms, group: &FlagGroup, through: LogIndex, titles: &RuleTitles) -> Markup {
+    let flags: u32 = group.flags.values().sum();
+    if flags == 0 || flags == 1 && !group.stopped || !forms.may(endpoints::DECIDE_FLAG_GROUP.right()) {
+        return html! {};
+    }
+    let id = format!("rule-{}", group.rule);
+    let fields = forms.fields(&id);
+    let may_uphold = group.held == 0 || forms.may(endpoints::RELEASE_HELD.right());
+    let has_copies = group.rule == FlagKind::Clone.as_str();
     html! {
-        @for group in &groups.groups {
-            @let id = format!("rule-{}", group.rule);
-            @let may_uphold = group.held == 0 || forms.may(endpoints::RELEASE_HELD.right());
-            @let has_copies = group.rule == FlagKind::Clone.as_str();
-            form.decide.group id=(id) method="post" action="/act/flag-group" {
-                div.listhead {
-                    h2 { "Rule " (group.rule) @if group.stopped { " " span.state.restricted { "stopped" } } }
-                    a href="/cases?ungrouped=yes" { "List individually" }
+        details.panel.wholerule id=(id) open[group.stopped || fields.is_refused()] {
+            summary { "Decide the whole rule " (stopped_badge(group)) " " span.count { (group_contents(group)) } }
+            p.facts {
+                (affected(group))
+                @for (rule, count) in group.flags.iter().filter(|(rule, _)| **rule != group.rule) {
+                    span { "includes " (thousands(*count)) " of " a href=(link(rule)) { (titles.title(rule)) } }
                 }
-                div.contents { (summary(group, now)) }
-                @if forms.may(endpoints::DECIDE_FLAG_GROUP.right()) {
-                    p.ways {
-                        "“Close as false positives” restores service and drops the held steps. "
-                        @if has_copies { "It also restores service to the copies. " }
-                        @if may_uphold { "“Confirm all” keeps the restrictions and runs the held steps." }
-                        @else { "Only an operator can confirm the flags and run the held steps." }
-                    }
-                    div.bar {
-                        (hidden("rule", &group.rule))
-                        (hidden("through", groups.through))
-                        (forms.fields(&id).reason())
-                        button.plain[has_copies].danger[has_copies] name="decision" value="reversed" { "Close as false positives" }
-                        @if may_uphold { button.plain.danger name="decision" value="upheld" { "Confirm all" } }
-                    }
+            }
+            form method="post" action="/act/flag-group" {
+                (hidden("rule", &group.rule))
+                (hidden("through", through))
+                (fields.reason())
+                button.plain[has_copies].danger[has_copies] name="decision" value="reversed" { "Close as false positives" }
+                @if may_uphold { button.plain.danger name="decision" value="upheld" { "Confirm all" } }
+                p.effect {
+                    "“Close as false positives” restores service and drops the held steps. "
+                    @if has_copies { "It also restores service to the copies. " }
+                    @if may_uphold { "“Confirm all” keeps the restrictions and runs the held steps." }
+                    @else { "Only an operator can confirm the flags and run the held steps." }
                 }
             }
         }
     }
 }
 
+/// Marks a rule that its circuit breaker has stopped.
+pub(super) fn stopped_badge(group: &FlagGroup) -> Markup {
+    html! { @if group.stopped { span.state.restricted { "stopped" } } }
+}
+
 /// A stopped rule in the overview's list of attacks.
 pub(super) fn overview_row(group: &FlagGroup, now: Timestamp) -> Markup {
+    let title = group.title.clone().unwrap_or_else(|| default_title(&group.rule));
     html! {
-        h3 { a href={ "/cases#rule-" (group.rule) } { "Rule " (group.rule) } " " span.state.restricted { "stopped" } }
-        div { (summary(group, now)) }
+        h3 { a href=(link(&group.rule)) { (title) } " " (stopped_badge(group)) }
+        div {
+            p { strong { (group_contents(group)) } " await one decision." }
+            p.facts { (affected(group)) span { "latest " (since(group.latest, now)) } }
+        }
     }
 }
 
-fn summary(group: &FlagGroup, now: Timestamp) -> Markup {
-    html! {
-        p { strong { (group_contents(group)) } " await one decision." }
-        p.facts {
-            span { (thousands(group.subjects)) " affected, " (thousands(group.licensed)) " with a license" }
-            @for (rule, count) in &group.flags { span { (thousands(*count)) " by " a href="/scenarios" { (rule) } } }
-            span { "latest " (since(group.latest, now)) }
-            @for (at, flag) in group.examples.iter().enumerate() { a href={ "/flag/" (flag) } { "Example " (at + 1) } }
-        }
-    }
+fn affected(group: &FlagGroup) -> Markup {
+    html! { span { (thousands(group.subjects)) " affected, " (thousands(group.licensed)) " with a license" } }
 }
 
 #[cfg(test)]
@@ -70,10 +78,11 @@ mod tests {
 
     #[test]
     fn each_role_is_offered_only_the_decisions_that_it_may_make() {
-        let group = FlagGroup { rule: "flood".to_owned(), held: 490, ..FlagGroup::default() };
-        let groups = FlagGroups { groups: vec![group], ..FlagGroups::default() };
+        let flags = [("flood".to_owned(), 500)].into();
+        let group = FlagGroup { rule: "flood".to_owned(), flags, held: 490, ..FlagGroup::default() };
         let offered = |rights| {
-            let page = group_forms(&Forms::example(rights, ""), &groups, Timestamp::ZERO).into_string();
+            let page =
+                group_form(&Forms::example(rights, ""), &group, 0, &RuleTitles::default()).into_string();
             ["reversed", "upheld"].map(|decision| page.contains(&format!("value=\"{decision}\"")))
         };
         assert_eq!(offered(&[Right::Assist]), [false, false]);

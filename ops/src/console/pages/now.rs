@@ -5,7 +5,7 @@ use super::bulk_change::{self, Reader};
 use super::chart::{chart, share};
 use super::forms::Forms;
 use super::icons::icon;
-use super::parts::{sentence, standing, table, time, words};
+use super::parts::{sentence, standing, table, time};
 use super::{Page, authorizers, page, service_state};
 use crate::console::Shared;
 use axum::extract::State;
@@ -56,7 +56,7 @@ fn screen(
                 (devices(now))
                 (heartbeats(now))
                 (silent(now))
-                (flags(now))
+                (flags(now, attacks, stopped))
             }
             (bulk_change::list(&applied, reader, now.log_time))
             section.charts aria-label="Charts" { @for series in series::of(&now.charts) { (chart(&series)) } }
@@ -211,7 +211,7 @@ fn silent(now: &Overview) -> Markup {
     }
 }
 
-fn flags(now: &Overview) -> Markup {
+fn flags(now: &Overview, attacks: &[Attack], stopped: &[FlagGroup]) -> Markup {
     let mut rules: Vec<_> = now.flags_by_rule.iter().filter(|(_, count)| **count > 0).collect();
     rules.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
     let count: u64 = rules.iter().map(|(_, count)| u64::from(**count)).sum();
@@ -223,7 +223,7 @@ fn flags(now: &Overview) -> Markup {
             table {
                 @for (rule, &count) in rules {
                     tr {
-                        th scope="row" { (words(rule)) }
+                        th scope="row" { (attacks::title_of(rule, attacks, stopped)) }
                         td.number { a href=(super::cases::link(rule)) { (thousands(count)) } }
                     }
                 }

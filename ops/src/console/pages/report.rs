@@ -2,6 +2,7 @@
 
 use super::chart::{share, whole_chart};
 use super::parts::{address, sentence, table, time};
+use super::rule_titles::RuleTitles;
 use super::{Page, page};
 use crate::console::Shared;
 use axum::extract::{Query, State};
@@ -44,7 +45,12 @@ pub(in crate::console) async fn show(
     Query(WhichMonth { month }): Query<WhichMonth>,
 ) -> Page {
     let month = if month.trim().is_empty() { "this".to_owned() } else { month };
-    let report = console.api.get(endpoints::MONTH_REPORT.with(&ReportQuery { month: Some(month) })).await?;
+    let mut report =
+        console.api.get(endpoints::MONTH_REPORT.with(&ReportQuery { month: Some(month) })).await?;
+    let titles = RuleTitles::read(&console.api).await;
+    for row in &mut report.by_rule {
+        row.name = row.name.as_deref().map(|rule| titles.title(rule));
+    }
     Ok(page(&console, "/report", &format!("Report {}", report.month), &screen(&report)))
 }
 
@@ -120,7 +126,7 @@ fn breakdown(noun: &str, rows: &[ReportRow], month: Month) -> Markup {
         section.panel.breakdown {
             h2 { "By " (noun) }
             (table(&heads.iter().map(String::as_str).collect::<Vec<_>>(), shown(rows).map(row)))
-            @if more > 0 { p.quiet { (thousands(more)) " more; " code { "muster flag report --month " (month) " --json" } " lists them all." } }
+            @if more > 0 { p.quiet { (thousands(more)) " more with fewer flags are not shown." } }
         }
     }
 }

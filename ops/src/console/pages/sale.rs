@@ -80,7 +80,7 @@ pub(in crate::console) async fn order(
     let main = html! {
         div.live data-live="" {
             div.title {
-                h1 { "Order " bdi { (reference) } }
+                h1 { (super::cases::with_noun("Order", &reference)) }
                 span.quiet { (counted(codes.len(), "code")) @if !is_whole { " on this page" } }
                 a.aside href={ "/sale/" (id) "/codes.csv" } download { "Codes as CSV" }
             }

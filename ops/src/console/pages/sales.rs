@@ -74,7 +74,7 @@ pub(in crate::console) async fn show(State(console): Shared, Query(selection): Q
     let serial = selection.serial.map(|serial| serial.to_string());
     let main = html! {
         div.title {
-            h1 { @match &selection.reseller { Some(name) => { "Reseller " bdi { (name) } } None => "Codes" } }
+            h1 { @match &selection.reseller { Some(name) => { (super::cases::with_noun("Reseller", name)) } None => "Codes" } }
             (super::customers::tabs("/sales"))
             a.aside href=(address("/sales.csv", own())) download { @if own().is_some() { "Batches as CSV" } @else { "Resellers as CSV" } }
         }

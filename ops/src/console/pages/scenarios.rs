@@ -2,9 +2,10 @@
 //! here, test them against the log and the simulated legitimate fleet, and adopt them.
 
 use super::chart::small_chart;
-use super::forms::{Fields, Forms};
-use super::parts::{prose, sentence, table, time, words};
+use super::forms::{Fields, Forms, hidden};
+use super::parts::{prose, sentence, table, time};
 use super::policies::policies;
+use super::rule_titles::RuleTitles;
 use super::{Page, page};
 use crate::console::form::Form;
 use crate::console::{Console, Shared};
@@ -20,7 +21,7 @@ use events::vocabulary::shared::FlagKind;
 use maud::{Markup, html};
 use nodes_api::{RefusalCode, ScenarioStanding, ScenariosInForce, TryScenarios, endpoints};
 use nodes_client::exit::refusal_of;
-use projector::scenario::{BackTestReport, ScenarioSet};
+use projector::scenario::{BackTestReport, ScenarioSet, default_title, shipped};
 use projector::view::{AllowanceView, Charts, FlagSubject};
 use simulation::Rules;
 
@@ -67,7 +68,7 @@ pub(in crate::console) async fn show(State(console): Shared) -> Page {
         built_in(&charts)
     };
     // Nodes of an earlier version have no policies.
-    let main = html! { (main) @if let Ok(reactions) = &reactions { (policies(reactions)) } };
+    let main = html! { (main) @if let Ok(reactions) = &reactions { (policies(reactions, &RuleTitles::of(&known))) } };
     Ok(page(&console, "/scenarios", "Detection rules", &main))
 }
 
@@ -123,11 +124,12 @@ fn screen(forms: &Forms, known: &ScenariosInForce, charts: &Charts, draft: Optio
         of_scenarios.chain(known.proven.iter().map(|proof| (proof, "proven"))).collect();
     // List scenarios that have raised flags first.
     scenarios.sort_by_key(|(scenario, _)| std::cmp::Reverse((scenario.open, scenario.raised)));
+    let titles = RuleTitles::of(known);
     let text = draft.map(|draft| draft.text).or(adopted.map(|adopted| adopted.text.as_str()));
     html! {
         div.title {
             h1 { "Detection rules" }
-            @if let Some(adopted) = adopted { p.quiet { "adopted by " bdi { (adopted.by) } ": " (prose(&adopted.reason)) } }
+            @if let Some(adopted) = adopted { p.quiet { "adopted by " bdi { (adopted.by) } ": " bdi { (without_command(&adopted.reason)) } } }
         }
         @if let Some(newer) = adopted.filter(|_| draft.and_then(|draft| draft.since).is_some_and(|since| since < adopted_at(known))) {
             p.said.warn role="alert" {
@@ -148,7 +150,7 @@ fn screen(forms: &Forms, known: &ScenariosInForce, charts: &Charts, draft: Optio
             }
             None => {}
         }
-        section.panel { (table(&["Rule", "Status.minor", &format!("{DAYS} days.minor"), "Per day.number", "Open.number", "Precision.number", "Policy.minor"], scenarios.into_iter().map(|(scenario, status)| row(scenario, status, known, charts)))) }
+        section.panel { (table(&["Rule", "Status.minor", &format!("{DAYS} days.minor"), "Per day.number", "Open.number", "Precision.number", "Policy.minor"], scenarios.into_iter().map(|(scenario, status)| row(scenario, status, known, &titles, charts)))) }
         details.panel.edit open[draft.is_some()] {
             summary { "Edit rules" }
             form method="post" action="/scenarios" {
@@ -164,7 +166,13 @@ fn screen(forms: &Forms, known: &ScenariosInForce, charts: &Charts, draft: Optio
     }
 }
 
-fn row(scenario: &ScenarioStanding, status: &str, known: &ScenariosInForce, charts: &Charts) -> Markup {
+fn row(
+    scenario: &ScenarioStanding,
+    status: &str,
+    known: &ScenariosInForce,
+    titles: &RuleTitles,
+    charts: &Charts,
+) -> Markup {
     // Charts count by kind, so one describes a rule only if no other rule has raised that kind.
     let of_kind = known
         .scenarios
@@ -173,11 +181,11 @@ fn row(scenario: &ScenarioStanding, status: &str, known: &ScenariosInForce, char
         .filter(|it| it.raised > 0 && it.raises == scenario.raises);
     let has_chart = scenario.raised > 0 && of_kind.count() == 1;
     html! {
-        tr {
-            td.free {
-                strong { a href=(super::cases::link(&scenario.name)) { (words(&scenario.name)) } }
-                @if !scenario.says.is_empty() { br; small { (sentence(&in_general(&scenario.says))) } }
-                @if let Some(why) = why_inactive(scenario) { br; small { strong { (sentence(&why)) } } }
+        tr id={ "rule-" (scenario.name) } {
+            td.free.rule {
+                a href=(super::cases::link(&scenario.name)) { (titles.title(&scenario.name)) } " " code.minor { (scenario.name) }
+                @if let Some(summary) = titles.summary(&scenario.name) { br; small { (summary) } }
+                @if let Some(why) = why_inactive(scenario) { br; small.inactive { (sentence(&why)) } }
             }
             td.minor { span.state.suspect[matches!(status, "experimental" | "inactive")] { (status) } }
             td.minor { @if has_chart { (drawn(scenario.raises.as_str(), charts)) } }
@@ -192,11 +200,9 @@ fn row(scenario: &ScenarioStanding, status: &str, known: &ScenariosInForce, char
     }
 }
 
-/// A flag's message template, with generic words in place of names and numbers.
-fn in_general(says: &str) -> String {
-    let places = [("{count}", "N"), ("address {address}", "address ADDRESS"), ("{address}", "an address")];
-    let text = places.iter().fold(says.to_owned(), |text, (place, word)| text.replace(place, word));
-    text.replace('{', "a ").replace('}', "")
+/// The reason that a new cluster logs for its default rules ends with advice for the command line.
+fn without_command(reason: &str) -> &str {
+    reason.strip_suffix("; `muster rule adopt` replaces them").unwrap_or(reason)
 }
 
 fn drawn(kind: &str, charts: &Charts) -> Markup {
@@ -210,11 +216,13 @@ fn drawn(kind: &str, charts: &Charts) -> Markup {
 
 /// The result of the test, and the button that adopts the same text.
 fn test_result(fields: Option<Fields>, report: &BackTestReport, text: &str, since: LogIndex) -> Markup {
+    let tested = ScenarioSet::read_adopted(&projector::with_released_names(text)).unwrap_or_default();
+    let title = |rule: &str| tested.get(rule).map_or_else(|| default_title(rule), |rule| rule.shown_title());
     let findings = |head: &str, count: u32, findings: Vec<(&str, &FlagSubject)>| {
         html! {
             @if count > 0 {
                 h3 { (thousands(count)) " " (head) }
-                ul.plainlist { @for (rule, subject) in findings.iter().take(FINDINGS_SHOWN) { li { strong { (words(rule)) } " " (subject) } } }
+                ul.plainlist { @for (rule, subject) in findings.iter().take(FINDINGS_SHOWN) { li { strong { (title(rule)) } " " (subject) } } }
                 @if count as usize > FINDINGS_SHOWN { p.quiet { "Further flags are not shown." } }
             }
         }
@@ -224,7 +232,7 @@ fn test_result(fields: Option<Fields>, report: &BackTestReport, text: &str, sinc
             h2 { "Test result" }
             p.lead { (thousands(report.gained_count)) " new flags, " (thousands(report.lost_count)) " missing, " (thousands(report.same_count)) " unchanged." }
             p { (sentence(&steps_in_words(report))) }
-            @for hits in &report.scenarios { @for gap in gaps(hits) { p.quiet { (hits.scenario) ": " (gap) } } }
+            @for hits in &report.scenarios { @for gap in gaps(hits) { p.quiet { (title(&hits.scenario)) ": " (prose(&gap)) } } }
             div.columns {
                 div { (findings("raised only by the new rules", report.gained_count, report.gained.iter().map(|flag| (flag.rule(), &flag.subject)).collect())) }
                 div { (findings("no longer raised by the new rules", report.lost_count, report.lost.iter().map(|flag| (flag.name(), &flag.subject)).collect())) }
@@ -268,13 +276,14 @@ fn built_in(charts: &Charts) -> Markup {
         div.title { h1 { "Detection rules" } }
         div.nothing {
             h2 { "No rules are adopted" }
-            p.quiet { "Built-in detection covers clones, replays, guessed codes and tampering. " code { "muster rule adopt" } " adopts the default rules." }
+            p.quiet { "Built-in detection covers clones, replays, guessed codes and tampering." }
+            form method="post" action="/scenarios" { (hidden("text", shipped().text())) button { "Test the default rules" } }
         }
         @if !hits.is_empty() {
             section.panel {
                 table.list {
                     thead { tr { th { "Kind" } th { (DAYS) " days" } th.number { "Flags" } } }
-                    tbody { @for (kind, count) in hits { tr { td { a href=(super::cases::link(kind)) { (words(kind)) } } td { (drawn(kind, charts)) } td.number { (thousands(count)) } } } }
+                    tbody { @for (kind, count) in hits { tr { td { a href=(super::cases::link(kind)) { (default_title(kind)) } } td { (drawn(kind, charts)) } td.number { (thousands(count)) } } } }
                 }
             }
         }
@@ -300,11 +309,5 @@ mod tests {
             shown.contains(">inactive<") && shown.contains(">asn<") && !shown.contains(">stable<"),
             "{shown}"
         );
-    }
-
-    #[test]
-    fn a_scenario_is_described_without_placeholders() {
-        assert_eq!(in_general("{source} had {count} codes refused"), "a source had N codes refused");
-        assert_eq!(in_general("{count} terminals behind {address}"), "N terminals behind an address");
     }
 }

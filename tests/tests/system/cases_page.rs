@@ -1,0 +1,119 @@
+//! The console's Cases page on a generated log with many cloned devices.
+
+use nodes_api::{CasePage, DevicePage, Done, ScenariosInForce};
+use nodes_client::Api;
+use nodes_common::entropy::OsEntropy;
+use ops::console::{Console, Guard};
+use reqwest::header::{COOKIE, LOCATION, ORIGIN, SET_COOKIE};
+use serde_json::json;
+use std::collections::BTreeSet;
+use tests::generated::AttackedCluster;
+
+struct Visitor {
+    http: reqwest::Client,
+    origin: String,
+    cookie: String,
+}
+
+impl Visitor {
+    async fn of(api: &Api) -> Self {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let guard = Guard::new(listener.local_addr().unwrap().port(), &OsEntropy);
+        let address = guard.address().to_string();
+        tokio::spawn(Console::new(api.clone(), "ada".to_owned(), guard).serve(listener));
+        let http = reqwest::Client::builder().no_proxy().redirect(reqwest::redirect::Policy::none());
+        let http = http.build().unwrap();
+        let entered = http.get(&address).send().await.unwrap();
+        let cookie = entered.headers()[SET_COOKIE].to_str().unwrap().split(';').next().unwrap().to_owned();
+        Visitor { http, origin: address.split("/enter").next().unwrap().to_owned(), cookie }
+    }
+
+    async fn get(&self, path: &str) -> String {
+        let request = self.http.get(format!("{}{path}", self.origin)).header(COOKIE, &self.cookie);
+        request.send().await.unwrap().error_for_status().unwrap().text().await.unwrap()
+    }
+
+    /// Returns the path that the console redirects to.
+    async fn post(&self, path: &str, form: String) -> String {
+        let request = self.http.post(format!("{}{path}", self.origin)).header(COOKIE, &self.cookie);
+        let answer = request.header(ORIGIN, &self.origin).body(form).send().await.unwrap();
+        answer.headers()[LOCATION].to_str().unwrap().to_owned()
+    }
+}
+
+/// The text between each `begin` and the next `end`.
+fn parts<'a>(html: &'a str, begin: &'a str, end: &'a str) -> impl Iterator<Item = &'a str> {
+    html.split(begin).skip(1).filter_map(move |rest| rest.split(end).next())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn many_cases_have_true_totals_pages_and_a_page_each() {
+    const COPIED: usize = 130;
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = AttackedCluster::start(dir.path(), 2_200, 130).await.unwrap();
+    let visitor = Visitor::of(&cluster.api).await;
+
+    let overview = visitor.get("/cases").await;
+    let totals = parts(&overview, "<p class=\"big\">", "<").map(|total| total.parse::<usize>().unwrap());
+    assert_eq!(totals.sum::<usize>(), COPIED, "{overview}");
+    assert!(overview.matches("<tr>").count() < 15, "{overview}");
+
+    let mut listed = Vec::new();
+    for list in ["asking", "held", "taken", "findings"] {
+        let mut next = Some(format!("/cases?rule=clone&list={list}"));
+        while let Some(path) = next {
+            let page = visitor.get(&path).await;
+            let devices =
+                Vec::from_iter(parts(&page, "aria-label=\"Select device ", "\"").map(str::to_owned));
+            assert!(devices.len() <= 50, "{page}");
+            listed.extend(devices);
+            next = parts(&page, "rel=\"next\" href=\"", "\"").next().map(|to| to.replace("&amp;", "&"));
+        }
+    }
+    assert_eq!((listed.len(), BTreeSet::from_iter(&listed).len()), (COPIED, COPIED));
+
+    // The whole fleet runs one firmware version, but most of it uses other sources than the clones.
+    let page = visitor.get("/cases?rule=clone").await;
+    let common = parts(&page, "id=\"common\"", "</section>").next().unwrap();
+    assert!(common.contains("/device?source=") && !common.contains("firmware"), "{common}");
+    let flagged: DevicePage =
+        cluster.api.get("/v1/devices?flag=clone&with_total=true&limit=1").await.unwrap();
+    assert_eq!(flagged.total, Some(130));
+
+    let open = async || cluster.api.get::<CasePage>("/v1/cases?open=true").await.unwrap().cases;
+    let case = open().await[0].case;
+    let path = format!("/case/{case}");
+    let page = visitor.get(&path).await;
+    assert!(
+        page.contains("value=\"reversed\"") && !page.contains('`') && !page.contains("<code>muster"),
+        "{page}"
+    );
+    let form = format!("case={case}&case_page={case}&decision=reversed&reason=a+%3Cb%3Ereceipt");
+    assert_eq!(visitor.post("/act/decide", form).await, path);
+    assert!(open().await.iter().all(|it| it.case != case));
+    let page = visitor.get(&path).await;
+    assert!(page.contains("a &lt;b&gt;receipt") && !page.contains("value=\"reversed\""), "{page}");
+    assert!(visitor.get("/cases?decided=yes").await.contains(&path));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rule_is_shown_under_its_title() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = AttackedCluster::start(dir.path(), 200, 90).await.unwrap();
+    let own = "[rule.echoes]\ntitle = 'Echoes <b>'\nsummary = 'A shop repeats itself.'\non = 'replayed'\n\
+               group_by = 'source'\ncapacity = 3\nleak_every = '1h'\n";
+    let shipped = projector::scenario::shipped();
+    let request = json!({ "text": shipped.text() + own, "by": "ada", "reason": "a test" });
+    let _: Done = cluster.api.post("/v1/scenarios", &request).await.unwrap();
+    let known: ScenariosInForce = cluster.api.get("/v1/scenarios").await.unwrap();
+    let visitor = Visitor::of(&cluster.api).await;
+    let page = visitor.get("/scenarios").await;
+    let table = parts(&page, "<tbody>", "</tbody>").next().unwrap();
+    for rule in known.scenarios.iter().chain(&known.proven) {
+        assert!(!rule.title.is_empty() && !rule.summary.is_empty(), "{rule:?}");
+        let title = rule.title.replace('<', "&lt;").replace('>', "&gt;");
+        assert!(table.contains(&format!(">{title}<")) && table.contains(&rule.summary), "{rule:?}");
+    }
+    assert!(!table.contains(['{', '`']), "{table}");
+    assert!(visitor.get("/cases?rule=echoes").await.contains("<h1>Echoes &lt;b&gt;</h1>"));
+}
