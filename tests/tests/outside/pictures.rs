@@ -80,7 +80,10 @@ impl Tour {
         let links =
             "[...document.querySelectorAll('a[href^=\"/\"]')].map((link) => link.getAttribute('href'))";
         self.links.extend(serde_json::from_value::<Vec<String>>(self.browser.ask(links)).unwrap());
-        self.faults.extend(inspect(&mut self.browser, &self.folder, name));
+        for fault in inspect(&mut self.browser, &self.folder, name) {
+            eprintln!("  {fault}");
+            self.faults.push(fault);
+        }
     }
 
     fn follow_links(&mut self) {
@@ -128,8 +131,7 @@ async fn every_page_after_the_demo() {
             .find(|line| line.contains("] done: ") || line.contains("] FAILED: "))
             .map(str::to_owned))
     });
-    // Other tests check the demo. On a busy machine it misses deadlines, which changes no page.
-    eprintln!("{}", ending.await.unwrap());
+    let ending = ending.await.unwrap();
     let context = Context::load(Some(&run.join("context.json"))).unwrap();
     let api = Api::of(&context).unwrap();
 
@@ -138,6 +140,8 @@ async fn every_page_after_the_demo() {
     let licenses = pages::all(&api, endpoints::LIST_LICENSE_DETAILS).await.unwrap();
     let license = licenses.iter().find(|license| license.customer.is_some()).unwrap().license;
     let mut tour = Tour::start(&api, "demo").await;
+    // On a busy machine, the demo misses deadlines. Its pages can be checked, but do not belong in the manual.
+    tour.faults.extend(ending.contains("FAILED").then_some(ending));
     tour.illustrate("now", "/", 900);
     tour.illustrate("cases", "/cases", 900);
     tour.illustrate("device", &format!("/device/{clone}"), 1_060);

@@ -50,6 +50,7 @@ fn screen(
         div.live data-live="" {
             (state(now, headline, attacks::serious(attacks, now.log_time)))
             (service_state::panels(now))
+            (health_issues(now))
             (decisions(now, &pending))
             (attacks::list(attacks, stopped, now.log_time))
             div.tiles {
@@ -76,7 +77,7 @@ fn most_urgent(mut changes: Vec<BulkChangeView>) -> Vec<BulkChangeView> {
     changes
 }
 
-/// The headline, with the cluster's health issues.
+/// The headline, with the number of health issues and attack types.
 fn state(now: &Overview, headline: &str, attack_types: usize) -> Markup {
     let (sign, picture) = match now.troubles.first() {
         Some(worst) if worst.trouble.severity > Severity::Warning => ("bad", "look"),
@@ -90,14 +91,19 @@ fn state(now: &Overview, headline: &str, attack_types: usize) -> Markup {
                 h1 { (headline) }
                 p.facts {
                     @if now.troubles.is_empty() { span { "The cluster is healthy" } }
-                    @else { strong.bad { (counted(now.troubles.len(), "health issue")) } }
+                    @else { a.bad href="#health" { (counted(now.troubles.len(), "health issue")) } }
                     @if attack_types > 0 { a href="#attacks" { (counted(attack_types, "attack type")) } }
                     (time(now.log_time))
                 }
             }
         }
+    }
+}
+
+fn health_issues(now: &Overview) -> Markup {
+    html! {
         @if !now.troubles.is_empty() {
-            ul.troubles aria-label="Health issues" {
+            ul.troubles #health aria-label="Health issues" {
                 @for one in &now.troubles {
                     li.warn[one.trouble.severity == Severity::Warning] {
                         strong { (sentence(&one.cause())) }

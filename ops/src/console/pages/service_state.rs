@@ -54,7 +54,6 @@ fn requests(now: &Overview) -> Markup {
     }
 }
 
-/// The rows add up to the total in the headline.
 fn devices(now: &Overview) -> Markup {
     let counts = &now.charts.service;
     let mut without: Vec<_> = counts.iter().filter(|(reason, _)| *reason != PLAYS).collect();
@@ -72,7 +71,6 @@ fn devices(now: &Overview) -> Markup {
                         @let name = badge(Some(reason.parse().unwrap_or(ServiceReason::Other)), &words(reason));
                         (row(name, &address("/device", [("reason", reason.as_str())]), count))
                     }
-                    (row(badge(None, "with service"), "/device?may_play=true", counts.get(PLAYS).copied().unwrap_or(0)))
                 }
             }
         }
