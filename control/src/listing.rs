@@ -18,11 +18,9 @@ use with_unknown::PageWithUnknown;
 pub struct Listing<T: 'static> {
     format: Format,
     columns: &'static [Column<T>],
-    /// The columns' widths so far, so that all pages line up.
-    widths: Vec<usize>,
+    /// It remembers its layout, so that all pages line up.
+    table: Table,
     printed: usize,
-    /// Whether the header has been printed.
-    begun: bool,
     /// Whether a line of JSON is still unterminated.
     open: bool,
 }
@@ -30,7 +28,7 @@ pub struct Listing<T: 'static> {
 impl<T: Serialize + DeserializeOwned> Listing<T> {
     #[must_use]
     pub fn new(format: Format, columns: &'static [Column<T>]) -> Self {
-        Listing { format, columns, widths: Vec::new(), printed: 0, begun: false, open: false }
+        Listing { format, columns, table: Table::of(columns), printed: 0, open: false }
     }
 
     /// Prints a list of the operator API, up to `limit` items. `noun` is the word for its items.
@@ -88,9 +86,8 @@ impl<T: Serialize + DeserializeOwned> Listing<T> {
         match self.format {
             Format::Json => line(if self.printed == 0 { "[]" } else { "]" }),
             Format::Human => {
-                if !self.begun {
-                    self.page(&[])?;
-                }
+                // An empty list still has its header.
+                self.page(&[])?;
                 let more = if more { "; there may be more, but --limit ends the list here" } else { "" };
                 line(&format!("{}{more}", counted(self.printed, noun)))
             }
@@ -107,16 +104,10 @@ impl<T: Serialize + DeserializeOwned> Listing<T> {
     }
 
     fn table(&mut self, items: &[MaybeKnown<T>]) -> String {
-        let mut table = match self.begun {
-            false => Table::with_head(&self.columns.iter().map(|(head, _)| *head).collect::<Vec<_>>()),
-            true => Table::default(),
-        };
-        self.begun = true;
         for item in items.iter().filter_map(|item| item.known.as_ref()) {
-            table.row(self.columns.iter().map(|(_, cell)| cell(item)));
+            self.table.row(self.columns.iter().map(|(_, cell)| cell(item)));
         }
-        self.widths = table.widths(&self.widths);
-        table.text(&self.widths) + &items.iter().map(MaybeKnown::unknown_lines).collect::<String>()
+        self.table.take_page() + &items.iter().map(MaybeKnown::unknown_lines).collect::<String>()
     }
 }
 

@@ -1,5 +1,9 @@
 //! A command's output: one JSON document with `--json`, otherwise human-readable text.
 
+mod table;
+
+pub use table::{Column, Table, fit_tables_to_terminal, table};
+
 use anyhow::{Context, Result};
 use fileio::log_output;
 use serde::Serialize;
@@ -122,62 +126,6 @@ pub fn agrees(question: &str) -> Result<bool> {
     Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
 }
 
-/// One column of a table: its header, and the cell for an item.
-pub type Column<T> = (&'static str, fn(&T) -> String);
-
-/// A table with a row for each item.
-pub fn table<T>(items: &[T], columns: &[Column<T>]) -> String {
-    let mut table = Table::with_head(&columns.iter().map(|(head, _)| *head).collect::<Vec<_>>());
-    items.iter().for_each(|item| table.row(columns.iter().map(|(_, cell)| cell(item))));
-    table.to_string()
-}
-
-/// Left-aligned columns, wide enough for their widest cell.
-#[derive(Default)]
-pub struct Table {
-    rows: Vec<Vec<String>>,
-}
-
-impl Table {
-    #[must_use]
-    pub fn with_head(head: &[&str]) -> Self {
-        Table { rows: vec![head.iter().map(|cell| (*cell).to_owned()).collect()] }
-    }
-
-    pub fn row<I: IntoIterator<Item = String>>(&mut self, cells: I) {
-        self.rows.push(cells.into_iter().collect());
-    }
-
-    /// The width of each column, at least that in `before`.
-    #[must_use]
-    pub fn widths(&self, before: &[usize]) -> Vec<usize> {
-        let mut widths = before.to_vec();
-        for row in &self.rows {
-            widths.resize(widths.len().max(row.len()), 0);
-            for (width, cell) in widths.iter_mut().zip(row) {
-                *width = (*width).max(cell.chars().count());
-            }
-        }
-        widths
-    }
-
-    /// The table's lines, with columns of these widths.
-    #[must_use]
-    pub fn text(&self, widths: &[usize]) -> String {
-        let line = |row: &Vec<String>| {
-            let padded = row.iter().zip(widths).map(|(cell, width)| format!("{cell:<width$}"));
-            format!("{}\n", padded.collect::<Vec<_>>().join("  ").trim_end())
-        };
-        self.rows.iter().map(line).collect()
-    }
-}
-
-impl Display for Table {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.text(&self.widths(&[])))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -185,12 +133,5 @@ mod tests {
     #[test]
     fn a_count_of_one_uses_the_singular() {
         assert_eq!([1, 0, 1_200].map(|count| counted(count, "lot")), ["1 lot", "0 lots", "1,200 lots"]);
-    }
-
-    #[test]
-    fn columns_line_up_and_lines_end_without_blanks() {
-        let mut table = Table::with_head(&["device", "state"]);
-        table.row(["dev_1".to_owned(), "legitimate".to_owned()]);
-        assert_eq!(table.to_string(), "device  state\ndev_1   legitimate\n");
     }
 }

@@ -2,6 +2,7 @@
 
 mod screen;
 mod story;
+mod tiles;
 
 pub use screen::{Page, show};
 pub use story::{PlayerGroup, Story};
@@ -10,7 +11,6 @@ use crate::output::thousands;
 use crate::views::overview::{Overview, OverviewReader, region_name};
 use crate::views::series::{self, Series};
 use anyhow::Result;
-use events::vocabulary::shared::Legitimacy;
 use nodes_api::health_issues::Severity;
 use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout, Rect};
@@ -18,8 +18,7 @@ use ratatui::style::{Color, Stylize as _};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Paragraph, Row, Sparkline, Table, Wrap};
 
-/// Size limits: rows per tile, listed health issues, and chart height.
-const ROWS_MAX: usize = 6;
+/// Size limits: listed health issues, and chart height.
 const TROUBLES_MAX: usize = 8;
 const CHART_LINES: u16 = 5;
 const WORD_MAX: usize = 30;
@@ -37,15 +36,15 @@ fn draw(frame: &mut Frame<'_>, area: Rect, now: &Overview, trouble: Option<&str>
     let height =
         |line: &Line<'_>| if line.width() <= width { 1 } else { (line.width() + WORD_MAX).div_ceil(width) };
     let said_lines: usize = said.iter().map(height).sum();
-    let tiles = [devices(now), heartbeats(now), silent(now), flags(now)];
-    let longest = tiles.iter().map(|tile| tile.rows.len()).max().unwrap_or_default().min(ROWS_MAX);
+    let tiles = tiles::arrange(now, area);
+    let longest = tiles.iter().map(|(_, lines)| lines.len()).max().unwrap_or_default();
     let lines = |count: usize| Constraint::Length(u16::try_from(count).unwrap_or(u16::MAX));
     let [head, _, troubles, _, counts, _, charts, _, nodes] = Layout::vertical([
         lines(1),
         lines(1),
         lines(said_lines.min(TROUBLES_MAX)),
         lines(1),
-        lines(2 + longest),
+        lines(longest),
         lines(1),
         Constraint::Max(1 + CHART_LINES),
         lines(1),
@@ -55,8 +54,8 @@ fn draw(frame: &mut Frame<'_>, area: Rect, now: &Overview, trouble: Option<&str>
     frame.render_widget(Line::from(vec!["muster  ".bold(), now.cluster.to_string().dim()]), head);
     frame.render_widget(Line::from(now.log_time.to_string()).dim().right_aligned(), head);
     frame.render_widget(Paragraph::new(said).wrap(Wrap { trim: true }), troubles);
-    for (tile, place) in tiles.into_iter().zip(columns(counts).iter()) {
-        tile.draw(frame, *place);
+    for (column, lines) in tiles {
+        frame.render_widget(Paragraph::new(lines), column.intersection(counts));
     }
     for (drawn, place) in series::of(&now.charts).iter().zip(columns(charts).iter()) {
         draw_chart(frame, drawn, *place);
@@ -91,77 +90,6 @@ fn state<'a>(now: &'a Overview, trouble: Option<&'a str>) -> Vec<Line<'a>> {
         lines.push(Line::from("● no issues").green());
     }
     lines
-}
-
-/// A total, and its breakdown.
-struct Tile {
-    name: &'static str,
-    value: String,
-    color: Color,
-    rows: Vec<(String, u64, Color)>,
-}
-
-impl Tile {
-    fn draw(self, frame: &mut Frame<'_>, place: Rect) {
-        let [name, value, rest] =
-            Layout::vertical([Constraint::Length(1), Constraint::Length(1), Constraint::Fill(1)])
-                .areas(place);
-        frame.render_widget(Line::from(self.name).dim(), name);
-        frame.render_widget(Line::from(self.value).style(self.color).bold(), value);
-        let rows = with_others(self.rows).into_iter().map(|(name, count, color)| {
-            Row::new([Line::from(name).style(color), Line::from(thousands(count)).right_aligned()])
-        });
-        frame.render_widget(Table::new(rows, [Constraint::Fill(2), Constraint::Fill(1)]), rest);
-    }
-}
-
-/// The rows that fit. The last one sums the rest, so that the rows add up to the total.
-fn with_others(mut rows: Vec<(String, u64, Color)>) -> Vec<(String, u64, Color)> {
-    if rows.len() > ROWS_MAX {
-        let others = rows.split_off(ROWS_MAX - 1);
-        let sum = others.iter().map(|(_, count, _)| count).sum();
-        rows.push((format!("{} others", others.len()), sum, others[0].2));
-    }
-    rows
-}
-
-const fn color_of(state: Legitimacy) -> Color {
-    match state {
-        Legitimacy::Legitimate => Color::Green,
-        Legitimacy::Suspect => Color::Yellow,
-        Legitimacy::Restricted | Legitimacy::Revoked => Color::Red,
-        Legitimacy::Provisioned | Legitimacy::Retired => Color::Reset,
-    }
-}
-
-fn devices(now: &Overview) -> Tile {
-    let counts = now.legitimacy.iter().filter(|(_, count)| **count > 0);
-    let rows = counts.map(|(state, &count)| (state.to_string(), count.into(), color_of(*state))).collect();
-    Tile { name: "devices", value: thousands(now.devices), color: Color::Reset, rows }
-}
-
-fn heartbeats(now: &Overview) -> Tile {
-    let value = now.heartbeats_per_second.map_or_else(|| "…".to_owned(), |rate| format!("{rate:.0}"));
-    let hour = now.charts.hours.last().into_iter().flat_map(|hour| &hour.regions);
-    let rows = hour.map(|(region, counted)| (named(region), counted.heartbeats, Color::Reset)).collect();
-    Tile { name: "heartbeats/s", value, color: Color::Reset, rows }
-}
-
-fn silent(now: &Overview) -> Tile {
-    warning("silent devices", now.silent.iter().map(|(region, &count)| (named(region), count)))
-}
-
-fn flags(now: &Overview) -> Tile {
-    warning("open flags", now.flags_by_rule.clone().into_iter().filter(|(_, count)| *count > 0))
-}
-
-/// A tile for a count that should be zero, with its largest contributors first.
-fn warning(name: &'static str, counts: impl Iterator<Item = (String, u32)>) -> Tile {
-    let mut rows: Vec<_> = counts.map(|(name, count)| (name, u64::from(count), Color::Yellow)).collect();
-    rows.sort_by_key(|(_, count, _)| std::cmp::Reverse(*count));
-    let color = if rows.is_empty() { Color::Reset } else { Color::Yellow };
-    let sum: u64 = rows.iter().map(|(_, count, _)| count).sum();
-    Tile { name, value: thousands(sum), color, rows }
 }
 
 fn named(region: &str) -> String {
@@ -211,7 +139,7 @@ mod tests {
     use crate::views::overview::NodeState;
     use events::ids::ClusterId;
     use events::time::Timestamp;
-    use events::vocabulary::shared::FlagKind;
+    use events::vocabulary::shared::{FlagKind, Legitimacy};
     use projector::view::{BreakerView, Charts};
     use ratatui::Terminal;
     use ratatui::backend::TestBackend;
@@ -281,6 +209,20 @@ mod tests {
         let last = FlagKind::ALL.last().expect("a kind").to_string();
         assert!(found.contains(&last) && found.contains("9 others"), "{found}");
         assert!(!found.contains(&FlagKind::ALL[0].to_string()), "{found}");
+    }
+
+    #[test]
+    fn rules_with_the_same_beginning_keep_their_names_on_80_columns() {
+        let names = ["simulator-new-boards", "simulator-new-boards-assigned"];
+        let long = format!("{}-end", "x".repeat(50));
+        let flags_by_rule =
+            names.into_iter().chain([long.as_str()]).map(|name| (name.to_owned(), 1_200)).collect();
+        let screen = drawn(&Overview { flags_by_rule, ..now() }, 78, 23);
+        for expected in
+            ["simulator-new-boards ", "simulator-new-boards-assigned ", "-end ", "node-1", "silent devices"]
+        {
+            assert!(screen.contains(expected), "{expected}: {screen}");
+        }
     }
 
     #[test]

@@ -164,6 +164,7 @@ pub fn command() -> clap::Command {
 
 /// Parses the command line, runs the command, and turns an error into a message and an exit code.
 pub fn run() -> ExitCode {
+    control::output::fit_tables_to_terminal();
     let code = run_command();
     fileio::log_output::flush();
     code
