@@ -5,12 +5,13 @@
 //! | Rule | `finding_info.analytic`: the scenario and its version, or the flag kind for a protocol check |
 //! | Priority | `is_alert`, `severity_id`; an experimental rule has neither, and has `analytic.state_id` 3 |
 //! | Participants | `resources`: the subject has the role Target, and all others have the role Related |
+//! | The API's `rule_name` and `about` | `unmapped` |
 //! | Deduplication | `metadata.uid`, `metadata.sequence` (the log index) |
 
 use events::ids::{ClusterId, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
-use projector::view::{FlagDecision, FlagSubject, FlagView, ScenarioFinding};
+use projector::view::{FlagDecision, FlagSubject, FlagView, ScenarioFinding, TypedId};
 use serde_json::{Value, json};
 
 /// The OCSF schema version: the first in which a rule can be experimental and a resource has a role.
@@ -62,8 +63,10 @@ pub fn findings_of_unknown_kind(
     kind: &str,
 ) -> Vec<FindingEvent> {
     let mut all = detection_findings(cluster, flag, right);
+    let rule = flag.found.as_ref().map_or(kind, |found| &found.scenario);
     for FindingEvent { finding, .. } in &mut all {
         let title = json!(format!("{kind} on {}", flag.subject));
+        finding["unmapped"]["rule_name"] = json!(rule);
         if !flag.reports_only() {
             (finding["severity_id"], finding["severity"]) = (json!(0), json!("Unknown"));
         }
@@ -129,6 +132,7 @@ fn finding(
         },
         "resources": resources(flag),
         "evidences": [{ "data": { "log_indices": flag.evidence } }],
+        "unmapped": { "rule_name": flag.rule(), "about": TypedId::from(&flag.subject) },
         "metadata": {
             "version": SCHEMA,
             "product": { "name": "muster", "vendor_name": "muster", "version": env!("CARGO_PKG_VERSION") },

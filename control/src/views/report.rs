@@ -12,7 +12,7 @@ use events::vocabulary::shared::{FlagKind, OperationKind};
 use nodes_api::endpoint::{Address, NoBody};
 use nodes_api::{FlagQuery, endpoints};
 use nodes_client::Api;
-use projector::view::{FlagSubject, FlagView};
+use projector::view::{FlagSubject, FlagView, TypedId};
 use projector::{CaseStatus, CaseView, HeldStep};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,6 +36,9 @@ pub struct Report {
 #[derive(Debug, Serialize)]
 pub struct FindingSummary {
     pub kind: FlagKind,
+    /// Set in a summary of one rule.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rule_name: Option<String>,
     /// The rules that raised them. A protocol check is named by its kind.
     pub rules: BTreeSet<String>,
     /// The description of this kind of flag, if it applies to all of them.
@@ -67,7 +70,9 @@ pub struct FindingSummary {
 #[derive(Debug, Serialize)]
 pub struct LatestFinding {
     pub flag: FlagId,
+    pub rule_name: String,
     pub subject: FlagSubject,
+    pub about: TypedId,
     /// The flag's description, if a detection rule raised it.
     pub says: Option<String>,
 }
@@ -203,11 +208,14 @@ fn found(
     }
     let latest = flags.iter().take(LATEST).map(|flag| LatestFinding {
         flag: flag.id,
+        rule_name: flag.rule().to_owned(),
         subject: flag.subject.clone(),
+        about: (&flag.subject).into(),
         says: flag.says(),
     });
     let found = FindingSummary {
         kind,
+        rule_name: rule.map(ToOwned::to_owned),
         rules: flags.iter().map(|flag| flag.rule().to_owned()).collect(),
         means: flags
             .iter()

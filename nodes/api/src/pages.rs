@@ -86,6 +86,8 @@ page_query! {
         ids: String,
         /// Also returns `total`. The node then reads the whole fleet.
         with_total: bool,
+        /// Only devices with an open flag that has this `rule_name`.
+        rule: String,
     }
 }
 
@@ -134,12 +136,13 @@ page_query! {
         /// `true` for open flags and `false` for closed ones; all flags if omitted. For a client without a
         /// `User-Agent`, `false` also lists all flags.
         open: bool,
+        /// Flags of this kind. `code_reuse` includes all rules without `raises`, so prefer `rule`.
         kind: FlagKind,
         /// Flags on this device.
         device: DeviceId,
         /// Flags on this source: `<region>.<source>`, or the name alone for all regions.
         source: SourceId,
-        /// Flags that this scenario raised.
+        /// The same as `rule`, which nodes up to 0.4.0 do not accept.
         scenario: String,
         /// Omits what is in the flag groups of these rules, which are separated by commas.
         except_groups: String,
@@ -148,6 +151,8 @@ page_query! {
         /// Flags that were raised, confirmed or closed at this time or later, in milliseconds since 1970 or RFC 3339.
         #[serde(deserialize_with = "moment::given")]
         since: Timestamp,
+        /// Flags with this `rule_name`.
+        rule: String,
     }
 }
 

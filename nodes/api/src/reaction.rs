@@ -68,7 +68,7 @@ page_query! {
         /// `true` for cases with a step that is awaiting approval; `false` for the others.
         asks: bool,
         kind: FlagKind,
-        /// The rule that raised the case's flag. A protocol check is named by its kind.
+        /// Cases with this `rule_name`.
         rule: String,
         device: DeviceId,
         /// Omits what is in the flag groups of these rules, which are separated by commas.
@@ -133,10 +133,12 @@ page_query! {
         policy: String,
         /// Only steps for flags of this kind.
         kind: FlagKind,
-        /// Only steps for flags that this scenario raised.
+        /// The same as `rule`, which nodes up to 0.4.0 do not accept.
         scenario: String,
         /// Omits what is in the flag groups of these rules, which are separated by commas.
         except_groups: String,
+        /// Only steps with this `rule_name`.
+        rule: String,
     }
 }
 

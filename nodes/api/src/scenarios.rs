@@ -40,6 +40,7 @@ pub struct ScenarioStanding {
     pub summary: String,
     pub version: u32,
     pub status: Status,
+    /// The kind that policies select its flags by. A rule without `raises` also has `code_reuse` here.
     pub raises: FlagKind,
     pub says: String,
     pub raised: u32,

@@ -168,6 +168,8 @@ async fn a_step_held_by_the_circuit_breaker_is_listed_and_released_or_dropped_by
     let step = &held.steps[0];
     assert_eq!((&step.subject, step.scenario.as_ref()), (&FlagSubject::Device(device), None));
     assert_eq!(served.get::<HeldPage>("/v1/operations/held?scenario=replay").await.steps, []);
+    assert_eq!(served.get::<HeldPage>("/v1/operations/held?rule=clone").await.steps, held.steps);
+    assert_eq!(step.rule_name.as_deref(), Some("clone"));
     let status: Status = served.get("/v1/status").await;
     assert_eq!((status.held_steps, status.breaker.tripped), (1, true));
 

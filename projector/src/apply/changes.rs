@@ -2,7 +2,7 @@
 
 use crate::state::license::{LicenseChange, license_id};
 use crate::state::subscription::ChangeDetail;
-use crate::vocabulary::subject::FlagSubject;
+use crate::vocabulary::subject::{FlagSubject, TypedId};
 use crate::vocabulary::{
     BreakerPeriod, DirectiveView, FleetPart, LicenseMove, LicenseOperation, LicenseState, RolloutStatus,
 };
@@ -37,12 +37,22 @@ pub enum Change {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         rule: Option<String>,
         subject: FlagSubject,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        about: Option<TypedId>,
+        /// The name of the rule that raised the flag, such as `long-grants` or `clone`. Nodes up to 0.4.0 omit it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        rule_name: Option<String>,
         evidence: Vec<LogIndex>,
     },
     FlagCleared {
         flag: FlagId,
         kind: FlagKind,
         subject: FlagSubject,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        about: Option<TypedId>,
+        /// The name of the rule that raised the flag, such as `long-grants` or `clone`. Nodes up to 0.4.0 omit it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        rule_name: Option<String>,
         by: String,
     },
     OperationOrdered {
@@ -147,6 +157,11 @@ pub enum Change {
     CaseOpened {
         case: CaseNumber,
         subject: FlagSubject,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        about: Option<TypedId>,
+        /// The name of the rule that raised the flag, such as `long-grants` or `clone`. Nodes up to 0.4.0 omit it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        rule_name: Option<String>,
         flag: FlagId,
         kind: FlagKind,
         step: Option<OperationKind>,
@@ -158,6 +173,11 @@ pub enum Change {
     CaseDecided {
         case: CaseNumber,
         subject: FlagSubject,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        about: Option<TypedId>,
+        /// The name of the rule that raised the flag, such as `long-grants` or `clone`. Nodes up to 0.4.0 omit it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        rule_name: Option<String>,
         decision: Decision,
         by: String,
         reason: String,
@@ -165,11 +185,21 @@ pub enum Change {
     CaseEnded {
         case: CaseNumber,
         subject: FlagSubject,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        about: Option<TypedId>,
+        /// The name of the rule that raised the flag, such as `long-grants` or `clone`. Nodes up to 0.4.0 omit it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        rule_name: Option<String>,
     },
     /// This step needs approval from this many different operators.
     ApprovalAsked {
         case: CaseNumber,
         subject: FlagSubject,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        about: Option<TypedId>,
+        /// The name of the rule that raised the flag, such as `long-grants` or `clone`. Nodes up to 0.4.0 omit it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        rule_name: Option<String>,
         kind: OperationKind,
         needed: u8,
         /// For a clone: the terminals that use the identity.
@@ -179,6 +209,11 @@ pub enum Change {
     /// A policy requested this operation, and a circuit breaker blocks it until an operator releases it.
     OperationHeld {
         subject: FlagSubject,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        about: Option<TypedId>,
+        /// The name of the rule that raised the flag, such as `long-grants` or `clone`. Nodes up to 0.4.0 omit it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        rule_name: Option<String>,
         step: OperationKind,
         policy: String,
         flag: FlagId,
@@ -187,6 +222,11 @@ pub enum Change {
     /// A simulated policy would have done this.
     OperationSimulated {
         subject: FlagSubject,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        about: Option<TypedId>,
+        /// The name of the rule that raised the flag, such as `long-grants` or `clone`. Nodes up to 0.4.0 omit it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        rule_name: Option<String>,
         kind: OperationKind,
         policy: String,
     },
@@ -198,6 +238,11 @@ pub enum Change {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         rule: Option<String>,
         subject: FlagSubject,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        about: Option<TypedId>,
+        /// The name of the rule that raised the flag, such as `long-grants` or `clone`. Nodes up to 0.4.0 omit it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        rule_name: Option<String>,
         policy: String,
     },
     PoliciesAdopted {

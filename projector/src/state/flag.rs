@@ -4,7 +4,7 @@ use super::level::Since;
 use super::observations::Observation;
 use crate::rules::signal::SignalKind;
 use crate::vocabulary::FlagClass;
-use crate::vocabulary::subject::FlagSubject;
+use crate::vocabulary::subject::{FlagSubject, TypedId};
 use events::ids::{DeviceId, FlagId, LogIndex, LotId};
 use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
@@ -115,6 +115,16 @@ impl Flag {
     #[must_use]
     pub fn rule(&self) -> &str {
         self.found.as_ref().map_or(self.kind.as_str(), |found| &found.scenario)
+    }
+
+    /// The value of `rule_name` in views and changes.
+    pub(crate) fn rule_name(&self) -> Option<String> {
+        Some(self.rule().to_owned())
+    }
+
+    /// The value of `about` in views and changes.
+    pub(crate) fn about(&self) -> Option<TypedId> {
+        Some((&self.subject).into())
     }
 
     /// The name of its rule's circuit breaker. A scenario cannot share that of proven clones by taking their name.

@@ -3,7 +3,7 @@
 use super::device::service::Service;
 use super::scenario::ScenarioFinding;
 use crate::apply::changes::{LicenseMoveView, PlanChange};
-use crate::vocabulary::subject::FlagSubject;
+use crate::vocabulary::subject::{FlagSubject, TypedId};
 use crate::vocabulary::{CodeKind, DirectiveView, LicenseState, RolloutEnding, RolloutStatus};
 use events::ids::{
     CodeBatchId, DeviceId, Epoch, FlagId, LicenseId, LogIndex, LotId, RecordDigest, RolloutId, Slot,
@@ -67,6 +67,11 @@ pub struct DeviceSummary {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct FlagView {
     pub id: FlagId,
+    /// The name of the rule that raised the flag, such as `long-grants` or `clone`. Nodes up to 0.4.0 omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rule_name: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub about: Option<TypedId>,
     pub kind: FlagKind,
     pub subject: FlagSubject,
     /// The log index at which it was raised.

@@ -14,7 +14,7 @@ use crate::rules::scenario::{Scenario, ScenarioSet, Status};
 use crate::rules::signal::Field;
 use crate::state::flag::Flag;
 use crate::vocabulary::FlagClass;
-use crate::vocabulary::subject::FlagSubject;
+use crate::vocabulary::subject::{FlagSubject, TypedId};
 use events::ids::LogIndex;
 use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
@@ -72,6 +72,11 @@ pub struct RaisedFlag {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rule: Option<String>,
     pub subject: FlagSubject,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub about: Option<TypedId>,
+    /// The name of the rule that raised the flag, such as `long-grants` or `clone`. Nodes up to 0.4.0 omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rule_name: Option<String>,
     pub index: LogIndex,
     pub at: Timestamp,
 }
@@ -90,6 +95,7 @@ impl RaisedFlag {
 pub struct ScenarioHits {
     pub scenario: String,
     pub status: Status,
+    /// The kind that policies select its flags by. A rule without `raises` also has `code_reuse` here.
     pub raises: FlagKind,
     /// The field that identifies the subject of its flags.
     #[serde(default)]
@@ -330,8 +336,15 @@ impl BackTest {
 impl Side {
     fn take(&mut self, index: LogIndex, at: Timestamp, noted: &Note) {
         if let Note::Flagged { class, rule, subject } = noted {
-            let raised =
-                || RaisedFlag { kind: class.kind, rule: rule.clone(), subject: subject.clone(), index, at };
+            let raised = || RaisedFlag {
+                kind: class.kind,
+                rule: rule.clone(),
+                subject: subject.clone(),
+                about: Some(subject.into()),
+                rule_name: Some(rule.as_deref().unwrap_or(class.kind.as_str()).to_owned()),
+                index,
+                at,
+            };
             self.flags.entry((class.clone(), subject.clone())).or_insert_with(raised);
         }
         self.steps.take(index, at, noted);

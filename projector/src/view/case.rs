@@ -6,7 +6,7 @@ use super::scenario::{ObservationView, ScenarioFinding};
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
 use crate::state::case::{Ask, Case};
-use crate::vocabulary::subject::FlagSubject;
+use crate::vocabulary::subject::{FlagSubject, TypedId};
 use events::case_number::CaseNumber;
 use events::ids::{DeviceId, FlagId, LogIndex, Slot};
 use events::time::Timestamp;
@@ -24,6 +24,11 @@ pub struct CaseView {
     pub standing: CaseStatus,
     /// The subject of the flag.
     pub subject: FlagSubject,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub about: Option<TypedId>,
+    /// The name of the rule that raised the flag, such as `long-grants` or `clone`. Nodes up to 0.4.0 omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rule_name: Option<String>,
     /// The affected device, even if only its own connection is banned.
     #[serde(default)]
     pub device: Option<DeviceId>,
@@ -166,6 +171,8 @@ impl WorkingState {
             reference: view.as_ref().and_then(|view| view.reference().map(ToOwned::to_owned)),
             flag: flag.id,
             kind: flag.kind,
+            rule_name: flag.rule_name(),
+            about: flag.about(),
             rule: flag.found.as_ref().map(|found| found.scenario.clone()),
             reason: flag.reason().to_owned(),
             evidence: flag.evidence.clone(),

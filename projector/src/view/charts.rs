@@ -30,7 +30,7 @@ pub struct Charts {
 pub struct ChartBar {
     pub began: Timestamp,
     pub regions: BTreeMap<String, RegionBar>,
-    /// Flags raised.
+    /// Flags raised, by kind. `code_reuse` includes all rules without `raises`; `GET /v1/report` counts by rule.
     pub flags: BTreeMap<FlagKind, u32>,
     /// Sessions started.
     pub sessions: BTreeMap<SessionStart, u32>,

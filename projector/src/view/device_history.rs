@@ -25,6 +25,9 @@ pub struct DeviceHistoryLine {
     /// The bulk change that caused it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub large_change: Option<LogIndex>,
+    /// For a line that raises or clears a flag: the name of the flag's rule.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rule_name: Option<String>,
     /// Where its reason is stored. The reason is appended to `what` at read time, because a flag's evidence grows.
     #[serde(skip)]
     pub(crate) reason: Option<ReasonIn>,
@@ -168,6 +171,7 @@ impl From<StoredHistoryLine> for DeviceHistoryLine {
             left_out: None,
             routine: what.is_routine(),
             large_change: None,
+            rule_name: None,
             reason: what.reason(),
         }
     }
@@ -188,6 +192,7 @@ impl DeviceHistory {
             left_out: Some(self.dropped()),
             routine: false,
             large_change: None,
+            rule_name: None,
             reason: None,
         });
         let last = self.last().into_iter().flat_map(PackedList::iter);

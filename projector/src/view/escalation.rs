@@ -28,6 +28,9 @@ pub struct EscalationView {
     /// The flag that triggered the escalation.
     pub flag: FlagId,
     pub kind: FlagKind,
+    /// The name of the rule that raised the flag, such as `long-grants` or `clone`. Nodes up to 0.4.0 omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rule_name: Option<String>,
     pub steps: Vec<EscalationStepView>,
     /// The present state and its reason.
     pub now: String,
@@ -154,6 +157,7 @@ impl WorkingState {
             simulate: policy.simulate,
             flag: flag.id,
             kind: flag.kind,
+            rule_name: flag.rule_name(),
             steps: steps.collect(),
             now: self.now_in_words(key, escalation, policy),
             next: self.next_in_words(key, escalation, policy),

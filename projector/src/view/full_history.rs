@@ -33,6 +33,7 @@ impl FullHistory {
             left_out: Some(history.told),
             routine: false,
             large_change: None,
+            rule_name: None,
             reason: None,
         }));
         history

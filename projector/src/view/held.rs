@@ -3,7 +3,7 @@
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
 use crate::state::escalation::{Escalation, EscalationKey};
-use crate::vocabulary::subject::FlagSubject;
+use crate::vocabulary::subject::{FlagSubject, TypedId};
 use events::ids::FlagId;
 use events::time::Timestamp;
 use events::vocabulary::shared::{FlagKind, OperationKind};
@@ -14,6 +14,11 @@ use serde::{Deserialize, Serialize};
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct HeldStep {
     pub subject: FlagSubject,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub about: Option<TypedId>,
+    /// The name of the rule that raised the flag, such as `long-grants` or `clone`. Nodes up to 0.4.0 omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rule_name: Option<String>,
     pub step: OperationKind,
     pub policy: String,
     /// The flag that triggered the step.
@@ -48,6 +53,8 @@ impl WorkingState {
             policy: key.1.clone(),
             flag: flag.id,
             kind: flag.kind,
+            rule_name: flag.rule_name(),
+            about: Some((&key.0).into()),
             scenario: flag.found.as_ref().map(|found| found.scenario.clone()),
             says: flag.says().unwrap_or_else(|| flag.reason().to_owned()),
             found_at: flag.raised_at,

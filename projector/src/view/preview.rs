@@ -12,7 +12,7 @@ use crate::rules::scenario::{ScenarioSet, Status};
 use crate::state::escalation::{Escalation, EscalationKey, Phase};
 use crate::state::flag::Flag;
 use crate::state::index::Index;
-use crate::vocabulary::subject::FlagSubject;
+use crate::vocabulary::subject::{FlagSubject, TypedId};
 use events::vocabulary::shared::OperationKind;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,6 +51,9 @@ pub struct NextStep {
     pub licensed: u32,
     /// The first of those subjects.
     pub subjects: Vec<FlagSubject>,
+    /// The first of those subjects. Nodes up to 0.4.0 omit it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub about: Vec<TypedId>,
 }
 
 /// How a step begins.
@@ -168,6 +171,7 @@ impl TrialCopy {
                 how,
                 count: count(subjects.len()),
                 licensed: state.licensed_among(&subjects),
+                about: subjects.iter().take(NAMED_MAX).map(|subject| TypedId::from(*subject)).collect(),
                 subjects: subjects.into_iter().take(NAMED_MAX).cloned().collect(),
             })
             .collect();

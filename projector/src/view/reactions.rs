@@ -70,6 +70,9 @@ pub struct Hit {
     pub step: OperationKind,
     /// The kind of flag that triggered the step.
     pub because: FlagKind,
+    /// The name of the rule that raised the flag, such as `long-grants` or `clone`. Nodes up to 0.4.0 omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rule_name: Option<String>,
     pub index: LogIndex,
     pub at: Timestamp,
     /// The device has a license, so its customer notices a restriction.
@@ -83,7 +86,8 @@ impl Steps {
                 let Some(because) = ordered.because else { return };
                 let (device, step) = (ordered.device.device, ordered.kind);
                 let licensed = ordered.device.licensed && !ordered.spares_one;
-                let hit = Hit { device, step, because, index, at, licensed };
+                let hit =
+                    Hit { device, step, because, rule_name: ordered.rule_name.clone(), index, at, licensed };
                 self.taken.entry((step, device)).or_insert(hit);
             }
             Note::Asked { subject, kind } => {

@@ -8,7 +8,7 @@ use super::device_history::DeviceHistoryLine;
 use super::scenario::{AdoptionView, AllowanceView};
 use crate::apply::projector::Projector;
 use crate::apply::sessions::judgement::Judgement;
-use crate::rules::policy::select::PolicyTargets;
+use crate::rules::policy::select::{PROVEN, PolicyTargets};
 use crate::state::bans::Ban;
 use crate::state::checkpoints::CheckpointView;
 use crate::state::command::Command;
@@ -279,6 +279,26 @@ impl Projector {
             flags_by_rule: self.state.index.open_flags_by_rule.clone(),
             unsettled: self.state.index.unsettled_count.clone(),
         }
+    }
+
+    /// The number of open flags of each rule in force and each protocol check. All other rules share the name
+    /// `(removed)`, so the number of names is bounded.
+    #[must_use]
+    pub fn open_flags_by_active_rule(&self) -> BTreeMap<String, u32> {
+        let mut counts: BTreeMap<_, _> = self.active_rules().map(|rule| (rule.to_owned(), 0)).collect();
+        for (rule, count) in &self.state.index.open_flags_by_rule {
+            // Before a cluster adopts rules, its built-in counters are named by their kinds.
+            let is_active = counts.contains_key(rule) || self.scenarios().is_none();
+            let name = if is_active { rule } else { "(removed)" };
+            *counts.entry(name.to_owned()).or_default() += count;
+        }
+        counts
+    }
+
+    /// The names of the rules in force and of the protocol checks.
+    pub(crate) fn active_rules(&self) -> impl Iterator<Item = &str> {
+        let rules = self.scenarios().into_iter().flat_map(|set| set.iter()).map(|rule| rule.name.as_str());
+        rules.chain(PROVEN.iter().map(|kind| kind.as_str()))
     }
 
     /// The first and the latest lines of a device's history. Empty for an unknown device.

@@ -97,7 +97,12 @@ impl Projector {
                     change.map(|it| format!(": {}, by {}: {}", it.what, it.asked.by, it.asked.reason))
                 }
                 ReasonIn::Flag(flag) => {
-                    let flag = self.flag(&flag)?;
+                    let Some(flag) = self.flag(&flag) else {
+                        // The flag has expired, and this kind does not tell which rule raised it.
+                        line.what = line.what.replacen(&format!("{} ", FlagKind::CodeReuse), "", 1);
+                        return None;
+                    };
+                    line.rule_name = flag.rule_name();
                     line.what = line.what.replacen(flag.kind.as_str(), flag.rule(), 1);
                     (line.index == flag.raised).then(|| format!(", {}", evidence(&flag.evidence)))
                 }

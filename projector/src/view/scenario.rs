@@ -4,7 +4,7 @@ use super::api_types::FlagView;
 use crate::rules::signal::{SharingReason, SignalKind};
 use crate::state::detection::Detection;
 use crate::state::observations::Observation;
-use crate::vocabulary::subject::FlagSubject;
+use crate::vocabulary::subject::{FlagSubject, TypedId};
 use events::ids::{DeviceId, LicenseId, LogIndex};
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -133,6 +133,8 @@ pub struct AdoptionView {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct AllowanceView {
     pub subject: FlagSubject,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub about: Option<TypedId>,
     /// The log index of the event.
     #[serde(rename = "since_index")]
     pub since: LogIndex,
@@ -176,6 +178,7 @@ impl Detection {
     pub(crate) fn allowances(&self) -> impl Iterator<Item = AllowanceView> + '_ {
         self.allowed.iter().map(|(subject, allowance)| AllowanceView {
             subject: subject.clone(),
+            about: Some(subject.into()),
             since: allowance.since,
             until: allowance.until,
             by: allowance.by.clone(),

@@ -80,7 +80,11 @@ impl Case {
     fn judged(&self, set: &ScenarioSet, fold: &Projector) -> CaseResult {
         let flags: Vec<FlagView> = fold.flags().map(FlagView::from).collect();
         let by = |flag: &FlagView| flag.found.as_ref().map_or("", |found| found.scenario.as_str()).to_owned();
-        let came = |flag: &FlagView| format!("{} on {} by {}", flag.kind, flag.subject, by(flag));
+        let came = |flag: &FlagView| {
+            let has_own_flags = set.get(flag.rule()).is_some_and(|rule| rule.has_own_flags);
+            let kind = if has_own_flags { "a flag" } else { flag.kind.as_str() };
+            format!("{kind} on {} by {}", flag.subject, by(flag))
+        };
         let came: Vec<_> = flags.iter().map(came).collect();
         let came = if came.is_empty() { NOTHING.to_owned() } else { came.join(", ") };
         let (raises, on) = (self.raises.as_deref().unwrap_or("a flag"), self.on.as_ref());

@@ -94,11 +94,11 @@ impl Projector {
         names::unknown("reseller", name, self.alike(&FlagSubject::Reseller(name.to_owned())))
     }
 
-    /// As [`Projector::unknown_name`], among the scenarios in force.
+    /// As [`Projector::unknown_name`], among the rules in force, the protocol checks, and removed rules that have flags.
     #[must_use]
-    pub fn unknown_scenario(&self, name: &str) -> Option<String> {
-        let in_force = self.scenarios().into_iter().flat_map(|set| set.iter());
-        names::unknown("rule", name, in_force.map(|scenario| scenario.name.as_str()))
+    pub fn unknown_rule(&self, name: &str) -> Option<String> {
+        let known: BTreeSet<_> = self.active_rules().chain(self.flags().map(|flag| flag.rule())).collect();
+        names::unknown("rule", name, known)
     }
 
     /// As [`Projector::unknown_name`], among the policies in force.

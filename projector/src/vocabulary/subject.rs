@@ -35,6 +35,23 @@ pub enum FlagSubject {
     Asn(u32),
 }
 
+/// The subject of a flag or an exemption. Nodes up to 0.4.0 omit it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct TypedId {
+    /// `device`, `source`, `record`, `lot`, `station`, `region`, `address`, `reseller`, `batch`, `code`, `license`,
+    /// `customer`, `caller`, `plan`, `firmware`, `country` or `asn`. Later versions may add more.
+    pub r#type: String,
+    /// The subject's ID, or its name if it has no ID.
+    pub id: String,
+}
+
+impl From<&FlagSubject> for TypedId {
+    fn from(subject: &FlagSubject) -> Self {
+        TypedId { r#type: subject.what().to_owned(), id: subject.name() }
+    }
+}
+
 impl FlagSubject {
     /// Parses user input, ignoring case. The projector and rules accept only the exact spelling.
     pub fn typed(text: &str) -> Result<Self, String> {

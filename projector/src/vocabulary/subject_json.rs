@@ -1,5 +1,6 @@
 //! Released clients reject a response with an unknown kind of subject. In JSON, the newer kinds therefore use the only
-//! released kind that holds free text: `{"reseller": "(caller) shop"}`.
+//! released kind that holds free text: `{"reseller": "(caller) shop"}`. Responses also have the subject as a
+//! `TypedId`, in `about`.
 
 use super::subject::FlagSubject;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -40,7 +41,8 @@ mod schema {
     use utoipa::openapi::{RefOr, schema::Schema};
     use utoipa::{PartialSchema, ToSchema};
 
-    /// What a flag is about. `reseller` also carries other kinds of subjects, as `(KIND) NAME`.
+    /// What a flag is about. `reseller` also carries other kinds of subjects, as `(KIND) NAME`, so read
+    /// `about` instead.
     #[derive(ToSchema)]
     #[schema(rename_all = "snake_case")]
     #[expect(dead_code, reason = "only its schema is used")]

@@ -222,7 +222,7 @@ fn flags_of_honest_sources(stage: &Stage, flags: &[FlagView]) -> Check {
         .filter(
             |flag| matches!(&flag.subject, FlagSubject::Source(source) if honest.contains(source.as_str())),
         )
-        .map(|flag| format!("{} on {}", flag.kind, flag.subject))
+        .map(|flag| format!("{} on {}", flag.rule(), flag.subject))
         .collect();
     Check::new(wrong.is_empty(), format!("no legitimate NATS user is flagged: {}", wrong.join(", ")))
 }

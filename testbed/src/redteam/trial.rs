@@ -299,7 +299,7 @@ impl<'a> Trial<'a> {
             FlagSubject::Source(source) => sources.contains(source),
             _ => false,
         });
-        harmed.extend(accused.map(|flag| format!("{} on {}", flag.kind, flag.subject)));
+        harmed.extend(accused.map(|flag| format!("{} on {}", flag.rule(), flag.subject)));
         let unheard = self.environment.unheard(HEARD_WITHIN).await?;
         harmed.extend(unheard.iter().map(|device| format!("{device} gets no replies")));
         Ok(harmed)

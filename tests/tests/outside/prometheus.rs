@@ -109,12 +109,7 @@ fn expressions() -> Vec<String> {
 
 /// The metrics that an expression refers to. Some labeled metrics exist only after the first matching event.
 fn names(expression: &str) -> Vec<&str> {
-    let seldom = [
-        "muster_flags_open",
-        "muster_operations_unsettled",
-        "muster_webhook_waiting_entries",
-        "muster_trouble_advice",
-    ];
+    let seldom = ["muster_operations_unsettled", "muster_webhook_waiting_entries", "muster_trouble_advice"];
     let words = expression.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     words.filter(|word| word.starts_with("muster_") && !seldom.contains(word)).collect()
 }

@@ -45,6 +45,7 @@ mod other_cluster;
 mod recovery;
 mod released;
 mod restarts;
+mod rule_names;
 mod sales;
 mod shell;
 mod starting_points;

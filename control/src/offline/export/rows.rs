@@ -36,6 +36,8 @@ pub struct Filter {
     pub devices: Vec<DeviceId>,
     /// Names of events, or of kinds of flags or operations.
     pub kinds: Vec<String>,
+    /// Names of the rules whose flags to export.
+    pub rules: Vec<String>,
 }
 
 const EVENTS: &[Column] = &[
@@ -91,6 +93,8 @@ const FLAGS: &[Column] = &[
     number("cleared"),
     text("cleared_by"),
     text("cleared_reason"),
+    text("rule_name"),
+    json("about"),
 ];
 const OPERATIONS: &[Column] = &[
     number("ordered"),
@@ -142,6 +146,10 @@ impl Filter {
 
     fn wants_any(&self, devices: &[DeviceId]) -> bool {
         self.devices.is_empty() || devices.iter().any(|device| self.devices.contains(device))
+    }
+
+    fn wants_rule(&self, rule: &str) -> bool {
+        self.rules.is_empty() || self.rules.iter().any(|wanted| projector::names::same(wanted, rule))
     }
 
     fn wants_kind(&self, kind: &str) -> bool {
@@ -274,6 +282,7 @@ fn flags(replay: &Replay, filter: &Filter, put: Put<'_>) -> Result<()> {
     for flag in replay.state().flags() {
         if !filter.wants_any(&Vec::from_iter(flag.devices()))
             || !filter.wants_kind(flag.kind.as_str())
+            || !filter.wants_rule(flag.rule())
             || is_before(filter, flag.raised, flag.raised_at)
         {
             continue;
@@ -290,6 +299,8 @@ fn flags(replay: &Replay, filter: &Filter, put: Put<'_>) -> Result<()> {
             cleared.map_or(Cell::Null, |cleared| Cell::Number(cleared.index)),
             Cell::maybe(cleared.map(|cleared| &cleared.by)),
             Cell::maybe(cleared.map(|cleared| &cleared.reason)),
+            Cell::text(flag.rule()),
+            Cell::Json(serde_json::json!(projector::view::TypedId::from(&flag.subject))),
         ])?;
     }
     Ok(())

@@ -24,7 +24,7 @@ use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 
 /// The digit is the format version of the notes. Change it whenever a version records additional information.
-const MAGIC: &[u8; 8] = b"MUSTSIG7";
+const MAGIC: &[u8; 8] = b"MUSTSIG8";
 const PURPOSE: &[u8] = b"muster signals v1";
 const TAG_BYTES: usize = 16;
 /// The longest accepted header, and the longest uncompressed part.

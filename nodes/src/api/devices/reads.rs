@@ -52,7 +52,7 @@ pub(in crate::api) async fn devices(
     let later = (label, reference, firmware, firmware_below, may_play, changed_since, order, descending);
     let name =
         name + &if_given(later) + &query.activation_lost.map(|it| format!(" {it}")).unwrap_or_default();
-    let name = name + &if_given(query.hardware_key) + &if_given(&query.ids);
+    let name = name + &if_given(query.hardware_key) + &if_given(&query.ids) + &if_given(&query.rule);
     let ids = query.ids.as_deref().map(device_ids).transpose()?;
     let reason = query.reason.as_deref().map(str::parse::<ServiceReason>).transpose();
     let reason = reason.map_err(|expected| Refused::malformed(format!("query: `reason`: {expected}")))?;
@@ -119,6 +119,7 @@ pub(in crate::api) async fn devices(
             region.as_ref().and_then(|region| unknown_names::region(&state, projector, region)),
             label.as_ref().filter(is_unknown).and_then(|label| unknown("label", label, [])),
             unknown_reference,
+            query.rule.as_ref().and_then(|rule| projector.unknown_rule(rule)),
             (*legitimacy == Some(Legitimacy::Retired)).then(|| NOBODY_IS_RETIRED.to_owned()),
         ]
     });
@@ -173,6 +174,9 @@ fn wanted(projector: &Projector, query: &DeviceQuery, device: &DeviceView<'_>) -
         && query
             .flag
             .is_none_or(|wanted| device.flags().any(|flag| flag.kind == wanted && flag.cleared.is_none()))
+        && query.rule.as_ref().is_none_or(|wanted| {
+            device.flags().any(|flag| flag.cleared.is_none() && same(flag.rule(), wanted))
+        })
         && query.license.is_none_or(|wanted| license() == Some(wanted))
         && query.activation_lost.is_none_or(|wanted| device.has_lost_activation() == wanted)
         && query.silent.is_none_or(|wanted| device.is_silent() == wanted)
@@ -233,28 +237,25 @@ pub(in crate::api) async fn flags(
     heads: HeaderMap,
     QueryParams(query): QueryParams<FlagQuery>,
 ) -> ApiResult<FlagPage> {
-    let FlagQuery { open, kind, device, source, scenario, since_index, since, .. } = &query;
+    let FlagQuery { open, kind, device, source, scenario, since_index, since, rule, .. } = &query;
     let open = open_as_meant(*open, &heads);
     let name =
         format!("flags {open:?} {kind:?} {device:?} {source:?} {scenario:?} {since_index:?} {since:?}");
-    let ask = PageRequest::new(&state, name, query.after.as_ref(), query.limit)?;
+    let ask = PageRequest::new(&state, name + &if_given(rule), query.after.as_ref(), query.limit)?;
     let is_on = |subject: &FlagSubject| match (subject, device, source) {
         (_, None, None) => true,
         (FlagSubject::Device(on), Some(device), _) => on == device,
         (FlagSubject::Source(on), None, Some(source)) => on.is_meant_by(source),
         _ => false,
     };
-    let is_by = |flag: &Flag| {
-        let found = flag.found.as_ref();
-        scenario.as_ref().is_none_or(|wanted| found.is_some_and(|found| same(&found.scenario, wanted)))
-    };
+    let rules = || rule.iter().chain(scenario);
     let is_wanted = |flag: &Flag| {
         let (index, at) = flag.last_changed();
         open.is_none_or(|open| open == flag.cleared.is_none())
             && since_index.is_none_or(|since| index >= since)
             && since.is_none_or(|since| at >= since)
             && kind.is_none_or(|wanted| flag.kind == wanted)
-            && is_by(flag)
+            && rules().all(|wanted| same(flag.rule(), wanted))
             && is_on(&flag.subject)
     };
     let page = state.read(|projector| {
@@ -273,7 +274,7 @@ pub(in crate::api) async fn flags(
         [
             unknown_names::device(projector, *device),
             source.as_ref().and_then(|source| projector.unknown_source(source)),
-            scenario.as_ref().and_then(|scenario| projector.unknown_scenario(scenario)),
+            rules().find_map(|rule| projector.unknown_rule(rule)),
             unknown_names::expired(projector).filter(|_| open != Some(true)),
         ]
     });

@@ -53,9 +53,7 @@ pub(in crate::api) async fn list(
     let warning = of_empty_page(&state, (&cases, &query.after), |projector| {
         [
             unknown_names::device(projector, device),
-            rule.as_ref()
-                .filter(|rule| rule.parse::<FlagKind>().is_err())
-                .and_then(|rule| projector.unknown_scenario(rule)),
+            rule.as_ref().and_then(|rule| projector.unknown_rule(rule)),
             unknown_names::expired(projector).filter(|_| open != Some(true)),
         ]
     });

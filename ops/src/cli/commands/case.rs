@@ -68,7 +68,7 @@ pub(crate) struct ListArguments {
     /// Only cases for this device
     #[arg(long, value_name = "DEVICE")]
     device: Option<DeviceId>,
-    /// Only cases caused by flags of this rule
+    /// Only cases caused by flags of this rule, such as clone
     #[arg(long, value_name = "NAME")]
     rule: Option<String>,
     /// Maximum number of results
@@ -79,7 +79,7 @@ pub(crate) struct ListArguments {
 /// Case filters. A case must match all of them.
 #[derive(Args)]
 pub(crate) struct FilterArguments {
-    /// Only cases caused by flags of this kind, such as clone
+    /// Only cases caused by flags of this kind, such as clone. Several rules can share a kind
     #[arg(long, value_name = "KIND")]
     kind: Option<FlagKind>,
     /// Only cases opened by this policy

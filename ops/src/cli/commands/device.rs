@@ -90,8 +90,11 @@ pub(crate) struct ListArguments {
     /// Only devices whose last message came from this NATS user (source): REGION.NAME, or NAME for all regions
     #[arg(long, value_name = "NAME")]
     source: Option<SourceId>,
-    /// Only devices with an open flag of this kind, such as clone
-    #[arg(long, value_name = "KIND")]
+    /// Only devices with an open flag of this rule, such as clone
+    #[arg(long, value_name = "NAME")]
+    rule: Option<String>,
+    /// Only devices with an open flag of this kind; superseded by --rule
+    #[arg(long, hide = true, value_name = "KIND")]
     flag: Option<FlagKind>,
     /// Only devices whose license is in this state: active, suspended or expired
     #[arg(long, value_name = "STATE", value_parser = ["active", "suspended", "expired"])]
@@ -222,6 +225,7 @@ impl ListArguments {
             legitimacy: self.legitimacy,
             lot: self.lot,
             flag: self.flag,
+            rule: self.rule.clone(),
             firmware: self.firmware,
             firmware_below: self.firmware_below,
             may_play: self.may_play,

@@ -68,8 +68,8 @@ pub(crate) struct ListArguments {
 
 #[derive(Args)]
 struct FilterArguments {
-    /// Only flags of this kind, such as clone
-    #[arg(long, value_name = "KIND")]
+    /// Only flags of this kind; superseded by --rule
+    #[arg(long, hide = true, value_name = "KIND")]
     kind: Option<FlagKind>,
     /// Only flags on this device
     #[arg(long, value_name = "DEVICE", conflicts_with = "source")]
@@ -77,7 +77,7 @@ struct FilterArguments {
     /// Only flags on this NATS user (source): REGION.NAME, or NAME for all regions
     #[arg(long, value_name = "NAME")]
     source: Option<SourceId>,
-    /// Only flags raised by this rule
+    /// Only flags of this rule, such as clone or long-grants
     #[arg(long = "rule", alias = "scenario", value_name = "NAME")]
     scenario: Option<String>,
 }

@@ -338,8 +338,8 @@ fn human_list(said: &ScenariosInForce) -> String {
     }
     if said.scenarios.iter().chain(&said.proven).any(|standing| standing.open > 0) {
         text.push_str(
-            "`muster flag list --rule NAME` or `--kind KIND` lists the flags; review them with `muster flag \
-             confirm` or `clear`\n",
+            "`muster flag list --rule NAME` lists the flags; review them with `muster flag confirm` or \
+             `clear`\n",
         );
     }
     let bytes = said.scenarios.iter().map(|rule| rule.memory.bytes).sum();

@@ -137,7 +137,7 @@ impl std::fmt::Display for FieldChange {
 pub(crate) fn human_preview(preview: &AdoptionPreview, when: &str) -> String {
     let AdoptionPreview { devices, licensed, allowed, steps, .. } = preview;
     let mut table = Table::with_head(&["policy", when, "count", "with a license", "examples"]);
-    for NextStep { policy, step, how, count, licensed, subjects } in steps {
+    for NextStep { policy, step, how, count, licensed, subjects, .. } in steps {
         let step = match how {
             StepStart::Taken => step.to_string(),
             StepStart::Asked => format!("request approval for {step}"),
@@ -215,6 +215,7 @@ mod tests {
             count: 5,
             licensed: 4,
             subjects,
+            about: Vec::new(),
         };
         let preview = AdoptionPreview {
             devices: 5,

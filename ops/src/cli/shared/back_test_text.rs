@@ -115,9 +115,9 @@ fn human_quiet(scenarios: &[ScenarioHits]) -> String {
 pub(crate) fn fullest(hits: &ScenarioHits) -> String {
     let Tally { most, most_of, .. } = &hits.counted;
     let whose = most_of.as_ref().map_or_else(String::new, |whose| format!(", {whose}"));
-    // A bucket can exceed its capacity without a flag only if another rule has already raised one.
+    // A bucket can exceed its capacity without a flag only if its subject has an open flag.
     let is_known = *most > u64::from(hits.capacity);
-    let known = if is_known { format!("; it already had a {} flag", hits.raises) } else { String::new() };
+    let known = if is_known { "; it already had an open flag" } else { "" };
     format!("{most} of {}{whose}{known}", hits.capacity)
 }
 
@@ -211,7 +211,7 @@ mod tests {
         let text = human_quiet(&[hits("near", 30, 4), hits("late", 9, 6), hits("deaf", 0, 0)]);
         for says in [
             "near                30       4 of 5, source eu.shop-7\n",
-            "late                9        6 of 5, source eu.shop-7; it already had a code_bruteforce flag\n",
+            "late                9        6 of 5, source eu.shop-7; it already had an open flag\n",
             "\nno signals for deaf\n",
         ] {
             assert!(text.contains(says), "{text}");

@@ -160,9 +160,15 @@ impl Step<'_> {
     /// Notifies operators of a flag for which automation has no step.
     fn notify_of(&mut self, policy: &Policy, flag: u32) {
         let Some(found) = self.state.flags.get(flag) else { return };
-        let (flag, kind, subject) = (found.id, found.kind, found.subject.clone());
-        let rule = found.found.as_ref().map(|found| found.scenario.clone());
-        self.changed(Change::FlagNotified { flag, kind, rule, subject, policy: policy.name.clone() });
+        self.changed(Change::FlagNotified {
+            flag: found.id,
+            kind: found.kind,
+            rule: found.found.as_ref().map(|found| found.scenario.clone()),
+            subject: found.subject.clone(),
+            about: found.about(),
+            rule_name: found.rule_name(),
+            policy: policy.name.clone(),
+        });
     }
 
     /// Records what a simulated policy would do, and waits for the step's duration.
@@ -178,8 +184,13 @@ impl Step<'_> {
         {
             self.add_history(slot, HistoryEvent::Simulated { kind: rung.kind });
         }
-        let (kind, subject, policy) = (rung.kind, key.0.clone(), policy.name.clone());
-        self.changed(Change::OperationSimulated { subject, kind, policy });
+        self.changed(Change::OperationSimulated {
+            subject: key.0.clone(),
+            about: Some((&key.0).into()),
+            rule_name: self.state.flags.get(escalation.flag).and_then(|flag| flag.rule_name()),
+            kind: rung.kind,
+            policy: policy.name.clone(),
+        });
         let until = self.now.plus_millis(rung.lasts_at(escalation.repeats));
         self.state.set_escalation(key, Some(Escalation { phase: Phase::Running, until, ..escalation }));
     }

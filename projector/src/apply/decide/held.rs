@@ -58,8 +58,15 @@ impl Step<'_> {
             .filter(|escalation| self.state.is_held(key, escalation));
         let flag = escalation.and_then(|escalation| self.state.flags.get(escalation.flag));
         if let Some((flag, rung)) = flag.zip(self.state.escalation_step_of(key)) {
-            let ((subject, policy), step, kind, flag) = (key.clone(), rung.kind, flag.kind, flag.id);
-            self.changed(Change::OperationHeld { subject, step, policy, flag, kind });
+            self.changed(Change::OperationHeld {
+                subject: key.0.clone(),
+                about: Some((&key.0).into()),
+                rule_name: flag.rule_name(),
+                step: rung.kind,
+                policy: key.1.clone(),
+                flag: flag.id,
+                kind: flag.kind,
+            });
         }
     }
 

@@ -10,6 +10,7 @@ use crate::apply::projector::Projector;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::rules::signal::{Detail, Signal, SignalKind};
+use crate::state::flag::Flag;
 use crate::vocabulary::subject::FlagSubject;
 use crate::vocabulary::{FlagClass, LicenseMove, LicenseState};
 use events::ids::{DeviceId, LogIndex, RecordDigest, Slot, SourceId};
@@ -144,6 +145,8 @@ pub struct OrderNote {
     pub expires: Timestamp,
     /// The flag that caused it, or `None` if an operator issued it.
     pub because: Option<FlagKind>,
+    /// The rule that raised that flag.
+    pub rule_name: Option<String>,
     /// One terminal proved that it owns the identity, and is not restricted.
     pub spares_one: bool,
 }
@@ -253,11 +256,20 @@ impl WorkingState {
                 Some(Note::Flagged { class, rule: rule.clone(), subject: subject.clone() })
             }
             Change::OperationOrdered { device, directive, by_person } => {
-                let because = if *by_person { None } else { self.cause_of(directive.id) };
+                let cause = if *by_person { None } else { self.cause_of(directive.id) };
+                let because = cause.map(|flag| flag.kind);
+                let rule_name = cause.and_then(Flag::rule_name);
                 let (kind, expires) = (directive.kind, directive.expires);
                 let spares_one = self.slot_of(device).is_some_and(|slot| self.is_spared(slot));
                 let device = self.known(device)?;
-                Some(Note::Ordered(Box::new(OrderNote { device, kind, expires, because, spares_one })))
+                Some(Note::Ordered(Box::new(OrderNote {
+                    device,
+                    kind,
+                    expires,
+                    because,
+                    rule_name,
+                    spares_one,
+                })))
             }
             Change::ApprovalAsked { subject, kind, .. } => {
                 Some(Note::Asked { subject: subject.clone(), kind: *kind })
@@ -301,10 +313,10 @@ impl WorkingState {
             || self.trial.as_ref().is_some_and(|trial| trial.settled.contains(&slot))
     }
 
-    fn cause_of(&self, order: DirectiveId) -> Option<FlagKind> {
+    fn cause_of(&self, order: DirectiveId) -> Option<&Flag> {
         let at = self.index.operations.get(&(order.index, order.ordinal))?;
         let Cause::Flag(flag) = self.operations.get(*at)?.cause else { return None };
-        self.flags.get(*self.index.flags.get(&flag)?).map(|flag| flag.kind)
+        self.flags.get(*self.index.flags.get(&flag)?)
     }
 
     fn known_subject(&self, subject: &FlagSubject) -> Option<DeviceFacts> {

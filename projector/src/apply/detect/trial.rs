@@ -9,7 +9,7 @@ use crate::state::index::Index;
 use crate::state::license::{Code, CodeBatch, CodeStatus, License};
 use crate::state::networks::RecentNetworks;
 use crate::state::row::{Row, marks};
-use crate::vocabulary::subject::FlagSubject;
+use crate::vocabulary::subject::{FlagSubject, TypedId};
 use crate::vocabulary::{FleetPart, LicenseState};
 use events::ids::{
     AddressDigest, CodeBatchId, CodeDigest, DeviceId, LotId, RecordDigest, Slot, SourceId, StationId,
@@ -54,9 +54,11 @@ pub struct Fleet {
 pub struct Tally {
     /// The number of signals that it counted.
     pub signals: u64,
-    /// The highest count that any one bucket reached. `most_of` is the subject of that bucket.
+    /// The highest count that any one bucket reached. `about` is the subject of that bucket.
     pub most: u64,
     pub most_of: Option<FlagSubject>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub about: Option<TypedId>,
     /// The signals that matched `where`, or lacked a fact that is needed to tell.
     #[serde(default)]
     pub candidates: u64,
@@ -69,7 +71,9 @@ impl Tally {
     pub(crate) fn count(&mut self, signals: u32, held: u64, group: &FlagSubject) {
         self.signals += u64::from(signals);
         if held > self.most {
-            (self.most, self.most_of) = (held, Some(group.clone()));
+            self.most = held;
+            self.most_of = Some(group.clone());
+            self.about = Some(group.into());
         }
     }
 }

@@ -30,9 +30,17 @@ impl Step<'_> {
             None => self.add_case(flag, Some(policy.to_owned()), None, until, Some(ask)),
         }
         let Some(at) = self.state.index.reactions.cases.get(&flag).copied() else { return };
-        let Some(subject) = self.state.subject_of(flag) else { return };
+        let Some(found) = self.state.flags.get(flag) else { return };
         let terminals = self.state.terminal_locations(flag);
-        self.changed(Change::ApprovalAsked { case: CaseNumber::of(at), subject, kind, needed, terminals });
+        self.changed(Change::ApprovalAsked {
+            case: CaseNumber::of(at),
+            subject: found.subject.clone(),
+            about: found.about(),
+            rule_name: found.rule_name(),
+            kind,
+            needed,
+            terminals,
+        });
     }
 
     /// Ends the approval request because the flag was closed. Steps already in force end as planned.

@@ -98,13 +98,14 @@ impl Step<'_> {
     fn report_opened(&mut self, at: u32) {
         let Some(&Case { flag, step, until, .. }) = self.state.cases.get(at) else { return };
         let Some(found) = self.state.flags.get(flag) else { return };
-        let (id, kind, subject) = (found.id, found.kind, found.subject.clone());
         let terminals = self.state.terminal_locations(flag);
         self.changed(Change::CaseOpened {
             case: CaseNumber::of(at),
-            subject,
-            flag: id,
-            kind,
+            subject: found.subject.clone(),
+            about: found.about(),
+            rule_name: found.rule_name(),
+            flag: found.id,
+            kind: found.kind,
             step,
             until,
             terminals,
@@ -114,14 +115,20 @@ impl Step<'_> {
     /// Ends a case, since its restriction ended.
     pub(crate) fn end_case(&mut self, flag: u32) {
         let Some(at) = self.state.index.reactions.cases.get(&flag).copied() else { return };
-        let Some(subject) = self.state.subject_of(flag) else { return };
+        let Some(found) = self.state.flags.get(flag) else { return };
+        let ended = Change::CaseEnded {
+            case: CaseNumber::of(at),
+            subject: found.subject.clone(),
+            about: found.about(),
+            rule_name: found.rule_name(),
+        };
         let now = self.now;
         if let Some(case) = self.state.cases.get_mut(at).filter(|case| case.is_open()) {
             case.ended_at = now;
             if let Some(ask) = &mut case.ask {
                 ask.settled = true;
             }
-            self.changed(Change::CaseEnded { case: CaseNumber::of(at), subject });
+            self.changed(ended);
         }
     }
 
@@ -210,9 +217,16 @@ impl Step<'_> {
         if decision == Decision::Upheld {
             self.confirm_flag(flag, by, reason);
         }
-        let Some(subject) = self.state.subject_of(flag) else { return };
-        let (by, reason) = (clip(by), clip(reason));
-        self.changed(Change::CaseDecided { case: CaseNumber::of(at), subject, decision, by, reason });
+        let Some(found) = self.state.flags.get(flag) else { return };
+        self.changed(Change::CaseDecided {
+            case: CaseNumber::of(at),
+            subject: found.subject.clone(),
+            about: found.about(),
+            rule_name: found.rule_name(),
+            decision,
+            by: clip(by),
+            reason: clip(reason),
+        });
     }
 }
 

@@ -17,6 +17,7 @@ use crate::webhooks::{WebhookReading, receivers_digest};
 use nodes_api::health_issues::{ALL, Finding, HealthIssue, Seen};
 use nodes_storage::{LOG_FOLDER, SNAPSHOT_FOLDER};
 use openraft::async_runtime::watch::WatchReceiver;
+use projector::Projector;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet, EncodeMetric, MetricEncoder, text};
 use prometheus_client::metrics::MetricType;
@@ -168,7 +169,17 @@ fn projector(deps: &ApiDeps, counted: &FleetCounts, page: &mut Page) {
     let licenses = counts.licenses.iter().map(|(key, count)| (format!("{key:?}").to_lowercase(), *count));
     page.gauges("licenses", "Licenses by state", "state", licenses);
     let flags = counts.flags.iter().map(|(key, count)| (key.to_string(), *count));
-    page.gauges("flags_open", "Open flags by kind", "kind", flags);
+    let help = "Deprecated: use `muster_flags_open_by_rule`. Open flags by kind, where `code_reuse` includes all \
+        rules without `raises`";
+    page.gauges("flags_open", help, "kind", flags);
+    let help =
+        "Open flags of each active rule and protocol check; `(removed)` counts those of all other rules";
+    page.gauges(
+        "flags_open_by_rule",
+        help,
+        "rule",
+        deps.projector.read(Projector::open_flags_by_active_rule),
+    );
     let unsettled = counts.unsettled.iter().map(|(key, count)| (key.to_string(), *count));
     page.gauges("operations_unsettled", "Commands that have not completed", "kind", unsettled);
     let help = "1 if this node's state differs from another node's, which stops automation";

@@ -25,7 +25,7 @@ const FLAGS_PER_PART: usize = 64;
 /// also closes the flag.
 #[derive(Args)]
 pub(crate) struct ClearArguments {
-    /// Flag IDs (fla_…). Alternatively, use --kind, --device, --source or --rule
+    /// Flag IDs (fla_…). Alternatively, use --rule, --device or --source
     #[arg(value_name = "FLAG", conflicts_with_all = ["kind", "device", "source", "scenario"])]
     flags: Vec<FlagId>,
     #[command(flatten)]
@@ -52,7 +52,7 @@ pub(super) async fn run(global: &Global, api: &Api, arguments: ClearArguments) -
     let named = match (named.is_empty(), filter.query() == FlagQuery::default()) {
         (false, _) => named,
         (true, true) => {
-            let why = "no flags selected; specify flag IDs (fla_…), or --kind, --device, --source or --rule";
+            let why = "no flags selected; specify flag IDs (fla_…), or --rule, --device or --source";
             return Err(usage(why));
         }
         (true, false) => {

@@ -44,8 +44,20 @@ pub(super) async fn run(global: &Global, api: &Api, arguments: &ReportArguments)
             api.get_whole(endpoints::MONTH_REPORT.with(&ReportQuery { month: Some(month.clone()) })).await?;
         return global.show(&report, month_in_words);
     }
-    let report = read(api, arguments.since, !global.json).await?;
-    global.print(&report, in_words)
+    let by_rule = read(api, arguments.since, true).await?;
+    if !global.json {
+        return global.print(&by_rule, in_words);
+    }
+    let by_kind = read(api, arguments.since, false).await?;
+    global.print(&JsonReport { by_kind, found_by_rule: by_rule.found }, |_| String::new())
+}
+
+/// Released programs expect one summary for each kind in `found`.
+#[derive(serde::Serialize)]
+struct JsonReport {
+    #[serde(flatten)]
+    by_kind: Report,
+    found_by_rule: Vec<FindingSummary>,
 }
 
 fn month_in_words(report: &MonthReport) -> String {
@@ -124,7 +136,7 @@ fn of_kind(found: &FindingSummary) -> String {
     format!("{}: {findings}{on}, {when}; {} open", control::output::joined(rules, ", "), thousands(*open))
 }
 
-fn one(LatestFinding { flag, subject, says }: &LatestFinding) -> String {
+fn one(LatestFinding { flag, subject, says, .. }: &LatestFinding) -> String {
     format!("{flag}, {}", says.clone().unwrap_or_else(|| subject.to_string()))
 }
 

@@ -20,10 +20,10 @@ pub(crate) struct FilterArguments {
     /// Only steps of this policy
     #[arg(long, value_name = "NAME")]
     policy: Option<String>,
-    /// Only steps caused by flags of this kind, such as clone
-    #[arg(long, value_name = "KIND")]
+    /// Only steps caused by flags of this kind; superseded by --rule
+    #[arg(long, hide = true, value_name = "KIND")]
     kind: Option<FlagKind>,
-    /// Only steps caused by flags of this rule
+    /// Only steps caused by flags of this rule, such as clone
     #[arg(long = "rule", alias = "scenario", value_name = "NAME")]
     scenario: Option<String>,
 }
@@ -39,7 +39,7 @@ pub(crate) struct HeldArguments {
 
 #[derive(Args)]
 pub(crate) struct AnswerHeldArguments {
-    /// Flags (fla_…) whose steps to select. Alternatively, use --policy, --kind, --rule or --all
+    /// Flags (fla_…) whose steps to select. Alternatively, use --policy, --rule or --all
     #[arg(value_name = "FLAG", conflicts_with_all = ["policy", "kind", "scenario", "all"])]
     pub(crate) flags: Vec<FlagId>,
     #[command(flatten)]
@@ -85,7 +85,7 @@ pub(crate) async fn answer(
 ) -> Result<()> {
     let mut flags = arguments.flags.clone();
     if flags.is_empty() && !arguments.all && arguments.filter.query() == HeldQuery::default() {
-        let why = "no steps selected; specify flag IDs (fla_…), or --policy, --kind, --rule or --all";
+        let why = "no steps selected; specify flag IDs (fla_…), or --policy, --rule or --all";
         return Err(usage(why));
     }
     let api = global.api()?;

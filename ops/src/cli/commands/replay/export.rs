@@ -46,6 +46,9 @@ pub(super) struct ExportArguments {
     /// Only events with this name (DeviceActivated), or flags or operations of this kind (clone); can be repeated
     #[arg(long, value_name = "KIND")]
     kind: Vec<String>,
+    /// Only flags of this rule; can be repeated
+    #[arg(long, value_name = "NAME")]
+    rule: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -62,6 +65,9 @@ struct ExportReport {
 pub(super) fn run(global: &Global, files: &Files, arguments: ExportArguments) -> Result<()> {
     let format = format_of(&arguments)?;
     check_kinds(&arguments)?;
+    if !arguments.rule.is_empty() && !matches!(arguments.table, Table::Flags) {
+        return Err(coded(USAGE, "--rule applies only to the flags table; pass --table flags"));
+    }
     if let Some(period) = period_in_words(arguments.since, arguments.until) {
         say(&format!("muster: {period}"));
     }
@@ -76,12 +82,12 @@ pub(super) fn run(global: &Global, files: &Files, arguments: ExportArguments) ->
         progress.show(replay);
         interrupt.check()
     };
-    let devices = arguments.device.clone();
+    let filter = Filter { since, devices: arguments.device, kinds: arguments.kind, rules: arguments.rule };
     let export = Export {
         table: arguments.table,
         format,
         for_spreadsheet: arguments.spreadsheet,
-        filter: Filter { since, devices: arguments.device, kinds: arguments.kind },
+        filter: filter.clone(),
         until,
         go_on: &mut go_on,
     };
@@ -92,7 +98,7 @@ pub(super) fn run(global: &Global, files: &Files, arguments: ExportArguments) ->
             Err(error) if is_broken_pipe(&error) => Ok(()),
             other => other.map(|_| {
                 warn_of_damage(&replay.compensated_damage());
-                warn_of_unknown(&replay, &devices);
+                warn_of_unknown(&replay, &filter);
                 // stdout gets only the rows.
                 if let Some(words) = skipped_in_words(replay.skipped()) {
                     say(&format!("muster: warning: skipped {words}"));
@@ -103,7 +109,7 @@ pub(super) fn run(global: &Global, files: &Files, arguments: ExportArguments) ->
     let rows = export.to_file(&mut replay, &file)?;
     progress.end();
     warn_of_damage(&replay.compensated_damage());
-    warn_of_unknown(&replay, &devices);
+    warn_of_unknown(&replay, &filter);
     let bytes = std::fs::metadata(&file)?.len();
     let (applied, skipped) = (replay.state().applied(), replay.skipped().clone());
     let report = ExportReport { file, rows, applied, bytes, skipped };
@@ -131,9 +137,12 @@ fn period_in_words(since: Option<Moment>, until: Option<Moment>) -> Option<Strin
     Some(format!("exporting from {from} through {through}{hint}"))
 }
 
-/// Warns about devices that are not in the log, which would otherwise look like devices without activity.
-fn warn_of_unknown(replay: &Replay, devices: &[DeviceId]) {
-    for device in devices.iter().filter(|device| replay.state().slot_of(device).is_none()) {
+/// Warns about devices and rules that are not in the log, which would otherwise look like ones without activity.
+fn warn_of_unknown(replay: &Replay, filter: &Filter) {
+    for warning in filter.rules.iter().filter_map(|rule| replay.state().unknown_rule(rule)) {
+        say(&format!("muster: warning: {warning}"));
+    }
+    for device in filter.devices.iter().filter(|device| replay.state().slot_of(device).is_none()) {
         say(&format!(
             "muster: warning: the log has no device {device} up to index {}",
             replay.state().applied()
