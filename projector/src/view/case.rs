@@ -1,6 +1,7 @@
 //! Read models for cases.
 
-use super::case_words::{OWNER_SPARED, STOPS_ALL, effect, stops_others, way_back, way_back_after_all};
+use super::advice::{Advice, released};
+use super::case_words::{OWNER_SPARED, after_decision, effect, reversal};
 use super::device::DeviceView;
 use super::scenario::{ObservationView, ScenarioFinding};
 use crate::apply::projector::Projector;
@@ -65,6 +66,10 @@ pub struct CaseView {
     pub ended_at: Timestamp,
     /// How to lift the restriction early; empty if the device's owner lost nothing.
     pub way_back: String,
+    /// `way_back` as data. Nodes up to 0.4.0 omit it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schema", schema(value_type = Vec<super::advice::schema::AdviceSchema>))]
+    pub advice: Vec<Advice>,
     /// The step that needs approval.
     pub asks: Option<AskView>,
     pub decision: Option<DecisionView>,
@@ -109,6 +114,10 @@ pub struct AskView {
     /// Whom an approval stops, if several terminals use the identity. Otherwise it is empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub effect: String,
+    /// `effect` as data. Nodes up to 0.4.0 omit it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schema", schema(value_type = Vec<super::advice::schema::AdviceSchema>))]
+    pub advice: Vec<Advice>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -147,23 +156,35 @@ impl WorkingState {
         let spares_owner = case.is_open() && view.as_ref().is_some_and(|view| case.spares(view.legitimacy()));
         let by_code = case.step == Some(OperationKind::Restrict)
             && slot.zip(view.as_ref()).is_some_and(|(slot, view)| self.ends_by_code(slot, view));
-        let way_back = match (case.step, &case.decided) {
+        let number = CaseNumber::of(at);
+        let advice = match (case.step, &case.decided) {
             // Nothing was restricted, or the owner is not affected.
-            (None, _) => String::new(),
-            (Some(_), _) if spares_owner => String::new(),
-            (Some(step), None) => way_back(flag.shown_kind(), step, by_code),
-            (Some(step), Some(_)) => way_back_after_all(step, &flag.subject, license, by_code),
+            (None, _) => None,
+            (Some(_), _) if spares_owner => None,
+            (Some(_), None) if by_code => Some(Advice::EnterCodeOrReverse { case: number, license }),
+            (Some(step), None) => Some(reversal(number, flag.shown_kind(), step)),
+            (Some(step), Some(_)) => after_decision(step, &flag.subject, license, by_code),
         };
         let effect = if spares_owner { OWNER_SPARED } else { case.step.map_or("", effect) };
         let stops = |ask: &Ask| {
             let slot = slot.filter(|slot| !ask.settled && self.open_clone(*slot) == Some(case.flag))?;
-            Some(match self.spares(&flag.subject, ask.kind) {
-                true => stops_others(self.claimants(slot).first().and_then(|it| it.location())),
-                false => STOPS_ALL.to_owned(),
+            if !self.spares(&flag.subject, ask.kind) {
+                return Some(Advice::ApproveForAll);
+            }
+            let spared = self.claimants(slot).first().and_then(|it| it.location());
+            let epoch = spared.as_ref().map(|it| it.epoch);
+            Some(Advice::ApproveForOthers {
+                device: device?,
+                epoch,
+                at_home: spared.and_then(|it| it.at_home),
             })
         };
+        let ask_view = |ask: &Ask| {
+            let advice = Vec::from_iter(stops(ask));
+            AskView { effect: advice.iter().map(released::text).collect(), advice, ..ask.into() }
+        };
         Some(CaseView {
-            case: CaseNumber::of(at),
+            case: number,
             standing: case.standing(),
             subject: flag.subject.clone(),
             device,
@@ -188,11 +209,9 @@ impl WorkingState {
             opened_at: case.opened_at,
             until: case.until,
             ended_at: case.ended_at,
-            way_back,
-            asks: case
-                .ask
-                .as_ref()
-                .map(|ask| AskView { effect: stops(ask).unwrap_or_default(), ..ask.into() }),
+            way_back: advice.as_ref().map(released::way_back).unwrap_or_default(),
+            advice: Vec::from_iter(advice),
+            asks: case.ask.as_ref().map(ask_view),
             decision: case.decided.as_ref().map(Into::into),
             confirmed: flag.confirmed.is_some(),
         })

@@ -1,8 +1,9 @@
-//! Texts that describe a step's effect on the customer, and how to lift it. The reasons are in `events::case_notice`,
-//! because terminals show them too.
+//! A step's effect on the customer, and the advice on how to lift it. The reasons are in `events::case_notice`, because
+//! terminals show them too.
 
-use crate::apply::changes::TerminalLocation;
+use super::advice::Advice;
 use crate::vocabulary::subject::FlagSubject;
+use events::case_number::CaseNumber;
 use events::ids::LicenseId;
 use events::vocabulary::shared::{FlagKind, OperationKind};
 
@@ -25,69 +26,32 @@ pub(crate) const fn effect(step: OperationKind) -> &'static str {
 /// The effect of a restriction that spares the owner's terminal.
 pub(crate) const OWNER_SPARED: &str = "the terminal that is taken to be the owner's keeps working, and only others with its identity are restricted";
 
-/// The effects of an approval for a cloned identity.
-pub(crate) const STOPS_ALL: &str = "an approval stops all terminals, including the customer's";
-
-pub(crate) fn stops_others(spared: Option<TerminalLocation>) -> String {
-    let spared = spared.map_or("the first one".to_owned(), |TerminalLocation { epoch, at_home, .. }| {
-        let location = match at_home {
-            Some(true) => "which is at a home",
-            Some(false) => "which is at no home",
-            None => "whose location is unknown",
-        };
-        format!("that of epoch {epoch}, {location}")
-    });
-    format!(
-        "an approval stops all terminals except {spared}. If the customer has another one, run `muster device confirm-owner` instead"
-    )
-}
-
-/// How the owner of a cloned identity regains service while the copies stay restricted.
-const BY_CODE: &str = "ask the customer to enter the activation code at the terminal. This restores service to that terminal, but not \
-     to its copies. If the code is lost, check the proof of purchase and run `muster license reissue`";
-
-/// How to lift a step early. `by_code` is true if the terminal prompts for the activation code.
-pub(crate) fn way_back(kind: Option<FlagKind>, step: OperationKind, by_code: bool) -> String {
-    match by_code {
-        true => {
-            format!("{BY_CODE}. `muster case decide --reverse` restores service to the copies too")
-        }
-        false => way_back_by_person(kind, step).to_owned(),
-    }
-}
-
-const fn way_back_by_person(kind: Option<FlagKind>, step: OperationKind) -> &'static str {
+/// How to lift a step early, by reversing its case.
+pub(crate) const fn reversal(case: CaseNumber, kind: Option<FlagKind>, step: OperationKind) -> Advice {
     match (kind, step) {
-        (_, OperationKind::BanSource) => "`muster case decide --reverse` lifts the ban",
-        (_, OperationKind::SuspendLicense) => "`muster case decide --reverse` resumes the license",
-        (Some(FlagKind::Clone), _) => {
-            "ask for the proof of purchase, then `muster case decide --reverse`; move a copied license to a new \
-             device with `muster license transfer`"
-        }
-        (Some(FlagKind::Tamper), _) => "have the device inspected, then `muster case decide --reverse`",
-        (Some(FlagKind::Rollback | FlagKind::Downgrade), _) => {
-            "update the software (a restricted terminal still accepts updates), then `muster case decide --reverse`"
-        }
-        _ => "review the evidence, then `muster case decide --reverse`",
+        (_, OperationKind::BanSource) => Advice::ReverseBan { case },
+        (_, OperationKind::SuspendLicense) => Advice::ReverseSuspension { case },
+        (Some(FlagKind::Clone), _) => Advice::ReverseAfterProof { case },
+        (Some(FlagKind::Tamper), _) => Advice::ReverseAfterInspection { case },
+        (Some(FlagKind::Rollback | FlagKind::Downgrade), _) => Advice::ReverseAfterUpdate { case },
+        _ => Advice::ReverseAfterReview { case },
     }
 }
 
-/// Like `way_back`, for a case that an operator has upheld. A case can be decided only once.
-pub(crate) fn way_back_after_all(
+/// How to lift a step whose case an operator has upheld. A case can be decided only once. `by_code` is true if the
+/// terminal prompts for the activation code.
+pub(crate) fn after_decision(
     step: OperationKind,
     subject: &FlagSubject,
     license: Option<LicenseId>,
     by_code: bool,
-) -> String {
-    let name = subject.name();
-    match (step, license) {
-        (_, _) if by_code => {
-            format!("{BY_CODE}. `muster device reinstate {name}` restores service to the copies too")
+) -> Option<Advice> {
+    Some(match (step, subject, license) {
+        _ if by_code => Advice::EnterCode { device: subject.device()?, license, needs_challenge: false },
+        (OperationKind::BanSource, FlagSubject::Source(source), _) => {
+            Advice::UnbanSource { source: source.clone() }
         }
-        (OperationKind::BanSource, _) => format!("`muster source unban {name}` lifts the ban"),
-        (OperationKind::SuspendLicense, Some(license)) => {
-            format!("`muster license resume {license}` resumes the license")
-        }
-        (_, _) => format!("`muster device reinstate {name}` restores service"),
-    }
+        (OperationKind::SuspendLicense, _, Some(license)) => Advice::ResumeLicense { license },
+        _ => Advice::Reinstate { device: subject.device()? },
+    })
 }

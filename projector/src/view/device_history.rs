@@ -6,6 +6,7 @@ use crate::vocabulary::LicenseMove;
 use events::ids::{FlagId, LicenseId, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::heartbeat::condition;
+use events::vocabulary::operation::Settlement;
 use events::vocabulary::shared::OperationKind;
 use serde::{Deserialize, Serialize};
 
@@ -16,6 +17,9 @@ pub struct DeviceHistoryLine {
     pub index: LogIndex,
     pub stamp: Timestamp,
     pub what: String,
+    /// `what` without epochs, flag IDs and log indices, if that differs. Nodes up to 0.4.0 omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub summary: Option<String>,
     /// Set if this line only marks a gap: the number of omitted lines.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub left_out: Option<u64>,
@@ -48,6 +52,38 @@ pub(crate) enum ReasonIn {
 }
 
 impl HistoryEvent {
+    /// Describes an event without the terms of the protocol.
+    fn summary(&self) -> Option<String> {
+        let plain = match *self {
+            HistoryEvent::Burned { .. } => "provisioned at the factory",
+            HistoryEvent::Activated { .. } => "activated with a code",
+            HistoryEvent::Rekeyed { .. } => "renewed its keys",
+            HistoryEvent::Resumed { .. } => "started a new session",
+            HistoryEvent::Confirmed { .. } => "used its new session",
+            HistoryEvent::Forked { .. } => "an old session was reused",
+            HistoryEvent::Proved { .. } => "a terminal proved its identity",
+            HistoryEvent::OtherStands { to, .. } => {
+                return Some(format!("the other terminal with its identity became {to}"));
+            }
+            HistoryEvent::Flagged { kind, .. } => return Some(format!("flag {kind} raised")),
+            HistoryEvent::FlagCleared { kind, .. } => return Some(format!("flag {kind} cleared")),
+            HistoryEvent::Ordered { kind, by_person } => {
+                let by = if by_person { "an operator" } else { "policy" };
+                return Some(match kind {
+                    OperationKind::SuspendLicense => format!("license token recalled by {by}"),
+                    _ => format!("{kind} requested by {by}"),
+                });
+            }
+            HistoryEvent::Settled { kind: OperationKind::SuspendLicense, settlement } => match settlement {
+                Settlement::Obeyed => "the terminal deleted its license token",
+                Settlement::Expired => "the terminal no longer needs to delete its license token",
+                _ => return None,
+            },
+            _ => return None,
+        };
+        Some(plain.to_owned())
+    }
+
     fn reason(&self) -> Option<ReasonIn> {
         match *self {
             HistoryEvent::Flagged { flag, .. } | HistoryEvent::FlagCleared { flag, .. } => {
@@ -168,6 +204,7 @@ impl From<StoredHistoryLine> for DeviceHistoryLine {
             index,
             stamp,
             what: what.to_string(),
+            summary: what.summary(),
             left_out: None,
             routine: what.is_routine(),
             large_change: None,
@@ -189,6 +226,7 @@ impl DeviceHistory {
                 true => format!("({} earlier lines have expired, or are only in the log)", self.dropped()),
                 false => format!("({} lines left out; the log has them)", self.dropped()),
             },
+            summary: None,
             left_out: Some(self.dropped()),
             routine: false,
             large_change: None,

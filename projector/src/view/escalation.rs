@@ -1,6 +1,7 @@
 //! Read models for a policy's escalation steps (its `ladder`): a subject's position, the reason for it, and the next
 //! step.
 
+use super::advice::{Advice, released};
 use super::breaker::{BreakerView, PartView};
 use crate::apply::decide::ban::BanGuard;
 use crate::apply::decide::breaker::OpenBreaker;
@@ -12,6 +13,7 @@ use crate::rules::policy::{CONFINE, EscalationStep, Finding, Policy, answering, 
 use crate::rules::scenario::{Scenario, Status};
 use crate::state::escalation::{Escalation, EscalationKey, Phase};
 use crate::vocabulary::subject::FlagSubject;
+use events::case_number::CaseNumber;
 use events::ids::{FlagId, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::shared::{FlagKind, OperationKind};
@@ -36,6 +38,16 @@ pub struct EscalationView {
     pub now: String,
     /// What comes next, and when.
     pub next: String,
+    /// `now` without its commands, which `advice` has as data. Nodes up to 0.4.0 omit these three fields.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub state: String,
+    /// `next` without its commands.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub outlook: String,
+    /// What an operator can do.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schema", schema(value_type = Vec<super::advice::schema::AdviceSchema>))]
+    pub advice: Vec<Advice>,
     /// When the next step starts; zero if that does not depend on time.
     pub until: Timestamp,
 }
@@ -141,6 +153,12 @@ impl Projector {
     }
 }
 
+/// What prevents a due step from being issued, with its description.
+enum Guard {
+    Breaker(String),
+    Other(String),
+}
+
 impl WorkingState {
     fn ladder_view(&self, key: &EscalationKey, escalation: &Escalation) -> Option<EscalationView> {
         let (policy, flag) = (self.policy(&key.1)?, self.flags.get(escalation.flag)?);
@@ -152,6 +170,9 @@ impl WorkingState {
             confine: rung.confine,
             is_here: at == here && escalation.phase != Phase::Over,
         });
+        let mut advice = Vec::new();
+        let state = self.now_in_words(key, escalation, policy, &mut advice);
+        let outlook = self.next_in_words(key, escalation, policy, &mut advice);
         Some(EscalationView {
             policy: policy.name.clone(),
             simulate: policy.simulate,
@@ -159,13 +180,22 @@ impl WorkingState {
             kind: flag.kind,
             rule_name: flag.rule_name(),
             steps: steps.collect(),
-            now: self.now_in_words(key, escalation, policy),
-            next: self.next_in_words(key, escalation, policy),
+            now: released::escalation_now(&state, &advice),
+            next: released::escalation_next(&outlook, &advice),
+            state,
+            outlook,
+            advice,
             until: escalation.until,
         })
     }
 
-    fn now_in_words(&self, key: &EscalationKey, escalation: &Escalation, policy: &Policy) -> String {
+    fn now_in_words(
+        &self,
+        key: &EscalationKey,
+        escalation: &Escalation,
+        policy: &Policy,
+        advice: &mut Vec<Advice>,
+    ) -> String {
         let Some(rung) = policy.ladder.get(usize::from(escalation.rung)) else { return String::new() };
         let kind = rung.name();
         let time = match escalation.repeats {
@@ -182,42 +212,42 @@ impl WorkingState {
             }
             Phase::Running => format!("under `{kind}`{time}"),
             Phase::Asking if self.is_referred(key, escalation) => {
-                if self.spares(&key.0, rung.kind) {
-                    return format!(
-                        "a second terminal keeps playing, so `{kind}` is waiting for approval; `muster device \
-                         confirm-owner` chooses the terminal that it spares"
-                    );
+                let spares_owner = self.spares(&key.0, rung.kind);
+                advice.push(Advice::ChooseOwner { device: key.0.device(), spares_owner });
+                if spares_owner {
+                    return format!("a second terminal keeps playing, so `{kind}` is waiting for approval");
                 }
                 let cause = match self.slot_of_subject(&key.0).is_none_or(|slot| self.lacks_code(slot)) {
                     true => "the customer has no activation code",
                     false => "nothing proves which terminal is the owner's",
                 };
-                format!(
-                    "{cause}, so `{kind}` is waiting for approval; it may stop the owner, whom `muster device \
-                     confirm-owner` keeps playing"
-                )
+                format!("{cause}, so `{kind}` is waiting for approval; it may stop the owner")
             }
             Phase::Asking => format!("`{kind}` is waiting for approval"),
             Phase::Over => format!("`{kind}` is over"),
             Phase::Wanted => match self.held_by(key, escalation, rung) {
-                Some(guard) => format!("`{kind}` is held{time}: {guard}"),
+                Some(Guard::Breaker(why)) => {
+                    advice.push(Advice::ResetBreaker);
+                    format!("`{kind}` is held{time}: {why}")
+                }
+                Some(Guard::Other(why)) => format!("`{kind}` is held{time}: {why}"),
                 None => format!("`{kind}` is being issued{time}"),
             },
         }
     }
 
     /// Describes the guard that prevents a due step from being issued.
-    fn held_by(&self, key: &EscalationKey, escalation: &Escalation, rung: &EscalationStep) -> Option<String> {
+    fn held_by(&self, key: &EscalationKey, escalation: &Escalation, rung: &EscalationStep) -> Option<Guard> {
         if self.is_outdated(key, escalation) {
             let seen = self.flags.get(escalation.flag)?.last_seen();
-            return Some(format!(
+            return Some(Guard::Other(format!(
                 "the flag's latest evidence is from {seen}, which is too old for a new step"
-            ));
+            )));
         }
         let FlagSubject::Device(device) = &key.0 else { return self.ban_held_by(key, escalation) };
         let slot = self.slot_of(device)?;
         if let Err(decline) = may_step(self, slot, rung.kind, escalation.approved) {
-            return Some(match decline {
+            return Some(Guard::Other(match decline {
                 Decline::CoolingDown => {
                     let until = self.records.get(slot).map(|record| record.incidents.hands_off_until);
                     format!(
@@ -226,19 +256,19 @@ impl WorkingState {
                     )
                 }
                 other => other.to_string(),
-            });
+            }));
         }
         if self.waits_for_software(slot, rung.kind) {
-            return Some(
+            return Some(Guard::Other(
                 "its software does not support challenges; update it, or decide manually".to_owned(),
-            );
+            ));
         }
         self.stopped_in_words(key)
             .filter(|_| takes(rung.kind) && !escalation.approved || self.holds_confinement(key))
     }
 
     /// Describes the circuit breaker that holds this escalation's step.
-    fn stopped_in_words(&self, key: &EscalationKey) -> Option<String> {
+    fn stopped_in_words(&self, key: &EscalationKey) -> Option<Guard> {
         let OpenBreaker { rule, part, breaker, limits } = self.open_breaker(key)?;
         let BreakerView { tripped, limit, period, until, .. } = breaker.view(self.stamp, &limits);
         let scope = match (rule, part) {
@@ -253,10 +283,16 @@ impl WorkingState {
                 "the breaker stopped automation{scope} until {until}, at its limit of {limit} within {period}"
             ),
         };
-        Some(format!("{why}; run `muster operation reset-breaker` to resume automation"))
+        Some(Guard::Breaker(why))
     }
 
-    fn next_in_words(&self, key: &EscalationKey, escalation: &Escalation, policy: &Policy) -> String {
+    fn next_in_words(
+        &self,
+        key: &EscalationKey,
+        escalation: &Escalation,
+        policy: &Policy,
+        advice: &mut Vec<Advice>,
+    ) -> String {
         let here = usize::from(escalation.rung);
         let Some(rung) = policy.ladder.get(here) else { return String::new() };
         let (from, repeats) = escalation.next(policy);
@@ -296,10 +332,9 @@ impl WorkingState {
                         "; without a decision, the policy continues at {from} if two terminals are still active"
                     )
                 });
-                format!(
-                    "`{kind}` as soon as it is approved (`muster operation approve`){}",
-                    by_itself.unwrap_or_default()
-                )
+                let case = self.case_of_flag(escalation.flag).map(|(at, _)| CaseNumber::of(at));
+                advice.push(Advice::ApproveStep { case });
+                format!("`{kind}` as soon as it is approved{}", by_itself.unwrap_or_default())
             }
             Phase::Running if rung.kind == OperationKind::Challenge => match next {
                 Some(next) => {
@@ -337,11 +372,11 @@ impl WorkingState {
     }
 
     /// Describes the guard that prevents a due ban from being issued.
-    pub(crate) fn ban_held_by(&self, key: &EscalationKey, escalation: &Escalation) -> Option<String> {
+    fn ban_held_by(&self, key: &EscalationKey, escalation: &Escalation) -> Option<Guard> {
         self.ban_guard(key).filter(|_| !escalation.approved).and_then(|guard| match guard {
-            BanGuard::CoolDown(until) => Some(format!(
+            BanGuard::CoolDown(until) => Some(Guard::Other(format!(
                 "automation is paused for this source until {until}, after an operator's decision"
-            )),
+            ))),
             BanGuard::Breaker => self.stopped_in_words(key),
         })
     }

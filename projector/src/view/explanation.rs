@@ -1,5 +1,6 @@
 //! Types for the explanation of a device's state, written for an operator who has not seen the device before.
 
+use super::advice::{Advice, Reason};
 use super::api_types::RolloutDeviceState;
 use events::case_number::CaseNumber;
 use events::identity::hardware_key::HardwareKey;
@@ -13,10 +14,18 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct Explanation {
-    /// One sentence without its subject, such as `restricted since …: two terminals use its identity`.
+    /// `reasons` as one sentence without its subject, such as `restricted since …: two terminals use its identity`.
     pub sentence: String,
-    /// What an operator can do; null if no action is needed.
+    /// `advice` as text; null if no action is needed.
     pub next_step: Option<String>,
+    /// Why the device is in its state. Nodes up to 0.4.0 omit it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schema", schema(value_type = Vec<super::advice::schema::ReasonSchema>))]
+    pub reasons: Vec<Reason>,
+    /// What an operator can do, in this order. Nodes up to 0.4.0 omit it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schema", schema(value_type = Vec<super::advice::schema::AdviceSchema>))]
+    pub advice: Vec<Advice>,
     /// Set if the device should be sending heartbeats, but has sent none since this time.
     pub offline_since: Option<Timestamp>,
     /// Refused messages that were authenticated with the device's own key, newest first.
@@ -35,7 +44,7 @@ pub struct Explanation {
     /// Support has confirmed the owner's terminal, so a terminal that was reset needs another confirmation.
     #[serde(default)]
     pub owner_confirmed: bool,
-    /// What an operator can do next, safest first. Nodes before 0.2.0 omit it.
+    /// The operations that carry out `advice`, safest first. Nodes before 0.2.0 omit it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub actions: Vec<NextAction>,
     /// A valid code that the terminal refused within the last week, because it has a license.

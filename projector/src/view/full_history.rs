@@ -30,6 +30,7 @@ impl FullHistory {
             index: state.applied(),
             stamp: state.stamp(),
             what: format!("({} earlier lines have expired)", history.told),
+            summary: None,
             left_out: Some(history.told),
             routine: false,
             large_change: None,
@@ -92,5 +93,5 @@ impl FullHistory {
 /// The entry added more lines than the state keeps.
 fn one_entry_told_too_much(gap: DeviceHistoryLine, index: LogIndex, lost: u64) -> Option<DeviceHistoryLine> {
     let what = format!("({lost} more lines of this entry)");
-    (lost > 0).then_some(DeviceHistoryLine { index, what, left_out: Some(lost), ..gap })
+    (lost > 0).then_some(DeviceHistoryLine { index, what, summary: None, left_out: Some(lost), ..gap })
 }

@@ -1,6 +1,7 @@
 //! Read models for the API, the console and commands. They are separate types derived from the state, and are shared by
 //! the server and clients of the operator API. A new field here changes no snapshot and no digest.
 
+pub mod advice;
 mod api_types;
 mod audit;
 pub(crate) mod back_test;

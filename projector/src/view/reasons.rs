@@ -104,9 +104,19 @@ impl Projector {
                     };
                     line.rule_name = flag.rule_name();
                     line.what = line.what.replacen(flag.kind.as_str(), flag.rule(), 1);
+                    line.summary =
+                        line.summary.take().map(|it| it.replacen(flag.kind.as_str(), flag.rule(), 1));
                     (line.index == flag.raised).then(|| format!(", {}", evidence(&flag.evidence)))
                 }
-                ReasonIn::Command(kind) => self.cause_of(device, line.index, kind),
+                ReasonIn::Command(kind) => match self.cause_of(device, line.index, kind)? {
+                    // The line already says that an operator ordered it.
+                    Cause::Operator { name, reason } => {
+                        let author = format!(" ({name}): {reason}");
+                        line.summary = line.summary.take().map(|summary| summary + &author);
+                        Some(author)
+                    }
+                    cause @ Cause::Flag(_) => Some(format!(", {cause}")),
+                },
                 ReasonIn::License(license) => self.who_changed(license, line.index),
                 ReasonIn::LicenseChange(license, what) => {
                     if let Some(operation) = self.describe_operation(license, line.index, what) {
@@ -117,20 +127,17 @@ impl Projector {
             });
             line.what.push_str(&reason.unwrap_or_default());
             if let Some(change) = change {
-                line.what.push_str(&format!(" (bulk change {})", change.id));
+                let number = format!(" (bulk change {})", change.id);
+                line.what.push_str(&number);
+                line.summary = line.summary.take().map(|summary| summary + &number);
                 line.large_change = Some(change.id);
             }
         }
     }
 
-    fn cause_of(&self, device: &DeviceId, index: LogIndex, kind: OperationKind) -> Option<String> {
+    fn cause_of(&self, device: &DeviceId, index: LogIndex, kind: OperationKind) -> Option<&Cause> {
         let mut orders = self.operations_of(device).map(|order| (&order.directive, &order.cause));
-        let (_, cause) = orders.find(|(order, _)| order.id.index == index && order.kind == kind)?;
-        Some(match cause {
-            // The line already says that an operator ordered it.
-            Cause::Operator { name, reason } => format!(" ({name}): {reason}"),
-            Cause::Flag(_) => format!(", {cause}"),
-        })
+        orders.find(|(order, _)| order.id.index == index && order.kind == kind).map(|(_, cause)| cause)
     }
 
     fn who_changed(&self, license: LicenseId, index: LogIndex) -> Option<String> {

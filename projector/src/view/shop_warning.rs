@@ -13,7 +13,8 @@ pub fn shop_advice(verb: &str) -> String {
 
 impl Projector {
     /// Muster tells no shop about a cancellation or a pause, so the shop would keep charging.
-    pub(super) fn shop_warning(&self, event: &LedgerChanged) -> Option<String> {
+    #[must_use]
+    pub fn shop_warning(&self, event: &LedgerChanged) -> Option<String> {
         let verb = match event.change {
             LedgerChange::Cancel { .. } | LedgerChange::CancelAtPeriodEnd => "cancel",
             LedgerChange::PlaceHold { name: HoldName::Pause, .. } => "pause",

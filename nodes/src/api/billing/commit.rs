@@ -63,6 +63,7 @@ impl Target {
     pub(super) async fn commit(self, key: Option<WriteKeyed>, event: Event) -> ApiResult<LicenseChanged> {
         let Target { state, license, since } = self;
         let warning = state.read(|projector| projector.license_warning(&event));
+        let shop_keeps_billing = matches!(&event, Event::LedgerChanged(change) if state.read(|projector| projector.shop_warning(change).is_some()));
         let mut result = None;
         if state.write_request().is_some_and(|request| request.is_dry_run) {
             done(0, &state.read(|projector| projector.expected_outcome(&event)))
@@ -75,6 +76,7 @@ impl Target {
             amend_impact(&state, advised(&state, license, refused), |impact| {
                 impact.warning.clone_from(&warning);
                 impact.result.clone_from(&result);
+                impact.shop_keeps_billing = Some(shop_keeps_billing);
             })
         })?;
         let license = state

@@ -2,8 +2,8 @@
 //! or it was reset too often.
 
 use super::DeviceView;
-use super::explain::{NextStep, Sentences};
-use crate::view::explanation::NextActionKind;
+use super::explain::Diagnosis;
+use crate::view::advice::{Advice, Reason};
 use events::time::Timestamp;
 use events::vocabulary::shared::Legitimacy;
 
@@ -20,40 +20,25 @@ impl DeviceView<'_> {
         self.state.rekey_cooldown_end(self.slot).filter(|_| !is_exempt && self.is_licensed())
     }
 
-    pub(super) fn with_faults(&self, (sentence, next_step): Sentences) -> Sentences {
+    pub(super) fn add_fault(&self, diagnosis: &mut Diagnosis) {
         let lost_at = self.state.identity_lost_at(self.slot).filter(|_| self.is_silent());
-        let (fault, advice) = if let Some(at) = lost_at {
-            let text = format!(
-                "`muster-agent boot-check` on the terminal names the cause. If an update has left it without the file of {}, roll out an image that has it",
-                self.record.factory.lot
-            );
-            (
-                format!(
-                    "its terminal is switched on, and reported at {at} that it cannot open its identity record"
-                ),
-                Some(NextStep::new(text, &[])),
+        let fault = if let Some(at) = lost_at {
+            Diagnosis::new(
+                Reason::IdentityLost { at },
+                Advice::RestoreLotFile { lot: self.record.factory.lot },
             )
         } else if let Some(at) = self.state.storage_failure(self.slot) {
-            let text = "restart the terminal, and delete recordings. If the failure stays, replace it, and move the license with `muster license transfer`";
-            (
-                format!("its storage failed at {at}, so it plays only until its lease ends"),
-                Some(NextStep::new(text, &[NextActionKind::TransferLicense])),
-            )
-        } else if let Some(at) = self.rekey_allowed_at() {
-            let text = format!(
-                "if the customer has reset it, `muster device rekey {}` ends the wait; otherwise check its power and its network connection",
-                self.id()
-            );
-            (
-                format!(
-                    "it has used up its re-keys, so a terminal that has lost its state, in a reset or on a full partition, waits until {at}, or for `muster device rekey`"
-                ),
-                self.are_all_terminals_silent().then(|| NextStep::new(text, &[])),
-            )
+            Diagnosis::new(Reason::StorageFailed { at }, Advice::FreeStorage { license: self.license() })
+        } else if let Some(until) = self.rekey_allowed_at() {
+            let advice = self.are_all_terminals_silent().then(|| Advice::Rekey { device: self.id() });
+            Diagnosis::new(Reason::RekeysExhausted { until }, advice)
         } else {
-            return (sentence, next_step);
+            return;
         };
+        diagnosis.reasons.extend(fault.reasons);
         let is_only_problem = self.legitimacy() == Legitimacy::Legitimate && self.service().may_play;
-        (format!("{sentence}; {fault}"), if is_only_problem { advice.or(next_step) } else { next_step })
+        if is_only_problem && !fault.advice.is_empty() {
+            diagnosis.advice = fault.advice;
+        }
     }
 }

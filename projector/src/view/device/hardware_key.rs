@@ -1,8 +1,9 @@
 //! The hardware key of a device, for nodes and for support.
 
 use super::DeviceView;
-use super::explain::{NextStep, Sentences};
-use crate::view::explanation::{HardwareKeyView, KeyRefusalView, NextActionKind};
+use super::explain::Diagnosis;
+use crate::view::advice::{Advice, Reason};
+use crate::view::explanation::{HardwareKeyView, KeyRefusalView};
 use events::identity::hardware_key::HardwareKey;
 use events::vocabulary::shared::Legitimacy;
 
@@ -45,30 +46,16 @@ impl DeviceView<'_> {
 
     /// Adds a refusal that no heartbeat has followed. The cluster cannot distinguish a failed chip from a copy of a
     /// terminal that is switched off.
-    pub(super) fn with_key_refusal(&self, (sentence, next_step): Sentences) -> Sentences {
+    pub(super) fn add_key_refusal(&self, diagnosis: &mut Diagnosis) {
         let refused = self.state.key_record(self.slot).and_then(|known| known.refused);
-        let Some((cause, at)) = refused.filter(|(_, at)| self.last_heard() <= *at) else {
-            return (sentence, next_step);
-        };
-        let cause = cause.describe();
-        let sentence = match self.state.has_missed_heartbeat(self.slot) {
-            true => format!("{sentence}; since {at} it gets no session, because its requests have {cause}"),
-            false => format!(
-                "{sentence}; at {at} a request had {cause}, and came from a copy if heartbeats continue"
-            ),
-        };
-        let unbind = format!(
-            "if the customer's terminal shows a hardware key error, its chip has failed or was replaced, or its \
-             firmware does not use it: check the proof of purchase, then `muster device unbind {0}`, or for a new chip \
-             `muster device bind {0} --replace --key KEY`. If that \
-             terminal plays or is switched off, a copy was refused, and nothing needs to be done",
-            self.id()
-        );
+        let Some((failure, at)) = refused.filter(|(_, at)| self.last_heard() <= *at) else { return };
+        let may_be_copy = !self.state.has_missed_heartbeat(self.slot);
+        diagnosis.reasons.push(Reason::KeyRefused { at, failure, may_be_copy });
         let is_stopped =
             matches!(self.legitimacy(), Legitimacy::Restricted | Legitimacy::Revoked) || self.ban().is_some();
-        (
-            sentence,
-            next_step.filter(|_| is_stopped).or(Some(NextStep::new(unbind, &[NextActionKind::UnbindKey]))),
-        )
+        if !is_stopped {
+            diagnosis.advice.clear();
+        }
+        diagnosis.advise_if_none(Advice::UnbindKey { device: self.id() });
     }
 }
