@@ -13,7 +13,7 @@ pub(crate) fn example_case(changes: serde_json::Value) -> CaseView {
         "effect": "the device takes software updates and does nothing else", "policy": "clone", "opened": 816,
         "opened_at": 1_790_000_000_000_u64, "until": 1_790_086_400_000_u64, "ended_at": 0,
         "way_back": "ask for the proof of purchase, then `muster case decide --reverse`", "asks": null,
-        "decision": null,
+        "advice": [{ "action": "reverse_after_review", "case": "100-072" }], "decision": null,
     });
     for (name, value) in changes.as_object().into_iter().flatten() {
         case[name] = value.clone();

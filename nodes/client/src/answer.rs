@@ -1,6 +1,6 @@
 //! Classifies one node's response to one request.
 
-use crate::exit::{REFUSED, UNREACHABLE, refused};
+use crate::exit::{ExitError, REFUSED, UNREACHABLE, refused};
 use crate::unknown_kinds::AnyRefusal;
 use anyhow::{Result, anyhow};
 use bytes::Bytes;
@@ -19,8 +19,8 @@ pub(crate) enum NodeResponse {
     Unreached(String),
     /// This node cannot answer now, but another may.
     Unavailable(String, Option<RefusalCode>),
-    /// Every node would give the same answer. Holds the complete message for the user.
-    Refused(String, Option<RefusalCode>),
+    /// Every node would give the same answer. Holds the complete message for the user, and the node's response.
+    Refused(String, Option<RefusalCode>, Option<Box<Refusal>>),
     /// Like `Refused`, with an error code that this version does not know.
     UnknownRefusal(AnyRefusal),
 }
@@ -50,7 +50,11 @@ impl NodeResponse {
             _ if status.is_server_error() => NodeResponse::Unavailable(why, code),
             _ => match refusal {
                 Ok(refusal) if code.is_none() => NodeResponse::UnknownRefusal(refusal),
-                _ => NodeResponse::Refused(format!("the cluster refused: {why}"), code),
+                _ => NodeResponse::Refused(
+                    format!("the cluster refused: {why}"),
+                    code,
+                    serde_json::from_slice(bytes).ok(),
+                ),
             },
         }
     }
@@ -70,7 +74,9 @@ impl NodeResponse {
             NodeResponse::Old(_, answer) => answer.into_result(),
             NodeResponse::Unreached(why) => Err(anyhow!(why)),
             NodeResponse::Unavailable(why, code) => Err(refused(UNREACHABLE, code, why)),
-            NodeResponse::Refused(why, code) => Err(refused(REFUSED, code, why)),
+            NodeResponse::Refused(message, refusal, details) => {
+                Err(ExitError { code: REFUSED, message, refusal, answered: false, details }.into())
+            }
             NodeResponse::UnknownRefusal(refusal) => Err(refusal.into_error()),
         }
     }

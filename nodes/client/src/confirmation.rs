@@ -122,7 +122,7 @@ pub(crate) fn read_answer(status: StatusCode, body: Bytes) -> NodeResponse {
         && let Ok(impact) = serde_json::from_slice(&body)
     {
         note(Stop::DryRun(impact));
-        return NodeResponse::Refused("it was a dry run".to_owned(), None);
+        return NodeResponse::Refused("it was a dry run".to_owned(), None, None);
     }
     if status.is_success() {
         return NodeResponse::Value(body);
@@ -131,7 +131,7 @@ pub(crate) fn read_answer(status: StatusCode, body: Bytes) -> NodeResponse {
         // The API reports a pending change as a refusal, but the cluster has stored it for approval.
         Ok(Refusal { large_change: Some(change), code, message, what_to_do, .. }) => {
             note(Stop::Waits(change));
-            return NodeResponse::Refused(format!("{message}; {what_to_do}"), Some(code));
+            return NodeResponse::Refused(format!("{message}; {what_to_do}"), Some(code), None);
         }
         Ok(Refusal { impact: Some(impact), .. }) => note(Stop::NeedsNumber(*impact)),
         _ => {}

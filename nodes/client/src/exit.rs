@@ -1,6 +1,6 @@
 //! Exit codes, for scripts.
 
-use nodes_api::RefusalCode;
+use nodes_api::{Refusal, RefusalCode};
 
 /// Any failure without a more specific exit code.
 pub const FAILED: i32 = 1;
@@ -29,12 +29,20 @@ pub struct ExitError {
     pub refusal: Option<RefusalCode>,
     /// The command's JSON answer already contains the error.
     pub answered: bool,
+    /// The node's response, if it refused.
+    pub details: Option<Box<Refusal>>,
 }
 
 /// Creates an error with a specific exit code.
 #[must_use]
 pub fn coded(code: i32, message: impl Into<String>) -> anyhow::Error {
-    anyhow::Error::new(ExitError { code, message: message.into(), refusal: None, answered: false })
+    anyhow::Error::new(ExitError {
+        code,
+        message: message.into(),
+        refusal: None,
+        answered: false,
+        details: None,
+    })
 }
 
 /// Creates an error for invalid flags or an invalid input file. The message includes the causes of `why`.
@@ -46,14 +54,20 @@ pub fn usage(why: impl std::fmt::Display) -> anyhow::Error {
 /// As [`coded`], with an error code of the API.
 #[must_use]
 pub fn refused(code: i32, refusal: Option<RefusalCode>, message: impl Into<String>) -> anyhow::Error {
-    anyhow::Error::new(ExitError { code, message: message.into(), refusal, answered: false })
+    anyhow::Error::new(ExitError { code, message: message.into(), refusal, answered: false, details: None })
 }
 
 /// As [`coded`], for an error that the command's JSON answer already contains, so that programs get one document and
 /// not two.
 #[must_use]
 pub fn answered(code: i32, message: impl Into<String>) -> anyhow::Error {
-    anyhow::Error::new(ExitError { code, message: message.into(), refusal: None, answered: true })
+    anyhow::Error::new(ExitError {
+        code,
+        message: message.into(),
+        refusal: None,
+        answered: true,
+        details: None,
+    })
 }
 
 /// The first exit code in the error's chain.
@@ -76,6 +90,12 @@ pub fn in_words(error: &anyhow::Error) -> String {
 #[must_use]
 pub fn refusal_of(error: &anyhow::Error) -> Option<RefusalCode> {
     find(error).and_then(|coded| coded.refusal)
+}
+
+/// The node's response, if it refused.
+#[must_use]
+pub fn refusal_details(error: &anyhow::Error) -> Option<&Refusal> {
+    find(error)?.details.as_deref()
 }
 
 /// Whether the request failed because the nodes that answered lack its route or one of its fields.

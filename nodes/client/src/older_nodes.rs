@@ -22,7 +22,7 @@ impl Api {
         body: Option<&[u8]>,
         response: NodeResponse,
     ) -> NodeResponse {
-        let NodeResponse::Refused(why, Some(RefusalCode::Malformed)) = &response else { return response };
+        let NodeResponse::Refused(why, Some(RefusalCode::Malformed), _) = &response else { return response };
         let detail = why.split_once("MALFORMED: ").map_or(why.as_str(), |(_, detail)| detail);
         if !is_unknown_syntax(detail, body) || self.level_of(url).await >= Some(projector::SNAPSHOT_VERSION) {
             return response;

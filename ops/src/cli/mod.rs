@@ -11,6 +11,8 @@ mod suggestions;
 mod tests;
 mod tips;
 
+pub use shared::advice_text::advice_text;
+
 use anyhow::Result;
 use clap::{CommandFactory, Parser, Subcommand};
 use commands::{

@@ -1,4 +1,4 @@
-//! Suggests commands: for a word that is not one, and in the cluster's advice.
+//! Suggests commands for a word that is not one.
 
 use super::spellings::{command_of, successor};
 use clap::Command;
@@ -80,32 +80,4 @@ pub(super) fn by_argument(root: &Command, path: &str, argument: &str) -> Option<
     let flag = argument.strip_prefix("--")?;
     successor(path)
         .filter(|new| command_of(root, new).0.get_arguments().any(|it| it.get_long() == Some(flag)))
-}
-
-/// Completes the commands in the cluster's advice. The cluster keeps their released form, which older consoles parse.
-pub(crate) fn complete(advice: &str) -> String {
-    let root = super::command();
-    let part = |text: &str| {
-        text.strip_prefix("muster ").map_or_else(|| text.to_owned(), |line| complete_line(&root, line))
-    };
-    Vec::from_iter(advice.split('`').map(part)).join("`")
-}
-
-fn complete_line(root: &Command, line: &str) -> String {
-    let mut line = match Vec::from_iter(line.split(' '))[..] {
-        ["license", "renew", license] => format!("license pay {license} --reference … --until …"),
-        _ => line
-            .replace("license transfer", "license assign")
-            .replace("operation approve", "approval approve"),
-    };
-    let (command, path) = command_of(root, &line);
-    let has_operand = line.get(path.len()..).is_some_and(|rest| !rest.is_empty() && !rest.starts_with(" -"));
-    for argument in command.get_arguments().filter(|it| it.is_required_set()) {
-        match argument.get_long().map(|name| format!(" --{name} ")) {
-            Some(flag) if !line.contains(&flag) => line += &format!("{flag}…"),
-            None if !has_operand => line += " …",
-            _ => {}
-        }
-    }
-    format!("muster {line}")
 }

@@ -87,21 +87,6 @@ fn hidden_commands_exist_and_are_on_the_compatibility_page() {
     }
 }
 
-#[test]
-fn advice_gets_its_required_flags() {
-    for (advice, completed) in [
-        ("device reinstate dev_1", "device reinstate dev_1 --reason …"),
-        ("license transfer", "license assign … --to … --reason …"),
-        ("license reissue lic_1", "license reissue lic_1 --out … --reason …"),
-        ("license renew lic_1", "license pay lic_1 --reference … --until … --reason …"),
-    ] {
-        assert_eq!(
-            suggestions::complete(&format!("run `muster {advice}`.")),
-            format!("run `muster {completed}`.")
-        );
-    }
-}
-
 /// Whether the command and its flags exist under these names, and not only as aliases.
 fn is_current(root: &Command, line: &str) -> bool {
     let (command, path) = command_of(root, line);

@@ -68,8 +68,8 @@ impl Change<'_> {
                     && let Some(postponement) = self.postponement(&before, term)
                 {
                     // The postponement makes the other warnings untrue.
-                    let shop = Some(projector::view::shop_advice("pause"))
-                        .filter(|advice| impact.warning.as_ref().is_some_and(|it| it.contains(advice)));
+                    let shop = (self.action == "pause" && impact.shop_keeps_billing != Some(false))
+                        .then(|| projector::view::shop_advice("pause"));
                     impact.warning =
                         Some(Vec::from_iter(shop.into_iter().chain([postponement.preview(term)])).join("; "));
                 }

@@ -25,6 +25,9 @@ mod start_rollout;
 mod team;
 mod time_zone;
 
+pub use pages::advice::advice_text;
+pub use pages::device_reason::reason_text;
+
 pub use guard::Guard;
 pub use team::{Team, TeamConfig};
 pub use time_zone::set_time_zone;
@@ -125,7 +128,7 @@ impl Console {
     /// As `say`, and also keeps `form` if it was rejected.
     fn answer(&self, done: Result<Notice>, form: Option<form::Form>) {
         let refusal =
-            |error: anyhow::Error| Notice { is_error: true, refused: form, ..format!("{error:#}").into() };
+            |error: anyhow::Error| Notice { is_error: true, refused: form, ..refusal_text(&error).into() };
         *self.said.lock() = Some(done.unwrap_or_else(refusal));
     }
 
@@ -182,7 +185,8 @@ impl Console {
     }
 }
 
-const STYLESHEET: &str = concat!(include_str!("console.css"), include_str!("cases.css"));
+const STYLESHEET: &str =
+    concat!(include_str!("console.css"), include_str!("cases.css"), include_str!("device.css"));
 
 /// Static assets, which contain no cluster data.
 fn files<S: Clone + Send + Sync + 'static>() -> Router<S> {
@@ -195,4 +199,13 @@ fn files<S: Clone + Send + Sync + 'static>() -> Router<S> {
 
 async fn file(kind: &'static str, bytes: &'static [u8]) -> impl IntoResponse {
     ([(CONTENT_TYPE, kind), (CACHE_CONTROL, "private, max-age=600")], bytes)
+}
+
+/// Describes an error, with the console's own advice for the refusals that its forms can resolve.
+fn refusal_text(error: &anyhow::Error) -> String {
+    let own = nodes_client::exit::refusal_details(error)
+        .and_then(|details| Some((&details.message, pages::advice::refusal_advice(&details.reason)?)));
+    let Some((message, advice)) = own else { return format!("{error:#}") };
+    let contexts = error.chain().take_while(|cause| !cause.is::<nodes_client::exit::ExitError>());
+    contexts.map(|context| format!("{context}: ")).chain([format!("{message}; {advice}")]).collect()
 }

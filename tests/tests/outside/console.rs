@@ -242,9 +242,11 @@ fn decide(browser: &mut Browser, origin: &str, clone: DeviceId) {
     browser.photograph(&picture("cases.png"));
     browser.follow(&format!("a[href='/device/{clone}']"));
     let told = browser.text();
-    assert!(told.contains("two terminals use its identity") && told.contains("Next:"), "{told}");
-    assert_eq!(browser.ask("document.querySelectorAll('.why rect.lane').length"), 2, "{told}");
+    assert!(told.contains("Two terminals use its identity") && told.contains("Recommended"), "{told}");
+    assert_eq!(browser.ask("document.querySelectorAll('#terminals rect.lane').length"), 2, "{told}");
     browser.photograph(&picture("device.png"));
+    browser.tab_to("#alternatives > summary");
+    browser.press("Enter", "\r", 13);
     browser.tab_to("#reinstate summary");
     browser.press("Enter", "\r", 13);
     browser.fill("#reinstate input[name=reason]", "a spare board");

@@ -180,7 +180,7 @@ async fn the_update_broke_it(desk: &mut InBrowser, calls: &Calls, staged: &mut T
         muster(&dir, &line.split(' ').collect::<Vec<_>>());
     }
     let page = finds(desk, &label(1), NO_SPACE).await;
-    says(&page, "its update to firmware 2 failed");
+    says(&page, "The update to firmware 2 failed");
     assert_eq!(desk.next_buttons(), [""; 0], "a rollout is for operators");
     let mut explain = std::process::Command::new(tests::muster());
     let told =
@@ -195,7 +195,7 @@ async fn a_caller_lies(desk: &mut InBrowser, calls: &Calls, staged: &TemporarySt
     let copy = owner.copy_to(&staged.stage.dir.join("copy"), &staged.stage.users[GATE]).unwrap();
     let _running = copy.run().unwrap();
     until_true("the restriction", async || !calls.may_play(0).await).await;
-    let page = finds(desk, &label(0), "This device is restricted").await;
+    let page = finds(desk, &label(0), "Restricted automatically").await;
     says(&page, "Please type your activation code at the terminal.");
     assert_eq!(desk.next_buttons(), [""; 0], "no button in sight serves the copy");
     assert_eq!(desk.browser.ask("document.querySelector('button[value=reversed]')"), json!(null));
@@ -216,7 +216,7 @@ async fn a_caller_lies(desk: &mut InBrowser, calls: &Calls, staged: &TemporarySt
     };
     let settled = [Some(Legitimacy::Legitimate), Some(Legitimacy::Restricted)];
     until_true("the owner's service", async || holders().await == settled).await;
-    let page = finds(desk, &label(0), "another terminal with its identity is restricted").await;
+    let page = finds(desk, &label(0), "Another terminal with its identity is restricted").await;
     says(&page, "Please type your activation code at the terminal.");
     assert_eq!(desk.next_buttons(), [""; 0]);
 }

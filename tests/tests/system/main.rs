@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a story that meets an error has failed")]
 
 mod adoption;
+mod advice;
 mod authorizer;
 mod authorizer_guide;
 mod authorizer_status;

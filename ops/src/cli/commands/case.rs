@@ -436,7 +436,7 @@ mod tests {
                 &format!("subject       SN 0070-11, device {device}, restricted, reference order 4711"),
                 "reason        Another terminal uses the identity of this one.",
                 "effect        the device takes software updates and does nothing else",
-                "remedy        ask for the proof of purchase, then `muster case decide 100-072 --reverse --reason …`",
+                "remedy        review the evidence, then `muster case decide 100-072 --reverse --reason …`",
             ]
         );
     }

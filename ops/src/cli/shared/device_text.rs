@@ -1,5 +1,6 @@
 //! Formats the state, flags and history of a device, whether they come from a node or from a replayed log.
 
+use super::advice_text::advice_text;
 use super::case_text::{human_case, human_ladder};
 use super::time_text::when;
 use control::offline::device_history::ReplayedHistory;
@@ -122,7 +123,10 @@ fn human_explanation(summary: &DeviceSummary, explanation: &Explanation) -> Stri
         explanation;
     let mut text = format!("{} is {sentence}\n", summary.device);
     let mut say = |head: &str, what: String| text.push_str(&format!("{head:<14}{what}\n"));
-    next_step.iter().for_each(|step| say("next step", crate::cli::suggestions::complete(step)));
+    let next_step = advice_text(&explanation.advice, next_step.as_deref().unwrap_or_default());
+    if !next_step.is_empty() {
+        say("next step", next_step);
+    }
     summary.label.iter().for_each(|label| say("label", label.clone()));
     offline_since.iter().for_each(|since| say("offline since", since.to_string()));
     if let Some(key) = &explanation.hardware_key {

@@ -62,8 +62,10 @@ pub(super) fn action_bar(forms: &Forms, mut acts: Vec<Act>, likely: usize) -> Ma
             @if !others.is_empty() || !risky.is_empty() {
                 details.menu open[is_refused] {
                     summary { @if buttons.is_empty() { "Actions" } @else { "More actions" } }
-                    div.acts { @for act in &others { (act.folded(forms)) } }
-                    @if !risky.is_empty() { h3 { "Use with care" } div.acts.destructive { @for act in &risky { (act.folded(forms)) } } }
+                    div {
+                        div.acts { @for act in &others { (act.folded(forms)) } }
+                        @if !risky.is_empty() { h3 { "Use with care" } div.acts.destructive { @for act in &risky { (act.folded(forms)) } } }
+                    }
                 }
             }
         }

@@ -1,5 +1,6 @@
 //! The page of one case: its status, the decision that it needs, and the evidence for that decision.
 
+use super::advice::advice_text;
 use super::case_lists::{buttons, explanation, right_for};
 use super::case_rows::{List, status_of};
 use super::cases::{ends, link, subject, verdict};
@@ -91,8 +92,7 @@ fn consequences(case: &CaseView) -> Markup {
                 "Requested action: " strong { (words(ask.kind.as_str())) } ". The request expires at " (time(ask.until)) "."
                 @if ask.needed > 1 { " Approved by " (ask.given.len()) " of " (ask.needed) " approvers" @for given in &ask.given { ", " bdi { (given.by) } " (" bdi { (given.reason) } ")" } "." }
             }
-            // The first sentence says whom an approval stops. The rest is advice for the command line.
-            @if let Some(effect) = ask.effect.split(". ").next().filter(|effect| !effect.is_empty()) { p { strong { (sentence(effect)) } } }
+            @if !ask.effect.is_empty() { p { strong { (advice_text(&ask.advice, &ask.effect)) } } }
         }
         @if let Some(decided) = &case.decision {
             p { (verdict(decided.decision)) " by " bdi { (decided.by) } " at " (time(decided.at)) ": " bdi { (decided.reason) } }

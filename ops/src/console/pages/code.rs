@@ -1,6 +1,6 @@
 //! The page of one activation code: its status, and the actions available to support staff.
 
-use super::act::Act;
+use super::act::{Act, action_bar};
 use super::forms::{Forms, hidden};
 use super::labels::named;
 use super::license::reseller_link;
@@ -47,8 +47,13 @@ pub(super) fn screen(
     let owner = found.device.as_ref().zip(sold.license);
     let mut acts = sold.code.map(|code| acts(forms, code, sold)).unwrap_or_default();
     let next = (sold.refused_by.is_some() && !acts.is_empty()).then(|| acts.remove(0));
+    let recommended = |words: &str, act: Option<Act>| {
+        html! {
+            div.recommended { h2 { "Recommended" } p { (words) } @if let Some(act) = act { (act.open(forms, true)) } }
+        }
+    };
     html! {
-        div.title { h1 { "Activation code" } }
+        div.title.menuhead { h1 { "Activation code" } (action_bar(forms, acts, 0)) }
         section.why.bad[sold.is_void || owner.is_some() || !found.whole] #next {
             @if let Some(error) = typing_error { p.lead { (sentence(error)) } }
             p.lead[typing_error.is_none()] {
@@ -64,24 +69,20 @@ pub(super) fn screen(
             @match (owner, &sold.refused_by) {
                 (None, Some(device)) => {
                     p { "It was entered on " (link(device)) ", which already has a license." }
-                    @if let Some(next) = next { (next.open(forms, true)) }
+                    (recommended("Add its time to that license, unless it is meant for another terminal.", next))
                 }
                 (None, None) if sold.is_void => {}
-                (None, None) => p { strong { "Next: " } "Ask the customer to enter it on the terminal. If that fails, search for the device by its label." },
+                (None, None) => (recommended("Have the customer enter it at the terminal. If that fails, search for the device by its label.", None)),
                 (Some(_), _) if sold.is_top_up => {
-                    p { strong { "Next: " } "Ask whether that device belongs to the caller. If not, undo the top-up on the device page, which makes the code usable again." }
+                    (recommended("Ask whether that device belongs to the caller. If not, undo the top-up on the license's page, which makes the code usable again.", None))
                 }
                 (Some((device, license)), _) => {
-                    p { strong { "Next: " } "Ask whether that device belongs to the caller. If not, someone else holds the license. Check the proof of purchase before you move it." }
-                    (LicenseActs { forms, device: Some(device.device), license }.transfer().open(forms, true))
+                    @let transfer = LicenseActs { forms, device: Some(device.device), license }.transfer();
+                    (recommended("Ask whether that device belongs to the caller. If not, check the proof of purchase, and move the license.", Some(transfer)))
                 }
             }
         }
-        section.panel {
-            h2 { "Code" }
-            (facts(sold))
-            @if acts.iter().any(|act| forms.may(act.right)) { div.acts { @for act in &acts { (act.folded(forms)) } } }
-        }
+        section.panel { h2 { "Code" } (facts(sold)) }
     }
 }
 

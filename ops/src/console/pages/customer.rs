@@ -72,13 +72,13 @@ pub(in crate::console) async fn show(
         .collect();
     let main = html! {
         div.live data-live="" {
-            div.title {
+            div.title.menuhead {
                 h1 { (super::cases::with_noun("Customer", &customer)) }
                 span.quiet { (counted(licenses.len(), "license")) @if next.is_some() { " on this page" } }
                 a.aside href={ "/customer/" (id) "/export.json" } download { "Export the customer's data" }
+                (action_bar(&forms, acts, 0))
             }
             (license_table(&licenses, Some(&devices)))
-            (action_bar(&forms, acts, 2))
             @for license in &licenses { (statement(license)) }
             @if let Some(next) = next { p.more { a href=(address(&format!("/customer/{id}"), [("after", next.0.as_str())])) { "More licenses" } } }
         }

@@ -38,7 +38,7 @@ const CHALLENGE: Order = (
     "Challenge",
     "The device must prove that it has its factory secrets. A genuine device responds automatically.",
 );
-const REKEY: Order = (
+pub(super) const REKEY: Order = (
     "rekey",
     "Renew keys",
     "Starts a new session, which invalidates any copy of the old one. The customer is not affected.",

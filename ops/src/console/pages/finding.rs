@@ -7,7 +7,7 @@ use super::devices::first_cells;
 use super::forms::Forms;
 use super::labels::Labels;
 use super::parts::{
-    brief, event_text, headline, participant, prose, sentence, since, table, time, times, words,
+    brief, headline, history_text, participant, prose, sentence, since, table, time, times, words,
 };
 use super::rule_titles::RuleTitles;
 use super::{Page, page};
@@ -22,6 +22,7 @@ use nodes_api::{FlagDetail, endpoints};
 use nodes_client::Api;
 use projector::EscalationView;
 use projector::scenario::default_title;
+use projector::view::advice::Advice;
 use projector::view::{DeviceSummary, FlagDecision, FlagSubject, FlagView, ObservationView};
 
 /// Participants and devices that are shown.
@@ -62,10 +63,14 @@ pub(super) fn title(flag: &FlagView, label: Option<&str>) -> String {
 pub(super) fn standing_on(ladder: &EscalationView) -> Markup {
     let is_told =
         ladder.steps.iter().any(|step| step.is_here && step.kind == OperationKind::Notify && !step.confine);
+    let (now, next) = match Advice::is_known(&ladder.advice) {
+        true => (&ladder.state, &ladder.outlook),
+        false => (&ladder.now, &ladder.next),
+    };
     html! {
         p {
-            @if is_told { "Muster sent a notification. " } @else { (sentence(&ladder.now)) " " }
-            strong { "Next: " } (prose(&ladder.next)) "."
+            @if is_told { "Muster sent a notification. " } @else { (sentence(now)) " " }
+            strong { "Next: " } (prose(next)) ". " (super::advice::advice_text(&ladder.advice, ""))
         }
     }
 }
@@ -166,7 +171,7 @@ pub(super) async fn evidence(
             h2 { "Evidence" }
             @if !signals.is_empty() { (observations(signals)) }
             @else if lines.is_empty() { p.quiet { "The evidence is in " (counted(indices.len(), "logged event")) "." } }
-            @else { ol.evidence { @for line in lines { li { (time(line.stamp)) span { (event_text(&line.what)) } } } } }
+            @else { ol.evidence { @for line in lines { li { (time(line.stamp)) span { (history_text(line)) } } } } }
         }
     }
 }

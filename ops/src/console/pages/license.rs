@@ -3,7 +3,7 @@
 use super::act::{Act, action_bar};
 use super::forms::Forms;
 use super::labels::named;
-use super::license_acts::{LIKELY_ACTIONS, LicenseActs, sold_plans};
+use super::license_acts::{LicenseActs, sold_plans};
 use super::license_timeline::timeline;
 use super::parts::{address, time};
 use super::{Page, page};
@@ -29,16 +29,16 @@ pub(in crate::console) async fn show(State(console): Shared, Path(id): Path<Stri
     let (payments, others): (Vec<_>, Vec<_>) = acts.all(&license, &plans).into_iter().partition(is_payment);
     let main = html! {
         div.live data-live="" {
-            div.title { h1 { "License" @if let Some(customer) = &license.customer { " of " bdi { (customer) } } } (term_badge(&license.term)) code.whole { (id) } }
+            div.title.menuhead { h1 { "License" @if let Some(customer) = &license.customer { " of " bdi { (customer) } } } (term_badge(&license.term)) (action_bar(&forms, others, 0)) }
             section.panel #license aria-label="Summary" {
                 div.columns {
                     dl { (term_facts(&license)) }
                     dl {
+                        dt { "ID" } dd { code.whole { (id) } }
                         dt { "Device" } dd { @match license.device { Some(device) => (named(device, license.device_label.as_deref())), None => span.quiet { "none" } } }
                         (sale_facts(&license))
                     }
                 }
-                (action_bar(&forms, others, LIKELY_ACTIONS))
             }
             (timeline(&forms, &license, &html! { "Payments and changes" }, &action_bar(&forms, payments, usize::MAX)))
         }

@@ -15,7 +15,6 @@ use projector::view::{LicenseDetails, PlanView, UnusedCode};
 
 /// The plan selector offers the plans of this many recent batches.
 const BATCHES_READ: usize = 500;
-pub(super) const LIKELY_ACTIONS: usize = 3;
 
 pub(super) struct LicenseActs<'a> {
     pub(super) forms: &'a Forms<'a>,

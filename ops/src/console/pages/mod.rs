@@ -1,6 +1,7 @@
 //! The console's pages. This file has the layout that they share.
 
 mod act;
+pub(super) mod advice;
 mod attacks;
 mod authorizers;
 pub(super) mod bulk_change;
@@ -17,6 +18,8 @@ pub(super) mod customer;
 pub(super) mod customers;
 pub(super) mod device;
 mod device_acts;
+pub(super) mod device_reason;
+mod device_tables;
 pub(super) mod devices;
 pub(super) mod find;
 pub(super) mod finding;

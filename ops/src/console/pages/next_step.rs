@@ -1,24 +1,27 @@
-//! The recommended next step for a device. The cluster returns structured actions, safest first, and this module
-//! renders a form for each.
+//! The recommended action for a device, with its form, and the alternatives to it.
 
 use super::act::Act;
+use super::advice::advice_text;
 use super::device_acts::{
-    ASK_FOR_CODE, REINSTATE, REINSTATE_BOTH, RESTRICT, approve, change_binding, confirm_owner, let_in,
+    ASK_FOR_CODE, REINSTATE, REINSTATE_BOTH, REKEY, RESTRICT, approve, change_binding, confirm_owner, let_in,
     mark_found, order, retry_update,
 };
 use super::forms::{Forms, hidden};
 use super::license_acts::{LicenseActs, move_here};
-use super::parts::sentence;
 use events::ids::DeviceId;
 use maud::{Markup, html};
+use projector::view::advice::Advice;
 use projector::view::{Explanation, LicenseDetails, NextAction, NextActionKind as Kind};
 
 pub(super) struct NextStep {
-    words: String,
-    /// Several terminals use the identity, so the caller may have a clone.
-    is_copied: bool,
-    has_code: bool,
-    acts: Vec<Act>,
+    words: Markup,
+    /// The caller may have a clone, and only the owner has the code.
+    asks_for_code: bool,
+    /// The form that carries out the advice. There is none if the customer or a technician must act first.
+    main: Option<Act>,
+    alternatives: Vec<Act>,
+    /// The advice that applies after the first.
+    later: Option<Markup>,
 }
 
 impl NextStep {
@@ -60,32 +63,76 @@ impl NextStep {
         };
         let mut acts: Vec<_> = why.actions.iter().filter_map(act).collect();
         let has_code = license.is_none_or(|license| license.has_code);
-        acts.extend((is_copied && !has_code).then(|| confirm_owner(forms, device, &why.holders)));
-        // A device still works after a failed update, so the cluster provides no text for that action.
-        let retry = "the device is still running its previous firmware; fix the cause, then retry the update";
-        let words = why.next_step.clone().or_else(|| (!acts.is_empty()).then(|| retry.to_owned()))?;
-        Some(NextStep { words, is_copied, has_code, acts })
+        // This advice only qualifies the next one.
+        let first = usize::from(why.advice.first() == Some(&Advice::CheckOwnerPlays));
+        let recommended = why.advice.get(first);
+        match recommended {
+            Some(Advice::Rekey { .. }) => acts.insert(0, order(forms, device, REKEY)),
+            Some(Advice::ConfirmResetTerminal { .. }) => {
+                acts.insert(0, confirm_owner(forms, device, &why.holders))
+            }
+            Some(Advice::VerifyOwner { .. }) => acts.push(confirm_owner(forms, device, &why.holders)),
+            _ if is_copied && !has_code => acts.push(confirm_owner(forms, device, &why.holders)),
+            _ => {}
+        }
+        if acts.is_empty() && why.next_step.is_none() {
+            return None;
+        }
+        let helps_impostor =
+            |act: &Act| is_copied && ["reinstate", "license-reissue", "confirm-owner"].contains(&act.id);
+        let has_form =
+            recommended.is_none_or(starts_with_form) && acts.first().is_some_and(|act| !helps_impostor(act));
+        let main = has_form.then(|| acts.remove(0));
+        let (now, later) = match why.advice.split_at_checked(first + 1) {
+            Some(parts) if Advice::is_known(&why.advice) => parts,
+            _ => Default::default(),
+        };
+        Some(NextStep {
+            words: advice_text(now, why.next_step.as_deref().unwrap_or_default()),
+            asks_for_code: is_copied && has_code,
+            main,
+            alternatives: acts,
+            later: (!later.is_empty()).then(|| advice_text(later, "")),
+        })
     }
 
     /// Whether the panel includes this action's form, so that the page does not repeat it.
     pub(super) fn has(&self, act: &Act) -> bool {
-        self.acts.iter().any(|own| own.id == act.id)
+        self.main.iter().chain(&self.alternatives).any(|own| own.id == act.id)
     }
 
-    /// Actions that would help the owner of a clone are collapsed, below a question that only the real customer can
-    /// answer.
     pub(super) fn show(&self, forms: &Forms) -> Markup {
-        let helps_a_liar = |act: &&Act| {
-            self.is_copied && ["reinstate", "license-reissue", "confirm-owner"].contains(&act.id)
-        };
-        let (folded, open): (Vec<_>, Vec<_>) = self.acts.iter().partition(helps_a_liar);
+        let is_refused = self.alternatives.iter().any(|act| forms.fields(act.id).is_refused());
         html! {
-            p { strong { "Next: " } (sentence(&self.words)) }
-            @if self.is_copied && self.has_code {
-                p.question { small { "The caller might have the copy. Ask this first:" } q { "Please type your activation code at the terminal." } }
+            div.recommended {
+                h2 { "Recommended" }
+                p { (self.words) }
+                @if self.asks_for_code {
+                    p.question { small { "The caller might have the copy. Ask this first:" } q { "Please type your activation code at the terminal." } }
+                }
+                @if let Some(act) = &self.main { (act.open(forms, true)) }
+                @if self.later.is_some() || self.alternatives.iter().any(|act| forms.may(act.right)) {
+                    details #alternatives open[is_refused] {
+                        summary { "Other options" }
+                        @if let Some(later) = &self.later { p { (later) } }
+                        div.acts { @for act in &self.alternatives { (act.folded(forms)) } }
+                    }
+                }
             }
-            @for (at, act) in open.into_iter().enumerate() { (act.open(forms, at == 0)) }
-            @if folded.iter().any(|act| forms.may(act.right)) { div.acts { @for act in folded { (act.folded(forms)) } } }
         }
     }
+}
+
+/// Whether the first step of the advice is a form, and not something that the customer or a technician does.
+const fn starts_with_form(advice: &Advice) -> bool {
+    !matches!(
+        advice,
+        Advice::AnswerChallenge { .. }
+            | Advice::EnterCodeOrApprove { .. }
+            | Advice::CheckHardware { .. }
+            | Advice::FreeStorage { .. }
+            | Advice::CheckConnection
+            | Advice::WaitForLicense
+            | Advice::WaitForReconnect { .. }
+    )
 }

@@ -107,7 +107,7 @@ fn health_issues(now: &Overview) -> Markup {
                 @for one in &now.troubles {
                     li.warn[one.trouble.severity == Severity::Warning] {
                         strong { (sentence(&one.cause())) }
-                        p { (sentence(&one.trouble.next_step)) " " code title=(one.trouble.guide) { (one.trouble.code) } }
+                        p { (super::advice::health_advice(&one.trouble)) " " code title=(one.trouble.guide) { (one.trouble.code) } }
                     }
                 }
             }

@@ -8,7 +8,7 @@ use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
 use maud::{Markup, html};
 use nodes_api::calendar::{self, DayOrMoment};
-use projector::view::OperationView;
+use projector::view::{DeviceHistoryLine, OperationView};
 
 /// Longer names of NATS users are truncated.
 const SOURCE_CHARS: usize = 22;
@@ -125,106 +125,21 @@ pub(super) fn words(name: &str) -> String {
     name.replace(['_', '-'], " ")
 }
 
-/// For each CLI command: the equivalent button or page, and its URL if it is on another page.
-const BUTTONS: [(&str, &str, &str); 27] = [
-    ("muster license lift", "Resume", ""),
-    ("muster device confirm-owner", "Confirm the owner", ""),
-    ("muster case decide --rule", "its row in Cases", "/cases"),
-    ("muster case decide", "Restore service", ""),
-    ("muster source unban", "Lift the ban", ""),
-    ("muster device challenge", "Ask for the activation code", ""),
-    ("muster device reinstate", "Reinstate", ""),
-    ("muster device restrict", "Restrict", ""),
-    ("muster case list", "Cases", "/cases"),
-    ("muster device list --silent", "Devices", "/device?silent=true"),
-    ("muster license transfer", "Move the license", ""),
-    ("muster license reissue", "Send a new code", ""),
-    // Released nodes use this name.
-    ("muster update retry", "Retry the update", ""),
-    ("muster rollout retry", "Retry the update", ""),
-    ("muster license pay", "Record a payment", ""),
-    ("muster license renew", "Record a payment", ""),
-    ("muster license top-up", "Apply the code", ""),
-    ("muster device mark-found", "Mark as found", ""),
-    ("muster license resume", "Resume", ""),
-    ("muster license statement", "History", ""),
-    ("muster license show", "History", ""),
-    ("muster operation reset-breaker", "Resume automation", "/#automation"),
-    ("muster approval list", "Held steps", "/cases#held"),
-    ("muster operation held", "Held steps", "/cases#held"),
-    ("muster operation approve", "Approve", ""),
-    ("muster operation release", "Release", ""),
-    ("drop", "Drop", ""),
-];
-
-/// Formats text that contains commands in backticks and RFC 3339 times. A command that has an equivalent button is
-/// replaced by a link to that button, and an automated step is spelled out in words.
+/// Formats text in which backticks mark code or the name of an automated step, and which may contain RFC 3339 times.
 pub(super) fn prose(text: &str) -> Markup {
-    let button = |command: &str| BUTTONS.iter().find(|(start, ..)| command.starts_with(start));
     let is_step = |part: &str| OperationKind::ALL.iter().any(|step| step.as_str() == part);
-    // Change "run" to "press" where a button replaces the command.
-    let text = BUTTONS.iter().fold(without_log_indices(text), |text, (command, ..)| {
-        text.replace(&format!("run `{command}"), &format!("press `{command}"))
-    });
     html! {
         @for (at, part) in text.split('`').enumerate() {
             @if at % 2 == 0 { (with_times(part)) }
-            @else if let Some((_, button, place)) = button(part) {
-                @let device = part.split(' ').find_map(|word| word.parse::<DeviceId>().ok());
-                strong {
-                    @if let Some(device) = device { a href={ "/device/" (device) "#next" } { (button) } }
-                    @else if place.is_empty() { (button) }
-                    @else { a href=(place) { (button) } }
-                }
-            }
             @else if is_step(part) { strong { (words(part)) } }
             @else { code { (part) } }
         }
     }
 }
 
-/// Log indices are of use only with `muster replay`.
-fn without_log_indices(text: &str) -> String {
-    let mut parts = text.split(", evidence at log index ");
-    let first = parts.next().unwrap_or_default().to_owned();
-    parts.fold(first, |text, part| {
-        let list = part.find(|it: char| !it.is_ascii_digit() && !", …".contains(it)).unwrap_or(part.len());
-        text + &part[part[..list].trim_end_matches([',', ' ']).len()..]
-    })
-}
-
-/// Prefixes of history lines that use protocol terms, and their plain-language replacements.
-const PLAIN_EVENTS: [(&str, &str); 12] = [
-    ("suspend-license obeyed", "the terminal deleted its license token"),
-    ("suspend-license expired", "the terminal no longer needs to delete its license token"),
-    ("provisioned at ", "provisioned at the factory"),
-    ("activated: epoch ", "activated with a code"),
-    ("re-keyed: epoch ", "renewed its keys"),
-    ("resumed from epoch ", "started a new session"),
-    ("sent its first message in epoch ", "used its new session"),
-    ("fork: epoch ", "an old session was reused"),
-    ("epoch ", "a terminal proved its identity"),
-    (
-        "the other terminal with its identity, of epoch ",
-        "the status of the other terminal with its identity changed",
-    ),
-    // Nodes before 0.2.0 use these prefixes.
-    ("burned at ", "provisioned at the factory"),
-    ("spoke under epoch ", "used its new session"),
-];
-
 /// A history line without IDs, log indices and epochs. The full line is shown as a tooltip.
-pub(super) fn event_text(what: &str) -> Markup {
-    if let Some((_, plain)) = PLAIN_EVENTS.iter().find(|(start, _)| what.starts_with(start)) {
-        return html! { span title=(what) { (plain) } };
-    }
-    let ends = [", evidence at log index", " (fla_", ", because of flag fla_"];
-    let text = &what[..ends.iter().filter_map(|words| what.find(words)).min().unwrap_or(what.len())];
-    match text.split_once(" ordered by ").filter(|(kind, _)| !kind.contains(' ')) {
-        Some(("suspend-license", by)) => with_times(&format!("license token recalled by {by}")),
-        Some((kind, by)) => with_times(&format!("{kind} requested by {by}")),
-        None => with_times(text),
-    }
+pub(super) fn history_text(line: &DeviceHistoryLine) -> Markup {
+    html! { @match &line.summary { Some(summary) => span title=(line.what) { (with_times(summary)) }, None => (with_times(&line.what)) } }
 }
 
 /// Who or what issued a command.
@@ -304,11 +219,6 @@ pub(super) fn table(heads: &[&str], rows: impl Iterator<Item = Markup>) -> Marku
     html! { div.wide { table.list { thead { tr { @for head in heads { (head) } } } tbody { @for row in rows { (row) } } } } }
 }
 
-/// A panel with a list; nothing if there are no items.
-pub(super) fn list_panel(title: &str, items: Vec<Markup>) -> Markup {
-    html! { @if !items.is_empty() { section.panel { h2 { (title) } ul.plainlist { @for item in items { (item) } } } } }
-}
-
 /// Whether the device carried out a command.
 pub(super) fn settlement(order: &OperationView) -> Markup {
     html! { @match order.settled { Some(settled) => span.state { (settled.settlement) }, None => span.state.suspect { "pending" } } }
@@ -363,19 +273,7 @@ mod tests {
                 .starts_with("<code>muster status --watch</code>")
         );
         assert_eq!(said, "Ask &lt;b&gt;him&lt;/b&gt;, then <code>muster device list</code>.");
-        let button = prose("`muster device reinstate dev_1` lets it go on").into_string();
-        assert_eq!(button, "<strong>Reinstate</strong> lets it go on");
-        let device = DeviceId::from_bytes([1; 16]);
-        let button = prose(&format!("`muster device reinstate {device}`")).into_string();
-        assert!(button.contains(&format!("<a href=\"/device/{device}#next\">Reinstate")), "{button}");
-        let pressed = prose("run `muster operation reset-breaker --reason …`").into_string();
-        assert_eq!(pressed, "press <strong><a href=\"/#automation\">Resume automation</a></strong>");
         let next = prose("`ban-source` for 1h").into_string();
         assert_eq!(next, "<strong>ban source</strong> for 1h");
-        let held = prose("then `muster operation release` or `drop` it").into_string();
-        assert_eq!(held, "then <strong>Release</strong> or <strong>Drop</strong> it");
-        let ordered =
-            event_text("restrict ordered by policy, because of flag fla_ds5aj2bqw4sz2").into_string();
-        assert_eq!(ordered, "restrict requested by policy");
     }
 }

@@ -35,7 +35,7 @@ pub(super) fn badge(reason: Option<ServiceReason>, text: &str) -> Markup {
     html! { span class={ "state " (colour) } data-service=(reason.map_or(PLAYS, ServiceReason::as_str)) { (text) } }
 }
 
-/// The reason and the next step, as the terminal gets them.
+/// The customer's next step, as the terminal gets it.
 pub(super) fn customer_view(service: &Service) -> Markup {
     let Some(action) = service.action else { return html! {} };
     let advice = match action {
@@ -46,9 +46,6 @@ pub(super) fn customer_view(service: &Service) -> Markup {
         CustomerAction::ContactSupport | CustomerAction::Other => "contact support",
     };
     html! {
-        p data-action=(action) {
-            strong { "For the customer: " } "the terminal has no service (" (service_text(Some(service)))
-            "), and the next step is to " (advice) "."
-        }
+        span data-action=(action) { "The terminal tells the customer to " strong { (advice) } }
     }
 }

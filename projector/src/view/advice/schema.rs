@@ -47,7 +47,7 @@ pub struct AdviceSchema {
 
 /// One fact about a device, with its arguments.
 #[derive(ToSchema)]
-#[schema(as = Reason)]
+#[schema(as = DeviceReason)]
 pub struct ReasonSchema {
     /// Such as `license_expired`; docs/reference/advice.md lists the arguments of each. Later versions may add more.
     pub reason: String,

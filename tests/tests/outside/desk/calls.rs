@@ -68,6 +68,9 @@ pub(crate) async fn finds(desk: &mut impl Desk, words: &str, wanted: &str) -> St
         page = desk.find(words);
     }
     says(&page, wanted);
+    let own_text = page.replace(HOSTILE, "");
+    let commands = ["`", "muster device", "muster license", "muster case", "muster source"];
+    assert!(!commands.iter().any(|it| own_text.contains(it)), "a command in: {page}");
     page
 }
 
@@ -99,8 +102,8 @@ impl Calls {
     async fn it_does_not_work(&self, desk: &mut impl Desk) {
         let order = json!({ "kind": "restrict", "reason": HOSTILE });
         self.post(&format!("/v1/devices/{}/operations", self.boxes[3]), order).await;
-        let page = finds(desk, "sn 007013", "This device is restricted").await;
-        says(&page, &format!("reason: {HOSTILE}"));
+        let page = finds(desk, "sn 007013", "Restricted by ").await;
+        says(&page, &format!(": {HOSTILE}"));
         assert!(!page.contains("Revoke"), "support may not revoke: {page}");
         assert_eq!(desk.next_buttons(), ["Reinstate"]);
         desk.press("Reinstate", &[("reason", "the rent came")]);
@@ -127,7 +130,7 @@ impl Calls {
                 finds(desk, &words, "1 code").await;
                 desk.open("code lic_");
             } else {
-                finds(desk, &words, "More actions").await;
+                finds(desk, &words, "Payments and changes").await;
             }
             let new = code_in(&desk.press("Send a new code", &[("reason", "the receipt")]));
             until_true("the end of the old code", async || self.fate(&old).await == Some(CodeFate::Void))
@@ -154,7 +157,7 @@ impl Calls {
     async fn it_does_not_work_in_the_holiday_flat(&self, desk: &mut impl Desk) {
         let source = events::ids::SourceId::of_terminal(self.boxes[2]);
         self.post(&format!("/v1/sources/{source}/ban"), json!({ "reason": "a strange place" })).await;
-        finds(desk, &label(2), "This device is cut off").await;
+        finds(desk, &label(2), "Its connection is banned").await;
         assert_eq!(desk.next_buttons(), ["Lift the ban"]);
         says(&desk.press("Lift the ban", &[("reason", "on holiday")]), &label(2));
         until_true("the end of the ban", async || self.may_play(2).await).await;
@@ -166,7 +169,7 @@ impl Calls {
             json!({ "reason": "unpaid" }),
         )
         .await;
-        finds(desk, &label(5), "its license is suspended").await;
+        finds(desk, &label(5), "The license is suspended").await;
         assert_eq!(desk.next_buttons(), ["Resume"]);
         says(&desk.confirm("Resume", &[("reason", "paid today")]), "The license is active");
         until_true("the service", async || self.may_play(5).await).await;

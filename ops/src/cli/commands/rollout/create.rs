@@ -85,7 +85,7 @@ pub(super) async fn run(global: &Global, arguments: CreateArguments) -> Result<(
     };
     let done = start(&global.api()?, rollout, &body).await;
     let done = done.map_err(|refused| match &first_list {
-        Some(list) => list.explain(refused),
+        Some(list) => list.explain(refused, body.plan.as_ref().map_or(&[], |plan| &plan.first_devices)),
         None => refused,
     })?;
     global.print(&done, |done| match done.duplicate {

@@ -128,7 +128,7 @@ pub(super) async fn group(global: &Global, arguments: GroupArguments) -> Result<
         // Use a single request for any number of devices, so that the change is atomic.
         let done: Result<Done> = api.patient().post(endpoints::CHANGE_DEVICE_GROUP.at(group), &change).await;
         let done = done.map_err(|refused| match &list {
-            Some(list) => list.explain(refused),
+            Some(list) => list.explain(refused, &change.joined),
             None => refused,
         })?;
         return global.print(&done, |done| match done.duplicate {

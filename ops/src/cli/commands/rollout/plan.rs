@@ -57,6 +57,9 @@ impl PlanArguments {
     pub(super) fn plan(self, first_list: Option<&DeviceList>) -> Option<PlanUpdate> {
         let mut first_devices = self.first;
         first_devices.extend(first_list.into_iter().flat_map(DeviceList::ids));
+        // The rows of a refusal refer to the list in this form.
+        first_devices.sort_unstable();
+        first_devices.dedup();
         let plan = PlanUpdate {
             first_seconds: match first_devices.is_empty() && self.first_group.is_none() {
                 true => 0,
