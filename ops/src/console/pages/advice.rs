@@ -44,7 +44,7 @@ fn action_text(advice: &Advice) -> Markup {
             Advice::ApproveStep { case: Some(case) } => { "Approve or reject it in " a href={ "/case/" (case) } { "case " (case) } "." }
             Advice::ApproveStep { case: None } => { "Approve or reject it under " a href="/cases" { "Cases" } "." }
             Advice::ResetBreaker => { a href="/#automation" { "Resume automation" } " to let it continue." }
-            Advice::CheckOwnerPlays => "Do nothing if the customer's terminal plays. If it does not:",
+            Advice::CheckOwnerPlays => "Do nothing if the customer's terminal plays. What follows applies only if it does not.",
             Advice::EnterCode { needs_challenge: true, .. } | Advice::ChallengeOrRestrict { .. } => "Ask for the activation code to find out which terminal is the customer's.",
             Advice::EnterCodeOrApprove { until, .. } => { "Have the customer enter the activation code at the terminal. Otherwise, automation continues at " (time(*until)) "." }
             Advice::VerifyOwner { has_code, .. } => {
@@ -69,7 +69,7 @@ fn action_text(advice: &Advice) -> Markup {
                 "Renew the license."
                 @if let Some(at) = restored_at { " First check whether the restore at " (time(*at)) " lost a payment or a code." }
             }
-            Advice::RenewCancelled { .. } => "Renew the license only if the customer pays again.",
+            Advice::RenewCancelled { .. } => "Restart the license only if the customer wants it again and has paid.",
             Advice::PayEarlier { .. } => "Wait for the paid time, or record a payment to start earlier.",
             Advice::ApplyCode { .. } => "Add the time of the unused code to this license.",
             Advice::ReplaceStolen { .. } => "Move the license to the customer's new terminal.",
