@@ -89,6 +89,15 @@ pub enum BatchError {
     Event(#[from] EventError),
 }
 
+impl HeartbeatRow {
+    /// The highest sequence whose verdict the terminal has received.
+    #[inline]
+    #[must_use]
+    pub fn acked(&self) -> Sequence {
+        self.sequence.saturating_sub(u32::from(self.unacked))
+    }
+}
+
 impl HeartbeatColumns {
     #[must_use]
     pub fn len(&self) -> usize {
@@ -101,9 +110,9 @@ impl HeartbeatColumns {
     }
 
     pub fn push(&mut self, row: HeartbeatRow) {
-        self.slot.push(row.slot);
+        self.slot.push(row.slot.0);
         self.epoch_low.push(row.epoch_low);
-        self.sequence.push(row.sequence);
+        self.sequence.push(row.sequence.0);
         self.digest.push(row.digest);
         self.seen_low.push(row.seen_low);
         self.unacked.push(row.unacked);
@@ -166,7 +175,7 @@ pub struct Rows<'a> {
 
 impl<'a> Rows<'a> {
     pub fn slots(&self) -> impl ExactSizeIterator<Item = Slot> + use<'a> {
-        self.slot.iter().map(|slot| slot.to_native())
+        self.slot.iter().map(|slot| Slot(slot.to_native()))
     }
 
     pub fn rows(&self) -> impl ExactSizeIterator<Item = HeartbeatRow> + use<'a> {
@@ -176,9 +185,9 @@ impl<'a> Rows<'a> {
         let (epoch_low, sequence, digest) = (&epoch_low[..n], &sequence[..n], &digest[..n]);
         let (seen_low, unacked, condition) = (&seen_low[..n], &unacked[..n], &condition[..n]);
         (0..n).map(move |i| HeartbeatRow {
-            slot: slot[i].to_native(),
+            slot: Slot(slot[i].to_native()),
             epoch_low: epoch_low[i].to_native(),
-            sequence: sequence[i].to_native(),
+            sequence: Sequence(sequence[i].to_native()),
             digest: digest[i].to_native(),
             seen_low: seen_low[i].to_native(),
             unacked: unacked[i],
@@ -285,9 +294,9 @@ mod tests {
         let mut batch = Batch::new(BatchId { node: 3, boot: 7, counter: 1 });
         batch.push(&Tick {}.into()).unwrap();
         batch.heartbeats.push(HeartbeatRow {
-            slot: 9,
+            slot: Slot(9),
             epoch_low: 2,
-            sequence: 5,
+            sequence: Sequence(5),
             digest: 0xdead_beef,
             seen_low: 77,
             unacked: 1,
@@ -330,9 +339,9 @@ mod tests {
         let one = batch.encode().unwrap().len();
         for slot in 0..1000 {
             batch.heartbeats.push(HeartbeatRow {
-                slot,
+                slot: Slot(slot),
                 epoch_low: 0,
-                sequence: 1,
+                sequence: Sequence(1),
                 digest: 1,
                 seen_low: 1,
                 unacked: 1,

@@ -10,6 +10,7 @@
 //! A custom reason text follows the verdict's body, for agents that can display it.
 
 use crate::case_number::CaseNumber;
+use crate::ids::Generation;
 use crate::time::Timestamp;
 use crate::vocabulary::shared::{DirectiveId, FlagKind};
 
@@ -39,13 +40,13 @@ impl CaseNotice {
     #[must_use]
     pub fn encode(self) -> (DirectiveId, Timestamp) {
         let index = self.kind.map_or(0, |kind| u64::from(kind as u8));
-        (DirectiveId { generation: self.case.number(), index, ordinal: 0 }, self.until)
+        (DirectiveId { generation: Generation(self.case.number()), index, ordinal: 0 }, self.until)
     }
 
     /// Returns `None` if these fields contain no notice.
     #[must_use]
     pub fn decode(id: DirectiveId, until: Timestamp) -> Option<Self> {
-        let case = CaseNumber::from_number(id.generation)?;
+        let case = CaseNumber::from_number(id.generation.0)?;
         let kind = FlagKind::from_number(id.index.to_le_bytes()[0]);
         Some(CaseNotice { case, kind, until })
     }

@@ -3,6 +3,10 @@
 //! Binary ids print as a prefix and Crockford base32 (lower case): `dev_…`, `lic_…`. Names are lower-case tokens that
 //! are safe in a NATS subject.
 
+mod numbers;
+
+pub use numbers::{Epoch, Generation, Sequence, Slot};
+
 use crate::limits::{APP_NAME_BYTES_MAX, REGION_NAME_BYTES_MAX, SOURCE_ID_BYTES_MAX, SOURCE_NAME_BYTES_MAX};
 use data_encoding::{Encoding, Specification};
 use rkyv::{Archive, Deserialize, Serialize};
@@ -12,14 +16,6 @@ use std::sync::LazyLock;
 pub type LogIndex = u64;
 /// The id of a cluster member. It is never reused after the member leaves.
 pub type NodeId = u64;
-/// The step of the device's key ratchet; the first session of a device has epoch 1.
-pub type Epoch = u32;
-/// The number of a heartbeat within its epoch, from 1.
-pub type Sequence = u32;
-/// Dense index of a device, assigned by the projector at import and never reused.
-pub type Slot = u32;
-/// Raised when a cluster is restored from a backup (protocol.md rule 7).
-pub type Generation = u32;
 
 /// An error from parsing an id or a name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

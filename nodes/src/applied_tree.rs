@@ -168,6 +168,7 @@ pub fn split_frontier(snapshot: &[u8]) -> (&[u8], Option<Frontier>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use events::ids::Generation;
     use events::time::Timestamp;
 
     fn tree(entries: u64) -> AppliedTree {
@@ -180,7 +181,7 @@ mod tests {
         CheckpointView {
             index: head.size + 2,
             at: Timestamp::ZERO,
-            generation: 1,
+            generation: Generation(1),
             size: head.size,
             root: head.root,
             signature: vec![],

@@ -16,7 +16,7 @@ use edge_agent::machine::{HandedLicense, RequestId, StateSummary};
 use edge_agent::platform::state_file;
 use events::identity::hardware_key::{SoftwareKey, digest_of};
 use events::identity::key::{DeviceKey, PublicKey, Signature};
-use events::ids::{AddressDigest, AppName, DeviceId, GATE};
+use events::ids::{AddressDigest, AppName, DeviceId, Epoch, GATE};
 use events::license::{ActivationCode, ProofStatement};
 use events::time::Timestamp;
 use events::vocabulary::Event;
@@ -284,7 +284,7 @@ impl DrivenFleet {
 
     /// The epoch that `muster-agent status` shows.
     #[must_use]
-    pub fn epoch(&self, terminal: usize) -> Option<u32> {
+    pub fn epoch(&self, terminal: usize) -> Option<Epoch> {
         let found = state_file::read_only(&self.members[terminal].terminal.flash).ok()?;
         StateSummary::parse(&found.payload?).ok()?.epoch
     }

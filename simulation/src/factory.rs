@@ -7,7 +7,7 @@ use events::identity::fingerprint::{Component, ComponentPolicy, Fingerprint};
 use events::identity::in_memory_factory::InMemoryFactory;
 use events::identity::key::{DeviceKey, DeviceSeed};
 use events::identity::otp::OtpRecord;
-use events::ids::{DeviceId, LotId};
+use events::ids::{DeviceId, Epoch, LotId};
 use events::keyring::{Keyring, Purpose};
 use events::time::Timestamp;
 use events::vocabulary::provisioning::ComponentDigest;
@@ -99,7 +99,7 @@ impl Factory {
                     chance,
                     Purpose::TamperKey,
                     LOT.as_bytes(),
-                    0,
+                    Epoch(0),
                     tamper_key.as_bytes(),
                 ),
             }
@@ -125,7 +125,13 @@ impl Factory {
             station: self.0.station.public().station_id(),
             unit: unit.number,
             public_key: unit.public_key.clone(),
-            pre_shared_key: keyring.wrap(chance, Purpose::PreSharedKey, subject, 0, pre_shared.as_bytes()),
+            pre_shared_key: keyring.wrap(
+                chance,
+                Purpose::PreSharedKey,
+                subject,
+                Epoch(0),
+                pre_shared.as_bytes(),
+            ),
             nats_key: unit.seed.nats_public(),
             components: unit.burned.clone(),
             record: unit.record.digest(),

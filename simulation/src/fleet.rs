@@ -10,7 +10,7 @@ use crate::terminal::{StoredTerminal, Terminal};
 use crate::world::World;
 use ::nodes::shared_projector::SharedProjector;
 use events::batch::{Batch, BatchId, stamped};
-use events::ids::{ClusterId, CodeBatchId, LogIndex};
+use events::ids::{ClusterId, CodeBatchId, Generation, LogIndex};
 use events::keyring::Keyring;
 use events::license::ActivationCode;
 use events::vocabulary::license::Plan;
@@ -122,7 +122,8 @@ impl SharedSetup {
     pub fn first_entries(&self, heartbeat_millis: u32, level: u16) -> Vec<Vec<u8>> {
         let mut chance = Chance::of_stream(1, STREAM);
         let cluster = self.keyring.cluster;
-        let mut events: Vec<Event> = vec![ClusterCreated { cluster, generation: 1, heartbeat_millis }.into()];
+        let mut events: Vec<Event> =
+            vec![ClusterCreated { cluster, generation: Generation(1), heartbeat_millis }.into()];
         events.extend((level > *projector::SNAPSHOT_LEVELS.start()).then(|| LevelRaised { level }.into()));
         events.extend(self.factory.founded(&self.keyring, &mut chance));
         let provisioned = |unit: &Unit| self.factory.provisioned(unit, &self.keyring, at(0), &mut chance);

@@ -268,7 +268,10 @@ mod tests {
         let acknowledged =
             read(r#"{"event":"acknowledged","epoch":2,"sequence":7,"index":40,"status":"committed"}"#);
         let status = HeartbeatStatus::Committed;
-        assert_eq!(acknowledged, ReportedEvent::Acknowledged { epoch: 2, sequence: 7, index: 40, status });
+        assert_eq!(
+            acknowledged,
+            ReportedEvent::Acknowledged { epoch: Epoch(2), sequence: Sequence(7), index: 40, status }
+        );
         assert_eq!(read(r#"{"event":"license-renewed"}"#), ReportedEvent::Other);
         assert_eq!(read(r#"{"event":"started-over","why":"silence"}"#), ReportedEvent::Other);
     }

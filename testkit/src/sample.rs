@@ -1,7 +1,7 @@
 //! The events of a terminal's first boot, as a node would propose them. Callers replace the fields that matter to them.
 //! The projector checks no signature and decrypts no secret.
 
-use events::ids::{BootId, DeviceId, SourceId};
+use events::ids::{BootId, DeviceId, Epoch, Generation, Sequence, SourceId};
 use events::vocabulary::heartbeat::HeartbeatBody;
 use events::vocabulary::shared::{Suite, Wrapped};
 use events::vocabulary::{DeviceActivated, HeartbeatObserved, SessionResumed};
@@ -21,14 +21,14 @@ pub fn activation(device: DeviceId, source: SourceId) -> DeviceActivated {
         transcript: device.as_bytes().to_vec(),
         signature: vec![0; 96],
         mismatched: Vec::new(),
-        ticket_generation: 1,
+        ticket_generation: Generation(1),
         ticket_applied: 1,
         boot: BOOT,
         boot_count: 1,
         firmware: 1,
         suite: Suite::Aes256Gcm,
-        epoch: 1,
-        epoch_claimed: 0,
+        epoch: Epoch(1),
+        epoch_claimed: Epoch(0),
         server_nonce: [8; 32],
         resumption: wrapped(1),
         source,
@@ -39,11 +39,11 @@ pub fn activation(device: DeviceId, source: SourceId) -> DeviceActivated {
 pub fn resume(device: DeviceId, source: SourceId) -> SessionResumed {
     SessionResumed {
         device,
-        from_epoch: 1,
-        epoch: 2,
+        from_epoch: Epoch(1),
+        epoch: Epoch(2),
         client_nonce: [1; 16],
         server_nonce: [2; 32],
-        ticket_generation: 1,
+        ticket_generation: Generation(1),
         ticket_applied: 2,
         boot: BOOT,
         boot_count: 1,
@@ -57,5 +57,14 @@ pub fn resume(device: DeviceId, source: SourceId) -> SessionResumed {
 #[must_use]
 pub fn heartbeat(device: DeviceId, source: SourceId) -> HeartbeatObserved {
     let body = HeartbeatBody { number: 1, firmware: 1, ..HeartbeatBody::default() };
-    HeartbeatObserved { device, epoch: 1, sequence: 1, seen: 0, acked: 0, digest: 1, source, body }
+    HeartbeatObserved {
+        device,
+        epoch: Epoch(1),
+        sequence: Sequence(1),
+        seen: 0,
+        acked: Sequence(0),
+        digest: 1,
+        source,
+        body,
+    }
 }

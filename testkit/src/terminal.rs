@@ -75,9 +75,9 @@ impl Terminal {
             id,
             slot,
             source: "home-1".parse().unwrap(),
-            epoch: 0,
-            sequence: 0,
-            acked: 0,
+            epoch: Epoch(0),
+            sequence: Sequence(0),
+            acked: Sequence(0),
             seen: 0,
             boot: unit,
             boot_count: 1,
@@ -177,7 +177,7 @@ impl Terminal {
 
     pub fn enter(&mut self, grant: &Grant) {
         assert_eq!(grant.device, self.id);
-        (self.epoch, self.sequence, self.acked) = (grant.epoch, 0, 0);
+        (self.epoch, self.sequence, self.acked) = (grant.epoch, Sequence::NONE, Sequence::NONE);
         self.seen = self.seen.max(grant.granted);
     }
 
@@ -253,11 +253,11 @@ impl Terminal {
     pub fn row(&self, heard: &HeardHeader) -> HeartbeatRow {
         HeartbeatRow {
             slot: self.slot,
-            epoch_low: heard.epoch as u16,
+            epoch_low: heard.epoch.low_bits(),
             sequence: heard.sequence,
             digest: heard.digest,
             seen_low: heard.seen as u32,
-            unacked: u8::try_from(heard.sequence - heard.acked).unwrap(),
+            unacked: u8::try_from(heard.sequence.0 - heard.acked.0).unwrap(),
             condition: 0,
         }
     }

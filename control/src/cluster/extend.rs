@@ -21,9 +21,6 @@ use std::path::{Component, Path, PathBuf};
 use toml::Value;
 use toml_edit::{ArrayOfTables, DocumentMut, Item, Table, value};
 
-/// The generation in the bootstrap files of added nodes. They get the cluster's log, which has the real generation.
-const GENERATION: Generation = 1;
-
 /// The file that records the highest node ID ever assigned, because node directories may have been moved elsewhere.
 pub(super) const LAST_ID_FILE: &str = "last-node-id";
 
@@ -211,7 +208,9 @@ struct NodeLocation<'a> {
 }
 
 fn write_birth_file(cluster: ClusterId, node: NodeId, own: &Path, entropy: &dyn Entropy) -> Result<()> {
-    BootstrapFile::fresh(cluster, node, GENERATION, entropy).write_to(&OsDisk, &own.join(DATA_FOLDER))?;
+    // An added node gets the cluster's log, which has the real generation.
+    BootstrapFile::fresh(cluster, node, Generation::FIRST, entropy)
+        .write_to(&OsDisk, &own.join(DATA_FOLDER))?;
     Ok(())
 }
 

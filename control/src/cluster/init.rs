@@ -23,8 +23,6 @@ use zeroize::Zeroizing;
 
 /// A node's data directory, beside its configuration.
 pub const DATA_FOLDER: &str = "data";
-/// A new cluster's generation; a restored one has a higher one.
-const FIRST_GENERATION: Generation = 1;
 pub(super) const NATS_PASSWORD_BYTES: usize = 16;
 
 /// The operator's plan of a cluster.
@@ -156,7 +154,7 @@ pub fn init(dir: &Path, plan: &ClusterPlan, entropy: &dyn Entropy, this_year: i3
         let config = own.join("node.toml");
         // A NATS URL in the file may contain credentials.
         write_secret(&config, node_config_text(cluster, &plan, node, &digest).as_bytes())?;
-        let birth = BootstrapFile::fresh(cluster, node.id, FIRST_GENERATION, entropy);
+        let birth = BootstrapFile::fresh(cluster, node.id, Generation::FIRST, entropy);
         birth.write_to(&OsDisk, &own.join(DATA_FOLDER))?;
         node_configs.push(config);
     }

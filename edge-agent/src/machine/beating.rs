@@ -25,7 +25,7 @@ use events::vocabulary::heartbeat::{HeartbeatBody, SpooledBody};
 use events::vocabulary::rejection::RejectionReason;
 
 /// An epoch with fewer heartbeats than this counts as short-lived.
-const MATURE_HEARTBEATS: Sequence = 32;
+const MATURE_HEARTBEATS: Sequence = Sequence(32);
 
 pub(super) struct Beating {
     epoch: Epoch,
@@ -71,7 +71,7 @@ impl Beating {
         Beating {
             epoch: granted.epoch,
             keys: granted.keys,
-            sequence: 0,
+            sequence: Sequence::NONE,
             seen: granted.index,
             interval,
             next_beat: world.now.monotonic_millis + below(interval, world.rng),
@@ -142,7 +142,7 @@ impl Beating {
                 world,
             );
         }
-        let Some(sequence) = self.sequence.checked_add(1) else {
+        let Some(sequence) = self.sequence.0.checked_add(1).map(Sequence) else {
             return self.leave(Purpose::Resume, "the epoch has run out of sequence numbers", core, world);
         };
         self.sequence = sequence;

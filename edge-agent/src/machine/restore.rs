@@ -32,7 +32,7 @@ pub(super) struct PendingRestore {
 impl Core {
     /// The newest generation that the terminal knows; none if it has no session to lose.
     fn known_generation(&self) -> Option<Generation> {
-        let pending = self.restore.map_or(0, |restore| restore.generation);
+        let pending = self.restore.map(|restore| restore.generation).unwrap_or_default();
         Some(self.saved.newest_session()?.generation.max(self.saved.restore_obeyed).max(pending))
     }
 
@@ -78,7 +78,8 @@ impl Core {
     /// A restore can undo a jump of log time. A fresh grant of the restored cluster then replaces the time and the token
     /// together. Its request was sealed at `sealed`, in monotonic milliseconds. Returns false if a fresher grant is needed.
     pub fn correct_time(&mut self, grant: &GrantBody, sealed: Option<u64>) -> bool {
-        let is_restored = grant.generation > 1 && Some(grant.generation) >= self.known_generation();
+        let is_restored =
+            grant.generation > Generation::FIRST && Some(grant.generation) >= self.known_generation();
         if !is_restored || self.time.reached(self.now).millis_since(grant.stamp) <= CLOCK_SLACK_MILLIS {
             return true;
         }

@@ -131,7 +131,7 @@ impl SavedState {
         SavedState {
             device,
             boot_count: 0,
-            epoch_highest: 0,
+            epoch_highest: Epoch::NONE,
             current: None,
             next: None,
             next_spoken: false,
@@ -151,7 +151,7 @@ impl SavedState {
             case_words: None,
             spread_millis: 0,
             told_differing: 0,
-            restore_obeyed: 0,
+            restore_obeyed: Generation(0),
             service: None,
             license_end: None,
             keys: None,
@@ -319,7 +319,8 @@ impl StateSummary {
             code_asked: saved.code_asked,
             activation_lost: saved.has_lost_activation(),
             spread_millis: saved.spread_millis,
-            rekey_pending: saved.epoch_highest > 0 && saved.keys.is_some_and(|keys| keys.needs_rekey()),
+            rekey_pending: saved.epoch_highest > Epoch::NONE
+                && saved.keys.is_some_and(|keys| keys.needs_rekey()),
             previous_license_key: saved.keys.and_then(|keys| keys.previous_license_key),
             is_time_suspect: saved.keys.is_some_and(|keys| keys.is_time_suspect),
             time_reached: saved.time_reached,

@@ -74,7 +74,7 @@ impl Core {
     /// this token proves.
     fn holds_lost_token(&self, reason: ServiceReason) -> bool {
         // A generation is the time of the restore in seconds.
-        let generation = self.saved.newest_session().map_or(0, |session| session.generation);
+        let generation = self.saved.newest_session().map_or(0, |session| session.generation.0);
         let restored = Timestamp::from_millis(u64::from(generation) * 1_000);
         let is_older = |token: &str| {
             license::check(token, self.time.current(self.now), self)

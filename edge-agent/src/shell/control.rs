@@ -15,6 +15,7 @@
 
 use super::lock::InstanceLock;
 use crate::platform::flash::is_read_only;
+use events::ids::Epoch;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::io;
@@ -90,7 +91,7 @@ pub struct NetworkState {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "outcome", rename_all = "kebab-case")]
 pub enum ActivationOutcome {
-    Granted { epoch: u32 },
+    Granted { epoch: Epoch },
     Refused { reason: String },
 }
 
@@ -286,9 +287,9 @@ mod tests {
                 panic!("a code was handed over")
             };
             assert_eq!(handed.code.as_str(), "abc");
-            handed.outcome.send(ActivationOutcome::Granted { epoch: 1 }).unwrap();
+            handed.outcome.send(ActivationOutcome::Granted { epoch: Epoch(1) }).unwrap();
         };
-        assert_eq!(tokio::join!(caller, agent).0.unwrap(), ActivationOutcome::Granted { epoch: 1 });
+        assert_eq!(tokio::join!(caller, agent).0.unwrap(), ActivationOutcome::Granted { epoch: Epoch(1) });
     }
 
     #[tokio::test]

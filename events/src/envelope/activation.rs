@@ -203,7 +203,7 @@ fn encode_body(body: &ActivationBody) -> Zeroizing<Vec<u8>> {
     bytes.extend_from_slice(body.boot.as_bytes());
     bytes.extend_from_slice(&body.boot_count.to_le_bytes());
     bytes.extend_from_slice(&body.firmware.to_le_bytes());
-    bytes.extend_from_slice(&body.epoch_claimed.to_le_bytes());
+    bytes.extend_from_slice(&body.epoch_claimed.0.to_le_bytes());
     bytes.push(body.components.len().min(COMPONENTS_MAX) as u8);
     for component in body.components.iter().take(COMPONENTS_MAX) {
         bytes.push(component.kind as u8);
@@ -241,7 +241,16 @@ pub(super) fn parse_body(bytes: &[u8]) -> Result<ActivationBody, EnvelopeError> 
         components.extend(ComponentKind::from_number(number).map(|kind| ComponentDigest { kind, digest }));
     }
     reader.end()?;
-    Ok(ActivationBody { code, record, random, boot, boot_count, firmware, epoch_claimed, components })
+    Ok(ActivationBody {
+        code,
+        record,
+        random,
+        boot,
+        boot_count,
+        firmware,
+        epoch_claimed: Epoch(epoch_claimed),
+        components,
+    })
 }
 
 #[cfg(test)]

@@ -132,10 +132,10 @@ fn encode_answer(answer: &Answer, message: &mut Vec<u8>) {
         Answer::Granted(grant) => grant,
     };
     message.push(1);
-    message.extend_from_slice(&grant.epoch.to_le_bytes());
+    message.extend_from_slice(&grant.epoch.0.to_le_bytes());
     message.extend_from_slice(&grant.server_nonce);
     message.push(grant.suite as u8);
-    message.extend_from_slice(&grant.generation.to_le_bytes());
+    message.extend_from_slice(&grant.generation.0.to_le_bytes());
     message.extend_from_slice(&grant.stamp.as_millis().to_le_bytes());
     message.extend_from_slice(&grant.interval_millis.to_le_bytes());
     message.push(grant.legitimacy as u8);
@@ -161,10 +161,10 @@ fn parse_answer(bytes: &[u8]) -> Result<Answer, EnvelopeError> {
 
 fn parse_grant(reader: &mut Reader<'_>) -> Result<GrantBody, EnvelopeError> {
     Ok(GrantBody {
-        epoch: reader.u32()?,
+        epoch: Epoch(reader.u32()?),
         server_nonce: reader.array()?,
         suite: Suite::from_number(reader.u8()?).ok_or(EnvelopeError::Malformed)?,
-        generation: reader.u32()?,
+        generation: Generation(reader.u32()?),
         stamp: Timestamp::from_millis(reader.u64()?),
         interval_millis: reader.u32()?,
         legitimacy: Legitimacy::from_number(reader.u8()?).ok_or(EnvelopeError::Malformed)?,
@@ -208,10 +208,10 @@ mod tests {
 
     fn grant(license_token: Option<String>) -> Answer {
         Answer::Granted(GrantBody {
-            epoch: 1,
+            epoch: Epoch(1),
             server_nonce: [2; 32],
             suite: Suite::Aes256Gcm,
-            generation: 1,
+            generation: Generation(1),
             stamp: Timestamp::from_millis(4),
             interval_millis: 60_000,
             legitimacy: Legitimacy::Legitimate,
@@ -260,10 +260,10 @@ mod tests {
             license_end: Option<u64>,
         ) {
             let grant = GrantBody {
-                epoch,
+                epoch: Epoch(epoch),
                 server_nonce,
                 suite: Suite::ChaCha20Poly1305,
-                generation,
+                generation: Generation(generation),
                 stamp: Timestamp::from_millis(stamp),
                 interval_millis,
                 legitimacy: Legitimacy::Suspect,

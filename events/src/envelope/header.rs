@@ -140,14 +140,27 @@ impl Header {
 
     #[must_use]
     pub const fn new(kind: MessageKind, device: DeviceId) -> Self {
-        Header { kind, suite: 0, device, epoch: 0, sequence: 0, acked: 0, seen: 0 }
+        Header {
+            kind,
+            suite: 0,
+            device,
+            epoch: Epoch::NONE,
+            sequence: Sequence::NONE,
+            acked: Sequence::NONE,
+            seen: 0,
+        }
     }
 
     /// The header of a hello, an activation or a resume that announces these suites and capabilities.
     #[must_use]
     pub const fn offering(kind: MessageKind, device: DeviceId, offered: SuiteSet) -> Self {
         let acked = offered.pins().key_set as u32 | (offered.pins().bundle_version as u32) << 16;
-        Header { suite: offered.bits(), sequence: offered.extensions(), acked, ..Header::new(kind, device) }
+        Header {
+            suite: offered.bits(),
+            sequence: Sequence(offered.extensions()),
+            acked: Sequence(acked),
+            ..Header::new(kind, device)
+        }
     }
 
     /// The suites and capabilities that a hello, an activation or a resume announces.
@@ -157,8 +170,8 @@ impl Header {
         if offered.abilities() & HAS_EXTENSIONS == 0 {
             offered
         } else {
-            let pins = Pins { key_set: self.acked as u16, bundle_version: (self.acked >> 16) as u16 };
-            offered.with_extensions(self.sequence).with_pins(pins)
+            let pins = Pins { key_set: self.acked.0 as u16, bundle_version: (self.acked.0 >> 16) as u16 };
+            offered.with_extensions(self.sequence.0).with_pins(pins)
         }
     }
 
@@ -169,9 +182,9 @@ impl Header {
         bytes[1] = self.kind as u8;
         bytes[2] = self.suite;
         bytes[4..20].copy_from_slice(self.device.as_bytes());
-        bytes[20..24].copy_from_slice(&self.epoch.to_le_bytes());
-        bytes[24..28].copy_from_slice(&self.sequence.to_le_bytes());
-        bytes[28..32].copy_from_slice(&self.acked.to_le_bytes());
+        bytes[20..24].copy_from_slice(&self.epoch.0.to_le_bytes());
+        bytes[24..28].copy_from_slice(&self.sequence.0.to_le_bytes());
+        bytes[28..32].copy_from_slice(&self.acked.0.to_le_bytes());
         bytes[32..40].copy_from_slice(&self.seen.to_le_bytes());
         bytes
     }
@@ -188,9 +201,9 @@ impl Header {
             kind,
             suite,
             device: DeviceId::from_bytes(reader.array()?),
-            epoch: reader.u32()?,
-            sequence: reader.u32()?,
-            acked: reader.u32()?,
+            epoch: Epoch(reader.u32()?),
+            sequence: Sequence(reader.u32()?),
+            acked: Sequence(reader.u32()?),
             seen: reader.u64()?,
         })
     }
@@ -246,7 +259,7 @@ mod tests {
             suite: u8, device: [u8; 16], epoch: u32, sequence: u32, acked: u32, seen: u64,
         ) {
             let device = DeviceId::from_bytes(device);
-            let header = Header { kind: MessageKind::Heartbeat, suite, device, epoch, sequence, acked, seen };
+            let header = Header { kind: MessageKind::Heartbeat, suite, device, epoch: Epoch(epoch), sequence: Sequence(sequence), acked: Sequence(acked), seen };
             prop_assert_eq!(Header::parse(&header.encode(), MessageKind::Heartbeat), Ok(header));
         }
 
@@ -294,7 +307,7 @@ mod tests {
         let device = DeviceId::from_bytes([1; 16]);
         let extended = chacha().with_abilities(1).with_extensions(0x8000_0001);
         let header = Header::offering(MessageKind::Resume, device, extended);
-        assert_eq!((header.suite, header.sequence, header.offered()), (0x94, 0x8000_0001, extended));
+        assert_eq!((header.suite, header.sequence.0, header.offered()), (0x94, 0x8000_0001, extended));
         assert_eq!(Header { suite: 0x14, ..header }.offered().extensions(), 0);
     }
 

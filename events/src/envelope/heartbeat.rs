@@ -15,7 +15,7 @@ use super::EnvelopeError;
 use super::cipher::TAG_BYTES;
 use super::header::{Header, MessageKind};
 use super::session::SessionKeys;
-use crate::ids::{DeviceId, Epoch, LogIndex, Sequence};
+use crate::ids::{DeviceId, Epoch, Generation, LogIndex, Sequence};
 use crate::limits::SPOOLED_BODIES_MAX;
 use crate::reader::Reader;
 use crate::time::Timestamp;
@@ -141,7 +141,7 @@ fn is_length_of_heartbeat(bytes: usize) -> bool {
 
 fn nonce(sequence: Sequence) -> [u8; 12] {
     let mut nonce = [0; 12];
-    nonce[8..].copy_from_slice(&sequence.to_le_bytes());
+    nonce[8..].copy_from_slice(&sequence.0.to_le_bytes());
     nonce
 }
 
@@ -151,7 +151,7 @@ fn encode_body(body: &HeartbeatBody, message: &mut Vec<u8>) {
     message.extend_from_slice(&uptime_seconds.to_le_bytes());
     message.extend_from_slice(&firmware.to_le_bytes());
     message.push(condition);
-    message.extend_from_slice(&obeyed.generation.to_le_bytes());
+    message.extend_from_slice(&obeyed.generation.0.to_le_bytes());
     message.extend_from_slice(&obeyed.index.to_le_bytes());
     message.extend_from_slice(&obeyed.ordinal.to_le_bytes());
 }
@@ -163,7 +163,11 @@ fn parse_body(bytes: &[u8]) -> Result<HeartbeatBody, EnvelopeError> {
         uptime_seconds: reader.u32()?,
         firmware: reader.u32()?,
         condition: reader.u8()?,
-        obeyed: DirectiveId { generation: reader.u32()?, index: reader.u64()?, ordinal: reader.u16()? },
+        obeyed: DirectiveId {
+            generation: Generation(reader.u32()?),
+            index: reader.u64()?,
+            ordinal: reader.u16()?,
+        },
     };
     reader.end()?;
     Ok(body)
@@ -221,21 +225,21 @@ mod tests {
     }
 
     fn keys(suite: Suite) -> SessionKeys {
-        ResumptionSecret::from_bytes([1; 48]).session_keys(device(), 7, suite)
+        ResumptionSecret::from_bytes([1; 48]).session_keys(device(), Epoch(7), suite)
     }
 
     fn head(sequence: Sequence) -> HeartbeatHead {
-        HeartbeatHead { device: device(), epoch: 7, sequence, acked: sequence - 1, seen: 99 }
+        HeartbeatHead { device: device(), epoch: Epoch(7), sequence, acked: sequence - 1, seen: 99 }
     }
 
     #[test]
     fn a_heartbeat_opens_under_both_suites_and_has_one_length() {
         let body = HeartbeatBody { number: 3, uptime_seconds: 60, condition: 1, ..HeartbeatBody::default() };
         for &suite in Suite::ALL {
-            let message = keys(suite).seal_heartbeat(&head(3), &body);
+            let message = keys(suite).seal_heartbeat(&head(Sequence(3)), &body);
             assert_eq!(message.len(), HEARTBEAT_BYTES);
             let (header, opened, spooled) = keys(suite).open_heartbeat(&message).unwrap();
-            assert_eq!((header.sequence, header.acked, header.seen), (3, 2, 99));
+            assert_eq!((header.sequence.0, header.acked.0, header.seen), (3, 2, 99));
             assert_eq!((opened, spooled), (body, vec![]));
         }
     }
@@ -254,10 +258,11 @@ mod tests {
     /// Encrypts arbitrary plaintext as the body of a heartbeat.
     fn sealed(body: &[u8]) -> Vec<u8> {
         let keys = keys(Suite::Aes256Gcm);
-        let mut message = keys.seal_heartbeat(&head(3), &HeartbeatBody::default())[..Header::BYTES].to_vec();
+        let mut message =
+            keys.seal_heartbeat(&head(Sequence(3)), &HeartbeatBody::default())[..Header::BYTES].to_vec();
         let header = message.clone();
         message.extend_from_slice(body);
-        keys.up_cipher().seal(&nonce(3), &[&header], &mut message, Header::BYTES);
+        keys.up_cipher().seal(&nonce(Sequence(3)), &[&header], &mut message, Header::BYTES);
         message
     }
 
@@ -266,15 +271,18 @@ mod tests {
         let bodies: Vec<SpooledBody> = (1..=40).map(spooled).collect();
         for count in [1, 2, SPOOLED_BODIES_MAX] {
             let message = keys(Suite::Aes256Gcm).seal_heartbeat_with_spool(
-                &head(3),
+                &head(Sequence(3)),
                 &HeartbeatBody::default(),
                 &bodies[..count],
             );
             assert_eq!(message.len(), heartbeat_bytes(count));
             assert_eq!(keys(Suite::Aes256Gcm).open_heartbeat(&message).unwrap().2, bodies[..count]);
         }
-        let all =
-            keys(Suite::Aes256Gcm).seal_heartbeat_with_spool(&head(3), &HeartbeatBody::default(), &bodies);
+        let all = keys(Suite::Aes256Gcm).seal_heartbeat_with_spool(
+            &head(Sequence(3)),
+            &HeartbeatBody::default(),
+            &bodies,
+        );
         assert_eq!(all.len(), 885);
     }
 
@@ -301,7 +309,7 @@ mod tests {
     #[test]
     fn every_changed_bit_of_a_heartbeat_is_refused() {
         let message = keys(Suite::Aes256Gcm).seal_heartbeat_with_spool(
-            &head(3),
+            &head(Sequence(3)),
             &HeartbeatBody::default(),
             &[spooled(1), spooled(2)],
         );
@@ -314,8 +322,8 @@ mod tests {
 
     #[test]
     fn a_heartbeat_of_another_epoch_or_direction_does_not_open() {
-        let message = keys(Suite::Aes256Gcm).seal_heartbeat(&head(3), &HeartbeatBody::default());
-        let other = ResumptionSecret::from_bytes([1; 48]).session_keys(device(), 8, Suite::Aes256Gcm);
+        let message = keys(Suite::Aes256Gcm).seal_heartbeat(&head(Sequence(3)), &HeartbeatBody::default());
+        let other = ResumptionSecret::from_bytes([1; 48]).session_keys(device(), Epoch(8), Suite::Aes256Gcm);
         assert_eq!(other.open_heartbeat(&message), Err(EnvelopeError::NotAuthentic));
         let mut swapped = keys(Suite::Aes256Gcm);
         std::mem::swap(&mut swapped.up, &mut swapped.down);
@@ -327,9 +335,9 @@ mod tests {
         fn every_body_round_trips_through_encryption(
             number: u32, uptime_seconds: u32, firmware: u32, condition: u8, generation: u32, index: u64, ordinal: u16,
         ) {
-            let obeyed = DirectiveId { generation, index, ordinal };
+            let obeyed = DirectiveId { generation: Generation(generation), index, ordinal };
             let body = HeartbeatBody { number, uptime_seconds, firmware, condition, obeyed };
-            let message = keys(Suite::ChaCha20Poly1305).seal_heartbeat(&head(1), &body);
+            let message = keys(Suite::ChaCha20Poly1305).seal_heartbeat(&head(Sequence(1)), &body);
             prop_assert_eq!(keys(Suite::ChaCha20Poly1305).open_heartbeat(&message).unwrap().1, body);
         }
 
@@ -349,7 +357,7 @@ mod tests {
                 })
                 .collect();
             let body = HeartbeatBody::default();
-            let message = keys(Suite::Aes256Gcm).seal_heartbeat_with_spool(&head(1), &body, &bodies);
+            let message = keys(Suite::Aes256Gcm).seal_heartbeat_with_spool(&head(Sequence(1)), &body, &bodies);
             prop_assert_eq!(keys(Suite::Aes256Gcm).open_heartbeat(&message).unwrap().2, bodies);
         }
 

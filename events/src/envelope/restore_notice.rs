@@ -12,7 +12,7 @@
 use super::header::{Header, MessageKind, SuiteSet};
 use super::ticket::Ticket;
 use crate::identity::key::{Signature, SigningKey};
-use crate::ids::{ClusterId, DeviceId, Generation};
+use crate::ids::{ClusterId, DeviceId, Epoch, Generation};
 use crate::keyring::ClusterPublic;
 use crate::vocabulary::challenge::extensions::READS_RESTORE_NOTICES;
 
@@ -34,13 +34,17 @@ impl RestoreNotice {
     /// A hello that asks for the notice of any generation after `known`. `offered` must announce [`READS_RESTORE_NOTICES`].
     #[must_use]
     pub fn request(device: DeviceId, offered: SuiteSet, known: Generation) -> Vec<u8> {
-        Header { epoch: known, ..Header::offering(MessageKind::Hello, device, offered) }.encode().to_vec()
+        // A hello has no epoch, so that field carries the generation.
+        Header { epoch: Epoch(known.0), ..Header::offering(MessageKind::Hello, device, offered) }
+            .encode()
+            .to_vec()
     }
 
     /// Whether the reply to this hello should include the notice. A cluster that was never restored has generation 1.
     #[must_use]
     pub fn is_wanted(hello: &Header, generation: Generation) -> bool {
-        hello.offered().extensions() & READS_RESTORE_NOTICES != 0 && generation > hello.epoch.max(1)
+        hello.offered().extensions() & READS_RESTORE_NOTICES != 0
+            && generation > Generation(hello.epoch.0).max(Generation::FIRST)
     }
 
     /// Appends this notice to the reply to a hello, after the ticket.
@@ -61,5 +65,5 @@ impl RestoreNotice {
 }
 
 fn signed(cluster: ClusterId, generation: Generation) -> Vec<u8> {
-    [&b"muster v1 restore notice\0"[..], cluster.as_bytes(), &generation.to_le_bytes()].concat()
+    [&b"muster v1 restore notice\0"[..], cluster.as_bytes(), &generation.0.to_le_bytes()].concat()
 }

@@ -66,7 +66,7 @@ pub fn seal_resume(secret: &ResumptionSecret, head: &ResumeHead, body: &ResumeBo
 /// The cipher for one exchange in one direction. Replies use a different label than requests.
 pub(super) fn exchange_cipher(secret: &ResumptionSecret, head: &ResumeHead, label: &[u8]) -> Cipher {
     let mut key = Zeroizing::new([0; 32]);
-    let info = [label, head.device.as_bytes(), &head.from_epoch.to_le_bytes()];
+    let info = [label, head.device.as_bytes(), &head.from_epoch.0.to_le_bytes()];
     derive(&head.client_nonce, secret.as_bytes(), &info, &mut key[..]);
     Cipher::new(Suite::Aes256Gcm, &key)
 }
@@ -160,10 +160,10 @@ mod tests {
     fn head() -> ResumeHead {
         ResumeHead {
             device: DeviceId::from_bytes([1; 16]),
-            from_epoch: 3,
+            from_epoch: Epoch(3),
             client_nonce: [2; 16],
             offered: SuiteSet::ALL,
-            ticket: Ticket::issue(&ticket_key(), 1, [0; 16], 10, Timestamp::from_millis(1000)),
+            ticket: Ticket::issue(&ticket_key(), Generation(1), [0; 16], 10, Timestamp::from_millis(1000)),
         }
     }
 
@@ -173,7 +173,7 @@ mod tests {
 
     fn open(message: &[u8], secret: &ResumptionSecret) -> Result<VerifiedResume, EnvelopeError> {
         let received = ReceivedResume::parse(message)?;
-        received.check_ticket(&ticket_key(), 1, Timestamp::from_millis(2000))?.open(secret)
+        received.check_ticket(&ticket_key(), Generation(1), Timestamp::from_millis(2000))?.open(secret)
     }
 
     #[test]

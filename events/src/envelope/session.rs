@@ -77,7 +77,7 @@ impl EpochBinding {
         let mut bytes = [0; 23];
         bytes[..3].copy_from_slice(&[PROTOCOL_VERSION, self.offered.bits(), self.suite as u8]);
         bytes[3..19].copy_from_slice(self.device.as_bytes());
-        bytes[19..].copy_from_slice(&self.epoch.to_le_bytes());
+        bytes[19..].copy_from_slice(&self.epoch.0.to_le_bytes());
         bytes
     }
 }
@@ -88,7 +88,7 @@ impl ResumptionSecret {
         let key = |label: &[u8]| {
             let mut key = Zeroizing::new([0; 32]);
             let number = [suite as u8];
-            let info = [label, device.as_bytes(), &epoch.to_le_bytes(), &number];
+            let info = [label, device.as_bytes(), &epoch.0.to_le_bytes(), &number];
             derive(&[], self.as_bytes(), &info, &mut key[..]);
             key
         };
@@ -124,7 +124,7 @@ mod tests {
     fn binding() -> EpochBinding {
         EpochBinding {
             device: DeviceId::from_bytes([1; 16]),
-            epoch: 5,
+            epoch: Epoch(5),
             offered: SuiteSet::ALL,
             suite: Suite::Aes256Gcm,
         }
@@ -139,7 +139,7 @@ mod tests {
         let only_chacha = SuiteSet::of(&[Suite::ChaCha20Poly1305]);
         assert_ne!(honest, next(&EpochBinding { offered: only_chacha, ..binding() }));
         assert_ne!(honest, next(&EpochBinding { suite: Suite::ChaCha20Poly1305, ..binding() }));
-        assert_ne!(honest, next(&EpochBinding { epoch: 6, ..binding() }));
+        assert_ne!(honest, next(&EpochBinding { epoch: Epoch(6), ..binding() }));
         assert_ne!(honest, next(&EpochBinding { device: DeviceId::from_bytes([2; 16]), ..binding() }));
     }
 

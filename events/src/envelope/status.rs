@@ -86,6 +86,7 @@ fn cipher(pre_shared: &PreSharedKey) -> Cipher {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ids::Generation;
     use crate::keyring::TicketKey;
     use crate::service::{CustomerAction, ServiceReason};
     use crate::time::Timestamp;
@@ -94,7 +95,8 @@ mod tests {
     fn a_status_cannot_be_read_forged_changed_or_replayed() {
         let (key, other_key) = (PreSharedKey::from_bytes([1; 48]), PreSharedKey::from_bytes([2; 48]));
         let request = |random| DeviceStatus::request(DeviceId::from_bytes([4; 16]), SuiteSet::ALL, random);
-        let ticket = Ticket::issue(&TicketKey::from_bytes([3; 32]), 1, [7; 16], 41, Timestamp::ZERO);
+        let ticket =
+            Ticket::issue(&TicketKey::from_bytes([3; 32]), Generation(1), [7; 16], 41, Timestamp::ZERO);
         let (reason, action, until) =
             (ServiceReason::Stolen, CustomerAction::ContactSupport, Timestamp::ZERO);
         let service = Some(ServiceNotice { reason, action, until });

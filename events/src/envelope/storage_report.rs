@@ -4,7 +4,7 @@
 
 use super::header::{Header, MessageKind, SuiteSet};
 use crate::identity::key::PreSharedKey;
-use crate::ids::DeviceId;
+use crate::ids::{DeviceId, Epoch};
 use crate::keyring::hmac_sha384_mac;
 use crate::limits::TICKET_MILLIS_MAX;
 use crate::time::Timestamp;
@@ -15,7 +15,7 @@ use hmac::Mac;
 pub fn new(key: &PreSharedKey, device: DeviceId, ticket_time: Timestamp) -> Header {
     let offered = SuiteSet::ALL.with_extensions(REPORTS_STORAGE_FAILURE);
     let epoch = u32::try_from(ticket_time.as_millis() / 1_000).unwrap_or(u32::MAX);
-    let report = Header { epoch, ..Header::offering(MessageKind::Hello, device, offered) };
+    let report = Header { epoch: Epoch(epoch), ..Header::offering(MessageKind::Hello, device, offered) };
     let tag = mac(key, &report).finalize().into_bytes();
     Header { seen: u64::from_le_bytes(std::array::from_fn(|at| tag[at])), ..report }
 }
@@ -43,6 +43,6 @@ mod tests {
         assert!(is_valid(&key, &report, now));
         assert!(!is_valid(&other_key, &report, now));
         assert!(!is_valid(&key, &report, later));
-        assert!(!is_valid(&key, &Header { epoch: 161, ..report }, later));
+        assert!(!is_valid(&key, &Header { epoch: Epoch(161), ..report }, later));
     }
 }

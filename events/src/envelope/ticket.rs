@@ -90,7 +90,7 @@ impl Ticket {
     pub fn parse(bytes: &[u8; Ticket::BYTES]) -> Result<Self, EnvelopeError> {
         let mut reader = Reader::new(bytes);
         Ok(Ticket {
-            generation: reader.u32()?,
+            generation: Generation(reader.u32()?),
             random: reader.array()?,
             applied: reader.u64()?,
             stamp: Timestamp::from_millis(reader.u64()?),
@@ -117,7 +117,7 @@ impl Ticket {
 
     fn signed(&self) -> [u8; 36] {
         let mut bytes = [0; 36];
-        bytes[..4].copy_from_slice(&self.generation.to_le_bytes());
+        bytes[..4].copy_from_slice(&self.generation.0.to_le_bytes());
         bytes[4..20].copy_from_slice(&self.random);
         bytes[20..28].copy_from_slice(&self.applied.to_le_bytes());
         bytes[28..36].copy_from_slice(&self.stamp.as_millis().to_le_bytes());
@@ -152,17 +152,17 @@ mod tests {
     }
 
     fn ticket() -> Ticket {
-        Ticket::issue(&key(), 2, [7; 16], 41, Timestamp::from_millis(1_000_000))
+        Ticket::issue(&key(), Generation(2), [7; 16], 41, Timestamp::from_millis(1_000_000))
     }
 
     #[test]
     fn rule_1_a_ticket_is_valid_for_sixty_seconds_of_log_time_in_its_generation() {
         let at = |millis: u64| Timestamp::from_millis(1_000_000 + millis);
-        assert_eq!(ticket().verify(&key(), 2, at(0)), Ok(()));
-        assert_eq!(ticket().verify(&key(), 2, at(60_000)), Ok(()));
-        assert_eq!(ticket().verify(&key(), 2, at(60_001)), Err(TicketError::Expired));
-        assert_eq!(ticket().verify(&key(), 3, at(0)), Err(TicketError::Generation));
-        assert_eq!(ticket().verify(&key(), 2, Timestamp::ZERO), Ok(()), "a lagging node");
+        assert_eq!(ticket().verify(&key(), Generation(2), at(0)), Ok(()));
+        assert_eq!(ticket().verify(&key(), Generation(2), at(60_000)), Ok(()));
+        assert_eq!(ticket().verify(&key(), Generation(2), at(60_001)), Err(TicketError::Expired));
+        assert_eq!(ticket().verify(&key(), Generation(3), at(0)), Err(TicketError::Generation));
+        assert_eq!(ticket().verify(&key(), Generation(2), Timestamp::ZERO), Ok(()), "a lagging node");
     }
 
     #[test]
@@ -172,14 +172,18 @@ mod tests {
             let mut changed = bytes;
             changed[bit / 8] ^= 1 << (bit % 8);
             let parsed = Ticket::parse(&changed).unwrap();
-            assert_eq!(parsed.verify(&key(), 2, parsed.stamp), Err(TicketError::Forged), "bit {bit}");
+            assert_eq!(
+                parsed.verify(&key(), Generation(2), parsed.stamp),
+                Err(TicketError::Forged),
+                "bit {bit}"
+            );
         }
     }
 
     proptest! {
         #[test]
         fn every_ticket_round_trips(generation: u32, random: [u8; 16], applied: u64, stamp: u64) {
-            let ticket = Ticket::issue(&key(), generation, random, applied, Timestamp::from_millis(stamp));
+            let ticket = Ticket::issue(&key(), Generation(generation), random, applied, Timestamp::from_millis(stamp));
             prop_assert_eq!(Ticket::parse_answer(&ticket.encode_answer()), Ok(ticket));
         }
 

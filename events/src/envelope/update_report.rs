@@ -83,7 +83,7 @@ impl UpdateReport {
 
 fn cipher(secret: &ResumptionSecret, device: DeviceId, epoch: Epoch) -> Cipher {
     let mut key = Zeroizing::new([0; 32]);
-    let info = [&b"muster v1 update report"[..], device.as_bytes(), &epoch.to_le_bytes()];
+    let info = [&b"muster v1 update report"[..], device.as_bytes(), &epoch.0.to_le_bytes()];
     derive(&[], secret.as_bytes(), &info, &mut key[..]);
     Cipher::new(Suite::Aes256Gcm, &key)
 }
@@ -102,7 +102,7 @@ mod tests {
     }
 
     fn sealed() -> Vec<u8> {
-        report().seal(&secret(1), DeviceId::from_bytes([4; 16]), 7, [9; 12])
+        report().seal(&secret(1), DeviceId::from_bytes([4; 16]), Epoch(7), [9; 12])
     }
 
     #[test]

@@ -22,7 +22,7 @@ use super::header::{DownHeader, MessageKind};
 use super::heartbeat::RequestDigest;
 use super::session::SessionKeys;
 use crate::case_notice::{CaseNotice, WORDS_BYTES_MAX, is_plain_line};
-use crate::ids::LogIndex;
+use crate::ids::{Generation, LogIndex};
 use crate::reader::Reader;
 use crate::service::ServiceNotice;
 use crate::time::Timestamp;
@@ -230,7 +230,7 @@ fn encode_body(body: &VerdictBody) -> [u8; BODY_BYTES] {
         &body.stamp.as_millis().to_le_bytes(),
         &body.interval_millis.to_le_bytes(),
         &body.lease.to_le_bytes(),
-        &id.generation.to_le_bytes(),
+        &id.generation.0.to_le_bytes(),
         &id.index.to_le_bytes(),
         &id.ordinal.to_le_bytes(),
         &[kind],
@@ -256,7 +256,8 @@ fn parse_body(
     let stamp = Timestamp::from_millis(reader.u64()?);
     let interval_millis = reader.u32()?;
     let lease = reader.u32()?;
-    let id = DirectiveId { generation: reader.u32()?, index: reader.u64()?, ordinal: reader.u16()? };
+    let id =
+        DirectiveId { generation: Generation(reader.u32()?), index: reader.u64()?, ordinal: reader.u16()? };
     let kind = reader.u8()?;
     let expires = Timestamp::from_millis(reader.u64()?);
     reader.end()?;
@@ -274,7 +275,7 @@ mod tests {
     use super::*;
     use crate::case_number::CaseNumber;
     use crate::envelope::ResumptionSecret;
-    use crate::ids::DeviceId;
+    use crate::ids::{DeviceId, Epoch};
     use crate::vocabulary::shared::Suite;
     use proptest::prelude::*;
 
@@ -282,7 +283,11 @@ mod tests {
     const DIRECTIVE_AT: usize = 18;
 
     fn keys() -> SessionKeys {
-        ResumptionSecret::from_bytes([1; 48]).session_keys(DeviceId::from_bytes([4; 16]), 7, Suite::Aes256Gcm)
+        ResumptionSecret::from_bytes([1; 48]).session_keys(
+            DeviceId::from_bytes([4; 16]),
+            Epoch(7),
+            Suite::Aes256Gcm,
+        )
     }
 
     fn body() -> VerdictBody {
@@ -360,7 +365,7 @@ mod tests {
     #[test]
     fn an_unknown_operation_is_reported_and_the_rest_of_the_verdict_is_valid() {
         let request = RequestDigest::of(b"request");
-        let id = DirectiveId { generation: 1, index: 54, ordinal: 0 };
+        let id = DirectiveId { generation: Generation(1), index: 54, ordinal: 0 };
         let expires = Timestamp::ZERO;
         let named = Some(Directive { id, kind: OperationKind::Notify, expires });
         for operation in 1..=u8::MAX {
@@ -411,7 +416,7 @@ mod tests {
         fn every_directive_round_trips_through_encryption(
             generation: u32, index: u64, ordinal: u16, kind in 1u8..=10, expires: u64, at: u64,
         ) {
-            let id = DirectiveId { generation, index, ordinal };
+            let id = DirectiveId { generation: Generation(generation), index, ordinal };
             let kind = OperationKind::from_number(kind).unwrap();
             let directive = Some(Directive { id, kind, expires: Timestamp::from_millis(expires) });
             let body = VerdictBody { directive, index: at, ..body() };

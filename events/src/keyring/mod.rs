@@ -241,7 +241,7 @@ impl Keyring {
         };
         let mut aad = self.cluster.as_bytes().to_vec();
         aad.push(purpose);
-        aad.extend_from_slice(&epoch.to_le_bytes());
+        aad.extend_from_slice(&epoch.0.to_le_bytes());
         aad.extend_from_slice(subject);
         aad
     }
@@ -279,24 +279,32 @@ mod tests {
     #[test]
     fn rule_19_a_wrapped_secret_opens_only_for_its_cluster_subject_epoch_and_purpose() {
         let keyring = keyring();
-        let wrapped = keyring.wrap(&mut UnwrapErr(SysRng), Purpose::Resumption, b"device", 3, b"secret");
-        assert_eq!(keyring.unwrap(Purpose::Resumption, b"device", 3, &wrapped).unwrap()[..], b"secret"[..]);
+        let wrapped =
+            keyring.wrap(&mut UnwrapErr(SysRng), Purpose::Resumption, b"device", Epoch(3), b"secret");
+        assert_eq!(
+            keyring.unwrap(Purpose::Resumption, b"device", Epoch(3), &wrapped).unwrap()[..],
+            b"secret"[..]
+        );
         for (purpose, subject, epoch) in [
             (Purpose::Resumption, &b"devicf"[..], 3),
             (Purpose::Resumption, b"device", 4),
             (Purpose::PreSharedKey, b"device", 3),
         ] {
-            assert_eq!(keyring.unwrap(purpose, subject, epoch, &wrapped), Err(UnwrapError::Refused));
+            assert_eq!(keyring.unwrap(purpose, subject, Epoch(epoch), &wrapped), Err(UnwrapError::Refused));
         }
         let mut other = keyring.clone();
         other.cluster = ClusterId::from_bytes([2; 16]);
-        assert_eq!(other.unwrap(Purpose::Resumption, b"device", 3, &wrapped), Err(UnwrapError::Refused));
+        assert_eq!(
+            other.unwrap(Purpose::Resumption, b"device", Epoch(3), &wrapped),
+            Err(UnwrapError::Refused)
+        );
     }
 
     #[test]
     fn rule_19_the_same_secret_is_never_wrapped_twice_under_one_key() {
         let keyring = keyring();
-        let wrap = || keyring.wrap(&mut UnwrapErr(SysRng), Purpose::PreSharedKey, b"device", 0, b"secret");
+        let wrap =
+            || keyring.wrap(&mut UnwrapErr(SysRng), Purpose::PreSharedKey, b"device", Epoch(0), b"secret");
         let (one, two) = (wrap(), wrap());
         assert_ne!(one.salt, two.salt);
         assert_ne!(one.sealed, two.sealed);
@@ -321,12 +329,18 @@ mod tests {
     #[test]
     fn a_secret_wrapped_before_a_rotation_still_opens() {
         let mut keyring = keyring();
-        let wrapped = keyring.wrap(&mut UnwrapErr(SysRng), Purpose::PreSharedKey, b"d", 0, b"old");
+        let wrapped = keyring.wrap(&mut UnwrapErr(SysRng), Purpose::PreSharedKey, b"d", Epoch(0), b"old");
         let new = NumberedKey { id: 2, key: WrappingKey::from_bytes([9; 32]) };
         keyring.device_keys.insert(0, new);
-        assert_eq!(keyring.unwrap(Purpose::PreSharedKey, b"d", 0, &wrapped).unwrap()[..], b"old"[..]);
-        assert_eq!(keyring.wrap(&mut UnwrapErr(SysRng), Purpose::PreSharedKey, b"d", 0, b"new").key, 2);
+        assert_eq!(keyring.unwrap(Purpose::PreSharedKey, b"d", Epoch(0), &wrapped).unwrap()[..], b"old"[..]);
+        assert_eq!(
+            keyring.wrap(&mut UnwrapErr(SysRng), Purpose::PreSharedKey, b"d", Epoch(0), b"new").key,
+            2
+        );
         keyring.device_keys.remove(1);
-        assert_eq!(keyring.unwrap(Purpose::PreSharedKey, b"d", 0, &wrapped), Err(UnwrapError::UnknownKey(1)));
+        assert_eq!(
+            keyring.unwrap(Purpose::PreSharedKey, b"d", Epoch(0), &wrapped),
+            Err(UnwrapError::UnknownKey(1))
+        );
     }
 }

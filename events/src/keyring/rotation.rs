@@ -187,7 +187,7 @@ impl Keyring {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::ClusterId;
+    use crate::ids::{ClusterId, Epoch};
     use crate::keyring::Purpose;
     use getrandom::SysRng;
     use rand_core::UnwrapErr;
@@ -200,7 +200,7 @@ mod tests {
     fn a_staged_key_opens_and_a_promoted_one_seals_and_the_file_keeps_both_in_order() {
         let mut before = keyring();
         let wrap = |keyring: &Keyring| {
-            keyring.wrap(&mut UnwrapErr(SysRng), Purpose::Resumption, b"device", 3, b"secret")
+            keyring.wrap(&mut UnwrapErr(SysRng), Purpose::Resumption, b"device", Epoch(3), b"secret")
         };
         let old = wrap(&before);
         for expected in 2..5 {
@@ -215,7 +215,7 @@ mod tests {
             assert_eq!(new.key, expected);
             for keyring in [&before, &after] {
                 for wrapped in [&old, &new] {
-                    assert!(keyring.unwrap(Purpose::Resumption, b"device", 3, wrapped).is_ok());
+                    assert!(keyring.unwrap(Purpose::Resumption, b"device", Epoch(3), wrapped).is_ok());
                 }
             }
             assert_eq!(after.promote(KeyList::Session), Err(RotationError::NothingStaged));
@@ -228,7 +228,7 @@ mod tests {
     #[test]
     fn a_retired_key_opens_nothing_and_a_key_in_use_cannot_be_retired() {
         let mut keyring = keyring();
-        let old = keyring.wrap(&mut UnwrapErr(SysRng), Purpose::Resumption, b"device", 3, b"secret");
+        let old = keyring.wrap(&mut UnwrapErr(SysRng), Purpose::Resumption, b"device", Epoch(3), b"secret");
         for list in KeyList::ALL {
             assert_eq!(keyring.retire(list, 1), Err(RotationError::InUse(1)));
             keyring.stage(list, &mut UnwrapErr(SysRng)).unwrap();
@@ -237,7 +237,7 @@ mod tests {
         assert_eq!(keyring.retire(KeyList::Session, 7), Err(RotationError::Unknown(7)));
         assert_eq!(keyring.retire(KeyList::Segment, 1), Err(RotationError::History(1)));
         assert_eq!(keyring.retire(KeyList::Session, 1), Ok(()));
-        let opened = keyring.unwrap(Purpose::Resumption, b"device", 3, &old);
+        let opened = keyring.unwrap(Purpose::Resumption, b"device", Epoch(3), &old);
         assert_eq!(opened, Err(crate::keyring::UnwrapError::UnknownKey(1)));
         assert_eq!(keyring.stage(KeyList::Session, &mut UnwrapErr(SysRng)), Ok(3), "numbers are not reused");
     }

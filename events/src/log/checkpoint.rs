@@ -154,7 +154,7 @@ impl Checkpoint {
 
     fn newest_origin(&self) -> Origin {
         match self.generation {
-            None | Some(0..=1) => Origin::Cluster,
+            None | Some(Generation(0..=1)) => Origin::Cluster,
             Some(_) => Origin::Generation,
         }
     }
@@ -184,7 +184,7 @@ impl Checkpoint {
             Some(line) => Some(line.strip_prefix(GENERATION)?.parse().ok()?),
             None => None,
         };
-        let checkpoint = Checkpoint { cluster, generation, size, root };
+        let checkpoint = Checkpoint { cluster, generation: generation.map(Generation), size, root };
         // Only one text is valid: no leading zeros, no further lines.
         (checkpoint.text(origin) == text).then_some((checkpoint, origin))
     }
@@ -219,7 +219,7 @@ mod tests {
 
     fn checkpoint() -> Checkpoint {
         let cluster = ClusterId::from_bytes([7; 16]);
-        Checkpoint { cluster, generation: Some(2), size: 1234, root: [9; 32] }
+        Checkpoint { cluster, generation: Some(Generation(2)), size: 1234, root: [9; 32] }
     }
 
     #[test]
@@ -281,7 +281,7 @@ mod tests {
     /// C2SP tlog-checkpoint: an origin names one log.
     #[test]
     fn a_restored_log_signs_under_another_origin_and_older_signatures_stay_valid() {
-        let before = Checkpoint { generation: Some(1), ..checkpoint() };
+        let before = Checkpoint { generation: Some(Generation(1)), ..checkpoint() };
         let origin = |note: &str| note.lines().next().unwrap().to_owned();
         assert_eq!(origin(&before.sign(&key(3))), format!("muster/{}", checkpoint().cluster));
         assert_ne!(origin(&before.sign(&key(3))), origin(&checkpoint().sign(&key(3))));
@@ -307,7 +307,7 @@ mod tests {
         #[test]
         fn every_checkpoint_round_trips(cluster: [u8; 16], generation: Option<u32>, size: u64, root: [u8; 32]) {
             let cluster = ClusterId::from_bytes(cluster);
-            let checkpoint = Checkpoint { cluster, generation, size, root };
+            let checkpoint = Checkpoint { cluster, generation: generation.map(Generation), size, root };
             prop_assert_eq!(Checkpoint::open(&checkpoint.sign(&key(5)), &key(5).public()), Ok(checkpoint));
         }
 

@@ -17,6 +17,7 @@ use super::merkle::{Frontier, TreeHash, leaf_hash};
 use super::proof::{Path, inclusion_ranges, root_by_inclusion};
 use super::record::EntryBody;
 use crate::batch::{ArchivedBatch, BatchError, BatchId, HeartbeatRow, access, split_stamp};
+use crate::ids::{Sequence, Slot};
 use crate::time::Timestamp;
 use crate::vocabulary::{Event, EventError};
 use sha2::{Digest, Sha256};
@@ -95,9 +96,9 @@ fn event_item(kind: u16, bytes: &[u8]) -> Vec<u8> {
 
 fn heartbeat_item(row: HeartbeatRow) -> [u8; HEARTBEAT_ITEM_BYTES] {
     let mut item = [ITEM_HEARTBEAT; HEARTBEAT_ITEM_BYTES];
-    item[1..5].copy_from_slice(&row.slot.to_le_bytes());
+    item[1..5].copy_from_slice(&row.slot.0.to_le_bytes());
     item[5..7].copy_from_slice(&row.epoch_low.to_le_bytes());
-    item[7..11].copy_from_slice(&row.sequence.to_le_bytes());
+    item[7..11].copy_from_slice(&row.sequence.0.to_le_bytes());
     item[11..15].copy_from_slice(&row.digest.to_le_bytes());
     item[15..19].copy_from_slice(&row.seen_low.to_le_bytes());
     item[19] = row.unacked;
@@ -171,9 +172,9 @@ impl Item {
                 let number = |at: usize| row[at..].first_chunk().map(|bytes| u32::from_le_bytes(*bytes));
                 let row = || {
                     Some(HeartbeatRow {
-                        slot: number(0)?,
+                        slot: Slot(number(0)?),
                         epoch_low: u16::from_le_bytes([row[4], row[5]]),
-                        sequence: number(6)?,
+                        sequence: Sequence(number(6)?),
                         digest: number(10)?,
                         seen_low: number(14)?,
                         unacked: row[18],
@@ -191,6 +192,7 @@ impl Item {
 mod tests {
     use super::*;
     use crate::batch::{Batch, EncodedEvent, stamped};
+    use crate::ids::Generation;
     use crate::log::merkle::node_hash;
     use crate::vocabulary::CheckpointSigned;
     use data_encoding::HEXLOWER;
@@ -203,7 +205,15 @@ mod tests {
     }
 
     fn row() -> HeartbeatRow {
-        HeartbeatRow { slot: 4, epoch_low: 5, sequence: 6, digest: 7, seen_low: 8, unacked: 9, condition: 10 }
+        HeartbeatRow {
+            slot: Slot(4),
+            epoch_low: 5,
+            sequence: Sequence(6),
+            digest: 7,
+            seen_low: 8,
+            unacked: 9,
+            condition: 10,
+        }
     }
 
     fn payload(batch: &Batch) -> Vec<u8> {
@@ -250,9 +260,9 @@ mod tests {
     fn a_proof_of_one_item_reveals_that_item_and_only_hashes_of_the_others() {
         let mut batch = a_batch();
         let event: Event =
-            CheckpointSigned { generation: 1, size: 2, root: [3; 32], signature: vec![] }.into();
+            CheckpointSigned { generation: Generation(1), size: 2, root: [3; 32], signature: vec![] }.into();
         batch.push(&event).unwrap();
-        (11..20).for_each(|slot| batch.heartbeats.push(HeartbeatRow { slot, ..row() }));
+        (11..20).for_each(|slot| batch.heartbeats.push(HeartbeatRow { slot: Slot(slot), ..row() }));
         let payload = payload(&batch);
         let leaf = BatchLeaf::parse(&entry_leaf(77, &EntryBody::Batch(payload.clone())).unwrap()).unwrap();
         assert_eq!((leaf.term, leaf.stamp.as_millis(), leaf.id), (77, 99, batch.id));
@@ -268,7 +278,7 @@ mod tests {
         }
         assert_eq!(item_with_path(archived, 12), None);
         assert_eq!(Item::parse(&item_with_path(archived, 1).unwrap().0), Ok(Item::Event(Box::new(event))));
-        let row = Item::Heartbeat(HeartbeatRow { slot: 19, ..row() });
+        let row = Item::Heartbeat(HeartbeatRow { slot: Slot(19), ..row() });
         assert_eq!(Item::parse(&item_with_path(archived, 11).unwrap().0), Ok(row));
         assert!(Item::parse(&item_with_path(archived, 0).unwrap().0).is_err(), "its kind is unknown");
         assert_eq!(Item::parse(&[1, 2, 3]), Err(ItemError::Malformed));

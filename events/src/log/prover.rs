@@ -107,7 +107,7 @@ mod tests {
     use super::*;
     use crate::batch::{Batch, BatchId, stamped};
     use crate::identity::key::SigningKey;
-    use crate::ids::ClusterId;
+    use crate::ids::{ClusterId, Generation};
     use crate::log::checkpoint::CheckpointError;
     use crate::log::leaf::{Item, entry_leaf_hash};
     use crate::log::merkle::Frontier;
@@ -126,7 +126,7 @@ mod tests {
     }
 
     fn event(index: u64) -> Event {
-        CheckpointSigned { generation: 1, size: index, root: [0; 32], signature: vec![] }.into()
+        CheckpointSigned { generation: Generation(1), size: index, root: [0; 32], signature: vec![] }.into()
     }
 
     fn key() -> SigningKey {
@@ -135,7 +135,7 @@ mod tests {
 
     fn head(size: u64) -> Checkpoint {
         let root = root_of(0..size);
-        Checkpoint { cluster: ClusterId::from_bytes([7; 16]), generation: Some(1), size, root }
+        Checkpoint { cluster: ClusterId::from_bytes([7; 16]), generation: Some(Generation(1)), size, root }
     }
 
     fn root_of(entries: Range<u64>) -> TreeHash {

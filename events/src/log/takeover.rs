@@ -45,7 +45,7 @@ pub struct Lineage(Vec<Branch>);
 impl Lineage {
     #[must_use]
     pub fn generation(&self) -> Generation {
-        self.last().map_or(1, |branch| branch.generation)
+        self.last().map_or(Generation::FIRST, |branch| branch.generation)
     }
 
     #[must_use]
@@ -55,7 +55,7 @@ impl Lineage {
 
     /// The history's own generation and those of its ancestors, in ascending order.
     pub fn generations(&self) -> impl DoubleEndedIterator<Item = Generation> + '_ {
-        std::iter::once(1).chain(self.0.iter().map(|branch| branch.generation))
+        std::iter::once(Generation::FIRST).chain(self.0.iter().map(|branch| branch.generation))
     }
 
     #[must_use]
@@ -98,7 +98,8 @@ impl Takeover {
     #[must_use]
     pub fn new(lineage: Lineage, others: impl IntoIterator<Item = Generation>) -> Self {
         let all: BTreeSet<_> = lineage.generations().chain(others).collect();
-        let replaces = all.range(1..lineage.generation()).rev().take(REPLACED_MAX).copied().collect();
+        let replaces =
+            all.range(Generation::FIRST..lineage.generation()).rev().take(REPLACED_MAX).copied().collect();
         Takeover { lineage, replaces }
     }
 
@@ -117,10 +118,11 @@ impl Takeover {
         let mut bytes = [&b"muster v1 takeover\0"[..], cluster.as_bytes()].concat();
         bytes.extend((self.lineage.0.len() as u64).to_le_bytes());
         for Branch { generation, after, start } in &self.lineage.0 {
-            bytes
-                .extend([&generation.to_le_bytes()[..], &after.to_le_bytes(), &start.to_le_bytes()].concat());
+            bytes.extend(
+                [&generation.0.to_le_bytes()[..], &after.to_le_bytes(), &start.to_le_bytes()].concat(),
+            );
         }
-        bytes.extend(self.replaces.iter().flat_map(|generation| generation.to_le_bytes()));
+        bytes.extend(self.replaces.iter().flat_map(|generation| generation.0.to_le_bytes()));
         bytes
     }
 }

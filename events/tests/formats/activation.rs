@@ -4,7 +4,7 @@ use events::envelope::session::EpochBinding;
 use events::envelope::ticket::TicketError;
 use events::envelope::*;
 use events::identity::key::{DeviceSeed, PublicKey};
-use events::ids::{BootId, ClusterId, RecordDigest};
+use events::ids::{BootId, ClusterId, Epoch, Generation, RecordDigest};
 use events::keyring::Keyring;
 use events::license::code::ActivationCode;
 use events::limits::MESSAGE_BYTES_MAX;
@@ -29,7 +29,7 @@ impl World {
     }
 
     fn ticket(&self) -> Ticket {
-        Ticket::issue(self.keyring.ticket_key(), 1, [4; 16], 17, NOW)
+        Ticket::issue(self.keyring.ticket_key(), Generation(1), [4; 16], 17, NOW)
     }
 
     fn body(&self) -> ActivationBody {
@@ -40,7 +40,7 @@ impl World {
             boot: BootId::from_bytes([5; 16]),
             boot_count: 1,
             firmware: 10_000,
-            epoch_claimed: 0,
+            epoch_claimed: Epoch(0),
             components: ComponentKind::ALL
                 .iter()
                 .map(|&kind| ComponentDigest { kind, digest: [kind as u8; 8] })
@@ -63,7 +63,9 @@ impl World {
 
     fn gate<'a>(&self, message: &'a [u8]) -> Result<GatedActivation<'a>, EnvelopeError> {
         let received = ReceivedActivation::parse(message)?;
-        received.check_ticket(self.keyring.ticket_key(), 1, NOW)?.check_mac(&self.seed.pre_shared_key())
+        received
+            .check_ticket(self.keyring.ticket_key(), Generation(1), NOW)?
+            .check_mac(&self.seed.pre_shared_key())
     }
 
     fn public(&self) -> PublicKey {
@@ -84,7 +86,7 @@ fn both_ends_of_an_activation_arrive_at_the_same_session() {
 
     let binding = EpochBinding {
         device: verified.device,
-        epoch: 1,
+        epoch: Epoch(1),
         offered: verified.offered,
         suite: Suite::Aes256Gcm,
     };
@@ -114,7 +116,7 @@ fn the_signature_covers_the_original_ticket_and_not_a_renewed_one() {
     let open = |message: &[u8]| world.gate(message).unwrap().open(&world.keyring, &world.public()).unwrap();
     let verified = open(&sealed.message);
     assert!(verified.body.is_signed_over(&verified.ticket));
-    let later = Ticket::issue(world.keyring.ticket_key(), 1, [5; 16], 18, NOW);
+    let later = Ticket::issue(world.keyring.ticket_key(), Generation(1), [5; 16], 18, NOW);
     let device = world.public().device_id();
     let renewed = sealed.with_ticket(&world.seed.pre_shared_key(), device, &later).unwrap();
     let verified = open(&renewed.message);
@@ -148,15 +150,15 @@ fn rule_1_an_activation_with_a_stale_or_foreign_ticket_stops_at_the_ticket() {
         let received = ReceivedActivation::parse(&sealed.message).unwrap();
         received.check_ticket(world.keyring.ticket_key(), generation, now).unwrap_err()
     };
-    assert_eq!(refuse(1, NOW.plus_millis(60_001)), EnvelopeError::Ticket(TicketError::Expired));
-    assert_eq!(refuse(2, NOW), EnvelopeError::Ticket(TicketError::Generation));
+    assert_eq!(refuse(Generation(1), NOW.plus_millis(60_001)), EnvelopeError::Ticket(TicketError::Expired));
+    assert_eq!(refuse(Generation(2), NOW), EnvelopeError::Ticket(TicketError::Generation));
 }
 
 #[test]
 fn rule_18_a_renewed_ticket_keeps_the_sealed_activation_as_it_was() {
     let world = World::new();
     let sealed = world.seal(&world.body());
-    let later = Ticket::issue(world.keyring.ticket_key(), 1, [9; 16], 99, NOW);
+    let later = Ticket::issue(world.keyring.ticket_key(), Generation(1), [9; 16], 99, NOW);
     let renewed =
         sealed.with_ticket(&world.seed.pre_shared_key(), world.public().device_id(), &later).unwrap();
     assert_ne!(renewed.message, sealed.message);
@@ -196,10 +198,10 @@ fn components_have_a_canonical_order_and_no_duplicate_kinds() {
 #[test]
 fn rule_6_a_re_key_is_an_activation_without_a_code() {
     let world = World::new();
-    let body = ActivationBody { code: None, epoch_claimed: 12, ..world.body() };
+    let body = ActivationBody { code: None, epoch_claimed: Epoch(12), ..world.body() };
     let sealed = world.seal(&body);
     let verified = world.gate(&sealed.message).unwrap().open(&world.keyring, &world.public()).unwrap();
-    assert_eq!((verified.body.code, verified.body.epoch_claimed), (None, 12));
+    assert_eq!((verified.body.code, verified.body.epoch_claimed), (None, Epoch(12)));
 }
 
 #[test]

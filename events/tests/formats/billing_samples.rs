@@ -1,6 +1,6 @@
 //! One sample of each billing event.
 
-use events::ids::{CodeDigest, DeviceId, LicenseId};
+use events::ids::{CodeDigest, DeviceId, Epoch, LicenseId};
 use events::time::Timestamp;
 use events::vocabulary::billing::{Actor, End, HoldAuthority, LedgerChange, PlanSelection};
 use events::vocabulary::*;
@@ -44,6 +44,6 @@ pub(crate) fn samples() -> Vec<Event> {
         PlanSelected { license, selection, by: by(), reason: reason() }.into(),
         GracePeriodSet { name: "basic".into(), grace_seconds: 604_800, by: by(), reason: reason() }.into(),
         events::vocabulary::StorageFailed { device }.into(),
-        OwnerConfirmed { device, epoch: Some(3), by: by(), reason: reason() }.into(),
+        OwnerConfirmed { device, epoch: Some(Epoch(3)), by: by(), reason: reason() }.into(),
     ]
 }

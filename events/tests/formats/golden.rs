@@ -8,6 +8,7 @@
 use crate::samples::samples;
 use data_encoding::HEXLOWER;
 use events::batch::{Batch, BatchId, HeartbeatRow, access};
+use events::ids::{Sequence, Slot};
 use events::vocabulary::heartbeat::condition;
 use events::vocabulary::shared::ComponentKind;
 use events::vocabulary::{Event, Tick};
@@ -119,9 +120,9 @@ fn a_batch_has_golden_bytes_that_never_change() {
     batch.push(&Tick {}.into()).unwrap();
     for slot in 0..2 {
         batch.heartbeats.push(HeartbeatRow {
-            slot,
+            slot: Slot(slot),
             epoch_low: 2,
-            sequence: 77,
+            sequence: Sequence(77),
             digest: 0xdead_beef,
             seen_low: 1234,
             unacked: 1,

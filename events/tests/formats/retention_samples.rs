@@ -1,6 +1,6 @@
 //! One sample of each retention event.
 
-use events::ids::{DeviceId, LicenseId};
+use events::ids::{DeviceId, Generation, LicenseId};
 use events::log::horizon::Horizon;
 use events::time::Timestamp;
 use events::vocabulary::retention::{ReferenceKey, RetentionChange};
@@ -16,7 +16,7 @@ pub(crate) fn samples(device: DeviceId) -> Vec<Event> {
         stamp: Timestamp::from_millis(9),
         digest: [1; 32],
         frontier: vec![2],
-        generation: 3,
+        generation: Generation(3),
         signature: vec![4],
         membership: vec![5],
     };

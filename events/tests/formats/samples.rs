@@ -1,6 +1,7 @@
 //! One sample of each kind of event.
 
 use events::ids::*;
+use events::ids::{Epoch, Generation, Sequence};
 use events::time::Timestamp;
 use events::vocabulary::heartbeat::{HeartbeatBody, SpooledBody, condition};
 use events::vocabulary::license::Plan;
@@ -38,13 +39,18 @@ pub fn samples() -> Vec<Event> {
     let license = LicenseId::from_bytes([29; 16]);
     let flag = FlagId::from_bytes([11; 8]);
     let rollout = RolloutId::from_bytes([33; 16]);
-    let obeyed = DirectiveId { generation: 1, index: 55, ordinal: 2 };
+    let obeyed = DirectiveId { generation: Generation(1), index: 55, ordinal: 2 };
     vec![
-        ClusterCreated { cluster: ClusterId::from_bytes([12; 16]), generation: 1, heartbeat_millis: 60_000 }
-            .into(),
+        ClusterCreated {
+            cluster: ClusterId::from_bytes([12; 16]),
+            generation: Generation(1),
+            heartbeat_millis: 60_000,
+        }
+        .into(),
         Tick {}.into(),
         events::vocabulary::LevelRaised { level: 11 }.into(),
-        CheckpointSigned { generation: 1, size: 4711, root: [34; 32], signature: vec![35; 107] }.into(),
+        CheckpointSigned { generation: Generation(1), size: 4711, root: [34; 32], signature: vec![35; 107] }
+            .into(),
         MemberAdded {
             node: 4,
             place: MemberPlace {
@@ -148,14 +154,14 @@ pub fn samples() -> Vec<Event> {
             transcript: vec![20; 300],
             signature: vec![21; 96],
             mismatched: vec![ComponentKind::MacAddress],
-            ticket_generation: 1,
+            ticket_generation: Generation(1),
             ticket_applied: 41,
             boot: BootId::from_bytes([22; 16]),
             boot_count: 3,
             firmware: 10_200,
             suite: Suite::Aes256Gcm,
-            epoch: 1,
-            epoch_claimed: 0,
+            epoch: Epoch(1),
+            epoch_claimed: Epoch(0),
             server_nonce: [23; 32],
             resumption: wrapped(24),
             source: source(),
@@ -165,11 +171,11 @@ pub fn samples() -> Vec<Event> {
             .into(),
         SessionResumed {
             device: device(),
-            from_epoch: 1,
-            epoch: 2,
+            from_epoch: Epoch(1),
+            epoch: Epoch(2),
             client_nonce: [25; 16],
             server_nonce: [26; 32],
-            ticket_generation: 1,
+            ticket_generation: Generation(1),
             ticket_applied: 42,
             boot: BootId::from_bytes([27; 16]),
             boot_count: 4,
@@ -196,10 +202,10 @@ pub fn samples() -> Vec<Event> {
         .into(),
         HeartbeatObserved {
             device: device(),
-            epoch: 2,
-            sequence: 1,
+            epoch: Epoch(2),
+            sequence: Sequence(1),
             seen: 43,
-            acked: 0,
+            acked: Sequence(0),
             digest: 0xdead_beef,
             source: source(),
             body: HeartbeatBody {
@@ -214,10 +220,10 @@ pub fn samples() -> Vec<Event> {
         SpoolDrained {
             heartbeat: HeartbeatObserved {
                 device: device(),
-                epoch: 2,
-                sequence: 1,
+                epoch: Epoch(2),
+                sequence: Sequence(1),
                 seen: 43,
-                acked: 0,
+                acked: Sequence(0),
                 digest: 0xdead_beef,
                 source: source(),
                 body: HeartbeatBody {

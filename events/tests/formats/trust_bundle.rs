@@ -3,7 +3,7 @@
 use data_encoding::HEXLOWER;
 use events::envelope::{HeartbeatStatus, Pins, RequestDigest, ResumptionSecret, VerdictBody, VerdictTrailer};
 use events::identity::key::SigningKey;
-use events::ids::{ClusterId, DeviceId};
+use events::ids::{ClusterId, DeviceId, Epoch};
 use events::keyring::{ClusterPublic, HpkePublicKey};
 use events::service::ServiceNotice;
 use events::time::Timestamp;
@@ -77,7 +77,7 @@ fn cases() -> Vec<Value> {
 }
 
 fn verdicts() -> Vec<String> {
-    let keys = ResumptionSecret::from_bytes([0x51; 48]).session_keys(DEVICE, 1, Suite::Aes256Gcm);
+    let keys = ResumptionSecret::from_bytes([0x51; 48]).session_keys(DEVICE, Epoch(1), Suite::Aes256Gcm);
     let body = VerdictBody {
         index: 9,
         stamp: Timestamp::ZERO,

@@ -1,7 +1,7 @@
 //! Types that authorizers and nodes exchange: keys, the device authorization feed, and usage reports.
 
 use super::Base64;
-use events::ids::{ClusterId, DeviceId, LicenseId, LogIndex};
+use events::ids::{ClusterId, DeviceId, Generation, LicenseId, LogIndex};
 use events::keyring::KeyNumbers;
 use events::time::Timestamp;
 use projector::view::{LostPeriod, ServiceReason};
@@ -90,7 +90,8 @@ pub struct AuthorizationPage {
     /// The generations that restores have replaced. Remember them, and discard every later page of such a generation.
     /// A page's generation is the number before the first dot in its `cursor`.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub replaced_generations: BTreeSet<u32>,
+    #[schema(value_type = BTreeSet<u32>)]
+    pub replaced_generations: BTreeSet<Generation>,
 }
 
 impl AuthorizationPage {

@@ -1,6 +1,6 @@
 //! Types for cluster members and membership changes.
 
-use events::ids::{LogIndex, NodeId, RegionName};
+use events::ids::{Generation, LogIndex, NodeId, RegionName};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -90,5 +90,6 @@ pub struct TakeOver {
     pub force: bool,
     /// Also replace this generation, which the cluster may never have heard of.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub replace: Option<u32>,
+    #[schema(value_type = Option<u32>)]
+    pub replace: Option<Generation>,
 }

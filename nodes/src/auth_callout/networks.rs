@@ -134,10 +134,10 @@ impl Networks {
             let Some(slot) = self.projector.read(|state| state.slot_of(&login.device)) else { continue };
             let is_unlogged = self.is_unlogged(slot);
             let mut known = self.known.lock();
-            if slot as usize >= known.len() {
-                known.resize(slot as usize + 1, Default::default());
+            if slot.index() >= known.len() {
+                known.resize(slot.index() + 1, Default::default());
             }
-            let (before, _) = std::mem::replace(&mut known[slot as usize], (login.network, login.facts));
+            let (before, _) = std::mem::replace(&mut known[slot.index()], (login.network, login.facts));
             if !is_unlogged {
                 self.earlier.lock().remove(&slot);
             } else if ![Network::default(), login.network].contains(&before) {
@@ -164,7 +164,7 @@ impl Networks {
     /// that records it.
     #[must_use]
     pub fn of(&self, slot: Slot) -> Option<(Network, NetworkFacts)> {
-        let (network, facts) = self.known.lock().get(slot as usize).copied()?;
+        let (network, facts) = self.known.lock().get(slot.index()).copied()?;
         // Members at feature level 9 do not support `ConnectionSeen`.
         let all_know = |levels: &Arc<MemberLevels>| self.projector.read(|fold| levels.all_know(fold, 10));
         (network != Network::default() && self.levels.as_ref().is_none_or(all_know))

@@ -61,13 +61,13 @@ mod tests {
         let changed = ChangedDevices::default();
         let listed = |slots: &[Slot]| DeviceChanges { slots: slots.to_vec(), has_others: false };
         changed.add(4, &DeviceChanges { has_others: true, ..listed(&[]) });
-        changed.add(5, &listed(&[1, 2]));
-        changed.add(7, &listed(&[2, 3]));
+        changed.add(5, &listed(&[Slot(1), Slot(2)]));
+        changed.add(7, &listed(&[Slot(2), Slot(3)]));
         assert_eq!(
             [3, 4, 5, 7].map(|index| changed.after(index).map(|slots| slots.len())),
             [None, Some(3), Some(2), Some(0)]
         );
-        changed.add(8, &listed(&vec![9; KEPT - 1]));
-        assert_eq!((changed.after(6), changed.after(7)), (None, Some([9].into())));
+        changed.add(8, &listed(&vec![Slot(9); KEPT - 1]));
+        assert_eq!((changed.after(6), changed.after(7)), (None, Some([Slot(9)].into())));
     }
 }

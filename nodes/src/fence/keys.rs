@@ -55,7 +55,10 @@ impl FenceKeys {
             signed.extend(signer.filter(|_| generation == own).map(|set| (set, statement.takeover.clone())));
             let is_kept = signer.is_some_and(|set| generation == own || set > self.key_sets.stolen_through);
             if !is_kept {
-                tracing::warn!(generation, "dropping a takeover statement whose key is stolen or unknown");
+                tracing::warn!(
+                    generation = generation.0,
+                    "dropping a takeover statement whose key is stolen or unknown"
+                );
             }
             is_kept
         });

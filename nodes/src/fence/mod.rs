@@ -261,7 +261,10 @@ impl Fence {
             instance: self.instance,
             node: self.config.node,
             generation,
-            is_active: closed.is_none() && state.has_majority && generation > 0 && !self.is_rehearsal,
+            is_active: closed.is_none()
+                && state.has_majority
+                && generation > Generation(0)
+                && !self.is_rehearsal,
             is_fenced: matches!(closed, Some(Closed::Replaced { .. })),
             is_restoring: state.is_restoring,
             awaits_operator: state.record.awaits_operator,
@@ -362,14 +365,14 @@ impl Fence {
     }
 
     fn sign(&self, takeover: Takeover) -> TakeoverStatement {
-        tracing::info!(generation = takeover.generation(), replaces = ?takeover.replaces, "signing a takeover statement");
+        tracing::info!(generation = takeover.generation().0, replaces = ?takeover.replaces, "signing a takeover statement");
         takeover.sign(self.keyring.current().checkpoint_key(), self.config.cluster)
     }
 }
 
 fn is_stored(saved: &HistoryRecord, record: &HistoryRecord) -> bool {
     let is_trivial = |it: &HistoryRecord| {
-        *it == HistoryRecord { generation: it.generation.min(1), ..HistoryRecord::default() }
+        *it == HistoryRecord { generation: it.generation.min(Generation::FIRST), ..HistoryRecord::default() }
     };
     saved == record || is_trivial(saved) && is_trivial(record)
 }

@@ -209,6 +209,7 @@ mod tests {
     use crate::ingress::dispatcher::{APART, APART_IN_FLIGHT, LARGE_BATCH_EVENTS};
     use crate::ingress::queue::{Priority, RateCharge};
     use events::batch::{BatchId, HeartbeatRow, access};
+    use events::ids::{Sequence, Slot};
     use events::vocabulary::{Event, Tick};
     use std::time::Duration;
     use tokio::sync::mpsc;
@@ -356,9 +357,9 @@ mod tests {
         let put_rows = |bench: &Bench, slots: std::ops::Range<u32>, budget| {
             for slot in slots {
                 let row = HeartbeatRow {
-                    slot,
+                    slot: Slot(slot),
                     epoch_low: 1,
-                    sequence: 1,
+                    sequence: Sequence(1),
                     digest: 0,
                     seen_low: 0,
                     unacked: 1,

@@ -5,6 +5,7 @@
 //!   never gives a sender fresh tokens.
 //! - When a map is full, further keys share one bucket: they are throttled, but neither unlimited nor locked out.
 
+use events::ids::Slot;
 use nodes_common::entropy::Entropy;
 use std::borrow::Borrow;
 use std::collections::HashMap;
@@ -105,13 +106,13 @@ pub struct SlotBuckets {
 
 impl SlotBuckets {
     /// Takes a token of the device at `slot`. Slots are dense, so the vector grows to the number of devices.
-    pub fn take(&mut self, slot: u32, rate: Rate, now: u64) -> bool {
+    pub fn take(&mut self, slot: Slot, rate: Rate, now: u64) -> bool {
         self.take_many(slot, 1, rate, now)
     }
 
     /// Takes `tokens` of the device at `slot`, or none if there are not so many.
-    pub fn take_many(&mut self, slot: u32, tokens: u32, rate: Rate, now: u64) -> bool {
-        let at = slot as usize;
+    pub fn take_many(&mut self, slot: Slot, tokens: u32, rate: Rate, now: u64) -> bool {
+        let at = slot.index();
         if at >= self.buckets.len() {
             self.buckets.resize(at + 1, Bucket::default());
         }
@@ -151,7 +152,7 @@ impl PairBuckets {
     }
 
     /// Takes a token of the pair; costs no allocation.
-    pub fn take(&mut self, slot: u32, source: &str, now: u64) -> bool {
+    pub fn take(&mut self, slot: Slot, source: &str, now: u64) -> bool {
         let mut hasher = DefaultHasher::new();
         (self.secret, slot, source).hash(&mut hasher);
         let at = hasher.finish() as usize % self.places.len();
@@ -210,19 +211,19 @@ mod tests {
     #[test]
     fn devices_do_not_share_a_bucket() {
         let mut buckets = SlotBuckets::default();
-        while buckets.take(7, RATE, 0) {}
-        assert!(buckets.take(8, RATE, 0));
-        assert!(buckets.take(3, RATE, 0));
+        while buckets.take(Slot(7), RATE, 0) {}
+        assert!(buckets.take(Slot(8), RATE, 0));
+        assert!(buckets.take(Slot(3), RATE, 0));
     }
 
     #[test]
     fn a_nats_user_spends_its_own_tokens_and_many_pairs_use_no_extra_memory() {
         let mut pairs = PairBuckets::new(RATE, &OsEntropy);
-        assert_eq!((0..100).filter(|_| pairs.take(7, "thief", 0)).count(), 3);
+        assert_eq!((0..100).filter(|_| pairs.take(Slot(7), "thief", 0)).count(), 3);
         // Two pairs collide with probability 1/131072, so the test checks several.
-        assert!((7..12).filter(|&slot| pairs.take(slot, "home", 0)).count() >= 4);
+        assert!((7..12).filter(|&slot| pairs.take(Slot(slot), "home", 0)).count() >= 4);
         for slot in 0..300_000 {
-            pairs.take(slot, "crowd", 0);
+            pairs.take(Slot(slot), "crowd", 0);
         }
         assert_eq!(std::mem::size_of_val(&*pairs.places), 1024 * 1024);
     }
@@ -253,7 +254,7 @@ mod tests {
     #[test]
     fn a_device_whose_interval_is_shortened_is_not_limited_by_the_old_one() {
         let (mut buckets, rate) = (SlotBuckets::default(), |every_millis| Rate { burst: 4, every_millis });
-        assert!(buckets.take(0, rate(300_000), 0));
-        assert_eq!((0..10).filter(|_| buckets.take(0, rate(500), 1_000)).count(), 4);
+        assert!(buckets.take(Slot(0), rate(300_000), 0));
+        assert_eq!((0..10).filter(|_| buckets.take(Slot(0), rate(500), 1_000)).count(), 4);
     }
 }

@@ -353,7 +353,11 @@ impl IngressContext {
         device: &DeviceId,
         wrapped: Option<&Wrapped>,
     ) -> Result<PreSharedKey, NoKey> {
-        self.unwrap_secret((Purpose::PreSharedKey, device.as_bytes(), 0), wrapped, PreSharedKey::BYTES)
+        self.unwrap_secret(
+            (Purpose::PreSharedKey, device.as_bytes(), Epoch::NONE),
+            wrapped,
+            PreSharedKey::BYTES,
+        )
     }
 
     /// The key with which to verify this ticket.
@@ -384,7 +388,7 @@ impl IngressContext {
     }
 
     pub fn tamper_key(&self, lot: LotId, wrapped: Option<&Wrapped>) -> Result<TamperKey, NoKey> {
-        self.unwrap_secret((Purpose::TamperKey, lot.as_bytes(), 0), wrapped, TamperKey::BYTES)
+        self.unwrap_secret((Purpose::TamperKey, lot.as_bytes(), Epoch::NONE), wrapped, TamperKey::BYTES)
     }
 
     /// A device's or a lot's secret. If it does not unwrap, the cause is this node's keyring and not the sender:
@@ -393,13 +397,14 @@ impl IngressContext {
     /// For a secret that does not exist it does the same work on a decoy of `bytes` bytes (protocol.md rule 16).
     fn unwrap_secret<S: for<'a> TryFrom<&'a [u8]>>(
         &self,
-        (purpose, subject, epoch): (Purpose, &[u8], u32),
+        (purpose, subject, epoch): (Purpose, &[u8], Epoch),
         wrapped: Option<&Wrapped>,
         bytes: usize,
     ) -> Result<S, NoKey> {
         self.counters.unwrapped.add(1);
         let Some(wrapped) = wrapped else {
-            let secret = self.decoy.1.unwrap(Purpose::PreSharedKey, DECOY_SUBJECT, 0, &self.decoy.0);
+            let secret =
+                self.decoy.1.unwrap(Purpose::PreSharedKey, DECOY_SUBJECT, Epoch::NONE, &self.decoy.0);
             let secret = secret.unwrap_or_else(|_| Zeroizing::new(vec![0; DECOY_BYTES]));
             return S::try_from(secret.get(..bytes).ok_or(NoKey)?).or(Err(NoKey));
         };
@@ -433,5 +438,14 @@ const DECOY_SUBJECT: &[u8] = b"decoy";
 pub(super) fn make_decoy(keyring: Arc<Keyring>, entropy: &dyn Entropy) -> (Wrapped, Arc<Keyring>) {
     let mut secret = Zeroizing::new([0; DECOY_BYTES]);
     entropy.fill(&mut secret[..]);
-    (keyring.wrap(&mut EntropyRng(entropy), Purpose::PreSharedKey, DECOY_SUBJECT, 0, &secret[..]), keyring)
+    (
+        keyring.wrap(
+            &mut EntropyRng(entropy),
+            Purpose::PreSharedKey,
+            DECOY_SUBJECT,
+            Epoch::NONE,
+            &secret[..],
+        ),
+        keyring,
+    )
 }

@@ -29,7 +29,7 @@ use crate::egress::Sealer;
 use decision::{BatchPlacement, Decision, decide};
 use events::batch::EncodedEvent;
 use events::envelope::{Header, MessageKind, ResumptionSecret, SessionKeys, VerdictBody, VerdictTrailer};
-use events::ids::{DeviceId, LogIndex, Slot};
+use events::ids::{DeviceId, Epoch, Generation, LogIndex, Sequence, Slot};
 use events::limits::SPOOL_BODIES_MAX;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{Suite, Wrapped};
@@ -97,7 +97,7 @@ impl Heartbeats {
             beats: HeartbeatBudget::default(),
             secondary_beats: HeartbeatBudget::default(),
             retries: PairBuckets::new(RETRIES, &*context.entropy),
-            decoy: decoy.session_keys(nobody, 0, Suite::Aes256Gcm),
+            decoy: decoy.session_keys(nobody, Epoch::NONE, Suite::Aes256Gcm),
             context,
         }
     }
@@ -205,7 +205,7 @@ impl Heartbeats {
                 // The heartbeat's epoch may have been lost in a restore from a backup. Anyone can claim that, so the
                 // claim is considered only if this cluster was restored. It cannot make the log of any other cluster
                 // grow.
-                if self.context.projector.read(|fold| fold.generation()) > 1 {
+                if self.context.projector.read(|fold| fold.generation()) > Generation::FIRST {
                     self.context.look_ahead();
                 }
                 return admitted.waiting.push((received, WaitCondition::Applied(seen)));
@@ -322,7 +322,7 @@ impl Heartbeats {
             }
         };
         let (epoch, sequence) = (heartbeat.heard.epoch, heartbeat.heard.sequence);
-        let key = if contradicts { (slot, 0, 0) } else { (slot, epoch, sequence) };
+        let key = if contradicts { (slot, Epoch::NONE, Sequence::NONE) } else { (slot, epoch, sequence) };
         match self.context.heartbeats_under_way.join(key, ()) {
             JoinResult::First(first, ()) => heartbeat.under_way = Some(first),
             // Equal bytes were handled above, so the holder of the key sent two different contents.

@@ -16,7 +16,7 @@ use super::update::Updates;
 use super::{AdmissionOutput, IngressLimits};
 use crate::bus::subject::UpKind;
 use crate::bus::{Bus, BusHealth, Message};
-use events::ids::LogIndex;
+use events::ids::{LogIndex, Slot};
 use events::vocabulary::rejection::RejectionReason;
 use std::sync::Arc;
 use std::time::Duration;
@@ -172,7 +172,7 @@ impl Intake {
         let mut received = Vec::with_capacity(messages.len());
         self.banned.look(&self.context.projector);
         for message in messages.drain(..) {
-            let traced = |source: &str| self.traces.take(0, source, now);
+            let traced = |source: &str| self.traces.take(Slot(0), source, now);
             match InboundMessage::read(message, now, self.gate, traced) {
                 Ok(message) if self.banned.has(&message) => {
                     admitted.answers.push(self.context.refuse_banned(message));

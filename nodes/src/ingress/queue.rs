@@ -287,7 +287,13 @@ impl<R, E> Queue<R, E> {
     pub fn take(&mut self, id: BatchId) -> TakenBatch<R, E> {
         let filled = std::mem::replace(&mut self.filling, OpenBatch::new());
         let columns = &filled.batch.heartbeats;
-        let heartbeats = columns.slot.iter().copied().zip(columns.sequence.iter().copied()).collect();
+        let heartbeats = columns
+            .slot
+            .iter()
+            .copied()
+            .map(Slot)
+            .zip(columns.sequence.iter().copied().map(Sequence))
+            .collect();
         let contents = Contents { number: self.number, heartbeats, tags: filled.tags };
         self.number += 1;
         TakenBatch { batch: Batch { id, ..filled.batch }, contents, rows: filled.rows, events: filled.events }

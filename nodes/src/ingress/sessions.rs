@@ -118,12 +118,12 @@ mod tests {
         let mut bytes = [0; 16];
         bytes[..4].copy_from_slice(&number.to_le_bytes());
         let device = DeviceId::from_bytes(bytes);
-        let keys = ResumptionSecret::from_bytes([1; 48]).session_keys(device, 1, Suite::Aes256Gcm);
-        Session { slot: number, device, epoch: 1, keys, exists: true }
+        let keys = ResumptionSecret::from_bytes([1; 48]).session_keys(device, Epoch(1), Suite::Aes256Gcm);
+        Session { slot: Slot(number), device, epoch: Epoch(1), keys, exists: true }
     }
 
     fn kept(sessions: &mut Sessions, number: u32) -> bool {
-        sessions.find(a_session(number).device, 1).is_some()
+        sessions.find(a_session(number).device, Epoch(1)).is_some()
     }
 
     #[test]

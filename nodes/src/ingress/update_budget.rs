@@ -83,12 +83,12 @@ mod tests {
     fn a_gateway_with_ten_thousand_terminals_rolls_out_at_full_speed_and_is_refused_nothing() {
         let (mut budget, gateway) = (UpdateBudget::new(), source("gateway"));
         for asked in 0..3 {
-            let all = answered(&mut budget, &gateway, (0..TERMINALS).map(Some), asked * 5_000);
+            let all = answered(&mut budget, &gateway, (0..TERMINALS).map(Slot).map(Some), asked * 5_000);
             assert_eq!(all, TERMINALS as usize, "round {asked}");
         }
         // The same holds for each further rollout.
         for hour in 1..24 {
-            let all = answered(&mut budget, &gateway, (0..TERMINALS).map(Some), hour * 3_600_000);
+            let all = answered(&mut budget, &gateway, (0..TERMINALS).map(Slot).map(Some), hour * 3_600_000);
             assert_eq!(all, TERMINALS as usize, "hour {hour}");
         }
     }
@@ -104,7 +104,7 @@ mod tests {
     #[test]
     fn a_nats_user_that_repeats_one_device_gets_that_devices_budget_and_the_narrow_bucket() {
         let (mut budget, flooder) = (UpdateBudget::new(), source("flooder"));
-        let one = || std::iter::repeat_n(Some(7), 100_000);
+        let one = || std::iter::repeat_n(Some(Slot(7)), 100_000);
         assert_eq!(answered(&mut budget, &flooder, one(), 0), 16 + 256);
         assert_eq!(answered(&mut budget, &flooder, one(), 60_000), 12 + 30);
     }
@@ -114,11 +114,11 @@ mod tests {
     fn a_full_table_leaves_a_new_device_the_narrow_bucket() {
         let mut budget = UpdateBudget::new();
         for flooder in 0..12 {
-            answered(&mut budget, &source(&format!("flooder-{flooder}")), (0..40_000).map(Some), 0);
+            answered(&mut budget, &source(&format!("flooder-{flooder}")), (0..40_000).map(Slot).map(Some), 0);
         }
-        assert_eq!(answered(&mut budget, &source("home"), std::iter::once(Some(7)), 0), 1);
+        assert_eq!(answered(&mut budget, &source("home"), std::iter::once(Some(Slot(7))), 0), 1);
         let gateway = source("gateway");
-        let served = answered(&mut budget, &gateway, (0..TERMINALS).map(Some), 60_000);
+        let served = answered(&mut budget, &gateway, (0..TERMINALS).map(Slot).map(Some), 60_000);
         assert_eq!(served, TERMINALS as usize, "soon forgotten");
     }
 
@@ -126,7 +126,7 @@ mod tests {
     #[test]
     fn a_nats_user_that_names_every_device_gets_a_bounded_number_of_answers() {
         let (mut budget, flooder) = (UpdateBudget::new(), source("flooder"));
-        let fleet = || (0..1_000_000).map(Some);
+        let fleet = || (0..1_000_000).map(Slot).map(Some);
         assert_eq!(answered(&mut budget, &flooder, fleet(), 0), 32_768 + 256);
         let later = answered(&mut budget, &flooder, fleet(), 10_000);
         assert!(later <= 10_000 + 5, "a thousand a second: {later}");
@@ -136,10 +136,10 @@ mod tests {
     fn a_flood_that_spoofs_a_gateways_terminals_from_another_nats_user_costs_the_gateway_nothing() {
         let (mut budget, gateway, flooder) = (UpdateBudget::new(), source("gateway"), source("flooder"));
         for _ in 0..20 {
-            answered(&mut budget, &flooder, (0..TERMINALS).map(Some), 0);
+            answered(&mut budget, &flooder, (0..TERMINALS).map(Slot).map(Some), 0);
         }
         for asked in 0..3 {
-            let served = answered(&mut budget, &gateway, (0..TERMINALS).map(Some), asked);
+            let served = answered(&mut budget, &gateway, (0..TERMINALS).map(Slot).map(Some), asked);
             assert_eq!(served, TERMINALS as usize, "round {asked}");
         }
     }

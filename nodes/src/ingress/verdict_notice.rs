@@ -39,7 +39,7 @@ impl IngressContext {
         // A notice and a command share one field. An update offer is sent for as long as its rollout lasts, so every
         // second verdict carries the notice instead.
         let is_offer = |directive: &Directive| directive.kind == OperationKind::OfferUpdate;
-        if notice.is_some() && heartbeat.heard.sequence.is_multiple_of(2) {
+        if notice.is_some() && heartbeat.heard.sequence.0.is_multiple_of(2) {
             verdict.directive = verdict.directive.filter(|directive| !is_offer(directive));
         }
         verdict.notice = notice.filter(|_| verdict.directive.is_none());

@@ -55,10 +55,10 @@ impl VerifiedHeartbeat {
     /// The batch row for a routine heartbeat. Being routine implies that `acked` is at most 255 below the sequence.
     #[must_use]
     pub fn row(&self) -> HeartbeatRow {
-        let unacked = self.heard.sequence.saturating_sub(self.heard.acked);
+        let unacked = self.heard.sequence.0.saturating_sub(self.heard.acked.0);
         HeartbeatRow {
             slot: self.session.slot,
-            epoch_low: self.heard.epoch as u16,
+            epoch_low: self.heard.epoch.low_bits(),
             sequence: self.heard.sequence,
             digest: self.heard.digest,
             seen_low: self.heard.seen as u32,

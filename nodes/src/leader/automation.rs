@@ -90,7 +90,7 @@ fn first_difference(peer: NodeId, own: &[LevelDigest], theirs: &[LevelDigest]) -
 mod tests {
     use super::*;
     use events::identity::key::SigningKey;
-    use events::ids::ClusterId;
+    use events::ids::{ClusterId, Generation};
     use events::time::Timestamp;
 
     fn digests(from: u64, last: u8) -> Vec<LevelDigest> {
@@ -115,7 +115,8 @@ mod tests {
         let key = SigningKey::from_bytes(&[3; 48]).unwrap();
         let cluster = ClusterId::from_bytes([7; 16]);
         let (index, at, signature) = (9, Timestamp::ZERO, Vec::new());
-        let mut last = CheckpointView { index, at, generation: 1, size: 8, root: [4; 32], signature };
+        let mut last =
+            CheckpointView { index, at, generation: Generation(1), size: 8, root: [4; 32], signature };
         last.signature = last.checkpoint(cluster).signature(&key);
         let judged = |compared: &CheckpointComparison| {
             let switch = AutomationSwitch::default();

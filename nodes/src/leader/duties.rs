@@ -12,7 +12,7 @@ use super::rewrap::{self, Rewrapper};
 use crate::proposer::Proposer;
 use crate::raft::leadership::LeadershipWatch;
 use crate::shared_projector::{EntryEffect, SharedProjector};
-use events::ids::{ClusterId, LogIndex, Slot};
+use events::ids::{ClusterId, Generation, LogIndex, Slot};
 use events::keyring::rotation::KeyList;
 use events::limits::BATCH_EVENTS_MAX;
 use events::vocabulary::{
@@ -69,7 +69,7 @@ impl Duties {
         self.name_the_cluster().await;
         self.order(self.projector.read(all_wanted)).await;
         let mut checkpoint_due = self.checkpoint_due();
-        let (mut rewrap_from, mut rewrap_at) = (0, Instant::now());
+        let (mut rewrap_from, mut rewrap_at) = (Slot(0), Instant::now());
         let mut device_key = self.rewrapper.active_key();
         // Polled, since a task that waits for the applied index is woken for each entry.
         let (mut applied, mut quiet_since) = (self.applied(), Instant::now());
@@ -88,7 +88,7 @@ impl Duties {
                 caused = effects.recv() => self.order(self.wanted(caused)).await,
                 now = look.tick() => {
                     if device_key != self.rewrapper.active_key() {
-                        (device_key, rewrap_from, rewrap_at) = (self.rewrapper.active_key(), 0, now);
+                        (device_key, rewrap_from, rewrap_at) = (self.rewrapper.active_key(), Slot(0), now);
                     }
                     founded = founded || self.found().await;
                     self.log_keyring().await;
@@ -115,8 +115,11 @@ impl Duties {
         if self.projector.read(|fold| fold.cluster().is_some()) {
             return;
         }
-        let created =
-            ClusterCreated { cluster: self.cluster, generation: 1, heartbeat_millis: self.heartbeat_millis };
+        let created = ClusterCreated {
+            cluster: self.cluster,
+            generation: Generation::FIRST,
+            heartbeat_millis: self.heartbeat_millis,
+        };
         self.propose(vec![created.into()]).await;
     }
 
@@ -176,7 +179,7 @@ impl Duties {
     async fn rewrap(&self, from: Slot) -> (Slot, Duration) {
         match self.rewrapper.step(from).await {
             Ok(Some(next)) => (next, rewrap::REST),
-            Ok(None) => (0, rewrap::FROM_THE_FIRST_AFTER),
+            Ok(None) => (Slot(0), rewrap::FROM_THE_FIRST_AFTER),
             Err(error) => {
                 tracing::warn!(%error, "secrets were not re-encrypted");
                 (from, rewrap::AGAIN_AFTER)

@@ -49,7 +49,8 @@ impl Generations {
     /// The current time, or the first generation above all known ones if that is higher.
     #[must_use]
     pub fn next(&self, note: &RestoreNote) -> Generation {
-        let highest = self.fence.known_generations().union(&note.seen).max().copied().unwrap_or(1);
+        let highest =
+            self.fence.known_generations().union(&note.seen).max().copied().unwrap_or(Generation::FIRST);
         generation_at(self.clock_guard.now()).max(highest.saturating_add(1))
     }
 

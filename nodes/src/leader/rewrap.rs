@@ -5,7 +5,7 @@
 
 use crate::proposer::{ProposeError, Proposer};
 use crate::shared_projector::SharedProjector;
-use events::ids::{DeviceId, LotId, Slot};
+use events::ids::{DeviceId, Epoch, LotId, Slot};
 use events::keyring::Purpose;
 use events::vocabulary::SecretsRewrapped;
 use events::vocabulary::provisioning::{RewrappedDevice, RewrappedLot};
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The number of devices examined in one step, during which no entries are applied.
-const LOOKED_AT: Slot = 4096;
+const LOOKED_AT: u32 = 4096;
 /// The number of devices rewrapped by one event.
 const REWRAPPED_AT_ONCE: usize = 512;
 /// The pause between two steps, so that devices are served first.
@@ -79,7 +79,7 @@ impl Rewrapper {
             }
             let of_first_step = fold
                 .lots()
-                .filter(|_| slot == 0)
+                .filter(|_| slot == Slot(0))
                 .filter_map(|view| fold.lot(&view.lot).map(|lot| (view.lot, lot)));
             let stale = of_first_step.filter(|(_, lot)| lot.tamper_key.key < newest);
             let lots = stale.map(|(id, lot)| (id, lot.tamper_key.clone())).collect();
@@ -98,12 +98,12 @@ impl Rewrapper {
 
     /// Returns `None` if the secret cannot be decrypted, since writing it again would not help.
     fn rewrap(&self, purpose: Purpose, subject: &[u8], old: &Wrapped) -> Option<Wrapped> {
-        match self.keyring.current().unwrap(purpose, subject, 0, old) {
+        match self.keyring.current().unwrap(purpose, subject, Epoch::NONE, old) {
             Ok(secret) => Some(self.keyring.current().wrap(
                 &mut EntropyRng(&*self.entropy),
                 purpose,
                 subject,
-                0,
+                Epoch::NONE,
                 &secret,
             )),
             Err(error) => {

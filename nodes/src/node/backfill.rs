@@ -18,7 +18,7 @@ use super::ranges::fetch;
 use crate::peers::message::{HistoryRequest, PastState};
 use crate::peers::{PeerAddress, PeerReply, PeerTransport, Roster};
 use crate::telemetry::measures::Measures;
-use events::ids::LogIndex;
+use events::ids::{Generation, LogIndex};
 use events::log::merkle::Frontier;
 use nodes_api::health_issues::HISTORY_INCOMPLETE;
 use nodes_storage::backfill::BackfillLocation;
@@ -162,8 +162,8 @@ impl BackfillTask {
             // A restore leaves every node with the same gap, and with an index of the entries after it.
             None => {
                 let history = self.history.clone();
-                let is_restored =
-                    from == gap.from && self.verifier.projector.read(|state| state.generation() > 1);
+                let is_restored = from == gap.from
+                    && self.verifier.projector.read(|state| state.generation() > Generation::FIRST);
                 let indexed = move || history.frontier_from(gap.through + 1).filter(|_| is_restored);
                 tokio::task::spawn_blocking(indexed)
                     .await

@@ -32,7 +32,7 @@ pub fn missing_keys(plan: &RestorePlan<'_>, keyring: &Keyring) -> Result<Missing
     }
     let state = restored_state(plan).map_err(|error| NodeError::Recovery(error.to_string()))?;
     let used = state.freeze().wrapped_under();
-    let devices = (0..).map_while(|slot| state.device(slot));
+    let devices = state.devices();
     Ok(MissingKeys {
         devices: devices
             .filter(|it| it.pre_shared_key().is_some_and(|secret| !device.contains(&secret.key)))

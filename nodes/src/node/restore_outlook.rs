@@ -83,8 +83,8 @@ fn in_force(state: &Projector) -> BTreeSet<Subject> {
         .keys()
         .filter(|name| *name != RESTORE_HOLD)
         .map(|name| (UndoneKind::LegalHold, name.clone()));
-    let devices = (0..)
-        .map_while(|slot| state.device(slot))
+    let devices = state
+        .devices()
         .filter(|device| matches!(device.legitimacy(), Legitimacy::Revoked | Legitimacy::Retired));
     let mut all = BTreeSet::from_iter(logins.chain(holds));
     for device in devices {

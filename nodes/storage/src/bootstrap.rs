@@ -79,7 +79,7 @@ impl BootstrapFile {
         all.update(LABEL);
         all.update(self.cluster.as_bytes());
         all.update(self.node.to_le_bytes());
-        all.update(self.generation.to_le_bytes());
+        all.update(self.generation.0.to_le_bytes());
         all.update(self.birth.as_bytes());
         let digest = all.finalize();
         digest.first_chunk().map_or(1, |first| u64::from_le_bytes(*first)).max(1)

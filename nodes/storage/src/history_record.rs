@@ -75,7 +75,7 @@ impl HistoryRecord {
     #[must_use]
     pub fn generations(&self) -> BTreeSet<Generation> {
         let of = |takeover: &Takeover| &takeover.replaces | &BTreeSet::from([takeover.generation()]);
-        self.takeovers().flat_map(of).chain([self.generation.max(1)]).collect()
+        self.takeovers().flat_map(of).chain([self.generation.max(Generation::FIRST)]).collect()
     }
 
     /// A generation that a version before 0.3.0 started has no takeover, so its branch point is unknown.

@@ -3,6 +3,7 @@
 use crate::terminal::digests;
 use crate::world::{World, answered, limits, reason, rng, source_id};
 use events::envelope::{ActivationBody, Answer, SuiteSet, Ticket, seal_activation};
+use events::ids::{Epoch, Generation};
 use events::keyring::TicketKey;
 use events::license::code::ActivationCode;
 use events::license::token;
@@ -242,8 +243,9 @@ async fn rule_15_an_invalid_ticket_costs_no_p384() {
     let mut world = World::new().await;
     let terminal = world.burn();
     let honest = terminal.hello(&world).await;
-    let forged = Ticket::issue(&TicketKey::from_bytes([6; 32]), 1, [0; 16], 1, honest.stamp);
-    let of_another_generation = Ticket::issue(world.keyring.ticket_key(), 2, [0; 16], 1, honest.stamp);
+    let forged = Ticket::issue(&TicketKey::from_bytes([6; 32]), Generation(1), [0; 16], 1, honest.stamp);
+    let of_another_generation =
+        Ticket::issue(world.keyring.ticket_key(), Generation(2), [0; 16], 1, honest.stamp);
     let mut tickets = vec![forged, of_another_generation];
     world.log.advance(60_001);
     world.commit(&[events::vocabulary::Tick {}.into()]);
@@ -288,11 +290,11 @@ async fn a_rekey_needs_a_license_and_then_gives_a_fresh_session() {
     let mut before = licensed.activate(&mut world).await;
     licensed.beat(&world, &mut before).await;
     let ticket = licensed.hello(&world).await;
-    let body = ActivationBody { epoch_claimed: 40, ..licensed.activation_body(None) };
+    let body = ActivationBody { epoch_claimed: Epoch(40), ..licensed.activation_body(None) };
     let prepared = licensed.seal_activation(&world, &ticket, &body);
     let (index, answer) = licensed.ask_activation(&world, &prepared).await;
     let Answer::Granted(grant) = answer else { panic!("{answer:?}") };
-    assert_eq!(grant.epoch, 41, "one above what the device claims to know");
+    assert_eq!(grant.epoch, Epoch(41), "one above what the device claims to know");
     let mut live = licensed.after_activation(&prepared, index, &grant);
     licensed.beat(&world, &mut live).await;
 }
@@ -406,5 +408,5 @@ async fn two_activations_that_race_for_one_epoch_are_both_answered() {
         epochs.push(grant.epoch);
     }
     epochs.sort_unstable();
-    assert_eq!(epochs, [1, 2], "the loser of the race proposed again with the next number");
+    assert_eq!(epochs, [1, 2].map(Epoch), "the loser of the race proposed again with the next number");
 }

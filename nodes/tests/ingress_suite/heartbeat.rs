@@ -4,7 +4,7 @@ use crate::terminal::Terminal;
 use crate::world::{HEARTBEAT_MILLIS, World, answered, reason, source_id};
 use events::envelope::HeartbeatStatus;
 use events::envelope::heartbeat::RequestDigest;
-use events::ids::DeviceId;
+use events::ids::{DeviceId, Epoch};
 use events::vocabulary::heartbeat::HeartbeatBody;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{FlagKind, Legitimacy};
@@ -322,7 +322,7 @@ async fn rule_16_an_unknown_device_an_unknown_epoch_and_a_bad_tag_cost_the_same_
     let mut of_unknown = of_known.clone();
     of_unknown[4..20].copy_from_slice(unknown.id.as_bytes());
     let mut other_epoch = live.clone();
-    other_epoch.epoch = 77;
+    other_epoch.epoch = Epoch(77);
     let of_no_epoch = known.seal_heartbeat(&mut other_epoch);
     let cost = |world: &World| {
         let counters = world.nodes[0].ingress.counters();
@@ -356,7 +356,7 @@ async fn a_request_for_a_future_epoch_does_not_block_that_epoch() {
     let answer = world.ask(UpKind::Heartbeat, "prober", &terminal.name(), guess).await;
     assert_eq!(reason(&answer), RejectionReason::NotAuthentic);
     let mut live = terminal.activate(&mut world).await;
-    assert_eq!(live.epoch, 1);
+    assert_eq!(live.epoch, Epoch(1));
     let verdict = terminal.beat(&world, &mut live).await;
     assert_eq!(verdict.status, HeartbeatStatus::Committed);
 }
@@ -369,7 +369,7 @@ async fn a_heartbeat_with_new_facts_is_logged_as_an_event() {
     terminal.beat(&world, &mut live).await;
     let before = observed(&world);
     live.sequence += 1;
-    let updated = HeartbeatBody { number: live.sequence, firmware: 8, ..HeartbeatBody::default() };
+    let updated = HeartbeatBody { number: live.sequence.0, firmware: 8, ..HeartbeatBody::default() };
     let message = terminal.seal_body(&live, &updated);
     let answer = terminal.send_heartbeat(&world, 0, &message).await;
     terminal.accept(&mut live, &message, &answer);

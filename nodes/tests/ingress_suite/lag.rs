@@ -2,6 +2,7 @@
 
 use crate::world::{HEARTBEAT_MILLIS, World, answered, reason};
 use events::envelope::{Answer, HeartbeatStatus, open_activation_answer};
+use events::ids::Generation;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::{ClusterCreated, RejectionSummary};
 use nodes::bus::subject::UpKind;
@@ -160,7 +161,7 @@ async fn rule_7_an_epoch_lost_in_a_restore_gets_an_explicit_response() {
     let (terminal, other) = (world.burn(), world.burn());
     let mut live = terminal.activate(&mut world).await;
     let cluster = world.keyring.cluster;
-    let restored = ClusterCreated { cluster, generation: 2, heartbeat_millis: HEARTBEAT_MILLIS };
+    let restored = ClusterCreated { cluster, generation: Generation(2), heartbeat_millis: HEARTBEAT_MILLIS };
     world.commit(&[restored.into()]);
     live.seen = 1_000_000;
     // Use another device's id, for which the log has no such epoch.

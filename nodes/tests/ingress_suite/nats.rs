@@ -7,6 +7,7 @@ use crate::terminal::Terminal;
 use crate::world::{TOO_LONG, World, limits, source_id};
 use events::envelope::Ticket;
 use events::envelope::ticket::encode_hello;
+use events::ids::Generation;
 use futures::StreamExt;
 use nodes::bus::{Bus, BusError, BusHealth, NatsBus, NatsOptions};
 use nodes::config::{NatsConfig, NatsLogin, Secret};
@@ -177,7 +178,7 @@ async fn terminals_are_served_over_a_real_server_and_again_after_it_restarted() 
     let fold = world.nodes[0].fold.clone();
     let (ingress, _serving) = world.start_ingress(bus.clone(), fold, limits());
     let client = async_nats::connect(server.address.to_string()).await.unwrap();
-    assert_eq!(hello(&client, &terminal).await.generation, 1);
+    assert_eq!(hello(&client, &terminal).await.generation, Generation(1));
     server.restart().await;
     until_health(&bus, BusHealth::Connected).await;
     let client = async_nats::connect(server.address.to_string()).await.unwrap();

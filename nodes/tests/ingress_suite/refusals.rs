@@ -3,7 +3,7 @@
 
 use crate::world::{World, reason, source_id};
 use events::envelope::{Refusal, TamperReport};
-use events::ids::{DeviceId, RecordDigest};
+use events::ids::{DeviceId, Epoch, RecordDigest};
 use events::limits::MESSAGE_BYTES_MAX;
 use events::update::UpdateRequest;
 use events::vocabulary::Event;
@@ -87,7 +87,7 @@ async fn rule_16_an_unknown_device_and_a_bad_tag_get_the_same_bytes() {
     let mut bad_tag = known.seal_heartbeat(&mut live.clone());
     *bad_tag.last_mut().unwrap() ^= 1;
     let mut unknown_epoch = live.clone();
-    unknown_epoch.epoch = 99;
+    unknown_epoch.epoch = Epoch(99);
     let mut of_unknown = known.seal_heartbeat(&mut live.clone());
     of_unknown[4..20].copy_from_slice(unknown.id.as_bytes());
     let first = world.ask(UpKind::Heartbeat, "prober", &known.name(), bad_tag).await;

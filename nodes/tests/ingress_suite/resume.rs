@@ -21,7 +21,7 @@ async fn every_boot_resumes_into_the_next_epoch_without_p384() {
     terminal.beat(&world, &mut live).await;
     for boot in 1..=4u8 {
         live = terminal.resume(&world, &live, boot).await;
-        assert_eq!(live.epoch, Epoch::from(boot) + 1);
+        assert_eq!(live.epoch, Epoch(boot.into()) + 1);
         terminal.beat(&world, &mut live).await;
     }
     assert_eq!(world.nodes[0].ingress.counters().resumes, 4);
@@ -140,7 +140,7 @@ async fn rule_16_unknown_device_unknown_epoch_and_bad_tag_get_the_same_response(
     let live = known.activate(&mut world).await;
     let ticket = known.hello(&world).await;
     let mut stale = live.clone();
-    stale.epoch = 77;
+    stale.epoch = Epoch(77);
     let (_, mut bad_tag) = known.seal_resume(&live, &ticket, 1);
     *bad_tag.last_mut().unwrap() ^= 1;
     let (_, of_unknown_epoch) = known.seal_resume(&stale, &ticket, 2);

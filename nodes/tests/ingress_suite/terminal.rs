@@ -69,7 +69,8 @@ impl Terminal {
     pub(crate) fn provisioned(&self, keyring: &Keyring) -> Event {
         let pre_shared = self.seed.pre_shared_key();
         let subject = self.id.as_bytes();
-        let wrapped = keyring.wrap(&mut rng(), Purpose::PreSharedKey, subject, 0, pre_shared.as_bytes());
+        let wrapped =
+            keyring.wrap(&mut rng(), Purpose::PreSharedKey, subject, Epoch(0), pre_shared.as_bytes());
         DeviceProvisioned {
             device: self.id,
             lot: LOT,
@@ -107,7 +108,7 @@ impl Terminal {
             boot: BootId::from_bytes([1; 16]),
             boot_count: 1,
             firmware: 7,
-            epoch_claimed: 0,
+            epoch_claimed: Epoch(0),
             components: self.components.clone(),
         }
     }
@@ -212,20 +213,20 @@ impl Terminal {
 
     fn live(&self, secret: ResumptionSecret, index: LogIndex, grant: &GrantBody) -> Live {
         let keys = secret.session_keys(self.id, grant.epoch, grant.suite);
-        Live { epoch: grant.epoch, secret, keys, sequence: 0, acked: 0, seen: index }
+        Live { epoch: grant.epoch, secret, keys, sequence: Sequence(0), acked: Sequence(0), seen: index }
     }
 
     /// The next heartbeat of a session, sealed.
     pub(crate) fn seal_heartbeat(&self, live: &mut Live) -> Vec<u8> {
         live.sequence += 1;
-        let body = HeartbeatBody { number: live.sequence, firmware: 7, ..HeartbeatBody::default() };
+        let body = HeartbeatBody { number: live.sequence.0, firmware: 7, ..HeartbeatBody::default() };
         self.seal_body(live, &body)
     }
 
     /// The next heartbeat of a session, which brings `spooled` along.
     pub(crate) fn seal_spool(&self, live: &mut Live, spooled: &[SpooledBody]) -> Vec<u8> {
         live.sequence += 1;
-        let body = HeartbeatBody { number: live.sequence, firmware: 7, ..HeartbeatBody::default() };
+        let body = HeartbeatBody { number: live.sequence.0, firmware: 7, ..HeartbeatBody::default() };
         self.seal(live, &body, spooled)
     }
 

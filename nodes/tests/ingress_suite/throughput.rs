@@ -4,7 +4,7 @@
 use crate::terminal::{Live, Terminal};
 use crate::world::{World, rng};
 use events::envelope::ResumptionSecret;
-use events::ids::BootId;
+use events::ids::{BootId, Epoch, Sequence};
 use events::keyring::Purpose;
 use events::vocabulary::shared::Suite;
 use events::vocabulary::{DeviceActivated, Event};
@@ -21,7 +21,7 @@ pub(crate) fn attest(world: &mut World, terminal: &Terminal) -> Live {
     let code = world.sell_code();
     let secret = ResumptionSecret::generate(&mut rng());
     let subject = terminal.id.as_bytes();
-    let wrapped = world.keyring.wrap(&mut rng(), Purpose::Resumption, subject, 1, secret.as_bytes());
+    let wrapped = world.keyring.wrap(&mut rng(), Purpose::Resumption, subject, Epoch(1), secret.as_bytes());
     let applied = world.nodes[0].fold.read(|fold| fold.applied());
     world.commit(&[Event::from(DeviceActivated {
         code: Some(world.keyring.code_digest(&code)),
@@ -33,8 +33,8 @@ pub(crate) fn attest(world: &mut World, terminal: &Terminal) -> Live {
         resumption: wrapped,
         ..sample::activation(terminal.id, terminal.source.parse().unwrap())
     })]);
-    let keys = secret.session_keys(terminal.id, 1, Suite::Aes256Gcm);
-    Live { epoch: 1, secret, keys, sequence: 0, acked: 0, seen: applied }
+    let keys = secret.session_keys(terminal.id, Epoch(1), Suite::Aes256Gcm);
+    Live { epoch: Epoch(1), secret, keys, sequence: Sequence(0), acked: Sequence(0), seen: applied }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use events::batch::{Batch, BatchId, access, split_stamp};
 use events::envelope::Refusal;
 use events::identity::lot::{LotSecret, TamperKey};
-use events::ids::{ClusterId, CodeBatchId, LotId, NodeId, SourceId, StationId};
+use events::ids::{ClusterId, CodeBatchId, Epoch, Generation, LotId, NodeId, SourceId, StationId};
 use events::keyring::rotation::KeyList;
 use events::keyring::{ClusterPublic, Keyring, Purpose};
 use events::license::code::ActivationCode;
@@ -167,11 +167,16 @@ impl World {
     }
 
     fn create_cluster(&mut self) {
-        let wrapped =
-            self.keyring.wrap(&mut rng(), Purpose::TamperKey, LOT.as_bytes(), 0, self.tamper_key.as_bytes());
+        let wrapped = self.keyring.wrap(
+            &mut rng(),
+            Purpose::TamperKey,
+            LOT.as_bytes(),
+            Epoch(0),
+            self.tamper_key.as_bytes(),
+        );
         let cluster = self.keyring.cluster;
         self.commit(&[
-            ClusterCreated { cluster, generation: 1, heartbeat_millis: HEARTBEAT_MILLIS }.into(),
+            ClusterCreated { cluster, generation: Generation(1), heartbeat_millis: HEARTBEAT_MILLIS }.into(),
             LevelRaised { level: projector::SNAPSHOT_VERSION }.into(),
             LotCreated {
                 lot: LOT,

@@ -4,6 +4,7 @@ use crate::checkpoints::sign;
 use crate::support::factory::Factory;
 use crate::support::in_time;
 use crate::support::served::{Served, TOKEN, served};
+use events::ids::Generation;
 use events::keyring::Keyring;
 use events::keyring::rotation::KeyList;
 use events::log::checkpoint::CheckpointError;
@@ -49,7 +50,12 @@ async fn checkpoints_follow_the_active_key_and_one_from_a_retired_key_stops_auto
     let proof = ProofFile::parse(&answer.proof).unwrap();
     proof.check(&keyring.public().checkpoint_key, Some(&old.checkpoint(keyring.cluster))).unwrap();
 
-    let late = CheckpointSigned { generation: 1, size: old.size, root: old.root, signature: old.signature };
+    let late = CheckpointSigned {
+        generation: Generation(1),
+        size: old.size,
+        root: old.root,
+        signature: old.signature,
+    };
     let index = core.proposer().propose_events(&[late.into()]).await.unwrap().index;
     in_time("automation to stop", core.automation().watch().wait_for(|now| *now != Automation::Running))
         .await

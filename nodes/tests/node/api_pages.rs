@@ -3,6 +3,7 @@
 use crate::snapshot::propose_lots;
 use crate::support::factory::Factory;
 use crate::support::served::{Served, served};
+use events::ids::Slot;
 use nodes_api::{BanPage, Cursor, DevicePage, Done, ImportReport, LotPage, OperationPage, Refusal};
 use reqwest::StatusCode;
 use serde_json::json;
@@ -27,7 +28,7 @@ async fn pagination_returns_every_device_once() {
             None => break,
         }
     }
-    assert_eq!(slots, [0, 1, 2, 3, 4, 5, 6]);
+    assert_eq!(slots, [0, 1, 2, 3, 4, 5, 6].map(Slot));
 }
 
 #[tokio::test(flavor = "multi_thread")]

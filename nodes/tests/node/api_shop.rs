@@ -200,7 +200,7 @@ async fn slots(served: &Served, query: &str) -> (Vec<u32>, u64) {
     let (mut slots, mut after) = (Vec::new(), String::new());
     loop {
         let page: DevicePage = served.get(&format!("/v1/devices?limit=3&{query}{after}")).await;
-        slots.extend(page.devices.iter().map(|device| device.slot));
+        slots.extend(page.devices.iter().map(|device| device.slot.0));
         match page.next {
             Some(next) => after = format!("&after={}", next.0),
             None => return (slots, page.as_of.map_or(0, |as_of| as_of.as_millis())),

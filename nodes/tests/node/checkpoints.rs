@@ -2,7 +2,7 @@
 
 use crate::support::members::{Members, lot_created, timers};
 use crate::support::{PATIENCE, in_time};
-use events::ids::NodeId;
+use events::ids::{Generation, NodeId};
 use events::log::checkpoint::Checkpoint;
 use events::vocabulary::CheckpointSigned;
 use nodes::applied_tree::{Verdict, split_frontier};
@@ -110,13 +110,14 @@ async fn a_checkpoint_with_a_different_root_stops_automation_on_every_member_who
     let members = Members::start(3).await;
     let mut altered = Checkpoint {
         cluster: members.keyring().cluster,
-        generation: Some(1),
+        generation: Some(Generation(1)),
         size: members.core(1).projector().tree().head().unwrap().size,
         root: [9; 32],
     };
     altered.size -= 1;
     let signature = altered.signature(members.keyring().checkpoint_key());
-    let event = CheckpointSigned { generation: 1, size: altered.size, root: altered.root, signature };
+    let event =
+        CheckpointSigned { generation: Generation(1), size: altered.size, root: altered.root, signature };
     for automation in automation_after(&members, event).await {
         let Automation::LogDiffers(difference) = automation else { panic!("{automation:?}") };
         assert_eq!((difference.checkpoint.size, difference.checkpoint.root), (altered.size, altered.root));
@@ -132,7 +133,12 @@ async fn a_checkpoint_with_a_different_root_stops_automation_on_every_member_who
 async fn a_checkpoint_that_the_clusters_key_did_not_sign_stops_automation() {
     let members = Members::start(3).await;
     let head = members.core(1).projector().tree().head().unwrap();
-    let event = CheckpointSigned { generation: 1, size: head.size, root: head.root, signature: vec![1; 100] };
+    let event = CheckpointSigned {
+        generation: Generation(1),
+        size: head.size,
+        root: head.root,
+        signature: vec![1; 100],
+    };
     for automation in automation_after(&members, event).await {
         assert!(matches!(automation, Automation::CheckpointForged { .. }), "{automation:?}");
     }

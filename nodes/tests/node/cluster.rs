@@ -2,6 +2,7 @@
 
 use crate::support::in_time;
 use crate::support::members::{Members, lot, lot_created};
+use events::ids::Generation;
 use events::limits::DIGEST_INDEX_INTERVAL;
 use nodes::proposer::ProposeError;
 use projector::Outcome;
@@ -33,7 +34,11 @@ async fn the_first_event_of_a_log_names_the_cluster() {
     let members = Members::start(3).await;
     for (node, core) in members.all() {
         let (cluster, generation) = core.projector().read(|fold| (fold.cluster(), fold.generation()));
-        assert_eq!((cluster, generation), (Some(crate::support::CLUSTER), 1), "at node {node}");
+        assert_eq!(
+            (cluster, generation),
+            (Some(crate::support::CLUSTER), Generation::FIRST),
+            "at node {node}"
+        );
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::support::device::Device;
 use crate::support::in_time;
 use crate::support::members::{Members, lot, lot_created};
-use events::ids::NodeId;
+use events::ids::{Epoch, NodeId};
 use events::keyring::rotation::KeyList;
 use events::keyring::{Keyring, Purpose, UnwrapError};
 use events::log::segment::SealedHeader;
@@ -56,7 +56,7 @@ async fn roll(members: &mut Members, keyring: &Keyring, lots: &mut u32) {
 async fn import(members: &Members, device: &Device) {
     let keyring = members.keyring();
     let wrap = |purpose, subject: &[u8], secret: &[u8]| {
-        keyring.wrap(&mut EntropyRng(&OsEntropy), purpose, subject, 0, secret)
+        keyring.wrap(&mut EntropyRng(&OsEntropy), purpose, subject, Epoch(0), secret)
     };
     let mut events: Vec<Event> = device.life_of_a_clone().into_iter().take(3).collect();
     for event in &mut events {
@@ -128,11 +128,12 @@ async fn keys_rotate_on_a_live_cluster_without_history_being_rewritten() {
     keyring.retire(KeyList::Session, 1).unwrap();
     roll(&mut members, &keyring, &mut lots).await;
     let (psk, tamper) = key(members.core(1));
-    let opened =
-        |purpose, subject: &[u8], wrapped| keyring.unwrap(purpose, subject, 0, wrapped).unwrap().to_vec();
+    let opened = |purpose, subject: &[u8], wrapped| {
+        keyring.unwrap(purpose, subject, Epoch(0), wrapped).unwrap().to_vec()
+    };
     assert_eq!(opened(Purpose::PreSharedKey, device.id().as_bytes(), &psk), SECRET);
     assert_eq!(opened(Purpose::TamperKey, lot(1).as_bytes(), &tamper), TAMPER);
-    let opened = first.unwrap(Purpose::PreSharedKey, device.id().as_bytes(), 0, &psk);
+    let opened = first.unwrap(Purpose::PreSharedKey, device.id().as_bytes(), Epoch(0), &psk);
     assert_eq!(opened.unwrap_err(), UnwrapError::UnknownKey(2));
 
     // All of history is read with all keys, and not without the first one.

@@ -4,7 +4,7 @@
 
 use events::envelope::{ActivationBody, ReceivedActivation, SuiteSet, Ticket, seal_activation};
 use events::identity::key::{DeviceSeed, PublicKey, Signature, SigningKey};
-use events::ids::{BootId, ClusterId, RecordDigest};
+use events::ids::{BootId, ClusterId, Epoch, Generation, RecordDigest};
 use events::keyring::{HpkeSecretKey, Keyring};
 use events::time::Timestamp;
 use getrandom::SysRng;
@@ -152,7 +152,7 @@ fn an_activation_encrypted_by_the_library_decrypts_identically_with_both_engines
     let seed = DeviceSeed::from_bytes([5; 32]);
     let (device, pre_shared) = (seed.device_key(), seed.pre_shared_key());
     let now = Timestamp::from_millis(1_000);
-    let ticket = Ticket::issue(keyring.ticket_key(), 1, [1; 16], 7, now);
+    let ticket = Ticket::issue(keyring.ticket_key(), Generation(1), [1; 16], 7, now);
     let body = ActivationBody {
         code: None,
         record: RecordDigest::from_bytes([1; 16]),
@@ -160,14 +160,14 @@ fn an_activation_encrypted_by_the_library_decrypts_identically_with_both_engines
         boot: BootId::from_bytes([3; 16]),
         boot_count: 1,
         firmware: 1,
-        epoch_claimed: 0,
+        epoch_claimed: Epoch(0),
         components: Vec::new(),
     };
     let sealed =
         seal_activation(rng, &device, &pre_shared, &keyring.public(), SuiteSet::ALL, &ticket, &body).unwrap();
     let gated = |message| {
         let received = ReceivedActivation::parse(message).unwrap();
-        received.check_ticket(keyring.ticket_key(), 1, now).unwrap().check_mac(&pre_shared)
+        received.check_ticket(keyring.ticket_key(), Generation(1), now).unwrap().check_mac(&pre_shared)
     };
     for engine in engines() {
         let opened = gated(&sealed.message).unwrap().open_with(&engine, &keyring, &device.public()).unwrap();

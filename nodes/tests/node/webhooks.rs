@@ -5,7 +5,7 @@ use crate::support::in_time;
 use crate::support::listener::{Delivery, Listener, Mood, SECRET, is_signed};
 use crate::support::members::{Members, lot_created};
 use crate::support::served::{TOKEN, served_under};
-use events::ids::{DeviceId, LogIndex, NodeId};
+use events::ids::{DeviceId, Generation, LogIndex, NodeId};
 use events::vocabulary::OperationOrdered;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::OperationKind;
@@ -179,7 +179,8 @@ async fn a_receiver_is_told_of_a_restore_once() {
     let cluster = crate::support::CLUSTER;
     propose(
         &members,
-        events::vocabulary::ClusterCreated { cluster, generation: 2, heartbeat_millis: 1_000 }.into(),
+        events::vocabulary::ClusterCreated { cluster, generation: Generation(2), heartbeat_millis: 1_000 }
+            .into(),
     )
     .await;
     let taken = listener.until("the gap", told_of_a_gap).await;

@@ -6,7 +6,7 @@ use crate::support::peer::{committed, repair};
 use crate::support::{
     CLUSTER, LOG_DIR, NODE, all, append, at, entry, open_with, options, segment, vote, wait,
 };
-use events::ids::ClusterId;
+use events::ids::{ClusterId, Generation};
 use events::log::keys::KeyEncryptionKey;
 use events::log::segment::{HEADER_BYTES, SealedHeader};
 use nodes_common::entropy::OsEntropy;
@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 const DATA: &str = "/data";
 
 fn birth() -> BootstrapFile {
-    BootstrapFile::fresh(CLUSTER, NODE, 1, &OsEntropy)
+    BootstrapFile::fresh(CLUSTER, NODE, Generation(1), &OsEntropy)
 }
 
 fn birth_path() -> PathBuf {

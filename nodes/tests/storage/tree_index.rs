@@ -5,7 +5,7 @@ use crate::support::mem_disk::MemDisk;
 use crate::support::{CLUSTER, LOG_DIR, append, at, keys, open_with};
 use events::batch::{Batch, BatchId, stamped};
 use events::identity::key::SigningKey;
-use events::ids::ClusterId;
+use events::ids::{ClusterId, Generation};
 use events::keyring::Keyring;
 use events::log::checkpoint::Checkpoint;
 use events::log::keys::{KeyEncryptionKey, SegmentKeys};
@@ -103,13 +103,18 @@ impl Log {
         let opened = IndexWriter::open(self.index.clone(), Arc::new(OsEntropy), source, &mut || true);
         let mut writer = opened.unwrap().unwrap();
         writer.extend(&mut self.history(), self.size(), &mut || true).unwrap();
-        writer.follow(self.trees.last().unwrap().clone(), 1);
+        writer.follow(self.trees.last().unwrap().clone(), Generation(1));
         writer.fill_holes(&mut self.history(), &mut || true).unwrap();
         writer
     }
 
     fn head(&self, size: u64) -> Checkpoint {
-        Checkpoint { cluster: CLUSTER, generation: Some(1), size, root: self.trees[size as usize].root() }
+        Checkpoint {
+            cluster: CLUSTER,
+            generation: Some(Generation(1)),
+            size,
+            root: self.trees[size as usize].root(),
+        }
     }
 
     /// Whether there is a proof against the whole log. A wrong one panics.

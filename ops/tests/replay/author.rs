@@ -1,7 +1,7 @@
 //! Writes a log through the real log writer and applies it to a projector, as a running node does.
 
 use events::batch::{Batch, BatchId, EncodedEvent, HeartbeatRow, stamped};
-use events::ids::{ClusterId, LogIndex};
+use events::ids::{ClusterId, Generation, LogIndex};
 use events::keyring::Keyring;
 use events::log::checkpoint::Checkpoint;
 use events::log::leaf::entry_leaf_hash;
@@ -240,7 +240,7 @@ impl Author {
     /// The checkpoint of all committed entries.
     pub(crate) fn head(&self) -> Checkpoint {
         let (size, root) = (self.tree.size(), self.tree.frontier().root());
-        Checkpoint { cluster: self.keyring.cluster, generation: Some(1), size, root }
+        Checkpoint { cluster: self.keyring.cluster, generation: Some(Generation(1)), size, root }
     }
 
     /// Commits a signed checkpoint, and returns its size.
@@ -248,7 +248,7 @@ impl Author {
         let head = self.head();
         let signature = head.signature(self.keyring.checkpoint_key());
         let Checkpoint { size, root, .. } = head;
-        self.accept(CheckpointSigned { generation: 1, size, root, signature });
+        self.accept(CheckpointSigned { generation: Generation(1), size, root, signature });
         size
     }
 

@@ -5,6 +5,7 @@ use crate::bad_input::flip;
 use crate::story::{Fleet, fleet, found};
 use crate::{muster, muster_json, path};
 use events::batch::{Batch, access, split_stamp, stamped};
+use events::ids::Generation;
 use events::log::checkpoint::Checkpoint;
 use events::log::recent::SIZES_KNOWN;
 use events::log::record::EntryBody;
@@ -138,7 +139,7 @@ fn a_head_signed_long_before_it_was_committed_is_still_checked_against_its_root(
     let sign = |author: &mut Author, root| {
         let head = Checkpoint { size, root, ..author.head() };
         let signature = head.signature(author.keyring.checkpoint_key());
-        author.tell(CheckpointSigned { generation: 1, size, root, signature });
+        author.tell(CheckpointSigned { generation: Generation(1), size, root, signature });
     };
     (0..SIZES_KNOWN + 10).for_each(|_| author.lead());
     sign(&mut author, root);
@@ -315,12 +316,12 @@ fn a_proof_of_one_device_shows_what_concerns_it_and_nothing_of_the_others() {
     let said = shown(author, &[&batch, "--device", &device], &[]);
     assert_eq!(
         (&said["shows"], &said["slot"], &said["batch"]["heartbeats"]),
-        (&"heartbeat".into(), &honest.slot.into(), &2.into()),
+        (&"heartbeat".into(), &honest.slot.0.into(), &2.into()),
         "{said}"
     );
     assert_eq!(said["size"], signed.sizes[1], "against the newest checkpoint that the cluster signed itself");
     let other = cloned.id.to_string();
-    assert_eq!(shown(author, &[&batch, "--device", &other], &[])["slot"], cloned.slot);
+    assert_eq!(shown(author, &[&batch, "--device", &other], &[])["slot"], cloned.slot.0);
 
     let ordered = signed.fleet.ordered.to_string();
     let said = shown(author, &[&ordered, "--device", &other], &[]);

@@ -3,7 +3,9 @@
 use crate::author::Author;
 use events::batch::HeartbeatRow;
 use events::identity::key::SigningKey;
-use events::ids::{CodeBatchId, CodeDigest, DeviceId, LogIndex, LotId, RecordDigest, StationId};
+use events::ids::{
+    CodeBatchId, CodeDigest, DeviceId, Generation, LogIndex, LotId, RecordDigest, Sequence, StationId,
+};
 use events::time::Timestamp;
 use events::vocabulary::heartbeat::SpooledBody;
 use events::vocabulary::license::Plan;
@@ -33,7 +35,7 @@ impl Log for Author {
 /// A cluster with a lot, a station and some codes.
 pub(crate) fn found(author: &mut Author) {
     let cluster = author.keyring.cluster;
-    author.accept(ClusterCreated { cluster, generation: 1, heartbeat_millis: 60_000 });
+    author.accept(ClusterCreated { cluster, generation: Generation(1), heartbeat_millis: 60_000 });
     author.accept(LotCreated {
         lot: LOT,
         sku: "box-1".into(),
@@ -134,7 +136,7 @@ pub(crate) fn be_cloned(terminal: &mut Terminal, author: &mut Author) -> LogInde
         let mut copy = Terminal { entropy: !terminal.entropy, ..terminal.clone() };
         terminal.beat_as_event(author);
         copy.beat_as_event(author);
-        assert!(terminal.sequence < 100, "nobody notices the clone");
+        assert!(terminal.sequence < Sequence(100), "nobody notices the clone");
     }
     let WantOperation { kind, device, cause, expires } = author.fold.wanted_operations().remove(0);
     assert_eq!((kind, device), (OperationKind::Restrict, terminal.id));

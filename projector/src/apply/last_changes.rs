@@ -4,9 +4,10 @@ use super::changes::Change;
 use super::clones::holder::Terminal;
 use super::legacy;
 use super::step::Step;
+use crate::state::handle::DeviceHandle;
 use crate::state::last_changes::LastChanges;
-use crate::state::license::NO_DEVICE;
-use events::ids::{Slot, SourceId};
+use crate::state::license::License;
+use events::ids::SourceId;
 use events::vocabulary::shared::Legitimacy;
 
 impl Step<'_> {
@@ -19,28 +20,32 @@ impl Step<'_> {
         }
     }
 
-    pub(crate) fn device_changed(&mut self, slot: Slot) {
-        if slot == NO_DEVICE {
-            return;
+    pub(crate) fn device_changed(&mut self, handle: DeviceHandle) {
+        self.changed_devices.slots.push(handle.slot());
+        self.note_time(|changes, now| changes.devices.set(handle.slot(), now));
+    }
+
+    /// Marks the device that a license names, if any.
+    pub(crate) fn device_of_license_changed(&mut self, license: &License) {
+        if let Some(handle) = self.state.handle_of_license(license) {
+            self.device_changed(handle);
         }
-        self.changed_devices.slots.push(slot);
-        self.note_time(|changes, now| changes.devices.set(slot, now));
     }
 
     /// Tells only the authorizers, because the change does not show in the device's summary.
-    pub(crate) fn authorization_changed(&mut self, slot: Slot) {
-        self.changed_devices.slots.push(slot);
+    pub(crate) fn authorization_changed(&mut self, handle: DeviceHandle) {
+        self.changed_devices.slots.push(handle.slot());
     }
 
     /// The `service.action` of a restricted device depends on whether its challenge asks for the code.
-    pub(crate) fn challenge_changed(&mut self, slot: Slot) {
-        self.proof_changed(Terminal::primary(slot));
+    pub(crate) fn challenge_changed(&mut self, handle: DeviceHandle) {
+        self.proof_changed(Terminal::primary(handle));
     }
 
-    pub(crate) fn proof_changed(&mut self, Terminal { slot, is_primary }: Terminal) {
-        let is_shown = is_primary && self.state.legitimacy_at(slot) == Some(Legitimacy::Restricted);
+    pub(crate) fn proof_changed(&mut self, Terminal { handle, is_primary }: Terminal) {
+        let is_shown = is_primary && self.state.legitimacy_at(handle) == Legitimacy::Restricted;
         if is_shown && !legacy::overlooks_challenge_changes(self.state) {
-            self.device_changed(slot);
+            self.device_changed(handle);
         }
     }
 
@@ -50,8 +55,8 @@ impl Step<'_> {
 
     pub(crate) fn ban_changed(&mut self, source: &SourceId) {
         // A terminal at the auth callout is banned in all regions, under several names.
-        if let Some(slot) = source.at_gate().and_then(|who| self.state.slot_of(&who.parse().ok()?)) {
-            self.device_changed(slot);
+        if let Some(handle) = source.at_gate().and_then(|who| self.state.handle_of(&who.parse().ok()?)) {
+            self.device_changed(handle);
         } else if let Some(&at) = self.state.index.sources.get(source) {
             self.changed_devices.has_others = true;
             self.note_time(|changes, now| changes.bans.set(at, now));

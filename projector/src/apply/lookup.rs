@@ -3,13 +3,14 @@
 use super::working_state::WorkingState;
 use crate::state::case::Case;
 use crate::state::flag::Flag;
+use crate::state::handle::DeviceHandle;
 use crate::state::license::{Code, CodeStatus, code_of};
 use crate::state::update::Rollout;
 use crate::vocabulary::FlagClass;
 use crate::vocabulary::LicenseMove;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::RolloutId;
-use events::ids::{CodeDigest, DeviceId, LicenseId, RecordDigest, Slot, StationId};
+use events::ids::{CodeDigest, DeviceId, LicenseId, RecordDigest, StationId};
 use events::vocabulary::policy::Decision;
 
 impl WorkingState {
@@ -19,26 +20,26 @@ impl WorkingState {
         Some((at, self.rollouts.get_mut(at)?))
     }
 
-    pub(crate) fn slot_of(&self, device: &DeviceId) -> Option<Slot> {
-        self.index.devices.find(device, |slot| self.device_at(slot))
+    pub(crate) fn handle_of(&self, device: &DeviceId) -> Option<DeviceHandle> {
+        self.find_device(&self.index.devices, device, |factory| factory.device)
     }
 
     /// The device that a flag is about; none if it is about something else.
-    pub(crate) fn slot_of_subject(&self, subject: &FlagSubject) -> Option<Slot> {
+    pub(crate) fn handle_of_subject(&self, subject: &FlagSubject) -> Option<DeviceHandle> {
         match subject {
-            FlagSubject::Device(device) => self.slot_of(device),
+            FlagSubject::Device(device) => self.handle_of(device),
             _ => None,
         }
     }
 
     /// The device whose OTP record has this digest.
-    pub(crate) fn slot_of_record(&self, record: &RecordDigest) -> Option<Slot> {
-        self.index.records.find(record, |slot| self.record_at(slot))
+    pub(crate) fn handle_of_record(&self, record: &RecordDigest) -> Option<DeviceHandle> {
+        self.find_device(&self.index.records, record, |factory| factory.record)
     }
 
     /// The first device that was imported with this unit number.
-    pub(crate) fn slot_of_unit(&self, station: StationId, unit: u32) -> Option<Slot> {
-        self.index.units.find(&(station, unit), |slot| self.unit_at(slot))
+    pub(crate) fn handle_of_unit(&self, station: StationId, unit: u32) -> Option<DeviceHandle> {
+        self.find_device(&self.index.units, &(station, unit), |factory| (factory.station, factory.unit))
     }
 
     /// Index of a code.
@@ -73,8 +74,8 @@ impl WorkingState {
     }
 
     /// Whether a license belongs to the device under another code, or belonged to it before a transfer.
-    pub(crate) fn was_its_own(&self, slot: Slot, at: u32) -> bool {
-        let Some(record) = self.records.get(slot) else { return false };
+    pub(crate) fn was_its_own(&self, handle: DeviceHandle, at: u32) -> bool {
+        let record = self.record(handle);
         let before = |id| self.index.owned_before(&id, &record.factory.device);
         record.license == Some(at) || self.id_of_license(at).is_some_and(before)
     }

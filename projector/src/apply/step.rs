@@ -12,12 +12,13 @@ use super::writes::request::RequestStatus;
 use crate::rules::signal::{LicenseChangeKind, Signal};
 use crate::state::device::HeldLease;
 use crate::state::device_history::HistoryEvent;
+use crate::state::handle::DeviceHandle;
 use crate::state::index::Index;
 use crate::state::license::license_id;
 use crate::state::row::marks;
 use crate::state::source::Source;
 use crate::vocabulary::LicenseState;
-use events::ids::{AddressDigest, BootId, DeviceId, LogIndex, Slot, SourceId};
+use events::ids::{AddressDigest, BootId, DeviceId, LogIndex, SourceId};
 use events::limits::RENEWALS_PER_LEASE;
 use events::time::Timestamp;
 use events::vocabulary::network::NetworkFacts;
@@ -105,46 +106,41 @@ impl<'a> Step<'a> {
         self.changes.push(change);
     }
 
-    pub(crate) fn add_history(&mut self, slot: Slot, what: HistoryEvent) {
+    pub(crate) fn add_history(&mut self, handle: DeviceHandle, what: HistoryEvent) {
         if !what.is_routine() {
-            self.device_changed(slot);
+            self.device_changed(handle);
         }
-        if let Some(record) = self.state.records.get_mut(slot) {
-            record.story.add_history(self.index, self.now, what);
-        }
+        self.state.record_mut(handle).story.add_history(self.index, self.now, what);
     }
 
-    pub(crate) fn set_legitimacy(&mut self, slot: Slot, to: Legitimacy) {
-        self.set_legitimacy_of(Terminal::primary(slot), to);
+    pub(crate) fn set_legitimacy(&mut self, handle: DeviceHandle, to: Legitimacy) {
+        self.set_legitimacy_of(Terminal::primary(handle), to);
     }
 
-    pub(crate) fn set_legitimacy_of(&mut self, Terminal { slot, is_primary }: Terminal, to: Legitimacy) {
-        let Some(row) = self.state.rows.get_mut(slot).filter(|row| row.legitimacy != Legitimacy::Retired)
-        else {
+    pub(crate) fn set_legitimacy_of(&mut self, Terminal { handle, is_primary }: Terminal, to: Legitimacy) {
+        let row = self.state.row_mut(handle);
+        if row.legitimacy == Legitimacy::Retired {
             return;
-        };
+        }
         let from = std::mem::replace(&mut row.legitimacy, to);
         if from != to {
-            if let Some(record) = self.state.records.get_mut(slot) {
-                // A restricted device may have deleted its token.
-                record.held = HeldLease::default();
-            }
+            // A restricted device may have deleted its token.
+            self.state.record_mut(handle).held = HeldLease::default();
             Index::recount(&mut self.state.index.legitimacy, Some(from), to);
             if !is_primary {
-                let epoch = self.state.rows.get(slot).map_or(0, |row| row.epoch);
-                return self.add_history(slot, HistoryEvent::OtherStands { epoch, to });
+                let epoch = self.state.row(handle).epoch;
+                return self.add_history(handle, HistoryEvent::OtherStands { epoch, to });
             }
-            self.add_history(slot, HistoryEvent::Legitimacy { from, to });
-            if let Some(device) = self.state.device_at(slot) {
-                let stolen = self.state.theft(slot).is_some();
-                self.changed(Change::Legitimacy { device, from, to, stolen });
-            }
+            self.add_history(handle, HistoryEvent::Legitimacy { from, to });
+            let device = self.state.device_at(handle);
+            let stolen = self.state.theft(handle).is_some();
+            self.changed(Change::Legitimacy { device, from, to, stolen });
         }
     }
 
     /// The legitimacy of a device with no flags or commands against it.
-    pub(crate) fn normal_legitimacy(&self, slot: Slot) -> Legitimacy {
-        match self.state.records.get(slot).and_then(|record| record.license) {
+    pub(crate) fn normal_legitimacy(&self, handle: DeviceHandle) -> Legitimacy {
+        match self.state.record(handle).license {
             Some(_) => Legitimacy::Legitimate,
             None => Legitimacy::Provisioned,
         }
@@ -171,12 +167,13 @@ impl<'a> Step<'a> {
         let Some(license) = self.state.licenses.get_mut(at) else { return };
         license.has_only_v2_holds = is_held;
         let from = std::mem::replace(&mut license.state, to);
-        let (code, slot) = (license.code, license.slot);
+        let code = license.code;
         if v1_state != LicenseState::Suspended {
             license.subscription.paused_until = Timestamp::ZERO;
         }
-        if is_held {
-            self.let_license_go(slot);
+        let handle = self.state.handle_of_license_at(at);
+        if is_held && let Some(handle) = handle {
+            self.let_license_go(handle);
         }
         if from == to {
             return;
@@ -185,17 +182,17 @@ impl<'a> Step<'a> {
         if to == LicenseState::Expired {
             self.signal_license(at, LicenseChangeKind::Expired);
         }
-        if let Some(row) = self.state.rows.get_mut(slot) {
-            row.set(marks::LICENSED, to == LicenseState::Active);
-        }
-        if let Some(record) = self.state.records.get_mut(slot) {
-            // The device deletes its token when a directive says so.
-            record.held = HeldLease::default();
-        }
+        let Some(handle) = handle else { return };
+        let (row, record) = self.state.device_mut(handle);
+        row.set(marks::LICENSED, to == LicenseState::Active);
+
+        // The device deletes its token when a directive says so.
+        record.held = HeldLease::default();
+
         // A policy's suspension outlasts the paid time, so that a renewal does not lift it.
         let outlasts = to == LicenseState::Expired && !legacy::ends_suspension_at_expiry(self.state);
         if from == LicenseState::Suspended && !outlasts {
-            self.end_suspension(slot);
+            self.end_suspension(handle);
         }
         let Some(license) = self.state.codes.get(code).map(|code| license_id(&code.digest)) else { return };
         let what = match to {
@@ -203,50 +200,47 @@ impl<'a> Step<'a> {
             LicenseState::Suspended => HistoryEvent::LicenseSuspended { license },
             LicenseState::Expired => HistoryEvent::LicenseExpired { license },
         };
-        self.add_history(slot, what);
-        if let Some(device) = self.state.device_at(slot) {
-            self.changed(Change::License { license, device, from, to, reference: None });
-        }
+        self.add_history(handle, what);
+        let device = self.state.device_at(handle);
+        self.changed(Change::License { license, device, from, to, reference: None });
     }
 
     /// Grants the next lease of the device's license, if it has one and is legitimate. A lease is valid offline and
     /// cannot be revoked, so a restricted device gets no new one.
-    pub(crate) fn lease(&mut self, Terminal { slot, is_primary }: Terminal) -> Option<LicenseGrant> {
-        match self.state.rows.get(slot)?.legitimacy {
+    pub(crate) fn lease(&mut self, Terminal { handle, is_primary }: Terminal) -> Option<LicenseGrant> {
+        match self.state.row(handle).legitimacy {
             Legitimacy::Provisioned | Legitimacy::Legitimate | Legitimacy::Suspect => {}
             Legitimacy::Restricted | Legitimacy::Revoked | Legitimacy::Retired => return None,
         }
         // A new token would let a copy pass the lease floor of the terminal that owns the identity.
         if !is_primary
             && !legacy::gives_leases_to_copies(self.state)
-            && self.state.ownership(slot).is_decided()
-            && !self.state.is_provisional(slot)
+            && self.state.ownership(handle).is_decided()
+            && !self.state.is_provisional(handle)
         {
             return None;
         }
-        let at = self.state.records.get(slot)?.license?;
+        let at = self.state.record(handle).license?;
         let license = self.state.licenses.get_mut(at).filter(|l| l.state == LicenseState::Active)?;
         license.leases = license.leases.saturating_add(1);
         let lease = license.leases;
-        let grant = self.state.lease_as_given(slot, lease, self.now)?;
+        let grant = self.state.lease_as_given(handle, lease, self.now)?;
         let lease_millis = u64::from(grant.plan.lease_seconds) * 1000;
         let due = self.now.plus_millis(lease_millis / RENEWALS_PER_LEASE);
-        if let Some(row) = self.state.rows.get_mut(slot) {
-            row.lease_due = due;
-        }
+        self.state.row_mut(handle).lease_due = due;
         Some(grant)
     }
 
     /// Whether the reply to a resume needs a license token, which costs a signature. It needs none if the device is
     /// known to hold the latest lease and half of that lease is left. A verdict announces the next lease long before
     /// this one ends, and a device that lacks it resumes.
-    pub(crate) fn lease_is_wanted(&self, slot: Slot) -> bool {
-        let Some(record) = self.state.records.get(slot) else { return false };
+    pub(crate) fn lease_is_wanted(&self, handle: DeviceHandle) -> bool {
+        let record = self.state.record(handle);
         let Some(license) = record.license.and_then(|at| self.state.licenses.get(at)) else { return false };
         let Some(batch) = self.state.batch_of(license) else { return false };
         let half_millis = u64::from(batch.plan.lease_seconds) * 1000 / 2;
         let held = record.held;
-        self.state.awaits_sighting(slot)
+        self.state.awaits_sighting(handle)
             || held.license != record.license
             || held.lease != license.leases
             || self.now >= held.given.plus_millis(half_millis)
@@ -258,13 +252,13 @@ impl<'a> Step<'a> {
     }
 
     /// The reply to a known device's heartbeat: its status, and what the device must know.
-    pub(crate) fn answer(&self, slot: Slot, status: HeartbeatStatus) -> HeartbeatOutcome {
+    pub(crate) fn answer(&self, handle: DeviceHandle, status: HeartbeatStatus) -> HeartbeatOutcome {
         let mut outcome = HeartbeatOutcome { status, ..HeartbeatOutcome::usual(self.state.heartbeat_millis) };
-        let Some(row) = self.state.rows.get(slot) else { return outcome };
+        let row = self.state.row(handle);
         outcome.legitimacy = row.legitimacy;
-        outcome.interval_millis = self.state.interval_of(slot);
+        outcome.interval_millis = self.state.interval_of(handle);
         if row.has(marks::DIRECTED) {
-            outcome.directive = self.state.records.get(slot).and_then(|record| record.directive());
+            outcome.directive = self.state.record(handle).directive();
         }
         outcome
     }

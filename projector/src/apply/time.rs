@@ -7,6 +7,7 @@ use super::effects::{Effect, Notice};
 use super::outcome::Outcome;
 use super::step::Step;
 use crate::state::breaker::PeriodCount;
+use crate::state::handle::DeviceHandle;
 use crate::state::row::marks;
 use crate::state::timers::Timer;
 use crate::vocabulary::subject::FlagSubject;
@@ -18,20 +19,15 @@ use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
 impl Step<'_> {
     pub(crate) fn pass_time(&mut self) {
         let mut reconsider = false;
-        while let Some((timer, slot)) = self.state.timers.next_due(self.now) {
+        while let Some((timer, number)) = self.state.timers.next_due(self.now) {
             match timer {
-                Timer::SuspicionEnds => self.end_suspicion(slot),
-                Timer::DirectiveExpires => self.expire_orders(slot),
-                Timer::LicenseExpires => self.expire_license(slot),
+                Timer::SuspicionEnds => self.for_timer(number, Self::end_suspicion),
+                Timer::DirectiveExpires => self.for_timer(number, Self::expire_orders),
+                Timer::LicenseExpires => self.for_timer(number, Self::expire_license),
                 Timer::HandsOffEnds => reconsider = true,
-                Timer::MoveSettles => self.settle_move(slot),
-                Timer::SubscriptionChanges => {
-                    self.end_pause_when_due(slot);
-                    if let Some(license) = self.state.records.get(slot).and_then(|record| record.license) {
-                        self.start_plan_when_due(license);
-                    }
-                }
-                Timer::LedgerChanges => self.ledger_timer_due(slot),
+                Timer::MoveSettles => self.for_timer(number, Self::settle_move),
+                Timer::SubscriptionChanges => self.for_timer(number, Self::subscription_timer_due),
+                Timer::LedgerChanges => self.ledger_timer_due(number),
             }
         }
         for ban in self.state.bans.pass_time(self.now) {
@@ -105,20 +101,20 @@ impl Step<'_> {
 
     /// Sets the end of a suspicion. A device has one timer for it, however often the end moves, so that repeated
     /// forks cannot fill the memory with timers.
-    pub(crate) fn suspect_until(&mut self, slot: Slot, until: Timestamp) {
-        let Some(record) = self.state.records.get_mut(slot) else { return };
+    pub(crate) fn suspect_until(&mut self, handle: DeviceHandle, until: Timestamp) {
+        let record = self.state.record_mut(handle);
         let before = std::mem::replace(&mut record.incidents.suspect_until, until);
         if before == Timestamp::ZERO {
-            self.state.timers.set(until, Timer::SuspicionEnds, slot);
+            self.state.timers.set(until, Timer::SuspicionEnds, handle.slot());
         }
     }
 
     /// Ends the suspicion of an unconfirmed fork. A proven clone stays.
-    fn end_suspicion(&mut self, slot: Slot) {
-        let Some(record) = self.state.records.get_mut(slot) else { return };
+    fn end_suspicion(&mut self, handle: DeviceHandle) {
+        let record = self.state.record_mut(handle);
         let until = record.incidents.suspect_until;
         if until > self.now {
-            return self.state.timers.set(until, Timer::SuspicionEnds, slot);
+            return self.state.timers.set(until, Timer::SuspicionEnds, handle.slot());
         }
         if until == Timestamp::ZERO {
             return;
@@ -126,36 +122,34 @@ impl Step<'_> {
         let subject = FlagSubject::Device(record.factory.device);
         record.incidents.suspect_until = Timestamp::ZERO;
         // The challenge for a usage flag ends with that flag.
-        let asked = self.state.challenge_at(slot).and_then(|asked| self.state.usage_flag_of(asked.order));
+        let asked = self.state.challenge_at(handle).and_then(|asked| self.state.usage_flag_of(asked.order));
         if self.state.open_flag(FlagKind::Clone, &subject).is_none()
             && !asked.is_some_and(|at| self.state.is_open(at))
         {
-            self.end_contest(slot);
-            self.heal_forks(slot);
-            if self.state.legitimacy_at(slot) == Some(Legitimacy::Suspect) {
-                self.set_legitimacy(slot, self.normal_legitimacy(slot));
+            self.end_contest(handle);
+            self.heal_forks(handle);
+            if self.state.legitimacy_at(handle) == Legitimacy::Suspect {
+                self.set_legitimacy(handle, self.normal_legitimacy(handle));
             }
         }
     }
 
-    fn heal_forks(&mut self, slot: Slot) {
-        if let Some((row, record)) = self.state.device_mut(slot) {
-            record.session.heal(self.now);
-            row.set(marks::FORKED, false);
-        }
+    fn heal_forks(&mut self, handle: DeviceHandle) {
+        let (row, record) = self.state.device_mut(handle);
+        record.session.heal(self.now);
+        row.set(marks::FORKED, false);
     }
 
     /// Forgets former forks, after an operator checked them.
-    pub(crate) fn forget_forks(&mut self, slot: Slot) {
-        if let Some((row, record)) = self.state.device_mut(slot) {
-            record.session.forks.clear();
-            row.set(marks::FORKED, false);
-        }
+    pub(crate) fn forget_forks(&mut self, handle: DeviceHandle) {
+        let (row, record) = self.state.device_mut(handle);
+        record.session.forks.clear();
+        row.set(marks::FORKED, false);
     }
 
     /// Completes expired directives, and lifts a restriction that has ended.
-    fn expire_orders(&mut self, slot: Slot) {
-        let Some(record) = self.state.records.get(slot) else { return };
+    fn expire_orders(&mut self, handle: DeviceHandle) {
+        let record = self.state.record(handle);
         let is_over = |expires: Timestamp| expires > Timestamp::ZERO && expires <= self.now;
         let over: Vec<_> =
             record.directives.iter().map(|d| d.view).filter(|d| is_over(d.expires)).map(|d| d.id).collect();
@@ -167,32 +161,46 @@ impl Step<'_> {
         let license_held = record.incidents.license_held_by.filter(ended);
         let throttled = record.incidents.throttle.map(|throttle| throttle.by).filter(ended);
         for id in over {
-            self.settle(slot, id, Settlement::Expired);
+            self.settle(handle, id, Settlement::Expired);
         }
         if lifted {
-            self.unbind(slot);
+            self.unbind(handle);
         }
         if let Some(order) = license_held {
-            self.release_license(slot);
+            self.release_license(handle);
             self.close_answered_by(order);
         }
         if let Some(order) = throttled {
-            self.end_throttle(slot);
+            self.end_throttle(handle);
             self.close_answered_by(order);
         }
-        self.lift_others(slot);
-        self.end_outlived(slot);
-        self.ask_again_after_outage(slot);
-        self.weigh_claims(slot);
-        self.review_dispute(slot);
+        self.lift_others(handle);
+        self.end_outlived(handle);
+        self.ask_again_after_outage(handle);
+        self.weigh_claims(handle);
+        self.review_dispute(handle);
     }
 
-    fn expire_license(&mut self, slot: Slot) {
-        let Some(at) = self.state.records.get(slot).and_then(|record| record.license) else { return };
+    fn expire_license(&mut self, handle: DeviceHandle) {
+        let Some(at) = self.state.record(handle).license else { return };
         let is_over = |expires: Timestamp| expires > Timestamp::ZERO && expires <= self.now;
         if self.state.licenses.get(at).is_some_and(|license| is_over(license.service_ends())) {
             self.preserve_suspension(at);
             self.end_license(at);
+        }
+    }
+
+    fn subscription_timer_due(&mut self, handle: DeviceHandle) {
+        self.end_pause_when_due(handle);
+        if let Some(license) = self.state.record(handle).license {
+            self.start_plan_when_due(license);
+        }
+    }
+
+    /// Acts on the device whose slot is a timer's number.
+    fn for_timer(&mut self, number: u32, act: impl FnOnce(&mut Self, DeviceHandle)) {
+        if let Some(handle) = self.state.stored_handle(Slot(number)) {
+            act(self, handle);
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::apply::projector::Projector;
 use crate::state::State;
 use crate::state::row::Row;
 use crate::state::session::Session;
-use events::ids::SourceId;
+use events::ids::{Epoch, SourceId};
 use events::vocabulary::shared::Legitimacy;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -74,11 +74,11 @@ impl FrozenState {
     pub fn terminals_by_region(&self) -> BTreeMap<String, RegionTerminals> {
         let mut by_source: BTreeMap<u32, RegionTerminals> = BTreeMap::new();
         let is_served = |row: &Row| {
-            row.epoch != 0 && !matches!(row.legitimacy, Legitimacy::Revoked | Legitimacy::Retired)
+            row.epoch != Epoch::NONE && !matches!(row.legitimacy, Legitimacy::Revoked | Legitimacy::Retired)
         };
-        for (slot, row) in self.state.rows.numbered().filter(|(_, row)| is_served(row)) {
+        for (handle, row) in self.state.rows_with_handles().filter(|(_, row)| is_served(row)) {
             let counted = by_source.entry(row.source).or_default();
-            match self.state.is_silent(slot, row) {
+            match self.state.is_silent(handle, row) {
                 true => counted.silent += u64::from(row.is_licensed()),
                 false => counted.heard += 1,
             }
@@ -100,9 +100,9 @@ impl FrozenState {
         let mut banned: BTreeMap<u32, _> =
             banned.map(|(at, source)| (at, (source.name.clone(), 0))).collect();
         if !banned.is_empty() {
-            for (slot, row) in state.rows.numbered() {
+            for (handle, row) in state.rows_with_handles() {
                 banned.entry(row.source).and_modify(|(_, count)| {
-                    *count += u64::from(state.is_silent(slot, row) && row.is_licensed())
+                    *count += u64::from(state.is_silent(handle, row) && row.is_licensed())
                 });
             }
         }

@@ -6,6 +6,7 @@ use crate::apply::working_state::WorkingState;
 use crate::parallel::{DoAll, in_parts, one_by_one};
 use crate::state::device::{DIRECTIVES_KEPT, Record, TRANSCRIPTS_KEPT};
 use crate::state::factory::Lot;
+use crate::state::handle::DeviceHandle;
 use crate::state::holder::HOLDERS_KEPT;
 use crate::state::index::Index;
 use crate::state::license::{CodeStatus, License, NO_DEVICE};
@@ -62,8 +63,9 @@ pub enum Violation {
 pub fn check(projector: &Projector) -> Result<(), Violation> {
     let state = &projector.state;
     check_indexed(state, &one_by_one)?;
-    for ((slot, row), record) in state.rows.numbered().zip(state.records.iter()) {
-        check_terminals(state, slot, row, record).map_err(|rule| Violation::Device { slot, rule })?;
+    for ((handle, row), record) in state.rows_with_handles().zip(state.records.iter()) {
+        check_terminals(state, handle, row, record)
+            .map_err(|rule| Violation::Device { slot: handle.slot(), rule })?;
     }
     if Index::of(state, &one_by_one) != state.index || !all_are_found(state) {
         return Err(Violation::Index);
@@ -77,7 +79,9 @@ pub(crate) fn check_indexed(state: &WorkingState, do_all: DoAll<'_>) -> Result<(
     if rows != records {
         return Err(Violation::RowsAndRecords { rows, records });
     }
-    let devices = in_parts(rows, DEVICES_AT_ONCE, do_all, |slots| check_devices(state, slots));
+    let devices = in_parts(rows, DEVICES_AT_ONCE, do_all, |part| {
+        check_devices(state, Slot(part.start)..Slot(part.end))
+    });
     devices.into_iter().collect::<Result<(), _>>()?;
     check_licenses(state)?;
     check_factory(state)?;
@@ -107,24 +111,30 @@ pub(crate) fn check_indexed(state: &WorkingState, do_all: DoAll<'_>) -> Result<(
 }
 
 fn check_devices(state: &WorkingState, slots: Range<Slot>) -> Result<(), Violation> {
-    for slot in slots {
-        let (Some(row), Some(record)) = (state.rows.get(slot), state.records.get(slot)) else { continue };
-        let violated = |rule| Violation::Device { slot, rule };
+    for handle in state.handles_in(slots) {
+        let row = state.row(handle);
+        let record = state.record(handle);
+        let violated = |rule| Violation::Device { slot: handle.slot(), rule };
         check_session(row, &record.session, row.next_epoch).map_err(violated)?;
-        check_standing(state, slot, row, record).map_err(violated)?;
+        check_standing(state, handle, row, record).map_err(violated)?;
     }
     Ok(())
 }
 
 /// Checks the terminals of a disputed device. Releases did not check this, so a snapshot loads without it.
-fn check_terminals(state: &WorkingState, slot: Slot, row: &Row, record: &Record) -> Result<(), &'static str> {
+fn check_terminals(
+    state: &WorkingState,
+    handle: DeviceHandle,
+    row: &Row,
+    record: &Record,
+) -> Result<(), &'static str> {
     let contest = &record.incidents.contest;
     if contest.holders.is_empty() && contest.decision().is_none() {
         return Ok(());
     }
     let epochs = Vec::from_iter(record.sessions().flat_map(Session::all).map(|it| it.link().epoch));
     first_broken(&[
-        (state.is_contested(slot), "only a contested device has secondary terminals or a decision"),
+        (state.is_contested(handle), "only a contested device has secondary terminals or a decision"),
         (contest.holders.len() <= HOLDERS_KEPT, "at most four secondary terminals are kept"),
         (BTreeSet::from_iter(&epochs).len() == epochs.len(), "no epoch belongs to two terminals"),
     ])?;
@@ -144,18 +154,21 @@ fn check_terminals(state: &WorkingState, slot: Slot, row: &Row, record: &Record)
 
 fn check_session(row: &Row, session: &Session, next_epoch: Epoch) -> Result<(), &'static str> {
     let numbers: Vec<_> = session.all().map(|standing| standing.link().epoch).collect();
-    let current = session.current.as_ref().map_or(0, |link| link.epoch);
+    let current = session.current.as_ref().map_or(Epoch::NONE, |link| link.epoch);
     let superseded_below_current = session.superseded.iter().all(|old| old.link.epoch != current);
     let links_sound = session.all().map(EpochState::link).all(|link| link.parent < link.epoch);
     let evicted: BTreeMap<_, _> = session.evicted.iter().map(|e| (e.parent, e.ticket)).collect();
     let older = |link: &Link| evicted.get(&link.parent).is_some_and(|&ticket| link.ticket < ticket);
     let evicted_sound = evicted.len() == session.evicted.len()
-        && evicted.keys().all(|parent| *parent == 0 || numbers.contains(parent))
+        && evicted.keys().all(|parent| *parent == Epoch::NONE || numbers.contains(parent))
         && !session.pending.iter().any(older);
     let windows = session.superseded.iter().map(|old| &old.window).chain([&row.window]);
     let rules = [
         (row.epoch == current, "the row's epoch is the current one"),
-        (numbers.iter().all(|&epoch| epoch != 0 && epoch < next_epoch), "epochs are below the next one"),
+        (
+            numbers.iter().all(|&epoch| epoch != Epoch::NONE && epoch < next_epoch),
+            "epochs are below the next one",
+        ),
         (numbers.iter().collect::<BTreeSet<_>>().len() == numbers.len(), "epochs are unique"),
         (superseded_below_current, "the current epoch is not superseded"),
         (links_sound, "an epoch is above its parent"),
@@ -175,7 +188,12 @@ fn check_session(row: &Row, session: &Session, next_epoch: Epoch) -> Result<(), 
     first_broken(&rules)
 }
 
-fn check_standing(state: &WorkingState, slot: Slot, row: &Row, record: &Record) -> Result<(), &'static str> {
+fn check_standing(
+    state: &WorkingState,
+    handle: DeviceHandle,
+    row: &Row,
+    record: &Record,
+) -> Result<(), &'static str> {
     let binding = record.incidents.bound_by.and_then(|at| state.operations.get(at));
     let bound_as = binding.filter(|o| o.device == record.factory.device).map(|o| o.directive.kind);
     let by_order = match row.legitimacy {
@@ -187,7 +205,7 @@ fn check_standing(state: &WorkingState, slot: Slot, row: &Row, record: &Record) 
         }
     };
     let license = record.license.and_then(|at| state.licenses.get(at));
-    let owned = record.license.is_none() || license.is_some_and(|license| license.slot == slot);
+    let owned = record.license.is_none() || license.is_some_and(|license| license.slot == handle.slot());
     let active = license.is_some_and(|license| license.state == LicenseState::Active);
     let activated = match row.legitimacy {
         Legitimacy::Legitimate => license.is_some(),
@@ -204,7 +222,7 @@ fn check_standing(state: &WorkingState, slot: Slot, row: &Row, record: &Record) 
     let in_good_standing = matches!(row.legitimacy, Legitimacy::Provisioned | Legitimacy::Legitimate);
     let overlooked = in_good_standing
         && state.open_flag(FlagKind::Clone, &subject).is_some()
-        && !state.ownership(slot).spares_primary();
+        && !state.ownership(handle).spares_primary();
     let source_known = row.source == NO_SOURCE || state.sources.get(row.source).is_some();
     let rules = [
         (by_order, "a device is restricted or revoked by an order only"),
@@ -232,13 +250,13 @@ fn check_standing(state: &WorkingState, slot: Slot, row: &Row, record: &Record) 
 
 /// Checks that the index finds each device by its three identifiers, and each code by its digest.
 fn all_are_found(state: &WorkingState) -> bool {
-    let is_found = |(slot, record): (Slot, &Record)| {
+    let is_found = |(handle, record): (DeviceHandle, &Record)| {
         let factory = &record.factory;
-        state.slot_of(&factory.device) == Some(slot)
-            && state.slot_of_record(&factory.record) == Some(slot)
-            && state.slot_of_unit(factory.station, factory.unit).is_some_and(|first| first <= slot)
+        state.handle_of(&factory.device) == Some(handle)
+            && state.handle_of_record(&factory.record) == Some(handle)
+            && state.handle_of_unit(factory.station, factory.unit).is_some_and(|first| first <= handle)
     };
-    state.records.numbered().all(is_found)
+    state.records_with_handles().all(is_found)
         && state.codes.numbered().all(|(at, code)| state.code_at(&code.digest) == Some(at))
 }
 
@@ -250,7 +268,7 @@ fn check_licenses(state: &WorkingState) -> Result<(), Violation> {
         {
             return Err(Violation::License { license: at, rule: "its code created it" });
         }
-        let owner = state.records.get(license.slot);
+        let owner = state.handle_of_license(license).map(|handle| state.record(handle));
         let ended = license.state == LicenseState::Expired;
         if license.slot != NO_DEVICE && !owner.is_some_and(|owner| owner.license == Some(at) || ended) {
             return Err(Violation::License { license: at, rule: "its device owns it until it ended" });

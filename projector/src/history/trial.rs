@@ -156,7 +156,7 @@ impl Step<'_> {
             Note::Signal(signal) => {
                 // Stored facts about a known device may be older than the signal.
                 let known = DeviceFacts::from_signal(&signal);
-                if let Some(known) = known.filter(|known| self.state.slot_of(&known.device).is_some()) {
+                if let Some(known) = known.filter(|known| self.state.handle_of(&known.device).is_some()) {
                     self.learn_device(&known);
                 }
                 if let Some(trial) = &mut self.state.trial {
@@ -188,10 +188,10 @@ impl Step<'_> {
                 if let Some(trial) = &mut self.state.trial {
                     trial.challenged.remove(&device);
                 }
-                if let (true, Some(slot), Some(trial)) =
-                    (for_one, self.state.slot_of(&device), &mut self.state.trial)
+                if let (true, Some(handle), Some(trial)) =
+                    (for_one, self.state.handle_of(&device), &mut self.state.trial)
                 {
-                    trial.settled.insert(slot);
+                    trial.settled.insert(handle.slot());
                 }
                 self.challenge_settled(&FlagSubject::Device(device), is_proven);
             }
@@ -277,8 +277,8 @@ impl Step<'_> {
     }
 
     fn switch_known_license(&mut self, device: &DeviceId, to: LicenseState) {
-        let record = self.state.slot_of(device).and_then(|slot| self.state.records.get(slot));
-        let license = record.and_then(|record| self.state.id_of_license(record.license?));
+        let handle = self.state.handle_of(device);
+        let license = handle.and_then(|handle| self.state.id_of_license(self.state.record(handle).license?));
         let (Some(license), by, reason) = (license, TRIAL_PERSON.to_owned(), TRIAL_REASON.to_owned()) else {
             return;
         };
@@ -314,8 +314,8 @@ impl Step<'_> {
         }
         match (&subject, kind) {
             (FlagSubject::Device(device), FlagKind::Clone) => {
-                if let Some(slot) = self.state.slot_of(device) {
-                    self.flag_clone(Terminal::primary(slot), &evidence);
+                if let Some(handle) = self.state.handle_of(device) {
+                    self.flag_clone(Terminal::primary(handle), &evidence);
                 }
             }
             _ => {
@@ -373,11 +373,11 @@ impl Step<'_> {
         let known = self.state.index.operations.range((self.index, 0)..=(self.index, u16::MAX));
         let ordinal = known.last().map_or(0, |((_, ordinal), _)| ordinal.saturating_add(1));
         let outcome = self.operation_ordered(ordinal, OperationOrdered { kind, device, cause, expires });
-        if let (Outcome::Ordered { directive: Some(directive) }, Some(slot)) =
-            (&outcome, self.state.slot_of(&device))
+        if let (Outcome::Ordered { directive: Some(directive) }, Some(handle)) =
+            (&outcome, self.state.handle_of(&device))
             && kind != OperationKind::Challenge
         {
-            self.settle(slot, directive.id, Settlement::Obeyed);
+            self.settle(handle, directive.id, Settlement::Obeyed);
         }
         outcome
     }

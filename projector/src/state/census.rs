@@ -2,6 +2,7 @@
 //! the counting, so that heartbeats do not have to. The index counts devices per address.
 
 use super::State;
+use super::handle::DeviceHandle;
 use super::networks::Network;
 use events::ids::{LotId, Slot};
 use events::time::Timestamp;
@@ -32,8 +33,9 @@ struct RoundCounts {
 
 impl State {
     /// Called when the scan visits a device.
-    pub(crate) fn count_if_active(&mut self, slot: Slot) {
-        let (Some(row), Some(record)) = (self.rows.get(slot), self.records.get(slot)) else { return };
+    pub(crate) fn count_if_active(&mut self, handle: DeviceHandle) {
+        let row = &self.rows[handle];
+        let record = &self.records[handle];
         let is_heard =
             row.last_heard > Timestamp::ZERO && self.stamp.millis_since(row.last_heard) < ACTIVE_MILLIS;
         if !is_heard || matches!(row.legitimacy, Legitimacy::Revoked | Legitimacy::Retired) {
@@ -60,9 +62,9 @@ impl State {
 
     /// Counts all devices at once, and also counts those that the current round has already visited.
     pub(crate) fn begin_census(&mut self) {
-        (0..Slot::try_from(self.rows.len()).unwrap_or(Slot::MAX)).for_each(|slot| self.count_if_active(slot));
+        self.handles().for_each(|handle| self.count_if_active(handle));
         self.close_census();
-        (0..self.round.next).for_each(|slot| self.count_if_active(slot));
+        self.handles_in(Slot(0)..self.round.next).for_each(|handle| self.count_if_active(handle));
     }
 
     /// The number of devices whose latest connection came from each network.

@@ -8,6 +8,7 @@ use super::State;
 use super::cached_digest::EncodeError;
 use super::pages::Pages;
 use crate::vocabulary::SessionStart;
+use events::ids::Slot;
 pub(crate) use events::time::HOUR_MILLIS;
 use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
@@ -145,8 +146,10 @@ pub(crate) struct RegionCounts {
 
 impl State {
     pub(crate) fn advance_charts(&mut self) {
-        let found =
-            RegionCounts { heartbeats: self.counted_by_region(), silent: self.silent_by_region(0, u32::MAX) };
+        let found = RegionCounts {
+            heartbeats: self.counted_by_region(),
+            silent: self.silent_by_region(Slot(0), u32::MAX),
+        };
         self.charts.advance(self.stamp, found);
     }
 
@@ -159,11 +162,11 @@ impl State {
     }
 
     /// Counts silent devices among the `count` slots starting at `from`, by the region that they last connected from.
-    pub(crate) fn silent_by_region(&self, from: u32, count: u32) -> BTreeMap<String, u32> {
+    pub(crate) fn silent_by_region(&self, from: Slot, count: u32) -> BTreeMap<String, u32> {
         let mut by_source: BTreeMap<u32, u32> = BTreeMap::new();
-        let until = from.saturating_add(count).min(self.rows.len() as u32);
-        for (slot, row) in (from..until).filter_map(|slot| Some((slot, self.rows.get(slot)?))) {
-            if self.is_silent(slot, row) {
+        for handle in self.handles_from(from, count) {
+            let row = self.row(handle);
+            if self.is_silent(handle, row) {
                 *by_source.entry(row.source).or_default() += 1;
             }
         }

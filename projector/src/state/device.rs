@@ -11,7 +11,7 @@ use super::secret::InlineSecret;
 use super::session::{Link, Origin, Session};
 use super::window::Window;
 use crate::vocabulary::DirectiveView;
-use events::ids::{DeviceId, Epoch, Generation, LogIndex, LotId, RecordDigest, StationId};
+use events::ids::{DeviceId, Epoch, Generation, LogIndex, LotId, RecordDigest, Slot, StationId};
 use events::time::Timestamp;
 use events::vocabulary::provisioning::{ComponentDigest, DeviceProvisioned};
 use events::vocabulary::shared::Wrapped;
@@ -25,7 +25,7 @@ pub(crate) const UNHEEDED_MAX: u8 = 3;
 pub(crate) const TRANSCRIPTS_KEPT: usize = 4;
 
 /// All cold records, by slot.
-pub(crate) type Records = Pages<Record, RECORDS_OF_A_PAGE>;
+pub(crate) type Records = Pages<Record, Slot, RECORDS_OF_A_PAGE>;
 
 const RECORDS_OF_A_PAGE: usize = 18;
 
@@ -297,10 +297,10 @@ mod tests {
                     Origin::Activation([epoch; 32])
                 };
                 model.drain(..model.len().saturating_sub(TRANSCRIPTS_KEPT));
-                let (epoch, parent) = (Epoch::from(epoch), Epoch::from(epoch - 1));
+                let (epoch, parent) = (Epoch(u32::from(epoch)), Epoch(u32::from(epoch - 1)));
                 record.session.grant(Link { epoch, parent, origin, ..link.clone() });
                 assert_eq!(record.transcripts(), model);
-                assert!(record.confirm(epoch, Window::default(), 1, 1, 0));
+                assert!(record.confirm(epoch, Window::default(), 1, Generation(1), 0));
                 assert_eq!(record.transcripts(), model);
 
                 let with = |transcripts: &[[u8; 32]]| {

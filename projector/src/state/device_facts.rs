@@ -1,8 +1,8 @@
 //! Facts about a device that only detection rules use. They take no memory until one is known.
 
 use super::State;
+use super::handle::DeviceHandle;
 use super::level::Since;
-use events::ids::Slot;
 use events::time::{HOUR_MILLIS, MINUTE_MILLIS};
 use events::vocabulary::network::NetworkFacts;
 use serde::{Deserialize, Serialize};
@@ -25,60 +25,60 @@ pub(crate) struct StoredFacts {
 }
 
 impl State {
-    pub(crate) fn facts_at(&self, slot: Slot) -> StoredFacts {
-        self.additions.device_facts.get(slot).copied().unwrap_or_default()
+    pub(crate) fn facts_at(&self, handle: DeviceHandle) -> StoredFacts {
+        self.additions.device_facts.get(handle.slot()).copied().unwrap_or_default()
     }
 
-    pub(crate) fn set_network_facts(&mut self, slot: Slot, network: NetworkFacts) {
-        self.set_facts(slot, StoredFacts { network, ..self.facts_at(slot) });
+    pub(crate) fn set_network_facts(&mut self, handle: DeviceHandle, network: NetworkFacts) {
+        self.set_facts(handle, StoredFacts { network, ..self.facts_at(handle) });
     }
 
     /// Records a change of provider or country, and returns whether the device had settled after the earlier ones.
-    pub(crate) fn change_provider(&mut self, slot: Slot, is_return: bool) -> bool {
-        let facts = self.facts_at(slot);
+    pub(crate) fn change_provider(&mut self, handle: DeviceHandle, is_return: bool) -> bool {
+        let facts = self.facts_at(handle);
         let now = u32::try_from(self.stamp.as_millis() / HOUR_MILLIS).unwrap_or(u32::MAX);
         let added = if is_return { SETTLES_AFTER_RETURN_HOURS } else { SETTLES_HOURS };
         let left = facts.settles_at_hour.saturating_sub(now);
         let settles_at_hour = now.saturating_add(left.saturating_add(added).min(SETTLES_HOURS));
-        self.set_facts(slot, StoredFacts { settles_at_hour, ..facts });
+        self.set_facts(handle, StoredFacts { settles_at_hour, ..facts });
         left == 0
     }
 
-    pub(crate) fn forget_provider_changes(&mut self, slot: Slot) {
-        self.set_facts(slot, StoredFacts { settles_at_hour: 0, ..self.facts_at(slot) });
+    pub(crate) fn forget_provider_changes(&mut self, handle: DeviceHandle) {
+        self.set_facts(handle, StoredFacts { settles_at_hour: 0, ..self.facts_at(handle) });
     }
 
     /// Each heartbeat counts as one interval, so that a heartbeat needs no further work.
-    pub(crate) fn online_hours(&self, slot: Slot) -> u32 {
-        let minutes = self.minutes_at_interval(slot, self.heartbeat_millis);
-        (minutes.saturating_add(self.facts_at(slot).online_offset_minutes).max(0) / 60).unsigned_abs()
+    pub(crate) fn online_hours(&self, handle: DeviceHandle) -> u32 {
+        let minutes = self.minutes_at_interval(handle, self.heartbeat_millis);
+        (minutes.saturating_add(self.facts_at(handle).online_offset_minutes).max(0) / 60).unsigned_abs()
     }
 
     /// Called before the heartbeat interval changes.
     pub(crate) fn keep_online_times(&mut self, new_interval: u32) {
-        for slot in 0..Slot::try_from(self.rows.len()).unwrap_or(Slot::MAX) {
-            let mut facts = self.facts_at(slot);
-            let shift = self.minutes_at_interval(slot, self.heartbeat_millis)
-                - self.minutes_at_interval(slot, new_interval);
+        for handle in self.handles() {
+            let mut facts = self.facts_at(handle);
+            let shift = self.minutes_at_interval(handle, self.heartbeat_millis)
+                - self.minutes_at_interval(handle, new_interval);
             facts.online_offset_minutes = facts.online_offset_minutes.saturating_add(shift);
-            self.set_facts(slot, facts);
+            self.set_facts(handle, facts);
         }
     }
 
-    fn minutes_at_interval(&self, slot: Slot, interval: u32) -> i32 {
-        let heartbeats = self.rows.get(slot).map_or(0, |row| row.heartbeats);
+    fn minutes_at_interval(&self, handle: DeviceHandle, interval: u32) -> i32 {
+        let heartbeats = self.row(handle).heartbeats;
         i32::try_from(heartbeats.saturating_mul(interval.into()) / MINUTE_MILLIS).unwrap_or(i32::MAX)
     }
 
-    fn set_facts(&mut self, slot: Slot, facts: StoredFacts) {
-        if facts == self.facts_at(slot) {
+    fn set_facts(&mut self, handle: DeviceHandle, facts: StoredFacts) {
+        if facts == self.facts_at(handle) {
             return;
         }
         let all = &mut self.additions.device_facts;
-        while all.len() <= slot as usize {
+        while all.len() <= handle.slot().index() {
             all.push(StoredFacts::default());
         }
-        if let Some(stored) = all.get_mut(slot) {
+        if let Some(stored) = all.get_mut(handle.slot()) {
             *stored = facts;
         }
     }

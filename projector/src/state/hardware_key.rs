@@ -1,10 +1,11 @@
 //! The hardware key of a device.
 
 use super::State;
+use super::handle::DeviceHandle;
 use super::legacy;
 use super::session::{Link, Session};
 use events::identity::hardware_key::HardwareKey;
-use events::ids::{LogIndex, Slot};
+use events::ids::LogIndex;
 use events::time::Timestamp;
 use events::vocabulary::challenge::extensions::{SIGNED_IN_HARDWARE, is_logged};
 use events::vocabulary::hardware_key::KeyFailure;
@@ -39,11 +40,11 @@ impl State {
         links.max_by_key(|link| link.epoch)
     }
 
-    pub(crate) fn key_record(&self, slot: Slot) -> Option<&KeyRecord> {
-        self.records.get(slot)?.incidents.hardware_key.as_deref()
+    pub(crate) fn key_record(&self, handle: DeviceHandle) -> Option<&KeyRecord> {
+        self.record(handle).incidents.hardware_key.as_deref()
     }
 
-    pub(crate) fn bound_key(&self, slot: Slot) -> Option<HardwareKey> {
-        self.key_record(slot).filter(|record| record.is_bound).map(|record| record.key)
+    pub(crate) fn bound_key(&self, handle: DeviceHandle) -> Option<HardwareKey> {
+        self.key_record(handle).filter(|record| record.is_bound).map(|record| record.key)
     }
 }

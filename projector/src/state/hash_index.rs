@@ -4,6 +4,7 @@
 //! It is never iterated, so its order affects neither state nor digest nor effects. Its hash function is fixed. Only
 //! a station could cause hash collisions, within its quota; all other keys are digests.
 
+use super::pages::Position;
 use events::ids::{CodeDigest, DeviceId, RecordDigest, StationId};
 use hashbrown::HashTable;
 use std::marker::PhantomData;
@@ -21,69 +22,69 @@ pub(crate) trait Key: Copy + Eq {
 
 /// Invariant: each item is in the table and at the hash of its key, and no key occurs twice.
 #[derive(Clone)]
-pub(crate) struct HashIndex<K> {
-    parts: Vec<HashTable<u32>>,
+pub(crate) struct HashIndex<K, P = u32> {
+    parts: Vec<HashTable<P>>,
     keys: PhantomData<K>,
 }
 
-impl<K> Default for HashIndex<K> {
+impl<K, P: Position> Default for HashIndex<K, P> {
     fn default() -> Self {
         HashIndex { parts: vec![HashTable::new(); PARTS], keys: PhantomData }
     }
 }
 
-impl<K> HashIndex<K> {
+impl<K, P: Position> HashIndex<K, P> {
     pub(crate) fn len(&self) -> usize {
         self.parts.iter().map(HashTable::len).sum()
     }
 
     /// The indices of all items, ascending.
-    fn sorted(&self) -> Vec<u32> {
-        let mut all: Vec<u32> = self.parts.iter().flatten().copied().collect();
+    fn sorted(&self) -> Vec<P> {
+        let mut all: Vec<P> = self.parts.iter().flatten().copied().collect();
         all.sort_unstable();
         all
     }
 }
 
 /// Equal if they contain the same items.
-impl<K> PartialEq for HashIndex<K> {
+impl<K, P: Position> PartialEq for HashIndex<K, P> {
     fn eq(&self, other: &Self) -> bool {
         self.sorted() == other.sorted()
     }
 }
 
-impl<K> Eq for HashIndex<K> {}
+impl<K, P: Position> Eq for HashIndex<K, P> {}
 
-impl<K> std::fmt::Debug for HashIndex<K> {
+impl<K, P: Position> std::fmt::Debug for HashIndex<K, P> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Finder({} items)", self.len())
     }
 }
 
-impl<K: Key> HashIndex<K> {
+impl<K: Key, P: Position> HashIndex<K, P> {
     /// Builds the index of the first `items`; of items with the same key only the first is kept.
-    pub(crate) fn of(items: usize, key_of: impl Fn(u32) -> Option<K>) -> Self {
+    pub(crate) fn of(items: usize, key_of: impl Fn(P) -> Option<K>) -> Self {
         let parts = (0..PARTS).map(|_| HashTable::with_capacity(items / PARTS)).collect();
         let mut finder = HashIndex { parts, keys: PhantomData };
-        (0..items as u32).for_each(|at| {
+        (0..items).map(P::at).for_each(|at| {
             finder.insert(at, &key_of);
         });
         finder
     }
 
     /// The index of the item with this key; `key_of` reads an item's key.
-    pub(crate) fn find(&self, key: &K, key_of: impl Fn(u32) -> Option<K>) -> Option<u32> {
+    pub(crate) fn find(&self, key: &K, key_of: impl Fn(P) -> Option<K>) -> Option<P> {
         let hash = hash(key);
         self.parts[part(hash)].find(hash, |&at| key_of(at).as_ref() == Some(key)).copied()
     }
 
     /// Adds an item. Returns false without a change if another item has the same key.
-    pub(crate) fn insert(&mut self, at: u32, key_of: impl Fn(u32) -> Option<K>) -> bool {
+    pub(crate) fn insert(&mut self, at: P, key_of: impl Fn(P) -> Option<K>) -> bool {
         let Some(key) = key_of(at) else { return false };
         if self.find(&key, &key_of).is_some() {
             return false;
         }
-        let hash_of = |&at: &u32| key_of(at).as_ref().map_or(0, self::hash);
+        let hash_of = |&at: &P| key_of(at).as_ref().map_or(0, self::hash);
         let hash = self::hash(&key);
         self.parts[part(hash)].insert_unique(hash, at, hash_of);
         true

@@ -110,7 +110,7 @@ impl Incidents {
 
 static NONE: Incidents = Incidents {
     rekeyed_at: Timestamp::ZERO,
-    rekeyed_in: 0,
+    rekeyed_in: Generation(0),
     rekey_demanded_until: Timestamp::ZERO,
     bound_by: None,
     suspect_until: Timestamp::ZERO,

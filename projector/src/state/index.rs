@@ -3,10 +3,11 @@
 use super::State;
 use super::billing::catalog_key;
 use super::command::Command;
-use super::device::Records;
+use super::device::{FactoryData, Records};
 use super::escalation::ReactionIndex;
 use super::flag::Flag;
-use super::hash_index::HashIndex;
+use super::handle::DeviceHandle;
+use super::hash_index::{HashIndex, Key};
 use super::keyed_writes::KnownWrites;
 use super::license::{CodeStatus, LicenseChange, license_id};
 use super::names::NameIndex;
@@ -29,11 +30,11 @@ use std::sync::Arc;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Index {
-    pub devices: HashIndex<DeviceId>,
-    pub records: HashIndex<RecordDigest>,
-    pub units: HashIndex<(StationId, u32)>,
+    pub devices: HashIndex<DeviceId, Slot>,
+    pub records: HashIndex<RecordDigest, Slot>,
+    pub units: HashIndex<(StationId, u32), Slot>,
     pub codes: HashIndex<CodeDigest>,
-    pub labels: NameIndex,
+    pub labels: NameIndex<Slot>,
     pub references: NameIndex,
     pub customers: NameIndex,
     pub code_batches: BTreeMap<CodeBatchId, u32>,
@@ -86,10 +87,12 @@ impl Index {
         let (mut devices, mut records, mut units, mut codes, mut addresses) = Default::default();
         let (mut labels, mut references) = Default::default();
         let mut customers = NameIndex::default();
+        let count = state.records.len();
+        let factory = |slot| state.records.get(slot).map(|record| &record.factory);
         do_all(vec![
-            Box::new(|| devices = HashIndex::of(state.records.len(), |slot| state.device_at(slot))),
-            Box::new(|| records = HashIndex::of(state.records.len(), |slot| state.record_at(slot))),
-            Box::new(|| units = HashIndex::of(state.records.len(), |slot| state.unit_at(slot))),
+            Box::new(|| devices = HashIndex::of(count, |slot| factory(slot).map(|it| it.device))),
+            Box::new(|| records = HashIndex::of(count, |slot| factory(slot).map(|it| it.record))),
+            Box::new(|| units = HashIndex::of(count, |slot| factory(slot).map(|it| (it.station, it.unit)))),
             Box::new(|| codes = HashIndex::of(state.codes.len(), |at| state.code_digest_at(at))),
             Box::new(|| addresses = state.count_addresses()),
             Box::new(|| labels = NameIndex::of(&state.labels)),
@@ -147,7 +150,8 @@ impl Index {
         index
     }
 
-    pub(crate) fn add_device(&mut self, records: &Records, slot: Slot) {
+    pub(crate) fn add_device(&mut self, records: &Records, handle: DeviceHandle) {
+        let slot = handle.slot();
         let factory = |slot| records.get(slot).map(|record| &record.factory);
         self.devices.insert(slot, |slot| factory(slot).map(|factory| factory.device));
         self.records.insert(slot, |slot| factory(slot).map(|factory| factory.record));
@@ -258,12 +262,15 @@ impl Index {
 }
 
 impl State {
-    pub(crate) fn record_at(&self, slot: Slot) -> Option<RecordDigest> {
-        self.records.get(slot).map(|record| record.factory.record)
-    }
-
-    pub(crate) fn unit_at(&self, slot: Slot) -> Option<(StationId, u32)> {
-        self.records.get(slot).map(|record| (record.factory.station, record.factory.unit))
+    /// Finds a device in one of the indices of factory data; `key_of` reads that index's key.
+    pub(crate) fn find_device<K: Key>(
+        &self,
+        index: &HashIndex<K, Slot>,
+        key: &K,
+        key_of: impl Fn(&FactoryData) -> K,
+    ) -> Option<DeviceHandle> {
+        let key_at = |slot| self.records.get(slot).map(|record| key_of(&record.factory));
+        self.handle(index.find(key, key_at)?)
     }
 
     pub(crate) fn code_digest_at(&self, at: u32) -> Option<CodeDigest> {

@@ -1,8 +1,9 @@
 //! How far key rotation has come, and what a declared theft means for sessions (protocol.md 7.7).
 
 use super::State;
+use super::handle::DeviceHandle;
 use super::session::{EpochState, Link, Session};
-use events::ids::{Epoch, Slot};
+use events::ids::Epoch;
 use events::keyring::KeyNumbers;
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -61,23 +62,26 @@ impl KeyRotation {
 }
 
 impl State {
-    pub(crate) fn is_epoch_exposed(&self, slot: Slot, epoch: Epoch) -> bool {
+    pub(crate) fn is_epoch_exposed(&self, handle: DeviceHandle, epoch: Epoch) -> bool {
         let keys = &self.additions.keys;
-        keys.has_theft()
-            && self
-                .speaker(slot, epoch)
-                .and_then(|(_, session)| session.find(epoch))
-                .is_some_and(|it| keys.is_exposed(it.link()))
+        if !keys.has_theft() {
+            return false;
+        }
+        let (_, session) = self.speaker(handle, epoch);
+        session.find(epoch).is_some_and(|it| keys.is_exposed(it.link()))
     }
 
     /// Whether everything that is sent in the device's name may come from a thief.
-    pub(crate) fn is_device_exposed(&self, slot: Slot) -> bool {
+    pub(crate) fn is_device_exposed(&self, handle: DeviceHandle) -> bool {
         let keys = &self.additions.keys;
-        keys.has_theft()
-            && self.records.get(slot).is_some_and(|record| {
-                let mut live =
-                    record.sessions().flat_map(|it| it.current.iter().chain(it.pending.iter())).peekable();
-                live.peek().is_some() && live.all(|link| keys.is_exposed(link))
-            })
+        if !keys.has_theft() {
+            return false;
+        }
+        let mut live = self
+            .record(handle)
+            .sessions()
+            .flat_map(|it| it.current.iter().chain(it.pending.iter()))
+            .peekable();
+        live.peek().is_some() && live.all(|link| keys.is_exposed(link))
     }
 }

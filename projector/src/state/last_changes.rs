@@ -1,7 +1,8 @@
 //! When each device and each license changed last, so that a reader can ask for only what changed.
 
 use super::cached_digest::EncodeError;
-use super::pages::Pages;
+use super::pages::{Pages, Position};
+use events::ids::Slot;
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +11,7 @@ pub(crate) struct LastChanges {
     /// Everything counts as changed at this time, which is when feature level 11 came into force or the cluster was
     /// restored from a backup.
     pub all: Timestamp,
-    pub devices: Times,
+    pub devices: Times<Slot>,
     pub licenses: Times,
     /// When a ban of the NATS user began or ended, which changes all of its devices at once.
     pub bans: Times,
@@ -18,15 +19,16 @@ pub(crate) struct LastChanges {
 
 /// A time for each item of another list; zero if none was set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Times(Pages<Timestamp>);
+#[serde(bound = "K: Position")]
+pub(crate) struct Times<K = u32>(Pages<Timestamp, K>);
 
-impl Times {
-    pub(crate) fn get(&self, at: u32) -> Timestamp {
+impl<K: Position> Times<K> {
+    pub(crate) fn get(&self, at: K) -> Timestamp {
         self.0.get(at).copied().unwrap_or(Timestamp::ZERO)
     }
 
-    pub(crate) fn set(&mut self, at: u32, time: Timestamp) {
-        while self.0.len() <= at as usize {
+    pub(crate) fn set(&mut self, at: K, time: Timestamp) {
+        while self.0.len() <= at.offset() {
             self.0.push(Timestamp::ZERO);
         }
         if let Some(place) = self.0.get_mut(at) {

@@ -33,6 +33,7 @@ pub(crate) mod escalation;
 mod expiring_map;
 pub(crate) mod factory;
 pub(crate) mod flag;
+pub(crate) mod handle;
 pub(crate) mod hardware_key;
 mod hash_index;
 pub(crate) mod holder;
@@ -90,7 +91,7 @@ use charts::Charts;
 use checkpoints::Checkpoints;
 use command::Command;
 use detection::Detection;
-use device::{Record, Records};
+use device::Records;
 use escalation::Reactions;
 use events::ids::{ClusterId, DeviceId, Generation, LogIndex, LotId, Slot, StationId};
 use events::time::Timestamp;
@@ -98,6 +99,7 @@ use events::vocabulary::shared::Legitimacy;
 use events::vocabulary::signal::CustomerKey;
 use factory::{Lot, Station};
 use flag::Flag;
+use handle::DeviceHandle;
 use holder::Challenge;
 use keyed_writes::KeyedWrites;
 use last_changes::LastChanges;
@@ -134,7 +136,7 @@ pub(crate) struct State {
     pub heartbeat_millis: u32,
     /// Heartbeats committed.
     pub heartbeats: u64,
-    pub rows: Pages<Row>,
+    pub rows: Pages<Row, Slot>,
     pub records: Records,
     pub lots: BTreeMap<LotId, Lot>,
     pub stations: BTreeMap<StationId, Station>,
@@ -159,7 +161,7 @@ pub(crate) struct State {
     pub members: Members,
     pub detection: Detection,
     /// The labels on the units' enclosures, by slot.
-    pub labels: Names,
+    pub labels: Names<Slot>,
     /// References of codes, by their index.
     pub references: Names,
     pub charts: Charts,
@@ -216,7 +218,7 @@ pub(crate) struct Additions {
     pub api_tokens: BTreeMap<String, api_token::ManagedToken>,
     /// By slot. It is large, so it has its own digest.
     #[serde(with = "Since::<14>")]
-    pub device_facts: Pages<device_facts::StoredFacts>,
+    pub device_facts: Pages<device_facts::StoredFacts, Slot>,
     #[serde(with = "Since::<14>")]
     pub customer_key: Option<CustomerKey>,
     /// An authorizer has reported a session.
@@ -227,14 +229,13 @@ pub(crate) struct Additions {
 }
 
 impl State {
-    /// The row and the record of a device, to change them.
-    #[inline]
-    pub(crate) fn device_mut(&mut self, slot: Slot) -> Option<(&mut Row, &mut Record)> {
-        self.rows.get_mut(slot).zip(self.records.get_mut(slot))
+    pub(crate) fn device_at(&self, handle: DeviceHandle) -> DeviceId {
+        self.record(handle).factory.device
     }
 
-    pub(crate) fn device_at(&self, slot: Slot) -> Option<DeviceId> {
-        self.records.get(slot).map(|record| record.factory.device)
+    /// The device that the license with this index names, if any.
+    pub(crate) fn device_of_license(&self, at: u32) -> Option<DeviceId> {
+        self.handle_of_license_at(at).map(|handle| self.device_at(handle))
     }
 
     pub(crate) fn subject_of(&self, flag: u32) -> Option<FlagSubject> {
@@ -245,17 +246,17 @@ impl State {
         self.flags.get(flag).is_some_and(|flag| flag.cleared.is_none())
     }
 
-    pub(crate) fn legitimacy_at(&self, slot: Slot) -> Option<Legitimacy> {
-        self.rows.get(slot).map(|row| row.legitimacy)
+    pub(crate) fn legitimacy_at(&self, handle: DeviceHandle) -> Legitimacy {
+        self.row(handle).legitimacy
     }
 
-    pub(crate) fn is_retired(&self, slot: Slot) -> bool {
-        self.legitimacy_at(slot) == Some(Legitimacy::Retired)
+    pub(crate) fn is_retired(&self, handle: DeviceHandle) -> bool {
+        self.legitimacy_at(handle) == Legitimacy::Retired
     }
 
     /// The last challenge for a device's identity.
-    pub(crate) fn challenge_at(&self, slot: Slot) -> Option<Challenge> {
-        self.records.get(slot)?.incidents.contest.challenge()
+    pub(crate) fn challenge_at(&self, handle: DeviceHandle) -> Option<Challenge> {
+        self.record(handle).incidents.contest.challenge()
     }
 
     /// The code batch that a license was sold in.
@@ -264,7 +265,7 @@ impl State {
     }
 
     /// The license that a device owns.
-    pub(crate) fn license_at(&self, slot: Slot) -> Option<&License> {
-        self.licenses.get(self.records.get(slot)?.license?)
+    pub(crate) fn license_at(&self, handle: DeviceHandle) -> Option<&License> {
+        self.licenses.get(self.record(handle).license?)
     }
 }

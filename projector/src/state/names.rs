@@ -1,7 +1,7 @@
 //! Labels of units and references of codes, by slot and by the code's index. An unnamed item costs one pointer.
 
 use super::cached_digest::EncodeError;
-use super::pages::Pages;
+use super::pages::{Pages, Position};
 use crate::text::names::{key, same};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -9,25 +9,26 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 /// Invariant: no text is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Names {
-    texts: Pages<Option<Box<str>>>,
+#[serde(bound = "K: Position")]
+pub(crate) struct Names<K = u32> {
+    texts: Pages<Option<Box<str>>, K>,
 }
 
-impl Names {
+impl<K: Position> Names<K> {
     pub(crate) fn len(&self) -> usize {
         self.texts.len()
     }
 
-    pub(crate) fn get(&self, at: u32) -> Option<&str> {
+    pub(crate) fn get(&self, at: K) -> Option<&str> {
         self.texts.get(at)?.as_deref()
     }
 
     /// Sets the name of the item at `at`, or erases it with an empty text. False if that changes nothing.
-    pub(crate) fn set(&mut self, at: u32, text: &str) -> bool {
+    pub(crate) fn set(&mut self, at: K, text: &str) -> bool {
         if self.get(at).unwrap_or_default() == text {
             return false;
         }
-        while self.texts.len() <= at as usize {
+        while self.texts.len() <= at.offset() {
             self.texts.push(None);
         }
         if let Some(place) = self.texts.get_mut(at) {
@@ -48,17 +49,17 @@ impl Names {
 /// Finds items by their full name, however it is spelled. Only views query it, because the projector must not depend on
 /// Unicode tables.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct NameIndex(BTreeSet<(u64, u32)>);
+pub(crate) struct NameIndex<K = u32>(BTreeSet<(u64, K)>);
 
-impl NameIndex {
-    pub(crate) fn of(names: &Names) -> Self {
+impl<K: Position> NameIndex<K> {
+    pub(crate) fn of(names: &Names<K>) -> Self {
         NameIndex(
             names.texts.numbered().filter_map(|(at, text)| Some((hash(text.as_deref()?), at))).collect(),
         )
     }
 
     /// Like [`Names::set`], and also updates this index.
-    pub(crate) fn rename(&mut self, names: &mut Names, at: u32, text: &str) -> bool {
+    pub(crate) fn rename(&mut self, names: &mut Names<K>, at: K, text: &str) -> bool {
         if let Some(former) = names.get(at) {
             self.0.remove(&(hash(former), at));
         }
@@ -69,12 +70,12 @@ impl NameIndex {
     /// The items of this name, ascending from `from` on.
     pub(crate) fn find<'a>(
         &'a self,
-        names: &'a Names,
+        names: &'a Names<K>,
         name: &'a str,
-        from: u32,
-    ) -> impl Iterator<Item = u32> + 'a {
+        from: K,
+    ) -> impl Iterator<Item = K> + 'a {
         let hash = hash(name);
-        let alike = self.0.range((hash, from)..=(hash, u32::MAX)).map(|(_, at)| *at);
+        let alike = self.0.range((hash, from)..=(hash, u32::MAX.into())).map(|(_, at)| *at);
         alike.filter(move |at| names.get(*at).is_some_and(|own| same(own, name)))
     }
 }
@@ -91,7 +92,7 @@ mod tests {
 
     #[test]
     fn a_name_is_set_changed_and_erased_without_a_trace() {
-        let mut names = Names::default();
+        let mut names = Names::<u32>::default();
         assert!(names.set(70, "SN 0070") && !names.set(70, "SN 0070"));
         assert_eq!((names.get(70), names.get(69), names.get(71)), (Some("SN 0070"), None, None));
         assert!(!names.set(500, ""), "who has no name loses none");

@@ -35,7 +35,7 @@ struct Boot {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct NumberedHeartbeat {
     /// Sequences are never 0, so the `Option` around this needs no extra byte.
-    sequence: NonZero<Sequence>,
+    sequence: NonZero<u32>,
     number: u32,
 }
 
@@ -64,7 +64,7 @@ impl Numbers {
         highest: Sequence,
     ) -> bool {
         self.count_rows(boot, highest);
-        if let Some(sequence) = NonZero::new(sequence)
+        if let Some(sequence) = NonZero::new(sequence.0)
             && self.last_event.is_none_or(|last_event| last_event.sequence < sequence)
         {
             self.last_event = Some(NumberedHeartbeat { sequence, number });
@@ -84,7 +84,7 @@ impl Numbers {
 
     fn count_rows(&mut self, boot: u32, highest: Sequence) {
         let Some(last_event) = &mut self.last_event else { return };
-        let rows = NonZero::new(highest).filter(|highest| *highest > last_event.sequence);
+        let rows = NonZero::new(highest.0).filter(|highest| *highest > last_event.sequence);
         let Some((sequence, rows)) = rows.map(|highest| (highest, highest.get() - last_event.sequence.get()))
         else {
             return;
@@ -169,12 +169,12 @@ mod tests {
     fn a_body_counts_once_whether_it_arrives_directly_as_a_row_or_from_the_spool() {
         let mut numbers = Numbers::default();
         numbers.begin_boot(3);
-        assert!(numbers.take_direct(3, 1, 1, 0));
+        assert!(numbers.take_direct(3, Sequence(1), 1, Sequence(0)));
         // Rows 2 to 9 arrived, then the epoch ended.
-        numbers.end_epoch(3, 9);
+        numbers.end_epoch(3, Sequence(9));
         assert!(!numbers.take(3, 9), "the row that was not answered comes from the spool");
         assert!(numbers.take(3, 10) && !numbers.take(3, 10));
-        assert!(numbers.take_direct(3, 1, 12, 0), "another epoch of the same boot");
+        assert!(numbers.take_direct(3, Sequence(1), 12, Sequence(0)), "another epoch of the same boot");
         assert!(numbers.take(3, 11));
     }
 

@@ -6,6 +6,7 @@
 
 use super::cached_digest::{CachedDigest, EncodeError};
 use crate::parallel::{DoAll, in_parts};
+use events::ids::Slot;
 use serde::de::{SeqAccess, Visitor};
 use serde::ser::SerializeSeq;
 use serde::{Deserialize, Serialize};
@@ -26,39 +27,65 @@ const PART: usize = 64;
 /// Parts that are hashed as one piece of work.
 const PARTS_AT_ONCE: usize = 128;
 
+/// The type of a list's indices.
+pub(crate) trait Position: Copy + Ord + From<u32> + Into<u32> + Send + Sync {
+    #[inline]
+    fn offset(self) -> usize {
+        self.into() as usize
+    }
+
+    fn at(offset: usize) -> Self {
+        u32::try_from(offset).unwrap_or(u32::MAX).into()
+    }
+
+    /// Up to `count` indices, from this one on, of a list with `length` items.
+    fn take(self, count: u32, length: usize) -> impl Iterator<Item = Self> {
+        (self.offset()..length).take(count as usize).map(Self::at)
+    }
+}
+
+impl Position for u32 {}
+impl Position for Slot {}
+
 /// Items are added and changed, never removed, so an index always refers to the same item. A full page is one
 /// allocation, so an item is found with one access to the list of pages.
 #[derive(Clone, Debug)]
-pub(crate) struct Pages<T, const PAGE: usize = ITEMS> {
+pub(crate) struct Pages<T, K = u32, const PAGE: usize = ITEMS> {
     full: Vec<Arc<[T; PAGE]>>,
     /// The items after the last full page; always fewer than a page.
     tail: Arc<Vec<T>>,
     /// The digests of full parts. They are derived, so they are neither compared nor stored. They are kept outside the
     /// pages, so that hashing does not copy shared pages.
     digests: Vec<CachedDigest>,
+    key: PhantomData<K>,
 }
 
-impl<T, const PAGE: usize> Default for Pages<T, PAGE> {
+impl<T, K, const PAGE: usize> Default for Pages<T, K, PAGE> {
     fn default() -> Self {
-        Pages { full: Vec::new(), tail: Arc::default(), digests: Vec::new() }
+        Pages { full: Vec::new(), tail: Arc::default(), digests: Vec::new(), key: PhantomData }
     }
 }
 
-impl<T: PartialEq, const PAGE: usize> PartialEq for Pages<T, PAGE> {
+impl<T: PartialEq, K, const PAGE: usize> PartialEq for Pages<T, K, PAGE> {
     fn eq(&self, other: &Self) -> bool {
         self.full == other.full && self.tail == other.tail
     }
 }
 
-impl<T: Eq, const PAGE: usize> Eq for Pages<T, PAGE> {}
+impl<T: Eq, K, const PAGE: usize> Eq for Pages<T, K, PAGE> {}
 
-impl<T, const PAGE: usize> Pages<T, PAGE> {
+impl<T, K: Position, const PAGE: usize> Pages<T, K, PAGE> {
     pub(crate) fn len(&self) -> usize {
         self.full.len() * PAGE + self.tail.len()
     }
 
-    pub(crate) fn get(&self, index: u32) -> Option<&T> {
-        let (page, at) = Self::place(index);
+    /// The index of the next item.
+    pub(crate) fn end(&self) -> K {
+        K::at(self.len())
+    }
+
+    pub(crate) fn get(&self, index: K) -> Option<&T> {
+        let (page, at) = Self::page_and_offset(index);
         match self.full.get(page) {
             Some(items) => Some(&items[at]),
             None if page == self.full.len() => self.tail.get(at),
@@ -69,9 +96,9 @@ impl<T, const PAGE: usize> Pages<T, PAGE> {
     /// Like [`Pages::get`], but also reads the page's reference count and the part's digest, so that everything that
     /// [`Pages::get_mut`] needs is in the cache.
     #[inline]
-    pub(crate) fn prefetch(&self, index: u32) -> Option<(&T, bool)> {
-        let (page, at) = Self::place(index);
-        let is_cached = self.digests.get(index as usize / PART).is_some_and(CachedDigest::prefetch);
+    pub(crate) fn prefetch(&self, index: K) -> Option<(&T, bool)> {
+        let (page, at) = Self::page_and_offset(index);
+        let is_cached = self.digests.get(index.offset() / PART).is_some_and(CachedDigest::prefetch);
         match self.full.get(page) {
             Some(items) => Some((&items[at], items.is_unique() & !is_cached)),
             None => Some((self.get(index)?, self.tail.is_unique())),
@@ -79,21 +106,21 @@ impl<T, const PAGE: usize> Pages<T, PAGE> {
     }
 
     #[inline]
-    fn place(index: u32) -> (usize, usize) {
-        (index as usize / PAGE, index as usize % PAGE)
+    fn page_and_offset(index: K) -> (usize, usize) {
+        (index.offset() / PAGE, index.offset() % PAGE)
     }
 
     /// The items with this key, in a list that is ordered by `key_of`.
-    pub(crate) fn with_key<K: Ord>(&self, key: K, key_of: impl Fn(&T) -> K) -> impl Iterator<Item = &T> {
+    pub(crate) fn with_key<S: Ord>(&self, key: S, key_of: impl Fn(&T) -> S) -> impl Iterator<Item = &T> {
         let (mut first, mut end) = (0, u32::try_from(self.len()).unwrap_or(u32::MAX));
         while first < end {
             let middle = first.midpoint(end);
-            match self.get(middle).is_some_and(|item| key_of(item) < key) {
+            match self.get(middle.into()).is_some_and(|item| key_of(item) < key) {
                 true => first = middle + 1,
                 false => end = middle,
             }
         }
-        (first..).map_while(move |at| self.get(at).filter(|item| key_of(item) == key))
+        (first..).map_while(move |at| self.get(at.into()).filter(|item| key_of(item) == key))
     }
 
     pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = &T> + '_ {
@@ -101,23 +128,23 @@ impl<T, const PAGE: usize> Pages<T, PAGE> {
     }
 
     /// Items with their indices.
-    pub(crate) fn numbered(&self) -> impl DoubleEndedIterator<Item = (u32, &T)> + '_ {
+    pub(crate) fn numbered(&self) -> impl DoubleEndedIterator<Item = (K, &T)> + '_ {
         (0..=self.full.len()).flat_map(|page| {
             let items = self.full.get(page).map_or(&self.tail[..], |items| &items[..]);
             let first = page * PAGE;
-            let index = move |at| u32::try_from(first + at).unwrap_or(u32::MAX);
+            let index = move |at| K::at(first + at);
             items.iter().enumerate().map(move |(at, item)| (index(at), item))
         })
     }
 }
 
-impl<T: Clone, const PAGE: usize> Pages<T, PAGE> {
+impl<T: Clone, K: Position, const PAGE: usize> Pages<T, K, PAGE> {
     #[inline]
-    pub(crate) fn get_mut(&mut self, index: u32) -> Option<&mut T> {
-        let ((page, at), full) = (Self::place(index), self.full.len());
+    pub(crate) fn get_mut(&mut self, index: K) -> Option<&mut T> {
+        let ((page, at), full) = (Self::page_and_offset(index), self.full.len());
         // Checked before the page is copied, so that a missing item costs no copy.
         let is_there = page < full || page == full && at < self.tail.len();
-        if let Some(digest) = self.digests.get_mut(index as usize / PART).filter(|_| is_there) {
+        if let Some(digest) = self.digests.get_mut(index.offset() / PART).filter(|_| is_there) {
             digest.invalidate();
         }
         match self.full.get_mut(page) {
@@ -127,7 +154,7 @@ impl<T: Clone, const PAGE: usize> Pages<T, PAGE> {
     }
 
     /// Adds an item and returns its index.
-    pub(crate) fn push(&mut self, item: T) -> u32 {
+    pub(crate) fn push(&mut self, item: T) -> K {
         let index = self.len();
         let tail = Arc::make_mut(&mut self.tail);
         // Allocates a whole page at once, since growing lists would fragment the memory.
@@ -140,7 +167,7 @@ impl<T: Clone, const PAGE: usize> Pages<T, PAGE> {
         if self.len().is_multiple_of(PART) {
             self.digests.push(CachedDigest::default());
         }
-        u32::try_from(index).unwrap_or(u32::MAX)
+        K::at(index)
     }
 }
 
@@ -150,7 +177,7 @@ fn full_page<T, const PAGE: usize>(items: Vec<T>) -> Option<Arc<[T; PAGE]>> {
     Some(Arc::from(items))
 }
 
-impl<T: Serialize, const PAGE: usize> Pages<T, PAGE> {
+impl<T: Serialize, K: Position, const PAGE: usize> Pages<T, K, PAGE> {
     /// SHA-256 over the number of items and the digests of the parts, each over its items' postcard bytes.
     pub(crate) fn digest(&self) -> Result<[u8; 32], EncodeError> {
         let mut all = Sha256::new();
@@ -172,12 +199,12 @@ impl<T: Serialize, const PAGE: usize> Pages<T, PAGE> {
 
     fn digest_of(&self, part: usize) -> Result<[u8; 32], EncodeError> {
         let indices = part * PART..self.len().min((part + 1) * PART);
-        let items = || Vec::from_iter(indices.filter_map(|index| self.get(index as u32)));
+        let items = || Vec::from_iter(indices.filter_map(|index| self.get(K::at(index))));
         self.digests.get(part).unwrap_or(&CachedDigest::default()).get_or_hash(items)
     }
 }
 
-impl<T: Serialize, const PAGE: usize> Serialize for Pages<T, PAGE> {
+impl<T: Serialize, K: Position, const PAGE: usize> Serialize for Pages<T, K, PAGE> {
     /// Serialized as one list, independent of the pages.
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut list = serializer.serialize_seq(Some(self.len()))?;
@@ -186,23 +213,23 @@ impl<T: Serialize, const PAGE: usize> Serialize for Pages<T, PAGE> {
     }
 }
 
-impl<'de, T: Deserialize<'de>, const PAGE: usize> Deserialize<'de> for Pages<T, PAGE> {
+impl<'de, T: Deserialize<'de>, K, const PAGE: usize> Deserialize<'de> for Pages<T, K, PAGE> {
     /// Deserializes page by page, because loading a million records into one list would double the node's memory use.
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_seq(PagesVisitor::<T, PAGE>(PhantomData))
+        deserializer.deserialize_seq(PagesVisitor::<T, K, PAGE>(PhantomData))
     }
 }
 
-struct PagesVisitor<T, const PAGE: usize>(PhantomData<T>);
+struct PagesVisitor<T, K, const PAGE: usize>(PhantomData<(T, K)>);
 
-impl<'de, T: Deserialize<'de>, const PAGE: usize> Visitor<'de> for PagesVisitor<T, PAGE> {
-    type Value = Pages<T, PAGE>;
+impl<'de, T: Deserialize<'de>, K, const PAGE: usize> Visitor<'de> for PagesVisitor<T, K, PAGE> {
+    type Value = Pages<T, K, PAGE>;
 
     fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.write_str("a list")
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Pages<T, PAGE>, A::Error> {
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Pages<T, K, PAGE>, A::Error> {
         let (mut full, mut tail) = (Vec::new(), Vec::with_capacity(PAGE));
         while let Some(item) = items.next_element()? {
             tail.push(item);
@@ -213,7 +240,7 @@ impl<'de, T: Deserialize<'de>, const PAGE: usize> Visitor<'de> for PagesVisitor<
         let parts = (full.len() * PAGE + tail.len()) / PART;
         // Clones would share one cell.
         let digests = std::iter::repeat_with(CachedDigest::default).take(parts).collect();
-        Ok(Pages { full, tail: Arc::new(tail), digests })
+        Ok(Pages { full, tail: Arc::new(tail), digests, key: PhantomData })
     }
 }
 
@@ -267,7 +294,7 @@ mod tests {
             let list: Vec<u32> = (0..count).collect();
             let stored = postcard::to_vec(&list).unwrap();
             let pages: Pages<u32> = postcard::from_bytes(&stored).unwrap();
-            let small: Pages<u32, 18> = postcard::from_bytes(&stored).unwrap();
+            let small: Pages<u32, u32, 18> = postcard::from_bytes(&stored).unwrap();
             small.hash_all(&|works| works.into_iter().rev().for_each(|work| work())).unwrap();
             let digests = [numbers(count).digest(), pages.digest(), small.digest()];
             assert!(digests.iter().all(|digest| *digest == Ok(digest_of_list(&list))), "{count} items");

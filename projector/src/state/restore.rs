@@ -1,11 +1,12 @@
 //! Records of the data that restores from a backup have lost.
 
 use super::State;
+use super::handle::DeviceHandle;
 use super::legacy;
 use super::row::Row;
 use crate::rules::settings::QUIET_AFTER_RESTORE_MILLIS;
 use crate::vocabulary::LostPeriod;
-use events::ids::Slot;
+use events::ids::{Epoch, Slot};
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -39,21 +40,23 @@ impl State {
     pub(crate) fn has_returned(&self, row: &Row) -> Option<bool> {
         let restored_at = self.restored_at()?;
         let log_ended = self.recovery_point().unwrap_or(restored_at);
-        let is_expected =
-            row.is_licensed() && row.epoch != 0 && log_ended.millis_since(row.last_heard) < EXPECTED_MILLIS;
+        let is_expected = row.is_licensed()
+            && row.epoch != Epoch::NONE
+            && log_ended.millis_since(row.last_heard) < EXPECTED_MILLIS;
         is_expected.then_some(row.last_heard >= restored_at)
     }
 
-    pub(crate) fn has_lost_activation(&self, slot: Slot) -> bool {
-        self.additions.restores.lost_activations.contains(&slot) && self.needs_code_after_restore(slot)
+    pub(crate) fn has_lost_activation(&self, handle: DeviceHandle) -> bool {
+        self.additions.restores.lost_activations.contains(&handle.slot())
+            && self.needs_code_after_restore(handle)
     }
 
     /// Whether a terminal whose session a restore has lost gets a new one only with a code: it has no license, or the
     /// code has decided a clone case.
-    pub(crate) fn needs_code_after_restore(&self, slot: Slot) -> bool {
-        self.license_at(slot).is_none()
+    pub(crate) fn needs_code_after_restore(&self, handle: DeviceHandle) -> bool {
+        self.license_at(handle).is_none()
             || !legacy::ignores_code_decisions_after_restore(self)
-                && self.code_branch(slot).is_some()
-                && self.rows.get(slot).is_some_and(|row| row.generation != self.generation)
+                && self.code_branch(handle).is_some()
+                && self.row(handle).generation != self.generation
     }
 }

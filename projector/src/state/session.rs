@@ -171,7 +171,7 @@ impl Session {
 
     /// The confirmed epoch; 0 if there was none yet.
     pub(crate) fn current_epoch(&self) -> Epoch {
-        self.current.as_ref().map_or(0, |link| link.epoch)
+        self.current.as_ref().map_or(Epoch::NONE, |link| link.epoch)
     }
 
     pub(crate) fn find(&self, epoch: Epoch) -> Option<EpochState<'_>> {
@@ -220,7 +220,7 @@ impl Session {
             let oldest = pending.min_by_key(|(_, link)| (link.ticket, link.epoch)).map_or(0, |(at, _)| at);
             let gone = self.pending.remove(oldest);
             // The parent may be missing if another terminal shared this session later. Then nobody resumes from it.
-            let is_kept = gone.parent == 0 || self.find(gone.parent).is_some();
+            let is_kept = gone.parent == Epoch::NONE || self.find(gone.parent).is_some();
             match self.evicted.iter_mut().find(|evicted| evicted.parent == gone.parent) {
                 Some(evicted) => evicted.ticket = evicted.ticket.max(gone.ticket),
                 None if is_kept => {
@@ -336,7 +336,7 @@ impl Session {
     /// The epoch before a series of short ones is kept too. Otherwise a copy in a crash loop would evict it between two
     /// of the owner's heartbeats.
     fn superseded_to_drop(&self, leaving: &Link, short_millis: u64) -> Option<usize> {
-        let current = self.current.as_ref().map_or(0, |link| link.branch);
+        let current = self.current.as_ref().map_or(Epoch::NONE, |link| link.branch);
         let is_own = |link: &Link| link.branch == current;
         let links = self.superseded.iter().map(|old| &old.link).chain([leaving]);
         let mut own = links.enumerate().filter(|(_, link)| is_own(link));

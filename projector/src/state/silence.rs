@@ -1,8 +1,9 @@
 //! Computes when a terminal's next heartbeat is due, and tracks the scan for silent terminals.
 
 use super::State;
+use super::handle::DeviceHandle;
 use super::row::{Row, marks};
-use events::ids::Slot;
+use events::ids::{Epoch, Slot};
 use events::time::Timestamp;
 use events::vocabulary::shared::Legitimacy;
 use serde::{Deserialize, Serialize};
@@ -62,29 +63,29 @@ impl State {
     }
 
     /// How long the terminal in a device's row waits between heartbeats.
-    pub(crate) fn interval_of(&self, slot: Slot) -> u32 {
-        self.rows.get(slot).map_or(self.heartbeat_millis, |row| self.interval_in(slot, row))
+    pub(crate) fn interval_of(&self, handle: DeviceHandle) -> u32 {
+        self.interval_in(handle, self.row(handle))
     }
 
     /// Like [`State::interval_of`], of the terminal in `row`, which may be another one with the device's identity.
-    pub(crate) fn interval_in(&self, slot: Slot, row: &Row) -> u32 {
-        self.throttle_in(slot, row).max(self.heartbeat_millis)
+    pub(crate) fn interval_in(&self, handle: DeviceHandle, row: &Row) -> u32 {
+        self.throttle_in(handle, row).max(self.heartbeat_millis)
     }
 
     /// The interval that a throttle imposes on the terminal in `row`, or 0.
-    pub(crate) fn throttle_in(&self, slot: Slot, row: &Row) -> u32 {
+    pub(crate) fn throttle_in(&self, handle: DeviceHandle, row: &Row) -> u32 {
         if !row.has(marks::THROTTLED) {
             return 0;
         }
-        let throttle = self.records.get(slot).and_then(|record| record.incidents.throttle);
+        let throttle = self.record(handle).incidents.throttle;
         throttle.map_or(0, |throttle| throttle.interval_millis)
     }
 
     /// Whether it was heard before, is neither revoked nor retired, and missed [`MISSED_MAX`] heartbeats.
-    pub(crate) fn is_silent(&self, slot: Slot, row: &Row) -> bool {
+    pub(crate) fn is_silent(&self, handle: DeviceHandle, row: &Row) -> bool {
         let is_served = !matches!(row.legitimacy, Legitimacy::Revoked | Legitimacy::Retired);
-        let was_heard = row.epoch != 0 && row.last_heard != Timestamp::ZERO;
-        let patience = self.expected_interval(self.throttle_in(slot, row), row.last_heard) * MISSED_MAX;
+        let was_heard = row.epoch != Epoch::NONE && row.last_heard != Timestamp::ZERO;
+        let patience = self.expected_interval(self.throttle_in(handle, row), row.last_heard) * MISSED_MAX;
         is_served && was_heard && self.stamp.millis_since(row.last_heard) > patience
     }
 }

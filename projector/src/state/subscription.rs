@@ -1,6 +1,7 @@
 //! What feature level 12 adds to licenses and codes: plan changes, pauses, and what an undo needs.
 
 use super::State;
+use super::handle::DeviceHandle;
 use super::level::Since;
 use super::license::License;
 use super::pages::Pages;
@@ -162,8 +163,8 @@ impl State {
         }
     }
 
-    pub(crate) fn theft(&self, slot: Slot) -> Option<&Theft> {
-        self.records.get(slot)?.incidents.theft.as_deref()
+    pub(crate) fn theft(&self, handle: DeviceHandle) -> Option<&Theft> {
+        self.record(handle).incidents.theft.as_deref()
     }
 }
 

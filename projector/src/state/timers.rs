@@ -20,14 +20,24 @@ pub(crate) enum Timer {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Timers {
-    due: SortedSet<(Timestamp, Timer, Slot)>,
+    /// The number is a slot, except for [`Timer::LedgerChanges`].
+    due: SortedSet<(Timestamp, Timer, u32)>,
 }
 
 impl Timers {
     /// A `when` of zero means never, and sets no timer.
     pub(crate) fn set(&mut self, when: Timestamp, timer: Timer, slot: Slot) {
+        self.insert(when, timer, slot.0);
+    }
+
+    /// Sets a [`Timer::LedgerChanges`] for the license with this index.
+    pub(crate) fn set_for_ledger(&mut self, when: Timestamp, license: u32) {
+        self.insert(when, Timer::LedgerChanges, license);
+    }
+
+    fn insert(&mut self, when: Timestamp, timer: Timer, number: u32) {
         if when > Timestamp::ZERO {
-            self.due.insert((when, timer, slot));
+            self.due.insert((when, timer, number));
         }
     }
 
@@ -37,8 +47,8 @@ impl Timers {
     }
 
     /// Takes the earliest timer that is due.
-    pub(crate) fn next_due(&mut self, now: Timestamp) -> Option<(Timer, Slot)> {
-        let (_, timer, slot) = self.due.pop_first_if(|(when, _, _)| *when <= now)?;
-        Some((timer, slot))
+    pub(crate) fn next_due(&mut self, now: Timestamp) -> Option<(Timer, u32)> {
+        let (_, timer, number) = self.due.pop_first_if(|(when, _, _)| *when <= now)?;
+        Some((timer, number))
     }
 }

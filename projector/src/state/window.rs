@@ -41,12 +41,12 @@ impl Window {
         if sequence > self.highest {
             return SequenceStatus::New;
         }
-        let age = self.highest - sequence;
-        let forgotten = match (1..=self.acked).contains(&sequence) {
+        let age = self.highest.0 - sequence.0;
+        let forgotten = match (1..=self.acked.0).contains(&sequence.0) {
             true => SequenceStatus::AnsweredLongAgo,
             false => SequenceStatus::TooOld,
         };
-        if sequence == 0 || age >= WINDOW_WIDTH {
+        if sequence == Sequence::NONE || age >= WINDOW_WIDTH {
             return forgotten;
         }
         if self.seen >> age & 1 == 0 {
@@ -70,8 +70,8 @@ impl Window {
         }
         let place = self.place(sequence, digest);
         if place == SequenceStatus::New {
-            self.seen |= 1 << (self.highest - sequence);
-            if ((self.highest - sequence) as usize) < CONTENT_DIGESTS_MAX {
+            self.seen |= 1 << (self.highest.0 - sequence.0);
+            if ((self.highest.0 - sequence.0) as usize) < CONTENT_DIGESTS_MAX {
                 self.digests[Self::home(sequence)] = digest;
             }
             self.acked = self.acked.max(acked.min(sequence - 1));
@@ -86,7 +86,7 @@ impl Window {
         if sequence <= self.highest {
             return false;
         }
-        self.seen = self.seen.checked_shl(sequence - self.highest).unwrap_or(0) | 1;
+        self.seen = self.seen.checked_shl(sequence.0 - self.highest.0).unwrap_or(0) | 1;
         self.highest = sequence;
         self.digests[Self::home(sequence)] = digest;
         self.acked = self.acked.max(acked.min(sequence - 1));
@@ -106,14 +106,14 @@ impl Window {
 
     /// Whether the invariants at the top of this file hold.
     pub(crate) fn is_sound(&self) -> bool {
-        let never_heard = self.highest == 0;
+        let never_heard = self.highest == Sequence::NONE;
         let counts = if never_heard { self.seen == 0 } else { self.seen & 1 == 1 };
-        let below_one = self.highest < WINDOW_WIDTH && !never_heard && self.seen >> self.highest != 0;
-        counts && !below_one && (self.acked < self.highest || self.acked == 0)
+        let below_one = self.highest.0 < WINDOW_WIDTH && !never_heard && self.seen >> self.highest.0 != 0;
+        counts && !below_one && (self.acked < self.highest || self.acked == Sequence::NONE)
     }
 
     fn home(sequence: Sequence) -> usize {
-        sequence as usize % CONTENT_DIGESTS_MAX
+        sequence.0 as usize % CONTENT_DIGESTS_MAX
     }
 }
 
@@ -132,11 +132,11 @@ mod tests {
 
     impl Everything {
         fn accept(&mut self, sequence: Sequence, digest: u32, acked: Sequence) -> SequenceStatus {
-            let highest = self.heard.last_key_value().map_or(0, |(&sequence, _)| sequence);
-            let is_answered = sequence > 0 && sequence <= self.acked;
+            let highest = self.heard.last_key_value().map_or(0, |(&sequence, _)| sequence.0);
+            let is_answered = sequence > Sequence(0) && sequence <= self.acked;
             let forgotten =
                 if is_answered { SequenceStatus::AnsweredLongAgo } else { SequenceStatus::TooOld };
-            if sequence == 0 || u64::from(sequence) + 64 <= u64::from(highest) {
+            if sequence == Sequence(0) || u64::from(sequence) + 64 <= u64::from(highest) {
                 return forgotten;
             }
             let Some(&before) = self.heard.get(&sequence) else {
@@ -162,10 +162,10 @@ mod tests {
             let (mut window, mut everything) = (Window::default(), Everything::default());
             for (offset, digest, acked) in heard {
                 let (sequence, acked) = (start + offset, start + acked);
-                prop_assert_eq!(window.place(sequence, digest), { window }.accept(sequence, digest, acked));
+                prop_assert_eq!(window.place(Sequence(sequence), digest), { window }.accept(Sequence(sequence), digest, Sequence(acked)));
                 prop_assert_eq!(
-                    window.accept(sequence, digest, acked),
-                    everything.accept(sequence, digest, acked)
+                    window.accept(Sequence(sequence), digest, Sequence(acked)),
+                    everything.accept(Sequence(sequence), digest, Sequence(acked))
                 );
                 prop_assert_eq!(window.acked, everything.acked);
                 prop_assert!(window.is_sound());
@@ -176,9 +176,9 @@ mod tests {
     #[test]
     fn a_jump_beyond_the_window_forgets_all_that_was_below() {
         let mut window = Window::default();
-        assert_eq!(window.accept(1, 7, 0), SequenceStatus::New);
-        assert_eq!(window.accept(u32::MAX, 7, 0), SequenceStatus::New);
-        assert_eq!(window.place(1, 7), SequenceStatus::TooOld);
-        assert_eq!(window.place(u32::MAX - 63, 7), SequenceStatus::New);
+        assert_eq!(window.accept(Sequence(1), 7, Sequence(0)), SequenceStatus::New);
+        assert_eq!(window.accept(Sequence::MAX, 7, Sequence(0)), SequenceStatus::New);
+        assert_eq!(window.place(Sequence(1), 7), SequenceStatus::TooOld);
+        assert_eq!(window.place(Sequence(u32::MAX - 63), 7), SequenceStatus::New);
     }
 }

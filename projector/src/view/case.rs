@@ -8,8 +8,9 @@ use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
 use crate::state::case::{Ask, Case};
 use crate::vocabulary::subject::{FlagSubject, TypedId};
+use crate::state::handle::{DeviceHandle};
 use events::case_number::CaseNumber;
-use events::ids::{DeviceId, FlagId, LogIndex, Slot};
+use events::ids::{DeviceId, FlagId, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::policy::Decision;
@@ -141,17 +142,17 @@ pub struct DecisionView {
 impl WorkingState {
     /// Whether automation restricts the terminal, and the terminal prompts for the activation code because others use
     /// its identity.
-    fn ends_by_code(&self, slot: Slot, view: &DeviceView<'_>) -> bool {
+    fn ends_by_code(&self, handle: DeviceHandle, view: &DeviceView<'_>) -> bool {
         let by_automation = view.taken().is_some_and(|taken| matches!(taken.order.cause, Cause::Flag(_)));
-        by_automation && self.asks(slot, view.epoch()).has(Factor::Code)
+        by_automation && self.asks(handle, view.epoch()).has(Factor::Code)
     }
 
     pub(crate) fn case_view(&self, at: u32) -> Option<CaseView> {
         let case = self.cases.get(at)?;
         let flag = self.flags.get(case.flag)?;
         let device = flag.subject.device();
-        let slot = device.and_then(|device| self.slot_of(&device));
-        let view = slot.and_then(|slot| DeviceView::of(self, slot));
+        let handle = device.and_then(|device| self.handle_of(&device));
+        let view = handle.map(|handle| DeviceView::of(self, handle));
         let license = view.as_ref().and_then(DeviceView::license);
         let spares_owner = case.is_open() && view.as_ref().is_some_and(|view| case.spares(view.legitimacy()));
         let by_code = case.step == Some(OperationKind::Restrict)
@@ -265,7 +266,7 @@ impl Projector {
         let state = &self.state;
         let flags = state.index.flags_of.get(subject).into_iter().flatten();
         let own = flags.filter_map(|flag| state.index.reactions.cases.get(flag)).copied();
-        let view = state.slot_of_subject(subject).and_then(|slot| DeviceView::of(state, slot));
+        let view = state.handle_of_subject(subject).map(|handle| DeviceView::of(state, handle));
         let cases: BTreeSet<u32> = own.chain(view.iter().flat_map(DeviceView::cases_of_connection)).collect();
         cases.into_iter().filter_map(|at| state.case_view(at)).collect()
     }

@@ -101,8 +101,13 @@ impl Projector {
     pub fn typed_at(&self, digest: &CodeDigest) -> Option<Slot> {
         let code = self.state.code_at(digest)?;
         let typed = self.state.additions.code_history.typed.iter();
-        let typed =
-            typed.filter(|(slot, (typed, _))| *typed == code && self.state.typed_code(**slot).is_some());
+        let typed = typed.filter(|(slot, (typed, _))| {
+            *typed == code
+                && self
+                    .state
+                    .stored_handle(**slot)
+                    .is_some_and(|handle| self.state.typed_code(handle).is_some())
+        });
         typed.max_by_key(|(_, (_, at))| *at).map(|(slot, _)| *slot)
     }
 

@@ -18,6 +18,7 @@ use crate::apply::sessions::judgement::epoch_after;
 use crate::apply::working_state::WorkingState;
 use crate::state::device::Record;
 use crate::state::flag::Flag;
+use crate::state::handle::DeviceHandle;
 use crate::state::license::{CodeStatus, license_id};
 use crate::state::row::{Row, marks};
 use crate::state::secret::InlineSecret;
@@ -35,7 +36,7 @@ use sha2::{Digest, Sha256};
 #[derive(Clone, Copy)]
 pub struct DeviceView<'a> {
     state: &'a WorkingState,
-    slot: Slot,
+    handle: DeviceHandle,
     row: &'a Row,
     record: &'a Record,
 }
@@ -66,8 +67,8 @@ pub enum EpochStatus {
 }
 
 impl<'a> DeviceView<'a> {
-    pub(crate) fn of(state: &'a WorkingState, slot: Slot) -> Option<Self> {
-        Some(DeviceView { state, slot, row: state.rows.get(slot)?, record: state.records.get(slot)? })
+    pub(crate) fn of(state: &'a WorkingState, handle: DeviceHandle) -> Self {
+        DeviceView { state, handle, row: state.row(handle), record: state.record(handle) }
     }
 
     #[must_use]
@@ -77,7 +78,7 @@ impl<'a> DeviceView<'a> {
 
     #[must_use]
     pub fn slot(&self) -> Slot {
-        self.slot
+        self.handle.slot()
     }
 
     #[must_use]
@@ -120,13 +121,14 @@ impl<'a> DeviceView<'a> {
     /// The legitimacy of the terminal that uses this epoch, since several may use one identity.
     #[must_use]
     pub fn legitimacy_under(&self, epoch: Epoch) -> Legitimacy {
-        self.state.speaker(self.slot, epoch).map_or(self.row.legitimacy, |(row, _)| row.legitimacy)
+        let (row, _) = self.state.speaker(self.handle, epoch);
+        row.legitimacy
     }
 
     /// Whether this epoch belongs to a terminal other than the one in the device's row.
     #[must_use]
     pub fn is_secondary(&self, epoch: Epoch) -> bool {
-        self.state.holder_of(self.slot, epoch).is_some()
+        self.state.holder_of(self.handle, epoch).is_some()
     }
 
     /// Whether this is the current or a pending epoch of the terminal in the device's row.
@@ -139,7 +141,7 @@ impl<'a> DeviceView<'a> {
     /// Whether a clone flag is open, so that the activation code would decide between several terminals.
     #[must_use]
     pub fn is_contested(&self) -> bool {
-        self.state.is_contested(self.slot)
+        self.state.is_contested(self.handle)
     }
 
     /// Whether this is the code of the device's license.
@@ -158,7 +160,7 @@ impl<'a> DeviceView<'a> {
             Legitimacy::Provisioned
             | Legitimacy::Legitimate
             | Legitimacy::Suspect
-            | Legitimacy::Restricted => self.state.asks(self.slot, epoch),
+            | Legitimacy::Restricted => self.state.asks(self.handle, epoch),
         }
     }
 
@@ -195,7 +197,7 @@ impl<'a> DeviceView<'a> {
     pub fn resumed_before(&self, from_epoch: Epoch, client_nonce: &[u8; 16]) -> Option<Box<Grant>> {
         let link =
             self.record.sessions().find_map(|session| session.resumed_before(from_epoch, client_nonce))?;
-        self.state.grant(self.slot, link)
+        Some(self.state.grant(self.handle, link))
     }
 
     /// The grant to send again for the activation with this transcript; `None` if the activation is new, or its epoch
@@ -203,7 +205,7 @@ impl<'a> DeviceView<'a> {
     #[must_use]
     pub fn activated_before(&self, transcript: &[u8]) -> Option<Box<Grant>> {
         let link = self.record.activated_before(&Sha256::digest(transcript).into())?;
-        self.state.grant(self.slot, link)
+        Some(self.state.grant(self.handle, link))
     }
 
     /// The digest of the network from which the device connected last; zero if unknown.
@@ -243,7 +245,7 @@ impl<'a> DeviceView<'a> {
     /// The counter of its latest license token; 0 if it is not entitled to one.
     #[must_use]
     pub fn lease(&self) -> u32 {
-        self.state.license_at(self.slot).filter(|_| self.is_licensed()).map_or(0, |license| license.leases)
+        self.state.license_at(self.handle).filter(|_| self.is_licensed()).map_or(0, |license| license.leases)
     }
 
     /// The customer or order reference of its license, as an operator entered it.
@@ -257,7 +259,7 @@ impl<'a> DeviceView<'a> {
     /// a customer.
     #[must_use]
     pub fn has_customer(&self) -> bool {
-        self.state.has_customer(self.slot)
+        self.state.has_customer(self.handle)
     }
 
     /// Whether the device is served now: it has an active license and is not restricted.
@@ -275,7 +277,7 @@ impl<'a> DeviceView<'a> {
     /// The interval that the device is granted now, in milliseconds.
     #[must_use]
     pub fn interval_millis(&self) -> u32 {
-        self.state.interval_of(self.slot)
+        self.state.interval_of(self.handle)
     }
 
     #[must_use]
@@ -286,7 +288,7 @@ impl<'a> DeviceView<'a> {
     /// Whether it has connected before, is neither revoked nor retired, and has missed three heartbeats.
     #[must_use]
     pub fn is_silent(&self) -> bool {
-        self.state.is_silent(self.slot, self.row)
+        self.state.is_silent(self.handle, self.row)
     }
 
     #[must_use]
@@ -297,14 +299,15 @@ impl<'a> DeviceView<'a> {
     /// The label on the terminal's housing, as an operator entered it.
     #[must_use]
     pub fn label(&self) -> Option<&'a str> {
-        self.state.labels.get(self.slot)
+        self.state.labels.get(self.slot())
     }
 
     /// When its legitimacy, license, service, flags, label, source or firmware changed last, if that is known.
     #[must_use]
     pub fn changed_at(&self) -> Option<Timestamp> {
         let changes = &self.state.additions.last_changes;
-        let changed = changes.all.max(changes.devices.get(self.slot)).max(changes.bans.get(self.row.source));
+        let changed =
+            changes.all.max(changes.devices.get(self.slot())).max(changes.bans.get(self.row.source));
         // A ban at the auth callout no longer applies once the device's messages arrive through another connection.
         let is_elsewhere =
             self.source().is_some_and(|source| !source.is_gate() && source.at_gate().is_none());
@@ -328,7 +331,7 @@ impl<'a> DeviceView<'a> {
         let (factory, session) = (&self.record.factory, &self.record.session);
         DeviceSummary {
             device: factory.device,
-            slot: self.slot,
+            slot: self.slot(),
             lot: factory.lot,
             station: factory.station,
             unit: factory.unit,

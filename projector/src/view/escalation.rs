@@ -217,7 +217,7 @@ impl WorkingState {
                 if spares_owner {
                     return format!("a second terminal keeps playing, so `{kind}` is waiting for approval");
                 }
-                let cause = match self.slot_of_subject(&key.0).is_none_or(|slot| self.lacks_code(slot)) {
+                let cause = match self.handle_of_subject(&key.0).is_none_or(|handle| self.lacks_code(handle)) {
                     true => "the customer has no activation code",
                     false => "nothing proves which terminal is the owner's",
                 };
@@ -249,10 +249,9 @@ impl WorkingState {
         if let Err(decline) = may_step(self, slot, rung.kind, escalation.approved) {
             return Some(Guard::Other(match decline {
                 Decline::CoolingDown => {
-                    let until = self.records.get(slot).map(|record| record.incidents.hands_off_until);
+                    let until = self.record(handle).incidents.hands_off_until;
                     format!(
-                        "automation is paused for this device until {}, after an operator's decision",
-                        until.unwrap_or_default()
+                        "automation is paused for this device until {until}, after an operator's decision"
                     )
                 }
                 other => other.to_string(),
@@ -316,7 +315,7 @@ impl WorkingState {
         let asks = escalation.asks.and_then(|at| policy.ladder.get(usize::from(at)));
         match escalation.phase {
             Phase::Asking
-                if self.slot_of_subject(&key.0).is_some_and(|slot| self.may_become_overdue(slot)) =>
+                if self.handle_of_subject(&key.0).is_some_and(|handle| self.may_become_overdue(handle)) =>
             {
                 format!(
                     "`{}` if the step is approved by {}; without approval, terminals at no home are restricted once \

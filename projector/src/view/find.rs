@@ -6,6 +6,7 @@ mod fuzzy_words;
 
 use crate::apply::projector::Projector;
 use crate::state::license::{code_of, license_id};
+use crate::state::pages::Position;
 use crate::text::names::{base_letters, letters};
 use events::ids::{DeviceId, LicenseId, Slot};
 use fuzzy_words::FuzzyWords;
@@ -87,13 +88,12 @@ fn ids_that_begin<T: FromStr>(prefix: &str, letters: &str) -> Option<RangeInclus
 }
 
 /// Collects the results of `hit` for `count` items starting at `from`; `None` if `from` is past the end.
-pub(super) fn among<T>(
-    (from, count): (u32, u32),
+pub(super) fn among<K: Position, T>(
+    (from, count): (K, u32),
     length: usize,
-    hit: impl FnMut(u32) -> Option<T>,
+    hit: impl FnMut(K) -> Option<T>,
 ) -> Option<Vec<T>> {
-    let until = from.saturating_add(count).min(length as u32);
-    (from < until).then(|| (from..until).filter_map(hit).collect())
+    (from.offset() < length && count > 0).then(|| from.take(count, length).filter_map(hit).collect())
 }
 
 impl Projector {
@@ -102,7 +102,7 @@ impl Projector {
     pub fn devices_like(&self, sought: &SearchWords, from: Slot, count: u32) -> Option<Vec<Hit<Slot>>> {
         let mut room = String::new();
         among((from, count), self.state.records.len(), |slot| {
-            let id = self.state.records.get(slot)?.factory.device;
+            let id = self.state.device_at(self.state.handle(slot)?);
             if sought.devices.as_ref().is_some_and(|devices| devices.contains(&id)) {
                 let whole = sought.devices.as_ref().is_some_and(|devices| devices.start() == devices.end());
                 return Some(Hit { what: slot, by_id: true, whole });

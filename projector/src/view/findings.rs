@@ -63,9 +63,8 @@ impl WorkingState {
 
     /// The currently known terminals while the flag is open; afterwards, those whose epochs appear in its evidence.
     fn holders(&self, flag: &Flag, device: &DeviceId) -> Vec<Member> {
-        let Some(view) = self.slot_of(device).and_then(|slot| DeviceView::of(self, slot)) else {
-            return Vec::new();
-        };
+        let Some(handle) = self.handle_of(device) else { return Vec::new() };
+        let view = DeviceView::of(self, handle);
         let known = if flag.cleared.is_none() { view.explain().holders } else { Vec::new() };
         if !known.is_empty() {
             let members = known.into_iter().map(|holder| {
@@ -74,9 +73,7 @@ impl WorkingState {
             });
             return members.collect();
         }
-        let Some(record) = self.slot_of(device).and_then(|slot| self.records.get(slot)) else {
-            return Vec::new();
-        };
+        let record = self.record(handle);
         let mut members = Vec::<Member>::new();
         for index in &flag.evidence {
             for epoch in record.story.epochs_at(*index) {
@@ -98,7 +95,7 @@ impl WorkingState {
 
     /// The entry that granted an epoch, and the source that requested it; `None` if the epoch is no longer kept.
     fn granted(&self, device: &DeviceId, epoch: Epoch) -> Option<(LogIndex, Option<SourceId>)> {
-        let record = self.records.get(self.slot_of(device)?)?;
+        let record = self.record(self.handle_of(device)?);
         let mut links = record.sessions().flat_map(Session::all).map(EpochState::link);
         let link = links.find(|link| link.epoch == epoch)?;
         Some((link.granted, self.sources.get(link.source).map(|source| source.name.clone())))

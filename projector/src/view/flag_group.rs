@@ -130,16 +130,14 @@ impl WorkingState {
         };
         let is_automated =
             |order| self.operations.get(order).is_some_and(|order| matches!(order.cause, Cause::Flag(_)));
-        let is_by_operator = |slot| {
-            let Some(incidents) = self.records.get(slot).map(|record| &record.incidents) else {
-                return false;
-            };
-            let is_suspended = self.license_at(slot).is_some_and(License::is_withheld);
+        let is_by_operator = |handle| {
+            let incidents = &self.record(handle).incidents;
+            let is_suspended = self.license_at(handle).is_some_and(License::is_withheld);
             !incidents.bound_by.is_none_or(is_automated)
                 || is_suspended && !incidents.license_held_by.is_some_and(is_automated)
         };
         let is_separate = self.flags_on(&flag.subject).any(is_other_reason)
-            || self.slot_of_subject(&flag.subject).is_some_and(is_by_operator);
+            || self.handle_of_subject(&flag.subject).is_some_and(is_by_operator);
         is_separate.then(|| CaseNumber::of(case))
     }
 

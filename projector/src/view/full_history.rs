@@ -42,10 +42,10 @@ impl FullHistory {
 
     /// Collects the new lines of the last applied entry; hidden ones are only counted. To be called after each entry.
     pub fn follow(&mut self, state: &Projector, is_shown: bool) {
-        let Some(slot) = state.slot_of(&self.device) else { return };
-        let new = state.story_length(slot).saturating_sub(self.told);
+        let Some(handle) = state.state.handle_of(&self.device) else { return };
+        let new = state.story_length(handle).saturating_sub(self.told);
         if new == 0 {
-            return self.retell(state.story_end(slot), is_shown);
+            return self.retell(state.story_end(handle), is_shown);
         }
         self.told += new;
         self.add(state.story_without_reasons(&self.device), new, state.applied(), is_shown);

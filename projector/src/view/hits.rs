@@ -42,7 +42,7 @@ impl WorkingState {
         let has_customer = |subject: &&'a FlagSubject| {
             let users =
                 source_of(subject).and_then(|source| users.get(source)).into_iter().flatten().copied();
-            users.chain(self.slot_of_subject(subject)).any(|slot| self.has_customer(slot))
+            users.chain(self.handle_of_subject(subject)).any(|handle| self.has_customer(handle))
         };
         subjects.iter().copied().filter(has_customer).collect()
     }
@@ -75,9 +75,8 @@ impl Projector {
         else {
             return Vec::new();
         };
-        let (slots, case) = (state.concerned(flag), state.case_of_flag(at).map(|(_, case)| case));
-        let devices =
-            slots.iter().filter_map(|slot| state.records.get(*slot)).map(|record| record.factory.device);
+        let (handles, case) = (state.concerned(flag), state.case_of_flag(at).map(|(_, case)| case));
+        let devices = handles.iter().map(|handle| state.device_at(*handle));
         let devices: Vec<_> = devices.take(NAMED_MAX).collect();
         let confines = state.escalations_of(&flag.subject).any(|(key, escalation)| {
             escalation.flag == at && state.policy(&key.1).is_some_and(|policy| policy.confines())
@@ -106,7 +105,8 @@ impl Projector {
                 None => takes(step) || flag.cleared.is_some(),
             };
             let then = case.filter(|_| is_over).and_then(|case| case.reach);
-            let Reach { terminals, licensed } = then.unwrap_or_else(|| state.reach_among(flag, step, &slots));
+            let Reach { terminals, licensed } =
+                then.unwrap_or_else(|| state.reach_among(flag, step, &handles));
             let verb = match (taken, is_over) {
                 (false, _) => "would affect",
                 (true, false) => "affects",

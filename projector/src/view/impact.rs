@@ -253,7 +253,12 @@ impl WorkingState {
             licensed: hits.licensed,
             fleet: hits.fleet,
             effects: WORDS.iter().filter_map(effect).collect(),
-            devices: hits.named.iter().filter_map(|slot| self.device_at(*slot)).collect(),
+            devices: hits
+                .named
+                .iter()
+                .filter_map(|slot| self.stored_handle(*slot))
+                .map(|handle| self.device_at(handle))
+                .collect(),
             ..Impact::default()
         };
         Impact { says: impact.sentence(is_past), ..impact }

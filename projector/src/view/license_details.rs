@@ -190,7 +190,7 @@ impl Projector {
         let license = state.licenses.get(at)?;
         let plan = state.plan_of(license)?;
         let ledger = state.ledger(at);
-        let slot = state.attached_slot(at);
+        let handle = state.attached_handle(at);
         let payments = ledger.entries.iter().enumerate();
         let context = state.plan_context(license.subscription.plan);
         let temporary_add_ons = context.add_on_ends;
@@ -201,8 +201,8 @@ impl Projector {
             version: state.last_license_change(at).unwrap_or_default().max(license.created),
             reference: state.references.get(license.code).map(str::to_owned),
             customer: state.additions.billing.customers.get(at).map(str::to_owned),
-            device: slot.and_then(|slot| state.device_at(slot)),
-            device_label: slot.and_then(|slot| state.labels.get(slot)).map(str::to_owned),
+            device: handle.map(|handle| state.device_at(handle)),
+            device_label: handle.and_then(|handle| state.labels.get(handle.slot())).map(str::to_owned),
             has_code: state.has_code(at),
             plan: plan.name.clone(),
             entitlements: plan.entitlements.clone(),

@@ -306,7 +306,7 @@ LedgerChange::Refund { reference } if is_renewed(&ledger, reference, self.state.
     fn creation_warning(&self, event: &LicenseCreated) -> Option<String> {
         let at = self.state.license_by_id(&event.license).filter(|at| !self.state.is_undone_import(*at))?;
         let plan = &self.state.plan_of(self.state.licenses.get(at)?)?.name;
-        let device = self.state.attached_slot(at).and_then(|slot| self.state.device_at(slot));
+        let device = self.state.attached_handle(at).map(|handle| self.state.device_at(handle));
         let attaches = self.state.creation(event).is_ok_and(|creation| creation.attaches.is_some());
         let paid = self.state.ledger(at).status(self.state.stamp).paid_until;
         if self.state.new_subscription(at, event).is_some() {

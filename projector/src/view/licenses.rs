@@ -18,7 +18,7 @@ impl Projector {
         let id = self.state.id_of_license(at)?;
         Some(LicenseView {
             license: id,
-            device: self.state.device_at(license.slot).unwrap_or(UNASSIGNED),
+            device: self.state.device_of_license(at).unwrap_or(UNASSIGNED),
             unassigned: license.slot == NO_DEVICE,
             state: license.state,
             plan: self.state.plan_of(license)?.clone(),
@@ -180,7 +180,7 @@ impl Projector {
 
     /// The devices with exactly this label.
     pub fn devices_with_label<'a>(&'a self, label: &'a str) -> impl Iterator<Item = Slot> + 'a {
-        self.state.index.labels.find(&self.state.labels, label, 0)
+        self.state.index.labels.find(&self.state.labels, label, Slot(0))
     }
 
     /// Adds the license's reference to a change before it is sent. Stored changes omit it, so that an erased reference

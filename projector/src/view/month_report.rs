@@ -185,8 +185,8 @@ impl WorkingState {
         let given = |time: Timestamp| Some(time).filter(|time| *time > Timestamp::ZERO);
         // A case from before level 11 does not record which terminals it affected.
         let one_terminal = || {
-            let slot = flag.subject.device().and_then(|device| self.slot_of(&device));
-            Reach { terminals: 1, licensed: slot.is_some_and(|slot| self.has_customer(slot)).into() }
+            let handle = flag.subject.device().and_then(|device| self.handle_of(&device));
+            Reach { terminals: 1, licensed: handle.is_some_and(|handle| self.has_customer(handle)).into() }
         };
         let ends = [case.ended_at, case.until].into_iter().filter_map(given);
         Hit {

@@ -195,11 +195,11 @@ impl WorkingState {
     fn beginning(&self, key: &EscalationKey, escalation: &Escalation) -> Vec<(OperationKind, StepStart)> {
         let Some(policy) = self.policy(&key.1) else { return Vec::new() };
         let kind_at = |rung: u8| policy.ladder.get(usize::from(rung)).map(|rung| rung.kind);
-        let slot = self.slot_of_subject(&key.0);
+        let handle = self.handle_of_subject(&key.0);
         // An operator decided recently, so automation leaves the subject alone.
         let is_let_alone = |kind| match &key.0 {
             FlagSubject::Source(_) => matches!(self.ban_guard(key), Some(BanGuard::CoolDown(_))),
-            _ => slot.is_some_and(|slot| may_enter(self, slot, kind).is_err()),
+            _ => handle.is_some_and(|handle| may_enter(self, handle, kind).is_err()),
         };
         let now = kind_at(escalation.rung).and_then(|kind| {
             let how = match escalation.phase {
@@ -207,7 +207,7 @@ impl WorkingState {
                 Phase::Running if policy.simulate => StepStart::Simulated,
                 Phase::Running => StepStart::Taken,
                 Phase::Wanted if self.is_outdated(key, escalation) => return None,
-                Phase::Wanted if slot.is_some_and(|slot| self.waits_for_software(slot, kind)) => {
+                Phase::Wanted if handle.is_some_and(|handle| self.waits_for_software(handle, kind)) => {
                     StepStart::LeftToPeople
                 }
                 Phase::Wanted if is_let_alone(kind) => return None,

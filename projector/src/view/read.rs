@@ -12,7 +12,8 @@ use crate::rules::policy::select::{PROVEN, PolicyTargets};
 use crate::state::bans::Ban;
 use crate::state::checkpoints::CheckpointView;
 use crate::state::command::Command;
-use crate::state::device::Record;
+use crate::state::handle::DeviceHandle;
+
 use crate::state::factory::{Lot, Station};
 use crate::state::flag::Flag;
 use crate::state::row::HeardHeader;
@@ -31,44 +32,49 @@ use std::collections::BTreeMap;
 impl Projector {
     #[must_use]
     pub fn slot_of(&self, device: &DeviceId) -> Option<Slot> {
-        self.state.slot_of(device)
+        self.state.handle_of(device).map(DeviceHandle::slot)
     }
 
     #[must_use]
     pub fn device(&self, slot: Slot) -> Option<DeviceView<'_>> {
-        DeviceView::of(&self.state, slot)
+        self.state.handle(slot).map(|handle| DeviceView::of(&self.state, handle))
     }
 
     /// All devices in the order of their slots.
     pub fn devices(&self) -> impl DoubleEndedIterator<Item = DeviceView<'_>> + '_ {
-        self.state.records.numbered().filter_map(|(slot, _)| self.device(slot))
+        self.state.handles().map(|handle| DeviceView::of(&self.state, handle))
     }
 
     /// The device whose OTP record has this digest.
     #[must_use]
     pub fn slot_of_record(&self, record: &RecordDigest) -> Option<Slot> {
-        self.state.slot_of_record(record)
+        self.state.handle_of_record(record).map(DeviceHandle::slot)
     }
 
     /// Classifies a heartbeat whose authentication tag is valid.
     #[must_use]
     pub fn judge(&self, slot: Slot, heard: &HeardHeader) -> Judgement {
-        self.state.judge(slot, heard)
+        if heard.seen > self.state.applied {
+            return Judgement::BehindSeen;
+        }
+        self.judge_regardless(slot, heard)
     }
 
     /// Like [`Projector::judge`], but ignores the sender's claim to have seen later entries. Use it if the node knows
     /// that there are none.
     #[must_use]
     pub fn judge_regardless(&self, slot: Slot, heard: &HeardHeader) -> Judgement {
-        self.state.judge_regardless(slot, heard)
+        let Some(handle) = self.state.handle(slot) else { return Judgement::UnknownEpoch };
+        self.state.judge_regardless(handle, heard)
     }
 
     /// Whether the device may activate with this code, or re-key without one.
     pub fn judge_code(&self, slot: Slot, code: Option<&CodeDigest>) -> Result<(), RejectionReason> {
-        if code.is_none() && self.state.is_reserved_for_owner(slot, None) {
+        let handle = self.state.handle(slot).ok_or(RejectionReason::NotAuthentic)?;
+        if code.is_none() && self.state.is_reserved_for_owner(handle, None) {
             return Err(RejectionReason::NotLicensed);
         }
-        self.state.judge_code(slot, code)
+        self.state.judge_code(handle, code)
     }
 
     /// Whether this activation would be granted: its code is valid, and neither the code nor the re-key comes too
@@ -80,20 +86,20 @@ impl Projector {
         boot: &BootId,
         transcript: &[u8],
     ) -> Result<(), RejectionReason> {
-        let known = |record: &Record| record.transcripts().contains(&Sha256::digest(transcript).into());
-        match self.state.records.get(slot) {
-            Some(record) if known(record) => Ok(()),
-            _ if code.is_some_and(|code| self.state.code_must_wait(slot, code)) => {
-                Err(RejectionReason::RateExceeded)
-            }
-            Some(_) | None => self.state.judge_root(slot, code, boot),
+        let handle = self.state.handle(slot).ok_or(RejectionReason::NotAuthentic)?;
+        if self.state.record(handle).transcripts().contains(&Sha256::digest(transcript).into()) {
+            return Ok(());
         }
+        if code.is_some_and(|code| self.state.code_must_wait(handle, code)) {
+            return Err(RejectionReason::RateExceeded);
+        }
+        self.state.judge_root(handle, code, boot)
     }
 
     /// Whether a login from this network lets the device re-key despite its cooldown.
     #[must_use]
     pub fn login_ends_cooldown(&self, slot: Slot, network: &[u8; 8]) -> bool {
-        self.state.login_ends_cooldown(slot, network)
+        self.state.handle(slot).is_some_and(|handle| self.state.login_ends_cooldown(handle, network))
     }
 
     #[must_use]
@@ -142,7 +148,7 @@ impl Projector {
     /// The first device that was imported with this unit number.
     #[must_use]
     pub fn slot_of_unit(&self, station: StationId, unit: u32) -> Option<Slot> {
-        self.state.slot_of_unit(station, unit)
+        self.state.handle_of_unit(station, unit).map(DeviceHandle::slot)
     }
 
     pub fn stations(&self) -> impl Iterator<Item = StationView> + '_ {
@@ -264,7 +270,7 @@ impl Projector {
     /// scans the fleet in chunks, so that it blocks the projector for only one chunk at a time.
     #[must_use]
     pub fn silent_by_region(&self, from: Slot, count: u32) -> Option<BTreeMap<String, u32>> {
-        let is_there = (from as usize) < self.state.rows.len();
+        let is_there = from < self.state.rows.end();
         is_there.then(|| self.state.silent_by_region(from, count))
     }
 
@@ -310,7 +316,7 @@ impl Projector {
     }
 
     pub(crate) fn story_without_reasons(&self, device: &DeviceId) -> Vec<DeviceHistoryLine> {
-        let record = self.slot_of(device).and_then(|slot| self.state.records.get(slot));
+        let record = self.state.handle_of(device).map(|handle| self.state.record(handle));
         let mut lines = record.map(|record| record.story.lines()).unwrap_or_default();
         if let ([only], Some(horizon)) = (&mut lines[..], &self.retention().horizon)
             && only.left_out.is_some()
@@ -321,15 +327,15 @@ impl Projector {
     }
 
     /// How many lines a device's history has had so far, dropped ones included, which shows whether an entry added
-    /// some. Zero for an unknown device.
-    pub(crate) fn story_length(&self, slot: Slot) -> u64 {
-        self.state.records.get(slot).map_or(0, |record| record.story.told())
+    /// some.
+    pub(crate) fn story_length(&self, handle: DeviceHandle) -> u64 {
+        self.state.record(handle).story.told()
     }
 
     /// The last line of a device's history. An event that spans many messages, such as a spool upload, is one line
     /// whose text changes.
-    pub(crate) fn story_end(&self, slot: Slot) -> Option<DeviceHistoryLine> {
-        self.state.records.get(slot)?.story.end_line()
+    pub(crate) fn story_end(&self, handle: DeviceHandle) -> Option<DeviceHistoryLine> {
+        self.state.record(handle).story.end_line()
     }
 
     /// How many flags were raised, cleared ones included.

@@ -49,8 +49,9 @@ impl FrozenState {
         let restored_at = state.restored_at().filter(|at| state.stamp.millis_since(*at) < SHOWN_MILLIS)?;
         let count =
             |wanted| state.rows.iter().filter(|row| state.has_returned(row) == Some(wanted)).count() as u64;
-        let lost =
-            state.additions.restores.lost_activations.iter().filter(|slot| state.has_lost_activation(**slot));
+        let lost = state.additions.restores.lost_activations.iter().filter(|slot| {
+            state.stored_handle(**slot).is_some_and(|handle| state.has_lost_activation(handle))
+        });
         Some(RestoreProgress {
             restored_at,
             generation: state.generation,

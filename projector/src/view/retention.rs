@@ -5,7 +5,7 @@ use crate::apply::projector::Projector;
 use crate::history::frozen::FrozenState;
 use crate::state::license::{code_of, license_id};
 use crate::state::retention::Retention;
-use events::ids::{DeviceId, LicenseId, LogIndex};
+use events::ids::{DeviceId, LicenseId, LogIndex, Slot};
 use events::time::Timestamp;
 use events::vocabulary::Event;
 use serde::{Deserialize, Serialize};
@@ -82,9 +82,11 @@ impl Projector {
     #[must_use]
     pub fn customer_records(&self, name: &str) -> Option<CustomerRecords> {
         let (state, index) = (&self.state, &self.state.index);
-        let by_id = name.parse().ok().and_then(|device| state.slot_of(&device));
-        let slots = Vec::from_iter(index.labels.find(&state.labels, name, 0).chain(by_id));
-        let of_devices = slots.iter().filter_map(|slot| state.records.get(*slot)?.license);
+        let by_id = name.parse().ok().and_then(|device| state.handle_of(&device));
+        let by_label =
+            index.labels.find(&state.labels, name, Slot(0)).filter_map(|slot| state.stored_handle(slot));
+        let handles = Vec::from_iter(by_label.chain(by_id));
+        let of_devices = handles.iter().filter_map(|handle| state.record(*handle).license);
         let of_customer = index.customers.find(&state.additions.billing.customers, name, 0);
         let mut licenses =
             BTreeSet::from_iter(of_customer.chain(of_devices).filter_map(|at| state.id_of_license(at)));
@@ -104,7 +106,7 @@ impl Projector {
                 .count(),
             shared_references: references.into_iter().map(str::to_owned).collect(),
             licensed_devices: numbers.clone().flat_map(|at| state.devices_of_license(at)).collect(),
-            devices: slots.iter().filter_map(|slot| state.device_at(*slot)).collect(),
+            devices: handles.iter().map(|handle| state.device_at(*handle)).collect(),
             licenses: licenses.clone(),
         };
         (BTreeSet::from_iter(numbers.map(customer)).len() <= 1).then_some(records)

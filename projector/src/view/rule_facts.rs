@@ -72,14 +72,14 @@ impl Projector {
     /// What the log says about the address from which the device connected last.
     #[must_use]
     pub fn network_facts(&self, slot: Slot) -> NetworkFacts {
-        self.state.facts_at(slot).network
+        self.state.handle(slot).map(|handle| self.state.facts_at(handle).network).unwrap_or_default()
     }
 
     /// Whether this is the network of the device's last or previous NATS login.
     #[must_use]
     pub fn connects_from(&self, device: &DeviceId, address: AddressDigest) -> bool {
-        let row = self.state.slot_of(device).and_then(|slot| self.state.rows.get(slot));
-        row.is_some_and(|row| row.places.includes(address.as_bytes()) == Some(true))
+        let handle = self.state.handle_of(device);
+        handle.is_some_and(|handle| self.state.row(handle).places.includes(address.as_bytes()) == Some(true))
     }
 
     /// Whether the log has the address of any device.

@@ -71,11 +71,11 @@ impl Projector {
             return Vec::new();
         };
         let orders = self.orders_of_change(change).filter(|(at, order)| {
-            let is_bound = |slot| {
-                matches!(self.state.legitimacy_at(slot), Some(Legitimacy::Restricted | Legitimacy::Revoked))
+            let is_bound = |handle| {
+                matches!(self.state.legitimacy_at(handle), Legitimacy::Restricted | Legitimacy::Revoked)
             };
             matches!(order.directive.kind, OperationKind::Restrict | OperationKind::Revoke)
-                && self.state.slot_of(&order.device).is_some_and(is_bound)
+                && self.state.handle_of(&order.device).is_some_and(is_bound)
                 && undo.order(*at, order).is_none()
                 && !undo.has_later_order_in(change, order)
         });
@@ -215,8 +215,8 @@ impl<'a> Undo<'a> {
         let state = &self.fold.state;
         let has_any =
             [Harm::KeyBound, Harm::KeyUnbound].iter().any(|harm| change.hits.harms.contains_key(harm));
-        state.records.numbered().take_while(move |_| has_any).filter_map(move |(slot, record)| {
-            let KeyRecord { changes, is_bound, .. } = *state.key_record(slot)?;
+        state.records_with_handles().take_while(move |_| has_any).filter_map(move |(handle, record)| {
+            let KeyRecord { changes, is_bound, .. } = *state.key_record(handle)?;
             let at = changes.iter().position(|index| change.entries.binary_search(index).is_ok())?;
             // Binding a terminal that has since connected without its key would cut it off.
             let latest = state.latest_link(&record.session);
@@ -277,7 +277,7 @@ impl<'a> Undo<'a> {
 
     fn order(self, at: u32, order: &Command) -> Option<Vec<Event>> {
         let (state, device) = (&self.fold.state, order.device);
-        let slot = state.slot_of(&device)?;
+        let handle = state.handle_of(&device)?;
         match order.directive.kind {
             OperationKind::Restrict | OperationKind::Revoke => {
                 let all = state
@@ -300,7 +300,7 @@ impl<'a> Undo<'a> {
                 if last.directive.id != order.directive.id || !self.lasts(last) {
                     return None;
                 }
-                if let Some(theft) = state.theft(slot) {
+                if let Some(theft) = state.theft(handle) {
                     let (by, reason) = self.signature();
                     return (!theft.was_revoked)
                         .then(|| vec![StolenMarkLifted { device, by, reason }.into()]);
@@ -310,8 +310,8 @@ impl<'a> Undo<'a> {
             }
             OperationKind::Throttle => {
                 let is_bound =
-                    matches!(state.legitimacy_at(slot)?, Legitimacy::Restricted | Legitimacy::Revoked);
-                let throttle = state.records.get(slot)?.incidents.throttle?;
+                    matches!(state.legitimacy_at(handle), Legitimacy::Restricted | Legitimacy::Revoked);
+                let throttle = state.record(handle).incidents.throttle?;
                 (throttle.by == at && !is_bound).then(|| self.reinstate(device, None))
             }
             // If it accompanies a license change, such a command only recalls the token.
@@ -338,7 +338,8 @@ impl<'a> Undo<'a> {
         let mut events = vec![order(OperationKind::Reinstate, Timestamp::ZERO)];
         events.extend(earlier.map(|earlier| order(OperationKind::Restrict, earlier.directive.expires)));
         let state = &self.fold.state;
-        let is_resumed = state.slot_of(&device).is_some_and(|slot| state.is_resumed_by_reinstatement(slot));
+        let is_resumed =
+            state.handle_of(&device).is_some_and(|handle| state.is_resumed_by_reinstatement(handle));
         if let Some(license) = self.suspended_license(&device).filter(|_| is_resumed) {
             events.extend(self.suspend(license, device));
         }
@@ -449,7 +450,7 @@ impl<'a> Undo<'a> {
 
     fn suspended_license(self, device: &DeviceId) -> Option<LicenseId> {
         let state = &self.fold.state;
-        let at = state.records.get(state.slot_of(device)?)?.license?;
+        let at = state.record(state.handle_of(device)?).license?;
         state.licenses.get(at).filter(|license| license.is_withheld())?;
         state.id_of_license(at)
     }

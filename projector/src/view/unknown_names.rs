@@ -20,8 +20,8 @@ impl Projector {
     pub fn unknown_name(&self, subject: &FlagSubject) -> Option<String> {
         let state = &self.state;
         let is_known = match subject {
-            FlagSubject::Device(device) => state.slot_of(device).is_some(),
-            FlagSubject::Record(record) => state.slot_of_record(record).is_some(),
+            FlagSubject::Device(device) => state.handle_of(device).is_some(),
+            FlagSubject::Record(record) => state.handle_of_record(record).is_some(),
             FlagSubject::Lot(lot) => state.lots.contains_key(lot),
             FlagSubject::Station(station) => state.stations.contains_key(station),
             FlagSubject::Batch(batch) => state.index.code_batches.contains_key(batch),

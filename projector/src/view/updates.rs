@@ -7,11 +7,12 @@ use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
 use crate::state::device::Record;
 use crate::state::flag::Flag;
+use crate::state::handle::DeviceHandle;
 use crate::state::rollout_progress::Topic;
 use crate::state::update::{BOOT_CHECK_FAILED, Rollout, UpdateResult};
 use crate::vocabulary::RolloutEnding;
 use crate::vocabulary::subject::FlagSubject;
-use events::ids::{DeviceId, LotId, RecordDigest, RolloutId, Slot};
+use events::ids::{DeviceId, Epoch, LotId, RecordDigest, RolloutId, Slot};
 use events::time::Timestamp;
 use events::update::{CANNOT_DOWNLOAD, UpdateFailure};
 use events::vocabulary::UpdateReported;
@@ -49,7 +50,9 @@ impl Projector {
     fn rollout_view(&self, rollout: &Rollout) -> Option<RolloutView> {
         let at = *self.state.index.rollouts.get(&rollout.id())?;
         let is_pending = |slot| {
-            self.state.records.get(slot).and_then(|record| tried_of(record, at)) == Some(UpdateResult::Open)
+            let tried =
+                self.state.stored_handle(slot).and_then(|handle| tried_of(self.state.record(handle), at));
+            tried == Some(UpdateResult::Open)
         };
         let mut counts = BTreeMap::<&str, u32>::new();
         let steering = rollout.steering.as_deref().filter(|_| rollout.is_active());
@@ -100,15 +103,15 @@ impl Projector {
             .iter()
             .filter(|(id, lot)| rollout.scope.covers(id, &lot.sku) && !rollout.without.contains(id));
         let lots: Vec<_> = lots.map(|(id, _)| id).collect();
-        let is_covered =
-            |slot| self.state.records.get(slot).is_some_and(|record| lots.contains(&&record.factory.lot));
-        let has_lost_identity = |slot| {
-            self.state.has_lost_identity(slot) && self.state.attempt(slot).is_some_and(|it| it.rollout == at)
+        let is_covered = |handle| lots.contains(&&self.state.record(handle).factory.lot);
+        let has_lost_identity = |handle| {
+            self.state.has_lost_identity(handle)
+                && self.state.attempt(handle).is_some_and(|it| it.rollout == at)
         };
-        self.state.rows.numbered().any(|(slot, row)| {
-            let is_in_use =
-                row.epoch != 0 && !matches!(row.legitimacy, Legitimacy::Revoked | Legitimacy::Retired);
-            is_in_use && (row.firmware < rollout.firmware || has_lost_identity(slot)) && is_covered(slot)
+        self.state.rows_with_handles().any(|(handle, row)| {
+            let is_in_use = row.epoch != Epoch::NONE
+                && !matches!(row.legitimacy, Legitimacy::Revoked | Legitimacy::Retired);
+            is_in_use && (row.firmware < rollout.firmware || has_lost_identity(handle)) && is_covered(handle)
         })
     }
 
@@ -116,10 +119,10 @@ impl Projector {
     /// id, or the record digest of a terminal without a key.
     #[must_use]
     pub fn offer_for(&self, lot: &LotId, subject: &[u8; 16], firmware: u32) -> Option<OfferedUpdate<'_>> {
-        let slot = self.slot_of(&DeviceId::from_bytes(*subject));
+        let handle = self.state.handle_of(&DeviceId::from_bytes(*subject));
         // A terminal that has lost its identity names the lot of its image, which may not be its own.
-        let known = slot.or_else(|| self.state.slot_of_record(&RecordDigest::from_bytes(*subject)));
-        let factory = known.and_then(|slot| self.state.records.get(slot)).map(|record| &record.factory);
+        let known = handle.or_else(|| self.state.handle_of_record(&RecordDigest::from_bytes(*subject)));
+        let factory = known.map(|handle| &self.state.record(handle).factory);
         let of_own_lot = factory.and_then(|it| self.state.active_rollout_of(it.lot, firmware));
         let at = of_own_lot.or_else(|| self.state.active_rollout_of(*lot, firmware))?;
         let (rollout, active) = (self.state.rollouts.get(at)?, self.state.index.active_rollouts.get(&at)?);
@@ -127,13 +130,12 @@ impl Projector {
         let must_wait = match known {
             Some(known) => {
                 self.state.is_held_back(known, rollout)
-                    || slot.is_some_and(|slot| self.state.is_on_trial(slot))
+                    || handle.is_some_and(|handle| self.state.is_on_trial(handle))
             }
             None => self.state.has_later_station(*lot, rollout),
         };
-        let knows =
-            |slot| self.state.rows.get(slot).is_some_and(|row| row.condition & condition::KNOWS_PLANS != 0);
-        let knows = slot.is_some_and(knows);
+        let knows = |handle| self.state.row(handle).condition & condition::KNOWS_PLANS != 0;
+        let knows = handle.is_some_and(knows);
         let steering = rollout.steering.as_deref();
         let is_open = steering.is_none_or(|steering| steering.is_open(self.state.stamp, knows));
         let due = rollout.is_running()
@@ -148,16 +150,15 @@ impl Projector {
     /// Whether a terminal's report contains anything new; others are not logged.
     #[must_use]
     pub fn is_news(&self, report: &UpdateReported) -> bool {
-        self.slot_of(&report.device).is_some_and(|slot| self.state.is_news(slot, report))
+        self.state.handle_of(&report.device).is_some_and(|handle| self.state.is_news(handle, report))
     }
 
     /// Whether the device got the offer that it reports on, or may get it now. Other reports would be declined.
     #[must_use]
     pub fn awaits_report(&self, report: &UpdateReported) -> bool {
-        let found = self.slot_of(&report.device).zip(self.state.index.rollouts.get(&report.rollout));
-        found.is_some_and(|(slot, &at)| {
-            self.state.records.get(slot).and_then(|record| tried_of(record, at)).is_some()
-                || self.state.is_due(slot, at)
+        let found = self.state.handle_of(&report.device).zip(self.state.index.rollouts.get(&report.rollout));
+        found.is_some_and(|(handle, &at)| {
+            tried_of(self.state.record(handle), at).is_some() || self.state.is_due(handle, at)
         })
     }
 
@@ -172,13 +173,14 @@ impl Projector {
         wanted: impl Fn(&RolloutDeviceView) -> bool,
     ) -> Option<(Vec<RolloutDeviceView>, Option<Slot>)> {
         let at = *self.state.index.rollouts.get(rollout)?;
-        let end = self.state.records.len() as Slot;
-        let (until, mut found) = (from.saturating_add(count).min(end), Vec::new());
-        for slot in from..until {
+        let end = self.state.records.end();
+        let until = from.saturating_add(count).min(end);
+        let mut found = Vec::new();
+        for handle in self.state.handles_in(from..until) {
             if found.len() == limit {
-                return Some((found, Some(slot)));
+                return Some((found, Some(handle.slot())));
             }
-            found.extend(self.state.rollout_device(at, slot).filter(|device| wanted(device)));
+            found.extend(self.state.rollout_device(at, handle).filter(|device| wanted(device)));
         }
         Some((found, (until < end).then_some(until)))
     }
@@ -203,19 +205,21 @@ impl Projector {
 }
 
 impl WorkingState {
-    pub(super) fn rollout_device(&self, at: u32, slot: Slot) -> Option<RolloutDeviceView> {
-        let (rollout, record, row) = (self.rollouts.get(at)?, self.records.get(slot)?, self.rows.get(slot)?);
+    pub(super) fn rollout_device(&self, at: u32, handle: DeviceHandle) -> Option<RolloutDeviceView> {
+        let rollout = self.rollouts.get(at)?;
+        let record = self.record(handle);
+        let row = self.row(handle);
         let steering = rollout.steering.as_deref();
-        let report = steering.and_then(|steering| steering.reports.get(&slot));
+        let report = steering.and_then(|steering| steering.reports.get(&handle.slot()));
         let now_not = report.is_some_and(|report| report.result == 0 && report.topic == Topic::Result);
-        let obstacle = self.obstacle(slot, at, rollout);
+        let obstacle = self.obstacle(handle, at, rollout);
         let (state, failure) = match tried_of(record, at) {
             Some(UpdateResult::Installed) if obstacle.is_some() => (RolloutDeviceState::Pending, None),
             Some(UpdateResult::Open) if now_not => (RolloutDeviceState::NotNow, None),
             Some(UpdateResult::Open) => (RolloutDeviceState::Pending, None),
             Some(UpdateResult::Installed) => (RolloutDeviceState::Installed, None),
             Some(UpdateResult::Failed(code)) => (RolloutDeviceState::Failed, Some(failure_name(code))),
-            None if self.is_in_scope(slot, at) && self.is_behind(slot, at) => {
+            None if self.is_in_scope(handle, at) && self.is_behind(handle, at) => {
                 (RolloutDeviceState::Waiting, None)
             }
             None => return None,
@@ -245,11 +249,11 @@ impl WorkingState {
             counts.waiting_canary_ids = self.waiting_canaries(at).take(CANARIES_SHOWN).collect();
         }
         let holds_any_back = rollout.requires > 0 || !counts.held_back.is_empty();
-        let matters = |(slot, record): &(Slot, &Record)| {
-            holds_any_back || tried_of(record, at).is_some() || self.has_lost_identity(*slot)
+        let matters = |(handle, record): &(DeviceHandle, &Record)| {
+            holds_any_back || tried_of(record, at).is_some() || self.has_lost_identity(*handle)
         };
-        for (slot, record) in self.records.numbered().filter(matters) {
-            let obstacle = self.obstacle(slot, at, rollout);
+        for (handle, record) in self.records_with_handles().filter(matters) {
+            let obstacle = self.obstacle(handle, at, rollout);
             counts.silent +=
                 u32::from(obstacle.is_some() && tried_of(record, at) == Some(UpdateResult::Installed));
             match obstacle {
@@ -265,32 +269,36 @@ impl WorkingState {
         counts
     }
 
-    fn obstacle(&self, slot: Slot, at: u32, rollout: &Rollout) -> Option<RolloutObstacle> {
-        let row = self.rows.get(slot).filter(|row| row.epoch != 0)?;
-        match self.attempt(slot).filter(|it| it.rollout == at).map(|it| it.result) {
+    fn obstacle(&self, handle: DeviceHandle, at: u32, rollout: &Rollout) -> Option<RolloutObstacle> {
+        let row = self.row(handle);
+        if row.epoch == Epoch::NONE {
+            return None;
+        }
+        match self.attempt(handle).filter(|it| it.rollout == at).map(|it| it.result) {
             Some(UpdateResult::Failed(_)) => None,
-            Some(_) if self.has_lost_identity(slot) => Some(RolloutObstacle::IdentityLost),
+            Some(_) if self.has_lost_identity(handle) => Some(RolloutObstacle::IdentityLost),
             _ if !rollout.is_active() => None,
-            Some(UpdateResult::Installed) => self.is_silent(slot, row).then_some(RolloutObstacle::Silent),
-            Some(UpdateResult::Open) => self.has_doubtful_results(slot).then_some(RolloutObstacle::Disputed),
-            None if !self.is_behind(slot, at) || !self.is_in_scope(slot, at) => None,
+            Some(UpdateResult::Installed) => self.is_silent(handle, row).then_some(RolloutObstacle::Silent),
+            Some(UpdateResult::Open) => {
+                self.has_doubtful_results(handle).then_some(RolloutObstacle::Disputed)
+            }
+            None if !self.is_behind(handle, at) || !self.is_in_scope(handle, at) => None,
             None if row.firmware < rollout.requires => Some(RolloutObstacle::BelowRequired),
-            None if self.is_held_back(slot, rollout) => Some(RolloutObstacle::HeldBack),
-            None => self.has_lost_identity(slot).then_some(RolloutObstacle::IdentityLost),
+            None if self.is_held_back(handle, rollout) => Some(RolloutObstacle::HeldBack),
+            None => self.has_lost_identity(handle).then_some(RolloutObstacle::IdentityLost),
         }
     }
 
-    fn has_lost_identity(&self, slot: Slot) -> bool {
-        self.rows.get(slot).is_some_and(|row| self.is_silent(slot, row))
-            && self.identity_lost_at(slot).is_some()
+    fn has_lost_identity(&self, handle: DeviceHandle) -> bool {
+        self.is_silent(handle, self.row(handle)) && self.identity_lost_at(handle).is_some()
     }
 
     /// When the device's terminal last reported that it cannot open its record, if it has sent no heartbeat since. Only its
     /// lot's key protects that report, so it explains silence, and decides nothing.
-    pub(super) fn identity_lost_at(&self, slot: Slot) -> Option<Timestamp> {
-        let subject = FlagSubject::Record(self.records.get(slot)?.factory.record);
+    pub(super) fn identity_lost_at(&self, handle: DeviceHandle) -> Option<Timestamp> {
+        let subject = FlagSubject::Record(self.record(handle).factory.record);
         let reports = self.flags_of(&subject).filter(|flag| flag.kind == FlagKind::Tamper);
-        let last_heard = self.rows.get(slot)?.last_heard;
+        let last_heard = self.row(handle).last_heard;
         reports.map(Flag::last_seen).max().filter(|at| *at > last_heard)
     }
 }

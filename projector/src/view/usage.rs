@@ -6,9 +6,10 @@ use super::usage_site::{Location, Uplinks};
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
 use crate::rules::signal::{Field, SignalKind};
+use crate::state::handle::DeviceHandle;
 use crate::view::legacy;
 use crate::vocabulary::subject::FlagSubject;
-use events::ids::{AddressDigest, DeviceId, Slot};
+use events::ids::{AddressDigest, DeviceId};
 use events::time::Timestamp;
 use events::vocabulary::authorizer::{AddressSeen, UsageEntry, UsageKind};
 use std::cmp::Reverse;
@@ -118,25 +119,25 @@ impl WorkingState {
         self.stamp.millis_since(heard) <= MISSED_HEARTBEATS * self.expected_interval(0, heard)
     }
 
-    fn is_outdated_token(&self, slot: Slot, session: &SessionSeen) -> bool {
+    fn is_outdated_token(&self, handle: DeviceHandle, session: &SessionSeen) -> bool {
         if session.refused {
-            return self.license_at(slot).is_some_and(|license| session.lease < license.floor.to_open);
+            return self.license_at(handle).is_some_and(|license| session.lease < license.floor.to_open);
         }
         let shown_ago = u64::from(session.renewed_seconds_ago) * 1000 + REPORT_DELAY_MILLIS;
-        self.held_lease(slot)
+        self.held_lease(handle)
             .is_some_and(|(held, given)| session.lease < held && self.stamp.millis_since(given) > shown_ago)
     }
 }
 
 impl SessionSurvey {
     fn add(&mut self, state: &WorkingState, session: &SessionSeen, window_seconds: u32) -> Option<()> {
-        let slot = state.slot_of(&session.device)?;
-        let (row, license) = (state.rows.get(slot)?, state.license_at(slot)?);
+        let handle = state.handle_of(&session.device)?;
+        let (row, license) = (state.row(handle), state.license_at(handle)?);
         let source = state.sources.get(row.source).or_else(|| state.sources.get(license.source?))?;
         let heard = row.last_heard.max(license.created_at).max(state.round.listens_since);
         let unheard = state.stamp.millis_since(heard);
         let patience =
-            MISSED_HEARTBEATS * state.expected_interval(state.throttle_in(slot, row), row.last_heard);
+            MISSED_HEARTBEATS * state.expected_interval(state.throttle_in(handle, row), row.last_heard);
         let is_silent = unheard > patience;
         // If addresses are unknown, a NATS user that is entirely silent is treated as one site with a broken uplink.
         let elsewhere = match row.places.includes(session.address.as_bytes()) {
@@ -149,9 +150,9 @@ impl SessionSurvey {
         let is_first = !legacy::ignores_terminal_locations(state)
             && !state.locates_terminals()
             && self.sightings.is_empty();
-        let may_log = session.is_proved || !state.needs_locations(slot);
-        if may_log && (is_first || state.located_by(slot, &seen).is_some()) {
-            let is_home = state.is_home(slot, address.as_bytes());
+        let may_log = session.is_proved || !state.needs_locations(handle);
+        if may_log && (is_first || state.located_by(handle, &seen).is_some()) {
+            let is_home = state.is_home(handle, address.as_bytes());
             let kept = self.sightings.entry((device, lease)).or_insert((is_home, seen));
             if is_home {
                 *kept = (is_home, seen);
@@ -160,10 +161,10 @@ impl SessionSurvey {
         let due = |kind, elsewhere| {
             let entry = UsageEntry { device, kind, amount: 1, lease, address, elsewhere };
             let is_urgent =
-                kind == UsageKind::OutdatedToken && state.is_locked_out_at_home(slot, lease, address);
-            (is_urgent || state.is_signal_due(slot, &entry, window_seconds)).then_some(entry)
+                kind == UsageKind::OutdatedToken && state.is_locked_out_at_home(handle, lease, address);
+            (is_urgent || state.is_signal_due(handle, &entry, window_seconds)).then_some(entry)
         };
-        if state.is_outdated_token(slot, session) {
+        if state.is_outdated_token(handle, session) {
             self.outdated.extend(due(UsageKind::OutdatedToken, elsewhere));
             self.stopped_copies.entry(address).or_default().extend(elsewhere.then_some(device));
         } else if !session.refused {
@@ -174,17 +175,16 @@ impl SessionSurvey {
                 false => due(UsageKind::CrowdedAddress, elsewhere).filter(|_| elsewhere),
             };
             let entry_at_home = entry.and_then(|entry| due(entry.kind, false));
-            let (known, network) =
-                (&state.records.get(slot)?.incidents.service_addresses, address.as_bytes());
+            let (known, network) = (&state.record(handle).incidents.service_addresses, address.as_bytes());
             // A copy must not become the first known address of a terminal that is switched off.
             if may_log
                 && !legacy::skips_service_address(state, row.places.includes(network) == Some(true))
                 && (!is_silent || known.contains(network, state.stamp))
-                && state.address_update(slot, &seen).is_some()
+                && state.address_update(handle, &seen).is_some()
             {
                 self.addresses.insert(device, seen);
             }
-            let awaits_renewal = state.held_lease(slot).is_some_and(|(held, _)| lease < held);
+            let awaits_renewal = state.held_lease(handle).is_some_and(|(held, _)| lease < held);
             let location = Location {
                 uplink: (row.source, *row.places.here()),
                 is_silent,

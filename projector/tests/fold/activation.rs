@@ -2,7 +2,7 @@
 
 use crate::terminal::{self, COMMITTED, Terminal};
 use crate::world::{CLUSTER, DAY, HOUR, INTERVAL, World, code, codes, device, plan};
-use events::ids::{CodeBatchId, LicenseId};
+use events::ids::{CodeBatchId, Epoch, Generation, LicenseId};
 use events::limits::{EPOCH_CLAIM_JUMP_MAX, REACTIVATIONS_MAX, REKEY_REST_MILLIS};
 use events::vocabulary::ClusterCreated;
 use events::vocabulary::CodeVoided;
@@ -31,12 +31,12 @@ fn a_valid_unused_code_makes_a_license_and_a_legitimate_device() {
     assert_eq!(license.license, LicenseId::from_bytes(*code(1).as_bytes()));
     assert_eq!((license.lease, license.plan), (1, plan()));
     assert_eq!(license.lease_expires, world.now().plus_millis(3 * DAY));
-    assert_eq!((grant.epoch, grant.legitimacy), (1, Legitimacy::Legitimate));
+    assert_eq!((grant.epoch, grant.legitimacy), (Epoch(1), Legitimacy::Legitimate));
     assert_eq!(world.fold.code(&code(1)), CodeState::Used { license: license.license, slot: terminal.slot });
-    assert_eq!(world.epoch(terminal.id), 0, "the epoch waits for a first word under it");
+    assert_eq!(world.epoch(terminal.id), Epoch(0), "the epoch waits for a first word under it");
     terminal.enter(&grant);
     assert_eq!(terminal.beat(&mut world), COMMITTED);
-    assert_eq!(world.epoch(terminal.id), 1);
+    assert_eq!(world.epoch(terminal.id), Epoch(1));
     assert_eq!(world.fold.counts().licenses[&LicenseState::Active], 1);
 }
 
@@ -182,13 +182,13 @@ fn rule_17_a_repeated_transcript_gets_the_stored_result_even_with_another_signat
     let first = granted(world.tell(event.clone()));
     event.signature = vec![1; 96];
     event.server_nonce = [99; 32];
-    event.epoch = 2;
+    event.epoch = Epoch(2);
     let again = granted(world.tell(event.clone()));
     assert_eq!(again, first);
     terminal.enter(&first);
     assert_eq!(terminal.beat(&mut world), COMMITTED);
     assert_eq!(granted(world.tell(event)), first, "also once it is confirmed");
-    assert_eq!(world.fold.device(terminal.slot).unwrap().next_epoch(), 2);
+    assert_eq!(world.fold.device(terminal.slot).unwrap().next_epoch(), Epoch(2));
 }
 
 #[test]
@@ -221,13 +221,13 @@ fn rule_6_a_rekey_needs_a_license_and_no_code() {
 fn rule_6_a_rekey_counts_above_what_the_device_claims_within_a_bounded_jump() {
     let mut world = World::new();
     let mut terminal = terminal::alive(&mut world, 1);
-    terminal.epoch = 50;
+    terminal.epoch = Epoch(50);
     terminal.rekey(&mut world);
-    assert_eq!(terminal.epoch, 51);
+    assert_eq!(terminal.epoch, Epoch(51));
     world.wait(HOUR);
-    terminal.epoch = u32::MAX;
+    terminal.epoch = Epoch::MAX;
     terminal.rekey(&mut world);
-    assert_eq!(terminal.epoch, 51 + EPOCH_CLAIM_JUMP_MAX + 1);
+    assert_eq!(terminal.epoch, Epoch(51 + EPOCH_CLAIM_JUMP_MAX + 1));
     assert_eq!(terminal.beat(&mut world), COMMITTED);
 }
 
@@ -282,7 +282,7 @@ fn rule_7_a_restore_lets_every_device_rekey_again_at_once() {
     let mut world = World::new();
     let mut terminal = terminal::alive(&mut world, 1);
     terminal.rekey(&mut world);
-    world.accept(ClusterCreated { cluster: CLUSTER, generation: 2, heartbeat_millis: INTERVAL });
+    world.accept(ClusterCreated { cluster: CLUSTER, generation: Generation(2), heartbeat_millis: INTERVAL });
     // The first to return may be a copy, and the owner keeps the whole burst.
     terminal.rekey(&mut world);
     terminal.rekey(&mut world);
@@ -296,8 +296,8 @@ fn an_activation_that_proposes_another_epoch_is_told_which_one_is_next() {
     let mut world = World::new();
     let mut terminal = terminal::alive(&mut world, 1);
     let mut event = terminal.activation(&world, None);
-    event.epoch = 7;
-    assert_eq!(world.tell(event), Outcome::Raced { expected: 2 });
+    event.epoch = Epoch(7);
+    assert_eq!(world.tell(event), Outcome::Raced { expected: Epoch(2) });
 }
 
 #[test]
@@ -305,9 +305,9 @@ fn rule_1_a_ticket_of_another_generation_or_from_the_future_activates_nothing() 
     let mut world = World::new();
     let mut terminal = terminal::burned(&mut world, 1);
     let mut event = terminal.activation(&world, Some(code(1)));
-    event.ticket_generation = 0;
+    event.ticket_generation = Generation(0);
     assert_eq!(world.tell(event.clone()), Outcome::Refused(RejectionReason::TicketRefused));
-    event.ticket_generation = 1;
+    event.ticket_generation = Generation(1);
     event.ticket_applied = 1_000_000;
     assert_eq!(world.tell(event), Outcome::Refused(RejectionReason::TicketRefused));
     assert_eq!(world.fold.code(&code(1)), CodeState::Unused);
@@ -324,7 +324,7 @@ fn rule_20_verdicts_renew_a_lease_well_before_expiry_and_its_counter_increases()
         let heard = projector::HeardHeader {
             epoch: terminal.epoch,
             sequence: terminal.sequence,
-            digest: terminal.sequence,
+            digest: terminal.sequence.0,
             acked: terminal.sequence - 1,
             seen: world.applied(),
         };

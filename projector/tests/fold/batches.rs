@@ -3,6 +3,7 @@
 use crate::terminal;
 use crate::world::{HOUR, World, code};
 use events::batch::{Batch, BatchError, BatchId, EncodedEvent, stamped};
+use events::ids::{Epoch, Sequence};
 use events::time::Timestamp;
 use events::vocabulary::{Event, EventError, Tick};
 use projector::{ApplyError, HeardHeader, HeartbeatStatus, Outcome, Projector};
@@ -14,7 +15,13 @@ fn a_duplicate_batch_changes_nothing_and_gets_the_stored_result() {
     let mut newcomer = terminal::burned(&mut world, 2);
     let resumption = terminal.resumption(&world);
     let activation = newcomer.activation(&world, Some(code(2)));
-    let heard = HeardHeader { epoch: 1, sequence: 2, digest: 2, acked: 1, seen: terminal.seen };
+    let heard = HeardHeader {
+        epoch: Epoch(1),
+        sequence: Sequence(2),
+        digest: 2,
+        acked: Sequence(1),
+        seen: terminal.seen,
+    };
     let events: Vec<Event> = vec![activation.into(), resumption.into(), crate::world::codes(0..3).into()];
     let batch = world.batch(&events, &[terminal.row(&heard)]);
     let first = world.commit_batch(&batch).outcomes;

@@ -2,12 +2,13 @@
 //! contents.
 
 use crate::world::{CLUSTER, INTERVAL, World};
+use events::ids::Generation;
 use events::vocabulary::{CheckpointSigned, ClusterCreated};
 use projector::view::CheckpointView;
 use projector::{Decline, Effect, Outcome};
 
 fn of_size(size: u64) -> CheckpointSigned {
-    CheckpointSigned { generation: 1, size, root: [size as u8; 32], signature: vec![7; 100] }
+    CheckpointSigned { generation: Generation(1), size, root: [size as u8; 32], signature: vec![7; 100] }
 }
 
 fn compared(world: &mut World) -> Vec<CheckpointView> {
@@ -57,9 +58,9 @@ fn a_late_checkpoint_from_a_deposed_signer_changes_nothing_but_is_still_compared
 #[test]
 fn rule_7_a_checkpoint_of_another_generation_is_declined() {
     let mut world = World::new();
-    world.accept(ClusterCreated { cluster: CLUSTER, generation: 2, heartbeat_millis: INTERVAL });
+    world.accept(ClusterCreated { cluster: CLUSTER, generation: Generation(2), heartbeat_millis: INTERVAL });
     assert_eq!(world.tell(of_size(1)), Outcome::Declined(Decline::WrongCluster));
-    world.accept(CheckpointSigned { generation: 2, ..of_size(1) });
+    world.accept(CheckpointSigned { generation: Generation(2), ..of_size(1) });
 }
 
 #[test]

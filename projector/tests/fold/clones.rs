@@ -3,7 +3,7 @@
 
 use crate::terminal::{self, COMMITTED, Heartbeat, Terminal};
 use crate::world::{CLUSTER, DAY, HOUR, INTERVAL, World, source};
-use events::ids::LogIndex;
+use events::ids::{Epoch, Generation, LogIndex, Sequence};
 use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
 use events::vocabulary::{ClusterCreated, FlagCleared, PoliciesAdopted};
 use projector::view::FlagSubject;
@@ -103,8 +103,13 @@ fn rule_2_one_sequence_with_two_contents_proves_a_clone_in_a_just_superseded_epo
 fn two_nodes_admit_the_same_sequence_with_two_contents_and_the_second_row_is_asked_again() {
     let mut world = World::new();
     let terminal = terminal::alive(&mut world, 1);
-    let heard =
-        |digest| projector::HeardHeader { epoch: 1, sequence: 2, digest, acked: 1, seen: terminal.seen };
+    let heard = |digest| projector::HeardHeader {
+        epoch: Epoch(1),
+        sequence: Sequence(2),
+        digest,
+        acked: Sequence(1),
+        seen: terminal.seen,
+    };
     assert_eq!(world.row(terminal.row(&heard(7))).status, HeartbeatStatus::Committed);
     assert_eq!(world.row(terminal.row(&heard(8))).status, HeartbeatStatus::Again);
     let judged = world.fold.judge(terminal.slot, &heard(8));
@@ -200,7 +205,7 @@ fn two_accidental_forks_more_than_a_month_apart_are_no_clone() {
 fn a_root_that_follows_a_restore_never_counts_although_the_device_had_never_re_keyed_before() {
     let mut world = World::new();
     let mut terminal = terminal::alive(&mut world, 1);
-    world.accept(ClusterCreated { cluster: CLUSTER, generation: 2, heartbeat_millis: INTERVAL });
+    world.accept(ClusterCreated { cluster: CLUSTER, generation: Generation(2), heartbeat_millis: INTERVAL });
     // A lost flash write reverts the terminal to its state before the re-key.
     let mut lying_flash = Terminal { entropy: 40_000, ..terminal.clone() };
     rekey_and_take_back(&mut world, &mut terminal, &mut lying_flash);
@@ -421,10 +426,10 @@ fn unused_epochs_are_discarded_at_a_later_start() {
     let (mut world, mut terminal, _) = resumed_at_once();
     assert_eq!(terminal.beat(&mut world), COMMITTED);
     let kept = |world: &World| world.fold.device(terminal.slot).unwrap().summary().superseded;
-    assert_eq!(kept(&world), [1, 3]);
+    assert_eq!(kept(&world), [1, 3].map(Epoch));
     world.wait(2 * HOUR);
     let mut terminal = terminal.clone();
     assert!(terminal.resume(&mut world));
     assert_eq!(terminal.beat(&mut world), COMMITTED);
-    assert_eq!(kept(&world), [1, 2]);
+    assert_eq!(kept(&world), [1, 2].map(Epoch));
 }

@@ -1,7 +1,7 @@
 //! Lots, stations and imports (protocol.md rules 21 and 22).
 
 use crate::world::{LOT, STATION, World, device, device_id, lot, record_digest, station, wrapped};
-use events::ids::{LotId, StationId};
+use events::ids::{LotId, Slot, StationId};
 use events::time::Timestamp;
 use events::vocabulary::provisioning::{RewrappedDevice, RewrappedLot};
 use events::vocabulary::shared::Wrapped;
@@ -21,9 +21,9 @@ fn declined(world: &mut World, event: impl Into<Event>, decline: Decline) {
 fn slots_are_dense_and_in_the_order_of_import() {
     let mut world = World::new();
     let slots: Vec<_> = (10..20).map(|unit| world.import(unit)).collect();
-    assert_eq!(slots, (0..10).collect::<Vec<_>>());
-    assert_eq!(world.fold.slot_of(&device_id(13)), Some(3));
-    assert_eq!(world.fold.slot_of_record(&record_digest(13)), Some(3));
+    assert_eq!(slots, (0..10).map(Slot).collect::<Vec<_>>());
+    assert_eq!(world.fold.slot_of(&device_id(13)), Some(Slot(3)));
+    assert_eq!(world.fold.slot_of_record(&record_digest(13)), Some(Slot(3)));
     assert_eq!(world.fold.slot_of(&device_id(99)), None);
     assert_eq!(world.fold.counts().burned, 10);
     assert_eq!(world.fold.lots().next().unwrap().devices, 10);
@@ -35,7 +35,7 @@ fn rule_22_an_import_is_idempotent_though_the_key_is_wrapped_anew() {
     world.import(1);
     let again = DeviceProvisioned { pre_shared_key: wrapped(99), ..device(1) };
     assert_eq!(world.tell(again), Outcome::Duplicate);
-    assert_eq!(world.fold.device(0).unwrap().pre_shared_key().unwrap(), wrapped(1));
+    assert_eq!(world.fold.device(Slot(0)).unwrap().pre_shared_key().unwrap(), wrapped(1));
     assert_eq!(world.fold.stations().next().unwrap().used, 1);
 }
 
@@ -63,8 +63,8 @@ fn rule_22_a_reused_unit_number_is_imported_and_a_renumbered_device_is_a_duplica
     let mut world = World::new();
     world.import(1);
     assert_eq!(world.tell(DeviceProvisioned { unit: 7, ..device(1) }), Outcome::Duplicate);
-    assert_eq!(world.tell(DeviceProvisioned { unit: 1, ..device(2) }), Outcome::Imported { slot: 1 });
-    assert_eq!(world.fold.slot_of_unit(STATION, 1), Some(0));
+    assert_eq!(world.tell(DeviceProvisioned { unit: 1, ..device(2) }), Outcome::Imported { slot: Slot(1) });
+    assert_eq!(world.fold.slot_of_unit(STATION, 1), Some(Slot(0)));
     assert_eq!(world.fold.stations().next().unwrap().used, 2);
 }
 

@@ -4,6 +4,7 @@ use crate::large_changes::{make, undo};
 use crate::terminal::{self, COMMITTED, Terminal};
 use crate::world::{DAY, HOUR, World, code, device, device_id, source};
 use events::identity::hardware_key::{HardwareKey, SoftwareKey};
+use events::ids::Slot;
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
 use events::vocabulary::challenge::extensions::SIGNED_IN_HARDWARE;
 use events::vocabulary::rejection::RejectionReason;
@@ -154,7 +155,7 @@ fn nothing_is_bound_before_level_12() {
 fn an_unbound_key_counts_as_proven_only_after_it_has_signed_again() {
     let mut world = World::new();
     let mut terminal = with_proven_key(&mut world, 1);
-    let needs_proof = |world: &World| world.fold.device(0).unwrap().needs_new_key_proof();
+    let needs_proof = |world: &World| world.fold.device(Slot(0)).unwrap().needs_new_key_proof();
     for change in [binding(&terminal, key(1)), unbinding(&terminal)] {
         assert!(!needs_proof(&world));
         world.accept(change);

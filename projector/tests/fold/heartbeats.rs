@@ -3,6 +3,7 @@
 use crate::terminal::{self, COMMITTED, Heartbeat, Terminal};
 use crate::world::{HOUR, INTERVAL, World, source};
 use events::batch::HeartbeatRow;
+use events::ids::{Epoch, Sequence, Slot};
 use events::vocabulary::heartbeat::condition;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
 use projector::{HeardHeader, HeartbeatOutcome, HeartbeatStatus, Judgement, Outcome};
@@ -10,7 +11,13 @@ use projector::{HeardHeader, HeartbeatOutcome, HeartbeatStatus, Judgement, Outco
 const RETRIED: Heartbeat = Heartbeat::Judged(HeartbeatStatus::Retried);
 
 fn heard(terminal: &Terminal, sequence: u32) -> HeardHeader {
-    HeardHeader { epoch: terminal.epoch, sequence, digest: sequence, acked: 0, seen: terminal.seen }
+    HeardHeader {
+        epoch: terminal.epoch,
+        sequence: Sequence(sequence),
+        digest: sequence,
+        acked: Sequence(0),
+        seen: terminal.seen,
+    }
 }
 
 #[test]
@@ -29,9 +36,9 @@ fn a_routine_heartbeat_is_committed_as_a_row_and_gets_the_usual_verdict() {
 fn rule_2_the_same_bytes_not_yet_answered_are_a_retry_and_logged_once() {
     let mut world = World::new();
     let mut terminal = terminal::alive(&mut world, 1);
-    assert_eq!(terminal.deliver(&mut world, 2, 77), COMMITTED);
-    terminal.acked = 1;
-    assert_eq!(terminal.deliver(&mut world, 2, 77), RETRIED);
+    assert_eq!(terminal.deliver(&mut world, Sequence(2), 77), COMMITTED);
+    terminal.acked = Sequence(1);
+    assert_eq!(terminal.deliver(&mut world, Sequence(2), 77), RETRIED);
     assert_eq!(world.fold.counts().heartbeats, 2);
     assert_eq!(world.flags(), []);
 }
@@ -40,9 +47,9 @@ fn rule_2_the_same_bytes_not_yet_answered_are_a_retry_and_logged_once() {
 fn rule_2_the_same_bytes_after_they_were_answered_are_a_replay() {
     let mut world = World::new();
     let mut terminal = terminal::alive(&mut world, 1);
-    assert_eq!(terminal.deliver(&mut world, 2, 77), COMMITTED);
-    assert_eq!(terminal.deliver(&mut world, 3, 78), COMMITTED, "says that 2 was answered");
-    assert_eq!(terminal.deliver(&mut world, 2, 77), Heartbeat::Refused(Judgement::Replay));
+    assert_eq!(terminal.deliver(&mut world, Sequence(2), 77), COMMITTED);
+    assert_eq!(terminal.deliver(&mut world, Sequence(3), 78), COMMITTED, "says that 2 was answered");
+    assert_eq!(terminal.deliver(&mut world, Sequence(2), 77), Heartbeat::Refused(Judgement::Replay));
     assert_eq!(world.flags(), [], "a node counts it for the source; the device is not to blame");
 }
 
@@ -50,13 +57,13 @@ fn rule_2_the_same_bytes_after_they_were_answered_are_a_replay() {
 fn rule_2_the_same_bytes_in_an_older_epoch_are_a_replay() {
     let mut world = World::new();
     let mut terminal = terminal::alive(&mut world, 1);
-    assert_eq!(terminal.deliver(&mut world, 2, 77), COMMITTED);
-    let mut captured = Terminal { acked: 1, ..terminal.clone() };
+    assert_eq!(terminal.deliver(&mut world, Sequence(2), 77), COMMITTED);
+    let mut captured = Terminal { acked: Sequence(1), ..terminal.clone() };
     assert!(terminal.resume(&mut world));
     assert_eq!(terminal.beat(&mut world), COMMITTED);
-    assert_eq!(captured.deliver(&mut world, 2, 77), Heartbeat::Refused(Judgement::Replay));
+    assert_eq!(captured.deliver(&mut world, Sequence(2), 77), Heartbeat::Refused(Judgement::Replay));
     assert_eq!(
-        captured.deliver(&mut world, 3, 78),
+        captured.deliver(&mut world, Sequence(3), 78),
         Heartbeat::Refused(Judgement::Stale),
         "late, not replayed"
     );
@@ -67,16 +74,16 @@ fn rule_2_an_old_answered_heartbeat_is_recognized_after_its_content_was_discarde
     let mut world = World::new();
     let mut terminal = terminal::alive(&mut world, 1);
     for sequence in 2..200 {
-        assert_eq!(terminal.deliver(&mut world, sequence, sequence), COMMITTED);
+        assert_eq!(terminal.deliver(&mut world, Sequence(sequence), sequence), COMMITTED);
     }
     let mut captured = terminal.clone();
     for sequence in [190, 100, 5] {
-        let judged = terminal.deliver(&mut world, sequence, sequence);
+        let judged = terminal.deliver(&mut world, Sequence(sequence), sequence);
         assert_eq!(judged, Heartbeat::Refused(Judgement::AnsweredLongAgo), "{sequence}");
     }
     assert!(terminal.resume(&mut world));
     assert_eq!(terminal.beat(&mut world), COMMITTED);
-    let judged = captured.deliver(&mut world, 5, 5);
+    let judged = captured.deliver(&mut world, Sequence(5), 5);
     assert_eq!(judged, Heartbeat::Refused(Judgement::AnsweredLongAgo), "in an older epoch");
 }
 
@@ -85,11 +92,11 @@ fn an_old_duplicate_that_is_not_known_to_be_answered_proves_nothing() {
     let mut world = World::new();
     let mut terminal = terminal::alive(&mut world, 1);
     for sequence in 2..20 {
-        terminal.acked = 1;
-        assert_eq!(terminal.deliver(&mut world, sequence, sequence), COMMITTED);
+        terminal.acked = Sequence(1);
+        assert_eq!(terminal.deliver(&mut world, Sequence(sequence), sequence), COMMITTED);
     }
-    assert_eq!(terminal.deliver(&mut world, 5, 5), Heartbeat::Refused(Judgement::Stale));
-    assert_eq!(terminal.deliver(&mut world, 5, 6), Heartbeat::Refused(Judgement::Stale));
+    assert_eq!(terminal.deliver(&mut world, Sequence(5), 5), Heartbeat::Refused(Judgement::Stale));
+    assert_eq!(terminal.deliver(&mut world, Sequence(5), 6), Heartbeat::Refused(Judgement::Stale));
 }
 
 #[test]
@@ -120,7 +127,7 @@ fn rule_9_a_node_does_not_evaluate_a_heartbeat_whose_seen_index_is_ahead_of_it()
     let ahead = HeardHeader { seen: world.applied() + 1, ..heard(&terminal, 2) };
     assert_eq!(world.fold.judge(terminal.slot, &ahead), Judgement::BehindSeen);
     assert_eq!(world.fold.judge_regardless(terminal.slot, &ahead), Judgement::Routine);
-    let lacking = HeardHeader { epoch: 9, ..heard(&terminal, 2) };
+    let lacking = HeardHeader { epoch: Epoch(9), ..heard(&terminal, 2) };
     assert_eq!(world.fold.judge(terminal.slot, &lacking), Judgement::UnknownEpoch);
 }
 
@@ -131,10 +138,10 @@ fn a_heartbeat_that_does_not_fit_a_row_is_logged_as_an_event() {
     let judge = |sequence, acked| {
         world.fold.judge(terminal.slot, &HeardHeader { acked, ..heard(&terminal, sequence) })
     };
-    assert_eq!(judge(300, 45), Judgement::Routine);
-    assert_eq!(judge(300, 44), Judgement::Irregular, "more than 255 are not answered");
-    assert_eq!(judge(300, 300), Judgement::Irregular, "no message knows of its own answer");
-    assert_eq!(judge(0, 0), Judgement::Stale, "sequences count from 1");
+    assert_eq!(judge(300, Sequence(45)), Judgement::Routine);
+    assert_eq!(judge(300, Sequence(44)), Judgement::Irregular, "more than 255 are not answered");
+    assert_eq!(judge(300, Sequence(300)), Judgement::Irregular, "no message knows of its own answer");
+    assert_eq!(judge(0, Sequence(0)), Judgement::Stale, "sequences count from 1");
 }
 
 #[test]
@@ -179,8 +186,8 @@ fn a_row_for_an_unknown_epoch_or_slot_changes_nothing() {
     let terminal = terminal::alive(&mut world, 1);
     let row = terminal.row(&heard(&terminal, 2));
     assert_eq!(world.row(HeartbeatRow { epoch_low: 2, ..row }).status, HeartbeatStatus::Again);
-    assert_eq!(world.row(HeartbeatRow { slot: 999, ..row }).status, HeartbeatStatus::EpochStale);
-    assert_eq!(world.row(HeartbeatRow { sequence: 0, ..row }).status, HeartbeatStatus::Again);
+    assert_eq!(world.row(HeartbeatRow { slot: Slot(999), ..row }).status, HeartbeatStatus::EpochStale);
+    assert_eq!(world.row(HeartbeatRow { sequence: Sequence(0), ..row }).status, HeartbeatStatus::Again);
     assert_eq!(world.fold.counts().heartbeats, 1);
 }
 

@@ -3,7 +3,7 @@
 
 use crate::terminal::{self, COMMITTED, Heartbeat, Terminal};
 use crate::world::{DAY, HOUR, World, source};
-use events::ids::DeviceId;
+use events::ids::{DeviceId, Sequence, Slot};
 use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
 use events::vocabulary::{Event, HeartbeatObserved};
 use projector::view::FlagSubject;
@@ -104,17 +104,17 @@ impl Life {
         let before = (self.terminal.acked, self.terminal.seen);
         let (sequence, digest) = self.unanswered.take().unwrap_or_else(|| {
             self.terminal.sequence += 1;
-            (self.terminal.sequence, self.terminal.random())
+            (self.terminal.sequence.0, self.terminal.random())
         });
         let heard = HeardHeader {
             epoch: self.terminal.epoch,
-            sequence,
+            sequence: Sequence(sequence),
             digest,
             acked: self.terminal.acked,
             seen: self.terminal.seen,
         };
         self.wire.push(self.terminal.observed(&heard).into());
-        match self.terminal.deliver(world, sequence, digest) {
+        match self.terminal.deliver(world, Sequence(sequence), digest) {
             Heartbeat::Judged(_) if verdict_arrives => {}
             Heartbeat::Judged(_) => {
                 (self.terminal.acked, self.terminal.seen) = before;
@@ -162,7 +162,7 @@ fn demand_rekey(world: &mut World, device: DeviceId) {
     let _ = world.by_hand(OperationKind::Rekey, device, "rotation");
 }
 
-fn is_proposed(world: &World, slot: u32, event: &HeartbeatObserved) -> bool {
+fn is_proposed(world: &World, slot: Slot, event: &HeartbeatObserved) -> bool {
     let HeartbeatObserved { epoch, sequence, digest, acked, seen, .. } = *event;
     let judged = world.fold.judge(slot, &HeardHeader { epoch, sequence, digest, acked, seen });
     matches!(judged, Judgement::Routine | Judgement::Irregular | Judgement::CloneEvidence)

@@ -2,6 +2,7 @@
 
 use crate::terminal::{self, COMMITTED};
 use crate::world::{CLUSTER, HOUR, INTERVAL, World};
+use events::ids::{Generation, Slot};
 use events::time::Timestamp;
 use events::vocabulary::{ClusterCreated, LevelRaised};
 use projector::Projector;
@@ -40,7 +41,7 @@ impl Reading {
 }
 
 fn changed(world: &World) -> [Option<Timestamp>; 2] {
-    [world.fold.device(0).unwrap().changed_at(), world.fold.license_changed_at(0)]
+    [world.fold.device(Slot(0)).unwrap().changed_at(), world.fold.license_changed_at(0)]
 }
 
 #[test]
@@ -62,6 +63,6 @@ fn everything_counts_as_changed_when_the_level_is_raised_and_after_a_restore() {
     assert_eq!(changed(&world), [None; 2]);
     world.accept(LevelRaised { level: 11 });
     assert_eq!(changed(&world), [Some(world.now()); 2]);
-    world.accept(ClusterCreated { cluster: CLUSTER, generation: 2, heartbeat_millis: INTERVAL });
+    world.accept(ClusterCreated { cluster: CLUSTER, generation: Generation(2), heartbeat_millis: INTERVAL });
     assert_eq!(changed(&world), [Some(world.now()); 2]);
 }

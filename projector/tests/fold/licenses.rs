@@ -3,7 +3,7 @@
 
 use crate::terminal::{self, COMMITTED, Terminal};
 use crate::world::{DAY, HOUR, World, code};
-use events::ids::{DeviceId, LicenseId};
+use events::ids::{DeviceId, Epoch, LicenseId, Sequence};
 use events::time::Timestamp;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
@@ -204,8 +204,14 @@ fn a_terminal_that_lost_state_and_code_activates_with_the_reissued_code_and_keep
     world.accept(reissue(license, 5_001));
     assert_eq!(world.tell(reissue(license, 5_001)), Outcome::Duplicate);
     assert_eq!(world.tell(reissue(license, 2)), Outcome::Declined(Decline::CodeConflict), "it is on sale");
-    let mut empty =
-        Terminal { epoch: 0, sequence: 0, acked: 0, seen: 0, entropy: 77_000, ..terminal.clone() };
+    let mut empty = Terminal {
+        epoch: Epoch(0),
+        sequence: Sequence(0),
+        acked: Sequence(0),
+        seen: 0,
+        entropy: 77_000,
+        ..terminal.clone()
+    };
     empty.activate(&mut world, code(5_001));
     assert_eq!(empty.beat(&mut world), COMMITTED);
     assert_eq!(license_of(&world, empty.id), Some(license));

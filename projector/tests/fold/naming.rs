@@ -2,6 +2,7 @@
 
 use crate::terminal;
 use crate::world::{World, code, device_id};
+use events::ids::Slot;
 use events::vocabulary::naming::UnitLabel;
 use events::vocabulary::{ReferenceSet, UnitsLabelled};
 use projector::find::SearchWords;
@@ -20,14 +21,14 @@ fn a_unit_is_found_by_its_printed_label_until_the_label_is_erased() {
     });
     world.accept(labelled(&[(1, "SN 0001"), (3, "SN 0003")]));
     let found = |world: &World, words: &str| {
-        let hits = world.fold.devices_like(&SearchWords::new(words).unwrap(), 0, 100).unwrap();
+        let hits = world.fold.devices_like(&SearchWords::new(words).unwrap(), Slot(0), 100).unwrap();
         hits.iter().map(|hit| (hit.what, hit.by_id, hit.whole)).collect::<Vec<_>>()
     };
-    assert_eq!(found(&world, "sn-0003"), [(2, false, true)]);
-    assert_eq!(found(&world, "000"), [(0, false, false), (2, false, false)]);
-    assert_eq!(found(&world, &device_id(2).to_string()[..12]), [(1, true, false)]);
-    let almost = world.fold.devices_almost_like(&SearchWords::new("sn 0013").unwrap(), 0, 100).unwrap();
-    assert_eq!(almost.iter().map(|(errors, hit)| (*errors, hit.what)).collect::<Vec<_>>(), [(1, 2)]);
+    assert_eq!(found(&world, "sn-0003"), [(Slot(2), false, true)]);
+    assert_eq!(found(&world, "000"), [(Slot(0), false, false), (Slot(2), false, false)]);
+    assert_eq!(found(&world, &device_id(2).to_string()[..12]), [(Slot(1), true, false)]);
+    let almost = world.fold.devices_almost_like(&SearchWords::new("sn 0013").unwrap(), Slot(0), 100).unwrap();
+    assert_eq!(almost.iter().map(|(errors, hit)| (*errors, hit.what)).collect::<Vec<_>>(), [(1, Slot(2))]);
     assert_eq!(world.tell(labelled(&[(3, "SN 0003")])), Outcome::Duplicate);
     world.accept(labelled(&[(3, "")]));
     assert_eq!(found(&world, "sn-0003"), []);
@@ -42,7 +43,7 @@ fn a_label_list_with_an_unknown_device_changes_nothing() {
     assert_eq!(unknown, Outcome::Declined(Decline::UnknownDevice));
     let endless = world.tell(labelled(&[(1, &"x".repeat(65))]));
     assert_eq!(endless, Outcome::Declined(Decline::Malformed));
-    assert_eq!(world.fold.device(0).unwrap().label(), None);
+    assert_eq!(world.fold.device(Slot(0)).unwrap().label(), None);
 }
 
 #[test]

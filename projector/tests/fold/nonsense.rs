@@ -5,7 +5,7 @@ use crate::world::{
     LOT, STATION, World, code, codes, device_id, lot, record_digest, source, station, wrapped,
 };
 use events::batch::{Batch, BatchId, HeartbeatRow};
-use events::ids::{BootId, CodeBatchId, DeviceId, Epoch, FlagId, StationId};
+use events::ids::{BootId, CodeBatchId, DeviceId, Epoch, FlagId, Generation, Sequence, Slot, StationId};
 use events::time::Timestamp;
 use events::vocabulary::heartbeat::{HeartbeatBody, SpooledBody};
 use events::vocabulary::operation::{Cause, OperationOrdered, Settlement};
@@ -35,12 +35,15 @@ fn event(world: &World, kind: u8, raw: Raw) -> Event {
     let unit = a % 6;
     let device = device_id(unit);
     let applied = world.applied();
-    let next =
-        world.fold.slot_of(&device).and_then(|slot| world.fold.device(slot)).map_or(1, |d| d.next_epoch());
+    let next = world
+        .fold
+        .slot_of(&device)
+        .and_then(|slot| world.fold.device(slot))
+        .map_or(Epoch(1), |d| d.next_epoch());
     // Usually an epoch that a node would propose, and sometimes an arbitrary one.
-    let epoch: Epoch = if b % 4 > 0 { next } else { c };
+    let epoch: Epoch = if b % 4 > 0 { next } else { Epoch(c) };
     let ticket_applied = applied.saturating_sub(u64::from(d % 8)) + u64::from(d == 200);
-    let ticket_generation = if e == 9 { e } else { world.fold.generation() };
+    let ticket_generation = if e == 9 { Generation(e) } else { world.fold.generation() };
     match kind {
         0..=2 => crate::world::device(unit).into(),
         3..=5 => DeviceActivated {
@@ -56,7 +59,7 @@ fn event(world: &World, kind: u8, raw: Raw) -> Event {
             firmware: j,
             suite: Suite::ChaCha20Poly1305,
             epoch,
-            epoch_claimed: if j == 7 { u32::MAX } else { 0 },
+            epoch_claimed: if j == 7 { Epoch::MAX } else { Epoch(0) },
             server_nonce: [h as u8; 32],
             resumption: wrapped(h),
             source: source("home-1"),
@@ -82,15 +85,15 @@ fn event(world: &World, kind: u8, raw: Raw) -> Event {
             let heartbeat = HeartbeatObserved {
                 device,
                 epoch: next.saturating_sub(1 + f % 5),
-                sequence: if c == 255 { u32::MAX } else { c % 80 },
+                sequence: if c == 255 { Sequence::MAX } else { Sequence(c % 80) },
                 seen: applied.saturating_sub(u64::from(d % 20)) + u64::from(d / 200) * 3,
-                acked: g,
+                acked: Sequence(g),
                 digest: h % 3,
                 source: source(if i % 2 == 0 { "home-1" } else { "home-2" }),
                 body: HeartbeatBody {
                     number: j,
                     condition: h as u8,
-                    obeyed: DirectiveId { generation: 1, index: u64::from(j) * 4, ordinal: 0 },
+                    obeyed: DirectiveId { generation: Generation(1), index: u64::from(j) * 4, ordinal: 0 },
                     ..HeartbeatBody::default()
                 },
             };
@@ -153,7 +156,7 @@ fn event(world: &World, kind: u8, raw: Raw) -> Event {
         31 => CodesIssued { batch: CodeBatchId::from_bytes([b as u8 % 3; 8]), ..codes(c..c + 3) }.into(),
         32 => ClusterCreated {
             cluster: crate::world::CLUSTER,
-            generation: if b % 8 == 0 { c % 4 } else { 1 },
+            generation: if b % 8 == 0 { Generation(c % 4) } else { Generation(1) },
             heartbeat_millis: d,
         }
         .into(),
@@ -185,11 +188,11 @@ fn event(world: &World, kind: u8, raw: Raw) -> Event {
 fn row(world: &World, raw: Raw) -> HeartbeatRow {
     let [a, b, c, d, e, f, g, h, ..] = raw.map(u32::from);
     let slot = a % 7;
-    let epoch = world.fold.device(slot).map_or(1, |device| device.epoch());
+    let epoch = world.fold.device(Slot(slot)).map_or(Epoch(1), |device| device.epoch());
     HeartbeatRow {
-        slot,
-        epoch_low: if b % 4 > 0 { epoch as u16 } else { c as u16 },
-        sequence: if d == 255 { u32::MAX } else { d % 80 },
+        slot: Slot(slot),
+        epoch_low: if b % 4 > 0 { epoch.low_bits() } else { c as u16 },
+        sequence: if d == 255 { Sequence::MAX } else { Sequence(d % 80) },
         digest: e % 3,
         // Usually an existing entry, sometimes an arbitrary one.
         seen_low: if h % 4 > 0 {
@@ -237,7 +240,7 @@ proptest! {
                 45..60 => {
                     let (device, by, reason) = (device_id(u32::from(spice) % 6), "kim".into(), "a call".into());
                     let epoch = (spice > 52).then_some(u32::from(spice) % 4);
-                    world.tell(OwnerConfirmed { device, epoch, by, reason });
+                    world.tell(OwnerConfirmed { device, epoch: epoch.map(Epoch), by, reason });
                 }
                 60..62 => world.adopt(CONFINED_FOR_RESUMING.0, CONFINED_FOR_RESUMING.1),
                 _ => {}
@@ -249,7 +252,7 @@ proptest! {
                 if before.0 != now.0 {
                     left.insert((device.id(), before.0));
                     if world.legitimacy(device.id()) == Legitimacy::Retired {
-                        prop_assert_eq!(now.0, 0, "a retired device has no session");
+                        prop_assert_eq!(now.0, Epoch(0), "a retired device has no session");
                     } else {
                         prop_assert!(!left.contains(&(device.id(), now.0)), "an epoch that was left does not come back");
                     }

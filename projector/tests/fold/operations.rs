@@ -2,6 +2,7 @@
 
 use crate::terminal::{self, COMMITTED, Heartbeat, Terminal};
 use crate::world::{DAY, HOUR, World, code, order_of, source};
+use events::ids::{Epoch, Generation, Sequence};
 use events::vocabulary::operation::{Cause, OperationOrdered, OperationSettled, Settlement};
 use events::vocabulary::shared::{DirectiveId, FlagKind, Legitimacy, OperationKind};
 use events::vocabulary::{BreakerReset, BreakerTripped};
@@ -31,7 +32,7 @@ fn a_restriction_of_a_proven_clone_is_requested_issued_once_and_executed() {
 
     let order = order_of(wants[0].clone());
     let Outcome::Ordered { directive: Some(directive) } = world.tell(order.clone()) else { panic!() };
-    assert_eq!(directive.id, DirectiveId { generation: 1, index: world.applied(), ordinal: 0 });
+    assert_eq!(directive.id, DirectiveId { generation: Generation(1), index: world.applied(), ordinal: 0 });
     assert_eq!(world.tell(order), Outcome::Duplicate, "a leader that failed over orders again");
     assert_eq!(world.fold.wanted_operations(), []);
     assert_eq!(world.legitimacy(terminal.id), Legitimacy::Restricted);
@@ -52,7 +53,13 @@ fn routine_heartbeats_of_a_restricted_device_carry_its_directive_too() {
     let mut world = World::new();
     let terminal = terminal::alive(&mut world, 1);
     world.by_hand(OperationKind::Restrict, terminal.id, "unpaid");
-    let heard = projector::HeardHeader { epoch: 1, sequence: 2, digest: 2, acked: 1, seen: terminal.seen };
+    let heard = projector::HeardHeader {
+        epoch: Epoch(1),
+        sequence: Sequence(2),
+        digest: 2,
+        acked: Sequence(1),
+        seen: terminal.seen,
+    };
     let outcome = world.row(terminal.row(&heard));
     assert_eq!((outcome.status, outcome.legitimacy), (HeartbeatStatus::Committed, Legitimacy::Restricted));
     assert_eq!(outcome.directive.unwrap().kind, OperationKind::Restrict);
@@ -280,7 +287,7 @@ fn a_directive_below_an_executed_one_is_void_and_never_counts_as_executed() {
     let mut terminal = terminal::alive(&mut world, 1);
     world.by_hand(OperationKind::Rekey, terminal.id, "rotation");
     world.by_hand(OperationKind::Restrict, terminal.id, "unpaid");
-    terminal.obeyed = DirectiveId { generation: 1, index: world.applied(), ordinal: 0 };
+    terminal.obeyed = DirectiveId { generation: Generation(1), index: world.applied(), ordinal: 0 };
     terminal.directive = world.fold.device(terminal.slot).unwrap().directive();
     assert_eq!(terminal.beat(&mut world), COMMITTED);
     let (void, obeyed) = (Some(Settlement::Expired), Some(Settlement::Obeyed));
@@ -313,8 +320,13 @@ fn routine_heartbeats_that_ignore_a_directive_also_count_as_refusals() {
     world.by_hand(OperationKind::Rekey, terminal.id, "not for this firmware");
     let mut seen = terminal.seen;
     for sequence in 2..=5 {
-        let heard =
-            projector::HeardHeader { epoch: 1, sequence, digest: sequence, acked: sequence - 1, seen };
+        let heard = projector::HeardHeader {
+            epoch: Epoch(1),
+            sequence: Sequence(sequence),
+            digest: sequence,
+            acked: Sequence(sequence - 1),
+            seen,
+        };
         assert_eq!(world.row(terminal.row(&heard)).status, HeartbeatStatus::Committed);
         seen = world.applied();
     }

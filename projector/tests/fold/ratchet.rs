@@ -2,6 +2,7 @@
 
 use crate::terminal::{self, COMMITTED, Heartbeat, Terminal};
 use crate::world::{DAY, HOUR, World, code};
+use events::ids::{Epoch, Sequence};
 use events::limits::REKEY_REST_MILLIS;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::Legitimacy;
@@ -10,7 +11,7 @@ use projector::view::CodeState;
 use projector::{EpochStatus, HeartbeatStatus, Judgement, Outcome};
 
 fn standing(world: &World, terminal: &Terminal, epoch: u32) -> Option<EpochStatus> {
-    world.fold.device(terminal.slot).unwrap().epoch_view(epoch).map(|view| view.standing)
+    world.fold.device(terminal.slot).unwrap().epoch_view(Epoch(epoch)).map(|view| view.standing)
 }
 
 #[test]
@@ -22,9 +23,9 @@ fn rule_5_the_first_message_under_a_pending_epoch_confirms_it_and_discards_the_o
         assert!(matches!(world.tell(lost_on_its_way_back), Outcome::Resumed(_)));
     }
     assert!(terminal.resume(&mut world));
-    assert_eq!(world.epoch(terminal.id), 1);
+    assert_eq!(world.epoch(terminal.id), Epoch(1));
     assert_eq!(terminal.beat(&mut world), COMMITTED);
-    assert_eq!(world.epoch(terminal.id), 4);
+    assert_eq!(world.epoch(terminal.id), Epoch(4));
     assert_eq!(standing(&world, &terminal, 1), Some(EpochStatus::Superseded));
     assert_eq!((standing(&world, &terminal, 2), standing(&world, &terminal, 3)), (None, None));
 }
@@ -35,7 +36,7 @@ fn rule_5_a_resume_under_a_pending_epoch_confirms_it_too() {
     let mut terminal = terminal::alive(&mut world, 1);
     assert!(terminal.resume(&mut world));
     assert!(terminal.resume(&mut world));
-    assert_eq!(world.epoch(terminal.id), 2);
+    assert_eq!(world.epoch(terminal.id), Epoch(2));
     assert_eq!(standing(&world, &terminal, 3), Some(EpochStatus::Pending));
     assert_eq!(world.flags(), []);
     assert_eq!(world.legitimacy(terminal.id), Legitimacy::Legitimate);
@@ -65,7 +66,7 @@ fn rule_5_at_most_four_epochs_are_pending_and_a_fifth_evicts_the_one_with_the_ol
         assert!(matches!(world.tell(event), Outcome::Resumed(_)));
     }
     let pending = world.fold.device(terminal.slot).unwrap().summary().pending;
-    assert_eq!(pending, [4, 5, 6, 7]);
+    assert_eq!(pending, [4, 5, 6, 7].map(Epoch));
     assert!(terminal.resume(&mut world), "lost answers never lock a device out");
     assert_eq!(terminal.beat(&mut world), COMMITTED);
 }
@@ -109,10 +110,10 @@ fn rule_5_a_resume_with_an_older_ticket_than_all_pending_epochs_evicts_none() {
         assert!(matches!(world.tell(event), Outcome::Resumed(_)));
     }
     let pending = |world: &World| world.fold.device(terminal.slot).unwrap().summary().pending;
-    assert_eq!(pending(&world), [2, 3, 4, 5]);
-    let late = SessionResumed { epoch: 6, ..held_back };
+    assert_eq!(pending(&world), [2, 3, 4, 5].map(Epoch));
+    let late = SessionResumed { epoch: Epoch(6), ..held_back };
     assert_eq!(world.tell(late), Outcome::Refused(RejectionReason::EpochStale));
-    assert_eq!(pending(&world), [2, 3, 4, 5]);
+    assert_eq!(pending(&world), [2, 3, 4, 5].map(Epoch));
 }
 
 #[test]
@@ -130,7 +131,7 @@ fn rule_5_an_activation_without_a_free_epoch_slot_needs_a_fresh_ticket_and_consu
     assert_eq!(world.fold.code(&code(7)), CodeState::Unused);
     let renewed = DeviceActivated {
         ticket_applied: world.applied(),
-        epoch: world.fold.device(terminal.slot).unwrap().epoch_for_activation(0),
+        epoch: world.fold.device(terminal.slot).unwrap().epoch_for_activation(Epoch(0)),
         ..held_back
     };
     assert!(matches!(world.tell(renewed), Outcome::Activated(_)));
@@ -141,8 +142,8 @@ fn a_resume_with_a_wrong_epoch_gets_the_right_one() {
     let mut world = World::new();
     let mut terminal = terminal::alive(&mut world, 1);
     let mut event = terminal.resumption(&world);
-    event.epoch = 9;
-    assert_eq!(world.tell(event), Outcome::Raced { expected: 2 });
+    event.epoch = Epoch(9);
+    assert_eq!(world.tell(event), Outcome::Raced { expected: Epoch(2) });
 }
 
 #[test]
@@ -155,8 +156,8 @@ fn two_superseded_epochs_are_kept_and_older_ones_are_unknown() {
         assert!(terminal.resume(&mut world));
         assert_eq!(terminal.beat(&mut world), COMMITTED);
     }
-    assert_eq!(world.fold.device(terminal.slot).unwrap().summary().superseded, [2, 3]);
-    let late = old.clone().deliver(&mut world, 9, 9);
+    assert_eq!(world.fold.device(terminal.slot).unwrap().summary().superseded, [2, 3].map(Epoch));
+    let late = old.clone().deliver(&mut world, Sequence(9), 9);
     assert_eq!(late, Heartbeat::Refused(Judgement::UnknownEpoch));
     assert!(!old.clone().resume(&mut world));
     assert_eq!(world.flags(), []);
@@ -271,19 +272,19 @@ fn while_a_fork_is_open_no_row_is_routine() {
     let heard = |terminal: &Terminal, sequence| projector::HeardHeader {
         epoch: terminal.epoch,
         sequence,
-        digest: sequence,
+        digest: sequence.0,
         acked: sequence - 1,
         seen: terminal.seen,
     };
-    let row = terminal.row(&heard(&terminal, 2));
+    let row = terminal.row(&heard(&terminal, Sequence(2)));
     assert_eq!(world.row(row).status, HeartbeatStatus::Committed);
     let copy = terminal.clone();
     assert!(terminal.resume(&mut world));
     assert_eq!(terminal.beat(&mut world), COMMITTED);
     assert!(Terminal { entropy: 90_000, ..copy }.resume(&mut world));
-    let row = terminal.row(&heard(&terminal, 2));
+    let row = terminal.row(&heard(&terminal, Sequence(2)));
     assert_eq!(world.row(row).status, HeartbeatStatus::Again);
-    let judged = world.fold.judge(terminal.slot, &heard(&terminal, 2));
+    let judged = world.fold.judge(terminal.slot, &heard(&terminal, Sequence(2)));
     assert_eq!(judged, Judgement::Irregular);
 }
 
@@ -316,6 +317,6 @@ fn a_copy_in_a_crash_loop_does_not_evict_the_owners_epoch() {
         assert!(copy.resume(&mut world));
         assert_eq!(copy.beat(&mut world), COMMITTED);
     }
-    assert_eq!(world.fold.device(owner.slot).unwrap().summary().superseded, [1, 11, 12]);
+    assert_eq!(world.fold.device(owner.slot).unwrap().summary().superseded, [1, 11, 12].map(Epoch));
     assert!(owner.resume(&mut world));
 }

@@ -5,7 +5,7 @@ use crate::ledger::{LICENSE, credit, details, may_play, refund, subscriber};
 use crate::subscriptions::signed;
 use crate::terminal::{self, COMMITTED};
 use crate::world::{CLUSTER, DAY, HOUR, INTERVAL, World, code, device};
-use events::ids::{DeviceId, LogIndex};
+use events::ids::{DeviceId, Generation, LogIndex, Slot};
 use events::log::horizon::Horizon;
 use events::log::merkle::{Frontier, TreeHash};
 use events::time::Timestamp;
@@ -87,7 +87,7 @@ fn nothing_expires_by_default_during_the_delay_after_a_cancel_or_on_hold() {
 
     set(world, DAY, 0);
     change(world, RetentionChange::Hold { name: "court".into() });
-    world.accept(ClusterCreated { cluster: CLUSTER, generation: 2, heartbeat_millis: INTERVAL });
+    world.accept(ClusterCreated { cluster: CLUSTER, generation: Generation(2), heartbeat_millis: INTERVAL });
     let expiry = horizon(world, (expiry.horizon.index, expiry.horizon.stamp));
     for name in ["court", RESTORE_HOLD] {
         assert_eq!(world.tell(expiry.clone()), TOO_EARLY, "{name}");
@@ -118,7 +118,7 @@ fn a_horizon_with_a_false_time_or_generation_expires_no_recent_entry() {
     run_hours(world, 30);
     let recent = boundary(world).horizon.index;
     for (index, generation) in [(recent - 1, 1), (recent, 1), (recent, 0)] {
-        let horizon = Horizon { generation, ..horizon(world, (index, old)).horizon };
+        let horizon = Horizon { generation: Generation(generation), ..horizon(world, (index, old)).horizon };
         assert_eq!(world.tell(HorizonAdvanced { horizon }), TOO_EARLY);
     }
 }
@@ -165,7 +165,7 @@ fn retiring_devices_shrinks_the_state_and_their_identities_stay_used() {
     assert!(!matches!(world.tell(again), Outcome::Activated(_)));
     world.by_hand(OperationKind::Reinstate, scrapped.id, "a mistake");
     assert_eq!((world.legitimacy(scrapped.id), world.flags()), (Legitimacy::Retired, Vec::new()));
-    assert_eq!((world.import(200), other.beat(world)), (102, COMMITTED));
+    assert_eq!((world.import(200), other.beat(world)), (Slot(102), COMMITTED));
 }
 
 #[test]

@@ -5,7 +5,7 @@ use crate::ledger::{LICENSE, by_shop, credit, period, refund, sale, subscriber, 
 use crate::subscriptions::{id, signed, sports, top_up_card};
 use crate::terminal::{self, Terminal};
 use crate::world::{CLUSTER, DAY, INTERVAL, World, code, device, device_id};
-use events::ids::{AddressDigest, LicenseId};
+use events::ids::{AddressDigest, Generation, LicenseId};
 use events::time::Timestamp;
 use events::vocabulary::billing::{End, HoldName, LedgerChange};
 use events::vocabulary::network::{DescribedNetwork, NetworkFacts, NetworkKind};
@@ -253,7 +253,7 @@ fn devices_are_remembered_beyond_the_slots_and_across_a_restore_and_addresses_ar
     let [devices, addresses] = ["device", "address"].map(|name| world.fold.rule_memory(name));
     assert_eq!((devices.buckets, devices.evicted, addresses.evicted), (8_202, 0, 10));
     assert!(devices.bytes < 60 * devices.buckets, "{devices:?}");
-    world.accept(ClusterCreated { cluster: CLUSTER, generation: 2, heartbeat_millis: INTERVAL });
+    world.accept(ClusterCreated { cluster: CLUSTER, generation: Generation(2), heartbeat_millis: INTERVAL });
     world.wait(30 * DAY);
     connect(&mut world, &terminal, 2, "DE", 1);
     assert_eq!(rules_of_flags(&world), ["device"]);

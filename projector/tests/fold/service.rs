@@ -3,7 +3,7 @@
 use crate::cancel::cancel;
 use crate::terminal::{self, COMMITTED};
 use crate::world::{DAY, HOUR, World, code};
-use events::ids::SourceId;
+use events::ids::{Sequence, Slot, SourceId};
 use events::time::Timestamp;
 use events::vocabulary::SourceBanned;
 use events::vocabulary::operation::Cause;
@@ -15,7 +15,7 @@ use projector::view::ServiceReason::{
 use projector::view::{CustomerAction, Service, ServiceReason};
 
 fn service(world: &World) -> Service {
-    world.fold.device(0).unwrap().service()
+    world.fold.device(Slot(0)).unwrap().service()
 }
 
 fn why_not(world: &World) -> (ServiceReason, CustomerAction, Option<Timestamp>) {
@@ -94,9 +94,9 @@ fn a_device_whose_boot_check_fails_has_no_service() {
     let terminal = terminal::alive(&mut world, 1);
     let heard = projector::HeardHeader {
         epoch: terminal.epoch,
-        sequence: 2,
+        sequence: Sequence(2),
         digest: 2,
-        acked: 1,
+        acked: Sequence(1),
         seen: terminal.seen,
     };
     let condition = events::vocabulary::heartbeat::condition::RESTRICTED;

@@ -6,6 +6,7 @@ use crate::subscriptions::signed;
 use crate::terminal::{COMMITTED, Terminal};
 use crate::usage::{abuse, customer, fetch_token, floor, is_asked_for_code, refusal, with_shipped_rules};
 use crate::world::{CLUSTER, DAY, INTERVAL, World};
+use events::ids::Generation;
 use events::vocabulary::authorizer::UsageKind;
 use events::vocabulary::shared::FlagKind;
 use events::vocabulary::*;
@@ -142,7 +143,11 @@ fn a_confirmation_refuses_a_reset_copy_but_not_an_owner_whose_session_a_restore_
         let mut unknown = Terminal { boot: 77, entropy: 500_000, ..owner.clone() };
         let rekey = unknown.activation(&world, None);
         assert_eq!(matches!(unknown.introduced(&mut world, rekey), Outcome::Activated(_)), level == 13);
-        world.accept(ClusterCreated { cluster: CLUSTER, generation: 2, heartbeat_millis: INTERVAL });
+        world.accept(ClusterCreated {
+            cluster: CLUSTER,
+            generation: Generation(2),
+            heartbeat_millis: INTERVAL,
+        });
         unknown.rekey(&mut world);
     }
 }

@@ -3,6 +3,7 @@
 
 use crate::terminal::{self, COMMITTED, Terminal};
 use crate::world::{DAY, HOUR, World, source};
+use events::ids::Slot;
 use events::limits::SPOOLED_BODIES_MAX;
 use events::time::Timestamp;
 use events::vocabulary::heartbeat::{SpooledBody, condition};
@@ -256,7 +257,7 @@ impl Life {
     }
 }
 
-fn is_proposed(world: &World, slot: u32, event: &Event) -> bool {
+fn is_proposed(world: &World, slot: Slot, event: &Event) -> bool {
     let heard = match event {
         Event::HeartbeatObserved(heard) => heard,
         Event::SpoolDrained(drained) => &drained.heartbeat,

@@ -4,7 +4,7 @@
 use crate::terminal::{self, COMMITTED, Terminal};
 use crate::updates::{beat, boots, fleet, keep_working, rollout, view};
 use crate::world::{DAY, HOUR, LOT, World, code, device, lot, station};
-use events::ids::{DeviceId, LotId, RolloutId, StationId};
+use events::ids::{DeviceId, LotId, RolloutId, Slot, StationId};
 use events::update::{
     CANNOT_DOWNLOAD, DOWNLOAD_WORKS, Offer, UpdateFailure, UpdateScope, cohort, with_failure,
 };
@@ -127,7 +127,7 @@ fn a_terminal_that_is_revoked_during_a_rollout_no_longer_counts() {
         let _ = beat(&mut world, &mut broken, 0);
     }
     assert_eq!(progress(&world), (1, 1, false), "also if it speaks again");
-    let devices = world.fold.rollout_devices(&rollout(1), (0, 10), 10, |_| true).unwrap().0;
+    let devices = world.fold.rollout_devices(&rollout(1), (Slot(0), 10), 10, |_| true).unwrap().0;
     assert!(devices.iter().all(|device| device.device != broken.id));
 }
 
@@ -278,7 +278,7 @@ fn a_stalled_rollout_is_reported_once_and_can_be_retried_and_pushed() {
 
     let (failed, _) = world
         .fold
-        .rollout_devices(&rollout(1), (0, 100), 100, |found| found.state == RolloutDeviceState::Failed)
+        .rollout_devices(&rollout(1), (Slot(0), 100), 100, |found| found.state == RolloutDeviceState::Failed)
         .unwrap();
     assert_eq!(failed.len(), 3);
     assert_eq!(failed[0].words.as_deref(), Some("no space on slot B"));
@@ -372,7 +372,7 @@ fn a_device_that_defers_is_pending_and_its_repeated_deferrals_do_not_grow_the_lo
     beat(&mut world, &mut terminal, KNOWS_PLANS);
     world.accept(busy.clone());
     assert!(!world.fold.is_news(&busy));
-    let (devices, _) = world.fold.rollout_devices(&rollout(1), (0, 100), 100, |_| true).unwrap();
+    let (devices, _) = world.fold.rollout_devices(&rollout(1), (Slot(0), 100), 100, |_| true).unwrap();
     assert_eq!((devices[0].state, view(&world, 1).failed.len()), (RolloutDeviceState::NotNow, 0));
     world.wait(HOUR);
     assert!(world.fold.is_news(&busy));
@@ -393,7 +393,7 @@ fn without_artifact(world: &mut World) -> (Terminal, UpdateReported) {
 }
 
 fn first_state(world: &World) -> RolloutDeviceState {
-    world.fold.rollout_devices(&rollout(1), (0, 100), 100, |_| true).unwrap().0[0].state
+    world.fold.rollout_devices(&rollout(1), (Slot(0), 100), 100, |_| true).unwrap().0[0].state
 }
 
 #[test]

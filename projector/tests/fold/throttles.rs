@@ -2,6 +2,7 @@
 
 use crate::terminal::{self, COMMITTED, Terminal};
 use crate::world::{CLUSTER, DAY, HOUR, LOT, STATION, World, codes, lot, station};
+use events::ids::Generation;
 use events::vocabulary::shared::{FlagKind, OperationKind};
 use events::vocabulary::{ClusterCreated, PoliciesAdopted, ScenariosAdopted};
 use projector::view::FlagSubject;
@@ -12,7 +13,7 @@ const MINUTE: u64 = 60_000;
 fn cluster(heartbeat_millis: u64, step: &str) -> World {
     let mut world = World::empty();
     let heartbeat_millis = u32::try_from(heartbeat_millis).unwrap();
-    world.accept(ClusterCreated { cluster: CLUSTER, generation: 1, heartbeat_millis });
+    world.accept(ClusterCreated { cluster: CLUSTER, generation: Generation(1), heartbeat_millis });
     world.accept(lot(LOT));
     world.accept(station(STATION, 10_000));
     world.accept(codes(0..10));

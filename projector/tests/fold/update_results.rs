@@ -5,7 +5,7 @@ use crate::steering::{elsewhere, first, planned, planned_for, told};
 use crate::terminal::Terminal;
 use crate::updates::{beat, boots, fleet, keep_working, rollout, view};
 use crate::world::{DAY, HOUR, LOT, World};
-use events::ids::LotId;
+use events::ids::{Generation, LotId};
 use events::update::{UpdateFailure, UpdateScope};
 use events::vocabulary::heartbeat::condition::{KNOWS_PLANS, RESTRICTED};
 use events::vocabulary::rejection::TamperReason;
@@ -315,7 +315,7 @@ fn a_restore_pauses_rollouts() {
         let mut world = World::of_level(level);
         fleet(&mut world, 1);
         start(&mut world, 1, 2);
-        world.accept(crate::restore::generation(2));
+        world.accept(crate::restore::generation(Generation(2)));
         assert_eq!(view(&world, 1).standing, expected);
     }
 }

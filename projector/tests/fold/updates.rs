@@ -70,7 +70,7 @@ pub(crate) fn beat(world: &mut World, terminal: &mut Terminal, condition: u8) ->
     terminal.sequence += 1;
     let row = HeartbeatRow {
         slot: terminal.slot,
-        epoch_low: terminal.epoch as u16,
+        epoch_low: terminal.epoch.low_bits(),
         sequence: terminal.sequence,
         digest: terminal.random(),
         seen_low: terminal.seen as u32,

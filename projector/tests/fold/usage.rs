@@ -4,7 +4,7 @@ use crate::challenges::{MINUTE, about, asking_before, both_speak, lose_a_challen
 use crate::key_rotation::{move_to_second_set, promote_second_set};
 use crate::terminal::{self, COMMITTED, Terminal};
 use crate::world::{CLUSTER, HOUR, INTERVAL, World, code, codes, device, device_id};
-use events::ids::AddressDigest;
+use events::ids::{AddressDigest, Generation, Slot};
 use events::vocabulary::authorizer::{UsageEntry, UsageKind};
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
 use events::vocabulary::rejection::RejectionReason;
@@ -29,10 +29,10 @@ pub(crate) fn assert_changes_are_listed(before: &[String], fold: &Projector, app
     for ((slot, before), after) in (0..).zip(before).zip(authorizations(fold)) {
         // The feed's periodic scan covers a ban that ends because heartbeats arrive another way.
         let got_past_ban =
-            before.contains("Banned") && fold.device(slot).unwrap().last_heard() == fold.stamp();
+            before.contains("Banned") && fold.device(Slot(slot)).unwrap().last_heard() == fold.stamp();
         assert!(
             *before == after
-                || applied.changed_devices.slots.contains(&slot)
+                || applied.changed_devices.slots.contains(&Slot(slot))
                 || applied.changed_devices.has_others
                 || got_past_ban,
             "not listed:\n{before}\n{after}"
@@ -366,7 +366,7 @@ fn the_winner_of_a_clone_case_gets_a_lease_that_the_copy_cannot_obtain() {
 fn the_code_also_supersedes_a_token_whose_lease_a_restore_has_lost() {
     let mut world = with_shipped_rules();
     let mut owner = customer(&mut world, 1);
-    world.accept(ClusterCreated { cluster: CLUSTER, generation: 2, heartbeat_millis: INTERVAL });
+    world.accept(ClusterCreated { cluster: CLUSTER, generation: Generation(2), heartbeat_millis: INTERVAL });
     report(&mut world, &owner, UsageKind::TooManySessions, 9, 700);
     owner.activate(&mut world, code(1));
     assert_eq!(floor(&world, &owner), (701, 701));

@@ -1,7 +1,7 @@
 //! The test harness: a log, its projector, and the actions of a factory and a node.
 
 use events::batch::{Batch, BatchId, HeartbeatRow, stamped};
-use events::ids::{ClusterId, CodeBatchId, DeviceId, Epoch, LogIndex, Slot, SourceId};
+use events::ids::{ClusterId, CodeBatchId, DeviceId, Epoch, Generation, LogIndex, Slot, SourceId};
 use events::time::Timestamp;
 use events::vocabulary::license::Plan;
 use events::vocabulary::operation::{Cause, OperationOrdered};
@@ -55,7 +55,8 @@ impl World {
     /// Fewer codes make the invariant check after each entry faster.
     pub(crate) fn with_codes(level: u16, count: u32) -> Self {
         let mut world = World::empty();
-        let created = ClusterCreated { cluster: CLUSTER, generation: 1, heartbeat_millis: INTERVAL };
+        let created =
+            ClusterCreated { cluster: CLUSTER, generation: Generation(1), heartbeat_millis: INTERVAL };
         world.commit(&[created.into(), LevelRaised { level }.into()]);
         world.accept(lot(LOT));
         world.accept(station(STATION, 10_000));

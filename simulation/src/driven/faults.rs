@@ -5,6 +5,7 @@ use crate::chance::Chance;
 use crate::clock::WallClock;
 use crate::cluster::Cluster;
 use events::batch::{Batch, BatchId, stamped};
+use events::ids::Generation;
 use events::time::Timestamp;
 use events::vocabulary::{ClusterCreated, Tick};
 use nodes::bus::Message;
@@ -45,7 +46,12 @@ impl DrivenFleet {
         self.cluster.recorded = lost.recorded;
         self.cluster.recorded.iter_mut().for_each(|entries| entries.truncate(state.applied() as usize));
         let heartbeat_millis = state.heartbeat_millis();
-        self.commit(&[ClusterCreated { cluster: keyring.cluster, generation, heartbeat_millis }.into()]);
+        self.commit(&[ClusterCreated {
+            cluster: keyring.cluster,
+            generation: Generation(generation),
+            heartbeat_millis,
+        }
+        .into()]);
     }
 
     /// All terminals spend this time in standby.

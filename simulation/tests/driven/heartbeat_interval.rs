@@ -1,5 +1,6 @@
 //! Changes of the heartbeat interval, with real agents, the real ingress and the shipped rules.
 
+use events::ids::Slot;
 use events::vocabulary::{Event, HeartbeatIntervalSet};
 use simulation::{DrivenFleet, Rules};
 
@@ -17,7 +18,7 @@ fn pass(fleet: &mut DrivenFleet, seconds: u32) -> u64 {
     for second in 0..seconds {
         fleet.pass_second();
         let is_silent = |fold: &projector::Projector| {
-            (0..TERMINALS).filter_map(|slot| fold.device(slot)).any(|it| it.is_silent())
+            (0..TERMINALS).filter_map(|slot| fold.device(Slot(slot))).any(|it| it.is_silent())
         };
         assert!(!fleet.projector().read(is_silent), "after {second} s");
     }
@@ -42,7 +43,9 @@ fn terminals_follow_longer_and_shorter_intervals_and_none_is_flagged_or_counted_
     fleet.projector().read(|fold| {
         assert_eq!(fold.flags().count(), 0);
         assert!(
-            (0..TERMINALS).filter_map(|slot| fold.device(slot)).all(|it| it.explain().refusals.is_empty())
+            (0..TERMINALS)
+                .filter_map(|slot| fold.device(Slot(slot)))
+                .all(|it| it.explain().refusals.is_empty())
         );
     });
 }
@@ -65,7 +68,7 @@ fn a_silent_terminal_stays_silent_through_changes_and_their_undo() {
     fleet.cut_power(0);
     (0..240).for_each(|_| fleet.pass_second());
     let silent = |fleet: &DrivenFleet| {
-        fleet.projector().read(|fold| [0, 1].map(|slot| fold.device(slot).unwrap().is_silent()))
+        fleet.projector().read(|fold| [0, 1].map(|slot| fold.device(Slot(slot)).unwrap().is_silent()))
     };
     let before = silent(&fleet);
     assert_eq!(before.iter().filter(|is_silent| **is_silent).count(), 1);

@@ -1,7 +1,7 @@
 //! Subscribers who were never given an activation code.
 
 use super::*;
-use events::ids::LicenseId;
+use events::ids::{Epoch, LicenseId};
 use events::time::Timestamp;
 use events::vocabulary::OperationOrdered;
 use events::vocabulary::billing::End;
@@ -69,7 +69,7 @@ fn imaged(reboots: usize) -> (DrivenFleet, usize) {
     (fleet, copy)
 }
 
-fn confirm(fleet: &mut DrivenFleet, epoch: Option<u32>) {
+fn confirm(fleet: &mut DrivenFleet, epoch: Option<Epoch>) {
     let patience = if plays(fleet, OWNER) { 0 } else { 3 * MINUTE };
     fleet.commit(&[OwnerConfirmed { device: fleet.device(OWNER), epoch, by: text(), reason: text() }.into()]);
     within(fleet, patience, "the owner's service", |fleet| plays(fleet, OWNER));

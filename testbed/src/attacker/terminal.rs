@@ -185,7 +185,7 @@ impl ScriptedTerminal {
     /// Encrypts the next heartbeat without sending it.
     pub fn next_beat(&mut self) -> Result<Vec<u8>> {
         let message =
-            self.seal_heartbeat(1, Sequence::MAX).context("a terminal without a session has no heartbeat")?;
+            self.seal_heartbeat(1, u32::MAX).context("a terminal without a session has no heartbeat")?;
         self.count_sent(1);
         Ok(message)
     }
@@ -193,17 +193,17 @@ impl ScriptedTerminal {
     /// Encrypts the heartbeat whose sequence number is `ahead` past the last one sent. It reports all but the last
     /// `unanswered_max` heartbeats as acknowledged. Returns `None` without a session.
     #[must_use]
-    pub fn seal_heartbeat(&self, ahead: Sequence, unanswered_max: Sequence) -> Option<Vec<u8>> {
+    pub fn seal_heartbeat(&self, ahead: u32, unanswered_max: u32) -> Option<Vec<u8>> {
         let &Session { epoch, sequence, acked, seen, ref keys, .. } = self.session.as_ref()?;
         let sequence = sequence + ahead;
         let acked = acked.max(sequence.saturating_sub(unanswered_max));
         let head = HeartbeatHead { device: self.device, epoch, sequence, acked, seen };
-        let body = HeartbeatBody { number: sequence, firmware: self.firmware, ..HeartbeatBody::default() };
+        let body = HeartbeatBody { number: sequence.0, firmware: self.firmware, ..HeartbeatBody::default() };
         Some(keys.seal_heartbeat(&head, &body))
     }
 
     /// Records that this many of the encrypted heartbeats were sent.
-    pub fn count_sent(&mut self, heartbeats: Sequence) {
+    pub fn count_sent(&mut self, heartbeats: u32) {
         if let Some(session) = &mut self.session {
             session.sequence += heartbeats;
         }
@@ -228,7 +228,7 @@ impl ScriptedTerminal {
             boot,
             boot_count,
             firmware: self.firmware,
-            epoch_claimed: 0,
+            epoch_claimed: Epoch(0),
             components: self.components.clone(),
         };
         let (key, pre_shared) = (self.seed.device_key(), self.seed.pre_shared_key());
@@ -276,7 +276,7 @@ impl ScriptedTerminal {
             }
         };
         let keys = secret.session_keys(device, epoch, suite);
-        self.session = Some(Session { epoch, secret, keys, sequence: 0, acked: 0, seen });
+        self.session = Some(Session { epoch, secret, keys, sequence: Sequence(0), acked: Sequence(0), seen });
         SessionAnswer::Granted
     }
 

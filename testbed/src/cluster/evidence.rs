@@ -5,7 +5,7 @@ use crate::cluster::tap::HeartbeatName;
 use anyhow::{Context as _, Result};
 use control::offline::{Span, open_replay, read_keyring};
 use events::batch::access;
-use events::ids::{Epoch, LogIndex, NodeId};
+use events::ids::{LogIndex, NodeId, Sequence, Slot};
 use events::vocabulary::Event;
 use nodes_api::Status;
 use projector::{HeartbeatStatus, Outcome, Projector, StateDigest};
@@ -220,16 +220,21 @@ fn note_event(event: &Event, outcome: &Outcome, heartbeats: &mut Heartbeats) {
 
 /// A routine heartbeat row contains the device's slot and only the low bits of the epoch. The high bits come from the
 /// device's current epoch.
-fn name_of_row(projector: &Projector, slot: u32, epoch_low: u16, sequence: u32) -> Option<HeartbeatName> {
+fn name_of_row(
+    projector: &Projector,
+    slot: Slot,
+    epoch_low: u16,
+    sequence: Sequence,
+) -> Option<HeartbeatName> {
     let device = projector.device(slot)?;
-    let high: Epoch = device.epoch() & !Epoch::from(u16::MAX);
-    Some((device.id(), high | Epoch::from(epoch_low), sequence))
+
+    Some((device.id(), device.epoch().with_low_bits(epoch_low), sequence))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use events::ids::DeviceId;
+    use events::ids::{DeviceId, Epoch};
 
     fn log(node: NodeId, heartbeats: &[HeartbeatName], digest: u8) -> LogEvidence {
         LogEvidence {
@@ -248,8 +253,8 @@ mod tests {
         Evidence { statuses: Vec::new(), fixed, end: 100, logs }
     }
 
-    const ONE: HeartbeatName = (DeviceId::from_bytes([1; 16]), 1, 1);
-    const TWO: HeartbeatName = (DeviceId::from_bytes([1; 16]), 1, 2);
+    const ONE: HeartbeatName = (DeviceId::from_bytes([1; 16]), Epoch(1), Sequence(1));
+    const TWO: HeartbeatName = (DeviceId::from_bytes([1; 16]), Epoch(1), Sequence(2));
 
     #[test]
     fn a_heartbeat_that_one_log_lacks_is_not_found() {

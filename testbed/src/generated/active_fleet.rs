@@ -40,9 +40,9 @@ pub(super) struct UsableSessions<'a> {
 
 impl ActiveFleet {
     /// The epoch of every session.
-    pub const EPOCH: Epoch = 1;
+    pub const EPOCH: Epoch = Epoch(1);
     /// The sequence number of each device's last heartbeat in the log.
-    pub const LAST_SEQUENCE: Sequence = 1;
+    pub const LAST_SEQUENCE: Sequence = Sequence(1);
     /// The firmware version that every device reported.
     pub const FIRMWARE: u32 = 1;
 

@@ -7,7 +7,7 @@ use super::LogPlan;
 use super::factory::{code, device};
 use super::writer::LogWriter;
 use anyhow::Result;
-use events::ids::{LicenseId, LogIndex};
+use events::ids::{Generation, LicenseId, LogIndex};
 use events::log::horizon::Horizon;
 use events::log::merkle::{Frontier, TreeHash};
 use events::time::{DAY_MILLIS, Timestamp};
@@ -55,7 +55,7 @@ impl DailyWork {
                 index: next - 1,
                 stamp,
                 frontier: self.expired.encode(),
-                generation: 1,
+                generation: Generation(1),
                 ..Horizon::default()
             };
             writer.commit_events([HorizonAdvanced { horizon }.into()])?;

@@ -3,7 +3,9 @@
 use super::LogPlan;
 use super::writer::LogWriter;
 use anyhow::Result;
-use events::ids::{ClusterId, CodeBatchId, CodeDigest, DeviceId, LotId, RecordDigest, SourceId, StationId};
+use events::ids::{
+    ClusterId, CodeBatchId, CodeDigest, DeviceId, Generation, LotId, RecordDigest, SourceId, StationId,
+};
 use events::limits::CODES_PER_EVENT_MAX;
 use events::time::Timestamp;
 use events::vocabulary::license::Plan;
@@ -47,7 +49,7 @@ pub(super) fn create_lots_and_codes(
 pub(crate) fn cluster(plan: &LogPlan) -> ClusterCreated {
     let cluster = Chance::new(plan.seed).bytes();
     let heartbeat_millis = plan.interval_seconds * 1000;
-    ClusterCreated { cluster: ClusterId::from_bytes(cluster), generation: 1, heartbeat_millis }
+    ClusterCreated { cluster: ClusterId::from_bytes(cluster), generation: Generation(1), heartbeat_millis }
 }
 
 /// A code for each of these units.

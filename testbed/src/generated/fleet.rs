@@ -8,7 +8,7 @@ use super::factory::{code, device, source, wrapped};
 use super::writer::LogWriter;
 use anyhow::Result;
 use events::batch::{Batch, HeartbeatRow};
-use events::ids::{BootId, SourceId};
+use events::ids::{BootId, Epoch, Sequence, Slot, SourceId};
 use events::limits::{BATCH_HEARTBEATS_MAX, SPOOLED_BODIES_MAX};
 use events::time::Timestamp;
 use events::vocabulary::heartbeat::{HeartbeatBody, SpooledBody, condition};
@@ -33,8 +33,8 @@ const TRANSCRIPT_BYTES: usize = 411;
 /// The terminal state needed to generate its next message.
 #[derive(Clone, Copy, Default)]
 struct Terminal {
-    epoch: u32,
-    sequence: u32,
+    epoch: Epoch,
+    sequence: Sequence,
     /// The number of its last heartbeat since boot.
     number: u32,
     boot_count: u32,
@@ -72,7 +72,7 @@ pub(super) struct Fleet<'a> {
     /// Late rows, each with the number of the batch in which it arrives.
     late: Vec<(u64, HeartbeatRow)>,
     /// Terminals with an event in the open batch. The projector applies a batch's rows before its events.
-    outspoken: Vec<u32>,
+    outspoken: Vec<Slot>,
     refusals_due: u64,
     daily: DailyWork,
     /// Committed batches of heartbeats, and the rows in them.
@@ -152,7 +152,7 @@ impl<'a> Fleet<'a> {
             order.swap(place, other);
             let unit = order[place];
             turns += 1;
-            if self.outspoken.contains(&unit) {
+            if self.outspoken.contains(&Slot(unit)) {
                 batch = self.commit(writer, batch)?;
             }
             self.say(writer, unit, &mut batch)?;
@@ -227,9 +227,9 @@ impl<'a> Fleet<'a> {
                 continue;
             }
             let (_, row) = self.late.swap_remove(at);
-            let epoch = self.terminals[row.slot as usize].epoch;
+            let epoch = self.terminals[row.slot.index()].epoch;
             // A heartbeat of an earlier epoch is not a routine one.
-            if epoch as u16 == row.epoch_low && !self.outspoken.contains(&row.slot) {
+            if epoch.low_bits() == row.epoch_low && !self.outspoken.contains(&row.slot) {
                 batch.heartbeats.push(row);
             }
         }
@@ -245,7 +245,7 @@ impl<'a> Fleet<'a> {
         }
         if terminal.spooled > 0 {
             let drained = self.drain(writer, unit)?;
-            self.outspoken.push(unit);
+            self.outspoken.push(Slot(unit));
             return Ok(batch.push(&drained.into())?);
         }
         let incident =
@@ -272,12 +272,12 @@ impl<'a> Fleet<'a> {
             Some(Incident::Roaming) => {
                 self.terminals[unit as usize].away ^= true;
                 batch.push(&self.observed(writer, unit)?.into())?;
-                self.outspoken.push(unit);
+                self.outspoken.push(Slot(unit));
             }
             Some(Incident::Reboot) => {
                 batch.push(&self.resume(writer, unit)?)?;
                 batch.push(&self.observed(writer, unit)?.into())?;
-                self.outspoken.push(unit);
+                self.outspoken.push(Slot(unit));
             }
             Some(Incident::Outage) => {
                 let rounds = 1 + self.chance.index(SPOOLED_BODIES_MAX) as u8;
@@ -308,8 +308,8 @@ impl<'a> Fleet<'a> {
         terminal.number += 1;
         let seen_low = std::mem::replace(&mut terminal.seen, writer.next_index() as u32);
         HeartbeatRow {
-            slot: unit,
-            epoch_low: terminal.epoch as u16,
+            slot: Slot(unit),
+            epoch_low: terminal.epoch.low_bits(),
             sequence: terminal.sequence,
             digest,
             seen_low,
@@ -332,7 +332,7 @@ impl<'a> Fleet<'a> {
             source: self.source(unit, terminal.away)?,
             body: HeartbeatBody {
                 number: terminal.number,
-                uptime_seconds: terminal.sequence.saturating_mul(plan.interval_seconds),
+                uptime_seconds: terminal.sequence.0.saturating_mul(plan.interval_seconds),
                 firmware: 1,
                 ..HeartbeatBody::default()
             },
@@ -364,7 +364,7 @@ impl<'a> Fleet<'a> {
             (chance.bytes::<TRANSCRIPT_BYTES>().to_vec(), chance.bytes::<96>().to_vec());
         let (boot, server_nonce) = (BootId::from_bytes(chance.bytes()), chance.bytes());
         let terminal = &mut self.terminals[unit as usize];
-        terminal.epoch = 1;
+        terminal.epoch = Epoch(1);
         terminal.seen = writer.next_index() as u32;
         Ok(DeviceActivated {
             code: Some(code(self.plan, unit)),
@@ -391,7 +391,7 @@ impl<'a> Fleet<'a> {
         let from_epoch = terminal.epoch;
         terminal.epoch += 1;
         terminal.boot_count += 1;
-        (terminal.sequence, terminal.number) = (0, 0);
+        (terminal.sequence, terminal.number) = (Sequence::NONE, 0);
         Ok(SessionResumed {
             from_epoch,
             epoch: terminal.epoch,

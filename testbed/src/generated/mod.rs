@@ -21,7 +21,7 @@ mod writer;
 pub use active_fleet::ActiveFleet;
 
 use anyhow::{Context as _, Result, ensure};
-use events::ids::{ClusterId, LogIndex};
+use events::ids::{ClusterId, Generation, LogIndex};
 use events::keyring::Keyring;
 use events::limits::BATCH_HEARTBEATS_MAX;
 use events::time::Timestamp;
@@ -140,7 +140,8 @@ pub fn make(
     folder.write_keyring(&keyring)?;
 
     let owner = LogOwner::alone();
-    BootstrapFile::fresh(keyring.cluster, owner.node, 1, &OsEntropy).write_to(&OsDisk, &folder.data())?;
+    BootstrapFile::fresh(keyring.cluster, owner.node, Generation(1), &OsEntropy)
+        .write_to(&OsDisk, &folder.data())?;
     let mut writer = LogWriter::begin(&folder.data(), &keyring, plan, &owner)?;
     writer.commit_events([factory::cluster(plan).into()])?;
     factory::create_lots_and_codes(&mut writer, plan, &mut || {
@@ -178,7 +179,8 @@ pub fn write_recording(fleet: &simulation::DrivenFleet, data: &Path, keyring_pat
     let folder = PendingFolder::beside(data, keyring_path)?;
     let (keyring, owner) = (fleet.keyring().current(), LogOwner::alone());
     folder.write_keyring(&keyring)?;
-    BootstrapFile::fresh(keyring.cluster, owner.node, 1, &OsEntropy).write_to(&OsDisk, &folder.data())?;
+    BootstrapFile::fresh(keyring.cluster, owner.node, Generation(1), &OsEntropy)
+        .write_to(&OsDisk, &folder.data())?;
     LogWriter::write_all(&folder.data(), &keyring, &owner, fleet.entries())?;
     folder.appear()
 }

@@ -150,9 +150,10 @@ impl FleetRun {
         let (device, sequence, user) = (self.fleet.device(unit), self.sequence, user_name(unit % WORKERS));
         let head =
             HeartbeatHead { device, epoch: ActiveFleet::EPOCH, sequence, acked: sequence - 1, seen: 0 };
-        let body = HeartbeatBody { number: sequence, firmware: ActiveFleet::FIRMWARE, ..Default::default() };
+        let body =
+            HeartbeatBody { number: sequence.0, firmware: ActiveFleet::FIRMWARE, ..Default::default() };
         // Each round uses different request numbers, so that a late reply is not mistaken for a new one.
-        let number = sequence as usize * self.terminals + unit / WORKERS;
+        let number = sequence.0 as usize * self.terminals + unit / WORKERS;
         Request {
             over: 0,
             subject: format!("muster.v1.{REGION}.up.{user}.{device}.heartbeat").into(),

@@ -23,7 +23,7 @@ use serde_json::json;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-pub const EPOCH: Epoch = 1;
+pub const EPOCH: Epoch = Epoch(1);
 const INTERVAL_MILLIS: u32 = 100;
 /// JetStream chooses a consumer's server, and the stream leader is the fastest. At most this many consumers are created
 /// to get one there.
@@ -91,7 +91,7 @@ impl Fleet {
     /// The reply subject and the verdict, or `None` if the message cannot be decrypted.
     fn answer(&mut self, message: &Message, now: Timestamp) -> Option<(Subject, Bytes)> {
         let device = Header::parse(&message.payload, MessageKind::Heartbeat).ok()?.device;
-        let new = || Device { keys: session_of(device), sequence: 0, digest: 0 };
+        let new = || Device { keys: session_of(device), sequence: Sequence(0), digest: 0 };
         let device = self.devices.entry(device).or_insert_with(new);
         let (header, _, _) = device.keys.open_heartbeat(&message.payload).ok()?;
         let request = RequestDigest::of(&message.payload);

@@ -95,7 +95,7 @@ impl Fleet {
             let (device, over) = (DeviceId::from_bytes(id), at % connections);
             Terminal { device, keys: session_of(device), over, who: format!("{worker}.{over}.{device}") }
         };
-        Fleet { terminals: own.enumerate().map(terminal).collect(), sequence: 0 }
+        Fleet { terminals: own.enumerate().map(terminal).collect(), sequence: Sequence(0) }
     }
 
     /// Encrypts the next heartbeats round-robin: one for each terminal, then the next for each.
@@ -111,7 +111,14 @@ impl Fleet {
                 payload: Bytes::from(keys.seal_heartbeat(&head, &HeartbeatBody::default())),
             }
         };
-        Arc::new((self.sequence + 1..).zip(self.terminals.iter().cycle()).take(count).map(seal).collect())
+        Arc::new(
+            (self.sequence.0 + 1..)
+                .map(Sequence)
+                .zip(self.terminals.iter().cycle())
+                .take(count)
+                .map(seal)
+                .collect(),
+        )
     }
 
     fn check(&self, number: usize, heartbeat: &[u8], answer: &[u8]) -> Result<(), String> {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 const LEVEL_CHECKS: [&str; 4] = ["has_level", "level_in_force", ".raised_level", "features::"];
 
 /// Files in `projector/src` that handle levels as data, and contain no behavior of an earlier level.
-const INFRASTRUCTURE: [&str; 5] = [
+const INFRASTRUCTURE: [&str; 4] = [
     // The level in force.
     "state/level.rs",
     // Its public accessors.
@@ -15,7 +15,6 @@ const INFRASTRUCTURE: [&str; 5] = [
     "history/snapshot.rs",
     // The levels that signals and rule fields need.
     "rules/signal/kind.rs",
-    "rules/scenario/level_11.rs",
 ];
 
 fn infrastructure() -> [PathBuf; INFRASTRUCTURE.len()] {

@@ -5,6 +5,7 @@
 
 mod levels;
 mod links;
+mod lookups;
 mod modules;
 mod reference;
 

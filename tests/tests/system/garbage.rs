@@ -4,7 +4,7 @@ use async_nats::Client;
 use control::offline::{Replay, open_log, read_keyring};
 use events::batch::access;
 use events::envelope::{Header, MessageKind};
-use events::ids::DeviceId;
+use events::ids::{DeviceId, Epoch, Sequence};
 use events::limits::MESSAGE_BYTES_MAX;
 use events::vocabulary::Event;
 use futures::StreamExt;
@@ -50,7 +50,12 @@ impl Attacker {
 
 /// A well-formed heartbeat with invalid ciphertext.
 fn sealed_rubbish(device: DeviceId, sequence: u32) -> Vec<u8> {
-    let header = Header { suite: 1, epoch: 1, sequence, ..Header::new(MessageKind::Heartbeat, device) };
+    let header = Header {
+        suite: 1,
+        epoch: Epoch(1),
+        sequence: Sequence(sequence),
+        ..Header::new(MessageKind::Heartbeat, device)
+    };
     [&header.encode()[..], &[0x5a; 48]].concat()
 }
 

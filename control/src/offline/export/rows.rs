@@ -8,7 +8,7 @@ use crate::offline::moment::Moment;
 use crate::offline::replay::{Replay, ReplayedEntry};
 use anyhow::{Context as _, Result};
 use events::batch::access;
-use events::ids::{DeviceId, Epoch, LogIndex};
+use events::ids::{DeviceId, LogIndex};
 use projector::view::LicenseMoveView;
 use serde_json::Value;
 
@@ -235,7 +235,7 @@ fn heartbeats(replay: &Replay, folded: &ReplayedEntry, filter: &Filter, put: Put
         }
         // A routine heartbeat belongs to the device's current epoch, so take the high bits of the epoch from the
         // device.
-        let epoch = device.map(|device| device.epoch() & !Epoch::from(u16::MAX) | Epoch::from(row.epoch_low));
+        let epoch = device.map(|device| device.epoch().with_low_bits(row.epoch_low));
         put(vec![
             Cell::Number(folded.index),
             Cell::Time(outcomes.stamp),

@@ -22,7 +22,7 @@ use events::identity::fingerprint::{Component, ComponentPolicy, Fingerprint};
 use events::identity::key::{DeviceSeed, FactoryKey, SigningKey};
 use events::identity::lot::{LotFirmware, LotSecret};
 use events::identity::otp::{OtpProfile, OtpRecord, SealParams};
-use events::ids::{ClusterId, DeviceId, Epoch, LogIndex, LotId};
+use events::ids::{ClusterId, DeviceId, Epoch, Generation, LogIndex, LotId};
 use events::keyring::{CodeKey, HpkeSecretKey, Keyring, NumberedKey, TicketKey, WrappingKey};
 use events::time::Timestamp;
 use events::vocabulary::heartbeat::condition;
@@ -199,7 +199,7 @@ impl<'a> Script<'a> {
             sent: None,
             offered,
             secrets,
-            epoch: 0,
+            epoch: Epoch(0),
             index: 1_000,
         };
         script.machine.handle_started(script.now, &mut script.draws);
@@ -255,8 +255,13 @@ impl<'a> Script<'a> {
     fn ticket(&mut self) {
         self.sends(TransmitKind::Hello);
         let random = [self.steps.len() as u8; 16];
-        let ticket =
-            Ticket::issue(self.world.keyring.ticket_key(), GENERATION, random, self.index, self.now.wall);
+        let ticket = Ticket::issue(
+            self.world.keyring.ticket_key(),
+            Generation(GENERATION),
+            random,
+            self.index,
+            self.now.wall,
+        );
         self.hears("a ticket", &ticket.encode_answer());
     }
 
@@ -305,9 +310,9 @@ impl<'a> Script<'a> {
     pub fn hears_grant(&mut self, epoch: Epoch) {
         let grant = GrantBody {
             epoch,
-            server_nonce: [epoch as u8; 32],
+            server_nonce: [epoch.0 as u8; 32],
             suite: Suite::Aes256Gcm,
-            generation: GENERATION,
+            generation: Generation(GENERATION),
             stamp: self.now.wall,
             interval_millis: INTERVAL_MILLIS,
             legitimacy: Legitimacy::Legitimate,
@@ -341,7 +346,8 @@ impl<'a> Script<'a> {
     fn exporter(&self, request: &[u8]) -> ExporterSecret {
         let World { keyring, seed, .. } = self.world;
         let received = ReceivedActivation::parse(request).unwrap();
-        let ticketed = received.check_ticket(keyring.ticket_key(), GENERATION, self.now.wall).unwrap();
+        let ticketed =
+            received.check_ticket(keyring.ticket_key(), Generation(GENERATION), self.now.wall).unwrap();
         let gated = ticketed.check_mac(&seed.pre_shared_key()).unwrap();
         let verified = gated.open(keyring, &seed.device_key().public()).unwrap();
         assert!(verified.body.code.is_none());

@@ -3,6 +3,7 @@
 use crate::support::sim::{Fate, Sim};
 use edge_agent::machine::{AgentEvent, HardwareSource, SessionOrigin, Standing, StateSummary, TransmitKind};
 use events::envelope::Directive;
+use events::ids::Generation;
 use events::time::Timestamp;
 use events::vocabulary::challenge::abilities::{
     ANSWERS_CHALLENGES, HAS_EXTENSIONS, SHOWS_WORDS, SPREADS_LOGINS,
@@ -34,7 +35,7 @@ fn shows_that_the_code_is_asked(sim: &Sim, terminal: usize) -> bool {
 /// The cluster restricts the terminal and asks for the code of its license.
 fn restrict_until_the_code_comes(sim: &mut Sim, terminal: usize) {
     ask(sim, terminal, &[Factor::Code]);
-    let id = DirectiveId { generation: 1, index: 100, ordinal: 0 };
+    let id = DirectiveId { generation: Generation(1), index: 100, ordinal: 0 };
     let device = sim.terminals[terminal].device;
     let device = sim.cluster.device_mut(device);
     device.legitimacy = Legitimacy::Restricted;

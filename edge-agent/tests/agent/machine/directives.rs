@@ -8,13 +8,18 @@ use edge_agent::machine::{
 use events::case_notice::CaseNotice;
 use events::case_number::CaseNumber;
 use events::envelope::Directive;
+use events::ids::Generation;
 use events::time::Timestamp;
 use events::update::{UpdateFailure, with_failure};
 use events::vocabulary::shared::{DirectiveId, FlagKind, Legitimacy, OperationKind};
 use std::collections::BTreeSet;
 
 fn directive(index: u64, kind: OperationKind) -> Directive {
-    Directive { id: DirectiveId { generation: 1, index, ordinal: 0 }, kind, expires: Timestamp::ZERO }
+    Directive {
+        id: DirectiveId { generation: Generation(1), index, ordinal: 0 },
+        kind,
+        expires: Timestamp::ZERO,
+    }
 }
 
 /// Includes `directive` in every verdict until a heartbeat acknowledges it. As in a real cluster, the command also

@@ -7,6 +7,7 @@ use edge_agent::license::TerminalState;
 use edge_agent::machine::{AgentEvent, HardwareSource, PendingCode, StateSummary, TransmitKind, TrustedKeys};
 use events::envelope::signed_request::encode_key_refusal;
 use events::envelope::{Directive, Pins};
+use events::ids::Generation;
 use events::license::{LicenseRefusal, token};
 use events::time::Timestamp;
 use events::vocabulary::challenge::extensions::READS_TRUST_BUNDLES;
@@ -135,7 +136,7 @@ fn running_terminals_spread_their_rekeys_but_one_that_boots_or_wakes_does_not_wa
 fn values_that_a_thief_advanced_are_reset_but_only_the_new_keys_can_revive_the_lease() {
     let (mut sim, _) = playing(4);
     let (device, true_time) = (sim.terminals[0].device, sim.cluster.stamp);
-    let id = DirectiveId { generation: u32::MAX, index: 1, ordinal: 0 };
+    let id = DirectiveId { generation: Generation::MAX, index: 1, ordinal: 0 };
     sim.cluster.device_mut(device).directive =
         Some(Directive { id, kind: OperationKind::Notify, expires: Timestamp::ZERO });
     sim.cluster.stamp = true_time.plus_millis(100_000 * HOUR);

@@ -4,7 +4,7 @@ use crate::support::rng::SeededRng;
 use crate::support::sim::Sim;
 use edge_agent::machine::{AgentEvent, Now, StateSummary};
 use events::identity::key::SigningKey;
-use events::ids::AppName;
+use events::ids::{AppName, Generation};
 use events::license::{LicenseRefusal, ProofStatement, token};
 use events::time::Timestamp;
 
@@ -156,7 +156,7 @@ fn a_suspension_drops_the_token_at_once_and_the_token_is_requested_again_when_it
     let mut sim = Sim::new(8);
     let terminal = sim.add_beating_terminal();
     let device = sim.terminals[terminal].device;
-    let id = DirectiveId { generation: 1, index: 900, ordinal: 0 };
+    let id = DirectiveId { generation: Generation(1), index: 900, ordinal: 0 };
     let suspended = Directive { id, kind: OperationKind::SuspendLicense, expires: Timestamp::ZERO };
     sim.cluster.device_mut(device).directive = Some(suspended);
     sim.terminals[terminal].events.clear();

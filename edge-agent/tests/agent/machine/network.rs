@@ -3,6 +3,7 @@
 use crate::support::sim::{Captured, Fate, Manners, Sim};
 use edge_agent::machine::{AgentEvent, TransmitKind};
 use events::envelope::{Header, MessageKind, Refusal};
+use events::ids::Sequence;
 use events::vocabulary::rejection::RejectionReason;
 use proptest::prelude::*;
 
@@ -160,8 +161,9 @@ fn a_whole_lot_that_boots_at_one_instant_sends_its_first_heartbeats_spread_over_
         sim.boot(terminal);
     }
     sim.run_for(15_000);
-    let first =
-        |captured: &&Captured| Header::parse(&captured.bytes, MessageKind::Heartbeat).unwrap().sequence == 1;
+    let first = |captured: &&Captured| {
+        Header::parse(&captured.bytes, MessageKind::Heartbeat).unwrap().sequence == Sequence(1)
+    };
     let times: Vec<u64> =
         sim.captured_of(TransmitKind::Heartbeat).filter(first).map(|beat| beat.at).collect();
     assert_eq!(times.len(), 20);

@@ -3,10 +3,11 @@
 use crate::support::cluster::Life;
 use crate::support::sim::{Fate, Sim};
 use edge_agent::machine::{AgentEvent, SessionOrigin, StateSummary, TransmitKind};
+use events::ids::Epoch;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::Legitimacy;
 
-fn epochs(sim: &Sim, terminal: usize) -> Vec<u32> {
+fn epochs(sim: &Sim, terminal: usize) -> Vec<Epoch> {
     let granted = sim.terminals[terminal].events.iter().filter_map(|event| match event {
         AgentEvent::Granted { epoch, .. } => Some(*epoch),
         _ => None,
@@ -270,7 +271,7 @@ fn rule_7_the_previous_epoch_is_usable_again_after_a_restore_from_backup() {
     let terminal = sim.add_beating_terminal();
     let device = sim.terminals[terminal].device;
     // The cluster grants a new epoch, loses it with its disks, and comes back from a backup under a new generation.
-    let known: Vec<u32> = sim.cluster.device(device).sessions.keys().copied().collect();
+    let known: Vec<Epoch> = sim.cluster.device(device).sessions.keys().copied().collect();
     let before = epochs(&sim, terminal).len();
     sim.power_cycle(terminal);
     sim.run_until(120_000, |sim| epochs(sim, terminal).len() > before);

@@ -4,7 +4,7 @@
 use crate::support::sim::{Fate, Sim};
 use edge_agent::machine::{AgentEvent, Settings, StateSummary, TransmitKind};
 use events::envelope::RestoreNotice;
-use events::ids::ClusterId;
+use events::ids::{ClusterId, Generation};
 use events::vocabulary::rejection::RejectionReason;
 
 const MINUTE: u64 = 60_000;
@@ -81,7 +81,7 @@ fn rekeys_are_distributed_over_the_login_spread() {
 #[test]
 fn a_terminal_whose_session_survived_does_not_rekey() {
     let mut sim = with_terminal(1);
-    sim.cluster.generation = 1_800_000_000;
+    sim.cluster.generation = Generation(1_800_000_000);
     sim.power_cycle(0);
     assert_returns(&mut sim, 2 * MINUTE);
     assert_eq!(rekeys(&sim), 0);
@@ -119,11 +119,15 @@ fn a_forged_notice_does_not_shorten_the_wait_after_forged_refusals() {
         let mut sim = with_terminal(3);
         let (keyring, generation) = (&sim.cluster.keyring, 1_800_000_000);
         sim.cluster.injected_notice = Some(match forgery {
-            0 => RestoreNotice::sign(keyring.license_key(), keyring.cluster, generation),
-            1 => RestoreNotice::sign(keyring.checkpoint_key(), ClusterId::from_bytes([9; 16]), generation),
-            _ => RestoreNotice::sign(keyring.checkpoint_key(), keyring.cluster, generation - 1),
+            0 => RestoreNotice::sign(keyring.license_key(), keyring.cluster, Generation(generation)),
+            1 => RestoreNotice::sign(
+                keyring.checkpoint_key(),
+                ClusterId::from_bytes([9; 16]),
+                Generation(generation),
+            ),
+            _ => RestoreNotice::sign(keyring.checkpoint_key(), keyring.cluster, Generation(generation - 1)),
         });
-        sim.cluster.generation = generation;
+        sim.cluster.generation = Generation(generation);
         refuse_resumes_and_reboot(&mut sim);
         sim.run_for(14 * MINUTE);
         assert_eq!(rekeys(&sim), 0, "{forgery}");

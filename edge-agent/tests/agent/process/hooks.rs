@@ -4,6 +4,7 @@ use super::agent::Terminal;
 use super::bus::Bus;
 use events::case_notice::CaseNotice;
 use events::case_number::CaseNumber;
+use events::ids::Generation;
 use events::time::Timestamp;
 use events::vocabulary::shared::{DirectiveId, Legitimacy, OperationKind};
 use std::os::unix::fs::PermissionsExt;
@@ -52,7 +53,7 @@ async fn hooks_and_the_standing_file_report_the_terminal_status_and_offered_upda
     assert_eq!(standing(&file)["device"], terminal.device.to_string());
 
     let offer = events::envelope::Directive {
-        id: DirectiveId { generation: 1, index: 900, ordinal: 2 },
+        id: DirectiveId { generation: Generation(1), index: 900, ordinal: 2 },
         kind: OperationKind::OfferUpdate,
         expires: Timestamp::ZERO,
     };

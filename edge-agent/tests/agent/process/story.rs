@@ -3,6 +3,7 @@
 use super::agent::Terminal;
 use super::bus::Bus;
 use events::envelope::Directive;
+use events::ids::Generation;
 use events::time::Timestamp;
 use events::vocabulary::heartbeat::condition;
 use events::vocabulary::shared::{DirectiveId, OperationKind};
@@ -90,7 +91,7 @@ async fn a_directive_of_a_later_version_is_reported_and_the_heartbeats_go_on() {
     running.until("acknowledged").await;
     {
         let mut cluster = bus.cluster.lock().unwrap();
-        let id = DirectiveId { generation: 1, index: 100, ordinal: 0 };
+        let id = DirectiveId { generation: Generation(1), index: 100, ordinal: 0 };
         let directive = Directive { id, kind: OperationKind::Restrict, expires: Timestamp::ZERO };
         cluster.device_mut(terminal.device).directive = Some(directive);
         cluster.later_operation = Some(LATER);

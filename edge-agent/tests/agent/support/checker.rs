@@ -24,13 +24,14 @@ impl NonceChecker {
                 // numbers.
                 let nonce =
                     cluster.device(header.device).sessions.get(&header.epoch).map(|s| s.server_nonce());
-                let numbers = [header.epoch.to_le_bytes(), header.sequence.to_le_bytes()].concat();
+                let numbers = [header.epoch.0.to_le_bytes(), header.sequence.0.to_le_bytes()].concat();
                 [b"beat", &header.device.as_bytes()[..], &numbers, &nonce.unwrap_or_default()].concat()
             }
             TransmitKind::Resume => {
                 let header = Header::parse(bytes, MessageKind::Resume).unwrap();
                 let client_nonce = &bytes[Header::BYTES..Header::BYTES + 16];
-                [b"resume", &header.device.as_bytes()[..], &header.epoch.to_le_bytes(), client_nonce].concat()
+                [b"resume", &header.device.as_bytes()[..], &header.epoch.0.to_le_bytes(), client_nonce]
+                    .concat()
             }
             TransmitKind::Hello | TransmitKind::Activation | TransmitKind::Tamper => return,
         };

@@ -135,7 +135,7 @@ impl ModelCluster {
         ModelCluster {
             keyring,
             trust: Default::default(),
-            generation: 1,
+            generation: Generation(1),
             index: 10,
             stamp: Timestamp::from_millis(1_800_000_000_000),
             lease_millis: 72 * 3_600_000,
@@ -171,7 +171,7 @@ impl ModelCluster {
             accepts_proofs: true,
             abilities: 0,
             sessions: BTreeMap::new(),
-            next_epoch: 1,
+            next_epoch: Epoch(1),
             activations: BTreeMap::new(),
             resumes: BTreeMap::new(),
             evicted: BTreeMap::new(),
@@ -356,7 +356,7 @@ impl ModelCluster {
     fn remember_fork(&mut self, id: DeviceId, _from: Epoch) {
         let index = self.index;
         let device = self.device_mut(id);
-        let other_branch = device.current().unwrap_or(0);
+        let other_branch = device.current().unwrap_or(Epoch(0));
         device.fork = Some(Fork { at: index, other_branch });
         device.legitimacy = Legitimacy::Suspect;
     }

@@ -12,7 +12,7 @@ use edge_agent::update::{
 };
 use events::envelope::HeartbeatStatus;
 use events::identity::key::SigningKey;
-use events::ids::{DeviceId, LotId, RecordDigest, RolloutId};
+use events::ids::{DeviceId, Epoch, Generation, LotId, RecordDigest, RolloutId, Sequence};
 use events::time::Timestamp;
 use events::update::{Offer, UpdateAnswer, UpdateFailure, UpdateRefusal, UpdateScope};
 use events::vocabulary::shared::DirectiveId;
@@ -36,7 +36,7 @@ const CENTURIES_LATER: Timestamp = Timestamp::from_millis(10_000_000_000_000);
 fn verdict(bench: &Bench, updater: &Updater, at: Timestamp) {
     bench.clock.set(at, true);
     let status = HeartbeatStatus::Committed;
-    updater.event(&AgentEvent::Acknowledged { epoch: 1, sequence: 1, index: 1, status });
+    updater.event(&AgentEvent::Acknowledged { epoch: Epoch(1), sequence: Sequence(1), index: 1, status });
 }
 
 mod interrupted;
@@ -167,7 +167,7 @@ async fn an_offer_announced_in_a_verdict_is_requested_at_once() {
     let bench = Bench::new(GOOD_HOOK, artifact());
     let mut updater = bench.start(7);
     for index in 1..=20 {
-        let id = DirectiveId { generation: 1, index, ordinal: 1 };
+        let id = DirectiveId { generation: Generation(1), index, ordinal: 1 };
         updater.event(&AgentEvent::UpdateOffered { id });
         verdict(&bench, &updater, NOW);
         let wanted = tokio::time::timeout(Duration::from_secs(20), updater.next()).await;

@@ -3,6 +3,7 @@
 use super::*;
 use edge_agent::platform::Millis;
 use events::envelope::UpdateReport;
+use events::ids::Generation;
 use events::update::{REPORT_ACKNOWLEDGEMENT, TerminalPlan};
 use events::vocabulary::rollout::UpdateWindow;
 
@@ -91,7 +92,7 @@ async fn an_operator_can_retry_a_failed_rollout_and_a_replayed_reply_cannot() {
 async fn an_offer_announced_again_after_an_acknowledged_failure_is_requested_at_once() {
     let bench = Bench::new("exit 1", artifact());
     let mut updater = bench.start(7);
-    let id = DirectiveId { generation: 1, index: 7, ordinal: 0 };
+    let id = DirectiveId { generation: Generation(1), index: 7, ordinal: 0 };
     let name = |updater: &Updater| updater.event(&AgentEvent::UpdateOffered { id });
     name(&updater);
     let rollout = bench.offer().rollout;
@@ -156,7 +157,7 @@ async fn an_artifact_is_fetched_at_any_hour_and_installed_only_while_a_window_is
 async fn the_update_hook_is_notified_of_an_offer_only_if_a_pinned_key_signed_it() {
     let mut bench = Bench::new(GOOD_HOOK, artifact());
     bench.config.install.clear();
-    let (mut updater, id) = (bench.start(7), DirectiveId { generation: 1, index: 9, ordinal: 0 });
+    let (mut updater, id) = (bench.start(7), DirectiveId { generation: Generation(1), index: 9, ordinal: 0 });
     assert!(updater.describe(id));
     assert!(matches!(updater.next().await.unwrap(), UpdateEffect::Ask(_)));
     let forged = Offer { firmware: 9, ..bench.offer() }.sign(&SigningKey::from_bytes(&[2; 48]).unwrap());

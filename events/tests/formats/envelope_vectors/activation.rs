@@ -1,7 +1,7 @@
 //! Ticket, activation, re-key and their answers.
 
 use super::by_hand::{self, Hpke, hkdf};
-use super::session::{Epoch, answer_vector};
+use super::session::{EpochVector, answer_vector};
 use super::world::{self, Constant, GENERATION};
 use super::{grant, hex};
 use events::envelope::ticket::encode_hello;
@@ -9,6 +9,7 @@ use events::envelope::{
     ActivationBody, Answer, PreparedActivation, RestoreNotice, SuiteSet, Ticket, after_activation,
     seal_activation, seal_activation_answer,
 };
+use events::ids::{Epoch, Generation};
 use events::vocabulary::challenge::extensions::READS_RESTORE_NOTICES;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::Suite;
@@ -40,8 +41,8 @@ pub fn ticket() -> Value {
 pub fn restore_notice() -> Value {
     let (keyring, generation) = (world::keyring(), 1_800_000_000);
     let offered = SuiteSet::ALL.with_extensions(READS_RESTORE_NOTICES);
-    let ticket = Ticket::issue(keyring.ticket_key(), generation, [0x42; 16], 1000, world::at(0));
-    let notice = RestoreNotice::sign(keyring.checkpoint_key(), keyring.cluster, generation);
+    let ticket = Ticket::issue(keyring.ticket_key(), Generation(generation), [0x42; 16], 1000, world::at(0));
+    let notice = RestoreNotice::sign(keyring.checkpoint_key(), keyring.cluster, Generation(generation));
     json!({
         "known_generation": GENERATION,
         "hello": hex(RestoreNotice::request(world::device(), offered, GENERATION)),
@@ -59,7 +60,7 @@ pub fn with_code() -> Sealed {
         boot: world::boot(),
         boot_count: 3,
         firmware: 10_200,
-        epoch_claimed: 0,
+        epoch_claimed: Epoch(0),
         components: world::components(),
     };
     seal(body, SuiteSet::ALL, world::ticket(0x41, 1000, 0), 0x47)
@@ -71,7 +72,7 @@ pub fn rekey() -> Sealed {
         code: None,
         random: [0x4b; 32],
         boot_count: 9,
-        epoch_claimed: 8,
+        epoch_claimed: Epoch(8),
         components: Vec::new(),
         ..with_code().body
     };
@@ -141,12 +142,12 @@ fn body_fields(body: &ActivationBody) -> Value {
 }
 
 /// The epoch that an activation is granted: 1 for the first, 9 for the re-key that claims 8.
-pub fn granted(sealed: &Sealed) -> Epoch {
+pub fn granted(sealed: &Sealed) -> EpochVector {
     let suite = sealed.offered.choose(&[Suite::Aes256Gcm, Suite::ChaCha20Poly1305]).unwrap();
     let server_nonce = [sealed.ephemeral + 1; 32];
-    let epoch = Epoch::new(sealed.body.epoch_claimed + 1, sealed.offered, suite);
+    let epoch = EpochVector::new(sealed.body.epoch_claimed + 1, sealed.offered, suite);
     let secret = after_activation(&sealed.prepared.exporter, &server_nonce, &epoch.binding);
-    Epoch { secret, server_nonce, ..epoch }
+    EpochVector { secret, server_nonce, ..epoch }
 }
 
 pub fn answers(sealed: &Sealed) -> Value {

@@ -17,10 +17,11 @@ use events::envelope::{
     Answer, GrantBody, ReceivedActivation, ReceivedResume, RequestDigest, open_activation_answer,
     open_resume_answer,
 };
+use events::ids::Epoch;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::Legitimacy;
 use serde_json::{Value, json};
-use session::Epoch;
+use session::EpochVector;
 use std::path::Path;
 
 fn hex(bytes: impl AsRef<[u8]>) -> String {
@@ -32,7 +33,7 @@ fn bytes(value: &Value) -> Vec<u8> {
 }
 
 /// The grant for an epoch, without a license.
-fn grant(epoch: &Epoch) -> GrantBody {
+fn grant(epoch: &EpochVector) -> GrantBody {
     GrantBody {
         epoch: epoch.binding.epoch,
         server_nonce: epoch.server_nonce,
@@ -137,7 +138,9 @@ fn the_device_opens_the_answers_of_the_vectors() {
     };
     let (index, answer) = open("granted");
     assert_eq!(index, 1001);
-    assert!(matches!(answer, Answer::Granted(grant) if grant.epoch == 1 && grant.license_token.is_some()));
+    assert!(
+        matches!(answer, Answer::Granted(grant) if grant.epoch == Epoch(1) && grant.license_token.is_some())
+    );
     assert_eq!(open("refused"), (1002, Answer::Refused(RejectionReason::CodeRefused)));
 
     let secret = activation::granted(&sealed).secret;

@@ -11,7 +11,7 @@ use events::envelope::{
     Answer, Directive, GrantBody, HeartbeatStatus, RequestDigest, ResumptionSecret, SuiteSet, VerdictBody,
     after_resume, content_digest, seal_resume, seal_resume_answer,
 };
-use events::ids::LogIndex;
+use events::ids::{Epoch, LogIndex, Sequence};
 use events::time::Timestamp;
 use events::vocabulary::challenge::abilities::SPREADS_LOGINS;
 use events::vocabulary::heartbeat::{HeartbeatBody, SpooledBody, condition};
@@ -20,7 +20,7 @@ use events::vocabulary::shared::{DirectiveId, Factors, Legitimacy, OperationKind
 use serde_json::{Value, json};
 
 /// A granted epoch.
-pub struct Epoch {
+pub struct EpochVector {
     pub binding: EpochBinding,
     pub server_nonce: [u8; 32],
     pub secret: ResumptionSecret,
@@ -39,16 +39,16 @@ fn spooled() -> [SpooledBody; 2] {
     [body(4, 299, at(30_000)), body(3, 0x0102_0304, at(0))]
 }
 
-impl Epoch {
+impl EpochVector {
     /// Without its secret and nonce, which depend on how it was granted.
-    pub fn new(epoch: u32, offered: SuiteSet, suite: Suite) -> Self {
+    pub fn new(epoch: Epoch, offered: SuiteSet, suite: Suite) -> Self {
         let binding = EpochBinding { device: world::device(), epoch, offered, suite };
-        Epoch { binding, server_nonce: [0; 32], secret: ResumptionSecret::from_bytes([0; 48]) }
+        EpochVector { binding, server_nonce: [0; 32], secret: ResumptionSecret::from_bytes([0; 48]) }
     }
 
     fn key(&self, label: &[u8]) -> Vec<u8> {
         let EpochBinding { device, epoch, suite, .. } = &self.binding;
-        let info = [label, device.as_bytes(), &epoch.to_le_bytes(), &[*suite as u8]];
+        let info = [label, device.as_bytes(), &epoch.0.to_le_bytes(), &[*suite as u8]];
         hkdf(&[], self.secret.as_bytes(), &info, 32)
     }
 
@@ -76,7 +76,13 @@ impl Epoch {
         let EpochBinding { device, epoch, suite, .. } = self.binding;
         // Different content needs a different sequence number.
         let sequence = if spooled.is_empty() { 258 } else { 259 };
-        let head = HeartbeatHead { device, epoch, sequence, acked: 257, seen: 0x0102_0304_0506 };
+        let head = HeartbeatHead {
+            device,
+            epoch,
+            sequence: Sequence(sequence),
+            acked: Sequence(257),
+            seen: 0x0102_0304_0506,
+        };
         let obeyed = DirectiveId { generation: GENERATION, index: 4_000, ordinal: 3 };
         let body = HeartbeatBody {
             number: 300,
@@ -88,7 +94,7 @@ impl Epoch {
         let message =
             self.secret.session_keys(device, epoch, suite).seal_heartbeat_with_spool(&head, &body, spooled);
         let (header, sealed) = message.split_at(40);
-        let nonce = [&[0; 8][..], &head.sequence.to_le_bytes()].concat();
+        let nonce = [&[0; 8][..], &head.sequence.0.to_le_bytes()].concat();
         let vector = json!({
             "sequence": head.sequence,
             "acked": head.acked,
@@ -144,7 +150,7 @@ pub fn directive() -> Directive {
 fn resume_head() -> ResumeHead {
     ResumeHead {
         device: world::device(),
-        from_epoch: 1,
+        from_epoch: Epoch(1),
         client_nonce: [0x64; 16],
         offered: SuiteSet::ALL,
         ticket: world::ticket(0x43, 3000, 3_600_000),
@@ -152,12 +158,12 @@ fn resume_head() -> ResumeHead {
 }
 
 /// Epoch 2, resumed from the epoch that `sealed` was granted.
-pub fn resumed(sealed: &Sealed) -> Epoch {
+pub fn resumed(sealed: &Sealed) -> EpochVector {
     let (head, server_nonce) = (resume_head(), [0x65; 32]);
-    let epoch = Epoch::new(2, head.offered, Suite::Aes256Gcm);
+    let epoch = EpochVector::new(Epoch(2), head.offered, Suite::Aes256Gcm);
     let last = activation::granted(sealed).secret;
     let secret = after_resume(&last, &head.client_nonce, &server_nonce, &epoch.binding);
-    Epoch { secret, server_nonce, ..epoch }
+    EpochVector { secret, server_nonce, ..epoch }
 }
 
 pub fn resume(sealed: &Sealed) -> Value {
@@ -175,8 +181,8 @@ fn resume_vector(sealed: &Sealed, head: ResumeHead, spread_millis: Option<u32>) 
     let body = ResumeBody { boot: world::boot(), boot_count: 4, firmware: 10_201 };
     let message = seal_resume(&secret, &head, &body);
     let info =
-        |label: &'static [u8]| [label, head.device.as_bytes(), &head.from_epoch.to_le_bytes()].concat();
-    let derive = |label| hkdf(&head.client_nonce, secret.as_bytes(), &[&info(label)], 32);
+        |label: &'static [u8]| [label, head.device.as_bytes(), &head.from_epoch.0.to_le_bytes()].concat();
+    let derive = |label: &'static [u8]| hkdf(&head.client_nonce, secret.as_bytes(), &[&info(label)], 32);
     let (key, answer_key) = (derive(b"muster v1 resume"), derive(b"muster v1 resume answer"));
     let (aad, ciphertext) = message.split_at(108);
     let granted = Answer::Granted(GrantBody { spread_millis, ..grant(&resumed(sealed)) });

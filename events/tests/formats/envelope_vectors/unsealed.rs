@@ -5,6 +5,7 @@ use super::by_hand::{self, hkdf};
 use super::hex;
 use super::world::{self, Constant};
 use events::envelope::{Refusal, TamperReport};
+use events::ids::Epoch;
 use events::keyring::Purpose;
 use events::vocabulary::rejection::{RejectionReason, TamperReason};
 use events::vocabulary::shared::Suite;
@@ -70,10 +71,10 @@ pub fn wrapped() -> Value {
     .into_iter()
     .map(|(number, purpose, subject, epoch, key)| {
         let keyring = world::keyring();
-        let wrapped = keyring.wrap(&mut Constant(0x70 + number), purpose, subject, epoch, &secret);
+        let wrapped = keyring.wrap(&mut Constant(0x70 + number), purpose, subject, Epoch(epoch), &secret);
         let wrapping_key = hkdf(&wrapped.salt, &key, &[b"muster v1 wrap"], 32);
         let cluster = keyring.cluster;
-        let aad = [&cluster.as_bytes()[..], &[number], &epoch.to_le_bytes(), subject].concat();
+        let aad = [&cluster.as_bytes()[..], &[number], &u32::to_le_bytes(epoch), subject].concat();
         let opened = by_hand::open(Suite::Aes256Gcm, &wrapping_key, &[0; 12], &aad, &wrapped.sealed);
         assert_eq!(opened, secret);
         json!({

@@ -3,7 +3,7 @@
 use events::envelope::Ticket;
 use events::identity::key::{DeviceSeed, SigningKey};
 use events::identity::lot::{LotSecret, TamperKey};
-use events::ids::{BootId, ClusterId, DeviceId, LotId, RecordDigest};
+use events::ids::{BootId, ClusterId, DeviceId, Generation, LotId, RecordDigest};
 use events::keyring::{CodeKey, HpkeSecretKey, Keyring, NumberedKey, TicketKey, WrappingKey};
 use events::license::ActivationCode;
 use events::time::Timestamp;
@@ -18,7 +18,7 @@ pub const SESSION_WRAPPING_KEY: [u8; 32] = [0x37; 32];
 pub const TICKET_KEY: [u8; 32] = [0x39; 32];
 pub const CODE_KEY: [u8; 32] = [0x3a; 32];
 pub const LOT_SECRET: [u8; 32] = [0x52; 32];
-pub const GENERATION: u32 = 1;
+pub const GENERATION: Generation = Generation(1);
 
 /// A fake random number generator that repeats one byte, which makes encryption deterministic.
 pub struct Constant(pub u8);

@@ -14,7 +14,7 @@ use nodes_storage::backup::{RestoreNote, generation_at};
 use projector::Projector;
 
 /// Generations only rise, so a mistyped one must not be far ahead of the clock.
-const AHEAD_SECONDS_MAX: Generation = 2 * 365 * 86_400;
+const AHEAD_SECONDS_MAX: u32 = 2 * 365 * 86_400;
 const NAME_THE_OTHER: &str = "to undo a recovery that is unknown to this cluster, pass its generation as \
     `--replace`; it is the `generation` in the `backup.json` of that cluster's backups";
 
@@ -80,10 +80,10 @@ pub(in crate::api) async fn take_over(
         return Err(Refused::conflict("other_cluster_running", format!("{rival} is serving"), what_to_do));
     }
     // The statement is missing if an earlier attempt failed after its commit, or the restore was before 0.3.0.
-    let lacks_statement = own > 1 && record.statement_of(own).is_none();
+    let lacks_statement = own > Generation::FIRST && record.statement_of(own).is_none();
     let named = body.replace.filter(|it| *it != own && record.replacing(*it).is_none());
     let latest = generation_at(state.deps.clock_guard.now()).saturating_add(AHEAD_SECONDS_MAX);
-    if named.is_some_and(|it| !(1..=latest).contains(&it)) {
+    if named.is_some_and(|it| !(Generation::FIRST..=latest).contains(&it)) {
         return Err(Refused::out_of_bounds("replace"));
     }
     let needs_generation = closed.is_some() || !rivals.is_empty() || named.is_some();

@@ -7,6 +7,7 @@ use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::writes::levels;
 use crate::api::writes::write::{author_and_reason, commit};
 use axum::Json;
+use events::ids::Slot;
 use events::keyring::Keyring;
 use events::trust_bundle::{BundleError, SignedBundle, TrustBundle};
 use events::vocabulary::TrustBundlePublished;
@@ -66,7 +67,7 @@ pub(in crate::api) async fn outdated(
     let mut devices = Vec::new();
     while !slots.is_empty() && devices.len() < PAGE_MAX {
         state.read(|projector| {
-            let part = slots.by_ref().take(LOOKED_AT_MAX).filter_map(|slot| projector.device(slot));
+            let part = slots.by_ref().take(LOOKED_AT_MAX).filter_map(|slot| projector.device(Slot(slot)));
             devices.extend(
                 part.filter_map(|device| if_outdated(&device, logged.key_sets.active, bundle))
                     .filter(|terminal| terminal.would_be_cut_off || !query.cut_off)

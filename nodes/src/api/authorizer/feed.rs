@@ -59,11 +59,11 @@ impl FeedCursor {
         let numbers: Vec<u64> = text.split('.').map(|part| part.parse().ok()).collect::<Option<_>>()?;
         let [generation, index, scanned, began, next_slot] = numbers.try_into().ok()?;
         Some(FeedCursor {
-            generation: generation.try_into().ok()?,
+            generation: Generation(generation.try_into().ok()?),
             index,
             scanned: Timestamp::from_millis(scanned),
             began: Timestamp::from_millis(began),
-            next_slot: next_slot.try_into().ok()?,
+            next_slot: Slot(next_slot.try_into().ok()?),
         })
     }
 }
@@ -129,8 +129,9 @@ pub fn feed_page(
     let known = cursor.filter(|cursor| cursor.generation == generation && cursor.index <= applied);
     let mut cursor = known.unwrap_or(FeedCursor { generation, ..FeedCursor::default() });
     let mut page = PageBuilder::default();
-    let needs_scan =
-        known.is_none() || cursor.next_slot > 0 || now.millis_since(cursor.scanned) >= SCAN_EVERY_MILLIS;
+    let needs_scan = known.is_none()
+        || cursor.next_slot > Slot(0)
+        || now.millis_since(cursor.scanned) >= SCAN_EVERY_MILLIS;
     let recent = if needs_scan { None } else { changed.after(cursor.index) };
     let as_of = match recent.filter(|slots| slots.len() <= LISTED_MAX) {
         Some(slots) => {
@@ -164,13 +165,13 @@ fn scan<'a>(
     cursor: &mut FeedCursor,
     page: &mut PageBuilder<'a>,
 ) -> Option<Timestamp> {
-    if cursor.next_slot == 0 {
+    if cursor.next_slot == Slot(0) {
         (cursor.index, cursor.began) = (projector.applied(), projector.stamp());
     }
     let end = cursor.next_slot.saturating_add(EXAMINED_MAX);
     while cursor.next_slot < end && page.devices.len() < LISTED_MAX {
         let Some(device) = projector.device(cursor.next_slot) else {
-            (cursor.scanned, cursor.next_slot) = (cursor.began, 0);
+            (cursor.scanned, cursor.next_slot) = (cursor.began, Slot(0));
             return Some(cursor.began);
         };
         cursor.next_slot += 1;

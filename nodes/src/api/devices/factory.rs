@@ -9,7 +9,7 @@ use axum::Json;
 use events::identity::certificate::{CertifiedStation, StationCertificate};
 use events::identity::key::PublicKey;
 use events::identity::lot::{LotDeclaration, TamperKey};
-use events::ids::StationId;
+use events::ids::{Epoch, StationId};
 use events::keyring::Purpose;
 use events::vocabulary::{LotCreated, StationCertified, StationRevoked};
 use nodes_api::{Base64, CertifyStation, CreateLot, Done, Reason, StationAnswer};
@@ -74,7 +74,7 @@ pub(in crate::api) fn lot_created(
         required: policy.required().to_vec(),
         optional: policy.optional().to_vec(),
         threshold: policy.threshold(),
-        tamper_key: keyring.wrap(rng, Purpose::TamperKey, lot.as_bytes(), 0, tamper_key.as_bytes()),
+        tamper_key: keyring.wrap(rng, Purpose::TamperKey, lot.as_bytes(), Epoch::NONE, tamper_key.as_bytes()),
     }
 }
 

@@ -10,7 +10,7 @@ use crate::api::writes::write::append;
 use axum::Json;
 use events::identity::key::PublicKey;
 use events::identity::manifest::{EntryBody, Manifest, ManifestError, OpenEntries, OpenedManifest};
-use events::ids::{DeviceId, LogIndex};
+use events::ids::{DeviceId, Epoch, LogIndex};
 use events::keyring::Purpose;
 use events::keyring::rotation::KeyList;
 use events::vocabulary::{DeviceProvisioned, Event, HardwareKeyProvisioned};
@@ -178,7 +178,7 @@ fn provisioned(state: &ApiState, entry: &EntryBody) -> DeviceProvisioned {
         station,
         unit,
         public_key: public_key.as_bytes().to_vec(),
-        pre_shared_key: keyring.wrap(rng, Purpose::PreSharedKey, device.as_bytes(), 0, secret),
+        pre_shared_key: keyring.wrap(rng, Purpose::PreSharedKey, device.as_bytes(), Epoch::NONE, secret),
         nats_key,
         components: components.clone(),
         record,

@@ -10,7 +10,7 @@ use crate::api::http::unknown_names::{self, of_empty_page};
 use axum::Json;
 use axum::http::HeaderMap;
 use axum::http::header::USER_AGENT;
-use events::ids::{DeviceId, LotId};
+use events::ids::{DeviceId, LotId, Slot};
 use events::time::Timestamp;
 use events::vocabulary::shared::Legitimacy;
 use nodes_api::{
@@ -63,27 +63,27 @@ pub(in crate::api) async fn devices(
         ));
     }
     let ask = PageRequest::ordered(&state, name + &if_given(reason), query.after.as_ref(), query.limit)?;
-    let changed_at: Of<_> = |projector, slot| projector.device(slot)?.changed_at();
+    let changed_at: Of<_> = |projector, slot| projector.device(Slot(slot))?.changed_at();
     let key: Option<Of<u64>> = match order {
         None | Some(DeviceOrder::Imported) => None,
         Some(DeviceOrder::Changed) => {
-            Some(|projector, slot| millis(projector.device(slot).and_then(|it| it.changed_at())))
+            Some(|projector, slot| millis(projector.device(Slot(slot)).and_then(|it| it.changed_at())))
         }
         Some(DeviceOrder::LastHeard) => {
-            Some(|projector, slot| millis(projector.device(slot).map(|it| it.last_heard())))
+            Some(|projector, slot| millis(projector.device(Slot(slot)).map(|it| it.last_heard())))
         }
         Some(DeviceOrder::Firmware) => {
-            Some(|projector, slot| projector.device(slot).map_or(0, |it| it.firmware().into()))
+            Some(|projector, slot| projector.device(Slot(slot)).map_or(0, |it| it.firmware().into()))
         }
     };
     let listing = state.read(|projector| {
         let among = match (label, reference) {
-            (Some(label), _) => Some(projector.devices_with_label(label).collect()),
+            (Some(label), _) => Some(projector.devices_with_label(label).map(u32::from).collect()),
             (None, Some(reference)) => {
-                Some(projector.licenses_with_reference(reference).map(|(_, slot)| slot).collect())
+                Some(projector.licenses_with_reference(reference).map(|(_, slot)| slot.0).collect())
             }
             (None, None) => {
-                ids.as_ref().map(|ids| ids.iter().filter_map(|id| projector.slot_of(id)).collect())
+                ids.as_ref().map(|ids| ids.iter().filter_map(|id| projector.slot_of(id)).map(u32::from).collect())
             }
         };
         let (stamp, count, descending) =
@@ -104,7 +104,7 @@ pub(in crate::api) async fn devices(
     };
     let device = |projector: &Projector, slot| {
         projector
-            .device(slot)
+            .device(Slot(slot))
             .filter(|it| matches(projector, it))
             .map(|it| it.summary())
             .filter(|it| ids.as_ref().is_none_or(|ids| ids.contains(&it.device)))
@@ -133,7 +133,7 @@ async fn count_devices(state: &ApiState, matches: impl Fn(&Projector, &DeviceVie
     let mut total = 0;
     for first in (0..fleet).step_by(PART as usize) {
         total += state.read(|projector| {
-            let devices = (first..first.saturating_add(PART)).filter_map(|slot| projector.device(slot));
+            let devices = (first..first.saturating_add(PART)).filter_map(|slot| projector.device(Slot(slot)));
             devices.map(|device| u32::from(matches(projector, &device))).sum::<u32>()
         });
         tokio::task::yield_now().await;
@@ -407,7 +407,7 @@ pub(in crate::api) async fn sources(
 
 pub(in crate::api) async fn charts(state: ApiState) -> Json<Charts> {
     let mut charts = state.read(Projector::charts);
-    let (banned, mut service, mut from) = (state.read(Projector::banned_devices), BTreeMap::new(), 0);
+    let (banned, mut service, mut from) = (state.read(Projector::banned_devices), BTreeMap::new(), Slot(0));
     while let Some(silent) = state.read(|projector| projector.silent_by_region(from, ROWS_AT_ONCE)) {
         for (region, count) in silent {
             *charts.silent.entry(region).or_default() += count;

@@ -95,7 +95,7 @@ pub(in crate::api) async fn search(
     let mut reseller = None;
     if let Some(sought) = SearchWords::new(words) {
         let devices = |projector: &Projector, from, count| {
-            let hits = projector.devices_like(&sought, from, count)?;
+            let hits = projector.devices_like(&sought, Slot(from), count)?;
             Some(hits.iter().filter_map(|hit| of_device(projector, hit)).collect())
         };
         look_through(&state, devices, |found| finds.extend(found)).await;
@@ -146,8 +146,12 @@ async fn at_network(
     finds: &mut SearchResults,
 ) -> FoundNetwork {
     let mut slots = Vec::new();
-    look_through(state, |it, from, count| it.devices_at(address, from, count), |found| slots.extend(found))
-        .await;
+    look_through(
+        state,
+        |it, from, count| it.devices_at(address, Slot(from), count),
+        |found| slots.extend(found),
+    )
+    .await;
     let NetworkFacts { country, asn, kind } = state.read(|projector| {
         let listed = slots.iter().take(FOUND_MAX + 1);
         finds.extend(listed.clone().map(|slot| SearchResult {
@@ -278,7 +282,7 @@ async fn similar(state: &ApiState, words: &str, sought: &SearchWords) -> Vec<Sea
         similar.truncate(SIMILAR_MAX);
     };
     let devices = |projector: &Projector, from, count| {
-        let hits = projector.devices_almost_like(sought, from, count)?;
+        let hits = projector.devices_almost_like(sought, Slot(from), count)?;
         Some(hits.iter().filter_map(|(errors, hit)| Some((*errors, of_device(projector, hit)?))).collect())
     };
     look_through(state, devices, &mut keep).await;

@@ -36,7 +36,7 @@ pub(in crate::api) async fn devices(
 ) -> ApiResult<UpdateDevices> {
     let name = format!("devices of {rollout} {:?}", query.state);
     let ask = PageRequest::new(&state, name, query.after.as_ref(), query.limit)?;
-    let mut from = Slot::try_from(ask.from).unwrap_or(Slot::MAX);
+    let mut from = u32::try_from(ask.from).map_or(Slot::MAX, Slot);
     let mut devices = Vec::new();
     loop {
         let wanted = |found: &RolloutDeviceView| query.state.is_none_or(|state| found.state == state);

@@ -1,4 +1,5 @@
 use super::*;
+use events::ids::{Sequence, Slot};
 use events::vocabulary::{CodeVoided, Tick};
 
 const ID: BatchId = BatchId { node: 1, boot: 2, counter: 3 };
@@ -19,87 +20,124 @@ fn free<R>() -> RateCharge<impl FnOnce() -> bool, impl FnOnce(&R) -> bool> {
 #[test]
 fn a_duplicate_message_is_answered_with_the_first_and_logged_once() {
     let mut queue = a_queue();
-    assert_eq!(queue.row(row(1, 1, 7), Priority::High, free(), "first"), RowAdmission::Placed);
-    assert_eq!(queue.row(row(1, 1, 7), Priority::High, free(), "while filling"), RowAdmission::Joined);
+    assert_eq!(
+        queue.row(row(Slot(1), Sequence(1), 7), Priority::High, free(), "first"),
+        RowAdmission::Placed
+    );
+    assert_eq!(
+        queue.row(row(Slot(1), Sequence(1), 7), Priority::High, free(), "while filling"),
+        RowAdmission::Joined
+    );
     let taken = queue.take(ID);
     assert_eq!(taken.rows, ["first"]);
-    assert_eq!(queue.row(row(1, 1, 7), Priority::High, free(), "in flight"), RowAdmission::Joined);
+    assert_eq!(
+        queue.row(row(Slot(1), Sequence(1), 7), Priority::High, free(), "in flight"),
+        RowAdmission::Joined
+    );
     let joined = queue.committed(taken.contents, 40);
     assert_eq!(joined, [(0, "while filling"), (0, "in flight")]);
     assert_eq!(
-        queue.row(row(1, 1, 7), Priority::High, free(), "not applied"),
+        queue.row(row(Slot(1), Sequence(1), 7), Priority::High, free(), "not applied"),
         RowAdmission::Settling(40, "not applied")
     );
     queue.applied(39);
     assert!(matches!(
-        queue.row(row(1, 1, 7), Priority::High, free(), "still not"),
+        queue.row(row(Slot(1), Sequence(1), 7), Priority::High, free(), "still not"),
         RowAdmission::Settling(40, _)
     ));
     queue.applied(40);
-    assert_eq!(queue.row(row(1, 1, 7), Priority::High, free(), "the fold's to judge"), RowAdmission::Placed);
+    assert_eq!(
+        queue.row(row(Slot(1), Sequence(1), 7), Priority::High, free(), "the fold's to judge"),
+        RowAdmission::Placed
+    );
 }
 
 #[test]
 fn different_content_with_the_same_sequence_is_not_coalesced() {
     let mut queue = a_queue();
-    queue.row(row(1, 1, 7), Priority::High, free(), "first");
-    assert_eq!(queue.row(row(1, 1, 8), Priority::High, free(), "other"), RowAdmission::Contradicts("other"));
-    assert_eq!(queue.row(row(1, 2, 8), Priority::High, free(), "next"), RowAdmission::Placed);
+    queue.row(row(Slot(1), Sequence(1), 7), Priority::High, free(), "first");
+    assert_eq!(
+        queue.row(row(Slot(1), Sequence(1), 8), Priority::High, free(), "other"),
+        RowAdmission::Contradicts("other")
+    );
+    assert_eq!(queue.row(row(Slot(1), Sequence(2), 8), Priority::High, free(), "next"), RowAdmission::Placed);
 }
 
 #[test]
 fn a_failed_batch_leaves_no_state_behind() {
     let mut queue = a_queue();
-    queue.row(row(1, 1, 7), Priority::High, free(), "first");
-    queue.row(row(1, 1, 7), Priority::High, free(), "second");
+    queue.row(row(Slot(1), Sequence(1), 7), Priority::High, free(), "first");
+    queue.row(row(Slot(1), Sequence(1), 7), Priority::High, free(), "second");
     let taken = queue.take(ID);
     let joined = queue.failed(&taken.contents);
     assert_eq!(joined, [(0, "second")]);
-    assert_eq!(queue.row(row(1, 1, 7), Priority::High, free(), "retry"), RowAdmission::Placed);
+    assert_eq!(
+        queue.row(row(Slot(1), Sequence(1), 7), Priority::High, free(), "retry"),
+        RowAdmission::Placed
+    );
 }
 
 #[test]
 fn repeating_a_heartbeat_does_not_use_up_its_devices_rate() {
     let mut queue = a_queue();
-    assert_eq!(queue.row(row(1, 1, 7), Priority::Normal, free(), "first"), RowAdmission::Placed);
+    assert_eq!(
+        queue.row(row(Slot(1), Sequence(1), 7), Priority::Normal, free(), "first"),
+        RowAdmission::Placed
+    );
     let repeats = RateCharge { new: || panic!("a repetition must not ask for a token"), again: |_: &_| true };
-    assert_eq!(queue.row(row(1, 1, 7), Priority::Normal, repeats, "again"), RowAdmission::Joined);
+    assert_eq!(
+        queue.row(row(Slot(1), Sequence(1), 7), Priority::Normal, repeats, "again"),
+        RowAdmission::Joined
+    );
     let drained = RateCharge { new: || false, again: |_: &_| true };
-    assert_eq!(queue.row(row(1, 2, 7), Priority::Normal, drained, "next"), RowAdmission::TooFast("next"));
+    assert_eq!(
+        queue.row(row(Slot(1), Sequence(2), 7), Priority::Normal, drained, "next"),
+        RowAdmission::TooFast("next")
+    );
 }
 
 #[test]
 fn of_a_thousand_repetitions_only_a_few_wait() {
     let mut queue = a_queue();
-    queue.row(row(1, 1, 7), Priority::High, free(), "first");
+    queue.row(row(Slot(1), Sequence(1), 7), Priority::High, free(), "first");
     let joined = (0..1_000)
-        .filter(|_| queue.row(row(1, 1, 7), Priority::High, free(), "again") == RowAdmission::Joined)
+        .filter(|_| {
+            queue.row(row(Slot(1), Sequence(1), 7), Priority::High, free(), "again") == RowAdmission::Joined
+        })
         .count();
     assert_eq!(joined, usize::from(JOINED_PER_ROW_MAX));
     let spent = RateCharge { new: || true, again: |_: &_| false };
-    queue.row(row(2, 1, 7), Priority::High, free(), "another");
-    assert_eq!(queue.row(row(2, 1, 7), Priority::High, spent, "again"), RowAdmission::TooOften("again"));
+    queue.row(row(Slot(2), Sequence(1), 7), Priority::High, free(), "another");
+    assert_eq!(
+        queue.row(row(Slot(2), Sequence(1), 7), Priority::High, spent, "again"),
+        RowAdmission::TooOften("again")
+    );
 }
 
 #[test]
 fn a_refused_message_costs_no_token() {
     let mut queue = a_queue();
     for slot in 0..8 {
-        queue.row(row(slot, 1, 0), Priority::High, free(), "crowd");
+        queue.row(row(Slot(slot), Sequence(1), 0), Priority::High, free(), "crowd");
     }
     let asked = RateCharge { new: || panic!("there is no place to pay for"), again: |_: &_| true };
-    assert_eq!(queue.row(row(99, 1, 0), Priority::High, asked, "late"), RowAdmission::Full("late"));
+    assert_eq!(
+        queue.row(row(Slot(99), Sequence(1), 0), Priority::High, asked, "late"),
+        RowAdmission::Full("late")
+    );
 }
 
 #[test]
 fn other_messages_do_not_take_the_queue_slots_of_licensed_devices() {
     let mut queue = a_queue();
     let placed = |place| place == RowAdmission::Placed;
-    let common =
-        (0..20).filter(|&slot| placed(queue.row(row(slot, 1, 0), Priority::Normal, free(), "c"))).count();
+    let common = (0..20)
+        .filter(|&slot| placed(queue.row(row(Slot(slot), Sequence(1), 0), Priority::Normal, free(), "c")))
+        .count();
     assert_eq!(common, 4);
-    let favoured =
-        (100..120).filter(|&slot| placed(queue.row(row(slot, 1, 0), Priority::High, free(), "f"))).count();
+    let favoured = (100..120)
+        .filter(|&slot| placed(queue.row(row(Slot(slot), Sequence(1), 0), Priority::High, free(), "f")))
+        .count();
     assert_eq!(favoured, 4);
 }
 
@@ -135,7 +173,7 @@ fn a_message_in_flight_is_not_queued_twice() {
 fn a_full_queue_always_fits_one_batch() {
     let mut queue: Queue<(), ()> = Queue::new(QueueLimits::within_batch(usize::MAX));
     for slot in 0..BATCH_HEARTBEATS_MAX as u32 + 9 {
-        queue.row(row(slot, 1, 0), Priority::High, free(), ());
+        queue.row(row(Slot(slot), Sequence(1), 0), Priority::High, free(), ());
     }
     let code = events::ids::CodeDigest::from_bytes([0; 16]);
     let event = Event::from(CodeVoided { code, reason: "x".repeat(1_000) });

@@ -2,6 +2,7 @@
 
 use crate::node::blocking::blocking;
 use crate::shared_projector::SharedProjector;
+use events::ids::Generation;
 use nodes_api::health_issues::WRITES_LOST;
 use nodes_storage::disk::Disk;
 use nodes_storage::lost_writes::LostWrites;
@@ -26,7 +27,7 @@ pub(super) async fn report(
     let is_raised = what.is_some();
     projector.measures().troubles.set(&WRITES_LOST, what);
     // The first generation acknowledges nothing, even if its event was lost too.
-    let generation = projector.read(Projector::generation).max(1);
+    let generation = projector.read(Projector::generation).max(Generation::FIRST);
     async move {
         if is_raised {
             while projector.read(Projector::generation) <= generation {

@@ -4,6 +4,7 @@ use super::super::event::CloudEvent;
 use super::super::outbox::Outbox;
 use super::*;
 use axum::http::StatusCode;
+use events::ids::Generation;
 use events::vocabulary::shared::Legitimacy::{Legitimate, Restricted, Retired, Revoked, Suspect};
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -52,7 +53,9 @@ impl Scene {
         for &to in types {
             let (device, index) = (DeviceId::from_bytes([1; 16]), self.outbox.read() + 1);
             let change = Change::Legitimacy { device, from: Legitimacy::Provisioned, to, stolen: false };
-            self.outbox.send(&CloudEvent::of(self.to.cluster, (1, index, 0), Timestamp::ZERO, &change)).await;
+            self.outbox
+                .send(&CloudEvent::of(self.to.cluster, (Generation(1), index, 0), Timestamp::ZERO, &change))
+                .await;
             self.outbox.came_to(index);
         }
     }

@@ -58,7 +58,7 @@ impl BackupCatalog {
         }
         opened.sort_by_key(|(backup, _)| (backup.summary.last_index, backup.summary.taken_at));
         for at in 0..opened.len() {
-            if opened[at].0.history().generation == 0 {
+            if opened[at].0.history().generation == Generation(0) {
                 let earlier = opened[..at].iter().rev().map(|(backup, _)| backup);
                 opened[at].0.summary.history = opened[at].0.derive_identity(earlier);
             }
@@ -179,7 +179,7 @@ impl Backup {
         siblings.sort_unstable();
         let (cluster, node) = (self.summary.cluster, Some(self.summary.node));
         let is_usable = |other: &Backup| {
-            [0, self.history().generation].contains(&other.history().generation)
+            [Generation(0), self.history().generation].contains(&other.history().generation)
                 && damaged.iter().all(|name| !other.digests.contains_key(*name) || other.is_intact(name))
         };
         let opened =

@@ -115,7 +115,7 @@ impl Backup {
     #[must_use]
     pub fn describe(&self) -> String {
         let HistoryIdentity { generation, branches, last_entry_at, .. } = self.history();
-        let parent = branches.generations().nth_back(1).unwrap_or(1);
+        let parent = branches.generations().nth_back(1).unwrap_or(Generation::FIRST);
         let origin = match branches.last() {
             None => "the original history".to_owned(),
             Some(Branch { start: 0, .. }) => "restored".to_owned(),

@@ -36,7 +36,7 @@ pub const RESTORED_FILE: &str = "restored.json";
 /// backup were restored twice, and terminals would then ignore commands as outdated.
 #[must_use]
 pub fn generation_at(now: Timestamp) -> Generation {
-    Generation::try_from(now.as_millis() / 1000).unwrap_or(Generation::MAX)
+    u32::try_from(now.as_millis() / 1000).map_or(Generation::MAX, Generation)
 }
 
 /// The contents of `restored.json`.

@@ -6,6 +6,7 @@ use crate::config::StorageConfig;
 use crate::disk::{Disk, DiskLock, OsDisk};
 use crate::error::StorageError;
 use crate::files::remove_if_there;
+use events::ids::Generation;
 use std::collections::BTreeSet;
 use std::fs::{File, Metadata};
 use std::io::{ErrorKind, Write as _};
@@ -91,7 +92,7 @@ impl BackupStore {
         let all: Vec<_> = numbered_in(&self.dir)?.into_iter().map(|(_, dir)| dir).collect();
         let open = |dir: &PathBuf| Backup::open_at(dir, newest.summary.cluster, None, &newest.keys).ok();
         let identified: Vec<_> =
-            all.iter().filter_map(open).filter(|it| it.history().generation > 0).collect();
+            all.iter().filter_map(open).filter(|it| it.history().generation > Generation(0)).collect();
         let replaced: BTreeSet<_> = identified.iter().flat_map(|it| &it.history().replaced).collect();
         let generations: BTreeSet<_> = identified.iter().map(|it| &it.history().generation).collect();
         let mut pruned = keep.rejects(all);

@@ -3,7 +3,7 @@
 use super::members::lot;
 use events::identity::hardware_key::SoftwareKey;
 use events::identity::key::{DeviceSeed, PublicKey};
-use events::ids::{CodeBatchId, CodeDigest, DeviceId, RecordDigest, StationId};
+use events::ids::{CodeBatchId, CodeDigest, DeviceId, Epoch, RecordDigest, StationId};
 use events::time::Timestamp;
 use events::vocabulary::challenge::{abilities, extensions};
 use events::vocabulary::license::Plan;
@@ -65,7 +65,7 @@ impl Device {
     pub fn resume(&self) -> [Event; 2] {
         let resumed = sample::resume(self.id(), "shop-1".parse().unwrap());
         let Event::HeartbeatObserved(first) = self.heartbeat(0xcccc) else { unreachable!() };
-        [resumed.into(), HeartbeatObserved { epoch: 2, ..first }.into()]
+        [resumed.into(), HeartbeatObserved { epoch: Epoch(2), ..first }.into()]
     }
 
     fn provisioned(&self) -> Event {

@@ -2,7 +2,7 @@
 
 use super::wire::{Line, Switchboard};
 use super::{CLUSTER, in_time, keyring};
-use events::ids::{LogIndex, LotId, NodeId};
+use events::ids::{Generation, LogIndex, LotId, NodeId};
 use events::keyring::Keyring;
 use events::vocabulary::shared::Wrapped;
 use events::vocabulary::{Event, LotCreated};
@@ -326,7 +326,7 @@ pub fn give_birth(data: &Path, node: NodeId) {
 }
 
 fn give_birth_on(disk: &dyn Disk, data: &Path, node: NodeId) {
-    BootstrapFile::fresh(CLUSTER, node, 1, &OsEntropy).write_to(disk, data).unwrap();
+    BootstrapFile::fresh(CLUSTER, node, Generation(1), &OsEntropy).write_to(disk, data).unwrap();
 }
 
 pub fn lot(number: u32) -> LotId {

@@ -8,6 +8,7 @@ use control::output::{Table, counted, joined};
 use control::views::holders::{location_of, proof_of};
 use control::views::sales::{entitlements_text, license_status};
 use control::views::search::service_text;
+use events::ids::Epoch;
 use nodes_api::{DeviceDetail, DeviceHistory};
 use projector::view::HolderView;
 use projector::view::{DeviceHistoryLine, DeviceSummary, Explanation, FlagView, RefusedView, Service};
@@ -15,8 +16,8 @@ use projector::view::{DeviceHistoryLine, DeviceSummary, Explanation, FlagView, R
 /// The confirmed epoch. After activation, the first epoch is pending until a heartbeat or a resume confirms it.
 pub(crate) fn epoch_text(summary: &DeviceSummary) -> String {
     match summary.epoch {
-        0 if summary.pending.is_empty() => "none".to_owned(),
-        0 => "pending".to_owned(),
+        Epoch::NONE if summary.pending.is_empty() => "none".to_owned(),
+        Epoch::NONE => "pending".to_owned(),
         epoch => epoch.to_string(),
     }
 }

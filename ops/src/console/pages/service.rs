@@ -2,6 +2,7 @@
 
 use super::parts::standing;
 use control::views::search::service_text;
+use events::ids::Epoch;
 use events::vocabulary::shared::Legitimacy;
 use maud::{Markup, html};
 use projector::view::{CustomerAction, DeviceSummary, PLAYS, Service, ServiceReason};
@@ -18,7 +19,7 @@ pub(super) fn status(legitimacy: Legitimacy, service: Option<&Service>) -> Marku
 /// A device that has been given a license is not green until it has fetched it.
 pub(super) fn device_status(device: &DeviceSummary) -> Markup {
     match &device.service {
-        Some(service) if service.may_play && device.epoch == 0 && device.pending.is_empty() => {
+        Some(service) if service.may_play && device.epoch == Epoch::NONE && device.pending.is_empty() => {
             html! { span.state data-service=(PLAYS) { "not connected yet" } }
         }
         service => status(device.legitimacy, service.as_ref()),

@@ -4,10 +4,11 @@ use super::legacy;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::{RENEWALS_APART_MILLIS, Step};
 use crate::apply::working_state::WorkingState;
+use crate::state::handle::DeviceHandle;
 use crate::state::keys::SessionPins;
 use crate::vocabulary::DirectiveView;
 use events::envelope::activation::key_set_of;
-use events::ids::{BootId, DeviceId, Epoch, Slot};
+use events::ids::{BootId, DeviceId, Epoch};
 use events::time::Timestamp;
 use events::trust_bundle::BUNDLE_BYTES_MAX;
 use events::vocabulary::challenge::extensions::{READS_TRUST_BUNDLES, is_logged};
@@ -24,7 +25,7 @@ const MOVES_MAX: usize = 3;
 impl WorkingState {
     pub(crate) fn may_be_impersonated(&self, device: &DeviceId) -> bool {
         self.additions.keys.has_theft()
-            && self.slot_of(device).is_some_and(|slot| self.is_device_exposed(slot))
+            && self.handle_of(device).is_some_and(|handle| self.is_device_exposed(handle))
     }
 
     /// The key set of an activation. A set that the log does not know counts as the first.
@@ -35,10 +36,17 @@ impl WorkingState {
     }
 
     /// Whether this re-key moves a licensed device to a newer key set. It then needs neither a cooldown nor a code.
-    pub(crate) fn moves_key_set(&self, slot: Slot, transcript: &[u8], boot: &BootId, claimed: Epoch) -> bool {
-        let Some(record) = self.records.get(slot).filter(|record| record.license.is_some()) else {
+    pub(crate) fn moves_key_set(
+        &self,
+        handle: DeviceHandle,
+        transcript: &[u8],
+        boot: &BootId,
+        claimed: Epoch,
+    ) -> bool {
+        let record = self.record(handle);
+        if record.license.is_none() {
             return false;
-        };
+        }
         let (session, key_set) = (&record.session, self.key_set_in(transcript));
         let Some(latest) = session.current.as_ref().or(session.pending.first()) else { return false };
         // A factory reset returns to the firmware's key set, and the bundle arrives before that session is confirmed.
@@ -49,11 +57,12 @@ impl WorkingState {
         let is_owner = || session.is_of(boot) || claimed >= latest.branch && session.find(claimed).is_some();
         let moves = session.pending.iter().filter(|link| link.pins.key_set > latest.pins.key_set).count();
         (after_reset.is_some() || key_set > latest.pins.key_set && moves < MOVES_MAX)
-            && (self.reservation(slot).is_open() || is_owner())
+            && (self.reservation(handle).is_open() || is_owner())
     }
 
-    pub(crate) fn is_move(&self, slot: Slot, event: &DeviceActivated) -> bool {
-        event.code.is_none() && self.moves_key_set(slot, &event.transcript, &event.boot, event.epoch_claimed)
+    pub(crate) fn is_move(&self, handle: DeviceHandle, event: &DeviceActivated) -> bool {
+        event.code.is_none()
+            && self.moves_key_set(handle, &event.transcript, &event.boot, event.epoch_claimed)
     }
 }
 
@@ -79,11 +88,10 @@ impl Step<'_> {
     /// A terminal on a retired set may still accept the new license key, if its configuration lists it.
     fn renew_tokens_below(&mut self, key_set: u32) {
         let mut due = self.now;
-        for slot in 0..Slot::try_from(self.state.rows.len()).unwrap_or(Slot::MAX) {
-            let current = self.state.records.get(slot).and_then(|record| record.session.current.as_ref());
-            if current.is_some_and(|link| link.key_set() < key_set)
-                && let Some(row) = self.state.rows.get_mut(slot)
-            {
+        for handle in self.state.handles() {
+            let current = self.state.record(handle).session.current.as_ref();
+            if current.is_some_and(|link| link.key_set() < key_set) {
+                let row = self.state.row_mut(handle);
                 row.lease_due = row.lease_due.min(due);
                 due = due.plus_millis(RENEWALS_APART_MILLIS);
             }
@@ -123,8 +131,8 @@ impl Step<'_> {
         SessionPins { key_set: self.state.key_set_in(&event.transcript), bundle_version, keeps_lot_file }
     }
 
-    pub(crate) fn pins_after_resume(&mut self, slot: Slot, event: &SessionResumed) -> SessionPins {
-        let parent = self.state.records.get(slot).and_then(|record| record.session.find(event.from_epoch));
+    pub(crate) fn pins_after_resume(&mut self, handle: DeviceHandle, event: &SessionResumed) -> SessionPins {
+        let parent = self.state.record(handle).session.find(event.from_epoch);
         let pins = parent.map(|it| it.link().pins).unwrap_or_default();
         let bundle_version =
             self.take_bundle_version(event.device, event.boot).unwrap_or(pins.bundle_version);
@@ -135,15 +143,16 @@ impl Step<'_> {
     /// Other firmware may pin another key set. Agents up to 0.2.0 do not notice that, and only a re-key reveals it.
     pub(crate) fn rekey_after_firmware_change(
         &mut self,
-        slot: Slot,
+        handle: DeviceHandle,
         ordinal: u16,
         event: &SessionResumed,
         abilities: u8,
     ) {
         let sets = self.state.additions.keys.key_sets;
-        let Some(record) = self.state.records.get(slot).filter(|record| record.license.is_some()) else {
+        let record = self.state.record(handle);
+        if record.license.is_none() {
             return;
-        };
+        }
         let Some(parent) = record.session.find(event.from_epoch).map(|it| it.link()) else { return };
         let drops_bundle = is_logged(parent.abilities & !abilities, READS_TRUST_BUNDLES);
         let may_differ = event.firmware != parent.firmware && parent.key_set() < sets.active
@@ -159,10 +168,10 @@ impl Step<'_> {
         };
         let directive = DirectiveView { id, kind, expires };
         let at = self.record_order(
-            slot,
+            handle,
             directive,
             &OperationOrdered { kind, device: event.device, cause, expires },
         );
-        self.direct(slot, at, directive);
+        self.direct(handle, at, directive);
     }
 }

@@ -5,6 +5,7 @@ use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::projector::Projector;
 use crate::apply::step::{RENEWALS_APART_MILLIS, Step};
 use crate::apply::working_state::WorkingState;
+use crate::state::handle::DeviceHandle;
 use crate::vocabulary::LostPeriod;
 use events::ids::{Epoch, Slot};
 use events::limits::LOG_PAUSE_MILLIS;
@@ -49,13 +50,14 @@ impl Step<'_> {
     /// the restored log does not know. Each terminal therefore gets a new token, with a counter that it has not seen.
     fn renew_all_tokens(&mut self) {
         // Two restores from one backup skip different numbers.
-        let skipped = LEASES_SKIPPED + self.state.generation % LEASES_SKIPPED;
+        let skipped = LEASES_SKIPPED + self.state.generation.0 % LEASES_SKIPPED;
         let mut due = self.now;
         for at in 0..u32::try_from(self.state.licenses.len()).unwrap_or(u32::MAX) {
             let Some(license) = self.state.licenses.get_mut(at) else { continue };
             license.leases = license.leases.saturating_add(skipped);
-            let slot = license.slot;
-            if let Some(row) = self.state.rows.get_mut(slot).filter(|row| row.is_licensed()) {
+            let Some(handle) = self.state.handle_of_license_at(at) else { continue };
+            let row = self.state.row_mut(handle);
+            if row.is_licensed() {
                 row.lease_due = row.lease_due.min(due);
                 due = due.plus_millis(RENEWALS_APART_MILLIS);
             }
@@ -63,27 +65,27 @@ impl Step<'_> {
     }
 
     pub(crate) fn activation_lost(&mut self, event: &ActivationLost) -> Outcome {
-        let Some(slot) = self.state.slot_of(&event.device) else {
+        let Some(handle) = self.state.handle_of(&event.device) else {
             return Outcome::Declined(Decline::Malformed);
         };
-        if !self.state.may_have_lost_activation(slot)
-            || !self.state.additions.restores.lost_activations.insert(slot)
+        if !self.state.may_have_lost_activation(handle)
+            || !self.state.additions.restores.lost_activations.insert(handle.slot())
         {
             return Outcome::Duplicate;
         }
-        self.device_changed(slot);
+        self.device_changed(handle);
         Outcome::Accepted
     }
 
     /// Called when the device gets a license, or its owner enters the code again.
-    pub(crate) fn forget_lost_activation(&mut self, slot: Slot) {
-        self.state.additions.restores.lost_activations.remove(&slot);
+    pub(crate) fn forget_lost_activation(&mut self, handle: DeviceHandle) {
+        self.state.additions.restores.lost_activations.remove(&handle.slot());
     }
 }
 
 impl WorkingState {
-    fn may_have_lost_activation(&self, slot: Slot) -> bool {
-        self.restored_at().is_some() && self.needs_code_after_restore(slot)
+    fn may_have_lost_activation(&self, handle: DeviceHandle) -> bool {
+        self.restored_at().is_some() && self.needs_code_after_restore(handle)
     }
 }
 
@@ -93,10 +95,11 @@ impl Projector {
     #[must_use]
     pub fn is_new_lost_activation(&self, slot: Slot, epoch_claimed: Epoch) -> bool {
         let state = &self.state;
+        let Some(handle) = state.handle(slot) else { return false };
         !legacy::ignores_restore_losses(state)
-            && state.may_have_lost_activation(slot)
-            && state.rows.get(slot).is_some_and(|row| epoch_claimed >= row.next_epoch)
-            && !state.has_lost_activation(slot)
+            && state.may_have_lost_activation(handle)
+            && epoch_claimed >= state.row(handle).next_epoch
+            && !state.has_lost_activation(handle)
     }
 
     /// The periods that the most recent restores lost, oldest first.

@@ -8,13 +8,14 @@ use crate::apply::enforcement::operation::clipped;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::state::device::Record;
+
 use crate::state::device_history::HistoryEvent;
+use crate::state::handle::DeviceHandle;
 use crate::state::holder::{Challenge, ChallengeResult, HEARD_ENOUGH, Proof};
 use crate::state::session::Session;
 use crate::state::timers::Timer;
 use crate::vocabulary::DirectiveView;
-use events::ids::{Epoch, Slot};
+use events::ids::Epoch;
 use events::time::Timestamp;
 use events::vocabulary::operation::{Cause, Settlement};
 use events::vocabulary::shared::{DirectiveId, Factor, Factors, Legitimacy, OperationKind};
@@ -29,18 +30,16 @@ const CODE_ENTRY_MILLIS_MAX: u64 = 15 * 60_000;
 
 impl WorkingState {
     /// Whether any terminal with this identity supports challenges.
-    pub(crate) fn can_answer_challenge(&self, slot: Slot) -> bool {
-        let tried = || self.trial.as_ref().is_some_and(|trial| trial.answers.contains(&slot));
-        let answers = |record: &Record| record.sessions().any(Session::answers_challenges);
-        self.records.get(slot).is_some_and(answers) || tried()
+    pub(crate) fn can_answer_challenge(&self, handle: DeviceHandle) -> bool {
+        let tried = || self.trial.as_ref().is_some_and(|trial| trial.answers.contains(&handle.slot()));
+        let answers = self.record(handle).sessions().any(Session::answers_challenges);
+        answers || tried()
     }
 
     /// The factors of the challenge that a flag triggers.
-    pub(crate) fn factors_asked(&self, slot: Slot, cause: &Cause) -> Factors {
+    pub(crate) fn factors_asked(&self, handle: DeviceHandle, cause: &Cause) -> Factors {
         let Cause::Flag(flag) = cause else { return Factors::NONE };
-        let Some(device) = self.device_at(slot) else {
-            return Factors::NONE;
-        };
+        let device = self.device_at(handle);
         let rung = self
             .wanting(&device, OperationKind::Challenge, *flag)
             .and_then(|key| self.escalation_step_of(&key));
@@ -52,11 +51,11 @@ impl WorkingState {
     /// The clone flag that caused this command, if the previous clone flag was recently closed because only one
     /// terminal answered. A copy that alternates with its original passes every other challenge, so only the activation
     /// code can identify the owner.
-    fn repeated_clone(&self, slot: Slot, order: u32) -> Option<u32> {
+    fn repeated_clone(&self, handle: DeviceHandle, order: u32) -> Option<u32> {
         if legacy::ignores_earlier_clone_flags(self) {
             return None;
         }
-        let at = self.open_clone(slot)?;
+        let at = self.open_clone(handle)?;
         let flag = self.flags.get(at).filter(|flag| {
             self.operations.get(order).is_some_and(|order| order.cause == Cause::Flag(flag.id))
         })?;
@@ -70,12 +69,12 @@ impl WorkingState {
     }
 
     /// Whether a policy challenged a cloned device for other factors than a code that its customer has.
-    pub(super) fn code_can_break_tie(&self, slot: Slot, asked: &Challenge) -> bool {
+    pub(super) fn code_can_break_tie(&self, handle: DeviceHandle, asked: &Challenge) -> bool {
         if legacy::leaves_ties_undecided(self) {
             return false;
         }
         !asked.factors.has(Factor::Code)
-            && !self.lacks_code(slot)
+            && !self.lacks_code(handle)
             && self.operations.get(asked.order).is_some_and(|order| matches!(order.cause, Cause::Flag(_)))
     }
 
@@ -87,11 +86,11 @@ impl WorkingState {
     }
 
     /// What the terminal with this epoch must prove now. An agent that cannot answer challenges gets none.
-    pub(crate) fn asks(&self, slot: Slot, epoch: Epoch) -> Factors {
-        let Some(record) = self.records.get(slot) else { return Factors::NONE };
+    pub(crate) fn asks(&self, handle: DeviceHandle, epoch: Epoch) -> Factors {
+        let record = self.record(handle);
         let incidents = &record.incidents;
         let (session, proof, evidence, bound_by) = match self
-            .holder_of(slot, epoch)
+            .holder_of(handle, epoch)
             .and_then(|at| incidents.contest.holders.get(at))
         {
             Some(holder) => (&holder.session, &holder.proof, &holder.evidence, holder.bound_by),
@@ -99,10 +98,13 @@ impl WorkingState {
                 (&record.session, &incidents.contest.proof, &incidents.contest.evidence, incidents.bound_by)
             }
         };
-        let missing =
-            if session.answers_challenges() { self.with_code(slot, proof).missing() } else { Factors::NONE };
+        let missing = if session.answers_challenges() {
+            self.with_code(handle, proof).missing()
+        } else {
+            Factors::NONE
+        };
         if missing.has(Factor::Code)
-            && (self.lacks_code(slot) || bound_by.is_none() && self.withholds_prompt(slot, evidence))
+            && (self.lacks_code(handle) || bound_by.is_none() && self.withholds_prompt(handle, evidence))
         {
             missing.without(Factors::CODE)
         } else {
@@ -111,8 +113,8 @@ impl WorkingState {
     }
 
     /// If a challenge cannot decide between several terminals, each is also asked for the activation code.
-    pub(crate) fn with_code(&self, slot: Slot, proof: &Proof) -> Proof {
-        match self.asks_all_for_code(slot) {
+    pub(crate) fn with_code(&self, handle: DeviceHandle, proof: &Proof) -> Proof {
+        match self.asks_all_for_code(handle) {
             true => Proof {
                 asked: proof.asked.and(Factors::CODE),
                 proven: proof.proven.without(Factors::CODE),
@@ -125,9 +127,9 @@ impl WorkingState {
     /// Whether the terminal in the row is the only one that continues the session opened by the license's code. A copy of
     /// its flash would continue that session too. The row also keeps superseded epochs, whichever terminal is in it, so they
     /// do not count against a rival.
-    fn brought_code(&self, slot: Slot) -> bool {
-        let Some(record) = self.records.get(slot) else { return false };
-        let coded = self.code_branch(slot);
+    fn brought_code(&self, handle: DeviceHandle) -> bool {
+        let record = self.record(handle);
+        let coded = self.code_branch(handle);
         let session = &record.session;
         let is_live =
             session.current.iter().chain(session.pending.iter()).any(|link| Some(link.branch) == coded);
@@ -141,7 +143,7 @@ impl WorkingState {
 impl Step<'_> {
     /// Precedes the resume or the activation to which it belongs.
     pub(crate) fn abilities_seen(&mut self, event: AbilitiesSeen) -> Outcome {
-        if self.state.slot_of(&event.device).is_none() {
+        if self.state.handle_of(&event.device).is_none() {
             return Outcome::Declined(Decline::UnknownDevice);
         }
         self.seen = Some(event);
@@ -151,27 +153,26 @@ impl Step<'_> {
     /// Applies a challenge that an operator requested.
     pub(crate) fn challenge_ordered(&mut self, ordinal: u16, event: ChallengeOrdered) -> Outcome {
         let ChallengeOrdered { device, factors, expires, by, reason } = event;
-        let Some(slot) = self.state.slot_of(&device) else {
+        let Some(handle) = self.state.handle_of(&device) else {
             return Outcome::Declined(Decline::UnknownDevice);
         };
         let factors: Factors = factors.into_iter().collect();
         if factors.is_empty() || expires <= self.now {
             return Outcome::Declined(Decline::Malformed);
         }
-        let standing = self.state.legitimacy_at(slot);
-        if matches!(standing, Some(Legitimacy::Revoked | Legitimacy::Retired))
-            || factors.has(Factor::Code) && self.state.lacks_code(slot)
+        if matches!(self.state.legitimacy_at(handle), Legitimacy::Revoked | Legitimacy::Retired)
+            || factors.has(Factor::Code) && self.state.lacks_code(handle)
         {
             return Outcome::Declined(Decline::NotApplicable);
         }
         // A copy can answer any challenge, which would reopen what support has decided.
-        if self.state.confirmed_owner(slot).is_some()
-            && self.state.is_contested(slot)
+        if self.state.confirmed_owner(handle).is_some()
+            && self.state.is_contested(handle)
             && !factors.has(Factor::Code)
         {
             return Outcome::Declined(Decline::NotApplicable);
         }
-        if !self.state.has_policies() || !self.state.can_answer_challenge(slot) {
+        if !self.state.has_policies() || !self.state.can_answer_challenge(handle) {
             return Outcome::Declined(Decline::NoAnswer);
         }
         let cause = clipped(Cause::Operator { name: by, reason });
@@ -183,25 +184,25 @@ impl Step<'_> {
         if self.was_ordered(&order) {
             return Outcome::Duplicate;
         }
-        let at = self.record_order(slot, DirectiveView { id, kind, expires }, &order);
-        self.challenge(slot, at, factors, expires);
+        let at = self.record_order(handle, DirectiveView { id, kind, expires }, &order);
+        self.challenge(handle, at, factors, expires);
         Outcome::Ordered { directive: None }
     }
 
     /// Challenges every terminal with this identity. Once the license's code has decided ownership, only the code is
     /// requested.
-    pub(crate) fn challenge(&mut self, slot: Slot, order: u32, factors: Factors, until: Timestamp) {
+    pub(crate) fn challenge(&mut self, handle: DeviceHandle, order: u32, factors: Factors, until: Timestamp) {
         let (now, since) = (self.now, self.index);
-        self.end_challenge(slot, Settlement::Expired);
-        let repeated = self.state.repeated_clone(slot, order);
+        self.end_challenge(handle, Settlement::Expired);
+        let repeated = self.state.repeated_clone(handle, order);
         if let Some(flag) = repeated.filter(|flag| self.state.case_of_flag(*flag).is_none()) {
             let policy = self.state.policy_on(flag);
             self.add_case(flag, policy, None, Timestamp::ZERO, None);
         }
-        let repeated = repeated.filter(|_| !self.state.lacks_code(slot));
-        let needs_code = self.state.code_branch(slot).is_some() || repeated.is_some();
+        let repeated = repeated.filter(|_| !self.state.lacks_code(handle));
+        let needs_code = self.state.code_branch(handle).is_some() || repeated.is_some();
         let factors = if needs_code { Factors::CODE } else { factors };
-        let Some(record) = self.state.records.get_mut(slot) else { return };
+        let record = self.state.record_mut(handle);
         let within_ms = until.millis_since(now);
         let judged = ChallengeResult::NotYet;
         record.incidents.contest.set_challenge(Challenge {
@@ -213,20 +214,20 @@ impl Step<'_> {
             judged,
             code_deadline: None,
         });
-        self.require_proof(Terminal::primary(slot), factors);
-        self.ask_anew_for_usage(slot, order, factors);
-        self.for_others(slot, |step, other| step.require_proof(other, factors));
-        self.forget_forks(slot);
-        self.suspect(Terminal::primary(slot));
-        self.suspect_until(slot, until.plus_millis(self.state.settings.suspicion_ms));
-        self.state.timers.set(until, Timer::DirectiveExpires, slot);
+        self.require_proof(Terminal::primary(handle), factors);
+        self.ask_anew_for_usage(handle, order, factors);
+        self.for_others(handle, |step, other| step.require_proof(other, factors));
+        self.forget_forks(handle);
+        self.suspect(Terminal::primary(handle));
+        self.suspect_until(handle, until.plus_millis(self.state.settings.suspicion_ms));
+        self.state.timers.set(until, Timer::DirectiveExpires, handle.slot());
     }
 
     pub(crate) fn require_proof(&mut self, terminal: Terminal, factors: Factors) {
-        let slot = terminal.slot;
+        let handle = terminal.handle;
         self.proof_changed(terminal);
-        let proven = if self.state.brought_code(slot) { Factors::CODE } else { Factors::NONE };
-        let Some(record) = self.state.records.get_mut(slot) else { return };
+        let proven = if self.state.brought_code(handle) { Factors::CODE } else { Factors::NONE };
+        let record = self.state.record_mut(handle);
         record.incidents.contest.proof = Proof { proven, ..Proof::asks(factors) };
     }
 
@@ -234,26 +235,27 @@ impl Step<'_> {
     /// with the code does not count as proof.
     pub(crate) fn ask_for_code(&mut self, terminal: Terminal) {
         self.proof_changed(terminal);
-        if let Some(record) = self.state.records.get_mut(terminal.slot) {
-            let proof = &mut record.incidents.contest.proof;
-            proof.asked = proof.asked.and(Factors::CODE);
-            proof.proven = proof.proven.without(Factors::CODE);
-        }
+        let record = self.state.record_mut(terminal.handle);
+        let proof = &mut record.incidents.contest.proof;
+        proof.asked = proof.asked.and(Factors::CODE);
+        proof.proven = proof.proven.without(Factors::CODE);
     }
 
     /// Gives the owner time to enter the code before a step affects all terminals that have passed the challenge.
-    pub(super) fn set_code_deadline(&mut self, slot: Slot, asked: Challenge) {
+    pub(super) fn set_code_deadline(&mut self, handle: DeviceHandle, asked: Challenge) {
         let deadline = self.now.plus_millis(asked.within_ms.min(CODE_ENTRY_MILLIS_MAX));
-        if let Some(record) = self.state.records.get_mut(slot) {
-            record.incidents.contest.set_challenge(Challenge { code_deadline: Some(deadline), ..asked });
-        }
-        self.state.timers.set(deadline, Timer::DirectiveExpires, slot);
-        self.challenge_changed(slot);
+        self.state
+            .record_mut(handle)
+            .incidents
+            .contest
+            .set_challenge(Challenge { code_deadline: Some(deadline), ..asked });
+        self.state.timers.set(deadline, Timer::DirectiveExpires, handle.slot());
+        self.challenge_changed(handle);
     }
 
     /// Counts heartbeats whose verdicts contain the challenge. The next heartbeat shows that the terminal received it.
-    pub(crate) fn count_asked(&mut self, slot: Slot) {
-        let Some(record) = self.state.records.get(slot) else { return };
+    pub(crate) fn count_asked(&mut self, handle: DeviceHandle) {
+        let record = self.state.record(handle);
         let proof = record.incidents.contest.proof;
         let Some(demand) = record.incidents.contest.demand().filter(|_| !proof.missing().is_empty()) else {
             return;
@@ -262,18 +264,18 @@ impl Step<'_> {
             return;
         }
         let now = self.now;
-        let Some(record) = self.state.records.get_mut(slot) else { return };
+        let record = self.state.record_mut(handle);
         let proof = &mut record.incidents.contest.proof;
         proof.heard += 1;
         if proof.heard >= HEARD_ENOUGH {
             proof.told_at = now;
-            self.state.timers.set(now.plus_millis(demand.within_ms), Timer::DirectiveExpires, slot);
+            self.state.timers.set(now.plus_millis(demand.within_ms), Timer::DirectiveExpires, handle.slot());
         }
     }
 
     /// A terminal whose deadline expired while the cluster was down has not failed the challenge. It is challenged
     /// again.
-    pub(crate) fn ask_again_after_outage(&mut self, slot: Slot) {
+    pub(crate) fn ask_again_after_outage(&mut self, handle: DeviceHandle) {
         if legacy::ignores_outages(self.state) {
             return;
         }
@@ -282,27 +284,27 @@ impl Step<'_> {
             return;
         }
         let Some(asked) =
-            self.state.challenge_at(slot).filter(|asked| asked.judged == ChallengeResult::NotYet)
+            self.state.challenge_at(handle).filter(|asked| asked.judged == ChallengeResult::NotYet)
         else {
             return;
         };
         if asked.code_deadline.is_some() {
-            self.set_code_deadline(slot, asked);
+            self.set_code_deadline(handle, asked);
         }
         let ask_again = |step: &mut Self| {
-            let Some(record) = step.state.records.get_mut(slot) else { return };
+            let record = step.state.record_mut(handle);
             let proof = &mut record.incidents.contest.proof;
             if proof.told_at.plus_millis(asked.within_ms) > before {
                 (proof.heard, proof.told_at) = (0, Timestamp::ZERO);
             }
         };
         ask_again(self);
-        self.for_others(slot, |step, _| ask_again(step));
+        self.for_others(handle, |step, _| ask_again(step));
     }
 
     /// Records what a granted activation proves for the terminal in the device's row.
-    pub(crate) fn prove(&mut self, slot: Slot, event: &DeviceActivated, signed_ticket: bool) {
-        let Some(record) = self.state.records.get_mut(slot) else { return };
+    pub(crate) fn prove(&mut self, handle: DeviceHandle, event: &DeviceActivated, signed_ticket: bool) {
+        let record = self.state.record_mut(handle);
         let since = record.incidents.contest.demand().map_or(0, |demand| demand.since);
         if record.incidents.contest.proof.asked.is_empty() && event.code.is_none() {
             return;
@@ -316,16 +318,16 @@ impl Step<'_> {
         proof.proven = proof.proven.and(shown);
         let factors = shown.without(shown.without(proof.asked));
         if !factors.is_empty() {
-            self.add_history(slot, HistoryEvent::Proved { epoch: event.epoch, factors });
+            self.add_history(handle, HistoryEvent::Proved { epoch: event.epoch, factors });
         }
     }
 
     /// Completes the challenge command. Missing proofs are still requested.
-    pub(crate) fn end_challenge(&mut self, slot: Slot, settlement: Settlement) {
+    pub(crate) fn end_challenge(&mut self, handle: DeviceHandle, settlement: Settlement) {
         if let Some(asked) =
-            self.state.challenge_at(slot).filter(|asked| asked.judged == ChallengeResult::NotYet)
+            self.state.challenge_at(handle).filter(|asked| asked.judged == ChallengeResult::NotYet)
         {
-            self.settle_operation(slot, asked.order, settlement);
+            self.settle_operation(handle, asked.order, settlement);
         }
     }
 }

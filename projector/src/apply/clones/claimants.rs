@@ -3,10 +3,10 @@
 use super::holder::HolderPosition;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
+use crate::state::handle::DeviceHandle;
 use crate::state::holder::{Evidence, Proof};
 use crate::state::row::Row;
 use crate::state::session::Session;
-use events::ids::Slot;
 use events::time::Timestamp;
 use events::vocabulary::shared::Legitimacy;
 
@@ -31,10 +31,9 @@ impl Claimant<'_> {
 
 impl WorkingState {
     /// All terminals with this identity, starting with the one in the device's row.
-    pub(crate) fn claimants(&self, slot: Slot) -> Vec<Claimant<'_>> {
-        let (Some(row), Some(record)) = (self.rows.get(slot), self.records.get(slot)) else {
-            return Vec::new();
-        };
+    pub(crate) fn claimants(&self, handle: DeviceHandle) -> Vec<Claimant<'_>> {
+        let row = self.row(handle);
+        let record = self.record(handle);
         let contest = &record.incidents.contest;
         let own = Claimant {
             place: HolderPosition::Primary,
@@ -53,8 +52,12 @@ impl WorkingState {
         std::iter::once(own).chain(others).collect()
     }
 
-    pub(crate) fn evidence_mut(&mut self, slot: Slot, position: HolderPosition) -> Option<&mut Evidence> {
-        let contest = &mut *self.records.get_mut(slot)?.incidents.contest;
+    pub(crate) fn evidence_mut(
+        &mut self,
+        handle: DeviceHandle,
+        position: HolderPosition,
+    ) -> Option<&mut Evidence> {
+        let contest = &mut *self.record_mut(handle).incidents.contest;
         match position {
             HolderPosition::Primary => Some(&mut contest.evidence),
             HolderPosition::Secondary(at) => Some(&mut contest.holders.get_mut(at)?.evidence),
@@ -63,8 +66,8 @@ impl WorkingState {
     }
 
     /// The last time two terminals with this identity were active concurrently.
-    pub(crate) fn heard_together(&self, slot: Slot) -> Option<Timestamp> {
-        let all = self.claimants(slot);
+    pub(crate) fn heard_together(&self, handle: DeviceHandle) -> Option<Timestamp> {
+        let all = self.claimants(handle);
         let pairs =
             all.iter().enumerate().flat_map(|(at, one)| all[..at].iter().map(move |other| (one, other)));
         pairs.filter_map(|(one, other)| one.heard_with(other)).max()
@@ -74,19 +77,19 @@ impl WorkingState {
 impl Step<'_> {
     /// Handles a heartbeat that arrived as an event, as all heartbeats of a second terminal do. The clone flag counts
     /// as ongoing while the copy is active.
-    pub(crate) fn watch_clone(&mut self, slot: Slot) {
-        let is_suspect = self.state.legitimacy_at(slot) == Some(Legitimacy::Suspect);
-        let Some(record) = self.state.records.get(slot) else { return };
+    pub(crate) fn watch_clone(&mut self, handle: DeviceHandle) {
+        let is_suspect = self.state.legitimacy_at(handle) == Legitimacy::Suspect;
+        let record = self.state.record(handle);
         let others = &record.incidents.contest.holders;
         if others.is_empty() && !is_suspect {
             return;
         }
-        let Some(flag) = self.state.open_clone(slot) else { return };
-        let seen = match self.state.ownership(slot).spares_primary() {
+        let Some(flag) = self.state.open_clone(handle) else { return };
+        let seen = match self.state.ownership(handle).spares_primary() {
             true => others.iter().map(|other| other.row.last_heard).max(),
-            false => self.state.heard_together(slot),
+            false => self.state.heard_together(handle),
         };
         self.see_again(flag, seen.unwrap_or_default());
-        self.review_challenge(slot, flag);
+        self.review_challenge(handle, flag);
     }
 }

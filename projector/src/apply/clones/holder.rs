@@ -13,13 +13,14 @@ use super::decision::is_bound;
 use super::legacy;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
+use crate::state::handle::DeviceHandle;
 use crate::state::holder::{Course, Evidence, HOLDERS_KEPT, Holder, Location, OwnershipDispute, Proof};
 use crate::state::index::Index;
 use crate::state::row::{Row, marks};
 use crate::state::session::{Link, OTHER_BRANCHES_KEPT, SUPERSEDED_KEPT, Session, SupersededEpoch};
 use crate::state::window::Window;
 use crate::vocabulary::subject::FlagSubject;
-use events::ids::{BootId, Epoch, Slot};
+use events::ids::{BootId, Epoch};
 use events::limits::PENDING_SUCCESSORS_MAX;
 use events::time::Timestamp;
 use events::vocabulary::shared::{Factors, Legitimacy};
@@ -41,22 +42,22 @@ pub(crate) enum HolderPosition {
 /// The terminal that a handler acts on. While the handler runs, its data is in the device's row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Terminal {
-    pub slot: Slot,
+    pub handle: DeviceHandle,
     /// Whether it represents the device. The acts of a secondary terminal say nothing about the device.
     pub is_primary: bool,
 }
 
 impl Terminal {
-    pub(crate) fn primary(slot: Slot) -> Self {
-        Terminal { slot, is_primary: true }
+    pub(crate) fn primary(handle: DeviceHandle) -> Self {
+        Terminal { handle, is_primary: true }
     }
 }
 
 impl WorkingState {
     /// Finds the terminal that requests a re-key. Only the terminal knows its agent's random boot ID, so that ID
     /// identifies the terminal that was granted an epoch with it.
-    pub(crate) fn place_of(&self, slot: Slot, boot: &BootId) -> HolderPosition {
-        let Some(record) = self.records.get(slot) else { return HolderPosition::Primary };
+    pub(crate) fn place_of(&self, handle: DeviceHandle, boot: &BootId) -> HolderPosition {
+        let record = self.record(handle);
         let secondary =
             || record.incidents.contest.holders.iter().position(|holder| holder.session.is_of(boot));
         if record.session.current.is_none() || record.session.is_of(boot) {
@@ -64,14 +65,14 @@ impl WorkingState {
         }
         match secondary() {
             Some(at) => HolderPosition::Secondary(at),
-            None if self.is_contested(slot) => HolderPosition::Unknown,
+            None if self.is_contested(handle) => HolderPosition::Unknown,
             None => HolderPosition::Primary,
         }
     }
 
     /// Swaps the terminal at this index with the one in the device's row. A second call swaps them back.
-    fn exchange(&mut self, slot: Slot, at: usize) {
-        let Some((row, record)) = self.stored.device_mut(slot) else { return };
+    fn exchange(&mut self, handle: DeviceHandle, at: usize) {
+        let (row, record) = self.stored.device_mut(handle);
         let before = row.legitimacy;
         record.exchange(row, at);
         Index::recount(&mut self.index.legitimacy, Some(before), row.legitimacy);
@@ -82,52 +83,52 @@ impl Step<'_> {
     /// Runs `act` for the terminal that was granted this epoch.
     pub(crate) fn with_sender<T>(
         &mut self,
-        slot: Slot,
+        handle: DeviceHandle,
         epoch: Epoch,
         act: impl FnOnce(&mut Self, Terminal) -> T,
     ) -> T {
-        match self.state.holder_of(slot, epoch) {
-            Some(at) => self.with_holder(slot, at, act),
-            None => act(self, Terminal::primary(slot)),
+        match self.state.holder_of(handle, epoch) {
+            Some(at) => self.with_holder(handle, at, act),
+            None => act(self, Terminal::primary(handle)),
         }
     }
 
     pub(crate) fn with_terminal(
         &mut self,
-        slot: Slot,
+        handle: DeviceHandle,
         position: HolderPosition,
         act: impl FnOnce(&mut Self, Terminal),
     ) {
         match position {
-            HolderPosition::Primary => act(self, Terminal::primary(slot)),
-            HolderPosition::Secondary(at) => self.with_holder(slot, at, act),
+            HolderPosition::Primary => act(self, Terminal::primary(handle)),
+            HolderPosition::Secondary(at) => self.with_holder(handle, at, act),
             HolderPosition::Unknown => {}
         }
     }
 
     pub(crate) fn with_holder<T>(
         &mut self,
-        slot: Slot,
+        handle: DeviceHandle,
         at: usize,
         act: impl FnOnce(&mut Self, Terminal) -> T,
     ) -> T {
-        self.state.exchange(slot, at);
-        let result = act(self, Terminal { slot, is_primary: false });
-        self.state.exchange(slot, at);
+        self.state.exchange(handle, at);
+        let result = act(self, Terminal { handle, is_primary: false });
+        self.state.exchange(handle, at);
         result
     }
 
     /// Runs `act` for every secondary terminal.
-    pub(crate) fn for_others(&mut self, slot: Slot, mut act: impl FnMut(&mut Self, Terminal)) {
-        let others = self.state.records.get(slot).map_or(0, |record| record.incidents.contest.holders.len());
-        (0..others).for_each(|at| self.with_holder(slot, at, &mut act));
+    pub(crate) fn for_others(&mut self, handle: DeviceHandle, mut act: impl FnMut(&mut Self, Terminal)) {
+        let others = self.state.record(handle).incidents.contest.holders.len();
+        (0..others).for_each(|at| self.with_holder(handle, at, &mut act));
     }
 
     /// Gives a terminal its own session when it resumes from an epoch that another terminal continued. Returns `None`
     /// if there is no room.
     pub(crate) fn part(&mut self, terminal: Terminal, from: Epoch) -> Option<usize> {
-        let slot = terminal.slot;
-        let record = self.state.records.get_mut(slot)?;
+        let handle = terminal.handle;
+        let record = self.state.record_mut(handle);
         let at = record.session.superseded.iter().position(|old| old.link.epoch == from)?;
         let SupersededEpoch { link, window, generation, .. } = record.session.superseded.remove(at);
         record.session.evicted.retain(|evicted| evicted.parent != from);
@@ -135,7 +136,7 @@ impl Step<'_> {
         let asked: Vec<Link> = record.session.pending.iter().filter(|link| is_his(link)).cloned().collect();
         record.session.pending.retain(|link| !is_his(link));
         if terminal.is_primary {
-            self.forget_owners_moves(slot, link.granted_at);
+            self.forget_owners_moves(handle, link.granted_at);
         }
         let row = Row {
             epoch: link.epoch,
@@ -145,17 +146,17 @@ impl Step<'_> {
             firmware: link.firmware,
             boot_count: link.boot_count,
             last_heard: link.granted_at,
-            ..self.state.rows.get(slot)?.clone()
+            ..self.state.row(handle).clone()
         };
         let session = Session { current: Some(link), pending: asked.into(), ..Session::default() };
         // The clone flag is already open, so the recorded forks are no longer needed.
-        self.forget_forks(slot);
+        self.forget_forks(handle);
         let at = self.add_holder(terminal, row, session);
         // Either branch may be the terminal that was located. A refused terminal gains nothing by forking.
-        let record = self.state.records.get(slot)?;
+        let record = self.state.record(handle);
         if record.incidents.bound_by.is_none() {
             let since = record.session.current.as_ref().map_or(self.now, |link| link.granted_at);
-            self.reset_evidence(slot, since.max(record.incidents.contest.evidence.since));
+            self.reset_evidence(handle, since.max(record.incidents.contest.evidence.since));
         }
         at
     }
@@ -163,32 +164,37 @@ impl Step<'_> {
     /// While several terminals are known, pending epochs of different agent starts belong to different terminals.
     pub(crate) fn part_pending(&mut self, terminal: Terminal, links: Vec<Link>) {
         for link in links {
-            let Some(row) = self.state.rows.get(terminal.slot) else { return };
-            let row = Row { epoch: 0, window: Window::default(), last_heard: link.granted_at, ..row.clone() };
+            let row = self.state.row(terminal.handle);
+            let row = Row {
+                epoch: Epoch::NONE,
+                window: Window::default(),
+                last_heard: link.granted_at,
+                ..row.clone()
+            };
             let session = Session { pending: vec![link].into(), ..Session::default() };
             self.add_holder(terminal, row, session);
         }
     }
 
     /// Reserves an entry for a terminal that requests its first session.
-    pub(crate) fn add_unknown(&mut self, slot: Slot) -> Option<usize> {
-        let row = self.state.rows.get(slot)?;
-        let row = Row { epoch: 0, window: Window::default(), last_heard: self.now, ..row.clone() };
-        self.add_holder(Terminal::primary(slot), row, Session::default())
+    pub(crate) fn add_unknown(&mut self, handle: DeviceHandle) -> Option<usize> {
+        let row = self.state.row(handle);
+        let row = Row { epoch: Epoch::NONE, window: Window::default(), last_heard: self.now, ..row.clone() };
+        self.add_holder(Terminal::primary(handle), row, Session::default())
     }
 
     /// Tracks another terminal. If the list is full, drops the terminal that has been silent longest. `origin` is the one
     /// that it was found at.
     fn add_holder(&mut self, origin: Terminal, row: Row, session: Session) -> Option<usize> {
-        let incidents = &self.state.records.get(origin.slot)?.incidents;
+        let incidents = &self.state.record(origin.handle).incidents;
         let (bound, throttled) = (incidents.bound_by, incidents.throttle.is_some());
         // A terminal that returns to an epoch from before the refused one was located is independent of it.
         let is_of_refused =
             !origin.is_primary && bound.is_some() && row.last_heard >= incidents.contest.evidence.since;
-        let may_play = !is_of_refused && self.state.admits_unlocated(origin.slot, bound);
+        let may_play = !is_of_refused && self.state.admits_unlocated(origin.handle, bound);
         let evidence = self.initial_evidence(&incidents.contest, &row, &session, is_of_refused);
         let inherited = bound.filter(|_| is_of_refused && !legacy::inherits_no_restriction(self.state));
-        let record = self.state.records.get_mut(origin.slot)?;
+        let record = self.state.record_mut(origin.handle);
         let contest = &mut *record.incidents.contest;
         let lost = contest.holders.iter().find(|holder| is_bound(holder));
         let (legitimacy, bound_by) = match (contest.decision(), lost) {
@@ -258,27 +264,24 @@ impl Step<'_> {
         }
     }
 
-    pub(crate) fn remove_holder(&mut self, slot: Slot, at: usize) {
-        if let Some(record) = self.state.records.get_mut(slot) {
-            record.incidents.contest.holders.remove(at);
-        }
+    pub(crate) fn remove_holder(&mut self, handle: DeviceHandle, at: usize) {
+        self.state.record_mut(handle).incidents.contest.holders.remove(at);
     }
 
     /// Permanently moves this terminal into the device's row.
-    pub(crate) fn give_place_to(&mut self, slot: Slot, at: usize) {
-        self.device_changed(slot);
-        self.state.exchange(slot, at);
-        if let Some((row, record)) = self.state.device_mut(slot) {
-            record.keep_directives(row, at);
-        }
+    pub(crate) fn give_place_to(&mut self, handle: DeviceHandle, at: usize) {
+        self.device_changed(handle);
+        self.state.exchange(handle, at);
+        let (row, record) = self.state.device_mut(handle);
+        record.keep_directives(row, at);
     }
 
     /// Ends the contest when its flag is closed. Terminals that lost are removed; all others share one session again.
-    pub(crate) fn end_contest(&mut self, slot: Slot) {
+    pub(crate) fn end_contest(&mut self, handle: DeviceHandle) {
         if let Some(trial) = &mut self.state.trial {
-            trial.settled.remove(&slot);
+            trial.settled.remove(&handle.slot());
         }
-        let Some(record) = self.state.records.get(slot) else { return };
+        let record = self.state.record(handle);
         let contest = &record.incidents.contest;
         if contest.holders.is_empty()
             && contest.demand().is_none()
@@ -287,10 +290,10 @@ impl Step<'_> {
         {
             return;
         }
-        self.challenge_changed(slot);
-        let is_confirmed = self.state.confirmed_owner(slot).is_some();
-        let coded = self.state.code_branch(slot);
-        let Some(record) = self.state.records.get_mut(slot) else { return };
+        self.challenge_changed(handle);
+        let is_confirmed = self.state.confirmed_owner(handle).is_some();
+        let coded = self.state.code_branch(handle);
+        let record = self.state.record_mut(handle);
         let contest = &mut *record.incidents.contest;
         let settled = contest.decision().is_some();
         let others = contest.close();
@@ -300,9 +303,9 @@ impl Step<'_> {
                 || (is_decided_by_code && !holder.session.has_branch(coded))
         };
         for holder in others.iter().filter(|holder| !has_lost(holder)) {
-            self.merge_session(slot, holder);
+            self.merge_session(handle, holder);
         }
-        let Some(record) = self.state.records.get(slot) else { return };
+        let record = self.state.record(handle);
         let subject = FlagSubject::Device(record.factory.device);
         if record.incidents.bound_by.is_none() {
             // Any restriction applied to another terminal, which has now been removed or shares the session, so its
@@ -312,10 +315,10 @@ impl Step<'_> {
     }
 
     /// Adds another terminal's epochs to the device's session, as far as there is room.
-    fn merge_session(&mut self, slot: Slot, holder: &Holder) {
+    fn merge_session(&mut self, handle: DeviceHandle, holder: &Holder) {
         let generation = self.state.generation;
-        let current = holder.session.current.clone().filter(|_| self.make_room_for_epoch(slot));
-        let Some(record) = self.state.records.get_mut(slot) else { return };
+        let current = holder.session.current.clone().filter(|_| self.make_room_for_epoch(handle));
+        let record = self.state.record_mut(handle);
         if let Some(link) = current {
             let window = holder.row.window;
             record.session.superseded.push(SupersededEpoch {
@@ -334,11 +337,11 @@ impl Step<'_> {
 
     /// Returns whether one more epoch of another terminal can be kept. An unused epoch is evicted first. Failing that, the
     /// oldest is evicted, because a running terminal has priority.
-    fn make_room_for_epoch(&mut self, slot: Slot) -> bool {
-        if let Some(has_room) = legacy::evict_only_unused_epoch(self.state, slot) {
+    fn make_room_for_epoch(&mut self, handle: DeviceHandle) -> bool {
+        if let Some(has_room) = legacy::evict_only_unused_epoch(self.state, handle) {
             return has_room;
         }
-        let Some(record) = self.state.records.get_mut(slot) else { return false };
+        let record = self.state.record_mut(handle);
         let session = &mut record.session;
         if session.superseded.len() == SUPERSEDED_MAX {
             session.drop_unused();

@@ -2,10 +2,11 @@
 
 use super::legacy;
 use crate::apply::working_state::WorkingState;
+use crate::state::handle::DeviceHandle;
 use crate::state::holder::{Basis, ChallengeResult};
 use crate::state::row::marks;
 use crate::vocabulary::subject::FlagSubject;
-use events::ids::{Epoch, Slot};
+use events::ids::Epoch;
 use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
 
@@ -74,11 +75,10 @@ impl Reservation {
 }
 
 impl WorkingState {
-    pub(crate) fn ownership(&self, slot: Slot) -> Ownership {
-        let Some((row, record)) = self.rows.get(slot).zip(self.records.get(slot)) else {
-            return Ownership::Sole;
-        };
-        if !self.has_policies() || self.open_clone(slot).is_none() {
+    pub(crate) fn ownership(&self, handle: DeviceHandle) -> Ownership {
+        let row = self.row(handle);
+        let record = self.record(handle);
+        if !self.has_policies() || self.open_clone(handle).is_none() {
             return if row.has(marks::FORKED) { Ownership::Suspected } else { Ownership::Sole };
         }
         let contest = &record.incidents.contest;
@@ -95,28 +95,28 @@ impl WorkingState {
         })
     }
 
-    pub(crate) fn reservation(&self, slot: Slot) -> Reservation {
+    pub(crate) fn reservation(&self, handle: DeviceHandle) -> Reservation {
         Reservation {
-            by_code: self.code_branch(slot),
-            by_support: self.confirmed_owner(slot).map(|owner| owner.next_epoch),
+            by_code: self.code_branch(handle),
+            by_support: self.confirmed_owner(handle).map(|owner| owner.next_epoch),
         }
     }
 
-    pub(crate) fn is_contested(&self, slot: Slot) -> bool {
-        self.ownership(slot).is_contested()
+    pub(crate) fn is_contested(&self, handle: DeviceHandle) -> bool {
+        self.ownership(handle).is_contested()
     }
 
     /// Whether the code or support has identified the primary terminal as the owner's, before it got this epoch.
-    pub(crate) fn is_owners_epoch(&self, slot: Slot, epoch: Epoch) -> bool {
-        let Reservation { by_code, by_support } = self.reservation(slot);
+    pub(crate) fn is_owners_epoch(&self, handle: DeviceHandle, epoch: Epoch) -> bool {
+        let Reservation { by_code, by_support } = self.reservation(handle);
         let has_won = !legacy::owners_do_not_last(self)
-            && self.ownership(slot).is_decided()
-            && !self.is_provisional(slot);
+            && self.ownership(handle).is_decided()
+            && !self.is_provisional(handle);
         by_code.filter(|_| has_won).into_iter().chain(by_support).any(|first| epoch >= first)
     }
 
-    pub(crate) fn open_clone(&self, slot: Slot) -> Option<u32> {
-        let subject = FlagSubject::Device(self.records.get(slot)?.factory.device);
+    pub(crate) fn open_clone(&self, handle: DeviceHandle) -> Option<u32> {
+        let subject = FlagSubject::Device(self.device_at(handle));
         self.index.open_flags.get(&(FlagKind::Clone.into(), subject)).copied()
     }
 }

@@ -11,10 +11,11 @@ use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::rules::signal::SignalKind;
 use crate::state::escalation::Phase;
+use crate::state::handle::DeviceHandle;
 use crate::state::holder::{Challenge, Proof};
 use crate::state::timers::Timer;
 use crate::vocabulary::subject::FlagSubject;
-use events::ids::Slot;
+use events::ids::Epoch;
 use events::vocabulary::operation::{Cause, Settlement};
 use events::vocabulary::shared::{Factors, Legitimacy, OperationKind};
 
@@ -30,8 +31,8 @@ impl WorkingState {
     }
 
     /// The device's open usage flags that an answer to a challenge resolves, according to their policies.
-    pub(crate) fn answerable_usage_flags(&self, slot: Slot) -> Vec<u32> {
-        let Some(subject) = self.device_at(slot).map(FlagSubject::Device) else { return Vec::new() };
+    pub(crate) fn answerable_usage_flags(&self, handle: DeviceHandle) -> Vec<u32> {
+        let subject = FlagSubject::Device(self.device_at(handle));
         let challenges = |name: &str| {
             self.policy(name).is_some_and(|policy| {
                 !policy.simulate && policy.ladder.iter().any(|step| step.kind == OperationKind::Challenge)
@@ -47,24 +48,24 @@ impl WorkingState {
     }
 
     /// Whether the activation code has ended this epoch: it was superseded when the owner typed the code.
-    pub(crate) fn is_ended_by_code(&self, slot: Slot, epoch: u32) -> bool {
-        let has_floor = self.license_at(slot).is_some_and(|license| license.floor.to_continue > 0);
-        self.code_branch(slot).is_some_and(|branch| epoch < branch) && has_floor && !self.is_contested(slot)
+    pub(crate) fn is_ended_by_code(&self, handle: DeviceHandle, epoch: Epoch) -> bool {
+        let has_floor = self.license_at(handle).is_some_and(|license| license.floor.to_continue > 0);
+        self.code_branch(handle).is_some_and(|branch| epoch < branch)
+            && has_floor
+            && !self.is_contested(handle)
     }
 }
 
 impl Step<'_> {
     /// Handles a newly issued challenge. For a usage flag, the terminal's earlier proofs do not count.
-    pub(crate) fn ask_anew_for_usage(&mut self, slot: Slot, order: u32, factors: Factors) {
-        if self.state.usage_flag_of(order).is_some()
-            && let Some(record) = self.state.records.get_mut(slot)
-        {
-            record.incidents.contest.proof = Proof::asks(factors);
+    pub(crate) fn ask_anew_for_usage(&mut self, handle: DeviceHandle, order: u32, factors: Factors) {
+        if self.state.usage_flag_of(order).is_some() {
+            self.state.record_mut(handle).incidents.contest.proof = Proof::asks(factors);
         }
     }
 
     /// Whether a challenge that no terminal received counts as failed. After a cluster outage, the wait starts over.
-    pub(crate) fn fails_by_silence(&mut self, slot: Slot, asked: &Challenge) -> bool {
+    pub(crate) fn fails_by_silence(&mut self, handle: DeviceHandle, asked: &Challenge) -> bool {
         if self.state.usage_flag_of(asked.order).is_none() {
             return false;
         }
@@ -73,7 +74,7 @@ impl Step<'_> {
         let since = if was_down { self.now } else { round.listens_since.max(asked.asked_at) };
         let until = since.plus_millis(asked.within_ms);
         if self.now < until {
-            self.state.timers.set(until, Timer::DirectiveExpires, slot);
+            self.state.timers.set(until, Timer::DirectiveExpires, handle.slot());
         }
         self.now >= until
     }
@@ -83,62 +84,65 @@ impl Step<'_> {
     /// identifies the owner.
     pub(crate) fn resolve_usage_flags(
         &mut self,
-        slot: Slot,
+        handle: DeviceHandle,
         flags: &[u32],
         typed_code: bool,
         is_proof: bool,
     ) {
         if typed_code && is_proof {
-            self.supersede_now(slot);
+            self.supersede_now(handle);
         }
         if typed_code && is_proof && !flags.is_empty() {
-            self.require_code_from_now(slot);
+            self.require_code_from_now(handle);
         }
-        let Some(record) = self.state.records.get(slot).filter(|_| !flags.is_empty()) else { return };
+        if flags.is_empty() {
+            return;
+        }
+        let record = self.state.record(handle);
         let contest = &record.incidents.contest;
         let (proof, order) = (contest.proof, contest.challenge().map(|challenge| challenge.order));
         let answered =
             order.filter(|_| proof.is_complete()).and_then(|order| self.state.usage_flag_of(order));
         for &flag in flags {
             if self.state.is_open(flag) && (typed_code || answered == Some(flag)) {
-                self.accept_late_answer(slot, flag, if typed_code { Factors::CODE } else { proof.asked });
+                self.accept_late_answer(handle, flag, if typed_code { Factors::CODE } else { proof.asked });
             }
         }
     }
 
-    pub(super) fn accept_late_answer(&mut self, slot: Slot, flag: u32, factors: Factors) {
+    pub(super) fn accept_late_answer(&mut self, handle: DeviceHandle, flag: u32, factors: Factors) {
         let Some((id, subject)) = self.state.flags.get(flag).map(|flag| (flag.id, flag.subject.clone()))
         else {
             return;
         };
-        let bound_by = self.state.records.get(slot).and_then(|record| record.incidents.bound_by);
-        let is_restricted = self.state.legitimacy_at(slot) == Some(Legitimacy::Restricted)
+        let bound_by = self.state.record(handle).incidents.bound_by;
+        let is_restricted = self.state.legitimacy_at(handle) == Legitimacy::Restricted
             && bound_by.and_then(|order| self.state.usage_flag_of(order)) == Some(flag);
-        self.signal_challenge(slot, SignalKind::ChallengePassed, factors);
+        self.signal_challenge(handle, SignalKind::ChallengePassed, factors);
         self.note_challenge(&subject, true);
         self.forget_escalations(&subject, Some(flag));
-        self.give_back_for(slot, id);
+        self.give_back_for(handle, id);
         self.end_case(flag);
         self.clear_flag(flag, POLICY, "the terminal proved what it was asked for");
         if is_restricted {
-            self.withdraw(slot, |kind| kind == OperationKind::Restrict);
-            self.unbind(slot);
-            self.supersede_now(slot);
+            self.withdraw(handle, |kind| kind == OperationKind::Restrict);
+            self.unbind(handle);
+            self.supersede_now(handle);
         } else {
-            self.supersede_when_renewed(slot);
+            self.supersede_when_renewed(handle);
         }
     }
 
     /// A flag was closed. If it is the usage flag that the device is challenged for, the challenge ends with it.
-    pub(crate) fn end_usage_challenge(&mut self, slot: Slot, flag: u32) {
-        let asked = self.state.challenge_at(slot).and_then(|asked| self.state.usage_flag_of(asked.order));
-        if asked != Some(flag) || self.state.open_clone(slot).is_some() {
+    pub(crate) fn end_usage_challenge(&mut self, handle: DeviceHandle, flag: u32) {
+        let asked = self.state.challenge_at(handle).and_then(|asked| self.state.usage_flag_of(asked.order));
+        if asked != Some(flag) || self.state.open_clone(handle).is_some() {
             return;
         }
-        self.end_challenge(slot, Settlement::Expired);
-        self.end_contest(slot);
-        if self.state.legitimacy_at(slot) == Some(Legitimacy::Suspect) {
-            self.set_legitimacy(slot, self.normal_legitimacy(slot));
+        self.end_challenge(handle, Settlement::Expired);
+        self.end_contest(handle);
+        if self.state.legitimacy_at(handle) == Legitimacy::Suspect {
+            self.set_legitimacy(handle, self.normal_legitimacy(handle));
         }
     }
 }

@@ -10,27 +10,27 @@ use crate::apply::working_state::WorkingState;
 use crate::rules::policy::{EscalationStep, Policy};
 use crate::state::device_history::HistoryEvent;
 use crate::state::escalation::{Escalation, EscalationKey, Phase};
+use crate::state::handle::DeviceHandle;
 use crate::state::holder::Basis;
 use crate::vocabulary::subject::FlagSubject;
-use events::ids::Slot;
 use events::time::Timestamp;
 use events::vocabulary::OwnerConfirmed;
 use events::vocabulary::shared::{Factors, OperationKind};
 
 impl WorkingState {
-    pub(crate) fn lacks_code(&self, slot: Slot) -> bool {
-        self.records.get(slot).and_then(|record| record.license).is_some_and(|at| !self.has_code(at))
+    pub(crate) fn lacks_code(&self, handle: DeviceHandle) -> bool {
+        self.record(handle).license.is_some_and(|at| !self.has_code(at))
     }
 
     /// Whether the owner could pass this step, or recover from it, only with a code that does not exist.
-    pub(crate) fn needs_missing_code(&self, slot: Slot, flag: u32, step: &EscalationStep) -> bool {
-        self.lacks_code(slot)
+    pub(crate) fn needs_missing_code(&self, handle: DeviceHandle, flag: u32, step: &EscalationStep) -> bool {
+        self.lacks_code(handle)
             && match step.kind {
                 OperationKind::Challenge => step.asks_for_code(),
                 OperationKind::Restrict | OperationKind::SuspendLicense => {
                     step.approvals == 0
-                        && self.open_clone(slot) == Some(flag)
-                        && !self.ownership(slot).spares_primary()
+                        && self.open_clone(handle) == Some(flag)
+                        && !self.ownership(handle).spares_primary()
                 }
                 _ => false,
             }
@@ -54,13 +54,13 @@ impl Step<'_> {
     /// enforcing the device's limits meanwhile.
     pub(crate) fn refer_to_support(
         &mut self,
-        slot: Slot,
+        handle: DeviceHandle,
         policy: &Policy,
         key: EscalationKey,
         skipped: Escalation,
     ) {
-        if !self.state.has_equal_rival(slot) {
-            self.supersede_when_renewed(slot);
+        if !self.state.has_equal_rival(handle) {
+            self.supersede_when_renewed(handle);
         }
         // A skipped step does not count toward the next one.
         let escalation = Escalation { rung: 0, repeats: 0, ..skipped };
@@ -99,14 +99,14 @@ impl Step<'_> {
     }
 
     /// The owner of a cloned identity is known now, so the requested step affects only the copies, and needs no approval.
-    pub(super) fn resume_referral(&mut self, slot: Slot) {
-        let Some(flag) = self.state.open_clone(slot) else { return };
+    pub(super) fn resume_referral(&mut self, handle: DeviceHandle) {
+        let Some(flag) = self.state.open_clone(handle) else { return };
         let Some(subject) = self.state.subject_of(flag) else { return };
         // An earlier restriction is extended while a later step awaits approval, but only against known copies.
         let extends = !legacy::makes_no_rulings(self.state)
             && self
                 .state
-                .restricting_escalation(slot)
+                .restricting_escalation(handle)
                 .is_some_and(|(_, it, step)| it.phase == Phase::Asking && step < it.rung);
         let referred = self
             .state
@@ -121,14 +121,14 @@ impl Step<'_> {
     }
 
     pub(crate) fn owner_confirmed(&mut self, event: &OwnerConfirmed) -> Outcome {
-        let Some(slot) = self.state.slot_of(&event.device) else {
+        let Some(handle) = self.state.handle_of(&event.device) else {
             return Outcome::Declined(Decline::UnknownDevice);
         };
-        if self.state.license_at(slot).is_none() {
+        if self.state.license_at(handle).is_none() {
             return Outcome::Declined(Decline::NotApplicable);
         }
-        let claimants = self.state.claimants(slot);
-        let is_repeated = self.state.confirmed_owner(slot).is_some();
+        let claimants = self.state.claimants(handle);
+        let is_repeated = self.state.confirmed_owner(handle).is_some();
         let is_undisputed = claimants.len() == 1 || is_repeated;
         let position = match event.epoch {
             Some(epoch) => claimants
@@ -139,31 +139,31 @@ impl Step<'_> {
             None => is_undisputed.then_some(HolderPosition::Primary),
         };
         let Some(position) = position else { return Outcome::Declined(Decline::UnknownTerminal) };
-        let answerable = self.state.answerable_usage_flags(slot);
+        let answerable = self.state.answerable_usage_flags(handle);
         let was_referred = |flag: u32| self.state.has_case_without_action(flag);
         let mut usage_flags = self.state.open_flags_of(&FlagSubject::Device(event.device));
         usage_flags.retain(|at| {
             answerable.contains(at)
                 || was_referred(*at) && self.state.flags.get(*at).is_some_and(|flag| flag.is_about_usage())
         });
-        let referred_clone = self.state.open_clone(slot).filter(|flag| was_referred(*flag));
+        let referred_clone = self.state.open_clone(handle).filter(|flag| was_referred(*flag));
 
-        self.add_history(slot, HistoryEvent::OwnerConfirmed);
-        self.state.set_code_branch(slot, None);
-        if self.state.is_contested(slot) {
-            self.settle_for_customer(slot, position, Basis::Support, |_| {});
+        self.add_history(handle, HistoryEvent::OwnerConfirmed);
+        self.state.set_code_branch(handle, None);
+        if self.state.is_contested(handle) {
+            self.settle_for_customer(handle, position, Basis::Support, |_| {});
         }
         if let Some(flag) = referred_clone.filter(|flag| self.state.is_open(*flag)) {
             self.resume_escalations(&FlagSubject::Device(event.device), flag);
         }
         for flag in usage_flags {
-            self.accept_late_answer(slot, flag, Factors::CODE);
+            self.accept_late_answer(handle, flag, Factors::CODE);
         }
-        self.keep_owner(slot, is_undisputed && position == HolderPosition::Primary);
+        self.keep_owner(handle, is_undisputed && position == HolderPosition::Primary);
         // A running terminal must play until its next heartbeat fetches the new token.
-        match self.state.confirmed_owner(slot).is_some() && !self.state.has_missed_heartbeat(slot) {
-            true => self.supersede_when_renewed(slot),
-            false => self.supersede_now(slot),
+        match self.state.confirmed_owner(handle).is_some() && !self.state.has_missed_heartbeat(handle) {
+            true => self.supersede_when_renewed(handle),
+            false => self.supersede_now(handle),
         }
         Outcome::Accepted
     }

@@ -18,13 +18,14 @@ impl Step<'_> {
         let lasts = if step.kind == OperationKind::Revoke { step.lasts_ms } else { ASK_MILLIS };
         let until = self.now.plus_millis(lasts);
         self.open_ask(escalation.flag, &policy.name, step, until);
-        let slot = self.state.slot_of_subject(&key.0);
+        let handle = self.state.handle_of_subject(&key.0);
         let can_extend = |at: &usize| {
             policy.ladder.get(*at).is_some_and(|earlier| {
                 earlier.takes()
                     && earlier.approvals == 0
-                    && !slot
-                        .is_some_and(|slot| self.state.is_premature(slot, escalation.flag, policy, earlier))
+                    && !handle.is_some_and(|handle| {
+                        self.state.is_premature(handle, escalation.flag, policy, earlier)
+                    })
                     && legacy::may_extend(self.state, &key.0, earlier)
                         .unwrap_or_else(|| self.may_enter(&key.0, earlier))
             })

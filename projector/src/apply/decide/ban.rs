@@ -48,7 +48,7 @@ impl WorkingState {
             return trial.licensed_sources.contains(source);
         }
         if let Some(device) = FlagSubject::Source(source.clone()).device() {
-            return self.slot_of(&device).and_then(|slot| self.rows.get(slot)).is_some_and(Row::is_licensed);
+            return self.handle_of(&device).is_some_and(|handle| self.row(handle).is_licensed());
         }
         let heard = self.index.sources.get(source).and_then(|at| self.sources.get(*at));
         heard.is_some_and(|source| {
@@ -91,8 +91,8 @@ impl WorkingState {
     /// The end of the cool-down of a NATS user or, at the auth callout, of the terminal that has this name.
     fn left_alone_until(&self, source: &SourceId) -> Option<Timestamp> {
         let device = FlagSubject::Source(source.clone()).device();
-        let record = device.and_then(|device| self.records.get(self.slot_of(&device)?));
-        let of_device = record.map(|record| record.incidents.hands_off_until);
+        let handle = device.and_then(|device| self.handle_of(&device));
+        let of_device = handle.map(|handle| self.record(handle).incidents.hands_off_until);
         let until = self.bans.cool_downs.end_of(source).into_iter().chain(of_device).max();
         until.filter(|until| *until > self.stamp)
     }

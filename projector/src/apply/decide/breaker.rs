@@ -10,10 +10,11 @@ use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::state::breaker::{Breaker, Limits, PartBreaker, Parts, PeriodCount, RuleBreakers};
 use crate::state::escalation::EscalationKey;
+use crate::state::handle::DeviceHandle;
 use crate::state::row::NO_SOURCE;
 use crate::vocabulary::subject::FlagSubject;
 use crate::vocabulary::{BreakerPeriod, FleetPart};
-use events::ids::{Slot, SourceId};
+use events::ids::SourceId;
 use events::time::DAY_MILLIS;
 use events::vocabulary::shared::FlagKind;
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,20 +37,20 @@ pub(crate) struct OpenBreaker<'a> {
 }
 
 impl WorkingState {
-    fn parts_of(&self, slot: Slot) -> Vec<FleetPart> {
-        let lot = self.records.get(slot).map(|record| FleetPart::Lot(record.factory.lot));
-        let source = self.rows.get(slot).map(|row| row.source).filter(|&source| source != NO_SOURCE);
+    fn parts_of(&self, handle: DeviceHandle) -> Vec<FleetPart> {
+        let lot = FleetPart::Lot(self.record(handle).factory.lot);
+        let source = Some(self.row(handle).source).filter(|&source| source != NO_SOURCE);
         let region =
             source.and_then(|source| self.region_of_source(source)).map(|r| FleetPart::Region(r.to_owned()));
-        lot.into_iter().chain(region).collect()
+        std::iter::once(lot).chain(region).collect()
     }
 
     /// The parts that a NATS user belongs to: its region and, for a single terminal behind the auth callout, that
     /// terminal's lot.
     fn parts_of_source(&self, source: &SourceId) -> Vec<FleetPart> {
         let device = FlagSubject::Source(source.clone()).device();
-        let record = device.and_then(|device| self.records.get(self.slot_of(&device)?));
-        let lot = record.map(|record| FleetPart::Lot(record.factory.lot));
+        let handle = device.and_then(|device| self.handle_of(&device));
+        let lot = handle.map(|handle| FleetPart::Lot(self.record(handle).factory.lot));
         let region = source.region().map(|region| FleetPart::Region(region.to_owned()));
         lot.into_iter().chain(region).collect()
     }
@@ -61,7 +62,9 @@ impl WorkingState {
     fn parts_of_subject(&self, subject: &FlagSubject) -> Vec<FleetPart> {
         match subject {
             FlagSubject::Source(source) => self.parts_of_source(source),
-            subject => self.slot_of_subject(subject).map(|slot| self.parts_of(slot)).unwrap_or_default(),
+            subject => {
+                self.handle_of_subject(subject).map(|handle| self.parts_of(handle)).unwrap_or_default()
+            }
         }
     }
 

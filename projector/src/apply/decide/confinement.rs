@@ -7,18 +7,18 @@
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::state::escalation::{EscalationKey, Phase};
-use events::ids::Slot;
+use crate::state::handle::DeviceHandle;
 use events::vocabulary::authorizer::UsageKind;
 
 impl WorkingState {
-    pub(crate) fn is_confined(&self, slot: Slot) -> bool {
-        self.records.get(slot).is_some_and(|record| !record.incidents.confined_by.is_empty())
+    pub(crate) fn is_confined(&self, handle: DeviceHandle) -> bool {
+        !self.record(handle).incidents.confined_by.is_empty()
     }
 
     /// Whether the device is not confined yet, and an adopted policy begins with that step.
-    pub(crate) fn may_be_confined(&self, slot: Slot) -> bool {
+    pub(crate) fn may_be_confined(&self, handle: DeviceHandle) -> bool {
         let mut policies = self.index.reactions.policies.iter().flat_map(|policies| policies.iter());
-        !self.is_confined(slot) && policies.any(|policy| policy.confines() && !policy.simulate)
+        !self.is_confined(handle) && policies.any(|policy| policy.confines() && !policy.simulate)
     }
 
     /// The owner keeps playing, so no limit of a circuit breaker applies to this step. An operator's stop does.
@@ -32,10 +32,8 @@ impl Step<'_> {
         let Some(flag) = self.state.flags.get(at).filter(|flag| flag.cleared.is_none()) else { return };
         let (class, subject, last_seen) = (flag.class(), flag.subject.clone(), flag.last_seen());
         self.empty_scenarios(&class, &subject);
-        let Some(slot) = self.state.slot_of_subject(&subject) else { return };
-        let Some(incidents) = self.state.records.get_mut(slot).map(|record| &mut *record.incidents) else {
-            return;
-        };
+        let Some(handle) = self.state.handle_of_subject(&subject) else { return };
+        let incidents = &mut *self.state.record_mut(handle).incidents;
         if !incidents.confined_by.contains(&at) {
             incidents.confined_by.push(at);
         }
@@ -43,20 +41,19 @@ impl Step<'_> {
         // the owner's, so the next step must not wait.
         let lacks_sessions =
             incidents.usage.iter().any(|it| it.kind == UsageKind::TooManySessions && it.last >= last_seen);
-        self.device_changed(slot);
+        self.device_changed(handle);
         // The previous policies may have asked for the code.
-        self.end_usage_challenge(slot, at);
+        self.end_usage_challenge(handle, at);
         if lacks_sessions {
             self.escalate_confinement(at);
         }
     }
 
-    pub(crate) fn end_confinement(&mut self, slot: Slot, flag: u32) {
-        if self.state.is_confined(slot)
-            && let Some(record) = self.state.records.get_mut(slot)
-        {
+    pub(crate) fn end_confinement(&mut self, handle: DeviceHandle, flag: u32) {
+        if self.state.is_confined(handle) {
+            let record = self.state.record_mut(handle);
             record.incidents.confined_by.retain(|other| *other != flag);
-            self.device_changed(slot);
+            self.device_changed(handle);
         }
     }
 
@@ -67,8 +64,8 @@ impl Step<'_> {
             escalation.flag == flag
                 && self.state.policy(&key.1).is_some_and(|policy| policy.confines() && !policy.simulate)
         });
-        if let Some(slot) = self.state.slot_of_subject(&subject).filter(|_| !is_wanted) {
-            self.end_confinement(slot, flag);
+        if let Some(handle) = self.state.handle_of_subject(&subject).filter(|_| !is_wanted) {
+            self.end_confinement(handle, flag);
         }
     }
 

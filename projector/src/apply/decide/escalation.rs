@@ -87,10 +87,10 @@ impl Step<'_> {
             may_be_framed && rung.kind != OperationKind::Notify && rung.approvals == 0
         };
         // A copy can answer any challenge, which would reopen what support has decided.
-        let is_confirmed = self.state.slot_of_subject(&key.0).is_some_and(|slot| {
-            self.state.open_clone(slot) == Some(flag)
-                && self.state.confirmed_owner(slot).is_some()
-                && self.state.ownership(slot).spares_primary()
+        let is_confirmed = self.state.handle_of_subject(&key.0).is_some_and(|handle| {
+            self.state.open_clone(handle) == Some(flag)
+                && self.state.confirmed_owner(handle).is_some()
+                && self.state.ownership(handle).spares_primary()
         });
         let steps = policy.ladder.iter().enumerate().skip(from);
         let mut steps = steps.filter(|(_, rung)| !is_confirmed || rung.kind != OperationKind::Challenge);
@@ -119,20 +119,20 @@ impl Step<'_> {
         if policy.simulate {
             return self.simulate_step(policy, key, escalation);
         }
-        if let Some(slot) = self.state.slot_of_subject(&key.0)
-            && (self.state.needs_missing_code(slot, flag, rung)
-                || self.state.is_premature(slot, flag, policy, rung))
+        if let Some(handle) = self.state.handle_of_subject(&key.0)
+            && (self.state.needs_missing_code(handle, flag, rung)
+                || self.state.is_premature(handle, flag, policy, rung))
         {
-            return self.refer_to_support(slot, policy, key, escalation);
+            return self.refer_to_support(handle, policy, key, escalation);
         }
         if rung.approvals > 0 {
             return self.ask(policy, key, escalation);
         }
         match (&key.0, rung.kind) {
             (FlagSubject::Device(device), kind) => {
-                let slot = self.state.slot_of(device);
+                let handle = self.state.handle_of(device);
                 self.state.set_escalation(key.clone(), Some(escalation));
-                if slot.is_some_and(|slot| self.state.waits_for_software(slot, kind)) {
+                if handle.is_some_and(|handle| self.state.waits_for_software(handle, kind)) {
                     self.notify_of(policy, flag);
                     self.ask_in_place_of_challenge(&key);
                 }
@@ -180,9 +180,9 @@ impl Step<'_> {
         let counts = self.state.reactions.simulated.entry(policy.name.clone()).or_default();
         *counts.entry(rung.kind).or_default() += 1;
         if let FlagSubject::Device(device) = &key.0
-            && let Some(slot) = self.state.slot_of(device)
+            && let Some(handle) = self.state.handle_of(device)
         {
-            self.add_history(slot, HistoryEvent::Simulated { kind: rung.kind });
+            self.add_history(handle, HistoryEvent::Simulated { kind: rung.kind });
         }
         self.changed(Change::OperationSimulated {
             subject: key.0.clone(),

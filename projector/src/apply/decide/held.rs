@@ -24,7 +24,7 @@ impl WorkingState {
         }
         let FlagSubject::Device(device) = &key.0 else { return self.breaker_holds_ban(key) };
         self.open_breaker(key).is_some()
-            && self.slot_of(device).is_some_and(|slot| may_enter(self, slot, kind).is_ok())
+            && self.handle_of(device).is_some_and(|handle| may_enter(self, handle, kind).is_ok())
     }
 
     /// The escalations whose steps a circuit breaker blocks. Skips the search in the common case that no breaker is

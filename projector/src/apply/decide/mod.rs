@@ -27,9 +27,10 @@ use super::working_state::WorkingState;
 use crate::rules::policy;
 use crate::state::escalation::EscalationKey;
 use crate::state::flag::Flag;
+use crate::state::handle::DeviceHandle;
 use crate::vocabulary::subject::FlagSubject;
 use breaker::{pass_breaker, pass_breakers};
-use events::ids::{FlagId, Slot};
+use events::ids::FlagId;
 use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
@@ -60,12 +61,12 @@ pub(crate) fn wanted_for(state: &WorkingState, subject: &FlagSubject) -> Option<
     }
     let flag = state.open_flag(FlagKind::Clone, subject)?;
     let FlagSubject::Device(device) = *subject else { return None };
-    let slot = state.slot_of(&device)?;
+    let handle = state.handle_of(&device)?;
     let ordered = state.index.ordered_for.contains_key(&(flag.id, OperationKind::Restrict));
     let wanted = state.settings.restrict_clones
         && !ordered
         && !state.breaker.is_open()
-        && may_enter(state, slot, OperationKind::Restrict).is_ok();
+        && may_enter(state, handle, OperationKind::Restrict).is_ok();
     wanted.then_some(WantOperation {
         kind: OperationKind::Restrict,
         device,
@@ -75,10 +76,13 @@ pub(crate) fn wanted_for(state: &WorkingState, subject: &FlagSubject) -> Option<
 }
 
 /// Whether the device's state allows automation to take this step.
-pub(crate) fn may_enter(state: &WorkingState, slot: Slot, kind: OperationKind) -> Result<(), Decline> {
-    let (Some(row), Some(record)) = (state.rows.get(slot), state.records.get(slot)) else {
-        return Err(Decline::UnknownDevice);
-    };
+pub(crate) fn may_enter(
+    state: &WorkingState,
+    handle: DeviceHandle,
+    kind: OperationKind,
+) -> Result<(), Decline> {
+    let row = state.row(handle);
+    let record = state.record(handle);
     let applies = match row.legitimacy {
         Legitimacy::Provisioned | Legitimacy::Legitimate | Legitimacy::Suspect => true,
         Legitimacy::Restricted => kind != OperationKind::Restrict,
@@ -94,11 +98,11 @@ pub(crate) fn may_enter(state: &WorkingState, slot: Slot, kind: OperationKind) -
 /// immediately.
 pub(crate) fn may_step(
     state: &WorkingState,
-    slot: Slot,
+    handle: DeviceHandle,
     kind: OperationKind,
     is_approved: bool,
 ) -> Result<(), Decline> {
-    match may_enter(state, slot, kind) {
+    match may_enter(state, handle, kind) {
         Err(Decline::CoolingDown) if is_approved => Ok(()),
         other => other,
     }
@@ -113,41 +117,38 @@ pub(crate) struct Admission {
 /// Admits an automated command, or returns the guard that blocked it.
 pub(crate) fn admit(
     step: &mut Step<'_>,
-    slot: Slot,
+    handle: DeviceHandle,
     kind: OperationKind,
     flag: FlagId,
 ) -> Result<Admission, Decline> {
     if step.state.has_policies() {
-        return admit_by_policy(step, slot, kind, flag);
+        return admit_by_policy(step, handle, kind, flag);
     }
     if kind != OperationKind::Restrict || !step.state.settings.restrict_clones {
         return Err(Decline::PersonOnly);
     }
     let flag = step.state.index.flags.get(&flag).and_then(|&at| step.state.flags.get(at));
-    let device = step.state.device_at(slot);
-    let is_cause = |flag: &Flag| {
-        flag.kind == FlagKind::Clone
-            && flag.cleared.is_none()
-            && device.is_some_and(|device| flag.subject == FlagSubject::Device(device))
-    };
+    let subject = FlagSubject::Device(step.state.device_at(handle));
+    let is_cause =
+        |flag: &Flag| flag.kind == FlagKind::Clone && flag.cleared.is_none() && flag.subject == subject;
     if !flag.is_some_and(is_cause) {
         return Err(Decline::CauseNotOpen);
     }
-    may_enter(step.state, slot, OperationKind::Restrict)?;
+    may_enter(step.state, handle, OperationKind::Restrict)?;
     pass_breaker(step)?;
     Ok(Admission { by_policy: None })
 }
 
 fn admit_by_policy(
     step: &mut Step<'_>,
-    slot: Slot,
+    handle: DeviceHandle,
     kind: OperationKind,
     flag: FlagId,
 ) -> Result<Admission, Decline> {
-    let device = step.state.device_at(slot).ok_or(Decline::UnknownDevice)?;
+    let device = step.state.device_at(handle);
     let key = step.state.wanting(&device, kind, flag).ok_or(Decline::CauseNotOpen)?;
     let approved = step.state.reactions.escalations.get(&key).is_some_and(|escalation| escalation.approved);
-    may_step(step.state, slot, kind, approved)?;
+    may_step(step.state, handle, kind, approved)?;
     if step.state.holds_confinement(&key) {
         return Err(Decline::BreakerOpen);
     }

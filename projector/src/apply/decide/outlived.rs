@@ -9,8 +9,9 @@ use super::POLICY;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::state::case::Case;
+use crate::state::handle::DeviceHandle;
 use crate::vocabulary::subject::FlagSubject;
-use events::ids::{FlagId, Slot};
+use events::ids::FlagId;
 use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::OperationKind;
@@ -23,7 +24,7 @@ impl WorkingState {
         match &flag.subject {
             FlagSubject::Device(device) => {
                 let throttle =
-                    self.slot_of(device).and_then(|slot| self.records.get(slot)?.incidents.throttle);
+                    self.handle_of(device).and_then(|handle| self.record(handle).incidents.throttle);
                 let throttle = throttle.and_then(|throttle| self.operations.get(throttle.by));
                 self.running_case(at).is_some() || throttle.is_some_and(|order| order.cause == cause)
             }
@@ -50,12 +51,8 @@ impl WorkingState {
 
 impl Step<'_> {
     /// Ends expired steps against a device that no longer belong to an escalation.
-    pub(crate) fn end_outlived(&mut self, slot: Slot) {
-        let Some(subject) =
-            self.state.records.get(slot).map(|record| FlagSubject::Device(record.factory.device))
-        else {
-            return;
-        };
+    pub(crate) fn end_outlived(&mut self, handle: DeviceHandle) {
+        let subject = FlagSubject::Device(self.state.device_at(handle));
         let is_over = |until: Timestamp| until > Timestamp::ZERO && until <= self.now;
         let over = |flag: &u32| {
             let case = self.state.running_case(*flag).filter(|case| is_over(case.until))?;

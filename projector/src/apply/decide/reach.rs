@@ -4,9 +4,10 @@ use super::legacy;
 use crate::apply::working_state::WorkingState;
 use crate::state::case::Reach;
 use crate::state::flag::Flag;
+use crate::state::handle::DeviceHandle;
 use crate::state::row::NO_SOURCE;
 use crate::vocabulary::subject::FlagSubject;
-use events::ids::{Slot, SourceId};
+use events::ids::SourceId;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
 use std::collections::BTreeMap;
 
@@ -16,58 +17,59 @@ impl WorkingState {
     pub(crate) fn on_sources<'a>(
         &self,
         sources: impl Iterator<Item = &'a SourceId>,
-    ) -> BTreeMap<&'a SourceId, Vec<Slot>> {
-        let (mut found, mut shared) = (BTreeMap::<_, Vec<Slot>>::new(), BTreeMap::new());
+    ) -> BTreeMap<&'a SourceId, Vec<DeviceHandle>> {
+        let (mut found, mut shared) = (BTreeMap::<_, Vec<DeviceHandle>>::new(), BTreeMap::new());
         for source in sources {
             match FlagSubject::Source(source.clone()).device() {
-                Some(device) => drop(found.insert(source, self.slot_of(&device).into_iter().collect())),
+                Some(device) => drop(found.insert(source, self.handle_of(&device).into_iter().collect())),
                 None => shared.extend(self.index.sources.get(source).map(|at| (*at, source))),
             }
         }
         if shared.is_empty() {
             return found;
         }
-        for (slot, row) in self.rows.numbered() {
+        for (handle, row) in self.rows_with_handles() {
             let serves = !matches!(row.legitimacy, Legitimacy::Revoked | Legitimacy::Retired);
             if let Some(source) = shared.get(&row.source).filter(|_| serves) {
-                found.entry(*source).or_default().push(slot);
+                found.entry(*source).or_default().push(handle);
             }
         }
         found
     }
 
     /// The devices that a step for this flag is about.
-    pub(crate) fn concerned(&self, flag: &Flag) -> Vec<Slot> {
+    pub(crate) fn concerned(&self, flag: &Flag) -> Vec<DeviceHandle> {
         let FlagSubject::Source(source) = &flag.subject else {
-            return self.slot_of_subject(&flag.subject).into_iter().collect();
+            return self.handle_of_subject(&flag.subject).into_iter().collect();
         };
-        let mut slots = self.on_sources(std::iter::once(source)).remove(source).unwrap_or_default();
+        let mut handles = self.on_sources(std::iter::once(source)).remove(source).unwrap_or_default();
         // A terminal that never had a session has no NATS user, but is still a participant.
-        let is_new = |slot: &Slot| self.rows.get(*slot).is_some_and(|row| row.source == NO_SOURCE);
-        slots.extend(flag.devices().filter_map(|device| self.slot_of(&device)).filter(is_new));
-        slots.sort_by_key(|slot| (!self.has_customer(*slot), *slot));
-        slots.dedup();
-        slots
+        let is_new = |handle: &DeviceHandle| self.row(*handle).source == NO_SOURCE;
+        handles.extend(flag.devices().filter_map(|device| self.handle_of(&device)).filter(is_new));
+        handles.sort_by_key(|handle| (!self.has_customer(*handle), *handle));
+        handles.dedup();
+        handles
     }
 
     /// Whether a step against a device affects only the other terminals with its identity.
     pub(crate) fn spares(&self, subject: &FlagSubject, kind: OperationKind) -> bool {
-        let Some(slot) = self.slot_of_subject(subject).filter(|_| kind != OperationKind::Challenge) else {
+        let Some(handle) = self.handle_of_subject(subject).filter(|_| kind != OperationKind::Challenge)
+        else {
             return false;
         };
         match self.undecided(subject) {
-            Some(_) => self.claimants(slot).len() > 1 && self.likely_owner(slot).is_some(),
-            None => self.ownership(slot).spares_primary(),
+            Some(_) => self.claimants(handle).len() > 1 && self.likely_owner(handle).is_some(),
+            None => self.ownership(handle).spares_primary(),
         }
     }
 
-    pub(crate) fn reach_among(&self, flag: &Flag, kind: OperationKind, slots: &[Slot]) -> Reach {
+    pub(crate) fn reach_among(&self, flag: &Flag, kind: OperationKind, handles: &[DeviceHandle]) -> Reach {
         let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
-        let licensed = count(slots.iter().filter(|slot| self.has_customer(**slot)).count());
-        let Some(slot) = self.slot_of_subject(&flag.subject) else {
-            return Reach { terminals: count(slots.len()), licensed };
+        let licensed = count(handles.iter().filter(|handle| self.has_customer(**handle)).count());
+        let Some(handle) = self.handle_of_subject(&flag.subject) else {
+            return Reach { terminals: count(handles.len()), licensed };
         };
-        let terminals = count(self.claimants(slot).len());
+        let terminals = count(self.claimants(handle).len());
         match self.spares(&flag.subject, kind) {
             true => Reach { terminals: terminals - 1, licensed: 0 },
             false => Reach { terminals, licensed },

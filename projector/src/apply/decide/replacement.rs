@@ -123,9 +123,9 @@ impl Step<'_> {
             }
             self.review_confinement(at);
             // The first policies turn open clone flags into disputes.
-            let slot = self.state.subject_of(at).and_then(|subject| self.state.slot_of_subject(&subject));
-            if let Some(slot) = slot.filter(|slot| self.state.needs_locations(*slot)) {
-                self.authorization_changed(slot);
+            let handle = self.state.subject_of(at).and_then(|subject| self.state.handle_of_subject(&subject));
+            if let Some(handle) = handle.filter(|handle| self.state.needs_locations(*handle)) {
+                self.authorization_changed(handle);
             }
         }
     }

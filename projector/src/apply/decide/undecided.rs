@@ -20,8 +20,8 @@ use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::rules::policy::EscalationStep;
 use crate::state::escalation::{Escalation, EscalationKey, Phase};
+use crate::state::handle::DeviceHandle;
 use crate::vocabulary::subject::FlagSubject;
-use events::ids::Slot;
 use events::time::Timestamp;
 use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
 
@@ -50,9 +50,9 @@ impl WorkingState {
     /// to run old software, and a legitimate terminal can fall back to it. The likely owner is the terminal on the NATS
     /// user where the license was activated. Failing that, it is the one that passed the challenge, except at the auth
     /// callout, where every terminal proves the device key.
-    pub(crate) fn likely_owner(&self, slot: Slot) -> Option<HolderPosition> {
-        let all = self.claimants(slot);
-        let license = self.records.get(slot)?.license.and_then(|at| self.licenses.get(at));
+    pub(crate) fn likely_owner(&self, handle: DeviceHandle) -> Option<HolderPosition> {
+        let all = self.claimants(handle);
+        let license = self.record(handle).license.and_then(|at| self.licenses.get(at));
         let has_failed = |one: &Claimant<'_>| one.proof.told_at > Timestamp::ZERO && !one.proof.is_complete();
         let is_home = |one: &&Claimant<'_>| {
             license.is_some_and(|license| license.source == Some(one.row.source)) && !has_failed(one)
@@ -102,12 +102,12 @@ impl Step<'_> {
 
     /// Handles a message from a terminal with a cloned identity. A challenge may be possible now, or the decision
     /// deadline may have passed.
-    pub(crate) fn review_challenge(&mut self, slot: Slot, flag: u32) {
+    pub(crate) fn review_challenge(&mut self, handle: DeviceHandle, flag: u32) {
         if legacy::leaves_challenges_undecided(self.state) {
             return;
         }
         let Some(subject) = self.state.subject_of(flag) else { return };
-        let is_suspect = self.state.legitimacy_at(slot) == Some(Legitimacy::Suspect);
+        let is_suspect = self.state.legitimacy_at(handle) == Legitimacy::Suspect;
         if !is_suspect || self.state.is_let_alone(&subject) {
             return;
         }
@@ -116,18 +116,18 @@ impl Step<'_> {
             return;
         };
         match escalation.phase {
-            Phase::Wanted if self.state.can_answer_challenge(slot) => return self.want(&key),
+            Phase::Wanted if self.state.can_answer_challenge(handle) => return self.want(&key),
             Phase::Wanted => {}
-            Phase::Running if self.state.ownership(slot).is_left_to_people() => {}
+            Phase::Running if self.state.ownership(handle).is_left_to_people() => {}
             Phase::Running | Phase::Asking | Phase::Over => return,
         }
         let Some(until) = self.state.undecided_until(&key, &escalation) else {
             return self.ask_in_place_of_challenge(&key);
         };
         let together =
-            self.state.heard_together(slot).filter(|heard| self.now.millis_since(*heard) < SPEAKS_MILLIS);
+            self.state.heard_together(handle).filter(|heard| self.now.millis_since(*heard) < SPEAKS_MILLIS);
         if together.is_some_and(|heard| heard >= until) {
-            self.spare_likely_owner(slot);
+            self.spare_likely_owner(handle);
             self.challenge_settled(&subject, false);
         }
     }
@@ -139,12 +139,12 @@ impl Step<'_> {
         key: &EscalationKey,
         escalation: Escalation,
     ) -> (Escalation, u8) {
-        let (Some(_), Some(slot)) =
-            (self.state.undecided_until(key, &escalation), self.state.slot_of_subject(&key.0))
+        let (Some(_), Some(handle)) =
+            (self.state.undecided_until(key, &escalation), self.state.handle_of_subject(&key.0))
         else {
             return (escalation, 0);
         };
-        self.spare_likely_owner(slot);
+        self.spare_likely_owner(handle);
         self.note_challenge(&key.0, false);
         let next = self.state.policy(&key.1).map(|policy| escalation.next(policy));
         let repeats =
@@ -165,8 +165,8 @@ impl Step<'_> {
 
     /// Closes the flag because nobody decided, and no second terminal was active concurrently when the deadline passed.
     pub(crate) fn close_undecided(&mut self, key: EscalationKey) {
-        if let Some(slot) = self.state.slot_of_subject(&key.0) {
-            self.close_clone(slot, "for days no two terminals spoke side by side");
+        if let Some(handle) = self.state.handle_of_subject(&key.0) {
+            self.close_clone(handle, "for days no two terminals spoke side by side");
         }
         self.state.set_escalation(key, None);
     }

@@ -9,9 +9,10 @@ use crate::apply::effects::Notice;
 use crate::apply::rollouts::results::Tally;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
+use crate::state::handle::DeviceHandle;
 use crate::state::update::{ActiveRollout, RolloutEnd, UpdateResult};
 use crate::vocabulary::RolloutEnding;
-use events::ids::Slot;
+use events::ids::Epoch;
 use events::time::Timestamp;
 use events::update::cohort;
 
@@ -24,24 +25,24 @@ const DEVICES_PER_SECOND: u64 = 16_000;
 impl WorkingState {
     /// Whether a phase has no terminal that needs the update. Reads every device.
     fn is_empty_phase(&self, at: u32) -> bool {
-        let needs_it = |slot| {
-            self.is_in_scope(slot, at)
-                && self.is_in_phase(slot, at)
-                && self.is_behind(slot, at)
-                && self.is_expected(slot)
+        let needs_it = |handle| {
+            self.is_in_scope(handle, at)
+                && self.is_in_phase(handle, at)
+                && self.is_behind(handle, at)
+                && self.is_expected(handle)
         };
-        self.rollouts.get(at).is_some_and(|it| it.offered == 0) && !(0..self.rows.len() as Slot).any(needs_it)
+        self.rollouts.get(at).is_some_and(|it| it.offered == 0) && !self.handles().any(needs_it)
     }
 
     /// Whether a result can be expected from this device.
-    fn is_useful_canary(&self, slot: Slot, at: u32) -> bool {
+    fn is_useful_canary(&self, handle: DeviceHandle, at: u32) -> bool {
         if legacy::accepts_any_canary(self) {
             return true;
         }
-        self.attempt(slot).is_some_and(|it| it.rollout == at)
-            || self.rows.get(slot).is_some_and(|row| row.epoch != 0)
-                && self.is_behind(slot, at)
-                && self.can_install(slot, at)
+        self.attempt(handle).is_some_and(|it| it.rollout == at)
+            || self.row(handle).epoch != Epoch::NONE
+                && self.is_behind(handle, at)
+                && self.can_install(handle, at)
     }
 }
 
@@ -63,14 +64,13 @@ impl Step<'_> {
     }
 
     /// A device was written off or replaced. Its rollout no longer waits for it.
-    pub(crate) fn leave_rollout(&mut self, slot: Slot) {
+    pub(crate) fn leave_rollout(&mut self, handle: DeviceHandle) {
         if legacy::counts_departed_devices(self.state) {
             return;
         }
-        let lot = self.state.records.get(slot).map(|record| record.factory.lot);
-        let rollouts = lot.into_iter().flat_map(|lot| self.state.rollouts_of(lot));
+        let rollouts = self.state.rollouts_of(self.state.record(handle).factory.lot);
         for at in Vec::from_iter(rollouts.map(|(at, _)| at)) {
-            self.leave_out(at, [slot]);
+            self.leave_out(at, [handle]);
         }
     }
 
@@ -80,17 +80,19 @@ impl Step<'_> {
             return;
         }
         for at in Vec::from_iter(self.state.index.active_rollouts.keys().copied()) {
-            let has_left = |slot: &Slot| !self.state.is_expected(*slot) && self.state.is_in_scope(*slot, at);
-            let left: Vec<Slot> = (0..self.state.rows.len() as Slot).filter(has_left).collect();
+            let has_left = |handle: &DeviceHandle| {
+                !self.state.is_expected(*handle) && self.state.is_in_scope(*handle, at)
+            };
+            let left: Vec<DeviceHandle> = self.state.handles().filter(has_left).collect();
             self.leave_out(at, left);
         }
     }
 
     /// Removes devices from a rollout's counts, unless they installed it, and re-evaluates its phase.
-    fn leave_out(&mut self, at: u32, slots: impl IntoIterator<Item = Slot>) {
+    fn leave_out(&mut self, at: u32, handles: impl IntoIterator<Item = DeviceHandle>) {
         let Some(rollout) = self.state.stored.rollouts.get_mut(at) else { return };
-        for slot in slots {
-            let tried = self.state.stored.records.get(slot).and_then(|record| record.incidents.tried);
+        for handle in handles {
+            let tried = self.state.stored.records[handle].incidents.tried;
             let Some(tried) =
                 tried.filter(|tried| tried.rollout == at && tried.result != UpdateResult::Installed)
             else {
@@ -98,9 +100,7 @@ impl Step<'_> {
             };
             rollout.offered = rollout.offered.saturating_sub(1);
             rollout.recount(tried.result, UpdateResult::Open);
-            if let Some(record) = self.state.stored.records.get_mut(slot) {
-                record.incidents.tried = None;
-            }
+            self.state.stored.records[handle].incidents.tried = None;
         }
         rollout.awaits_results = false;
         self.fill_phase(at);
@@ -154,12 +154,12 @@ impl Step<'_> {
         }
         // The earliest cohort, preferably with a terminal that can prove something.
         let (id, mut least) = (rollout.id(), None);
-        for (slot, record) in self.state.records.numbered() {
-            if !self.state.is_in_scope(slot, at) || !self.state.is_expected(slot) {
+        for (handle, record) in self.state.records_with_handles() {
+            if !self.state.is_in_scope(handle, at) || !self.state.is_expected(handle) {
                 continue;
             }
             let (is_useless, part) =
-                (!self.state.is_useful_canary(slot, at), cohort(&id, record.factory.device.as_bytes()));
+                (!self.state.is_useful_canary(handle, at), cohort(&id, record.factory.device.as_bytes()));
             if !is_useless && part < rollout.permille() {
                 return;
             }

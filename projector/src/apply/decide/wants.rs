@@ -7,6 +7,7 @@ use crate::apply::working_state::WorkingState;
 use crate::rules::policy::{EscalationStep, Finding, Policy, takes};
 use crate::state::escalation::{Escalation, EscalationKey};
 use crate::state::flag::Flag;
+use crate::state::handle::DeviceHandle;
 use crate::vocabulary::LicenseState;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{DeviceId, FlagId};
@@ -21,14 +22,14 @@ impl WorkingState {
             return None;
         };
         let rung = self.policy(&key.1)?.ladder.get(usize::from(escalation.rung))?;
-        let slot = self.slot_of(device)?;
+        let handle = self.handle_of(device)?;
         let held = takes(rung.kind) && !escalation.approved && self.open_breaker(key).is_some();
         if !self.is_wanted(key, escalation)
             || held
             || self.holds_confinement(key)
-            || self.waits_for_software(slot, rung.kind)
+            || self.waits_for_software(handle, rung.kind)
             || self.is_let_alone(&key.0)
-            || may_step(self, slot, rung.kind, escalation.approved).is_err()
+            || may_step(self, handle, rung.kind, escalation.approved).is_err()
         {
             return None;
         }
@@ -46,8 +47,7 @@ impl WorkingState {
         let lot = match &flag.subject {
             FlagSubject::Lot(lot) => Some(*lot),
             FlagSubject::Device(device) => {
-                let record = self.slot_of(device).and_then(|slot| self.records.get(slot));
-                record.map(|record| record.factory.lot)
+                self.handle_of(device).map(|handle| self.record(handle).factory.lot)
             }
             _ => None,
         };
@@ -63,8 +63,8 @@ impl WorkingState {
 
     /// A terminal is not penalized if its agent does not support challenges. The challenge waits until the software is
     /// updated; `undecided` handles a clone meanwhile.
-    pub(crate) fn waits_for_software(&self, slot: u32, kind: OperationKind) -> bool {
-        kind == OperationKind::Challenge && !self.can_answer_challenge(slot)
+    pub(crate) fn waits_for_software(&self, handle: DeviceHandle, kind: OperationKind) -> bool {
+        kind == OperationKind::Challenge && !self.can_answer_challenge(handle)
     }
 
     /// The current step of an escalation.
@@ -82,8 +82,8 @@ impl WorkingState {
     }
 
     /// The heartbeat interval of a device while the step for this flag lasts.
-    pub(crate) fn interval_asked(&self, slot: u32, flag: &FlagId) -> Option<u32> {
-        let device = self.records.get(slot)?.factory.device;
+    pub(crate) fn interval_asked(&self, handle: DeviceHandle, flag: &FlagId) -> Option<u32> {
+        let device = self.record(handle).factory.device;
         let key = self.wanting(&device, OperationKind::Throttle, *flag)?;
         let rung = self.reactions.escalations.get(&key)?.rung;
         let interval = self.policy(&key.1)?.ladder.get(usize::from(rung))?.interval_ms;
@@ -98,9 +98,9 @@ impl WorkingState {
             return false;
         }
         let of_device = |device: &DeviceId| {
-            let slot = self.slot_of(device)?;
-            let lot = FlagSubject::Lot(self.records.get(slot)?.factory.lot);
-            let source = self.sources.get(self.rows.get(slot)?.source).map(|source| source.name.clone());
+            let handle = self.handle_of(device)?;
+            let lot = FlagSubject::Lot(self.record(handle).factory.lot);
+            let source = self.sources.get(self.row(handle).source).map(|source| source.name.clone());
             let source = source.is_some_and(|source| allowed.contains_key(&FlagSubject::Source(source)));
             Some(source || allowed.contains_key(&lot))
         };
@@ -144,18 +144,18 @@ impl WorkingState {
 
     /// Whether a step applies to this kind of subject.
     pub(crate) fn fits(&self, subject: &FlagSubject, rung: &EscalationStep) -> bool {
-        let slot = self.slot_of_subject(subject);
+        let handle = self.handle_of_subject(subject);
         match rung.kind {
-            _ if rung.confine => slot.is_some() && !legacy::skips_confinement(self),
+            _ if rung.confine => handle.is_some() && !legacy::skips_confinement(self),
             OperationKind::Notify => true,
             OperationKind::Challenge
             | OperationKind::Restrict
             | OperationKind::Throttle
-            | OperationKind::Revoke => slot.is_some(),
+            | OperationKind::Revoke => handle.is_some(),
             // The license is not suspended for the behavior of other terminals with the same identity.
-            OperationKind::SuspendLicense => {
-                slot.is_some_and(|slot| self.license_of(slot, LicenseState::Active) && !self.is_spared(slot))
-            }
+            OperationKind::SuspendLicense => handle.is_some_and(|handle| {
+                self.license_of(handle, LicenseState::Active) && !self.is_spared(handle)
+            }),
             // The auth callout's own NATS user represents every terminal in the region.
             OperationKind::BanSource => {
                 matches!(subject, FlagSubject::Source(source) if !source.is_gate())
@@ -168,16 +168,16 @@ impl WorkingState {
     pub(crate) fn spares_license(&self, subject: &FlagSubject, steps: &[EscalationStep]) -> bool {
         let FlagSubject::Device(device) = subject else { return false };
         steps.iter().any(|rung| rung.kind == OperationKind::SuspendLicense)
-            && self.slot_of(device).is_some_and(|slot| self.is_spared(slot))
+            && self.handle_of(device).is_some_and(|handle| self.is_spared(handle))
     }
 
     /// Whether the device has a license that has not ended.
-    pub(crate) fn has_customer(&self, slot: u32) -> bool {
-        self.license_at(slot).is_some_and(|license| !license.has_ended())
+    pub(crate) fn has_customer(&self, handle: DeviceHandle) -> bool {
+        self.license_at(handle).is_some_and(|license| !license.has_ended())
     }
 
-    fn license_of(&self, slot: u32, state: LicenseState) -> bool {
-        self.license_at(slot).is_some_and(|license| license.v1_state() == state)
+    fn license_of(&self, handle: DeviceHandle, state: LicenseState) -> bool {
+        self.license_at(handle).is_some_and(|license| license.v1_state() == state)
     }
 
     /// The only function that changes an escalation.

@@ -14,17 +14,17 @@ use events::vocabulary::shared::FlagKind;
 impl Step<'_> {
     /// Flags the device as cloned, with these entries as evidence.
     pub(crate) fn flag_clone(&mut self, terminal: Terminal, evidence: &[LogIndex]) {
-        let slot = terminal.slot;
-        let Some(device) = self.state.device_at(slot) else { return };
+        let handle = terminal.handle;
+        let device = self.state.device_at(handle);
         self.suspect(terminal);
-        if self.state.open_clone(slot).is_none() {
-            self.restart_new_homes(slot);
+        if self.state.open_clone(handle).is_none() {
+            self.restart_new_homes(handle);
         }
-        let forks = self.state.records.get(slot).map_or(&[][..], |record| &record.session.forks);
+        let forks = &self.state.record(handle).session.forks;
         let began = forks.iter().filter(|fork| !fork.healed).map(|fork| fork.stamp).max().unwrap_or(self.now);
         if self.raise(FlagKind::Clone, FlagSubject::Device(device), evidence, 1) {
-            self.begin_dispute(slot, began);
-            self.forget_confirmation(slot);
+            self.begin_dispute(handle, began);
+            self.forget_confirmation(handle);
             let wanted = decide::wanted_for(self.state, &FlagSubject::Device(device));
             self.effects.extend(wanted.map(Effect::Want));
         }

@@ -4,9 +4,10 @@
 
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
+use crate::state::handle::DeviceHandle;
 use crate::state::license::CodeStatus;
 use crate::vocabulary::subject::FlagSubject;
-use events::ids::{CodeDigest, Slot};
+use events::ids::CodeDigest;
 use events::time::Timestamp;
 use events::vocabulary::rejection::{RejectionCount, RejectionReason};
 use events::vocabulary::shared::FlagKind;
@@ -15,7 +16,7 @@ use events::vocabulary::shared::FlagKind;
 const WAIT_MILLIS: u64 = 2 * 60_000;
 
 pub(crate) fn refused(step: &mut Step<'_>, entry: &RejectionCount) {
-    let device = entry.device.filter(|device| step.state.slot_of(device).is_some());
+    let device = entry.device.filter(|device| step.state.handle_of(device).is_some());
     let subjects = [Some(FlagSubject::Source(entry.source.clone())), device.map(FlagSubject::Device)];
     let size = step.state.settings.code_bruteforce;
     for subject in subjects.into_iter().flatten() {
@@ -27,8 +28,8 @@ pub(crate) fn refused(step: &mut Step<'_>, entry: &RejectionCount) {
 
 impl WorkingState {
     /// When the device may try its next code; none if it may now.
-    pub(crate) fn next_code_at(&self, slot: Slot) -> Option<Timestamp> {
-        let record = self.records.get(slot)?;
+    pub(crate) fn next_code_at(&self, handle: DeviceHandle) -> Option<Timestamp> {
+        let record = self.record(handle);
         let codes =
             record.incidents.refused.iter().filter(|refused| refused.reason == RejectionReason::CodeRefused);
         let at = codes.map(|refused| refused.last).max()?.plus_millis(WAIT_MILLIS);
@@ -39,9 +40,9 @@ impl WorkingState {
 
     /// The code of the device's own license is never delayed. Otherwise a copy could keep guessing to block the owner's
     /// proof.
-    pub(crate) fn code_must_wait(&self, slot: Slot, code: &CodeDigest) -> bool {
-        let own = self.records.get(slot).and_then(|record| record.license).map(CodeStatus::Used);
+    pub(crate) fn code_must_wait(&self, handle: DeviceHandle, code: &CodeDigest) -> bool {
+        let own = self.record(handle).license.map(CodeStatus::Used);
         let is_own = own.is_some() && self.code(code).map(|code| code.status) == own;
-        !is_own && self.next_code_at(slot).is_some()
+        !is_own && self.next_code_at(handle).is_some()
     }
 }

@@ -12,10 +12,11 @@ use crate::rules::signal::{Detail, Signal, SignalKind};
 use crate::state::device_history::HistoryEvent;
 use crate::state::escalation::Phase;
 use crate::state::flag::{Flag, Review, ScenarioMatch};
+use crate::state::handle::DeviceHandle;
 use crate::text::clip;
 use crate::vocabulary::FlagClass;
 use crate::vocabulary::subject::FlagSubject;
-use events::ids::{FlagId, LogIndex, Slot};
+use events::ids::{FlagId, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::policy::Decision;
@@ -51,16 +52,16 @@ impl WorkingState {
 
     /// The device that automation restricts for this flag, if its owner could lift the restriction with the code or
     /// another challenge answer. Closing the flag ends the challenge, so the restriction must end too.
-    fn restricted_until_answer(&self, at: u32) -> Option<Slot> {
+    fn restricted_until_answer(&self, at: u32) -> Option<DeviceHandle> {
         if legacy::keeps_restriction_of_cleared_flag(self) {
             return None;
         }
         let flag = self.flags.get(at)?;
-        let slot = self.slot_of_subject(&flag.subject)?;
-        let order = self.operations.get(self.records.get(slot)?.incidents.bound_by?)?;
-        let is_answerable = flag.kind == FlagKind::Clone || self.answerable_usage_flags(slot).contains(&at);
-        let is_restricted = self.legitimacy_at(slot) == Some(Legitimacy::Restricted);
-        (is_answerable && is_restricted && order.cause == Cause::Flag(flag.id)).then_some(slot)
+        let handle = self.handle_of_subject(&flag.subject)?;
+        let order = self.operations.get(self.record(handle).incidents.bound_by?)?;
+        let is_answerable = flag.kind == FlagKind::Clone || self.answerable_usage_flags(handle).contains(&at);
+        let is_restricted = self.legitimacy_at(handle) == Legitimacy::Restricted;
+        (is_answerable && is_restricted && order.cause == Cause::Flag(flag.id)).then_some(handle)
     }
 }
 
@@ -140,8 +141,8 @@ impl Step<'_> {
         };
         add_evidence(&mut flag, evidence);
         flag.origin = self.state.origin_to_keep(&flag);
-        if let Some(slot) = self.state.slot_of_subject(&flag.subject) {
-            self.add_history(slot, HistoryEvent::Flagged { kind, flag: flag.id });
+        if let Some(handle) = self.state.handle_of_subject(&flag.subject) {
+            self.add_history(handle, HistoryEvent::Flagged { kind, flag: flag.id });
         }
         self.state.charts.count_flag(kind);
         let at = self.state.flags.push(flag.clone());
@@ -179,11 +180,11 @@ impl Step<'_> {
         {
             self.end_case(at);
         }
-        if let Some(slot) = restricted {
-            self.withdraw(slot, |kind| kind == OperationKind::Restrict);
-            self.give_back_for(slot, event.flag);
+        if let Some(handle) = restricted {
+            self.withdraw(handle, |kind| kind == OperationKind::Restrict);
+            self.give_back_for(handle, event.flag);
             self.end_case(at);
-            self.unbind(slot);
+            self.unbind(handle);
         }
         Outcome::Accepted
     }
@@ -252,15 +253,15 @@ impl Step<'_> {
         let rule_name = flag.rule_name();
         self.state.buckets.empty(kind, &subject);
         self.empty_scenarios(&class, &subject);
-        if let Some(slot) = self.state.slot_of_subject(&subject) {
-            self.add_history(slot, HistoryEvent::FlagCleared { kind, flag: id });
+        if let Some(handle) = self.state.handle_of_subject(&subject) {
+            self.add_history(handle, HistoryEvent::FlagCleared { kind, flag: id });
             if kind == FlagKind::Clone {
-                self.end_contest(slot);
-                self.forget_forks(slot);
-                self.let_suspicion_end(slot);
+                self.end_contest(handle);
+                self.forget_forks(handle);
+                self.let_suspicion_end(handle);
             }
-            self.end_usage_challenge(slot, at);
-            self.end_confinement(slot, at);
+            self.end_usage_challenge(handle, at);
+            self.end_confinement(handle, at);
         }
         if let Some(flag) = self.state.stored.flags.get(at) {
             self.state.index.close_flag(flag);
@@ -273,12 +274,12 @@ impl Step<'_> {
     }
 
     /// Called when a device has no open flags left. It stays suspect for a day.
-    fn let_suspicion_end(&mut self, slot: Slot) {
-        if self.state.rows.get(slot).is_none_or(|row| row.legitimacy != Legitimacy::Suspect) {
+    fn let_suspicion_end(&mut self, handle: DeviceHandle) {
+        if self.state.row(handle).legitimacy != Legitimacy::Suspect {
             return;
         }
         let until = self.now.plus_millis(self.state.settings.suspicion_ms);
-        self.suspect_until(slot, until);
+        self.suspect_until(handle, until);
     }
 }
 

@@ -104,7 +104,9 @@ impl Step<'_> {
     pub(crate) fn complete_license_signals(&mut self) {
         self.count_small_import();
         for (at, mut signal) in std::mem::take(&mut self.license_signals) {
-            signal.device = signal.device.or_else(|| self.state.device_at(self.state.attached_slot(at)?));
+            signal.device = signal
+                .device
+                .or_else(|| self.state.attached_handle(at).map(|handle| self.state.device_at(handle)));
             self.state.fill_from_sale(at, &mut signal);
             self.state.fill_from_license(at, &mut signal);
             if self.state.has_only_trials(at) {
@@ -127,7 +129,7 @@ impl Step<'_> {
         {
             return;
         }
-        let device = self.state.attached_slot(at).and_then(|slot| self.state.device_at(slot));
+        let device = self.state.attached_handle(at).map(|handle| self.state.device_at(handle));
         self.license_signals.push((at, self.attributed(Signal { device, ..signal })));
     }
 }

@@ -21,32 +21,30 @@ impl Step<'_> {
     }
 
     pub(crate) fn connection_seen(&mut self, event: &ConnectionSeen) -> Outcome {
-        let slot = self.state.slot_of(&event.device);
-        if let Some(slot) = slot
-            .filter(|slot| self.state.rows.get(*slot).is_some_and(|row| *row.places.here() != event.network))
-        {
-            self.keep_login_network(slot);
-        }
-        let Some((slot, row)) = slot.and_then(|slot| Some((slot, self.state.rows.get_mut(slot)?))) else {
+        let Some(handle) = self.state.handle_of(&event.device) else {
             return Outcome::Declined(Decline::UnknownDevice);
         };
+        if *self.state.row(handle).places.here() != event.network {
+            self.keep_login_network(handle);
+        }
+        let row = self.state.row_mut(handle);
         let [left, reached] = [*row.places.here(), event.network]
             .map(|network| (network != Network::default()).then_some(network));
         let is_return = row.places.includes(&event.network) == Some(true);
         row.places.arrive(event.network, self.now);
         Index::recount(&mut self.state.index.addresses, left, reached);
-        self.distrust_disputed_login(slot);
-        let before = self.state.facts_at(slot).network;
+        self.distrust_disputed_login(handle);
+        let before = self.state.facts_at(handle).network;
         let now = self.networks.get(&AddressDigest::from_bytes(event.network)).copied().unwrap_or_default();
         if left == reached {
             // Only the database has changed.
-            self.state.set_network_facts(slot, now.or(before));
+            self.state.set_network_facts(handle, now.or(before));
         } else {
-            self.state.set_network_facts(slot, now);
+            self.state.set_network_facts(handle, now);
             let change = left.map_or(NetworkChangeKind::First, |_| difference(before, now));
             let signal =
                 Signal::of_device(SignalKind::NetworkChanged, event.device).with(Detail::Network(change));
-            let signal = self.state.with_inferred_line(slot, is_return, signal);
+            let signal = self.state.with_inferred_line(handle, is_return, signal);
             self.signal(Signal { source: Some(event.source.clone()), ..signal });
         }
         Outcome::Accepted

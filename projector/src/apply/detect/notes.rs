@@ -10,10 +10,11 @@ use crate::apply::projector::Projector;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::rules::signal::{Detail, Signal, SignalKind};
-use crate::state::flag::Flag;
+use crate::state::flag::{Flag};
+use crate::state::handle::{DeviceHandle};
 use crate::vocabulary::subject::FlagSubject;
 use crate::vocabulary::{FlagClass, LicenseMove, LicenseState};
-use events::ids::{DeviceId, LogIndex, RecordDigest, Slot, SourceId};
+use events::ids::{DeviceId, LogIndex, RecordDigest, SourceId};
 use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::{DirectiveId, FlagKind, OperationKind};
@@ -199,8 +200,10 @@ impl Step<'_> {
     /// Notes the end of a challenge.
     pub(crate) fn note_challenge(&mut self, subject: &FlagSubject, is_proven: bool) {
         if let FlagSubject::Device(device) = *subject {
-            let for_one =
-                self.state.slot_of(&device).is_some_and(|slot| self.state.ownership(slot).spares_primary());
+            let for_one = self
+                .state
+                .handle_of(&device)
+                .is_some_and(|handle| self.state.ownership(handle).spares_primary());
             self.note(|| Note::ChallengeSettled { device, is_proven, for_one });
         }
     }
@@ -260,7 +263,7 @@ impl WorkingState {
                 let because = cause.map(|flag| flag.kind);
                 let rule_name = cause.and_then(Flag::rule_name);
                 let (kind, expires) = (directive.kind, directive.expires);
-                let spares_one = self.slot_of(device).is_some_and(|slot| self.is_spared(slot));
+                let spares_one = self.handle_of(device).is_some_and(|handle| self.is_spared(handle));
                 let device = self.known(device)?;
                 Some(Note::Ordered(Box::new(OrderNote {
                     device,
@@ -295,8 +298,7 @@ impl WorkingState {
                     | LicenseMove::Renewed { .. }
                     | LicenseMove::Reissued { .. } => return None,
                 };
-                let owner = self.licenses.get(self.license_by_id(license)?)?.slot;
-                let device = self.records.get(owner)?.factory.device;
+                let device = self.device_of_license(self.license_by_id(license)?)?;
                 Some(Note::LicenseSwitched { device: Box::new(self.known(&device)?), to })
             }
             Change::PoliciesAdopted { .. } => {
@@ -308,9 +310,9 @@ impl WorkingState {
     }
 
     /// Whether the device's owner proved ownership, so that automated steps affect only the other terminals.
-    pub(crate) fn is_spared(&self, slot: Slot) -> bool {
-        self.ownership(slot).spares_primary()
-            || self.trial.as_ref().is_some_and(|trial| trial.settled.contains(&slot))
+    pub(crate) fn is_spared(&self, handle: DeviceHandle) -> bool {
+        self.ownership(handle).spares_primary()
+            || self.trial.as_ref().is_some_and(|trial| trial.settled.contains(&handle.slot()))
     }
 
     fn cause_of(&self, order: DirectiveId) -> Option<&Flag> {
@@ -327,8 +329,8 @@ impl WorkingState {
     }
 
     fn owner_of(&self, record: &RecordDigest) -> Option<DeviceFacts> {
-        let slot = self.slot_of_record(record)?;
-        self.known(&self.records.get(slot)?.factory.device)
+        let handle = self.handle_of_record(record)?;
+        self.known(&self.record(handle).factory.device)
     }
 
     fn known(&self, device: &DeviceId) -> Option<DeviceFacts> {

@@ -3,8 +3,8 @@
 use super::legacy;
 use crate::apply::working_state::WorkingState;
 use crate::state::flag::{Flag, Origin};
+use crate::state::handle::DeviceHandle;
 use crate::vocabulary::subject::FlagSubject;
-use events::ids::Slot;
 use std::collections::BTreeMap;
 
 impl WorkingState {
@@ -19,16 +19,16 @@ impl WorkingState {
     /// Computes a flag's origin from current data: that of its subject, or else that of most of its devices.
     pub(crate) fn origin_now(&self, flag: &Flag) -> Origin {
         let devices = flag.subject.device().into_iter().chain(flag.devices());
-        let mut slots: Vec<Slot> = devices.filter_map(|device| self.slot_of(&device)).collect();
+        let mut handles: Vec<DeviceHandle> = devices.filter_map(|device| self.handle_of(&device)).collect();
         if let FlagSubject::Record(record) = &flag.subject {
-            slots.extend(self.slot_of_record(record));
+            handles.extend(self.handle_of_record(record));
         }
-        slots.dedup();
-        let lot_of = |slot| Some(self.records.get(slot)?.factory.lot);
-        let reseller_of = |slot| Some(self.batch_of(self.license_at(slot)?)?.reseller.as_str());
-        let region_of = |slot| self.sources.get(self.rows.get(slot)?.source)?.name.region();
+        handles.dedup();
+        let lot_of = |handle| Some(self.record(handle).factory.lot);
+        let reseller_of = |handle| Some(self.batch_of(self.license_at(handle)?)?.reseller.as_str());
+        let region_of = |handle| self.sources.get(self.row(handle).source)?.name.region();
         let (mut lot, mut reseller, mut region) =
-            (of_most(&slots, lot_of), of_most(&slots, reseller_of), of_most(&slots, region_of));
+            (of_most(&handles, lot_of), of_most(&handles, reseller_of), of_most(&handles, region_of));
         let issuer = |batch: Option<u32>| Some(self.code_batches.get(batch?)?.reseller.as_str());
         match &flag.subject {
             FlagSubject::Lot(own) => lot = Some(*own),
@@ -47,9 +47,12 @@ impl WorkingState {
 }
 
 /// The majority value among the devices that have a value.
-fn of_most<T: Ord>(slots: &[Slot], value: impl Fn(Slot) -> Option<T>) -> Option<T> {
+fn of_most<T: Ord>(handles: &[DeviceHandle], value: impl Fn(DeviceHandle) -> Option<T>) -> Option<T> {
     let mut counts = BTreeMap::<T, usize>::new();
-    slots.iter().filter_map(|slot| value(*slot)).for_each(|value| *counts.entry(value).or_default() += 1);
+    handles
+        .iter()
+        .filter_map(|handle| value(*handle))
+        .for_each(|value| *counts.entry(value).or_default() += 1);
     let all: usize = counts.values().sum();
     counts.into_iter().find(|(_, count)| 2 * count > all).map(|(value, _)| value)
 }

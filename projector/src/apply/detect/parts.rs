@@ -21,11 +21,10 @@ impl Step<'_> {
         }
         let bit = |part: &ComponentKind| 1u16.checked_shl(*part as u32).unwrap_or(0);
         let now = event.mismatched.iter().fold(0, |bits, part| bits | bit(part));
-        let Some(record) =
-            self.state.records.get_mut(terminal.slot).filter(|one| one.incidents.differing_parts != now)
-        else {
+        let record = self.state.record_mut(terminal.handle);
+        if record.incidents.differing_parts == now {
             return;
-        };
+        }
         let before = std::mem::replace(&mut record.incidents.differing_parts, now);
         for part in event.mismatched.iter().filter(|part| !first && before & bit(part) == 0) {
             let signal = Signal::of_device(SignalKind::PartExchanged, event.device).with(Detail::Part(*part));

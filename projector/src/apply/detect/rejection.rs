@@ -73,7 +73,7 @@ impl Step<'_> {
             | RejectionReason::EpochStale
             | RejectionReason::NotLicensed => return,
         };
-        let device = entry.device.filter(|device| self.state.slot_of(device).is_some());
+        let device = entry.device.filter(|device| self.state.handle_of(device).is_some());
         self.signal(Signal { device, known, ..Signal::of_source(kind, entry.source.clone(), entry.count) });
     }
 
@@ -85,9 +85,9 @@ impl Step<'_> {
         }
         for entry in &event.entries {
             let Some(code) = self.state.code(&entry.code).copied() else { continue };
-            let Some(slot) = self.state.slot_of(&entry.device) else { continue };
+            let Some(handle) = self.state.handle_of(&entry.device) else { continue };
             if code.status == CodeStatus::Unused {
-                self.remember_typed_code(slot, &entry.code);
+                self.remember_typed_code(handle, &entry.code);
             }
             if !legacy::counts_refused_codes_in_summaries(self.state) {
                 let (source, device, count) = (entry.source.clone(), Some(entry.device), entry.count);
@@ -121,11 +121,9 @@ impl Step<'_> {
     /// addresses if both are known, and NATS users otherwise.
     fn owner_runs_elsewhere(&self, code: CodeStatus, device: &DeviceId, source: &SourceId) -> bool {
         let CodeStatus::Used(license) = code else { return false };
-        let owner = self.state.licenses.get(license).map(|license| license.slot);
-        let other = self.state.slot_of(device).filter(|slot| Some(*slot) != owner);
-        let [Some(owner), Some(other)] = [owner, other].map(|slot| self.state.rows.get(slot?)) else {
-            return false;
-        };
+        let Some(owner) = self.state.handle_of_license_at(license) else { return false };
+        let Some(other) = self.state.handle_of(device).filter(|other| *other != owner) else { return false };
+        let [owner, other] = [owner, other].map(|handle| self.state.row(handle));
         let address = |row: &Row| Some(*row.places.here()).filter(|here| *here != Network::default());
         let is_elsewhere = match (address(owner), address(other)) {
             (Some(home), Some(here)) => home != here,
@@ -139,7 +137,7 @@ impl Step<'_> {
             return Outcome::Declined(Decline::Malformed);
         }
         for entry in &event.entries {
-            if self.state.slot_of(&entry.device).is_some() {
+            if self.state.handle_of(&entry.device).is_some() {
                 let signal = Signal::of_device(SignalKind::ConnectionLeaked, entry.device);
                 self.signal(Signal { count: entry.closed, ..signal });
             }
@@ -150,8 +148,8 @@ impl Step<'_> {
     /// Remembers refusals to explain why a device does not work. Only messages with the device's own key are counted,
     /// so that others cannot displace them.
     fn remember_refused(&mut self, entry: &RejectionCount, source: u32) {
-        let slot = entry.device.and_then(|device| self.state.slot_of(&device));
-        if let Some(record) = slot.and_then(|slot| self.state.records.get_mut(slot)) {
+        if let Some(handle) = entry.device.and_then(|device| self.state.handle_of(&device)) {
+            let record = self.state.record_mut(handle);
             let (reason, count, last) = (entry.reason, u64::from(entry.count), self.now);
             record.incidents.refuse(RefusalCount { reason, source, count, last });
         }

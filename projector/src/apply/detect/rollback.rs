@@ -4,22 +4,23 @@
 
 use crate::apply::step::Step;
 use crate::rules::signal::{Signal, SignalKind};
+use crate::state::handle::DeviceHandle;
 use crate::state::update::UpdateResult;
 use crate::vocabulary::subject::FlagSubject;
-use events::ids::{LogIndex, Slot};
+use events::ids::LogIndex;
 use events::vocabulary::shared::FlagKind;
 
 /// Handles a change of a device's firmware.
-pub(crate) fn runs(step: &mut Step<'_>, slot: Slot, before: u32, firmware: u32) {
+pub(crate) fn runs(step: &mut Step<'_>, handle: DeviceHandle, before: u32, firmware: u32) {
     if firmware >= before || before == 0 {
         return;
     }
-    let Some(device) = step.state.device_at(slot) else { return };
+    let device = step.state.device_at(handle);
     step.signal(Signal {
         firmware: Some(firmware),
         ..Signal::of_device(SignalKind::FirmwareLowered, device)
     });
-    if let Some(installed) = installed_above(step, slot, firmware) {
+    if let Some(installed) = installed_above(step, handle, firmware) {
         let (subject, evidence) = (FlagSubject::Device(device), [installed, step.index]);
         if step.state.index.scenarios.is_some() {
             step.raise(FlagKind::Rollback, subject, &evidence, 1);
@@ -31,14 +32,9 @@ pub(crate) fn runs(step: &mut Step<'_>, slot: Slot, before: u32, firmware: u32) 
 }
 
 /// The installed rollout whose floor is above this firmware.
-fn installed_above(step: &Step<'_>, slot: Slot, firmware: u32) -> Option<LogIndex> {
-    let tried = step
-        .state
-        .records
-        .get(slot)?
-        .incidents
-        .tried
-        .filter(|tried| tried.result == UpdateResult::Installed)?;
+fn installed_above(step: &Step<'_>, handle: DeviceHandle, firmware: u32) -> Option<LogIndex> {
+    let tried =
+        step.state.record(handle).incidents.tried.filter(|tried| tried.result == UpdateResult::Installed)?;
     let rollout = step.state.rollouts.get(tried.rollout)?;
     (firmware < rollout.offer()?.floor).then_some(rollout.created)
 }

@@ -4,10 +4,11 @@ use super::legacy;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::rules::signal::{Detail, Field, GroupSizes, NetworkChangeKind, Signal, SignalKind};
+use crate::state::handle::DeviceHandle;
 use crate::state::networks::Network;
 use crate::state::row::NO_SOURCE;
 use crate::vocabulary::subject::FlagSubject;
-use events::ids::{AddressDigest, CustomerDigest, Slot};
+use events::ids::{AddressDigest, CustomerDigest};
 use events::time::DAY_MILLIS;
 use events::vocabulary::network::NetworkKind;
 use events::vocabulary::shared::FlagKind;
@@ -62,8 +63,8 @@ impl WorkingState {
                 FlagSubject::Source(source) => signal.source = signal.source.or(Some(source)),
                 FlagSubject::Record(record) => {
                     signal.record = signal.record.or(Some(record));
-                    let factory = self.slot_of_record(&record).and_then(|slot| self.records.get(slot));
-                    signal.lot = signal.lot.or(factory.map(|record| record.factory.lot));
+                    let handle = self.handle_of_record(&record);
+                    signal.lot = signal.lot.or(handle.map(|handle| self.record(handle).factory.lot));
                 }
                 FlagSubject::Lot(lot) => signal.lot = signal.lot.or(Some(lot)),
                 FlagSubject::Station(station) => signal.station = signal.station.or(Some(station)),
@@ -80,8 +81,8 @@ impl WorkingState {
                 FlagSubject::Region(_) | FlagSubject::Caller(_) => {}
             }
         }
-        if let Some(slot) = signal.device.and_then(|device| self.slot_of(&device)) {
-            self.fill_from_device(slot, &mut signal);
+        if let Some(handle) = signal.device.and_then(|device| self.handle_of(&device)) {
+            self.fill_from_device(handle, &mut signal);
         }
         if self.keeps_signals {
             signal.source_is_licensed = signal.source.as_ref().is_some_and(|source| self.is_licensed(source));
@@ -99,13 +100,18 @@ impl WorkingState {
 
     /// Free MMDB files lack the kind of network. A change of provider or country then counts as one to a fixed line,
     /// unless it closely follows others.
-    pub(super) fn with_inferred_line(&mut self, slot: Slot, is_return: bool, mut signal: Signal) -> Signal {
+    pub(super) fn with_inferred_line(
+        &mut self,
+        handle: DeviceHandle,
+        is_return: bool,
+        mut signal: Signal,
+    ) -> Signal {
         use NetworkChangeKind::{Country, Provider};
         if matches!(signal.detail, Some(Detail::Network(Provider | Country)))
             && !legacy::infers_no_fixed_lines(self)
-            && self.change_provider(slot, is_return)
+            && self.change_provider(handle, is_return)
         {
-            signal.facts.network.kind = self.facts_at(slot).network.kind.or(Some(NetworkKind::Fixed));
+            signal.facts.network.kind = self.facts_at(handle).network.kind.or(Some(NetworkKind::Fixed));
         }
         signal
     }
@@ -130,12 +136,13 @@ impl WorkingState {
     /// Devices that are still at the address which the signal's device has just left.
     fn may_follow(&self, signal: &Signal) -> Option<u32> {
         let device = signal.device.filter(|_| signal.new_address)?;
-        let left = self.rows.get(self.slot_of(&device)?)?.places.just_left(self.stamp)?;
+        let left = self.row(self.handle_of(&device)?).places.just_left(self.stamp)?;
         self.index.addresses.get(left).map(|still_there| MAY_FOLLOW_MAX.min(*still_there))
     }
 
-    fn fill_from_device(&self, slot: Slot, signal: &mut Signal) {
-        let (Some(row), Some(record)) = (self.rows.get(slot), self.records.get(slot)) else { return };
+    fn fill_from_device(&self, handle: DeviceHandle, signal: &mut Signal) {
+        let row = self.row(handle);
+        let record = self.record(handle);
         signal.lot = signal.lot.or(Some(record.factory.lot));
         signal.station = signal.station.or(Some(record.factory.station));
         if signal.source.is_none() && row.source != NO_SOURCE {
@@ -143,7 +150,7 @@ impl WorkingState {
         }
         let license = record.license.and_then(|at| self.licenses.get(at));
         signal.licensed = license.is_some_and(|license| !license.has_ended());
-        signal.answers = self.can_answer_challenge(slot);
+        signal.answers = self.can_answer_challenge(handle);
         // These signals show that an identity is used twice, so a network that had it earlier is not blamed.
         let place = match (signal.kind, signal.detail) {
             (SignalKind::Fork | SignalKind::ChallengeFailed, _)
@@ -175,9 +182,9 @@ impl WorkingState {
             self.fill_from_license(at, signal);
         }
         signal.firmware = signal.firmware.or((row.heartbeats > 0).then_some(row.firmware));
-        signal.facts.online_hours = Some(self.online_hours(slot));
+        signal.facts.online_hours = Some(self.online_hours(handle));
         if signal.address.is_some_and(|address| address.as_bytes() == row.places.here()) {
-            signal.facts.network = signal.facts.network.or(self.facts_at(slot).network);
+            signal.facts.network = signal.facts.network.or(self.facts_at(handle).network);
         }
     }
 

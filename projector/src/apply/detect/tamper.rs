@@ -9,7 +9,7 @@ use events::vocabulary::shared::FlagKind;
 
 pub(crate) fn reported(step: &mut Step<'_>, event: &TamperReported) {
     // Unknown records can be invented, so they must not grow the state.
-    let known = step.state.slot_of_record(&event.record).is_some();
+    let known = step.state.handle_of_record(&event.record).is_some();
     let record = known.then_some(FlagSubject::Record(event.record));
     let signal = Signal::of_source(SignalKind::Tampered, event.source.clone(), 1);
     let signal = Signal { lot: Some(event.lot), record: known.then_some(event.record), ..signal };

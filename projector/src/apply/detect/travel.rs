@@ -9,11 +9,12 @@
 
 use crate::apply::step::Step;
 use crate::rules::signal::{Signal, SignalKind, minutes_between};
+use crate::state::handle::DeviceHandle;
 use crate::state::moves::{Move, PENDING_MAX};
 use crate::state::row::NO_SOURCE;
 use crate::state::source::Source;
 use crate::state::timers::Timer;
-use events::ids::{DeviceId, RegionName, Slot};
+use events::ids::{DeviceId, RegionName};
 use events::time::Timestamp;
 
 /// The delay, in milliseconds, before checking whether the former region still has traffic.
@@ -24,38 +25,38 @@ const DELAY_MILLIS_MAX: u64 = 60_000;
 
 impl Step<'_> {
     /// Handles a device that changed its NATS user. `heard` is the time of its last message as the previous one.
-    pub(crate) fn note_source(&mut self, slot: Slot, before: u32, after: u32, heard: Timestamp) {
+    pub(crate) fn note_source(&mut self, handle: DeviceHandle, before: u32, after: u32, heard: Timestamp) {
         if before == after || before == NO_SOURCE {
             return;
         }
         let (Some(from), Some(to)) = (self.region_of(before), self.region_of(after)) else { return };
-        let Some(device) = self.state.device_at(slot) else { return };
+        let device = self.state.device_at(handle);
         if from == to {
             return;
         }
         let minutes = minutes_between(heard, self.now);
         if let Some(earlier) =
-            self.state.moves_seen.pending.remove(&slot).filter(|earlier| earlier.from == to)
+            self.state.moves_seen.pending.remove(&handle.slot()).filter(|earlier| earlier.from == to)
         {
             self.signal_move(device, earlier);
         }
         if self.state.moves_seen.pending.len() < PENDING_MAX {
-            self.state.moves_seen.pending.insert(slot, Move { from, at: self.now, minutes });
-            self.state.timers.set(self.now.plus_millis(SETTLES_MILLIS), Timer::MoveSettles, slot);
+            self.state.moves_seen.pending.insert(handle.slot(), Move { from, at: self.now, minutes });
+            self.state.timers.set(self.now.plus_millis(SETTLES_MILLIS), Timer::MoveSettles, handle.slot());
         }
     }
 
-    pub(crate) fn settle_move(&mut self, slot: Slot) {
+    pub(crate) fn settle_move(&mut self, handle: DeviceHandle) {
         let settles = |moved: &Move| moved.at.plus_millis(SETTLES_MILLIS) <= self.now;
-        if !self.state.moves_seen.pending.get(&slot).is_some_and(settles) {
+        if !self.state.moves_seen.pending.get(&handle.slot()).is_some_and(settles) {
             return;
         }
-        let Some(moved) = self.state.moves_seen.pending.remove(&slot) else { return };
+        let Some(moved) = self.state.moves_seen.pending.remove(&handle.slot()) else { return };
         let since = moved.at.plus_millis(DELAY_MILLIS_MAX);
         let of_region = |source: &&Source| source.name.region() == Some(moved.from.as_str());
         let lives = self.state.sources.iter().filter(of_region).any(|source| source.last_heard > since);
-        if let Some(device) = self.state.device_at(slot).filter(|_| lives) {
-            self.signal_move(device, moved);
+        if lives {
+            self.signal_move(self.state.device_at(handle), moved);
         }
     }
 

@@ -5,10 +5,11 @@ use crate::apply::working_state::WorkingState;
 use crate::rules::scenario::{Scenario, ScenarioSet};
 use crate::rules::signal::{GroupSizes, Signal};
 use crate::state::device::{FactoryData, Record};
+use crate::state::handle::DeviceHandle;
 use crate::state::index::Index;
 use crate::state::license::{Code, CodeBatch, CodeStatus, License};
 use crate::state::networks::RecentNetworks;
-use crate::state::row::{Row, marks};
+use crate::state::row::marks;
 use crate::vocabulary::subject::{FlagSubject, TypedId};
 use crate::vocabulary::{FleetPart, LicenseState};
 use events::ids::{
@@ -175,30 +176,28 @@ impl Fleet {
 impl Step<'_> {
     /// Records facts about a device from a note. Newer facts replace older ones.
     pub(crate) fn learn_device(&mut self, known: &DeviceFacts) {
-        let slot = self.state.slot_of(&known.device).unwrap_or_else(|| self.add_known_device(known));
+        let handle = self.state.handle_of(&known.device).unwrap_or_else(|| self.add_known_device(known));
         if let Some(source) = &known.source {
             let source = self.source(source);
-            if let Some(row) = self.state.rows.get_mut(slot) {
-                row.source = source;
-            }
+            self.state.row_mut(handle).source = source;
         }
-        if let (Some(address), Some(row)) = (known.address, self.state.rows.get_mut(slot)) {
-            row.places = RecentNetworks::at(*address.as_bytes());
+        if let Some(address) = known.address {
+            self.state.row_mut(handle).places = RecentNetworks::at(*address.as_bytes());
         }
         if let Some(trial) = &mut self.state.trial {
             match known.answers {
-                true => trial.answers.insert(slot),
-                false => trial.answers.remove(&slot),
+                true => trial.answers.insert(handle.slot()),
+                false => trial.answers.remove(&handle.slot()),
             };
         }
-        match self.state.records.get(slot).and_then(|record| record.license) {
-            None if known.licensed => self.give_known_license(slot, known),
+        match self.state.record(handle).license {
+            None if known.licensed => self.give_known_license(handle, known),
             Some(license) if !known.licensed => self.set_license_state(license, LicenseState::Expired),
             Some(_) | None => {}
         }
     }
 
-    fn add_known_device(&mut self, known: &DeviceFacts) -> Slot {
+    fn add_known_device(&mut self, known: &DeviceFacts) -> DeviceHandle {
         let (device, number) = (known.device, u32::try_from(self.state.rows.len()).unwrap_or(u32::MAX));
         // Other data of the factory is not used here.
         let factory = DeviceProvisioned {
@@ -213,14 +212,13 @@ impl Step<'_> {
             record: RecordDigest::from_bytes(*device.as_bytes()),
             burned_at: Timestamp::ZERO,
         };
-        let slot = self.state.stored.rows.push(Row::new(self.state.stored.generation));
-        self.state.records.push(Record::new(FactoryData::new(factory, self.index)));
-        self.state.index.add_device(&self.state.stored.records, slot);
+        let handle = self.state.add_device(Record::new(FactoryData::new(factory, self.index)));
+        self.state.index.add_device(&self.state.stored.records, handle);
         Index::recount(&mut self.state.index.legitimacy, None, Legitimacy::Provisioned);
-        slot
+        handle
     }
 
-    fn give_known_license(&mut self, slot: Slot, known: &DeviceFacts) {
+    fn give_known_license(&mut self, handle: DeviceHandle, known: &DeviceFacts) {
         let batch = match known.batch.and_then(|batch| self.state.index.code_batches.get(&batch)) {
             Some(batch) => *batch,
             None => {
@@ -247,14 +245,13 @@ impl Step<'_> {
         let digest = CodeDigest::from_bytes(*known.device.as_bytes());
         let code = self.state.codes.push(Code { digest, batch, status: CodeStatus::Used(license) });
         self.state.index.add_code(&self.state.stored, code);
-        self.state.licenses.push(License::new(code, slot, self.index, self.now));
+        self.state.licenses.push(License::new(code, handle.slot(), self.index, self.now));
         Index::recount(&mut self.state.index.licenses, None, LicenseState::Active);
-        if let Some((row, record)) = self.state.device_mut(slot) {
-            record.license = Some(license);
-            row.set(marks::LICENSED, true);
-        }
-        if self.state.legitimacy_at(slot) == Some(Legitimacy::Provisioned) {
-            self.set_legitimacy(slot, Legitimacy::Legitimate);
+        let (row, record) = self.state.device_mut(handle);
+        record.license = Some(license);
+        row.set(marks::LICENSED, true);
+        if self.state.legitimacy_at(handle) == Legitimacy::Provisioned {
+            self.set_legitimacy(handle, Legitimacy::Legitimate);
         }
     }
 }

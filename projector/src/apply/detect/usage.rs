@@ -6,9 +6,10 @@ use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::rules::signal::{Detail, SharingReason, Signal, SignalKind};
+use crate::state::handle::DeviceHandle;
 use crate::state::networks::Network;
 use crate::state::usage::UsageRecord;
-use events::ids::{AddressDigest, Slot};
+use events::ids::AddressDigest;
 use events::limits::{USAGE_ENTRIES_MAX, USAGE_WINDOW_SECONDS_MAX};
 use events::time::{MINUTE_MILLIS, Timestamp};
 use events::vocabulary::UsageReported;
@@ -32,8 +33,13 @@ fn signal_gap(entry: &UsageEntry, window_seconds: u32) -> u64 {
 
 impl WorkingState {
     /// Whether this entry would give a signal now.
-    pub(crate) fn is_signal_due(&self, slot: Slot, entry: &UsageEntry, window_seconds: u32) -> bool {
-        let mut known = self.records.get(slot).into_iter().flat_map(|record| record.incidents.usage.iter());
+    pub(crate) fn is_signal_due(
+        &self,
+        handle: DeviceHandle,
+        entry: &UsageEntry,
+        window_seconds: u32,
+    ) -> bool {
+        let mut known = self.record(handle).incidents.usage.iter();
         known.find(|usage| usage.kind == entry.kind).is_none_or(|usage| {
             self.stamp.millis_since(usage.signalled_at) >= signal_gap(entry, window_seconds)
         })
@@ -41,15 +47,23 @@ impl WorkingState {
 
     /// Whether a token that has lost no decision is refused at a home. The terminal that sends the heartbeats, and whose
     /// token has superseded this one, may be a copy.
-    pub(crate) fn is_locked_out_at_home(&self, slot: Slot, lease: u32, address: AddressDigest) -> bool {
-        self.license_at(slot).is_some_and(|it| (it.floor.to_continue..it.floor.to_open).contains(&lease))
-            && self.is_home(slot, address.as_bytes())
+    pub(crate) fn is_locked_out_at_home(
+        &self,
+        handle: DeviceHandle,
+        lease: u32,
+        address: AddressDigest,
+    ) -> bool {
+        self.license_at(handle).is_some_and(|it| (it.floor.to_continue..it.floor.to_open).contains(&lease))
+            && self.is_home(handle, address.as_bytes())
     }
 
     /// The latest lease that the device is known to hold, and when it was granted, provided that only one terminal uses
     /// the identity.
-    pub(crate) fn held_lease(&self, slot: Slot) -> Option<(u32, Timestamp)> {
-        let record = self.records.get(slot).filter(|_| !self.is_contested(slot))?;
+    pub(crate) fn held_lease(&self, handle: DeviceHandle) -> Option<(u32, Timestamp)> {
+        if self.is_contested(handle) {
+            return None;
+        }
+        let record = self.record(handle);
         (record.license.is_some() && record.held.license == record.license)
             .then_some((record.held.lease, record.held.given))
     }
@@ -67,44 +81,44 @@ impl Step<'_> {
             return Outcome::Accepted;
         }
         for entry in &event.entries {
-            if let Some(slot) = self.state.slot_of(&entry.device) {
-                self.take_usage(slot, entry, event.window_seconds);
+            if let Some(handle) = self.state.handle_of(&entry.device) {
+                self.take_usage(handle, entry, event.window_seconds);
             }
         }
         Outcome::Accepted
     }
 
-    fn take_usage(&mut self, slot: Slot, entry: &UsageEntry, window_seconds: u32) {
-        let Some(floor) = self.state.license_at(slot).map(|license| license.floor) else { return };
+    fn take_usage(&mut self, handle: DeviceHandle, entry: &UsageEntry, window_seconds: u32) {
+        let Some(floor) = self.state.license_at(handle).map(|license| license.floor) else { return };
         // The owner must not be blamed if copies use a token that is now rejected.
         if entry.kind != UsageKind::OutdatedToken && entry.lease < floor.to_continue {
             return;
         }
         if entry.kind == UsageKind::OutdatedToken
-            && self.state.is_locked_out_at_home(slot, entry.lease, entry.address)
+            && self.state.is_locked_out_at_home(handle, entry.lease, entry.address)
         {
-            return self.change_floor(slot, |floor| floor.to_open = entry.lease);
+            return self.change_floor(handle, |floor| floor.to_open = entry.lease);
         }
-        let is_at_home = self.state.is_home(slot, entry.address.as_bytes());
-        let may_be_copy = self.state.has_home(slot) && !is_at_home;
+        let is_at_home = self.state.is_home(handle, entry.address.as_bytes());
+        let may_be_copy = self.state.has_home(handle) && !is_at_home;
         // The dispute deals with what the copies do.
         let is_of_dispute = match entry.kind {
             UsageKind::TooManySessions => true,
             // Only confinement stops a shared access token, and it costs the owner nothing.
-            UsageKind::ManyNetworks => !self.state.may_be_confined(slot),
+            UsageKind::ManyNetworks => !self.state.may_be_confined(handle),
             UsageKind::RateLimited | UsageKind::OverShare => may_be_copy,
             UsageKind::WithoutHeartbeats | UsageKind::OutdatedToken | UsageKind::CrowdedAddress => false,
         };
-        if is_of_dispute && self.state.follows_evidence(slot) {
+        if is_of_dispute && self.state.follows_evidence(handle) {
             return;
         }
-        let Some(amount) = self.join_usage(slot, entry, window_seconds) else { return };
-        self.recover_lease_counter(slot, entry.lease);
+        let Some(amount) = self.join_usage(handle, entry, window_seconds) else { return };
+        self.recover_lease_counter(handle, entry.lease);
         let (kind, reason) = match entry.kind {
             UsageKind::RateLimited => {
                 // A copy that sends no heartbeats loses its token before its flood can restrict the device.
-                if may_be_copy && floor.awaited == 0 && !self.state.is_contested(slot) {
-                    self.supersede_when_renewed(slot);
+                if may_be_copy && floor.awaited == 0 && !self.state.is_contested(handle) {
+                    self.supersede_when_renewed(handle);
                 }
                 (SignalKind::ServiceRateLimited, None)
             }
@@ -113,18 +127,18 @@ impl Step<'_> {
             UsageKind::ManyNetworks => (SignalKind::ServiceShared, Some(SharingReason::Networks)),
             UsageKind::WithoutHeartbeats => (SignalKind::ServiceWithoutHeartbeats, None),
             UsageKind::OutdatedToken => {
-                if let Some((held, _)) = self.state.held_lease(slot).filter(|(held, _)| entry.lease < *held)
-                    && !self.state.has_equal_rival(slot)
+                if let Some((held, _)) = self.state.held_lease(handle).filter(|(held, _)| entry.lease < *held)
+                    && !self.state.has_equal_rival(handle)
                     && !is_at_home
                 {
-                    self.change_floor(slot, |floor| floor.to_open = floor.to_open.max(held));
+                    self.change_floor(handle, |floor| floor.to_open = floor.to_open.max(held));
                 }
                 (SignalKind::ServiceOutdatedToken, None)
             }
             UsageKind::CrowdedAddress => {
                 // A real terminal fetches the new token with its next heartbeat. A copy that sends none cannot.
-                if !self.state.is_contested(slot) {
-                    self.supersede_when_renewed(slot);
+                if !self.state.is_contested(handle) {
+                    self.supersede_when_renewed(handle);
                 }
                 (SignalKind::ServiceCrowdedAddress, None)
             }
@@ -139,9 +153,9 @@ impl Step<'_> {
     }
 
     /// Adds the entry to the device's record. Returns the amount of a signal, if one is due.
-    fn join_usage(&mut self, slot: Slot, entry: &UsageEntry, window_seconds: u32) -> Option<u32> {
-        let (now, is_due) = (self.now, self.state.is_signal_due(slot, entry, window_seconds));
-        let usage = &mut self.state.records.get_mut(slot)?.incidents.usage;
+    fn join_usage(&mut self, handle: DeviceHandle, entry: &UsageEntry, window_seconds: u32) -> Option<u32> {
+        let (now, is_due) = (self.now, self.state.is_signal_due(handle, entry, window_seconds));
+        let usage = &mut self.state.record_mut(handle).incidents.usage;
         if usage.iter().all(|known| known.kind != entry.kind) {
             let (kind, never) = (entry.kind, Timestamp::ZERO);
             usage.push(UsageRecord {

@@ -6,9 +6,10 @@ use crate::apply::step::Step;
 use crate::state::device::{FactoryData, Record};
 use crate::state::device_history::HistoryEvent;
 use crate::state::factory::{Lot, Station};
+use crate::state::handle::DeviceHandle;
 use crate::state::index::Index;
-use crate::state::row::Row;
-use events::ids::{DeviceId, Slot};
+
+use events::ids::DeviceId;
 use events::limits::COMPONENTS_MAX;
 use events::vocabulary::provisioning::{RewrappedDevice, RewrappedLot};
 use events::vocabulary::shared::Legitimacy;
@@ -50,12 +51,11 @@ impl Step<'_> {
             return Outcome::Declined(Decline::Malformed);
         }
         for RewrappedDevice { device, pre_shared_key } in event.devices {
-            let Some(slot) = self.state.slot_of(&device).filter(|slot| !self.state.is_retired(*slot)) else {
+            let Some(handle) = self.state.handle_of(&device).filter(|handle| !self.state.is_retired(*handle))
+            else {
                 continue;
             };
-            if let Some(record) = self.state.records.get_mut(slot) {
-                record.factory.pre_shared_key = pre_shared_key.into();
-            }
+            self.state.record_mut(handle).factory.pre_shared_key = pre_shared_key.into();
         }
         for RewrappedLot { lot, tamper_key } in event.lots {
             if let Some(lot) = self.state.lots.get_mut(&lot) {
@@ -105,8 +105,8 @@ impl Step<'_> {
 
     /// Imports one entry of a manifest (protocol.md rule 22). The importing node attests seal and signatures.
     pub(crate) fn device_provisioned(&mut self, event: DeviceProvisioned) -> Outcome {
-        let known = self.state.slot_of(&event.device);
-        if let Some(record) = known.and_then(|slot| self.state.records.get(slot)) {
+        if let Some(known) = self.state.handle_of(&event.device) {
+            let record = self.state.record(known);
             return match record.factory.matches(&event)
                 && !legacy::unit_number_differs(self.state, record, &event)
                 || !record.factory.has_keys() && record.factory.record == event.record
@@ -117,7 +117,7 @@ impl Step<'_> {
         }
         match self.check_import(&event) {
             Err(decline) => Outcome::Declined(decline),
-            Ok(()) => Outcome::Imported { slot: self.import(event) },
+            Ok(()) => Outcome::Imported { slot: self.import(event).slot() },
         }
     }
 
@@ -147,7 +147,7 @@ impl Step<'_> {
         if station.used >= station.quota {
             return Err(Decline::QuotaExhausted);
         }
-        if self.state.slot_of_record(&event.record).is_some() {
+        if self.state.handle_of_record(&event.record).is_some() {
             return Err(Decline::RecordConflict);
         }
         if legacy::unit_number_is_taken(self.state, event) {
@@ -156,7 +156,7 @@ impl Step<'_> {
         Ok(())
     }
 
-    fn import(&mut self, event: DeviceProvisioned) -> Slot {
+    fn import(&mut self, event: DeviceProvisioned) -> DeviceHandle {
         if let Some(station) = self.state.stations.get_mut(&event.station) {
             station.used += 1;
         }
@@ -166,13 +166,12 @@ impl Step<'_> {
         let factory = FactoryData::new(event, self.index);
         let burned =
             HistoryEvent::Burned { at: factory.burned_at, station: factory.station, unit: factory.unit };
-        let slot = self.state.stored.rows.push(Row::new(self.state.stored.generation));
-        self.state.records.push(Record::new(factory));
-        self.state.index.add_device(&self.state.stored.records, slot);
+        let handle = self.state.add_device(Record::new(factory));
+        self.state.index.add_device(&self.state.stored.records, handle);
         Index::recount(&mut self.state.index.legitimacy, None, Legitimacy::Provisioned);
-        self.add_history(slot, burned);
-        self.add_history(slot, HistoryEvent::Imported);
-        slot
+        self.add_history(handle, burned);
+        self.add_history(handle, HistoryEvent::Imported);
+        handle
     }
 }
 

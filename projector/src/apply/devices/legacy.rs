@@ -49,5 +49,6 @@ pub(super) fn unit_number_differs(state: &State, known: &Record, event: &DeviceP
 
 /// Before feature level 15, a station could use each unit number only once.
 pub(super) fn unit_number_is_taken(state: &WorkingState, event: &DeviceProvisioned) -> bool {
-    !state.has_level(features::REUSED_UNIT_NUMBERS) && state.slot_of_unit(event.station, event.unit).is_some()
+    !state.has_level(features::REUSED_UNIT_NUMBERS)
+        && state.handle_of_unit(event.station, event.unit).is_some()
 }

@@ -2,8 +2,8 @@
 
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
+use crate::state::handle::DeviceHandle;
 use crate::state::license::CodeStatus;
-use events::ids::Slot;
 use events::limits::{CODES_PER_EVENT_MAX, LABELS_PER_EVENT_MAX, NAMING_CHARS_MAX};
 use events::vocabulary::{ReferenceSet, UnitsLabelled};
 
@@ -13,9 +13,9 @@ impl Step<'_> {
         if labels.len() > LABELS_PER_EVENT_MAX || !labels.iter().all(|unit| fits(&unit.label)) {
             return Outcome::Declined(Decline::Malformed);
         }
-        let slots: Option<Vec<_>> = labels.iter().map(|unit| self.state.slot_of(&unit.device)).collect();
-        let Some(slots) = slots else { return Outcome::Declined(Decline::UnknownDevice) };
-        outcome_of(slots.into_iter().zip(labels).map(|(slot, unit)| self.label(slot, &unit.label)))
+        let handles: Option<Vec<_>> = labels.iter().map(|unit| self.state.handle_of(&unit.device)).collect();
+        let Some(handles) = handles else { return Outcome::Declined(Decline::UnknownDevice) };
+        outcome_of(handles.into_iter().zip(labels).map(|(handle, unit)| self.label(handle, &unit.label)))
     }
 
     pub(crate) fn reference_set(&mut self, event: &ReferenceSet) -> Outcome {
@@ -29,10 +29,10 @@ impl Step<'_> {
     }
 
     /// Sets a device's label. Returns false if it is unchanged.
-    fn label(&mut self, slot: Slot, label: &str) -> bool {
-        let is_new = self.state.index.labels.rename(&mut self.state.stored.labels, slot, label);
+    fn label(&mut self, handle: DeviceHandle, label: &str) -> bool {
+        let is_new = self.state.index.labels.rename(&mut self.state.stored.labels, handle.slot(), label);
         if is_new {
-            self.device_changed(slot);
+            self.device_changed(handle);
         }
         is_new
     }

@@ -4,7 +4,7 @@ use super::legacy;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use events::ids::Slot;
+use crate::state::handle::DeviceHandle;
 use events::time::Timestamp;
 use events::vocabulary::StorageFailed;
 
@@ -12,32 +12,31 @@ const FAILURES_APART_MILLIS: u64 = 240_000;
 
 impl WorkingState {
     /// When the failure was reported, unless the terminal has been heard since.
-    pub(crate) fn storage_failure(&self, slot: Slot) -> Option<Timestamp> {
-        let at = self.records.get(slot)?.incidents.storage_failed_at;
-        (at > self.rows.get(slot)?.last_heard).then_some(at)
+    pub(crate) fn storage_failure(&self, handle: DeviceHandle) -> Option<Timestamp> {
+        let at = self.record(handle).incidents.storage_failed_at;
+        (at > self.row(handle).last_heard).then_some(at)
     }
 
-    pub(crate) fn is_storage_failure_news(&self, slot: Slot) -> bool {
+    pub(crate) fn is_storage_failure_news(&self, handle: DeviceHandle) -> bool {
         if legacy::ignores_storage_failures(self) {
             return false;
         }
-        self.storage_failure(slot).is_none()
-            && self.records.get(slot).is_some_and(|it| {
-                self.stamp.millis_since(it.incidents.storage_failed_at) >= FAILURES_APART_MILLIS
-            })
+        self.storage_failure(handle).is_none()
+            && self.stamp.millis_since(self.record(handle).incidents.storage_failed_at)
+                >= FAILURES_APART_MILLIS
     }
 }
 
 impl Step<'_> {
     pub(crate) fn storage_failed(&mut self, event: &StorageFailed) -> Outcome {
-        let Some(slot) = self.state.slot_of(&event.device) else {
+        let Some(handle) = self.state.handle_of(&event.device) else {
             return Outcome::Declined(Decline::UnknownDevice);
         };
-        if !self.state.is_storage_failure_news(slot) {
+        if !self.state.is_storage_failure_news(handle) {
             return Outcome::Duplicate;
         }
-        self.state.records.get_mut(slot).into_iter().for_each(|it| it.incidents.storage_failed_at = self.now);
-        self.device_changed(slot);
+        self.state.record_mut(handle).incidents.storage_failed_at = self.now;
+        self.device_changed(handle);
         Outcome::Accepted
     }
 }

@@ -80,8 +80,8 @@ impl Step<'_> {
         if legacy::omits_bans_from_history(self.state) {
             return;
         }
-        let slots = self.state.on_sources(std::iter::once(source)).into_values().flatten();
-        slots.for_each(|slot| self.add_history(slot, what));
+        let handles = self.state.on_sources(std::iter::once(source)).into_values().flatten();
+        handles.for_each(|handle| self.add_history(handle, what));
     }
 
     pub(crate) fn source_unbanned(&mut self, event: &SourceUnbanned) -> Outcome {

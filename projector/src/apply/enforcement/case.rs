@@ -5,10 +5,10 @@ use crate::apply::changes::Change;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::state::case::{Approval, Ask, Case, CaseDecision};
+use crate::state::handle::DeviceHandle;
 use crate::text::clip;
 use crate::vocabulary::subject::FlagSubject;
 use events::case_number::CaseNumber;
-use events::ids::Slot;
 use events::time::Timestamp;
 use events::vocabulary::operation::{Cause, OperationOrdered};
 use events::vocabulary::policy::Decision;
@@ -81,9 +81,9 @@ impl Step<'_> {
 
     /// Handles the owner of a cloned device proving ownership. If a step also affected the owner, the case records when
     /// that ended.
-    pub(crate) fn free_owner_in_case(&mut self, slot: Slot) {
-        let is_free = self.state.records.get(slot).is_some_and(|record| record.incidents.bound_by.is_none());
-        let Some(flag) = self.state.open_clone(slot).filter(|_| is_free) else { return };
+    pub(crate) fn free_owner_in_case(&mut self, handle: DeviceHandle) {
+        let is_free = self.state.record(handle).incidents.bound_by.is_none();
+        let Some(flag) = self.state.open_clone(handle).filter(|_| is_free) else { return };
         let hits_owner = |case: &Case| {
             case.is_open()
                 && case.owner_freed_at == Timestamp::ZERO

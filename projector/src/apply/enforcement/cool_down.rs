@@ -8,9 +8,9 @@ use events::ids::LicenseId;
 impl Step<'_> {
     /// Like [`Step::leave_alone`], for the device that has this license.
     pub(crate) fn leave_owner_alone(&mut self, license: &LicenseId) {
-        let license = self.state.license_by_id(license).and_then(|at| self.state.licenses.get(at));
-        let record = license.and_then(|license| self.state.records.get(license.slot));
-        if let Some(device) = record.map(|record| record.factory.device) {
+        if let Some(device) =
+            self.state.license_by_id(license).and_then(|at| self.state.device_of_license(at))
+        {
             self.leave_alone(&FlagSubject::Device(device));
         }
     }
@@ -25,11 +25,9 @@ impl Step<'_> {
         let until = self.now.plus_millis(self.state.settings.hands_off_ms);
         match subject {
             FlagSubject::Device(device) => {
-                let Some(slot) = self.state.slot_of(device) else { return };
-                if let Some(record) = self.state.records.get_mut(slot) {
-                    record.incidents.hands_off_until = until;
-                }
-                self.state.timers.set(until, Timer::HandsOffEnds, slot);
+                let Some(handle) = self.state.handle_of(device) else { return };
+                self.state.record_mut(handle).incidents.hands_off_until = until;
+                self.state.timers.set(until, Timer::HandsOffEnds, handle.slot());
             }
             FlagSubject::Source(source) => self.state.bans.cool_downs.insert(source, until),
             // Automation never restricts other subjects.

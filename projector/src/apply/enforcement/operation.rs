@@ -11,12 +11,12 @@ use crate::apply::step::Step;
 use crate::state::command::{Command, CommandResult};
 use crate::state::device::{DIRECTIVES_KEPT, OpenDirective};
 use crate::state::device_history::HistoryEvent;
+use crate::state::handle::DeviceHandle;
 use crate::state::row::marks;
 use crate::state::timers::Timer;
 use crate::text::clip;
 use crate::vocabulary::subject::FlagSubject;
 use crate::vocabulary::{DirectiveView, LicenseState};
-use events::ids::Slot;
 use events::time::Timestamp;
 use events::vocabulary::operation::{Cause, Settlement};
 use events::vocabulary::shared::{DirectiveId, FlagKind, Legitimacy, OperationKind};
@@ -29,7 +29,7 @@ const REKEY_GRACE_MILLIS: u64 = 600_000;
 impl Step<'_> {
     /// Allows one command per cause, kind and device. `ordinal` is its position in the batch, and part of its ID.
     pub(crate) fn operation_ordered(&mut self, ordinal: u16, event: OperationOrdered) -> Outcome {
-        let Some(slot) = self.state.slot_of(&event.device) else {
+        let Some(handle) = self.state.handle_of(&event.device) else {
             return Outcome::Declined(Decline::UnknownDevice);
         };
         let mut event = OperationOrdered { cause: clipped(event.cause), ..event };
@@ -39,11 +39,11 @@ impl Step<'_> {
         if event.expires > Timestamp::ZERO && event.expires <= self.now {
             return Outcome::Declined(Decline::Malformed);
         }
-        if let Err(decline) = self.carry_out_check(slot, &event) {
+        if let Err(decline) = self.carry_out_check(handle, &event) {
             return Outcome::Declined(decline);
         }
         let by_policy = match event.cause {
-            Cause::Flag(flag) => match decide::admit(self, slot, event.kind, flag) {
+            Cause::Flag(flag) => match decide::admit(self, handle, event.kind, flag) {
                 Ok(admitted) => admitted.by_policy,
                 Err(decline) => return Outcome::Declined(decline),
             },
@@ -54,10 +54,10 @@ impl Step<'_> {
         }
         let id = DirectiveId { generation: self.state.generation, index: self.index, ordinal };
         let directive = DirectiveView { id, kind: event.kind, expires: event.expires };
-        let at = self.record_order(slot, directive, &event);
-        self.carry_out(slot, at, id, &event);
+        let at = self.record_order(handle, directive, &event);
+        self.carry_out(handle, at, id, &event);
         self.keep_case(&event, by_policy);
-        self.direct(slot, at, directive)
+        self.direct(handle, at, directive)
     }
 
     /// A flag never causes the same command twice. An operator may repeat a command once the first is complete. A
@@ -84,13 +84,13 @@ impl Step<'_> {
     }
 
     /// Whether the device's state allows the operation.
-    fn carry_out_check(&self, slot: Slot, event: &OperationOrdered) -> Result<(), Decline> {
-        let legitimacy = self.state.legitimacy_at(slot).ok_or(Decline::UnknownDevice)?;
+    fn carry_out_check(&self, handle: DeviceHandle, event: &OperationOrdered) -> Result<(), Decline> {
+        let legitimacy = self.state.legitimacy_at(handle);
         let by_person = matches!(event.cause, Cause::Operator { .. });
         let allowed = match event.kind {
             OperationKind::Restrict => match legitimacy {
                 Legitimacy::Provisioned | Legitimacy::Legitimate | Legitimacy::Suspect => true,
-                Legitimacy::Restricted => by_person && self.will_be_unbound(slot),
+                Legitimacy::Restricted => by_person && self.will_be_unbound(handle),
                 Legitimacy::Revoked | Legitimacy::Retired => false,
             },
             // These commands are permanent.
@@ -98,21 +98,20 @@ impl Step<'_> {
                 return Err(Decline::Malformed);
             }
             OperationKind::Revoke => !matches!(legitimacy, Legitimacy::Revoked | Legitimacy::Retired),
-            OperationKind::Reinstate if self.state.theft(slot).is_some() => {
+            OperationKind::Reinstate if self.state.theft(handle).is_some() => {
                 return Err(Decline::DeviceStolen);
             }
             OperationKind::Reinstate => {
                 let bound =
                     matches!(legitimacy, Legitimacy::Suspect | Legitimacy::Restricted | Legitimacy::Revoked);
                 bound
-                    || self.state.is_resumed_by_reinstatement(slot)
-                    || self.state.others_are_bound(slot)
-                    || self.state.confirmed_owner(slot).is_some()
+                    || self.state.is_resumed_by_reinstatement(handle)
+                    || self.state.others_are_bound(handle)
+                    || self.state.confirmed_owner(handle).is_some()
             }
             OperationKind::SuspendLicense => {
-                let held_by =
-                    self.state.records.get(slot).and_then(|record| record.incidents.license_held_by);
-                self.license_is(slot, LicenseState::Active) || by_person && held_by.is_some()
+                let held_by = self.state.record(handle).incidents.license_held_by;
+                self.license_is(handle, LicenseState::Active) || by_person && held_by.is_some()
             }
             OperationKind::Rekey | OperationKind::Notify => legitimacy != Legitimacy::Retired,
             // This was declined before policies were first adopted.
@@ -135,19 +134,19 @@ impl Step<'_> {
 
     /// Whether a restriction ends automatically, so that an operator's command can replace it. Before policies were
     /// first adopted, such a command was declined.
-    fn will_be_unbound(&self, slot: Slot) -> bool {
-        let bound_by = self.state.records.get(slot).and_then(|record| record.incidents.bound_by);
+    fn will_be_unbound(&self, handle: DeviceHandle) -> bool {
+        let bound_by = self.state.record(handle).incidents.bound_by;
         let order = bound_by.and_then(|at| self.state.operations.get(at));
         self.state.has_policies() && order.is_some_and(|order| order.directive.expires > Timestamp::ZERO)
     }
 
-    fn license_is(&self, slot: Slot, state: LicenseState) -> bool {
-        self.state.license_at(slot).is_some_and(|license| license.v1_state() == state)
+    fn license_is(&self, handle: DeviceHandle, state: LicenseState) -> bool {
+        self.state.license_at(handle).is_some_and(|license| license.v1_state() == state)
     }
 
     pub(crate) fn record_order(
         &mut self,
-        slot: Slot,
+        handle: DeviceHandle,
         directive: DirectiveView,
         event: &OperationOrdered,
     ) -> u32 {
@@ -161,31 +160,31 @@ impl Step<'_> {
         };
         let at = self.state.operations.push(operation.clone());
         self.state.index.add_operation(at, &operation);
-        self.add_history(slot, HistoryEvent::Ordered { kind: directive.kind, by_person });
+        self.add_history(handle, HistoryEvent::Ordered { kind: directive.kind, by_person });
         self.changed(Change::OperationOrdered { device: event.device, directive, by_person });
         at
     }
 
     /// Applies a command's effect in the cluster. The device follows when it executes the directive.
-    fn carry_out(&mut self, slot: Slot, at: u32, order: DirectiveId, event: &OperationOrdered) {
+    fn carry_out(&mut self, handle: DeviceHandle, at: u32, order: DirectiveId, event: &OperationOrdered) {
         match event.kind {
-            OperationKind::Restrict => self.bind(slot, at, Legitimacy::Restricted, event),
-            OperationKind::Revoke => self.bind(slot, at, Legitimacy::Revoked, event),
-            OperationKind::Reinstate => self.reinstate(slot, &event.cause),
+            OperationKind::Restrict => self.bind(handle, at, Legitimacy::Restricted, event),
+            OperationKind::Revoke => self.bind(handle, at, Legitimacy::Revoked, event),
+            OperationKind::Reinstate => self.reinstate(handle, &event.cause),
             OperationKind::SuspendLicense => {
-                if let Some(license) = self.state.records.get(slot).and_then(|record| record.license) {
+                if let Some(license) = self.state.record(handle).license {
                     self.set_license_state(license, LicenseState::Suspended);
                 }
-                self.hold_license(slot, at, &event.cause);
+                self.hold_license(handle, at, &event.cause);
                 if let Cause::Operator { name, .. } = &event.cause {
-                    self.place_suspension(slot, name);
+                    self.place_suspension(handle, name);
                 }
             }
             OperationKind::Notify => self.notify(order, event),
-            OperationKind::Throttle => self.throttle(slot, at, &event.cause),
+            OperationKind::Throttle => self.throttle(handle, at, &event.cause),
             OperationKind::Challenge => {
-                let factors = self.state.factors_asked(slot, &event.cause);
-                self.challenge(slot, at, factors, event.expires);
+                let factors = self.state.factors_asked(handle, &event.cause);
+                self.challenge(handle, at, factors, event.expires);
             }
             OperationKind::Rekey | OperationKind::BanSource | OperationKind::OfferUpdate => {}
         }
@@ -201,63 +200,61 @@ impl Step<'_> {
         self.changed(Change::Notified { device, order, by, reason });
     }
 
-    fn bind(&mut self, slot: Slot, at: u32, to: Legitimacy, event: &OperationOrdered) {
-        self.withdraw(slot, |kind| kind == OperationKind::Reinstate);
+    fn bind(&mut self, handle: DeviceHandle, at: u32, to: Legitimacy, event: &OperationOrdered) {
+        self.withdraw(handle, |kind| kind == OperationKind::Reinstate);
         if event.kind == OperationKind::Restrict {
             // It takes the place of an earlier restriction.
-            self.withdraw(slot, |kind| kind == OperationKind::Restrict);
+            self.withdraw(handle, |kind| kind == OperationKind::Restrict);
         }
-        if self.state.is_contested(slot) && self.state.is_decided_by_person(event) {
-            self.enforce_by_person(slot);
+        if self.state.is_contested(handle) && self.state.is_decided_by_person(event) {
+            self.enforce_by_person(handle);
         }
-        if self.state.is_ruled_by_evidence(slot, event.kind, &event.cause) {
-            self.renew_playing_terminals(slot);
-            return self.refuse_terminals(slot);
+        if self.state.is_ruled_by_evidence(handle, event.kind, &event.cause) {
+            self.renew_playing_terminals(handle);
+            return self.refuse_terminals(handle);
         }
-        if self.state.spares_owner(slot, event.kind, &event.cause) {
-            self.spare(slot);
+        if self.state.spares_owner(handle, event.kind, &event.cause) {
+            self.spare(handle);
             // An identity with a proven owner is never revoked. The other terminals get no service while the command is
             // in force, and can recover with the license's code.
-            return self.for_others(slot, |step, other| step.bind_one(other, at, Legitimacy::Restricted));
+            return self.for_others(handle, |step, other| step.bind_one(other, at, Legitimacy::Restricted));
         }
-        self.bind_one(Terminal::primary(slot), at, to);
-        self.for_others(slot, |step, other| step.bind_one(other, at, to));
+        self.bind_one(Terminal::primary(handle), at, to);
+        self.for_others(handle, |step, other| step.bind_one(other, at, to));
         if to == Legitimacy::Revoked {
-            self.leave_rollout(slot);
+            self.leave_rollout(handle);
         }
     }
 
     pub(crate) fn bind_one(&mut self, terminal: Terminal, at: u32, to: Legitimacy) {
-        let slot = terminal.slot;
-        if let Some(record) = self.state.records.get_mut(slot) {
-            record.incidents.bound_by = Some(at);
-        }
+        let handle = terminal.handle;
+        self.state.record_mut(handle).incidents.bound_by = Some(at);
         self.set_legitimacy_of(terminal, to);
-        if to == Legitimacy::Restricted && self.state.is_contested(slot) {
+        if to == Legitimacy::Restricted && self.state.is_contested(handle) {
             self.ask_for_code(terminal);
         }
     }
 
     /// Lifts the device's restriction. Its case and its flag end with the escalation, or in `end_outlived`.
-    pub(crate) fn unbind(&mut self, slot: Slot) {
-        let Some(record) = self.state.records.get_mut(slot) else { return };
+    pub(crate) fn unbind(&mut self, handle: DeviceHandle) {
+        let record = self.state.record_mut(handle);
         record.incidents.bound_by = None;
         let subject = FlagSubject::Device(record.factory.device);
         let standing = match self.state.open_flag(FlagKind::Clone, &subject) {
             Some(_) => Legitimacy::Suspect,
-            None => self.normal_legitimacy(slot),
+            None => self.normal_legitimacy(handle),
         };
-        self.set_legitimacy(slot, standing);
+        self.set_legitimacy(handle, standing);
         self.effects.extend(decide::wanted_for(self.state, &subject).map(Effect::Want));
         self.react_anew(&subject);
     }
 
     /// Handles an operator's reinstatement: closes the device's flags, and starts a cool-down.
-    fn reinstate(&mut self, slot: Slot, cause: &Cause) {
-        let is_withheld = |step: &Self| step.state.is_resumed_by_reinstatement(slot);
+    fn reinstate(&mut self, handle: DeviceHandle, cause: &Cause) {
+        let is_withheld = |step: &Self| step.state.is_resumed_by_reinstatement(handle);
         // The token of a license that was transferred, paused or canceled must still be deleted.
-        self.readmit(slot, cause, is_withheld(self) || legacy::withdraws_every_recall(self.state));
-        let license = self.state.records.get(slot).and_then(|record| record.license);
+        self.readmit(handle, cause, is_withheld(self) || legacy::withdraws_every_recall(self.state));
+        let license = self.state.record(handle).license;
         if let Some(at) = license.filter(|_| is_withheld(self)) {
             self.lift_suspensions(at);
             self.set_license_state(at, LicenseState::Active);
@@ -265,21 +262,21 @@ impl Step<'_> {
     }
 
     /// The part of a reinstatement that concerns the device.
-    pub(crate) fn readmit(&mut self, slot: Slot, cause: &Cause, withdraws_recalls: bool) {
-        self.withdraw(slot, |kind| match kind {
+    pub(crate) fn readmit(&mut self, handle: DeviceHandle, cause: &Cause, withdraws_recalls: bool) {
+        self.withdraw(handle, |kind| match kind {
             OperationKind::Restrict | OperationKind::Revoke | OperationKind::Throttle => true,
             OperationKind::SuspendLicense => withdraws_recalls,
             _ => false,
         });
-        self.end_throttle(slot);
-        self.readmit_all_terminals(slot);
-        self.forgive_others(slot);
-        self.close_case(slot, cause);
-        self.unbind(slot);
+        self.end_throttle(handle);
+        self.readmit_all_terminals(handle);
+        self.forgive_others(handle);
+        self.close_case(handle, cause);
+        self.unbind(handle);
     }
 
-    fn close_case(&mut self, slot: Slot, cause: &Cause) {
-        let Some(record) = self.state.records.get(slot) else { return };
+    fn close_case(&mut self, handle: DeviceHandle, cause: &Cause) {
+        let record = self.state.record(handle);
         let subject = FlagSubject::Device(record.factory.device);
         if let Cause::Operator { name, reason } = cause {
             let of_device = |((_, of), at): (&(_, FlagSubject), &u32)| (*of == subject).then_some(*at);
@@ -291,29 +288,28 @@ impl Step<'_> {
                 self.clear_flag(at, name, reason);
             }
         }
-        self.forget_forks(slot);
+        self.forget_forks(handle);
         let hands_off_until = self.now.plus_millis(self.state.settings.hands_off_ms);
-        if let Some(record) = self.state.records.get_mut(slot) {
-            record.incidents.suspect_until = Timestamp::ZERO;
-            record.incidents.hands_off_until = hands_off_until;
-        }
-        self.state.timers.set(hands_off_until, Timer::HandsOffEnds, slot);
+        let record = self.state.record_mut(handle);
+        record.incidents.suspect_until = Timestamp::ZERO;
+        record.incidents.hands_off_until = hands_off_until;
+        self.state.timers.set(hands_off_until, Timer::HandsOffEnds, handle.slot());
     }
 
     /// Cancels directives of these kinds, because a newer command contradicts them.
-    pub(crate) fn withdraw(&mut self, slot: Slot, kinds: impl Fn(OperationKind) -> bool) {
-        let Some(record) = self.state.records.get(slot) else { return };
+    pub(crate) fn withdraw(&mut self, handle: DeviceHandle, kinds: impl Fn(OperationKind) -> bool) {
+        let record = self.state.record(handle);
         let void: Vec<_> =
             record.directives.iter().map(|d| d.view).filter(|d| kinds(d.kind)).map(|d| d.id).collect();
         for id in void {
-            self.settle(slot, id, Settlement::Expired);
+            self.settle(handle, id, Settlement::Expired);
         }
     }
 
     /// Sends the device a directive, if the operation has one. Otherwise the command completes immediately.
-    pub(crate) fn direct(&mut self, slot: Slot, at: u32, directive: DirectiveView) -> Outcome {
+    pub(crate) fn direct(&mut self, handle: DeviceHandle, at: u32, directive: DirectiveView) -> Outcome {
         if directive.kind == OperationKind::Notify {
-            self.settle_operation(slot, at, Settlement::Obeyed);
+            self.settle_operation(handle, at, Settlement::Obeyed);
             return Outcome::Ordered { directive: None };
         }
         if directive.kind == OperationKind::Challenge {
@@ -321,23 +317,22 @@ impl Step<'_> {
             return Outcome::Ordered { directive: None };
         }
         let cause = self.state.operations.get(at).map(|operation| &operation.cause);
-        if cause.is_some_and(|cause| self.state.spares_owner(slot, directive.kind, cause)) {
-            self.state.timers.set(directive.expires, Timer::DirectiveExpires, slot);
-            self.settle_operation(slot, at, Settlement::Obeyed);
+        if cause.is_some_and(|cause| self.state.spares_owner(handle, directive.kind, cause)) {
+            self.state.timers.set(directive.expires, Timer::DirectiveExpires, handle.slot());
+            self.settle_operation(handle, at, Settlement::Obeyed);
             return Outcome::Ordered { directive: None };
         }
-        let Some(record) = self.state.records.get(slot) else { return Outcome::Ordered { directive: None } };
+        let record = self.state.record(handle);
         let device = record.factory.device;
         if let Some(oldest) = record.directives.first().filter(|_| record.directives.len() == DIRECTIVES_KEPT)
         {
-            self.settle(slot, oldest.view.id, Settlement::Expired);
+            self.settle(handle, oldest.view.id, Settlement::Expired);
         }
-        if let Some((row, record)) = self.state.device_mut(slot) {
-            let named = if record.directives.is_empty() { self.index } else { 0 };
-            record.directives.push(OpenDirective { view: directive, named, unheeded: 0 });
-            row.set(marks::DIRECTED, true);
-        }
-        self.state.timers.set(directive.expires, Timer::DirectiveExpires, slot);
+        let (row, record) = self.state.device_mut(handle);
+        let named = if record.directives.is_empty() { self.index } else { 0 };
+        record.directives.push(OpenDirective { view: directive, named, unheeded: 0 });
+        row.set(marks::DIRECTED, true);
+        self.state.timers.set(directive.expires, Timer::DirectiveExpires, handle.slot());
         self.effects.push(Effect::Dispatch { device, directive });
         Outcome::Ordered { directive: Some(directive) }
     }
@@ -351,14 +346,14 @@ impl Step<'_> {
         let known: Vec<_> = orders.map(|(_, at)| at).filter_map(of_device).collect();
         let open: Vec<_> =
             known.iter().filter(|(at, _)| self.state.index.unsettled.contains(at)).copied().collect();
-        let slot = self.state.slot_of(&event.device);
-        match slot {
+        let handle = self.state.handle_of(&event.device);
+        match handle {
             Some(_) if known.is_empty() => Outcome::Declined(Decline::UnknownOrder),
             None => Outcome::Declined(Decline::UnknownDevice),
             Some(_) if open.is_empty() => Outcome::Duplicate,
-            Some(slot) => {
+            Some(handle) => {
                 for (_, id) in open {
-                    self.settle(slot, id, event.settlement);
+                    self.settle(handle, id, event.settlement);
                 }
                 Outcome::Accepted
             }
@@ -366,24 +361,23 @@ impl Step<'_> {
     }
 
     /// Completes a command and removes its directive. Verdicts then carry the lowest remaining directive.
-    pub(crate) fn settle(&mut self, slot: Slot, id: DirectiveId, settlement: Settlement) {
-        if let Some((row, record)) = self.state.device_mut(slot) {
-            let rekey = |d: &OpenDirective| d.view.id == id && d.view.kind == OperationKind::Rekey;
-            if settlement == Settlement::Obeyed && record.directives.iter().any(rekey) {
-                record.incidents.rekey_demanded_until = self.now.plus_millis(REKEY_GRACE_MILLIS);
-            }
-            record.directives.retain(|directed| directed.view.id != id);
-            if let Some(lowest) = record.directives.first_mut().filter(|lowest| lowest.named == 0) {
-                lowest.named = self.index;
-            }
-            row.set(marks::DIRECTED, !record.directives.is_empty());
+    pub(crate) fn settle(&mut self, handle: DeviceHandle, id: DirectiveId, settlement: Settlement) {
+        let (row, record) = self.state.device_mut(handle);
+        let rekey = |d: &OpenDirective| d.view.id == id && d.view.kind == OperationKind::Rekey;
+        if settlement == Settlement::Obeyed && record.directives.iter().any(rekey) {
+            record.incidents.rekey_demanded_until = self.now.plus_millis(REKEY_GRACE_MILLIS);
         }
+        record.directives.retain(|directed| directed.view.id != id);
+        if let Some(lowest) = record.directives.first_mut().filter(|lowest| lowest.named == 0) {
+            lowest.named = self.index;
+        }
+        row.set(marks::DIRECTED, !record.directives.is_empty());
         if let Some(at) = self.state.index.operations.get(&(id.index, id.ordinal)).copied() {
-            self.settle_operation(slot, at, settlement);
+            self.settle_operation(handle, at, settlement);
         }
     }
 
-    pub(crate) fn settle_operation(&mut self, slot: Slot, at: u32, settlement: Settlement) {
+    pub(crate) fn settle_operation(&mut self, handle: DeviceHandle, at: u32, settlement: Settlement) {
         let Some(kind) = self.state.operations.get(at).map(|operation| operation.directive.kind) else {
             return;
         };
@@ -393,7 +387,7 @@ impl Step<'_> {
         let Some(operation) = self.state.operations.get_mut(at) else { return };
         operation.settled = Some(CommandResult { index: self.index, stamp: self.now, settlement });
         let (device, order) = (operation.device, operation.directive.id);
-        self.add_history(slot, HistoryEvent::Settled { kind, settlement });
+        self.add_history(handle, HistoryEvent::Settled { kind, settlement });
         self.changed(Change::OperationSettled { device, order, kind, settlement });
     }
 }

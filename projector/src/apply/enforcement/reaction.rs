@@ -9,6 +9,7 @@ use crate::apply::working_state::WorkingState;
 use crate::rules::policy;
 use crate::state::detection::Adoption;
 use crate::state::escalation::EscalationKey;
+use crate::state::handle::DeviceHandle;
 use crate::state::incidents::Throttle;
 use crate::state::row::marks;
 use crate::text::clip;
@@ -27,18 +28,18 @@ const THROTTLE_FACTOR: u32 = 10;
 impl WorkingState {
     /// The heartbeat interval of a throttled device. It is never shorter than the regular interval, and never so long
     /// that the license expires before a verdict delivers the next token.
-    fn throttled_millis(&self, slot: Slot, asked: Option<u32>) -> u32 {
+    fn throttled_millis(&self, handle: DeviceHandle, asked: Option<u32>) -> u32 {
         let usual = self.heartbeat_millis;
         let wanted = match asked {
             Some(asked) => asked.min(policy::INTERVAL_MS_MAX),
             None => usual.saturating_mul(THROTTLE_FACTOR),
         };
-        wanted.min(self.lease_renewal_millis(slot).unwrap_or(u32::MAX)).max(usual)
+        wanted.min(self.lease_renewal_millis(handle).unwrap_or(u32::MAX)).max(usual)
     }
 
     /// The time after which a lease of the device's license is renewed, or `None` without a license.
-    fn lease_renewal_millis(&self, slot: Slot) -> Option<u32> {
-        let batch = self.batch_of(self.license_at(slot)?)?;
+    fn lease_renewal_millis(&self, handle: DeviceHandle) -> Option<u32> {
+        let batch = self.batch_of(self.license_at(handle)?)?;
         let millis = u64::from(batch.plan.lease_seconds) * 1000 / RENEWALS_PER_LEASE;
         (millis > 0).then(|| u32::try_from(millis).unwrap_or(u32::MAX))
     }
@@ -48,8 +49,9 @@ impl Projector {
     /// The heartbeat interval of the terminal that uses this epoch, in milliseconds.
     #[must_use]
     pub fn interval_under(&self, slot: Slot, epoch: Epoch) -> u32 {
-        let speaker = self.state.speaker(slot, epoch);
-        speaker.map_or(self.state.heartbeat_millis, |(row, _)| self.state.interval_in(slot, row))
+        let Some(handle) = self.state.handle(slot) else { return self.state.heartbeat_millis };
+        let (row, _) = self.state.speaker(handle, epoch);
+        self.state.interval_in(handle, row)
     }
 }
 
@@ -118,76 +120,73 @@ impl Step<'_> {
 
     /// Suspends a license for automation until the command ends. An operator's suspension has no end time, and replaces
     /// an automated one.
-    pub(crate) fn hold_license(&mut self, slot: Slot, order: u32, cause: &Cause) {
-        self.let_license_go(slot);
-        if let (Cause::Flag(_), Some(record)) = (cause, self.state.records.get_mut(slot)) {
-            record.incidents.license_held_by = Some(order);
+    pub(crate) fn hold_license(&mut self, handle: DeviceHandle, order: u32, cause: &Cause) {
+        self.let_license_go(handle);
+        if let Cause::Flag(_) = cause {
+            self.state.record_mut(handle).incidents.license_held_by = Some(order);
         }
     }
 
     /// Releases a license that automation suspended.
-    pub(crate) fn release_license(&mut self, slot: Slot) {
-        self.release_ended_license(slot);
-        let Some(record) = self.state.records.get(slot) else { return };
+    pub(crate) fn release_license(&mut self, handle: DeviceHandle) {
+        self.release_ended_license(handle);
+        let record = self.state.record(handle);
         if let (Some(license), Some(_)) = (record.license, record.incidents.license_held_by) {
             self.set_license_state(license, LicenseState::Active);
         }
     }
 
     /// Ends automation's suspension of a license that has ended meanwhile.
-    pub(crate) fn release_ended_license(&mut self, slot: Slot) {
+    pub(crate) fn release_ended_license(&mut self, handle: DeviceHandle) {
         if legacy::holds_ended_licenses(self.state) {
             return;
         }
-        if !self.state.has_customer(slot) {
-            self.let_license_go(slot);
+        if !self.state.has_customer(handle) {
+            self.let_license_go(handle);
         }
     }
 
     /// Reverts this flag's effects that do not end with the restriction: a license suspension and a throttle.
-    pub(crate) fn give_back_for(&mut self, slot: Slot, flag: FlagId) {
-        let Some(record) = self.state.records.get(slot) else { return };
+    pub(crate) fn give_back_for(&mut self, handle: DeviceHandle, flag: FlagId) {
+        let record = self.state.record(handle);
         let is_for_it = |order: u32| {
             self.state.operations.get(order).is_some_and(|order| order.cause == Cause::Flag(flag))
         };
         let license = record.incidents.license_held_by.is_some_and(is_for_it);
         let interval = record.incidents.throttle.is_some_and(|throttle| is_for_it(throttle.by));
         if license {
-            self.release_license(slot);
+            self.release_license(handle);
         }
         if interval {
-            self.end_throttle(slot);
+            self.end_throttle(handle);
         }
     }
 
     /// Throttles a device, or only the other terminals with its identity if its owner proved ownership.
-    pub(crate) fn throttle(&mut self, slot: Slot, order: u32, cause: &Cause) {
+    pub(crate) fn throttle(&mut self, handle: DeviceHandle, order: u32, cause: &Cause) {
         let asked = match cause {
-            Cause::Flag(flag) => self.state.interval_asked(slot, flag),
+            Cause::Flag(flag) => self.state.interval_asked(handle, flag),
             Cause::Operator { .. } => None,
         };
-        let interval_millis = self.state.throttled_millis(slot, asked);
-        let spares_owner = self.state.spares_owner(slot, OperationKind::Throttle, cause);
-        if let Some((row, record)) = self.state.device_mut(slot) {
-            record.incidents.throttle = Some(Throttle { by: order, interval_millis });
-            row.set(marks::THROTTLED, !spares_owner);
-        }
-        self.for_others(slot, |step, _| step.mark_throttled(slot, true));
+        let interval_millis = self.state.throttled_millis(handle, asked);
+        let spares_owner = self.state.spares_owner(handle, OperationKind::Throttle, cause);
+        let (row, record) = self.state.device_mut(handle);
+        record.incidents.throttle = Some(Throttle { by: order, interval_millis });
+        row.set(marks::THROTTLED, !spares_owner);
+        self.for_others(handle, |step, _| step.mark_throttled(handle, true));
     }
 
-    pub(crate) fn end_throttle(&mut self, slot: Slot) {
-        let Some(record) = self.state.records.get_mut(slot) else { return };
+    pub(crate) fn end_throttle(&mut self, handle: DeviceHandle) {
+        let record = self.state.record_mut(handle);
         if record.incidents.throttle.is_none() {
             return;
         }
         record.incidents.throttle = None;
-        self.mark_throttled(slot, false);
-        self.for_others(slot, |step, _| step.mark_throttled(slot, false));
+        self.mark_throttled(handle, false);
+        self.for_others(handle, |step, _| step.mark_throttled(handle, false));
     }
 
-    pub(crate) fn mark_throttled(&mut self, slot: Slot, on: bool) {
-        if let Some(row) = self.state.rows.get_mut(slot) {
-            row.set(marks::THROTTLED, on);
-        }
+    pub(crate) fn mark_throttled(&mut self, handle: DeviceHandle, on: bool) {
+        self.state.row_mut(handle).set(marks::THROTTLED, on);
     }
 }

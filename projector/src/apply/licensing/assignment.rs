@@ -9,10 +9,11 @@ use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::rules::signal::{LicenseChangeKind, Signal, SignalKind};
 use crate::state::device_history::HistoryEvent;
+use crate::state::handle::DeviceHandle;
 use crate::state::license::{CodeStatus, NO_DEVICE};
 use crate::state::subscription::ChangeDetail;
 use crate::vocabulary::{LicenseMove, LicenseOperation, LicenseState};
-use events::ids::{CodeDigest, Slot};
+use events::ids::CodeDigest;
 use events::vocabulary::billing::{End, HoldName};
 use events::vocabulary::{LicenseAssigned, LicenseCodeIssued, LicenseTokenRecalled};
 
@@ -22,38 +23,38 @@ const HANDOVER_MILLIS: u64 = 300_000;
 /// What a `LicenseAssigned` event will do.
 #[derive(Clone, Copy)]
 pub(crate) enum Assignment {
-    Attach { to: Slot },
+    Attach { to: DeviceHandle },
     Detach,
-    Move { from: Slot, to: Slot },
-    Swap { from: Slot, to: Slot, other: u32 },
+    Move { from: DeviceHandle, to: DeviceHandle },
+    Swap { from: DeviceHandle, to: DeviceHandle, other: u32 },
 }
 
 impl WorkingState {
     /// An expired license keeps its device while it has a later period or a fraud hold.
-    pub(super) fn may_attach(&self, slot: Slot) -> Result<(), Outcome> {
-        self.may_take(slot)?;
-        let ledger = self.records.get(slot).and_then(|record| self.stored_ledger(record.license?));
+    pub(super) fn may_attach(&self, handle: DeviceHandle) -> Result<(), Outcome> {
+        self.may_take(handle)?;
+        let ledger = self.record(handle).license.and_then(|at| self.stored_ledger(at));
         let is_reserved = ledger
             .map(|ledger| ledger.status(self.stamp))
             .is_some_and(|status| status.active_holds.iter().any(|hold| hold.id.name == HoldName::Fraud));
         if is_reserved { Err(Outcome::Declined(Decline::DeviceLicensed)) } else { Ok(()) }
     }
 
-    fn may_take_over(&self, at: u32, slot: Slot) -> bool {
+    fn may_take_over(&self, at: u32, handle: DeviceHandle) -> bool {
         let soon = Some(End::At(self.stamp.plus_millis(HANDOVER_MILLIS)));
         let status = |at| self.status_with(at, &self.ledger(at));
-        let former = self.records.get(slot).and_then(|record| record.license);
+        let former = self.record(handle).license;
         !legacy::refuses_takeovers(self)
-            && self.may_take(slot) == Err(Outcome::Declined(Decline::DeviceLicensed))
-            && self.license_at(slot).is_some_and(|it| it.state == LicenseState::Active)
+            && self.may_take(handle) == Err(Outcome::Declined(Decline::DeviceLicensed))
+            && self.license_at(handle).is_some_and(|it| it.state == LicenseState::Active)
             && former.map(status).is_some_and(|it| it.service_ends() <= soon && it.paid_again_at.is_none())
             && status(at).may_play()
             && status(at).ends > soon
     }
 
     /// Whether the device's license has ended for now, but is paid for a later period.
-    pub(crate) fn awaits_paid_period(&self, slot: Slot) -> bool {
-        let ledger = self.records.get(slot).and_then(|record| self.stored_ledger(record.license?));
+    pub(crate) fn awaits_paid_period(&self, handle: DeviceHandle) -> bool {
+        let ledger = self.record(handle).license.and_then(|at| self.stored_ledger(at));
         ledger.is_some_and(|ledger| ledger.status(self.stamp).paid_again_at.is_some())
     }
 
@@ -64,7 +65,7 @@ impl WorkingState {
     }
 
     pub(crate) fn assignment(&self, at: u32, event: &LicenseAssigned) -> Result<Assignment, Outcome> {
-        let from = self.attached_slot(at);
+        let from = self.attached_handle(at);
         if self.converted_to(at).is_some() {
             return Err(Outcome::Declined(Decline::LicenseConverted));
         }
@@ -76,12 +77,12 @@ impl WorkingState {
                 Some(Some(_)) => Err(Outcome::Declined(Decline::CodeConflict)),
             };
         };
-        let to = self.slot_of(&device).ok_or(Outcome::Declined(Decline::UnknownDevice))?;
-        let other = self.records.get(to).and_then(|record| record.license).filter(|_| event.swap);
+        let to = self.handle_of(&device).ok_or(Outcome::Declined(Decline::UnknownDevice))?;
+        let other = self.record(to).license.filter(|_| event.swap);
         match (from, other) {
             (Some(from), _) if from == to => Err(Outcome::Duplicate),
             (Some(from), Some(other)) => {
-                let mut obstacles = [from, to].into_iter().filter_map(|slot| self.may_take(slot).err());
+                let mut obstacles = [from, to].into_iter().filter_map(|handle| self.may_take(handle).err());
                 let obstacle = obstacles.find(|it| *it != Outcome::Declined(Decline::DeviceLicensed));
                 obstacle.map_or(Ok(Assignment::Swap { from, to, other }), Err)
             }
@@ -142,8 +143,8 @@ impl Step<'_> {
     }
 
     /// Takes the device from a license that still runs. The terminal plays on its token until it has the next one.
-    pub(super) fn displace_license(&mut self, slot: Slot) {
-        let former = self.state.records.get(slot).and_then(|record| record.license);
+    pub(super) fn displace_license(&mut self, handle: DeviceHandle) {
+        let former = self.state.record(handle).license;
         let edit = former.and_then(|at| self.state.edit_by_timer(at, "another license took the device"));
         if let Some(edit) = edit.filter(|edit| !edit.license.has_ended()) {
             self.store_ledger(&edit, self.state.ledger(edit.at), None);
@@ -154,10 +155,11 @@ impl Step<'_> {
 
     /// Attaches a license that has no device.
     pub(crate) fn attach_first(&mut self, at: u32, terminal: Terminal) {
-        let slot = terminal.slot;
-        let Some((license, device)) = self.state.id_of_license(at).zip(self.state.device_at(slot)) else {
-            return;
-        };
+        let handle = terminal.handle;
+        let license = self.state.id_of_license(at);
+        debug_assert!(license.is_some(), "the license {at} does not exist");
+        let Some(license) = license else { return };
+        let device = self.state.device_at(handle);
         self.attach(at, terminal, HistoryEvent::LicenseAssigned { license });
         self.note_unstored_change(at);
         self.signal_license(at, LicenseChangeKind::Attached);
@@ -173,8 +175,8 @@ impl Step<'_> {
     }
 
     /// Records where an assigned license is first used, which helps to tell its terminal from a copy.
-    pub(crate) fn note_first_source(&mut self, Terminal { slot, is_primary }: Terminal, source: u32) {
-        let at = self.state.records.get(slot).and_then(|record| record.license);
+    pub(crate) fn note_first_source(&mut self, Terminal { handle, is_primary }: Terminal, source: u32) {
+        let at = self.state.record(handle).license;
         let at = at.filter(|at| is_primary && self.state.account(*at).is_some_and(|it| it.changed != 0));
         if let Some(license) = at.and_then(|at| self.state.licenses.get_mut(at)) {
             license.source.get_or_insert(source);
@@ -182,23 +184,30 @@ impl Step<'_> {
     }
 
     pub(super) fn detach(&mut self, ordinal: u16, edit: &LicenseEdit<'_>) {
-        let Some(slot) = self.state.attached_slot(edit.at) else { return };
-        let Some(device) = self.state.device_at(slot) else { return };
-        self.release_license(slot);
+        let Some(handle) = self.state.attached_handle(edit.at) else { return };
+        let device = self.state.device_at(handle);
+        self.release_license(handle);
         // Clients of API version 1 know no license without a device, so they see a transfer that goes nowhere.
         let what = LicenseMove::Transferred { from: device, to: device };
         self.record_move(edit, what, None, ChangeDetail::Ledger(LicenseOperation::Detached));
-        self.take_license(slot, HistoryEvent::LicenseDetached { license: edit.id });
+        self.take_license(handle, HistoryEvent::LicenseDetached { license: edit.id });
         if let Some(license) = self.state.licenses.get_mut(edit.at) {
             license.slot = NO_DEVICE;
             license.source = None;
         }
         self.state.change_account(edit.at, |account| account.code_attaches = false);
         self.set_license_timers(edit.at);
-        self.recall_from(ordinal, edit, slot);
+        self.recall_from(ordinal, edit, handle);
     }
 
-    fn swap(&mut self, ordinal: u16, edit: &LicenseEdit<'_>, from: Slot, to: Slot, other: u32) {
+    fn swap(
+        &mut self,
+        ordinal: u16,
+        edit: &LicenseEdit<'_>,
+        from: DeviceHandle,
+        to: DeviceHandle,
+        other: u32,
+    ) {
         let Some(other) = self.state.edit(other, edit.by, edit.reason) else { return };
         self.store_ledger(&other, self.state.ledger(other.at), None);
         self.release_license(from);
@@ -213,22 +222,23 @@ impl Step<'_> {
         }
     }
 
-    fn arrive(&mut self, edit: &LicenseEdit<'_>, former: Slot, slot: Slot) {
-        let Some((from, to)) = self.state.device_at(former).zip(self.state.device_at(slot)) else { return };
-        self.attach(edit.at, Terminal::primary(slot), HistoryEvent::LicenseCame { license: edit.id, from });
+    fn arrive(&mut self, edit: &LicenseEdit<'_>, former: DeviceHandle, handle: DeviceHandle) {
+        let from = self.state.device_at(former);
+        let to = self.state.device_at(handle);
+        self.attach(edit.at, Terminal::primary(handle), HistoryEvent::LicenseCame { license: edit.id, from });
         self.record_move(edit, LicenseMove::Transferred { from, to }, None, ChangeDetail::None);
         self.signal(self.attributed(Signal::of_device(SignalKind::LicenseMoved, to)));
     }
 
     fn attach(&mut self, at: u32, terminal: Terminal, history: HistoryEvent) {
-        let slot = terminal.slot;
-        if let Some(replaced) = self.state.records.get(slot).and_then(|record| record.license) {
+        let handle = terminal.handle;
+        if let Some(replaced) = self.state.record(handle).license {
             self.license_changed(replaced);
         }
-        self.withdraw_recall(slot);
-        self.release_ended_license(slot);
-        self.forget_lost_activation(slot);
-        self.skip_leases_of(slot, at);
+        self.withdraw_recall(handle);
+        self.release_ended_license(handle);
+        self.forget_lost_activation(handle);
+        self.skip_leases_of(handle, at);
         self.give_license(terminal, at, history);
         self.state.change_account(at, |account| {
             account.code_attaches = false;
@@ -240,9 +250,10 @@ impl Step<'_> {
         }
     }
 
-    fn recall_from(&mut self, ordinal: u16, edit: &LicenseEdit<'_>, slot: Slot) {
+    fn recall_from(&mut self, ordinal: u16, edit: &LicenseEdit<'_>, handle: DeviceHandle) {
         let may_hold_token = edit.license.leases > 0 && !edit.license.has_ended();
-        if let Some(device) = self.state.device_at(slot).filter(|_| may_hold_token) {
+        if may_hold_token {
+            let device = self.state.device_at(handle);
             let recall = LicenseTokenRecalled {
                 license: edit.id,
                 device,

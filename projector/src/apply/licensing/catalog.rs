@@ -129,13 +129,14 @@ impl Step<'_> {
                 || license.subscription.next_plan.is_some_and(|next| redefinition.changes.contains_key(&next))
         };
         let affected = self.state.licenses.numbered().filter(|(_, license)| is_affected(license));
-        let affected: Vec<_> = affected.map(|(at, license)| (at, license.slot)).collect();
+        let affected: Vec<_> =
+            affected.map(|(at, license)| (at, self.state.handle_of_license(license))).collect();
         let mut due = self.now;
-        for (at, slot) in affected {
+        for (at, handle) in affected {
             self.license_changed(at);
-            self.device_changed(slot);
-            if self.state.rows.get(slot).is_some() {
-                self.state.renew_tokens_from(slot, due);
+            if let Some(handle) = handle {
+                self.device_changed(handle);
+                self.state.renew_tokens_from(handle, due);
                 due = due.plus_millis(RENEWALS_APART_MILLIS);
             }
         }

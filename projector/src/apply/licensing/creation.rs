@@ -11,11 +11,12 @@ use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::rules::signal::LicenseChangeKind;
 use crate::state::billing::catalog_key;
+use crate::state::handle::DeviceHandle;
 use crate::state::index::Index;
 use crate::state::ledger::{Fact, Ledger, Origin, PeriodTerms, is_import};
 use crate::state::license::{Code, CodeBatch, CodeStatus, License, NO_DEVICE, code_of};
 use crate::vocabulary::{CodeKind, LicenseMove, LicenseOperation, LicenseState};
-use events::ids::{CodeBatchId, LicenseId, Slot};
+use events::ids::{CodeBatchId, LicenseId};
 use events::limits::NAMING_CHARS_MAX;
 use events::vocabulary::billing::{End, derived_license_id};
 use events::vocabulary::license::Plan;
@@ -28,7 +29,7 @@ pub(crate) struct Creation {
     plan: Plan,
     /// The ledger, if it gets a payment.
     ledger: Option<Ledger>,
-    pub attaches: Option<Slot>,
+    pub attaches: Option<DeviceHandle>,
 }
 
 impl WorkingState {
@@ -47,14 +48,15 @@ impl WorkingState {
         if customer.is_some_and(|customer| !customer.eq_ignore_ascii_case(&event.customer)) {
             return Err(Outcome::Declined(Decline::CustomerConflict));
         }
-        let slot =
-            event.device.map(|device| self.slot_of(&device).ok_or(Outcome::Declined(Decline::UnknownDevice)));
-        let attaches = slot.transpose()?.filter(|_| existing.is_none_or(|at| self.awaits_first_device(at)));
-        let displaces = attaches.and_then(|slot| self.lapsed_predecessor(slot, event));
-        attaches.filter(|_| displaces.is_none()).map(|slot| self.may_attach(slot)).transpose()?;
+        let handle = event
+            .device
+            .map(|device| self.handle_of(&device).ok_or(Outcome::Declined(Decline::UnknownDevice)));
+        let attaches = handle.transpose()?.filter(|_| existing.is_none_or(|at| self.awaits_first_device(at)));
+        let displaces = attaches.and_then(|handle| self.lapsed_predecessor(handle, event));
+        attaches.filter(|_| displaces.is_none()).map(|handle| self.may_attach(handle)).transpose()?;
         // The device's present customer may only be late with a payment.
         let has_expired = event.paid_until.is_some_and(|end| end <= End::At(self.stamp));
-        if has_expired && attaches.is_some_and(|slot| self.license_at(slot).is_some()) {
+        if has_expired && attaches.is_some_and(|handle| self.license_at(handle).is_some()) {
             return Err(Outcome::Declined(Decline::DeviceLicensed));
         }
         let ledger = self.opening_payment(existing, event)?;
@@ -65,8 +67,8 @@ impl WorkingState {
     }
 
     /// The device's license, if only its grace period keeps it from making way for a paid one of the same customer.
-    fn lapsed_predecessor(&self, slot: Slot, event: &LicenseCreated) -> Option<u32> {
-        let at = self.records.get(slot)?.license?;
+    fn lapsed_predecessor(&self, handle: DeviceHandle, event: &LicenseCreated) -> Option<u32> {
+        let at = self.record(handle).license?;
         let license = self.licenses.get(at).filter(|it| it.state == LicenseState::Active)?;
         let paid =
             self.license_by_id(&event.license).and_then(|new| self.ledger(new).status(self.stamp).ends);
@@ -79,8 +81,8 @@ impl WorkingState {
         (is_own
             && (license.expires..license.grace_until).contains(&self.stamp)
             && event.paid_until.max(paid) > Some(End::At(license.grace_until))
-            && self.may_take(slot) == Err(Outcome::Declined(Decline::DeviceLicensed))
-            && !self.awaits_paid_period(slot))
+            && self.may_take(handle) == Err(Outcome::Declined(Decline::DeviceLicensed))
+            && !self.awaits_paid_period(handle))
         .then_some(at)
     }
 
@@ -190,7 +192,7 @@ impl Projector {
     #[must_use]
     pub fn continued_import(&self, mut row: LicenseCreated) -> LicenseCreated {
         let state = &self.state;
-        let on_device = row.device.and_then(|device| state.records.get(state.slot_of(&device)?)?.license);
+        let on_device = row.device.and_then(|device| state.record(state.handle_of(&device)?).license);
         let known = state.license_by_id(&row.license);
         let Some(at) = known.or(on_device).filter(|_| !legacy::isolates_imports(state)) else {
             return row;
@@ -235,9 +237,9 @@ impl Step<'_> {
                 step.store_ledger(edit, ledger, Some(LicenseOperation::Paid));
                 imports_time = is_unbilled;
             }
-            if let Some(slot) = attaches {
-                step.displace_license(slot);
-                step.attach_first(at, Terminal::primary(slot));
+            if let Some(handle) = attaches {
+                step.displace_license(handle);
+                step.attach_first(at, Terminal::primary(handle));
                 step.state.change_account(at, |account| account.attached = step.index);
             }
             Ok(())
@@ -255,8 +257,8 @@ impl Step<'_> {
             None => Outcome::Declined(Decline::UnknownLicense),
             Some(_) if !fits(&event.customer) => Outcome::Declined(Decline::Malformed),
             Some(at) if self.set_customer(at, &event.customer) => {
-                if let Some(slot) = self.state.attached_slot(at).filter(|_| had_customer) {
-                    self.forget_homes(slot);
+                if let Some(handle) = self.state.attached_handle(at).filter(|_| had_customer) {
+                    self.forget_homes(handle);
                 }
                 self.signal_license(at, LicenseChangeKind::CustomerChanged);
                 Outcome::Accepted

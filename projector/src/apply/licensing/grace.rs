@@ -92,11 +92,10 @@ impl Step<'_> {
             } else if let Some(license) = self.state.licenses.get_mut(at) {
                 // Its state stays, and its timer is set already. The fleet must not fetch its new tokens all at once.
                 license.grace_until = grace_until.unwrap_or_default();
-                let slot = license.slot;
                 self.license_changed(at);
-                self.device_changed(slot);
-                if self.state.rows.get(slot).is_some() {
-                    self.state.renew_tokens_from(slot, due);
+                if let Some(handle) = self.state.handle_of_license_at(at) {
+                    self.device_changed(handle);
+                    self.state.renew_tokens_from(handle, due);
                     due = due.plus_millis(RENEWALS_APART_MILLIS);
                 }
             }

@@ -5,12 +5,11 @@ use super::license_edit::LicenseEdit;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::state::device_history::HistoryEvent;
+use crate::state::handle::DeviceHandle;
 use crate::state::ledger::{Entry, Fact, HoldId, Ledger, LedgerStatus, Origin};
 use crate::state::license::{License, NO_DEVICE};
 use crate::state::subscription::ChangeDetail;
-use crate::state::timers::Timer;
 use crate::vocabulary::{LicenseMove, LicenseOperation, LicenseState};
-use events::ids::Slot;
 use events::time::Timestamp;
 use events::vocabulary::billing::{End, HoldName};
 
@@ -29,14 +28,14 @@ impl WorkingState {
     }
 
     /// Whether a reinstatement of the device ends the suspension of its license. It ends only what a command has imposed.
-    pub(crate) fn is_resumed_by_reinstatement(&self, slot: Slot) -> bool {
+    pub(crate) fn is_resumed_by_reinstatement(&self, handle: DeviceHandle) -> bool {
         let manual = HoldId::without_owner(HoldName::Suspension);
         let is_manual = |at| {
             !legacy::reinstates_manual_suspensions(self)
                 && self.ledger(at).open_holds(self.stamp).any(|hold| hold.id == manual)
         };
-        self.license_at(slot).is_some_and(License::is_withheld)
-            && !self.records.get(slot).and_then(|record| record.license).is_some_and(is_manual)
+        self.license_at(handle).is_some_and(License::is_withheld)
+            && !self.record(handle).license.is_some_and(is_manual)
     }
 
     pub(crate) fn has_active_hold(&self, at: u32, is_meant: impl Fn(&HoldId) -> bool) -> bool {
@@ -82,8 +81,8 @@ impl Step<'_> {
         self.state.change_account(at, |account| account.ledger = ledger.pack());
         self.set_ledger_timer(at, next_change);
         if status.is_running && license.has_ended() {
-            match self.state.attached_slot(at) {
-                Some(slot) => self.return_to_device(at, slot),
+            match self.state.attached_handle(at) {
+                Some(handle) => self.return_to_device(at, handle),
                 // Its former device has another license, and perhaps another owner.
                 None => self.state.licenses.get_mut(at).into_iter().for_each(|it| it.slot = NO_DEVICE),
             }
@@ -98,13 +97,13 @@ impl Step<'_> {
             self.follow_periods(at, due);
         }
         self.license_changed(at);
-        self.device_changed(license.slot);
+        self.device_of_license_changed(&license);
     }
 
     pub(crate) fn ledger_timer_due(&mut self, at: u32) {
         let resumes = self.state.licenses.get(at).is_some_and(|license| license.outlasts_its_pause());
-        if let Some(slot) = self.state.attached_slot(at).filter(|_| resumes) {
-            self.end_pause_when_due(slot);
+        if let Some(handle) = self.state.attached_handle(at).filter(|_| resumes) {
+            self.end_pause_when_due(handle);
         }
         self.start_plan_when_due(at);
         self.end_add_ons_when_due(at);
@@ -118,7 +117,7 @@ impl Step<'_> {
     fn set_ledger_timer(&mut self, at: u32, due: Option<Timestamp>) {
         let pending = self.state.account(at).map(|account| account.timer).filter(|timer| *timer > self.now);
         if let Some(due) = due.filter(|due| pending.is_none_or(|pending| *due < pending)) {
-            self.state.timers.set(due, Timer::LedgerChanges, at);
+            self.state.timers.set_for_ledger(due, at);
             self.state.change_account(at, |account| account.timer = due);
         }
     }
@@ -140,11 +139,11 @@ impl Step<'_> {
             license.expires = expires;
             license.subscription.is_repaid = false;
         }
-        if let Some(slot) = self.state.attached_slot(edit.at).filter(|_| expires != license.expires) {
+        if let Some(handle) = self.state.attached_handle(edit.at).filter(|_| expires != license.expires) {
             self.refresh_token(edit.at);
             // Monthly invoices would push everything else out of the device's history.
             if !is_invoice || license.has_ended() {
-                self.add_history(slot, HistoryEvent::LicenseRenewed { license: edit.id, expires });
+                self.add_history(handle, HistoryEvent::LicenseRenewed { license: edit.id, expires });
             }
         }
         let Some(operation) = operation.or(has_moved.then_some(LicenseOperation::Recalculated)) else {

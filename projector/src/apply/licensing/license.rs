@@ -10,13 +10,14 @@ use crate::apply::sessions::judgement::may_redeem;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::rules::signal::{Signal, SignalKind};
-use crate::state::device::Record;
+use crate::state::handle::DeviceHandle;
+
 use crate::state::device_history::HistoryEvent;
-use crate::state::license::{Code, CodeStatus, NO_DEVICE, UNASSIGNED};
+use crate::state::license::{Code, CodeStatus, License, NO_DEVICE, UNASSIGNED};
 use crate::state::row::marks;
 use crate::state::subscription::ChangeDetail;
 use crate::vocabulary::{LicenseMove, LicenseState};
-use events::ids::{CodeDigest, LicenseId, Slot};
+use events::ids::{CodeDigest, LicenseId};
 use events::time::Timestamp;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
 use events::vocabulary::{
@@ -28,14 +29,15 @@ type MoveResult = Result<(), Outcome>;
 
 impl WorkingState {
     /// Declines a device that is revoked or retired, or that already has another license.
-    pub(crate) fn may_take(&self, slot: Slot) -> MoveResult {
-        if self.theft(slot).is_some() {
+    pub(crate) fn may_take(&self, handle: DeviceHandle) -> MoveResult {
+        if self.theft(handle).is_some() {
             return Err(Outcome::Declined(Decline::DeviceStolen));
         }
-        if !self.legitimacy_at(slot).is_some_and(may_redeem) {
+        if !may_redeem(self.legitimacy_at(handle)) {
             return Err(Outcome::Declined(Decline::NotApplicable));
         }
-        if self.license_at(slot).is_some_and(|other| !other.has_ended()) || self.awaits_paid_period(slot) {
+        if self.license_at(handle).is_some_and(|other| !other.has_ended()) || self.awaits_paid_period(handle)
+        {
             return Err(Outcome::Declined(Decline::DeviceLicensed));
         }
         Ok(())
@@ -87,12 +89,12 @@ impl Step<'_> {
         &LicenseEdit { at, license, .. }: &LicenseEdit<'_>,
         event: &LicenseTransferred,
     ) -> MoveResult {
-        let from = self.slot_of_device(&event.from)?;
-        let to = self.slot_of_device(&event.to)?;
-        if license.slot == to && self.state.index.owned_before(&event.license, &event.from) {
+        let from = self.handle_of_device(&event.from)?;
+        let to = self.handle_of_device(&event.to)?;
+        if license.slot == to.slot() && self.state.index.owned_before(&event.license, &event.from) {
             return Err(Outcome::Duplicate);
         }
-        if license.slot != from || from == to {
+        if license.slot != from.slot() || from == to {
             return Err(Outcome::Declined(Decline::LicenseElsewhere));
         }
         if license.has_ended() {
@@ -119,8 +121,8 @@ impl Step<'_> {
 
     /// The caller may name the device from which the license was detached.
     fn transfer_unassigned(&mut self, edit: &LicenseEdit<'_>, event: &LicenseTransferred) -> MoveResult {
-        let to = self.slot_of_device(&event.to)?;
-        if edit.license.slot == to {
+        let to = self.handle_of_device(&event.to)?;
+        if edit.license.slot == to.slot() {
             return Err(Outcome::Duplicate);
         }
         let is_last_device = self.state.devices_of_license(edit.at).last() == Some(event.from);
@@ -137,10 +139,10 @@ impl Step<'_> {
 
     /// An agent ignores the announcement of a lease that has the same counter as its current token, even if that token
     /// belongs to another license.
-    pub(super) fn skip_leases_of(&mut self, slot: Slot, at: u32) {
+    pub(super) fn skip_leases_of(&mut self, handle: DeviceHandle, at: u32) {
         let former = self
             .state
-            .license_at(slot)
+            .license_at(handle)
             .filter(|_| !legacy::lacks_lease_floors(self.state))
             .map_or(0, |license| license.leases);
         if let Some(license) = self.state.licenses.get_mut(at) {
@@ -148,96 +150,101 @@ impl Step<'_> {
         }
     }
 
-    pub(super) fn take_license(&mut self, slot: Slot, history: HistoryEvent) {
-        if let Some((row, record)) = self.state.device_mut(slot) {
-            record.license = None;
-            row.set(marks::LICENSED, false);
+    pub(super) fn take_license(&mut self, handle: DeviceHandle, history: HistoryEvent) {
+        let (row, record) = self.state.device_mut(handle);
+        record.license = None;
+        row.set(marks::LICENSED, false);
+        self.add_history(handle, history);
+        if self.state.legitimacy_at(handle) == Legitimacy::Legitimate {
+            self.set_legitimacy(handle, Legitimacy::Provisioned);
         }
-        self.add_history(slot, history);
-        if self.state.legitimacy_at(slot) == Some(Legitimacy::Legitimate) {
-            self.set_legitimacy(slot, Legitimacy::Provisioned);
-        }
-        self.leave_rollout(slot);
+        self.leave_rollout(handle);
     }
 
     pub(super) fn give_license(&mut self, terminal: Terminal, at: u32, history: HistoryEvent) {
-        let slot = terminal.slot;
+        let handle = terminal.handle;
         let has_code = self.state.has_code(at);
         let Some(license) = self.state.licenses.get_mut(at) else { return };
-        license.slot = slot;
+        license.slot = handle.slot();
         let active = license.state == LicenseState::Active;
-        if let Some((row, record)) = self.state.device_mut(slot) {
-            record.license = Some(at);
-            row.set(marks::LICENSED, active);
-        }
+        let (row, record) = self.state.device_mut(handle);
+        record.license = Some(at);
+        row.set(marks::LICENSED, active);
         // The next verdict brings the first lease.
-        self.state.renew_tokens_from(slot, Timestamp::ZERO);
+        self.state.renew_tokens_from(handle, Timestamp::ZERO);
         if !has_code {
             // Otherwise the terminal would need a code to open a session.
-            self.state.set_code_branch(slot, None);
+            self.state.set_code_branch(handle, None);
         }
-        self.begin_license(slot);
-        self.add_history(slot, history);
+        self.begin_license(handle);
+        self.add_history(handle, history);
         self.admit(terminal);
     }
 
     /// A provisioned device with a license becomes legitimate.
     pub(super) fn admit(&mut self, terminal: Terminal) {
-        if self.state.legitimacy_at(terminal.slot) == Some(Legitimacy::Provisioned) {
+        if self.state.legitimacy_at(terminal.handle) == Legitimacy::Provisioned {
             self.set_legitimacy_of(terminal, Legitimacy::Legitimate);
         }
     }
 
-    pub(super) fn return_to_device(&mut self, at: u32, slot: Slot) {
-        self.withdraw_recall(slot);
+    pub(super) fn return_to_device(&mut self, at: u32, handle: DeviceHandle) {
+        self.withdraw_recall(handle);
         if !self.state.is_on_its_device(at) {
-            self.release_ended_license(slot);
+            self.release_ended_license(handle);
         }
-        self.skip_leases_of(slot, at);
-        if let Some(record) = self.state.records.get_mut(slot) {
-            record.license = Some(at);
-        }
+        self.skip_leases_of(handle, at);
+        self.state.record_mut(handle).license = Some(at);
         // The device's current token expires at the end of the former term, so it needs a new one.
         self.refresh_token(at);
     }
 
     /// Ends a suspension or a pause.
     pub(crate) fn activate_license(&mut self, at: u32) {
-        let Some(slot) = self.state.licenses.get(at).map(|license| license.slot) else { return };
-        if !self.state.has_active_hold(at, |hold| !hold.is_v1()) {
-            self.withdraw(slot, |kind| kind == OperationKind::SuspendLicense);
+        if let Some(handle) = self.state.handle_of_license_at(at)
+            && !self.state.has_active_hold(at, |hold| !hold.is_v1())
+        {
+            self.withdraw(handle, |kind| kind == OperationKind::SuspendLicense);
         }
         self.set_license_state(at, LicenseState::Active);
     }
 
     /// Handles the end of a license's suspension, whoever ended it: its case ends, and the next verdict delivers a new
     /// token.
-    pub(crate) fn end_suspension(&mut self, slot: Slot) {
-        self.let_license_go(slot);
+    pub(crate) fn end_suspension(&mut self, handle: DeviceHandle) {
+        self.let_license_go(handle);
         if !legacy::keeps_token_after_suspension(self.state) {
-            self.state.renew_tokens_from(slot, Timestamp::ZERO);
+            self.state.renew_tokens_from(handle, Timestamp::ZERO);
         }
     }
 
     /// Releases automation's suspension of the device's license. Returns true if there was one.
-    pub(crate) fn let_license_go(&mut self, slot: Slot) -> bool {
-        let held_by = |record: &Record| record.incidents.license_held_by;
-        let Some(order) = self.state.records.get(slot).and_then(held_by) else { return false };
-        if let Some(record) = self.state.records.get_mut(slot) {
-            record.incidents.license_held_by = None;
-        }
-        self.device_changed(slot);
+    pub(crate) fn let_license_go(&mut self, handle: DeviceHandle) -> bool {
+        let Some(order) = self.state.record(handle).incidents.license_held_by else { return false };
+        self.state.record_mut(handle).incidents.license_held_by = None;
+        self.device_changed(handle);
         self.end_case_of_order(order);
         true
     }
 
+    /// Like [`Step::let_license_go`], for the device that a license names, if any.
+    pub(crate) fn let_go_of(&mut self, license: &License) {
+        if let Some(handle) = self.state.handle_of_license(license) {
+            self.let_license_go(handle);
+        }
+    }
+
+    /// Adds a line to the history of the device that a license names, if any.
+    pub(super) fn add_license_history(&mut self, license: &License, what: HistoryEvent) {
+        if let Some(handle) = self.state.handle_of_license(license) {
+            self.add_history(handle, what);
+        }
+    }
+
     pub(super) fn signal_suspension(&mut self, license: &LicenseId) {
-        let license = self.state.license_by_id(license).and_then(|at| self.state.licenses.get(at));
-        let record = license.and_then(|license| self.state.records.get(license.slot));
+        let device = self.state.license_by_id(license).and_then(|at| self.state.device_of_license(at));
         // A back-test gets this signal from the log instead.
-        if let Some(device) =
-            record.map(|record| record.factory.device).filter(|_| self.state.trial.is_none())
-        {
+        if let Some(device) = device.filter(|_| self.state.trial.is_none()) {
             self.signal(self.attributed(Signal::of_device(SignalKind::LicenseSuspended, device)));
         }
     }
@@ -265,7 +272,7 @@ impl Step<'_> {
             batch.issued += 1;
             batch.used += 1;
         }
-        self.add_history(license.slot, HistoryEvent::LicenseReissued { license: id });
+        self.add_license_history(&license, HistoryEvent::LicenseReissued { license: id });
         Ok(())
     }
 
@@ -274,8 +281,8 @@ impl Step<'_> {
         Ok(())
     }
 
-    fn slot_of_device(&self, device: &events::ids::DeviceId) -> Result<Slot, Outcome> {
-        let slot = self.state.slot_of(device);
-        slot.ok_or(Outcome::Declined(Decline::UnknownDevice))
+    fn handle_of_device(&self, device: &events::ids::DeviceId) -> Result<DeviceHandle, Outcome> {
+        let handle = self.state.handle_of(device);
+        handle.ok_or(Outcome::Declined(Decline::UnknownDevice))
     }
 }

@@ -6,12 +6,13 @@ use crate::apply::clones::holder::Terminal;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
+use crate::state::handle::DeviceHandle;
 use crate::state::license::{License, LicenseChange, NO_DEVICE};
 use crate::state::subscription::{ChangeDetail, Subscription, Terms};
 use crate::state::timers::Timer;
 use crate::text::clip;
 use crate::vocabulary::{LicenseMove, LicenseState};
-use events::ids::{LicenseId, LogIndex, Slot};
+use events::ids::{LicenseId, LogIndex};
 use events::time::Timestamp;
 
 /// The author of changes that a timer makes.
@@ -34,8 +35,9 @@ pub(crate) struct LicenseEdit<'a> {
 }
 
 impl LicenseEdit<'_> {
-    pub(crate) fn terminal(&self) -> Terminal {
-        self.entered_at.unwrap_or(Terminal::primary(self.license.slot))
+    /// None if the license has no device.
+    pub(crate) fn terminal(&self, state: &WorkingState) -> Option<Terminal> {
+        self.entered_at.or_else(|| state.handle_of_license(&self.license).map(Terminal::primary))
     }
 }
 
@@ -53,13 +55,11 @@ impl WorkingState {
     }
 
     pub(crate) fn is_suspended_by_policy(&self, at: u32) -> bool {
-        let record = self.attached_slot(at).and_then(|slot| self.records.get(slot));
-        record.is_some_and(|record| record.incidents.license_held_by.is_some())
+        self.attached_handle(at).is_some_and(|handle| self.record(handle).incidents.license_held_by.is_some())
     }
 
-    pub(crate) fn attached_slot(&self, at: u32) -> Option<Slot> {
-        let slot = self.licenses.get(at)?.slot;
-        self.is_on_its_device(at).then_some(slot)
+    pub(crate) fn attached_handle(&self, at: u32) -> Option<DeviceHandle> {
+        self.handle_of_license_at(at).filter(|handle| self.record(*handle).license == Some(at))
     }
 
     pub(crate) fn terms(&self, at: u32) -> Option<Terms> {
@@ -75,8 +75,7 @@ impl WorkingState {
 
     /// Whether the license is still its device's current one. False once the device has redeemed another code.
     pub(crate) fn is_on_its_device(&self, at: u32) -> bool {
-        let record = self.licenses.get(at).and_then(|license| self.records.get(license.slot));
-        record.is_some_and(|record| record.license == Some(at))
+        self.attached_handle(at).is_some()
     }
 
     pub(crate) fn edit<'a>(&self, at: u32, by: &'a str, reason: &'a str) -> Option<LicenseEdit<'a>> {
@@ -173,8 +172,8 @@ impl Step<'_> {
 
     /// The next verdict announces a new license token.
     pub(crate) fn refresh_token(&mut self, at: u32) {
-        if let Some(slot) = self.state.licenses.get(at).map(|license| license.slot) {
-            self.state.renew_tokens_from(slot, Timestamp::ZERO);
+        if let Some(handle) = self.state.handle_of_license_at(at) {
+            self.state.renew_tokens_from(handle, Timestamp::ZERO);
         }
     }
 
@@ -183,7 +182,7 @@ impl Step<'_> {
         let Some(&License { slot, expires, subscription, .. }) = self.state.licenses.get(at) else { return };
         let plan_starts = self.state.plan_in(subscription.next_plan).map(|(_, starts)| starts);
         if slot == NO_DEVICE {
-            return self.state.timers.set(plan_starts.unwrap_or_default(), Timer::LedgerChanges, at);
+            return self.state.timers.set_for_ledger(plan_starts.unwrap_or_default(), at);
         }
         self.state.timers.set(expires, Timer::LicenseExpires, slot);
         for when in [subscription.paused_until, plan_starts.unwrap_or_default()] {

@@ -11,7 +11,6 @@ use crate::state::billing::{catalog_key, same_entitlements};
 use crate::state::device_history::HistoryEvent;
 use crate::state::license::License;
 use crate::state::subscription::{ChangeDetail, PlanContext};
-use crate::state::timers::Timer;
 use crate::vocabulary::LicenseMove;
 use events::time::Timestamp;
 use events::vocabulary::billing::PlanSelection;
@@ -235,7 +234,7 @@ impl Step<'_> {
         if let PlanSelection::TemporaryAddOns { until, .. } = *selection
             && until > self.now
         {
-            self.state.timers.set(until, Timer::LedgerChanges, edit.at);
+            self.state.timers.set_for_ledger(until, edit.at);
         }
         Ok(())
     }
@@ -311,6 +310,6 @@ impl Step<'_> {
     /// Authorizers and the terminal get the plan that the license has now.
     pub(crate) fn announce_plan(&mut self, edit: &LicenseEdit<'_>) {
         self.refresh_token(edit.at);
-        self.add_history(edit.license.slot, HistoryEvent::PlanChanged { license: edit.id });
+        self.add_license_history(&edit.license, HistoryEvent::PlanChanged { license: edit.id });
     }
 }

@@ -3,9 +3,10 @@
 use super::legacy;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
+use crate::state::handle::DeviceHandle;
 use crate::state::license::License;
 use crate::vocabulary::{DirectiveView, LicenseMove, LicenseState};
-use events::ids::{DeviceId, LicenseId, Slot};
+use events::ids::{DeviceId, LicenseId};
 use events::limits::RENEWALS_PER_LEASE;
 use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
@@ -23,11 +24,12 @@ impl Step<'_> {
         // between.
         let device = self.owner_if_just_suspended(&event.license, at).unwrap_or(event.device);
         let event = &LicenseTokenRecalled { device, ..event.clone() };
-        let (Some(license), Some(slot)) = (self.state.licenses.get(at), self.state.slot_of(&event.device))
+        let (Some(license), Some(handle)) =
+            (self.state.licenses.get(at), self.state.handle_of(&event.device))
         else {
             return Outcome::Declined(Decline::UnknownDevice);
         };
-        let (license, is_owner) = (*license, license.slot == slot);
+        let (license, is_owner) = (*license, license.slot == handle.slot());
         if is_owner && license.state == LicenseState::Active
             || !is_owner && !self.state.index.owned_before(&event.license, &event.device)
         {
@@ -41,21 +43,21 @@ impl Step<'_> {
             self.preserve_suspension(at);
         }
         let id = DirectiveId { generation: self.state.generation, index: self.index, ordinal };
-        let (kind, expires) = (OperationKind::SuspendLicense, self.token_ends(slot, &license));
+        let (kind, expires) = (OperationKind::SuspendLicense, self.token_ends(handle, &license));
         let (name, reason) = (event.by.clone(), event.reason.clone());
         let cause = Cause::Operator { name, reason };
         let order = OperationOrdered { kind, device: event.device, cause, expires };
         let directive = DirectiveView { id, kind, expires };
-        let operation = self.record_order(slot, directive, &order);
+        let operation = self.record_order(handle, directive, &order);
         // If it has another license, or gets this one back, the next verdict brings a new token.
-        self.state.renew_tokens_from(slot, Timestamp::ZERO);
-        self.direct(slot, operation, directive)
+        self.state.renew_tokens_from(handle, Timestamp::ZERO);
+        self.direct(handle, operation, directive)
     }
 
     /// The device of a license that this entry suspended.
     fn owner_if_just_suspended(&self, license: &LicenseId, at: u32) -> Option<DeviceId> {
         let last = self.state.moves.get(*self.state.index.moves_of.get(license)?.last()?)?;
-        let owner = self.state.records.get(self.state.licenses.get(at)?.slot)?.factory.device;
+        let owner = self.state.device_of_license(at)?;
         let is_suspended = last.index == self.index && last.what == LicenseMove::Suspended;
         (is_suspended && !legacy::recalls_from_named_device(self.state)).then_some(owner)
     }
@@ -71,11 +73,11 @@ impl Step<'_> {
     }
 
     /// The expiry of the latest token that the device may hold.
-    fn token_ends(&self, slot: Slot, license: &License) -> Timestamp {
+    fn token_ends(&self, handle: DeviceHandle, license: &License) -> Timestamp {
         let batch = self.state.batch_of(license);
         let lease_millis = batch.map_or(0, |batch| u64::from(batch.plan.lease_seconds) * 1_000);
         let latest = self.now.plus_millis(lease_millis);
-        let due = self.state.rows.get(slot).map_or(Timestamp::ZERO, |row| row.lease_due);
+        let due = self.state.row(handle).lease_due;
         let ends = match due {
             Timestamp::ZERO => latest,
             due => due.plus_millis(lease_millis - lease_millis / RENEWALS_PER_LEASE).min(latest),

@@ -31,7 +31,7 @@ impl Scope<'_> {
 
     /// Another reseller's license keeps its device after it has ended, because its customer may only be late.
     pub(crate) fn may_use(self, device: &DeviceId) -> bool {
-        let license = self.state.slot_of(device).and_then(|slot| self.state.license_at(slot));
+        let license = self.state.handle_of(device).and_then(|handle| self.state.license_at(handle));
         license.and_then(|it| self.state.batch_of(it)).is_none_or(|batch| self.is_named(&batch.reseller))
     }
 

@@ -4,6 +4,7 @@ use crate::apply::outcome::Outcome;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::state::audit::AuditRecord;
+use crate::state::handle::DeviceHandle;
 use crate::state::index::Index;
 use crate::state::ledger::{Fact, Origin, is_import};
 use crate::state::license::code_of;
@@ -11,7 +12,7 @@ use crate::state::networks::Network;
 use crate::state::service_addresses::ServiceAddresses;
 use crate::vocabulary::LicenseMove;
 use crate::vocabulary::subject::FlagSubject;
-use events::ids::{AddressDigest, DeviceId, LicenseId, LogIndex, Slot};
+use events::ids::{AddressDigest, DeviceId, LicenseId, LogIndex};
 use events::vocabulary::CustomerErased;
 use events::vocabulary::billing::LedgerChange;
 use events::vocabulary::operation::Cause;
@@ -27,7 +28,7 @@ impl WorkingState {
             LicenseMove::Transferred { from, .. } => Some(from),
             _ => None,
         });
-        former.chain(self.licenses.get(at).and_then(|license| self.device_at(license.slot)))
+        former.chain(self.device_of_license(at))
     }
 
     /// Makes a change of an erased license comparable with its ledger.
@@ -108,12 +109,12 @@ impl Step<'_> {
         self.erase_from_rules(&licenses, &devices);
         licenses.iter().for_each(|at| self.erase_license(*at, &key));
         for device in &devices {
-            let Some(slot) = self.state.slot_of(device) else { continue };
-            self.erase_device_reasons(*device, slot);
+            let Some(handle) = self.state.handle_of(device) else { continue };
+            self.erase_device_reasons(*device, handle);
             // A terminal that was resold has its new owner's label and networks.
-            let license = self.state.records.get(slot).and_then(|record| record.license);
+            let license = self.state.record(handle).license;
             if event.devices.contains(device) || license.is_none_or(|at| licenses.contains(&at)) {
-                self.forget_label_and_networks(slot);
+                self.forget_label_and_networks(handle);
             }
         }
         let names =
@@ -160,24 +161,24 @@ impl Step<'_> {
         self.license_changed(at);
     }
 
-    fn erase_device_reasons(&mut self, device: DeviceId, slot: Slot) {
+    fn erase_device_reasons(&mut self, device: DeviceId, handle: DeviceHandle) {
         let WorkingState { stored, index, .. } = &mut *self.state;
         for at in index.operations_of.get(&device).into_iter().flatten() {
             erase_cause(stored.operations.get_mut(*at).map(|command| &mut command.cause));
         }
         let name = device.to_string();
         erase_cause(stored.bans.cause_at_gate_mut(&name));
-        if stored.theft(slot).is_some()
-            && let Some(theft) = stored.records.get_mut(slot).and_then(|it| it.incidents.theft.as_mut())
+        if stored.theft(handle).is_some()
+            && let Some(theft) = stored.record_mut(handle).incidents.theft.as_mut()
         {
             erase(&mut theft.reason);
         }
-        let source = stored.rows.get(slot).and_then(|row| stored.sources.get(row.source));
+        let source = stored.sources.get(stored.row(handle).source);
         let own_source = source
             .filter(|it| it.name.at_gate() == Some(&name))
             .map(|it| FlagSubject::Source(it.name.clone()));
-        let record = stored.record_at(slot).map(FlagSubject::Record);
-        for subject in [Some(FlagSubject::Device(device)), own_source, record].iter().flatten() {
+        let record = FlagSubject::Record(stored.record(handle).factory.record);
+        for subject in [Some(FlagSubject::Device(device)), own_source, Some(record)].iter().flatten() {
             if let Some(allowance) = stored.detection.allowed.get_mut(subject) {
                 erase(&mut allowance.reason);
             }
@@ -204,11 +205,11 @@ impl Step<'_> {
         }
     }
 
-    pub(super) fn forget_label_and_networks(&mut self, slot: Slot) {
+    pub(super) fn forget_label_and_networks(&mut self, handle: DeviceHandle) {
         let WorkingState { stored, index, .. } = &mut *self.state;
-        index.labels.rename(&mut stored.labels, slot, "");
-        stored.set_network_facts(slot, Default::default());
-        let Some((row, record)) = stored.device_mut(slot) else { return };
+        index.labels.rename(&mut stored.labels, handle.slot(), "");
+        stored.set_network_facts(handle, Default::default());
+        let (row, record) = stored.device_mut(handle);
         let network = *std::mem::take(&mut row.places).here();
         Index::recount(&mut index.addresses, (network != Network::default()).then_some(network), None);
         if record.incidents.service_addresses != ServiceAddresses::EMPTY
@@ -221,7 +222,7 @@ impl Step<'_> {
                 (holder.row.places, holder.evidence.sighting) = (row.places, None);
             }
         }
-        self.device_changed(slot);
+        self.device_changed(handle);
     }
 
     /// Erases the reasons of audit records and bulk changes.
@@ -231,7 +232,8 @@ impl Step<'_> {
         names: &BTreeSet<String>,
         mut entries: BTreeSet<LogIndex>,
     ) {
-        let slots = BTreeSet::from_iter(devices.iter().filter_map(|device| self.state.slot_of(device)));
+        let handles = devices.iter().filter_map(|device| self.state.handle_of(device));
+        let slots = BTreeSet::from_iter(handles.map(DeviceHandle::slot));
         let matches = |record: &AuditRecord| {
             entries.contains(&record.index)
                 || names.contains(&*record.about)

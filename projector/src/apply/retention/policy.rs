@@ -5,6 +5,7 @@ use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::state::retention::{RETENTION_HOLDS_MAX, RetentionHold};
 use crate::text::clip;
+use events::ids::Generation;
 use events::log::horizon::Horizon;
 use events::vocabulary::RetentionChanged;
 use events::vocabulary::retention::{RESTORE_HOLD, RetentionChange};
@@ -68,7 +69,7 @@ impl Step<'_> {
 
     pub(crate) fn horizon_advanced(&mut self, horizon: Horizon) -> Outcome {
         // A point-in-time restore may drop this event, but cannot bring back the entries. The leader then repeats it.
-        let is_restored = (1..self.state.generation).contains(&horizon.generation)
+        let is_restored = (Generation::FIRST..self.state.generation).contains(&horizon.generation)
             && self.state.additions.retention.restored_at.is_none_or(|restore| horizon.index < restore);
         let retention = &mut self.state.additions.retention;
         if retention.has_expired(horizon.index) {

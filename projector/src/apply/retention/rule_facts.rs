@@ -39,8 +39,8 @@ impl Step<'_> {
 
     /// Being a member of a network's bucket or flag shows where the terminal was.
     fn erase_from_networks(&mut self, device: DeviceId, anonymous: CustomerDigest) {
-        if let Some(slot) = self.state.slot_of(&device) {
-            self.state.forget_provider_changes(slot);
+        if let Some(handle) = self.state.handle_of(&device) {
+            self.state.forget_provider_changes(handle);
         }
         let WorkingState { stored, index, .. } = &mut *self.state;
         for rule in index.scenarios.iter().flat_map(|rules| rules.iter()) {

@@ -7,6 +7,7 @@ use crate::state::license::{License, LicenseChange};
 use crate::state::retention::SweptList;
 use crate::state::subscription::ChangeDetail;
 use crate::vocabulary::LicenseMove;
+use events::ids::Slot;
 use events::log::horizon::{Expired, Horizon};
 use events::time::HOUR_MILLIS;
 use events::vocabulary::operation::Cause;
@@ -28,7 +29,7 @@ impl WorkingState {
                 SweptList::Commands => (self.sweep_command(from, horizon), Some(SweptList::Flags)),
                 SweptList::Flags => (self.sweep_flag(from, horizon), Some(SweptList::Licenses)),
                 SweptList::Licenses => (self.sweep_license(from, horizon), Some(SweptList::Devices)),
-                SweptList::Devices => (self.sweep_device(from, horizon), None),
+                SweptList::Devices => (self.sweep_device(Slot(from), horizon), None),
             };
             (list, from) = match (visited, next_list) {
                 (Some(at), _) => (list, at + 1),
@@ -71,11 +72,8 @@ impl WorkingState {
         let has_ended = |it: &Command| {
             it.settled.is_some_and(|end| end.index <= horizon.index) && it.directive.expires <= horizon.stamp
         };
-        let Some((slot, record)) =
-            self.slot_of(&command.device).and_then(|slot| Some((slot, self.records.get(slot)?)))
-        else {
-            return true;
-        };
+        let Some(handle) = self.handle_of(&command.device) else { return true };
+        let record = self.record(handle);
         let (incidents, kind) = (&record.incidents, command.directive.kind);
         let in_force = [
             incidents.bound_by,
@@ -92,7 +90,7 @@ impl WorkingState {
                 && match kind {
                     OperationKind::Notify | OperationKind::Rekey => false,
                     OperationKind::SuspendLicense
-                        if self.license_at(slot).is_some_and(License::is_withheld) =>
+                        if self.license_at(handle).is_some_and(License::is_withheld) =>
                     {
                         true
                     }
@@ -169,11 +167,12 @@ impl WorkingState {
         Some(at)
     }
 
-    fn sweep_device(&mut self, slot: u32, horizon: Expired) -> Option<u32> {
-        if self.records.get(slot)?.story.iter().next().is_some_and(|line| line.index <= horizon.index) {
-            self.records.get_mut(slot)?.story.expire(horizon.index);
+    fn sweep_device(&mut self, slot: Slot, horizon: Expired) -> Option<u32> {
+        let handle = self.handle(slot)?;
+        if self.record(handle).story.iter().next().is_some_and(|line| line.index <= horizon.index) {
+            self.record_mut(handle).story.expire(horizon.index);
         }
-        Some(slot)
+        Some(slot.0)
     }
 }
 

@@ -6,11 +6,12 @@ use super::legacy;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
+use crate::state::handle::DeviceHandle;
 use crate::state::rollout_progress::{Report, RolloutProgress, Topic};
 use crate::state::update::{ActiveRollout, Rollout, UpdateAttempt, UpdateResult};
 use crate::text::clip;
 use crate::vocabulary::{RolloutEnding, RolloutStatus};
-use events::ids::{DeviceId, LotId, RolloutId, Slot};
+use events::ids::{DeviceId, LotId, RolloutId};
 use events::limits::{
     GROUP_NAME_BYTES_MAX, GROUPS_MAX, UPDATE_CHOSEN_MAX, UPDATE_WINDOWS_MAX, UPDATE_WORDS_BYTES_MAX,
 };
@@ -50,10 +51,9 @@ impl Step<'_> {
 
     fn check_chosen(&self, offer: &Offer, plan: &RolloutPlan) -> Result<(), Decline> {
         for device in plan.first.iter().flat_map(|first| &first.devices) {
-            let slot = self.state.slot_of(device).ok_or(Decline::UnknownDevice)?;
-            let lot = self.state.records.get(slot).map(|record| record.factory.lot);
-            let sku = lot.and_then(|lot| Some((lot, &self.state.lots.get(&lot)?.sku)));
-            if !sku.is_some_and(|(lot, sku)| offer.scope.covers(&lot, sku)) {
+            let handle = self.state.handle_of(device).ok_or(Decline::UnknownDevice)?;
+            let lot = self.state.record(handle).factory.lot;
+            if !self.state.lots.get(&lot).is_some_and(|known| offer.scope.covers(&lot, &known.sku)) {
                 return Err(Decline::NotApplicable);
             }
         }
@@ -136,18 +136,17 @@ impl Step<'_> {
 
     /// A terminal that fails on the new version has nothing to install again, so its failure stays.
     fn forget_failures(&mut self, at: u32, version: u32) {
-        let can_retry = |slot: &Slot| {
-            let tried = self.state.records.get(*slot).and_then(|record| record.incidents.tried);
+        let can_retry = |handle: &DeviceHandle| {
+            let tried = self.state.record(*handle).incidents.tried;
+            let row = self.state.row(*handle);
             tried.is_some_and(|tried| tried.rollout == at && matches!(tried.result, UpdateResult::Failed(_)))
-                && self.state.rows.get(*slot).is_some_and(|row| {
-                    row.condition & condition::KNOWS_PLANS != 0
-                        && (row.firmware < version || legacy::retries_on_new_version(self.state))
-                })
+                && row.condition & condition::KNOWS_PLANS != 0
+                && (row.firmware < version || legacy::retries_on_new_version(self.state))
         };
-        let again: Vec<Slot> = (0..self.state.records.len() as Slot).filter(can_retry).collect();
+        let again: Vec<DeviceHandle> = self.state.handles().filter(can_retry).collect();
         let Some(rollout) = self.state.stored.rollouts.get_mut(at) else { return };
-        for slot in again {
-            let Some(record) = self.state.stored.records.get_mut(slot) else { continue };
+        for handle in again {
+            let record = &mut self.state.stored.records[handle];
             let Some(tried) = record.incidents.tried.take() else { continue };
             if !rollout.without.contains(&record.factory.lot) {
                 rollout.offered = rollout.offered.saturating_sub(1);
@@ -193,17 +192,17 @@ impl Step<'_> {
     /// A terminal's report about an update. It is ignored if the terminal did not get the offer, or reported the same
     /// before.
     pub(crate) fn update_reported(&mut self, event: UpdateReported) -> Outcome {
-        let (Some(slot), Some(&at)) =
-            (self.state.slot_of(&event.device), self.state.index.rollouts.get(&event.rollout))
+        let (Some(handle), Some(&at)) =
+            (self.state.handle_of(&event.device), self.state.index.rollouts.get(&event.rollout))
         else {
             return Outcome::Declined(Decline::UnknownUpdate);
         };
-        if !self.state.is_news(slot, &event) {
+        if !self.state.is_news(handle, &event) {
             return Outcome::Duplicate;
         }
-        let tried = self.state.records.get(slot).and_then(|record| record.incidents.tried);
+        let tried = self.state.record(handle).incidents.tried;
         let before = tried.filter(|tried| tried.rollout == at).map(|tried| tried.result);
-        if before.is_none() && !self.state.is_due(slot, at) {
+        if before.is_none() && !self.state.is_due(handle, at) {
             return Outcome::Declined(Decline::NotApplicable);
         }
         let topic = self.state.topic_of(&event);
@@ -214,20 +213,25 @@ impl Step<'_> {
         if let Some(steering) =
             self.state.rollouts.get_mut(at).and_then(|rollout| rollout.steering.as_deref_mut())
         {
-            steering.keep(slot, report);
+            steering.keep(handle.slot(), report);
         }
         // If the new version runs, the update is installed, whatever its hook reported.
         if event.result != 0 && before != Some(UpdateResult::Installed) {
-            self.settle_update(slot, at, before, UpdateResult::Failed(event.result));
+            self.settle_update(handle, at, before, UpdateResult::Failed(event.result));
         }
         Outcome::Accepted
     }
 
     /// Applies a heartbeat's information about a rollout that has a plan.
-    pub(crate) fn hear_steered(&mut self, slot: Slot, at: u32, condition_before: u8, condition: u8) {
-        let (Some(row), Some(record)) = (self.state.rows.get(slot), self.state.records.get(slot)) else {
-            return;
-        };
+    pub(crate) fn hear_steered(
+        &mut self,
+        handle: DeviceHandle,
+        at: u32,
+        condition_before: u8,
+        condition: u8,
+    ) {
+        let row = self.state.row(handle);
+        let record = self.state.record(handle);
         let Some(version) = self.offered_version(at) else { return };
         let tried = record.incidents.tried;
         let own = tried.filter(|tried| tried.rollout == at);
@@ -235,7 +239,7 @@ impl Step<'_> {
             if let Some(UpdateAttempt { result, .. }) =
                 own.filter(|own| own.result != UpdateResult::Installed)
             {
-                self.settle_update(slot, at, Some(result), UpdateResult::Installed);
+                self.settle_update(handle, at, Some(result), UpdateResult::Installed);
             }
             return;
         }
@@ -250,43 +254,40 @@ impl Step<'_> {
             // The failure belongs to an earlier rollout, which the device had to finish first. It gets this rollout
             // with the next verdict.
             (Some(UpdateAttempt { after: Some(_), .. }), _) => {
-                if let Some(record) = self.state.records.get_mut(slot) {
-                    record.incidents.tried = own.map(|own| UpdateAttempt { after: None, ..own });
-                }
+                let record = self.state.record_mut(handle);
+                record.incidents.tried = own.map(|own| UpdateAttempt { after: None, ..own });
             }
             (Some(own), _) => {
-                self.settle_update(slot, at, Some(own.result), UpdateResult::Failed(failure as u8))
+                self.settle_update(handle, at, Some(own.result), UpdateResult::Failed(failure as u8))
             }
             (None, Some(other)) if other.result == UpdateResult::Open => {
-                self.fail_other_rollout(slot, other, failure);
+                self.fail_other_rollout(handle, other, failure);
             }
             // The device requested the offer before a verdict announced it.
-            (None, _) if self.state.is_due(slot, at) => {
-                self.settle_update(slot, at, None, UpdateResult::Failed(failure as u8));
+            (None, _) if self.state.is_due(handle, at) => {
+                self.settle_update(handle, at, None, UpdateResult::Failed(failure as u8));
             }
             (None, _) => {}
         }
     }
 
     /// Records a failure of a rollout other than the device's current one.
-    fn fail_other_rollout(&mut self, slot: Slot, tried: UpdateAttempt, failure: UpdateFailure) {
+    fn fail_other_rollout(&mut self, handle: DeviceHandle, tried: UpdateAttempt, failure: UpdateFailure) {
         let result = UpdateResult::Failed(failure as u8);
-        let lot = self.state.records.get(slot).map(|record| record.factory.lot);
+        let lot = self.state.record(handle).factory.lot;
         if let Some(rollout) = self.state.rollouts.get_mut(tried.rollout)
-            && lot.is_some_and(|lot| !rollout.without.contains(&lot))
+            && !rollout.without.contains(&lot)
         {
             rollout.recount(tried.result, result);
         }
-        if let Some(record) = self.state.records.get_mut(slot) {
-            record.incidents.tried = Some(UpdateAttempt { result, ..tried });
-        }
+        self.state.record_mut(handle).incidents.tried = Some(UpdateAttempt { result, ..tried });
     }
 
     /// The earlier rollout that an agent without plan support must finish before it starts this one.
-    pub(crate) fn unfinished_before(&self, slot: Slot, at: u32) -> Option<u32> {
+    pub(crate) fn unfinished_before(&self, handle: DeviceHandle, at: u32) -> Option<u32> {
         let is_steered = self.state.rollouts.get(at)?.steering.is_some();
-        let tried = self.state.records.get(slot)?.incidents.tried?;
-        let knows = self.state.rows.get(slot)?.condition & condition::KNOWS_PLANS != 0;
+        let tried = self.state.record(handle).incidents.tried?;
+        let knows = self.state.row(handle).condition & condition::KNOWS_PLANS != 0;
         let is_open = is_steered && !knows && tried.rollout != at && tried.result == UpdateResult::Open;
         (is_open && self.offered_version(tried.rollout) >= self.offered_version(at)).then_some(tried.rollout)
     }
@@ -296,7 +297,7 @@ impl Step<'_> {
         if !(1..=GROUP_NAME_BYTES_MAX).contains(&event.group.len()) || !event.group.chars().all(name) {
             return Outcome::Declined(Decline::Malformed);
         }
-        if event.joined.iter().any(|device| self.state.slot_of(device).is_none()) {
+        if event.joined.iter().any(|device| self.state.handle_of(device).is_none()) {
             return Outcome::Declined(Decline::UnknownDevice);
         }
         let before = self.state.groups.get(&event.group);
@@ -327,15 +328,16 @@ impl WorkingState {
     }
 
     /// Whether a device's report contains anything new.
-    pub(crate) fn is_news(&self, slot: Slot, report: &UpdateReported) -> bool {
+    pub(crate) fn is_news(&self, handle: DeviceHandle, report: &UpdateReported) -> bool {
         let Some(at) = self.index.rollouts.get(&report.rollout) else { return false };
-        let tried = self.records.get(slot).and_then(|record| record.incidents.tried);
+        let tried = self.record(handle).incidents.tried;
         let settled = tried.is_some_and(|tried| tried.rollout == *at && tried.result != UpdateResult::Open);
         let steering = self.rollouts.get(*at).and_then(|rollout| rollout.steering.as_deref());
         !settled
-            && !self.has_doubtful_results(slot)
-            && steering
-                .is_some_and(|steering| steering.is_news(slot, report, self.topic_of(report), self.stamp))
+            && !self.has_doubtful_results(handle)
+            && steering.is_some_and(|steering| {
+                steering.is_news(handle.slot(), report, self.topic_of(report), self.stamp)
+            })
     }
 }
 

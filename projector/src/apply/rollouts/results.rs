@@ -7,9 +7,10 @@ use crate::apply::clones::ownership::Ownership;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
+use crate::state::handle::DeviceHandle;
 use crate::state::row::Row;
 use crate::state::update::{BOOT_CHECK_FAILED, Rollout, UpdateAttempt, UpdateResult};
-use events::ids::{DeviceId, Slot};
+use events::ids::DeviceId;
 use events::time::{DAY_MILLIS, Timestamp};
 use events::update::UpdateFailure;
 use events::vocabulary::TerminalReinstalled;
@@ -43,28 +44,28 @@ fn is_stable(row: &Row, tried: &UpdateAttempt, rollout: &Rollout) -> bool {
 
 impl WorkingState {
     /// The device's last attempt, unless another rollout has taken over its lot.
-    pub(crate) fn attempt(&self, slot: Slot) -> Option<UpdateAttempt> {
-        let record = self.records.get(slot)?;
+    pub(crate) fn attempt(&self, handle: DeviceHandle) -> Option<UpdateAttempt> {
+        let record = self.record(handle);
         let tried = record.incidents.tried?;
         (!self.rollouts.get(tried.rollout)?.without.contains(&record.factory.lot)).then_some(tried)
     }
 
-    pub(crate) fn has_doubtful_results(&self, slot: Slot) -> bool {
+    pub(crate) fn has_doubtful_results(&self, handle: DeviceHandle) -> bool {
         if legacy::trusts_disputed_devices(self) {
             return false;
         }
-        self.ownership(slot) != Ownership::Sole
+        self.ownership(handle) != Ownership::Sole
     }
 
     /// Whether the version that this device has just installed must prove itself before the next one replaces its fallback.
-    pub(crate) fn is_on_trial(&self, slot: Slot) -> bool {
+    pub(crate) fn is_on_trial(&self, handle: DeviceHandle) -> bool {
         if legacy::ignores_stability(self) {
             return false;
         }
-        let tried = self.attempt(slot).filter(|it| it.result == UpdateResult::Installed);
+        let tried = self.attempt(handle).filter(|it| it.result == UpdateResult::Installed);
         let trial = |tried: UpdateAttempt| {
             let rollout = self.rollouts.get(tried.rollout).filter(|it| it.is_active())?;
-            Some(!is_stable(self.rows.get(slot)?, &tried, rollout))
+            Some(!is_stable(self.row(handle), &tried, rollout))
         };
         tried.and_then(trial).unwrap_or(false)
     }
@@ -73,12 +74,12 @@ impl WorkingState {
     pub(crate) fn waiting_canaries(&self, at: u32) -> impl Iterator<Item = DeviceId> + '_ {
         let first = self.rollouts.get(at).and_then(|it| it.steering.as_deref()?.plan.first.as_ref());
         first.into_iter().flat_map(|first| first.devices.iter().copied()).filter(move |device| {
-            self.slot_of(device).is_some_and(|slot| {
-                self.attempt(slot).is_none_or(|it| it.rollout != at)
-                    && self.is_behind(slot, at)
-                    && self.is_in_scope(slot, at)
-                    && self.is_expected(slot)
-                    && !self.has_doubtful_results(slot)
+            self.handle_of(device).is_some_and(|handle| {
+                self.attempt(handle).is_none_or(|it| it.rollout != at)
+                    && self.is_behind(handle, at)
+                    && self.is_in_scope(handle, at)
+                    && self.is_expected(handle)
+                    && !self.has_doubtful_results(handle)
             })
         })
     }
@@ -95,9 +96,9 @@ impl WorkingState {
             failed: rollout.failures(),
             waiting,
         };
-        for (slot, row) in self.rows.numbered() {
-            let Some(tried) = self.attempt(slot).filter(|it| it.rollout == at) else { continue };
-            let counts = self.is_expected(slot) && !self.has_doubtful_results(slot);
+        for (handle, row) in self.rows_with_handles() {
+            let Some(tried) = self.attempt(handle).filter(|it| it.rollout == at) else { continue };
+            let counts = self.is_expected(handle) && !self.has_doubtful_results(handle);
             let works = row.firmware >= version
                 && row.last_heard >= rollout.phase_ends()
                 && self.stamp.millis_since(row.last_heard) < DAY_MILLIS
@@ -117,16 +118,16 @@ impl WorkingState {
 
 impl Step<'_> {
     /// Applies the version and the boot check of a heartbeat. Returns false if they say nothing about the device's attempt.
-    pub(crate) fn observe_result(&mut self, slot: Slot) -> bool {
+    pub(crate) fn observe_result(&mut self, handle: DeviceHandle) -> bool {
         if legacy::observes_no_results(self.state) {
             return false;
         }
-        if self.state.has_doubtful_results(slot) {
-            self.forget_result(slot);
+        if self.state.has_doubtful_results(handle) {
+            self.forget_result(handle);
             return true;
         }
-        let tried = self.state.attempt(slot);
-        let Some((tried, row)) = tried.zip(self.state.rows.get(slot)) else { return false };
+        let Some(tried) = self.state.attempt(handle) else { return false };
+        let row = self.state.row(handle);
         let is_restricted = row.condition & condition::RESTRICTED != 0;
         let result = match self.offered_version(tried.rollout) {
             Some(version) if row.firmware < version && tried.has_booted() => {
@@ -138,55 +139,54 @@ impl Step<'_> {
         };
         if result != tried.result {
             if result == UpdateResult::Installed {
-                self.note_start(slot);
+                self.note_start(handle);
                 self.time_phase_from_first_success(tried.rollout);
-                let keeps = tried.result == UpdateResult::Open && self.state.keeps_lot_file(slot);
+                let keeps = tried.result == UpdateResult::Open && self.state.keeps_lot_file(handle);
                 let rollout = self.state.rollouts.get_mut(tried.rollout);
                 rollout.into_iter().for_each(|it| it.keeping_lot_file += u32::from(keeps));
             }
-            self.settle_update(slot, tried.rollout, Some(tried.result), result);
+            self.settle_update(handle, tried.rollout, Some(tried.result), result);
         }
         true
     }
 
     /// An agent also asks for offers by itself, so it may boot a new version before a verdict has announced that.
-    pub(crate) fn count_unannounced_update(&mut self, slot: Slot, firmware_before: u32) {
+    pub(crate) fn count_unannounced_update(&mut self, handle: DeviceHandle, firmware_before: u32) {
         if legacy::observes_no_results(self.state) {
             return;
         }
-        let Some((record, row)) = self.state.records.get(slot).zip(self.state.rows.get(slot)) else {
-            return;
-        };
+        let record = self.state.record(handle);
+        let row = self.state.row(handle);
         let is_installed = |at: &u32| {
             self.offered_version(*at) == Some(row.firmware)
-                && self.state.is_in_phase(slot, *at)
+                && self.state.is_in_phase(handle, *at)
                 && record.incidents.tried.is_none_or(|it| it.rollout != *at)
         };
         let Some(at) = self.state.active_rollout_of(record.factory.lot, firmware_before).filter(is_installed)
         else {
             return;
         };
-        let attempt = self.begin_attempt(slot, at);
-        self.state.records.get_mut(slot).into_iter().for_each(|it| it.incidents.tried = Some(attempt));
+        let attempt = self.begin_attempt(handle, at);
+        self.state.record_mut(handle).incidents.tried = Some(attempt);
     }
 
     /// Like [`Step::observe_result`], for a heartbeat that changes nothing. The device's dispute may have begun or ended.
-    pub(crate) fn review_result(&mut self, slot: Slot) {
+    pub(crate) fn review_result(&mut self, handle: DeviceHandle) {
         let active = &self.state.index.active_rollouts;
-        if !active.is_empty() && self.state.attempt(slot).is_some_and(|it| active.contains_key(&it.rollout)) {
-            self.observe_result(slot);
+        if !active.is_empty() && self.state.attempt(handle).is_some_and(|it| active.contains_key(&it.rollout))
+        {
+            self.observe_result(handle);
         }
     }
 
     /// The terminal has booted.
-    pub(crate) fn note_start(&mut self, slot: Slot) {
+    pub(crate) fn note_start(&mut self, handle: DeviceHandle) {
         if legacy::ignores_stability(self.state) {
             return;
         }
         let started = u32::try_from(self.now.as_millis() / 1_000).unwrap_or(u32::MAX);
-        let tried = self.state.attempt(slot);
-        if let Some((tried, record)) = tried.and_then(|it| Some((it, self.state.records.get_mut(slot)?))) {
-            record.incidents.tried = Some(UpdateAttempt { started, ..tried });
+        if let Some(tried) = self.state.attempt(handle) {
+            self.state.record_mut(handle).incidents.tried = Some(UpdateAttempt { started, ..tried });
         }
     }
 
@@ -203,15 +203,15 @@ impl Step<'_> {
         if legacy::refuses_reinstallations(self.state) {
             return Outcome::Declined(Decline::Unsupported);
         }
-        let Some(slot) = self.state.slot_of(&event.device) else {
+        let Some(handle) = self.state.handle_of(&event.device) else {
             return Outcome::Declined(Decline::UnknownDevice);
         };
-        let Some(tried) = self.state.attempt(slot) else { return Outcome::Duplicate };
+        let Some(tried) = self.state.attempt(handle) else { return Outcome::Duplicate };
         if let Some(rollout) = self.state.rollouts.get_mut(tried.rollout) {
             rollout.offered = rollout.offered.saturating_sub(1);
             rollout.recount(tried.result, UpdateResult::Open);
         }
-        self.state.records.get_mut(slot).into_iter().for_each(|it| it.incidents.tried = None);
+        self.state.record_mut(handle).incidents.tried = None;
         Outcome::Accepted
     }
 
@@ -220,26 +220,25 @@ impl Step<'_> {
         if legacy::trusts_disputed_devices(self.state) {
             return;
         }
-        for slot in 0..self.state.rows.len() as Slot {
-            if self.state.attempt(slot).is_some_and(|it| it.rollout == at)
-                && self.state.has_doubtful_results(slot)
+        for handle in self.state.handles() {
+            if self.state.attempt(handle).is_some_and(|it| it.rollout == at)
+                && self.state.has_doubtful_results(handle)
             {
-                self.forget_result(slot);
+                self.forget_result(handle);
             }
         }
     }
 
     /// The owner's terminal then gets the offer, whatever a copy has claimed.
-    fn forget_result(&mut self, slot: Slot) {
-        let Some(tried) = self.state.attempt(slot).filter(|it| it.result != UpdateResult::Open) else {
+    fn forget_result(&mut self, handle: DeviceHandle) {
+        let Some(tried) = self.state.attempt(handle).filter(|it| it.result != UpdateResult::Open) else {
             return;
         };
         let Some(rollout) = self.state.rollouts.get_mut(tried.rollout).filter(|it| it.is_active()) else {
             return;
         };
         rollout.recount(tried.result, UpdateResult::Open);
-        if let Some(record) = self.state.records.get_mut(slot) {
-            record.incidents.tried = Some(UpdateAttempt { result: UpdateResult::Open, ..tried });
-        }
+        self.state.record_mut(handle).incidents.tried =
+            Some(UpdateAttempt { result: UpdateResult::Open, ..tried });
     }
 }

@@ -9,9 +9,10 @@ use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::state::factory::Station;
+use crate::state::handle::DeviceHandle;
 use crate::state::row::Row;
 use crate::state::update::{ActiveRollout, Rollout};
-use events::ids::{BootId, DeviceId, LotId, Slot};
+use events::ids::{BootId, DeviceId, Epoch, LotId};
 use events::vocabulary::heartbeat::condition;
 use events::vocabulary::shared::Legitimacy;
 use events::vocabulary::{LotFileSeen, LotsIncluded};
@@ -36,48 +37,48 @@ impl WorkingState {
         possible.max_by_key(|(_, active)| active.requires).map(|(at, _)| at)
     }
 
-    pub(crate) fn rollout_for(&self, slot: Slot) -> Option<u32> {
-        self.active_rollout_of(self.records.get(slot)?.factory.lot, self.rows.get(slot)?.firmware)
+    pub(crate) fn rollout_for(&self, handle: DeviceHandle) -> Option<u32> {
+        self.active_rollout_of(self.record(handle).factory.lot, self.row(handle).firmware)
     }
 
     /// Whether an active rollout targets this device's lot.
-    pub(crate) fn is_in_scope(&self, slot: Slot, at: u32) -> bool {
-        let lot = self.records.get(slot).map(|record| record.factory.lot);
-        lot.is_some_and(|lot| self.rollouts_of(lot).any(|(other, _)| other == at))
+    pub(crate) fn is_in_scope(&self, handle: DeviceHandle, at: u32) -> bool {
+        self.rollouts_of(self.record(handle).factory.lot).any(|(other, _)| other == at)
     }
 
     /// Whether the rollout currently targets this device.
-    pub(crate) fn is_due(&self, slot: Slot, at: u32) -> bool {
-        self.is_in_phase(slot, at) && self.is_behind(slot, at) && self.can_install(slot, at)
+    pub(crate) fn is_due(&self, handle: DeviceHandle, at: u32) -> bool {
+        self.is_in_phase(handle, at) && self.is_behind(handle, at) && self.can_install(handle, at)
     }
 
-    pub(crate) fn is_in_phase(&self, slot: Slot, at: u32) -> bool {
-        let found = self.records.get(slot).zip(self.rollouts.get(at));
-        found.is_some_and(|(record, rollout)| rollout.includes(record.factory.device.as_bytes()))
+    pub(crate) fn is_in_phase(&self, handle: DeviceHandle, at: u32) -> bool {
+        self.rollouts.get(at).is_some_and(|rollout| rollout.includes(self.device_at(handle).as_bytes()))
     }
 
     /// Whether this device needs the version of an active rollout.
-    pub(crate) fn is_behind(&self, slot: Slot, at: u32) -> bool {
-        let found = self.rows.get(slot).zip(self.index.active_rollouts.get(&at));
-        found.is_some_and(|(row, active)| !self.is_written_off(row) && row.firmware < active.offer.firmware)
+    pub(crate) fn is_behind(&self, handle: DeviceHandle, at: u32) -> bool {
+        let row = self.row(handle);
+        self.index
+            .active_rollouts
+            .get(&at)
+            .is_some_and(|active| !self.is_written_off(row) && row.firmware < active.offer.firmware)
     }
 
-    pub(crate) fn can_install(&self, slot: Slot, at: u32) -> bool {
-        let found = self.rows.get(slot).zip(self.rollouts.get(at));
-        found.is_some_and(|(row, rollout)| {
-            row.firmware >= rollout.requires && !self.is_held_back(slot, rollout)
+    pub(crate) fn can_install(&self, handle: DeviceHandle, at: u32) -> bool {
+        self.rollouts.get(at).is_some_and(|rollout| {
+            self.row(handle).firmware >= rollout.requires && !self.is_held_back(handle, rollout)
         })
     }
 
-    pub(crate) fn is_held_back(&self, slot: Slot, rollout: &Rollout) -> bool {
-        self.records.get(slot).is_some_and(|record| {
-            self.stations.get(&record.factory.station).is_some_and(|station| rollout.predates(station))
-                && !(self.keeps_lot_file(slot) && 2 * rollout.keeping_lot_file > rollout.installed)
-        })
+    pub(crate) fn is_held_back(&self, handle: DeviceHandle, rollout: &Rollout) -> bool {
+        self.stations
+            .get(&self.record(handle).factory.station)
+            .is_some_and(|station| rollout.predates(station))
+            && !(self.keeps_lot_file(handle) && 2 * rollout.keeping_lot_file > rollout.installed)
     }
 
-    pub(crate) fn keeps_lot_file(&self, slot: Slot) -> bool {
-        let link = self.records.get(slot).and_then(|record| record.session.current.as_ref());
+    pub(crate) fn keeps_lot_file(&self, handle: DeviceHandle) -> bool {
+        let link = self.record(handle).session.current.as_ref();
         link.is_some_and(|link| link.pins.keeps_lot_file)
     }
 
@@ -92,19 +93,20 @@ impl WorkingState {
     }
 
     /// Whether a phase waits for this device to report. A device whose license was transferred may never connect again.
-    pub(crate) fn is_expected(&self, slot: Slot) -> bool {
-        let is_replaced = |row: &Row| {
+    pub(crate) fn is_expected(&self, handle: DeviceHandle) -> bool {
+        let row = self.row(handle);
+        let is_replaced = || {
             !legacy::waits_for_replaced_devices(self)
-                && row.epoch != 0
-                && self.records.get(slot).is_some_and(|record| record.license.is_none())
+                && row.epoch != Epoch::NONE
+                && self.record(handle).license.is_none()
         };
-        self.rows.get(slot).is_some_and(|row| !self.is_written_off(row) && !is_replaced(row))
+        !self.is_written_off(row) && !is_replaced()
     }
 
     /// Whether this device may get the offer at this time.
-    pub(crate) fn is_open_to(&self, slot: Slot, at: u32) -> bool {
+    pub(crate) fn is_open_to(&self, handle: DeviceHandle, at: u32) -> bool {
         let steering = self.rollouts.get(at).and_then(|rollout| rollout.steering.as_deref());
-        let knows = self.rows.get(slot).is_some_and(|row| row.condition & condition::KNOWS_PLANS != 0);
+        let knows = self.row(handle).condition & condition::KNOWS_PLANS != 0;
         steering.is_none_or(|steering| steering.is_open(self.stamp, knows))
     }
 }

@@ -9,10 +9,11 @@ use crate::apply::decide::POLICY;
 use crate::apply::outcome::{Decline, HeartbeatOutcome, Outcome};
 use crate::apply::step::Step;
 use crate::state::factory::Lot;
+use crate::state::handle::DeviceHandle;
 use crate::state::update::{ActiveRollout, Rollout, UpdateAttempt, UpdateResult};
 use crate::text::clip;
 use crate::vocabulary::{DirectiveView, RolloutEnding, RolloutStatus};
-use events::ids::{RolloutId, Slot};
+use events::ids::RolloutId;
 use events::limits::UPDATE_PHASES_MAX;
 use events::time::Timestamp;
 use events::update::{Offer, PERMILLE, SignedOffer, failure_in};
@@ -197,25 +198,25 @@ impl Step<'_> {
 
     /// Names a device's pending update in the answer to a committed heartbeat, if there is no other directive. Costs
     /// nothing while no rollout is running.
-    pub(crate) fn offer_update(&mut self, slot: Slot, outcome: &mut HeartbeatOutcome) {
+    pub(crate) fn offer_update(&mut self, handle: DeviceHandle, outcome: &mut HeartbeatOutcome) {
         if self.state.index.active_rollouts.is_empty() || outcome.directive.is_some() {
             return;
         }
-        let Some(record) = self.state.records.get(slot) else { return };
-        let Some(at) = self.state.rollout_for(slot) else { return };
+        let record = self.state.record(handle);
+        let Some(at) = self.state.rollout_for(handle) else { return };
         let told = record.incidents.tried.filter(|tried| tried.rollout == at);
-        if !self.state.is_open_to(slot, at) {
+        if !self.state.is_open_to(handle, at) {
             return;
         }
         let is_named = match told.map(|tried| tried.result) {
-            Some(UpdateResult::Open) => self.is_running(at) && self.state.is_due(slot, at),
+            Some(UpdateResult::Open) => self.is_running(at) && self.state.is_due(handle, at),
             // The device installed the update or failed, so it no longer gets the offer.
             Some(UpdateResult::Installed | UpdateResult::Failed(_)) => false,
             None => {
                 self.is_running(at)
-                    && self.state.is_due(slot, at)
-                    && !self.state.is_on_trial(slot)
-                    && self.count_offer(slot, at)
+                    && self.state.is_due(handle, at)
+                    && !self.state.is_on_trial(handle)
+                    && self.count_offer(handle, at)
             }
         };
         if is_named {
@@ -228,25 +229,23 @@ impl Step<'_> {
     }
 
     /// Counts a device that gets the offer for the first time; false if this minute's limit is reached.
-    fn count_offer(&mut self, slot: Slot, at: u32) -> bool {
-        let (now, after) = (self.now, self.unfinished_before(slot, at));
+    fn count_offer(&mut self, handle: DeviceHandle, at: u32) -> bool {
+        let (now, after) = (self.now, self.unfinished_before(handle, at));
         let Some(rollout) = self.state.rollouts.get_mut(at) else { return false };
         if !rollout.take_place(now) {
             return false;
         }
-        let attempt = UpdateAttempt { after, ..self.begin_attempt(slot, at) };
-        if let Some(record) = self.state.records.get_mut(slot) {
-            record.incidents.tried = Some(attempt);
-        }
+        let attempt = UpdateAttempt { after, ..self.begin_attempt(handle, at) };
+        self.state.record_mut(handle).incidents.tried = Some(attempt);
         true
     }
 
     /// Counts a device as offered. A rollout that runs beside this one stops waiting for it.
-    pub(super) fn begin_attempt(&mut self, slot: Slot, at: u32) -> UpdateAttempt {
+    pub(super) fn begin_attempt(&mut self, handle: DeviceHandle, at: u32) -> UpdateAttempt {
         if let Some(attempt) = legacy::begin_attempt(self.state, at) {
             return attempt;
         }
-        let left = self.state.attempt(slot).filter(|it| it.result == UpdateResult::Open);
+        let left = self.state.attempt(handle).filter(|it| it.result == UpdateResult::Open);
         if let Some(left) =
             left.and_then(|it| self.state.rollouts.get_mut(it.rollout)).filter(|it| it.is_active())
         {
@@ -255,8 +254,7 @@ impl Step<'_> {
         if let Some(rollout) = self.state.rollouts.get_mut(at) {
             rollout.offered += 1;
         }
-        let is_restricted =
-            self.state.rows.get(slot).is_some_and(|row| row.condition & condition::RESTRICTED != 0);
+        let is_restricted = self.state.row(handle).condition & condition::RESTRICTED != 0;
         UpdateAttempt { was_restricted: is_restricted, ..UpdateAttempt::new(at, UpdateResult::Open) }
     }
 
@@ -272,24 +270,23 @@ impl Step<'_> {
     }
 
     /// Applies a heartbeat's information about an update: the running version, and a new failure.
-    pub(crate) fn hear_update(&mut self, slot: Slot, condition_before: u8, condition: u8) {
-        if self.state.rollouts.len() == 0 || self.observe_result(slot) {
+    pub(crate) fn hear_update(&mut self, handle: DeviceHandle, condition_before: u8, condition: u8) {
+        if self.state.rollouts.len() == 0 || self.observe_result(handle) {
             return;
         }
         let news = failure_in(condition).filter(|_| failure_in(condition_before).is_none());
-        let (Some(row), Some(record)) = (self.state.rows.get(slot), self.state.records.get(slot)) else {
-            return;
-        };
+        let row = self.state.row(handle);
+        let record = self.state.record(handle);
         let tried = record.incidents.tried;
         let told = tried.map(|tried| tried.rollout);
-        let under_way = self.state.rollout_for(slot);
+        let under_way = self.state.rollout_for(handle);
         let is_steered =
             |at: &u32| self.state.rollouts.get(*at).is_some_and(|rollout| rollout.steering.is_some());
         if let Some(at) = under_way.or(told).filter(is_steered) {
-            return self.hear_steered(slot, at, condition_before, condition);
+            return self.hear_steered(handle, at, condition_before, condition);
         }
         // The device may have requested the offer before a verdict announced it, even after it got an earlier offer.
-        let asked = under_way.filter(|&at| news.is_some() && self.state.is_due(slot, at));
+        let asked = under_way.filter(|&at| news.is_some() && self.state.is_due(handle, at));
         let Some(at) = told.filter(|told| under_way == Some(*told)).or(asked).or(told) else { return };
         let before = tried.filter(|tried| tried.rollout == at).map(|tried| tried.result);
         let offered = self.offered_version(at);
@@ -301,7 +298,7 @@ impl Step<'_> {
             return;
         };
         if before != Some(result) {
-            self.settle_update(slot, at, before, result);
+            self.settle_update(handle, at, before, result);
         }
     }
 
@@ -314,19 +311,17 @@ impl Step<'_> {
 
     pub(crate) fn settle_update(
         &mut self,
-        slot: Slot,
+        handle: DeviceHandle,
         at: u32,
         before: Option<UpdateResult>,
         result: UpdateResult,
     ) {
-        let tried = self.state.records.get(slot).and_then(|record| record.incidents.tried);
-        let tried = tried.filter(|_| before.is_some()).unwrap_or_else(|| self.begin_attempt(slot, at));
+        let tried = self.state.record(handle).incidents.tried;
+        let tried = tried.filter(|_| before.is_some()).unwrap_or_else(|| self.begin_attempt(handle, at));
         if let Some(rollout) = self.state.rollouts.get_mut(at) {
             rollout.recount(before.unwrap_or(UpdateResult::Open), result);
         }
-        if let Some(record) = self.state.records.get_mut(slot) {
-            record.incidents.tried = Some(UpdateAttempt { result, after: None, ..tried });
-        }
+        self.state.record_mut(handle).incidents.tried = Some(UpdateAttempt { result, after: None, ..tried });
         self.weigh_rollout(at);
     }
 

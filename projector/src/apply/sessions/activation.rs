@@ -8,6 +8,7 @@ use crate::apply::outcome::{LicenseGrant, Outcome};
 use crate::apply::step::Step;
 use crate::rules::signal::{LicenseChangeKind, Signal, SignalKind, minutes_between};
 use crate::state::device_history::HistoryEvent;
+use crate::state::handle::DeviceHandle;
 use crate::state::index::Index;
 use crate::state::license::{CodeStatus, License, license_id};
 use crate::state::networks::network_tag;
@@ -15,7 +16,7 @@ use crate::state::row::marks;
 use crate::state::session::{Link, Origin};
 use crate::state::timers::Timer;
 use crate::vocabulary::LicenseState;
-use events::ids::{CodeDigest, Epoch, Generation, LicenseId, LogIndex, Slot};
+use events::ids::{CodeDigest, Epoch, Generation, LicenseId, LogIndex};
 use events::limits::REKEY_REST_MILLIS;
 use events::time::Timestamp;
 use events::vocabulary::rejection::RejectionReason;
@@ -26,40 +27,36 @@ use sha2::{Digest, Sha256};
 impl Step<'_> {
     /// A repeated transcript gets its original grant, so a license is created at most once.
     pub(crate) fn device_activated(&mut self, event: DeviceActivated) -> Outcome {
-        let Some(slot) = self.state.slot_of(&event.device) else {
+        let Some(handle) = self.state.handle_of(&event.device) else {
             return Outcome::Refused(RejectionReason::NotAuthentic);
         };
         let transcript = transcript_digest(&event);
-        if let Some(answer) = self.activated_before(slot, &transcript) {
+        if let Some(answer) = self.activated_before(handle, &transcript) {
             return answer;
         }
         let seen = self.take_seen(&event.device, &event.boot);
-        if self.lacks_hardware_key(slot, &event.boot, seen.as_ref().map_or(0, |seen| seen.abilities)) {
+        if self.lacks_hardware_key(handle, &event.boot, seen.as_ref().map_or(0, |seen| seen.abilities)) {
             return Outcome::Refused(RejectionReason::Unavailable);
         }
-        self.end_confirmation_after_restore(slot, &event.boot);
+        self.end_confirmation_after_restore(handle, &event.boot);
         // Anybody can buy a top-up code, so it proves no ownership.
-        let brings_code = event.code.is_some_and(|code| self.state.extended_by(slot, &code).is_none());
-        let license = self.state.records.get(slot).and_then(|record| record.license);
-        let usage_flags = self.state.answerable_usage_flags(slot);
-        let position = match self.state.place_of(slot, &event.boot) {
+        let brings_code = event.code.is_some_and(|code| self.state.extended_by(handle, &code).is_none());
+        let license = self.state.record(handle).license;
+        let usage_flags = self.state.answerable_usage_flags(handle);
+        let position = match self.state.place_of(handle, &event.boot) {
             // The terminal was off, and would have resumed this session under the previous keys.
             HolderPosition::Unknown
-                if self.state.is_move(slot, &event)
-                    && self
-                        .state
-                        .records
-                        .get(slot)
-                        .is_some_and(|it| it.session.current_epoch() == event.epoch_claimed) =>
+                if self.state.is_move(handle, &event)
+                    && self.state.record(handle).session.current_epoch() == event.epoch_claimed =>
             {
                 HolderPosition::Primary
             }
-            HolderPosition::Unknown if event.code.is_none() && self.state.awaits_reset_terminal(slot) => {
+            HolderPosition::Unknown if event.code.is_none() && self.state.awaits_reset_terminal(handle) => {
                 HolderPosition::Primary
             }
             // Once it is swapped into the row, a copy would pass for the confirmed owner.
             HolderPosition::Secondary(_)
-                if !brings_code && self.state.is_reserved_for_owner(slot, Some(&event.boot)) =>
+                if !brings_code && self.state.is_reserved_for_owner(handle, Some(&event.boot)) =>
             {
                 return Outcome::Refused(RejectionReason::NotLicensed);
             }
@@ -67,53 +64,53 @@ impl Step<'_> {
         };
         let (position, outcome) = match position {
             HolderPosition::Primary => {
-                (HolderPosition::Primary, self.begin_root(Terminal::primary(slot), event, transcript, seen))
+                (HolderPosition::Primary, self.begin_root(Terminal::primary(handle), event, transcript, seen))
             }
             HolderPosition::Secondary(at) => {
                 let begin = |step: &mut Self, terminal| step.begin_root(terminal, event, transcript, seen);
-                (HolderPosition::Secondary(at), self.with_holder(slot, at, begin))
+                (HolderPosition::Secondary(at), self.with_holder(handle, at, begin))
             }
             HolderPosition::Unknown => {
-                if let Err(reason) = self.state.judge_root(slot, event.code.as_ref(), &event.boot) {
+                if let Err(reason) = self.state.judge_root(handle, event.code.as_ref(), &event.boot) {
                     return Outcome::Refused(reason);
                 }
-                let Some(at) = self.add_unknown(slot) else {
+                let Some(at) = self.add_unknown(handle) else {
                     return Outcome::Refused(RejectionReason::RateExceeded);
                 };
                 let begin = |step: &mut Self, terminal| step.begin_root(terminal, event, transcript, seen);
-                let outcome = self.with_holder(slot, at, begin);
+                let outcome = self.with_holder(handle, at, begin);
                 if !matches!(outcome, Outcome::Activated(_)) {
-                    self.remove_holder(slot, at);
+                    self.remove_holder(handle, at);
                     return outcome;
                 }
                 (HolderPosition::Secondary(at), outcome)
             }
         };
         let Outcome::Activated(mut grant) = outcome else { return outcome };
-        let has_same_license = self.state.records.get(slot).is_some_and(|record| record.license == license);
-        let was_contested = self.state.is_contested(slot);
-        let code_decides = brings_code && self.enter_code(slot, position, !has_same_license);
+        let has_same_license = self.state.record(handle).license == license;
+        let was_contested = self.state.is_contested(handle);
+        let code_decides = brings_code && self.enter_code(handle, position, !has_same_license);
         if !(code_decides && was_contested) {
-            self.weigh_answer(slot, position);
+            self.weigh_answer(handle, position);
         }
-        self.review_dispute(slot);
+        self.review_dispute(handle);
         // A terminal that is still a secondary holder (not in the device's row) has not been recognized as the
         // identity's owner.
-        if self.state.holder_of(slot, grant.epoch).is_none() {
+        if self.state.holder_of(handle, grant.epoch).is_none() {
             if brings_code && !legacy::leaves_owner_without_token(self.state) {
-                self.forget_lost_activation(slot);
-                grant.license = grant.license.take().or_else(|| self.add_lease(slot, grant.epoch));
+                self.forget_lost_activation(handle);
+                grant.license = grant.license.take().or_else(|| self.add_lease(handle, grant.epoch));
             }
-            self.resolve_usage_flags(slot, &usage_flags, brings_code && has_same_license, code_decides);
+            self.resolve_usage_flags(handle, &usage_flags, brings_code && has_same_license, code_decides);
         }
         // This proof may have changed the terminal's legitimacy.
-        if let Some((row, _)) = self.state.speaker(slot, grant.epoch) {
-            grant.legitimacy = row.legitimacy;
-        }
+        let (row, _) = self.state.speaker(handle, grant.epoch);
+        grant.legitimacy = row.legitimacy;
+
         // A terminal that was just recognized as the owner needs a new license token, and learns that from the first
         // verdict.
         if !legacy::keeps_interval_of_grant(self.state)
-            && let Some(Outcome::Activated(now)) = self.activated_before(slot, &transcript)
+            && let Some(Outcome::Activated(now)) = self.activated_before(handle, &transcript)
         {
             grant.interval_millis = now.interval_millis;
         }
@@ -121,11 +118,11 @@ impl Step<'_> {
     }
 
     /// The code supersedes all earlier tokens, so a terminal that it has just identified as the owner's needs one at once.
-    fn add_lease(&mut self, slot: Slot, epoch: Epoch) -> Option<LicenseGrant> {
-        let lease = self.lease(Terminal::primary(slot))?;
-        let pending = &mut self.state.records.get_mut(slot)?.session.pending;
+    fn add_lease(&mut self, handle: DeviceHandle, epoch: Epoch) -> Option<LicenseGrant> {
+        let lease = self.lease(Terminal::primary(handle))?;
+        let pending = &mut self.state.record_mut(handle).session.pending;
         pending.iter_mut().find(|link| link.epoch == epoch)?.lease = lease.lease;
-        self.withdraw(slot, |kind| kind == OperationKind::SuspendLicense);
+        self.withdraw(handle, |kind| kind == OperationKind::SuspendLicense);
         Some(lease)
     }
 
@@ -136,20 +133,20 @@ impl Step<'_> {
         transcript: [u8; 32],
         seen: Option<AbilitiesSeen>,
     ) -> Outcome {
-        let slot = terminal.slot;
+        let handle = terminal.handle;
         if let Err(reason) = self.check_ticket(event.ticket_generation, event.ticket_applied) {
             return Outcome::Refused(reason);
         }
-        if let Err(reason) = self.state.judge_root(slot, event.code.as_ref(), &event.boot)
+        if let Err(reason) = self.state.judge_root(handle, event.code.as_ref(), &event.boot)
             && !self.is_own_move(terminal, &event)
         {
             return Outcome::Refused(reason);
         }
-        if !self.has_place(slot, event.ticket_applied) {
+        if !self.has_place(handle, event.ticket_applied) {
             // The sealed message is still valid, and is accepted with a fresh ticket.
             return Outcome::Refused(RejectionReason::TicketRefused);
         }
-        let next_epoch = self.state.rows.get(slot).map_or(0, |row| row.next_epoch);
+        let next_epoch = self.state.row(handle).next_epoch;
         let expected = epoch_after(next_epoch, event.epoch_claimed);
         if expected == Epoch::MAX {
             return Outcome::Refused(RejectionReason::EpochStale);
@@ -161,10 +158,10 @@ impl Step<'_> {
     }
 
     /// The outcome for a transcript that was already applied, or `None` if it is new.
-    pub(crate) fn activated_before(&self, slot: Slot, transcript: &[u8; 32]) -> Option<Outcome> {
-        let record = self.state.records.get(slot)?;
+    pub(crate) fn activated_before(&self, handle: DeviceHandle, transcript: &[u8; 32]) -> Option<Outcome> {
+        let record = self.state.record(handle);
         if let Some(link) = record.activated_before(transcript) {
-            return self.state.grant(slot, link).map(Outcome::Activated);
+            return Some(Outcome::Activated(self.state.grant(handle, link)));
         }
         let died = record.transcripts().contains(transcript);
         died.then_some(Outcome::Refused(RejectionReason::EpochStale))
@@ -183,13 +180,13 @@ impl Step<'_> {
     }
 
     /// A terminal that has lost the identity to its owner cannot move.
-    fn is_own_move(&self, Terminal { slot, is_primary }: Terminal, event: &DeviceActivated) -> bool {
-        self.state.is_move(slot, event) && (is_primary || !self.state.ownership(slot).is_decided())
+    fn is_own_move(&self, Terminal { handle, is_primary }: Terminal, event: &DeviceActivated) -> bool {
+        self.state.is_move(handle, event) && (is_primary || !self.state.ownership(handle).is_decided())
     }
 
-    fn has_place(&self, slot: Slot, ticket: LogIndex) -> bool {
-        let session = self.state.records.get(slot).map(|record| &record.session);
-        session.is_some_and(|session| session.has_place(session.current_epoch(), ticket))
+    fn has_place(&self, handle: DeviceHandle, ticket: LogIndex) -> bool {
+        let session = &self.state.record(handle).session;
+        session.has_place(session.current_epoch(), ticket)
     }
 
     fn activate(
@@ -199,18 +196,18 @@ impl Step<'_> {
         transcript: [u8; 32],
         seen: Option<&AbilitiesSeen>,
     ) -> Outcome {
-        let slot = terminal.slot;
+        let handle = terminal.handle;
         let (is_move, pins) = (self.is_own_move(terminal, &event), self.pins_after_activation(&event));
-        let demanded = is_move || self.state.root_is_demanded(slot, event.code.as_ref(), &event.boot);
+        let demanded = is_move || self.state.root_is_demanded(handle, event.code.as_ref(), &event.boot);
         // After a restore, every re-key counts as demanded until one is confirmed, which must not lift the limit.
         // A terminal that appears during a challenge was not asked for its first session.
         let is_new = !legacy::first_session_answers_challenge(self.state)
-            && self.state.records.get(slot).is_some_and(|record| record.session.all().next().is_none());
+            && self.state.record(handle).session.all().next().is_none();
         let is_requested =
-            self.state.rekey_is_demanded(slot) || !is_new && self.state.is_asked(slot, &event.boot);
+            self.state.rekey_is_demanded(handle) || !is_new && self.state.is_asked(handle, &event.boot);
         let is_top_up = event.code.take_if(|code| self.top_up_at_terminal(terminal, *code)).is_some();
-        self.review_confirmation(slot);
-        self.prove(slot, &event, seen.is_some_and(|seen| seen.signed_ticket));
+        self.review_confirmation(handle);
+        self.prove(handle, &event, seen.is_some_and(|seen| seen.signed_ticket));
         let source = self.source(&event.source);
         let redeemed = event.code.and_then(|code| self.redeem(terminal, &code, source));
         self.note_first_source(terminal, source);
@@ -221,11 +218,11 @@ impl Step<'_> {
         let lease = self.lease(terminal).map_or(0, |lease| lease.lease);
         let (firmware, boot_count) = (Some(event.firmware), Some(event.boot_count));
         let kind = if event.code.is_some() { SignalKind::Activated } else { SignalKind::Rekeyed };
-        let record = self.state.records.get(slot);
-        let first = terminal.is_primary && record.is_some_and(|record| record.session.all().next().is_none());
+        let record = self.state.record(handle);
+        let first = terminal.is_primary && record.session.all().next().is_none();
         let signal = Signal {
             source: Some(event.source.clone()),
-            minutes: record.map(|record| minutes_between(record.factory.burned_at, self.now)),
+            minutes: Some(minutes_between(record.factory.burned_at, self.now)),
             first,
             firmware,
             boot_count,
@@ -237,9 +234,7 @@ impl Step<'_> {
             self.signal(signal);
         }
         self.compare_parts(terminal, &event, first);
-        let Some(record) = self.state.stored.records.get_mut(slot) else {
-            return Outcome::Refused(RejectionReason::NotAuthentic);
-        };
+        let record = &mut self.state.stored.records[handle];
         record.remember_transcript(transcript);
         // Any activation, with or without a code, counts as the re-key that a restore requires. Only a re-key delays
         // further re-keys.
@@ -249,10 +244,10 @@ impl Step<'_> {
         let parent = record.session.current_epoch();
         if event.code.is_none() && !is_top_up && !is_move {
             let adds_to_burst = !is_requested && !first && !legacy::counts_no_bursts(self.state);
-            self.count_rekey(slot, adds_to_burst, is_first_in_generation);
+            self.count_rekey(handle, adds_to_burst, is_first_in_generation);
         }
-        if is_move && terminal.is_primary && self.state.code_branch(slot).is_some() {
-            self.state.set_code_branch(slot, Some(event.epoch));
+        if is_move && terminal.is_primary && self.state.code_branch(handle).is_some() {
+            self.state.set_code_branch(handle, Some(event.epoch));
         }
         let link = Link {
             pins,
@@ -279,16 +274,16 @@ impl Step<'_> {
     }
 
     /// Records a granted re-key, for the cooldown of the next one.
-    fn count_rekey(&mut self, slot: Slot, adds_to_burst: bool, is_first_in_generation: bool) {
-        let is_away = self.state.has_home(slot) && !self.state.has_logged_in_at_home(slot);
+    fn count_rekey(&mut self, handle: DeviceHandle, adds_to_burst: bool, is_first_in_generation: bool) {
+        let is_away = self.state.has_home(handle) && !self.state.has_logged_in_at_home(handle);
         let network = legacy::rekey_network(self.state)
-            .unwrap_or_else(|| self.state.rows.get(slot).map_or(0, |row| network_tag(row.places.here())));
+            .unwrap_or_else(|| network_tag(self.state.row(handle).places.here()));
         // The first terminal to return after a restore may be a copy, which must not make the owner wait.
         let skips_cooldown = is_first_in_generation
             && self.state.restored_at().is_some()
-            && self.state.confirmed_owner(slot).is_none()
+            && self.state.confirmed_owner(handle).is_none()
             && !legacy::starts_cooldown_after_restore(self.state);
-        let Some(record) = self.state.records.get_mut(slot) else { return };
+        let record = self.state.record_mut(handle);
         let incidents = &mut *record.incidents;
         let is_in_burst = self.now < incidents.rekeyed_at.plus_millis(REKEY_REST_MILLIS);
         // A copy's re-keys do not count against a terminal at a home.
@@ -304,7 +299,7 @@ impl Step<'_> {
 
     /// Turns an unused code into the device's license. Returns `None` if there was nothing to redeem.
     fn redeem(&mut self, terminal: Terminal, digest: &CodeDigest, source: u32) -> Option<LicenseId> {
-        let slot = terminal.slot;
+        let handle = terminal.handle;
         if let Some(license) = self.state.license_attached_by(digest) {
             self.attach_first(license, terminal);
             return self.state.id_of_license(license);
@@ -318,32 +313,33 @@ impl Step<'_> {
             0 => Timestamp::ZERO,
             seconds => self.now.plus_millis(seconds.saturating_mul(1000)),
         };
-        self.withdraw_recall(slot);
-        self.release_ended_license(slot);
-        self.forget_lost_activation(slot);
+        self.withdraw_recall(handle);
+        self.release_ended_license(handle);
+        self.forget_lost_activation(handle);
         let source = (!legacy::stores_no_license_source(self.state)).then_some(source);
         let license = self.state.licenses.push(License {
             expires,
             source,
-            ..License::new(at, slot, self.index, self.now)
+            ..License::new(at, handle.slot(), self.index, self.now)
         });
         Index::recount(&mut self.state.index.licenses, None, LicenseState::Active);
-        self.state.timers.set(expires, Timer::LicenseExpires, slot);
+        self.state.timers.set(expires, Timer::LicenseExpires, handle.slot());
         self.state.codes.get_mut(at)?.status = CodeStatus::Used(license);
-        self.state.records.get_mut(slot)?.license = Some(license);
-        self.begin_license(slot);
+        self.state.record_mut(handle).license = Some(license);
+        self.begin_license(handle);
         if !legacy::new_license_requests_no_token(self.state) {
             // A restricted device gets no token with this grant.
             self.refresh_token(license);
         }
-        let row = self.state.rows.get_mut(slot)?;
+        let row = self.state.row_mut(handle);
         row.set(marks::LICENSED, true);
         if row.legitimacy == Legitimacy::Provisioned {
             self.set_legitimacy_of(terminal, Legitimacy::Legitimate);
         }
         self.signal_license(license, LicenseChangeKind::Created);
         self.signal_license(license, LicenseChangeKind::Attached);
-        let (license, device) = (license_id(digest), self.state.records.get(slot)?.factory.device);
+        let license = license_id(digest);
+        let device = self.state.device_at(handle);
         self.changed(Change::LicenseActivated {
             license,
             device,

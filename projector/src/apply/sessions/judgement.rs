@@ -5,12 +5,13 @@ use super::legacy;
 use crate::apply::clones::holder::HolderPosition;
 use crate::apply::working_state::WorkingState;
 use crate::state::device::Record;
+use crate::state::handle::DeviceHandle;
 use crate::state::license::CodeStatus;
 use crate::state::row::{HeardHeader, Row, marks};
 use crate::state::session::{EpochState, Link, Session, SupersededEpoch};
 use crate::state::window::SequenceStatus;
 use crate::vocabulary::subject::FlagSubject;
-use events::ids::{BootId, CodeDigest, Epoch, Generation, LogIndex, Slot};
+use events::ids::{BootId, CodeDigest, Epoch, Generation, LogIndex, Sequence};
 use events::limits::{EPOCH_CLAIM_JUMP_MAX, REACTIVATIONS_MAX, REKEY_REST_MILLIS};
 use events::time::Timestamp;
 use events::vocabulary::rejection::RejectionReason;
@@ -46,27 +47,17 @@ pub enum Judgement {
 }
 
 impl WorkingState {
-    /// Classifies a heartbeat whose tag has been verified.
-    pub(crate) fn judge(&self, slot: Slot, heard: &HeardHeader) -> Judgement {
-        if heard.seen > self.applied {
-            return Judgement::BehindSeen;
-        }
-        self.judge_regardless(slot, heard)
-    }
-
-    /// Like [`WorkingState::judge`], but does not wait until this node has applied the verdict that the sender has
-    /// seen.
-    pub(crate) fn judge_regardless(&self, slot: Slot, heard: &HeardHeader) -> Judgement {
-        let (Some((row, session)), Some(record)) = (self.speaker(slot, heard.epoch), self.records.get(slot))
-        else {
-            return Judgement::UnknownEpoch;
-        };
+    /// Classifies a heartbeat whose tag has been verified, even if this node has not applied the verdict that the
+    /// sender has seen.
+    pub(crate) fn judge_regardless(&self, handle: DeviceHandle, heard: &HeardHeader) -> Judgement {
+        let (row, session) = self.speaker(handle, heard.epoch);
+        let record = self.record(handle);
         let (keys, found) = (&self.additions.keys, session.find(heard.epoch));
         let is_exposed = found.is_some_and(|it| keys.is_exposed(it.link()));
         match found {
             None => Judgement::UnknownEpoch,
             Some(found) if keys.is_revoked(session, found.link()) => Judgement::UnknownEpoch,
-            Some(_) if heard.sequence == 0 => Judgement::Stale,
+            Some(_) if heard.sequence == Sequence::NONE => Judgement::Stale,
             Some(EpochState::Pending(_)) => Judgement::Irregular,
             Some(EpochState::Current(_)) => {
                 let judged = judge_current(self.generation, row, session, heard);
@@ -118,31 +109,32 @@ impl WorkingState {
     /// the shop, could evict the legitimate epoch.
     pub(crate) fn judge_root(
         &self,
-        slot: Slot,
+        handle: DeviceHandle,
         code: Option<&CodeDigest>,
         boot: &BootId,
     ) -> Result<(), RejectionReason> {
-        self.judge_code(slot, code)?;
-        if code.is_none() && self.is_reserved_for_owner(slot, Some(boot)) {
+        self.judge_code(handle, code)?;
+        if code.is_none() && self.is_reserved_for_owner(handle, Some(boot)) {
             return Err(RejectionReason::NotLicensed);
         }
-        if code.is_some_and(|code| self.extended_by(slot, code).is_some()) && !self.may_top_up(slot, boot) {
+        if code.is_some_and(|code| self.extended_by(handle, code).is_some()) && !self.may_top_up(handle, boot)
+        {
             return Err(RejectionReason::CodeRefused);
         }
-        let answers_usage_flag = code.is_some() && !self.answerable_usage_flags(slot).is_empty();
+        let answers_usage_flag = code.is_some() && !self.answerable_usage_flags(handle).is_empty();
         if self.redeems(code)
-            || self.rekey_is_demanded(slot)
-            || self.is_asked(slot, boot)
+            || self.rekey_is_demanded(handle)
+            || self.is_asked(handle, boot)
             || answers_usage_flag
-            || self.admits_reset_terminal(slot)
+            || self.admits_reset_terminal(handle)
         {
             return Ok(());
         }
-        let Some(record) = self.records.get(slot) else { return Ok(()) };
+        let record = self.record(handle);
         let is_recent =
             |at: Timestamp| at > Timestamp::ZERO && self.stamp < at.plus_millis(REKEY_REST_MILLIS);
         let rests = match code {
-            None => self.rekey_cooldown_end(slot).is_some(),
+            None => self.rekey_cooldown_end(handle).is_some(),
             Some(_) => {
                 // Compared by branch, since a resume after a re-key forgets the re-key's epoch but not its branch.
                 let again = |link: &&Link| {
@@ -166,37 +158,46 @@ impl WorkingState {
         end.is_some_and(|end| end <= self.stamp)
     }
 
-    pub(crate) fn shows_no_copy(&self, slot: Slot) -> bool {
-        self.legitimacy_at(slot) == Some(Legitimacy::Legitimate)
-            && self.records.get(slot).is_some_and(|it| it.incidents.contest.holders.is_empty())
+    pub(crate) fn shows_no_copy(&self, handle: DeviceHandle) -> bool {
+        self.legitimacy_at(handle) == Legitimacy::Legitimate
+            && self.record(handle).incidents.contest.holders.is_empty()
     }
 
     /// A device that shows no sign of a copy, or has logged in at a home, may re-key as often as the session keeps
     /// superseded epochs, and any other device once.
-    pub(crate) fn rekey_cooldown_end(&self, slot: Slot) -> Option<Timestamp> {
-        let incidents = &self.records.get(slot)?.incidents;
-        let burst_limit = legacy::rekey_burst_limit(self, slot).unwrap_or_else(|| {
-            if self.shows_no_copy(slot) || self.has_logged_in_at_home(slot) { REACTIVATIONS_MAX } else { 1 }
+    pub(crate) fn rekey_cooldown_end(&self, handle: DeviceHandle) -> Option<Timestamp> {
+        let incidents = &self.record(handle).incidents;
+        let burst_limit = legacy::rekey_burst_limit(self, handle).unwrap_or_else(|| {
+            if self.shows_no_copy(handle) || self.has_logged_in_at_home(handle) {
+                REACTIVATIONS_MAX
+            } else {
+                1
+            }
         });
         let may_burst = usize::from(incidents.rekey_burst) < burst_limit
-            || self.login_ends_cooldown(slot, self.rows.get(slot)?.places.here());
+            || self.login_ends_cooldown(handle, self.row(handle).places.here());
         let end = incidents.rekeyed_at.plus_millis(REKEY_REST_MILLIS);
         (incidents.rekeyed_at > Timestamp::ZERO && self.stamp < end && !may_burst).then_some(end)
     }
 
     /// Whether a re-key has a reason external to the device: a redeemed code, an outside request, or an epoch that a
     /// restore may have lost.
-    pub(crate) fn root_is_demanded(&self, slot: Slot, code: Option<&CodeDigest>, boot: &BootId) -> bool {
+    pub(crate) fn root_is_demanded(
+        &self,
+        handle: DeviceHandle,
+        code: Option<&CodeDigest>,
+        boot: &BootId,
+    ) -> bool {
         self.redeems(code)
-            || self.rekey_is_demanded(slot)
-            || self.is_asked(slot, boot)
-            || self.spoke_before_restore(slot)
+            || self.rekey_is_demanded(handle)
+            || self.is_asked(handle, boot)
+            || self.spoke_before_restore(handle)
     }
 
     /// Whether the agent with this boot ID must re-key to answer a challenge. It may present the code later.
-    pub(super) fn is_asked(&self, slot: Slot, boot: &BootId) -> bool {
-        let Some(record) = self.records.get(slot) else { return false };
-        let proof = match self.place_of(slot, boot) {
+    pub(super) fn is_asked(&self, handle: DeviceHandle, boot: &BootId) -> bool {
+        let record = self.record(handle);
+        let proof = match self.place_of(handle, boot) {
             HolderPosition::Primary => Some(&record.incidents.contest.proof),
             HolderPosition::Secondary(at) => {
                 record.incidents.contest.holders.get(at).map(|holder| &holder.proof)
@@ -215,8 +216,8 @@ impl WorkingState {
 
     /// Whether a re-key was requested externally: by a directive that is open or was just executed, or by a restore,
     /// which lost epochs.
-    pub(crate) fn rekey_is_demanded(&self, slot: Slot) -> bool {
-        let Some(record) = self.records.get(slot) else { return false };
+    pub(crate) fn rekey_is_demanded(&self, handle: DeviceHandle) -> bool {
+        let record = self.record(handle);
         let restored =
             record.incidents.rekeyed_at > Timestamp::ZERO && record.incidents.rekeyed_in != self.generation;
         let directed = record.directives.iter().any(|directed| directed.view.kind == OperationKind::Rekey);
@@ -225,39 +226,45 @@ impl WorkingState {
 
     /// Whether the device has not used any epoch of this generation yet, in which case a restore may have lost its
     /// epoch.
-    pub(crate) fn spoke_before_restore(&self, slot: Slot) -> bool {
-        self.rows.get(slot).is_some_and(|row| row.epoch != 0 && row.generation != self.generation)
+    pub(crate) fn spoke_before_restore(&self, handle: DeviceHandle) -> bool {
+        let row = self.row(handle);
+        row.epoch != Epoch::NONE && row.generation != self.generation
     }
 
     /// Whether a device may activate with this code, or re-key without one. Every refused code gets the same answer
     /// (protocol.md rule 16); `NotLicensed`, for a former code of its own, is answered like the others but not
     /// counted as a guess.
-    pub(crate) fn judge_code(&self, slot: Slot, code: Option<&CodeDigest>) -> Result<(), RejectionReason> {
-        let (Some(row), Some(record)) = (self.rows.get(slot), self.records.get(slot)) else {
-            return Err(RejectionReason::NotAuthentic);
-        };
+    pub(crate) fn judge_code(
+        &self,
+        handle: DeviceHandle,
+        code: Option<&CodeDigest>,
+    ) -> Result<(), RejectionReason> {
+        let row = self.row(handle);
+        let record = self.record(handle);
         let license = record.license.and_then(|at| self.licenses.get(at));
         let Some(digest) = code else {
             // Once the license's code has decided who owns the identity, only that code is accepted, because a copy has
             // all other credentials.
-            let may = license.is_some() && self.code_branch(slot).is_none();
+            let may = license.is_some() && self.code_branch(handle).is_none();
             return may.then_some(()).ok_or(RejectionReason::NotLicensed);
         };
-        let is_free = || license.is_none_or(|license| license.has_ended() && !self.awaits_paid_period(slot));
+        let is_free =
+            || license.is_none_or(|license| license.has_ended() && !self.awaits_paid_period(handle));
         match self.code(digest).map(|code| code.status) {
             // A code that is entered on a stolen device must not count against the code's owner.
             Some(_) if record.incidents.theft.is_some() => Err(RejectionReason::NotLicensed),
             Some(CodeStatus::Used(at)) if Some(at) == record.license => Ok(()),
-            Some(_) if self.license_attached_by(digest).is_some() && self.may_take(slot).is_ok() => Ok(()),
+            Some(_) if self.license_attached_by(digest).is_some() && self.may_take(handle).is_ok() => Ok(()),
             Some(CodeStatus::Unused)
-                if may_redeem(row.legitimacy) && (is_free() || self.extended_by(slot, digest).is_some()) =>
+                if may_redeem(row.legitimacy)
+                    && (is_free() || self.extended_by(handle, digest).is_some()) =>
             {
                 Ok(())
             }
             // These are neither guesses nor stolen codes: a code from the former device of a transferred license, the
             // former code of a reissued license, and a top-up code that is entered again.
             Some(CodeStatus::Used(at) | CodeStatus::Replaced(at) | CodeStatus::ToppedUp(at))
-                if self.was_its_own(slot, at) =>
+                if self.was_its_own(handle, at) =>
             {
                 Err(RejectionReason::NotLicensed)
             }
@@ -313,7 +320,7 @@ fn proves_clone(session: &Session, heard: &HeardHeader, generation: Generation) 
 
 /// A row holds `sequence - acked` in one byte.
 fn fits_a_row(heard: &HeardHeader) -> bool {
-    heard.sequence.checked_sub(heard.acked).is_some_and(|unacked| (1..=255).contains(&unacked))
+    heard.sequence.0.checked_sub(heard.acked.0).is_some_and(|unacked| (1..=255).contains(&unacked))
 }
 
 /// The epoch that an activation gets: above all epochs that the cluster knows or the device claims. A claim counts

@@ -3,7 +3,7 @@
 use crate::apply::working_state::WorkingState;
 use crate::features;
 use crate::state::State;
-use events::ids::Slot;
+use crate::state::handle::DeviceHandle;
 use events::limits::REACTIVATIONS_MAX;
 
 /// Before feature level 11, a license did not record the NATS user of its activation.
@@ -67,11 +67,11 @@ pub(super) fn counts_no_bursts(state: &State) -> bool {
 }
 
 /// Before feature level 15, only a device without signs of a copy could re-key in a burst, and before level 14 none.
-pub(super) fn rekey_burst_limit(state: &WorkingState, slot: Slot) -> Option<usize> {
+pub(super) fn rekey_burst_limit(state: &WorkingState, handle: DeviceHandle) -> Option<usize> {
     if state.has_level(features::HOME_NETWORKS) {
         return None;
     }
-    let may_burst = !counts_no_bursts(state) && state.shows_no_copy(slot);
+    let may_burst = !counts_no_bursts(state) && state.shows_no_copy(handle);
     Some(if may_burst { REACTIVATIONS_MAX } else { 0 })
 }
 

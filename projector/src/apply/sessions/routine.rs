@@ -10,10 +10,11 @@ use crate::apply::clones::holder::Terminal;
 use crate::apply::outcome::{HeartbeatOutcome, HeartbeatOutcomes, HeartbeatStatus};
 use crate::apply::step::Step;
 use crate::state::device_history::HistoryEvent;
+use crate::state::handle::DeviceHandle;
 use crate::state::row::{Row, marks};
 use crate::state::window::SequenceStatus;
 use events::batch::{ArchivedHeartbeatColumns, HeartbeatRow};
-use events::ids::{LogIndex, Slot};
+use events::ids::{Epoch, LogIndex, Sequence, Slot};
 use events::vocabulary::heartbeat::condition;
 use events::vocabulary::shared::Legitimacy;
 
@@ -59,13 +60,13 @@ impl Step<'_> {
     /// change if the row may be anything else.
     fn apply_next_heartbeat(&mut self, heard: &HeartbeatRow) -> bool {
         let Some(row) = self.state.rows.get_mut(heard.slot) else { return false };
-        let usual = row.epoch as u16 == heard.epoch_low
-            && row.epoch != 0
+        let usual = row.epoch.low_bits() == heard.epoch_low
+            && row.epoch != Epoch::NONE
             && row.condition == heard.condition
             && row.legitimacy == Legitimacy::Legitimate
             && !row.has(UNUSUAL)
             && !(row.has(marks::LICENSED) && row.lease_due <= self.now);
-        let acked = heard.sequence.saturating_sub(u32::from(heard.unacked));
+        let acked = heard.acked();
         if !usual || !row.window.advance(heard.sequence, heard.digest, acked) {
             return false;
         }
@@ -78,14 +79,15 @@ impl Step<'_> {
 
     /// Validates one row again, because the state may have changed since a node admitted it.
     fn routine(&mut self, heard: &HeartbeatRow) -> HeartbeatOutcome {
-        let Some(row) = self.state.rows.get_mut(heard.slot) else { return self.unknown_slot() };
+        let Some(handle) = self.state.handle(heard.slot) else { return self.unknown_slot() };
+        let row = self.state.row_mut(handle);
         if !is_routine(row, heard) {
-            return self.answer(heard.slot, HeartbeatStatus::Again);
+            return self.answer(handle, HeartbeatStatus::Again);
         }
-        let acked = heard.sequence.saturating_sub(u32::from(heard.unacked));
+        let acked = heard.acked();
         let place = row.window.accept(heard.sequence, heard.digest, acked);
         if place != SequenceStatus::New {
-            return self.answer(heard.slot, status_of_row(place));
+            return self.answer(handle, status_of_row(place));
         }
         row.heartbeats += 1;
         let heard_before = std::mem::replace(&mut row.last_heard, self.now);
@@ -95,39 +97,40 @@ impl Step<'_> {
         let (legitimacy, is_licensed) = (row.legitimacy, row.is_licensed());
         self.state.count_heartbeat(source, is_licensed);
         if was_silent {
-            self.end_silence(heard.slot, heard_before);
+            self.end_silence(handle, heard_before);
         }
         if condition_before != heard.condition {
-            self.record_condition(heard.slot, condition_before, heard.condition);
+            self.record_condition(handle, condition_before, heard.condition);
         }
         if directed {
             // While a directive is open, a heartbeat that reports it as executed arrives as an event. This row
             // therefore does not report it.
-            self.count_unheeded(heard.slot, seen_of_row(self.index, heard.seen_low));
+            self.count_unheeded(handle, seen_of_row(self.index, heard.seen_low));
         }
         if legitimacy != Legitimacy::Legitimate {
-            self.count_asked(heard.slot);
+            self.count_asked(handle);
         }
         if condition_before != heard.condition {
-            self.hear_update(heard.slot, condition_before, heard.condition);
+            self.hear_update(handle, condition_before, heard.condition);
         } else {
-            self.review_result(heard.slot);
+            self.review_result(handle);
         }
-        let mut outcome = self.answer(heard.slot, HeartbeatStatus::Committed);
-        self.offer_update(heard.slot, &mut outcome);
+        let mut outcome = self.answer(handle, HeartbeatStatus::Committed);
+        self.offer_update(handle, &mut outcome);
         if lease_is_due {
-            outcome.license = self.lease(Terminal::primary(heard.slot)).map(Box::new);
+            outcome.license = self.lease(Terminal::primary(handle)).map(Box::new);
         }
         outcome
     }
 
     /// The outcome for a row of a duplicate batch, derived from the sequence window.
     pub(crate) fn repeated_row(&self, heard: &HeartbeatRow) -> HeartbeatOutcome {
-        let Some(row) = self.state.rows.get(heard.slot) else { return self.unknown_slot() };
-        if row.epoch == 0 || row.epoch as u16 != heard.epoch_low {
-            return self.answer(heard.slot, HeartbeatStatus::EpochStale);
+        let Some(handle) = self.state.handle(heard.slot) else { return self.unknown_slot() };
+        let row = self.state.row(handle);
+        if row.epoch == Epoch::NONE || row.epoch.low_bits() != heard.epoch_low {
+            return self.answer(handle, HeartbeatStatus::EpochStale);
         }
-        self.answer(heard.slot, status_of_row(row.window.place(heard.sequence, heard.digest)))
+        self.answer(handle, status_of_row(row.window.place(heard.sequence, heard.digest)))
     }
 
     /// Nodes admit only slots that the log assigned, so this answer is never used.
@@ -138,17 +141,20 @@ impl Step<'_> {
         }
     }
 
-    pub(crate) fn record_condition(&mut self, slot: Slot, before: u8, after: u8) {
+    pub(crate) fn record_condition(&mut self, handle: DeviceHandle, before: u8, after: u8) {
         let restricted = after & condition::RESTRICTED != 0;
         if restricted != (before & condition::RESTRICTED != 0) {
-            self.add_history(slot, HistoryEvent::BootCheck { restricted });
+            self.add_history(handle, HistoryEvent::BootCheck { restricted });
         }
     }
 }
 
 /// A row carries only the low bits of the epoch. A device never has two epochs that share them.
 fn is_routine(row: &Row, heard: &HeartbeatRow) -> bool {
-    row.epoch != 0 && row.epoch as u16 == heard.epoch_low && heard.sequence != 0 && !row.has(marks::FORKED)
+    row.epoch != Epoch::NONE
+        && row.epoch.low_bits() == heard.epoch_low
+        && heard.sequence != Sequence::NONE
+        && !row.has(marks::FORKED)
 }
 
 /// Reconstructs `seen` from the low bits that a row contains: the highest index with these low bits, up to this entry's
@@ -171,8 +177,10 @@ fn status_of_row(place: SequenceStatus) -> HeartbeatStatus {
 mod tests {
     use super::*;
     use crate::apply::working_state::WorkingState;
+    use crate::history::frozen::tests::record;
     use crate::state::source::Source;
     use events::batch::{Batch, BatchId, access};
+    use events::ids::Generation;
     use events::time::Timestamp;
     use proptest::prelude::*;
 
@@ -189,14 +197,16 @@ mod tests {
             }
             for (epoch, condition, legitimacy, marks, lease_due, source) in rows {
                 state.rows.push(Row {
-                    epoch,
+                    epoch: Epoch(epoch),
                     condition: u8::from(condition),
                     legitimacy,
                     marks,
                     lease_due: Timestamp::from_millis(lease_due),
                     source,
-                    ..Row::new(1)
+                    ..Row::new(Generation(1))
                 });
+                let number = state.records.end().0;
+                state.records.push(record(number));
             }
             state
         })
@@ -206,9 +216,9 @@ mod tests {
         let row = (0u32..90, 0u16..3, 0u32..80, 0u32..3, any::<u32>(), 0u8..4, 0u8..2);
         prop::collection::vec(row, 0..300).prop_map(|rows| {
             let row = |(slot, epoch_low, sequence, digest, seen_low, unacked, condition)| HeartbeatRow {
-                slot,
+                slot: Slot(slot),
                 epoch_low,
-                sequence,
+                sequence: Sequence(sequence),
                 digest,
                 seen_low,
                 unacked,

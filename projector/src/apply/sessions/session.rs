@@ -9,11 +9,12 @@ use crate::apply::step::Step;
 use crate::rules::signal::{Signal, SignalKind};
 use crate::state::device::HeldLease;
 use crate::state::device_history::HistoryEvent;
+use crate::state::handle::DeviceHandle;
 use crate::state::row::marks;
 use crate::state::session::{EpochState, Fork, Link, Origin};
 use crate::state::window::Window;
 use crate::vocabulary::SessionStart;
-use events::ids::{DeviceId, Epoch, LogIndex, Slot};
+use events::ids::{DeviceId, Epoch, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::SessionResumed;
 use events::vocabulary::rejection::RejectionReason;
@@ -40,17 +41,17 @@ impl Resumption {
 impl Step<'_> {
     /// First commit wins per (device, from epoch, client nonce).
     pub(crate) fn session_resumed(&mut self, ordinal: u16, event: SessionResumed) -> Outcome {
-        let Some(slot) = self.state.slot_of(&event.device) else {
+        let Some(handle) = self.state.handle_of(&event.device) else {
             return Outcome::Refused(RejectionReason::NotAuthentic);
         };
-        if let Some(kept) = self.resumed_before(slot, &event) {
+        if let Some(kept) = self.resumed_before(handle, &event) {
             return Outcome::Resumed(kept);
         }
         let seen = self.take_seen(&event.device, &event.boot).map(|seen| seen.abilities);
-        let outcome = self.with_sender(slot, event.from_epoch, |step, sender| {
+        let outcome = self.with_sender(handle, event.from_epoch, |step, sender| {
             step.resume_from(sender, ordinal, event, seen)
         });
-        self.review_dispute(slot);
+        self.review_dispute(handle);
         outcome
     }
 
@@ -61,18 +62,18 @@ impl Step<'_> {
         event: SessionResumed,
         seen: Option<u8>,
     ) -> Outcome {
-        let slot = terminal.slot;
+        let handle = terminal.handle;
         if let Err(reason) = self.check_ticket(event.ticket_generation, event.ticket_applied) {
             return Outcome::Refused(reason);
         }
-        let resumption = match self.judge_resume(slot, &event) {
+        let resumption = match self.judge_resume(handle, &event) {
             Ok(resumption) => resumption,
             Err(reason) => return Outcome::Refused(reason),
         };
-        if self.lacks_hardware_key(slot, &event.boot, seen.unwrap_or(resumption.abilities)) {
+        if self.lacks_hardware_key(handle, &event.boot, seen.unwrap_or(resumption.abilities)) {
             return Outcome::Refused(RejectionReason::Unavailable);
         }
-        let expected = self.state.rows.get(slot).map_or(0, |row| row.next_epoch);
+        let expected = self.state.row(handle).next_epoch;
         if expected == Epoch::MAX {
             return Outcome::Refused(RejectionReason::EpochStale);
         }
@@ -84,12 +85,13 @@ impl Step<'_> {
             self.confirm(terminal, event.from_epoch);
         }
         // The owner's flash may have lost a write. If this is a new copy instead, `hear` finds out.
-        let is_owner = terminal.is_primary && self.state.is_owners_epoch(slot, event.from_epoch);
-        if resumption.forks && self.state.is_contested(slot) && !is_owner {
+        let is_owner = terminal.is_primary && self.state.is_owners_epoch(handle, event.from_epoch);
+        if resumption.forks && self.state.is_contested(handle) && !is_owner {
             let Some(at) = self.part(terminal, event.from_epoch) else {
                 return Outcome::Refused(RejectionReason::EpochStale);
             };
-            return self.with_holder(slot, at, |step, parted| step.resume_from(parted, ordinal, event, seen));
+            return self
+                .with_holder(handle, at, |step, parted| step.resume_from(parted, ordinal, event, seen));
         }
         if resumption.forks {
             self.fork(terminal, event.from_epoch);
@@ -98,28 +100,32 @@ impl Step<'_> {
         }
         let resumption = Resumption { abilities: seen.unwrap_or(resumption.abilities), ..resumption };
         if terminal.is_primary {
-            self.rekey_after_firmware_change(slot, ordinal, &event, resumption.abilities);
+            self.rekey_after_firmware_change(handle, ordinal, &event, resumption.abilities);
         }
         self.locate_again(terminal, &event.boot);
         self.resume(terminal, event, &resumption)
     }
 
     /// The answer to a repeated resume; none if it is new.
-    pub(crate) fn resumed_before(&self, slot: Slot, event: &SessionResumed) -> Option<Box<Grant>> {
-        let (_, session) = self.state.speaker(slot, event.from_epoch)?;
+    pub(crate) fn resumed_before(&self, handle: DeviceHandle, event: &SessionResumed) -> Option<Box<Grant>> {
+        let (_, session) = self.state.speaker(handle, event.from_epoch);
         let link = session.resumed_before(event.from_epoch, &event.client_nonce)?;
-        self.state.grant(slot, link)
+        Some(self.state.grant(handle, link))
     }
 
     /// A resume from a superseded epoch is a fork if its ticket was issued after the successor was confirmed; with an
     /// older ticket it is late or replayed. Across generations it is neither, since a restore lost the epochs in
     /// between. A pending epoch has no successors, so that successors of a newly confirmed one always fit.
-    fn judge_resume(&self, slot: Slot, event: &SessionResumed) -> Result<Resumption, RejectionReason> {
-        let record = self.state.records.get(slot).ok_or(RejectionReason::NotAuthentic)?;
+    fn judge_resume(
+        &self,
+        handle: DeviceHandle,
+        event: &SessionResumed,
+    ) -> Result<Resumption, RejectionReason> {
+        let record = self.state.record(handle);
         let epoch_state = record.session.find(event.from_epoch).ok_or(RejectionReason::EpochStale)?;
         let Link { branch, root, abilities, .. } = *epoch_state.link();
         let awaits_owner = !legacy::lets_copy_resume_before_owner(self.state)
-            && self.state.code_branch(slot).is_some_and(|coded| {
+            && self.state.code_branch(handle).is_some_and(|coded| {
                 event.from_epoch < coded && record.session.pending.iter().any(|link| link.branch == coded)
             });
         let keys = &self.state.additions.keys;
@@ -136,14 +142,14 @@ impl Step<'_> {
             EpochState::Current(_) => {
                 Ok(Resumption { branch, root, confirms: false, forks: false, abilities })
             }
-            EpochState::Superseded(_) if self.state.is_ended_by_code(slot, event.from_epoch) => {
+            EpochState::Superseded(_) if self.state.is_ended_by_code(handle, event.from_epoch) => {
                 Err(RejectionReason::EpochStale)
             }
             EpochState::Superseded(old) if old.generation != self.state.generation => {
                 Ok(Resumption::apart(event.epoch, false, abilities))
             }
             EpochState::Superseded(old) if event.ticket_applied >= old.at => {
-                let forks = !self.state.session_predates_binding(slot) && !keys.is_exposed(&old.link);
+                let forks = !self.state.session_predates_binding(handle) && !keys.is_exposed(&old.link);
                 Ok(Resumption::apart(event.epoch, forks, abilities))
             }
             EpochState::Superseded(_) => Err(RejectionReason::EpochStale),
@@ -151,16 +157,16 @@ impl Step<'_> {
     }
 
     fn resume(&mut self, terminal: Terminal, event: SessionResumed, resumption: &Resumption) -> Outcome {
-        let slot = terminal.slot;
+        let handle = terminal.handle;
         // A terminal that returns to a superseded epoch may have lost what it received in later epochs.
         let went_back = resumption.branch == event.epoch;
-        let wanted = went_back || self.lease_is_wanted(slot);
+        let wanted = went_back || self.lease_is_wanted(handle);
         let lease = if wanted { self.lease(terminal).map_or(0, |lease| lease.lease) } else { 0 };
         let source = self.source(&event.source);
         self.signal_session(SignalKind::Resumed, event.device, source, (event.firmware, event.boot_count));
         let history_event = HistoryEvent::Resumed { from: event.from_epoch, epoch: event.epoch };
         let link = Link {
-            pins: self.pins_after_resume(slot, &event),
+            pins: self.pins_after_resume(handle, &event),
             epoch: event.epoch,
             parent: event.from_epoch,
             branch: resumption.branch,
@@ -206,41 +212,35 @@ impl Step<'_> {
         history_event: HistoryEvent,
         outcome: fn(Box<Grant>) -> Outcome,
     ) -> Outcome {
-        let slot = terminal.slot;
-        let Some(answer) = self.state.grant(slot, &link) else {
-            return Outcome::Refused(RejectionReason::NotAuthentic);
-        };
+        let handle = terminal.handle;
+        let answer = self.state.grant(handle, &link);
         if link.lease > 0 && !legacy::keeps_recall_after_grant(self.state) {
             // This token replaces a recalled one, and the recall would delete it instead.
-            self.withdraw(slot, |kind| kind == OperationKind::SuspendLicense);
+            self.withdraw(handle, |kind| kind == OperationKind::SuspendLicense);
         }
         self.note_hardware_key(terminal, &link);
-        if let Some((row, record)) = self.state.device_mut(slot) {
-            row.next_epoch = link.epoch + 1;
-            record.session.grant(link);
-        }
+        let (row, record) = self.state.device_mut(handle);
+        row.next_epoch = link.epoch + 1;
+        record.session.grant(link);
         let start = match history_event {
             HistoryEvent::Activated { .. } => SessionStart::Activation,
             HistoryEvent::Rekeyed { .. } => SessionStart::Rekey,
             _ => SessionStart::Resume,
         };
         self.state.charts.count_session(start);
-        self.add_history(slot, history_event);
+        self.add_history(handle, history_event);
         outcome(answer)
     }
 
     /// The first message in a pending epoch makes it the current one.
     pub(crate) fn confirm(&mut self, terminal: Terminal, epoch: Epoch) {
-        let slot = terminal.slot;
+        let handle = terminal.handle;
         let generation = self.state.generation;
-        let was_exposed =
-            self.state.rows.get(slot).is_some_and(|row| self.state.is_epoch_exposed(slot, row.epoch));
+        let was_exposed = self.state.is_epoch_exposed(handle, self.state.row(handle).epoch);
         // A running terminal sends a heartbeat within this time, even with jitter.
         let short_millis = legacy::short_epoch_millis(self.state)
-            .unwrap_or_else(|| u64::from(self.state.interval_of(slot)) * 5 / 4);
-        let Some((row, record)) = self.state.device_mut(slot) else {
-            return;
-        };
+            .unwrap_or_else(|| u64::from(self.state.interval_of(handle)) * 5 / 4);
+        let (row, record) = self.state.device_mut(handle);
         let before = record.session.current.as_ref().map(|link| (link.boot, link.boot_count));
         let others = record.session.other_starts(epoch);
         let is_other_terminal = record.session.current.is_some()
@@ -271,32 +271,32 @@ impl Step<'_> {
             self.proof_changed(terminal);
         }
         if (source_before, firmware_before) != (source, firmware) {
-            self.device_changed(slot);
+            self.device_changed(handle);
         }
-        self.add_history(slot, HistoryEvent::Confirmed { epoch });
-        if is_other_terminal && self.state.is_contested(slot) {
-            self.reset_evidence(slot, self.state.course(slot).began);
+        self.add_history(handle, HistoryEvent::Confirmed { epoch });
+        if is_other_terminal && self.state.is_contested(handle) {
+            self.reset_evidence(handle, self.state.course(handle).began);
         }
-        if terminal.is_primary && self.state.needs_locations(slot) {
-            self.device_changed(slot);
+        if terminal.is_primary && self.state.needs_locations(handle) {
+            self.device_changed(handle);
         }
         if terminal.is_primary && !is_same_boot {
-            self.delay_floor_after_restart(slot);
+            self.delay_floor_after_restart(handle);
         }
         if firmware > firmware_before && heard != Timestamp::ZERO {
-            self.count_unannounced_update(slot, firmware_before);
+            self.count_unannounced_update(handle, firmware_before);
         }
         self.lease_arrived(terminal, lease);
         self.keep_other_starts(terminal, others);
         if is_same_boot {
             self.forget_copied_epochs(terminal);
         } else {
-            self.note_start(slot);
+            self.note_start(handle);
         }
         // A thief may have made up the previous values.
         if !was_exposed {
-            self.note_source(slot, source_before, source, heard);
-            rollback::runs(self, slot, firmware_before, firmware);
+            self.note_source(handle, source_before, source, heard);
+            rollback::runs(self, handle, firmware_before, firmware);
         }
     }
 
@@ -304,17 +304,17 @@ impl Step<'_> {
     /// contested, those terminals are tracked. Otherwise their next resume is a fork. So it is if they continue the
     /// identified owner's session, because the owner and a new copy of it have then resumed at the same time.
     fn keep_other_starts(&mut self, terminal: Terminal, others: Vec<Link>) {
-        let slot = terminal.slot;
+        let handle = terminal.handle;
         let may_be_owner = |link: &Link| {
             terminal.is_primary
                 && !legacy::tracks_every_start_as_rival(self.state)
-                && self.state.is_owners_epoch(slot, link.parent)
+                && self.state.is_owners_epoch(handle, link.parent)
         };
-        if self.state.is_contested(slot) && !others.iter().all(may_be_owner) {
+        if self.state.is_contested(handle) && !others.iter().all(may_be_owner) {
             return self.part_pending(terminal, others);
         }
         let (has_policies, generation) = (self.state.has_policies(), self.state.generation);
-        let Some(record) = self.state.records.get_mut(slot) else { return };
+        let record = self.state.record_mut(handle);
         record.session.forget_unconfirmed(self.now);
         if has_policies {
             record.session.keep_unconfirmed(others, self.index, generation);
@@ -324,8 +324,8 @@ impl Step<'_> {
     /// A single fork only makes the device suspect, since flash that loses writes can cause it. If a re-key and a
     /// resume take the session from each other a second time, it is a clone.
     fn fork(&mut self, terminal: Terminal, from: Epoch) {
-        let slot = terminal.slot;
-        let Some(record) = self.state.records.get(slot) else { return };
+        let handle = terminal.handle;
+        let record = self.state.record(handle);
         let Some(current) = &record.session.current else { return };
         let Some(EpochState::Superseded(resumed)) = record.session.find(from) else { return };
         let fork = Fork {
@@ -340,14 +340,13 @@ impl Step<'_> {
         let epoch = current.epoch;
         let first = record.session.alternates(&resumed.link, &fork);
         let until = self.now.plus_millis(self.state.settings.suspicion_ms);
-        self.count_fork(slot);
-        if let Some((row, record)) = self.state.device_mut(slot) {
-            record.session.remember_fork(from, fork);
-            row.set(marks::FORKED, true);
-        }
-        self.suspect_until(slot, until);
-        self.restart_new_homes(slot);
-        self.add_history(slot, HistoryEvent::Forked { from, current: epoch });
+        self.count_fork(handle);
+        let (row, record) = self.state.device_mut(handle);
+        record.session.remember_fork(from, fork);
+        row.set(marks::FORKED, true);
+        self.suspect_until(handle, until);
+        self.restart_new_homes(handle);
+        self.add_history(handle, HistoryEvent::Forked { from, current: epoch });
         match first {
             Some(first) => self.flag_clone(terminal, &[first.root, first.index, fork.root, fork.index]),
             None => self.suspect(terminal),
@@ -355,34 +354,30 @@ impl Step<'_> {
     }
 
     /// Counts the forks since the device was marked as forked. It runs before the mark is set.
-    fn count_fork(&mut self, slot: Slot) {
+    fn count_fork(&mut self, handle: DeviceHandle) {
         if legacy::counts_no_forks(self.state) {
             return;
         }
-        if let Some((row, record)) = self.state.device_mut(slot) {
-            let before = if row.has(marks::FORKED) { record.incidents.forks } else { 0 };
-            record.incidents.forks = before.saturating_add(1);
-        }
+        let (row, record) = self.state.device_mut(handle);
+        let before = if row.has(marks::FORKED) { record.incidents.forks } else { 0 };
+        record.incidents.forks = before.saturating_add(1);
     }
 
     /// Makes a legitimate device suspect. Restricted or revoked devices stay as they are.
     pub(crate) fn suspect(&mut self, terminal: Terminal) {
-        match self.state.legitimacy_at(terminal.slot) {
-            Some(Legitimacy::Provisioned | Legitimacy::Legitimate) => {
+        match self.state.legitimacy_at(terminal.handle) {
+            Legitimacy::Provisioned | Legitimacy::Legitimate => {
                 self.set_legitimacy_of(terminal, Legitimacy::Suspect);
             }
-            Some(
-                Legitimacy::Suspect | Legitimacy::Restricted | Legitimacy::Revoked | Legitimacy::Retired,
-            )
-            | None => {}
+            Legitimacy::Suspect | Legitimacy::Restricted | Legitimacy::Revoked | Legitimacy::Retired => {}
         }
     }
 
     /// Handles a message under `epoch` whose sender knows the log up to `fresh`. If it comes from the other branch of a
     /// fork, and was sent after the fork, two terminals share one secret. Returns true in that case.
     pub(crate) fn hear(&mut self, terminal: Terminal, epoch: Epoch, fresh: LogIndex) -> bool {
-        let slot = terminal.slot;
-        let Some(record) = self.state.records.get(slot) else { return false };
+        let handle = terminal.handle;
+        let record = self.state.record(handle);
         let Some(epoch_state) = record.session.find(epoch) else { return false };
         if self.state.additions.keys.is_exposed(epoch_state.link()) {
             return false;
@@ -391,8 +386,8 @@ impl Step<'_> {
         let Some(fork) = record.session.clone_proof(epoch_state.link(), fresh, self.state.generation) else {
             return false;
         };
-        if terminal.is_primary && self.state.is_owners_epoch(slot, epoch) {
-            self.close_outdated_decision(slot);
+        if terminal.is_primary && self.state.is_owners_epoch(handle, epoch) {
+            self.close_outdated_decision(handle);
         }
         self.flag_clone(terminal, &[fork.index, self.index]);
         true

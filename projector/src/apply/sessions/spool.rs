@@ -6,7 +6,7 @@
 use crate::apply::outcome::{HeartbeatStatus, Outcome};
 use crate::apply::step::Step;
 use crate::state::device_history::SpoolSummary;
-use events::ids::Slot;
+use crate::state::handle::DeviceHandle;
 use events::limits::SPOOLED_BODIES_MAX;
 use events::vocabulary::SpoolDrained;
 use events::vocabulary::heartbeat::SpooledBody;
@@ -18,16 +18,14 @@ impl Step<'_> {
         let outcome = self.heartbeat_observed(&event.heartbeat);
         let committed =
             matches!(&outcome, Outcome::Observed(seen) if seen.status == HeartbeatStatus::Committed);
-        if committed && let Some(slot) = self.state.slot_of(&event.heartbeat.device) {
-            self.take_spooled(slot, &event.spooled);
+        if committed && let Some(handle) = self.state.handle_of(&event.heartbeat.device) {
+            self.take_spooled(handle, &event.spooled);
         }
         outcome
     }
 
-    fn take_spooled(&mut self, slot: Slot, spooled: &[SpooledBody]) {
-        let Some((row, record)) = self.state.device_mut(slot) else {
-            return;
-        };
+    fn take_spooled(&mut self, handle: DeviceHandle, spooled: &[SpooledBody]) {
+        let (row, record) = self.state.device_mut(handle);
         let running = row.boot_count;
         let mut brought: Option<SpoolSummary> = None;
         for body in spooled.iter().take(SPOOLED_BODIES_MAX) {

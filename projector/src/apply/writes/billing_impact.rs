@@ -4,6 +4,7 @@ use super::impact::plan_change;
 use crate::apply::licensing::assignment::Assignment;
 use crate::apply::working_state::WorkingState;
 use crate::state::bulk_change::Harm;
+use crate::state::handle::DeviceHandle;
 use crate::state::license::{License, NO_DEVICE};
 use events::ids::Slot;
 use events::vocabulary::billing::LedgerChange;
@@ -14,7 +15,10 @@ use events::vocabulary::{
 impl WorkingState {
     pub(super) fn hit_by_creation(&self, event: &LicenseCreated) -> Option<(Slot, Harm)> {
         let creation = self.creation(event).ok()?;
-        let slot = creation.attaches.or_else(|| self.attached_slot(creation.existing?)).unwrap_or(NO_DEVICE);
+        let slot = creation
+            .attaches
+            .or_else(|| self.attached_handle(creation.existing?))
+            .map_or(NO_DEVICE, DeviceHandle::slot);
         Some((slot, if creation.existing.is_some() { Harm::Extended } else { Harm::LicenseCreated }))
     }
 
@@ -49,16 +53,17 @@ impl WorkingState {
         } else {
             by_plan?
         };
-        Some((self.attached_slot(at).unwrap_or(NO_DEVICE), harm))
+        Some((self.attached_handle(at).map_or(NO_DEVICE, DeviceHandle::slot), harm))
     }
 
     pub(super) fn hit_by_assignment(&self, event: &LicenseAssigned) -> Option<(Slot, Harm)> {
         let at = self.license_by_id(&event.license)?;
         match self.assignment(at, event).ok()? {
             Assignment::Attach { .. } => None,
-            Assignment::Swap { to, .. } => Some((to, Harm::LosesEntitlements)),
+            Assignment::Swap { to, .. } => Some((to.slot(), Harm::LosesEntitlements)),
             Assignment::Detach | Assignment::Move { .. } => {
-                self.attached_slot(at).filter(|slot| self.has_customer(*slot)).zip(Some(Harm::LosesService))
+                let handle = self.attached_handle(at)?;
+                self.has_customer(handle).then_some((handle.slot(), Harm::LosesService))
             }
         }
     }
@@ -68,7 +73,7 @@ impl WorkingState {
         let license = self.licenses.get(at)?;
         let selected = self.selected_plans(license, &event.selection).ok()?;
         let harm = plan_change(self.plan_of(license)?, &selected.first()?.plan.entitlements);
-        Some((self.attached_slot(at).unwrap_or(NO_DEVICE), harm))
+        Some((self.attached_handle(at).map_or(NO_DEVICE, DeviceHandle::slot), harm))
     }
 
     /// Reads every license.

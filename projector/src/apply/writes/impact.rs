@@ -6,6 +6,7 @@ use crate::apply::licensing::v1::undo::Reversal;
 use crate::apply::working_state::WorkingState;
 use crate::rules::policy::takes;
 use crate::state::bulk_change::{Harm, Hits, NAMED_MAX};
+use crate::state::handle::DeviceHandle;
 use crate::state::license::{CodeStatus, NO_DEVICE};
 use crate::state::row::Row;
 use crate::state::subscription::{ends_before, loses_entitlements};
@@ -39,7 +40,7 @@ impl WorkingState {
         events.iter().for_each(|event| self.add_targets(event, &mut targets));
         let Targets { mut terminals, sources, codes, stations, findings, .. } = targets;
         let cut_off = self.on_sources(sources.into_iter()).into_values().flatten();
-        terminals.extend(cut_off.map(|slot| (slot, Harm::LosesService)));
+        terminals.extend(cut_off.map(|handle| (handle.slot(), Harm::LosesService)));
         let unattached: Vec<_> = terminals.extract_if(.., |(slot, _)| *slot == NO_DEVICE).collect();
         terminals.sort_unstable();
         terminals.dedup_by_key(|(slot, _)| *slot);
@@ -94,7 +95,9 @@ impl WorkingState {
             }
             Guarded::LicenseTransferred(event) => {
                 let hit = self.hit_by_license(&event.license);
-                targets.terminals.extend(hit.filter(|(slot, _)| self.device_at(*slot) == Some(event.from)));
+                targets.terminals.extend(hit.filter(|(slot, _)| {
+                    self.handle_of(&event.from).is_some_and(|from| from.slot() == *slot)
+                }));
             }
             Guarded::LicenseCancelled(event) => {
                 let at = self.license_by_id(&event.license);
@@ -150,31 +153,37 @@ impl WorkingState {
             Guarded::UpdatePlanned(event) => self.add_rollout(&event.offer, |_| true, targets),
             Guarded::UpdatePushed(event) => self.add_phase(event, targets),
             Guarded::DeviceRetired(event) => targets.terminals.extend(
-                self.retirable(&event.device, event.detach_license).map(|slot| (slot, Harm::Retired)),
+                self.retirable(&event.device, event.detach_license)
+                    .map(|handle| (handle.slot(), Harm::Retired)),
             ),
             Guarded::DeviceMarkedStolen(event) => {
                 targets.terminals.extend(self.hit(&event.device, Harm::LosesService))
             }
             Guarded::HardwareKeyBound(event) => {
-                let binds = |slot| self.bound_key(slot).is_none() && self.may_bind(slot, event.key).is_ok();
-                let slot = self.slot_of(&event.device).filter(|slot| binds(*slot));
-                targets.terminals.extend(slot.zip(Some(Harm::KeyBound)));
+                let binds =
+                    |handle| self.bound_key(handle).is_none() && self.may_bind(handle, event.key).is_ok();
+                let handle = self.handle_of(&event.device).filter(|handle| binds(*handle));
+                targets.terminals.extend(handle.map(DeviceHandle::slot).zip(Some(Harm::KeyBound)));
             }
             Guarded::HardwareKeyReplaced(event) => {
-                let slot =
-                    self.slot_of(&event.device).filter(|slot| self.bound_key(*slot) != Some(event.key));
-                targets.terminals.extend(slot.zip(Some(Harm::KeyBound)));
+                let handle =
+                    self.handle_of(&event.device).filter(|handle| self.bound_key(*handle) != Some(event.key));
+                targets.terminals.extend(handle.map(DeviceHandle::slot).zip(Some(Harm::KeyBound)));
             }
             Guarded::HardwareKeyUnbound(event) => {
-                let slot = self.slot_of(&event.device).filter(|slot| self.bound_key(*slot).is_some());
-                targets.terminals.extend(slot.zip(Some(Harm::KeyUnbound)));
+                let handle = self.handle_of(&event.device).filter(|handle| self.bound_key(*handle).is_some());
+                targets.terminals.extend(handle.map(DeviceHandle::slot).zip(Some(Harm::KeyUnbound)));
             }
             // An undo can remove service only if it binds the device again.
             Guarded::BindingChangeUndone(event) => {
-                let is_unbound = |slot: &Slot| self.key_record(*slot).is_some_and(|known| !known.is_bound);
-                targets
-                    .terminals
-                    .extend(self.slot_of(&event.device).filter(is_unbound).zip(Some(Harm::KeyBound)));
+                let is_unbound =
+                    |handle: &DeviceHandle| self.key_record(*handle).is_some_and(|known| !known.is_bound);
+                targets.terminals.extend(
+                    self.handle_of(&event.device)
+                        .filter(is_unbound)
+                        .map(DeviceHandle::slot)
+                        .zip(Some(Harm::KeyBound)),
+                );
             }
             Guarded::LicensePaused(event) => targets.terminals.extend(self.hit_by_license(&event.license)),
             Guarded::LicenseConvertedToCode(event) => {
@@ -242,23 +251,23 @@ impl WorkingState {
     }
 
     fn hit(&self, device: &DeviceId, harm: Harm) -> Option<(Slot, Harm)> {
-        let slot = self.slot_of(device)?;
-        is_in_service(self.legitimacy_at(slot)?).then_some((slot, harm))
+        let handle = self.handle_of(device)?;
+        is_in_service(self.legitimacy_at(handle)).then_some((handle.slot(), harm))
     }
 
     fn hit_by_order(&self, order: &OperationOrdered) -> Option<(Slot, Harm)> {
-        let slot = self.slot_of(&order.device)?;
-        let record = self.records.get(slot)?;
+        let handle = self.handle_of(&order.device)?;
+        let record = self.record(handle);
         let changes_nothing = match order.kind {
             OperationKind::Reinstate => {
-                return (self.legitimacy_at(slot)? == Legitimacy::Revoked)
-                    .then_some((slot, Harm::Readmitted));
+                return (self.legitimacy_at(handle) == Legitimacy::Revoked)
+                    .then_some((handle.slot(), Harm::Readmitted));
             }
             OperationKind::Restrict => {
                 let bound_by = record.incidents.bound_by.and_then(|at| self.operations.get(at));
                 bound_by.is_some_and(|known| lasts_as_long(known.directive.expires, order.expires))
             }
-            OperationKind::SuspendLicense => !self.serves_or_will(slot),
+            OperationKind::SuspendLicense => !self.serves_or_will(handle),
             _ => false,
         };
         self.hit(&order.device, harm_of(order.kind).filter(|_| !changes_nothing)?)
@@ -267,12 +276,11 @@ impl WorkingState {
     fn hit_by_license(&self, license: &LicenseId) -> Option<(Slot, Harm)> {
         let at = self.license_by_id(license)?;
         let license = self.licenses.get(at)?;
-        if self.attached_slot(at).is_none() && !legacy::overlooks_unattached_licenses(self) {
+        if self.attached_handle(at).is_none() && !legacy::overlooks_unattached_licenses(self) {
             return (license.state == LicenseState::Active).then_some((NO_DEVICE, Harm::LosesService));
         }
-        let slot = license.slot;
-        (self.records.get(slot)?.license == Some(at) && self.serves_or_will(slot))
-            .then_some((slot, Harm::LosesService))
+        let handle = self.attached_handle(at)?;
+        self.serves_or_will(handle).then_some((handle.slot(), Harm::LosesService))
     }
 
     /// A cancellation at the end of the term removes no service.
@@ -286,10 +294,10 @@ impl WorkingState {
     }
 
     /// Whether the device's license is active, paused, or only temporarily suspended by automation.
-    fn serves_or_will(&self, slot: Slot) -> bool {
-        self.license_at(slot)
+    fn serves_or_will(&self, handle: DeviceHandle) -> bool {
+        self.license_at(handle)
             .is_some_and(|license| license.v1_state() == LicenseState::Active || license.is_paused())
-            || self.records.get(slot).is_some_and(|record| record.incidents.license_held_by.is_some())
+            || self.record(handle).incidents.license_held_by.is_some()
     }
 
     /// Adds the targets of an automated step for this flag.
@@ -298,7 +306,9 @@ impl WorkingState {
         targets.findings.insert(flag);
         match &found.subject {
             FlagSubject::Source(source) => _ = targets.sources.insert(source),
-            subject => targets.terminals.extend(self.slot_of_subject(subject).zip(harm_of(kind))),
+            subject => targets
+                .terminals
+                .extend(self.handle_of_subject(subject).map(DeviceHandle::slot).zip(harm_of(kind))),
         }
     }
 
@@ -308,10 +318,10 @@ impl WorkingState {
         let offer = signed.unverified();
         let lots = self.lots.iter().filter(|(id, lot)| offer.scope.covers(id, &lot.sku));
         let lots: BTreeSet<_> = lots.map(|(id, _)| id).collect();
-        for ((slot, record), row) in self.records.numbered().zip(self.rows.iter()) {
+        for ((handle, record), row) in self.records_with_handles().zip(self.rows.iter()) {
             let is_behind = is_in_service(row.legitimacy) && row.firmware < offer.firmware;
             if is_behind && lots.contains(&record.factory.lot) && is_due(&record.factory.device) {
-                targets.terminals.push((slot, Harm::Updated));
+                targets.terminals.push((handle.slot(), Harm::Updated));
             }
         }
     }

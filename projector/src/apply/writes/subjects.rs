@@ -42,13 +42,11 @@ impl WorkingState {
         };
         match subject {
             Subject::Device(device) | Subject::Recipient(device) => Some(device),
-            Subject::License(_) | Subject::Code(_) => {
-                self.device_at(self.licenses.get(self.resolve_license(subject)?)?.slot)
-            }
+            Subject::License(_) | Subject::Code(_) => self.device_of_license(self.resolve_license(subject)?),
             Subject::Flag(flag) => flagged(*self.index.flags.get(&flag)?),
             Subject::Case(case) => flagged(self.cases.get(case)?.flag),
             Subject::Source(source) => FlagSubject::Source(source.clone()).device(),
-            Subject::OtpRecord(record) => self.device_at(self.slot_of_record(record)?),
+            Subject::OtpRecord(record) => self.handle_of_record(record).map(|handle| self.device_at(handle)),
         }
     }
 }

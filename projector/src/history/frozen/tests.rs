@@ -1,10 +1,9 @@
 use super::*;
 use crate::state::device::{FactoryData, Record};
 use crate::state::device_history::HistoryEvent;
-use crate::state::row::Row;
 use crate::state::session::{Link, Origin};
 use crate::state::timers::Timer;
-use events::ids::{BootId, DeviceId, LotId, RecordDigest, StationId};
+use events::ids::{BootId, DeviceId, Epoch, Generation, LotId, RecordDigest, Slot, StationId};
 use events::time::Timestamp;
 use events::vocabulary::provisioning::ComponentDigest;
 use events::vocabulary::shared::{ComponentKind, Suite, Wrapped};
@@ -36,16 +35,16 @@ pub(crate) fn record(number: u32) -> Record {
     };
     let mut record = Record::new(factory);
     record.session.current = Some(Link {
-        epoch: 1,
-        parent: 0,
-        branch: 1,
+        epoch: Epoch(1),
+        parent: Epoch(0),
+        branch: Epoch(1),
         root: 0,
         ticket: 0,
         origin: Origin::Resume(numbered(number)),
         server_nonce: numbered(number),
         resumption: wrapped().into(),
         suite: Suite::Aes256Gcm,
-        generation: 1,
+        generation: Generation(1),
         granted: 1,
         granted_at: Timestamp::from_millis(1),
         boot: BootId::from_bytes(numbered(number)),
@@ -69,10 +68,10 @@ fn fleet(devices: u32) -> Projector {
     for number in 0..devices {
         let record = record(number);
         let ends = Timestamp::from_millis(1_000_000 + u64::from(number.wrapping_mul(0x9e37_79b9)));
-        state.timers.set(ends, Timer::LicenseExpires, number);
-        state.rows.push(Row::new(1));
-        state.records.push(record);
-        state.index.add_device(&state.stored.records, number);
+        state.timers.set(ends, Timer::LicenseExpires, Slot(number));
+        let handle = state.add_device(record);
+        state.row_mut(handle).generation = Generation::FIRST;
+        state.index.add_device(&state.stored.records, handle);
     }
     projector
 }
@@ -81,16 +80,16 @@ fn fleet(devices: u32) -> Projector {
 fn send_heartbeats(projector: &mut Projector, devices: u32) {
     for number in (0..devices).step_by(3) {
         let number = number.wrapping_mul(0x9e37_79b9) % devices;
-        if let Some(row) = projector.state.rows.get_mut(number) {
+        if let Some(row) = projector.state.rows.get_mut(Slot(number)) {
             row.heartbeats += 1;
         }
         if number.is_multiple_of(10)
-            && let Some(record) = projector.state.records.get_mut(number)
+            && let Some(record) = projector.state.records.get_mut(Slot(number))
         {
             record.license = Some(number);
         }
     }
-    projector.state.timers.set(Timestamp::from_millis(5), Timer::LicenseExpires, 1);
+    projector.state.timers.set(Timestamp::from_millis(5), Timer::LicenseExpires, Slot(1));
     projector.state.applied += 1;
 }
 

@@ -4,7 +4,7 @@
 use super::{Basis, Challenge, ChallengeResult, OwnershipDispute};
 use crate::features;
 use crate::state::State;
-use events::ids::LogIndex;
+use events::ids::{Epoch, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::shared::Factors;
 
@@ -25,7 +25,7 @@ impl OwnershipDispute {
         let challenge = self.challenge.filter(|it| it.judged == ChallengeResult::ForOne)?;
         Some(match self.confirmed {
             Some(_) => Basis::Support,
-            None if self.coded != 0 => Basis::Code,
+            None if self.coded != Epoch::NONE => Basis::Code,
             None if is_placeholder(&challenge) => Basis::Likely,
             None => Basis::Challenge,
         })

@@ -18,7 +18,8 @@ use super::numbers::Numbers;
 use super::rare_list::RareList;
 use super::row::Row;
 use super::session::Session;
-use events::ids::{BootId, Epoch, LogIndex, Slot};
+use crate::state::handle::DeviceHandle;
+use events::ids::{BootId, Epoch, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
 use events::vocabulary::shared::Factors;
@@ -130,7 +131,7 @@ static NONE: OwnershipDispute = OwnershipDispute {
     challenge: None,
     proof: Proof::NONE,
     holders: RareList::EMPTY,
-    coded: 0,
+    coded: Epoch::NONE,
     confirmed: None,
     decided_by: None,
     coded_until: Timestamp::ZERO,
@@ -252,16 +253,15 @@ impl Session {
 
 impl State {
     /// From `due` on, the next verdict of each of the device's terminals announces a new license token.
-    pub(crate) fn renew_tokens_from(&mut self, slot: Slot, due: Timestamp) {
-        let Some(row) = self.rows.get_mut(slot) else { return };
+    pub(crate) fn renew_tokens_from(&mut self, handle: DeviceHandle, due: Timestamp) {
+        let row = self.row_mut(handle);
         row.lease_due = row.lease_due.min(due);
         if legacy::renews_only_primary_token(self) {
             return;
         }
         // Writing to `incidents` allocates them.
-        if self.records.get(slot).is_some_and(|record| !record.incidents.contest.holders.is_empty())
-            && let Some(record) = self.records.get_mut(slot)
-        {
+        if !self.record(handle).incidents.contest.holders.is_empty() {
+            let record = self.record_mut(handle);
             for holder in record.incidents.contest.holders.iter_mut() {
                 holder.row.lease_due = holder.row.lease_due.min(due);
             }
@@ -269,46 +269,43 @@ impl State {
     }
 
     /// The branch that the license's code opened, while only that code may open another.
-    pub(crate) fn code_branch(&self, slot: Slot) -> Option<Epoch> {
-        let contest = &self.records.get(slot)?.incidents.contest;
+    pub(crate) fn code_branch(&self, handle: DeviceHandle) -> Option<Epoch> {
+        let contest = &self.record(handle).incidents.contest;
         let has_expired = contest.coded_until > Timestamp::ZERO && contest.coded_until <= self.stamp;
-        (contest.coded != 0 && !has_expired).then_some(contest.coded)
+        (contest.coded != Epoch::NONE && !has_expired).then_some(contest.coded)
     }
 
-    pub(crate) fn reserve_code_branch_until(&mut self, slot: Slot, until: Timestamp) {
-        if self.code_branch(slot).is_some()
-            && let Some(record) = self.records.get_mut(slot)
-        {
-            record.incidents.contest.coded_until = until;
+    pub(crate) fn reserve_code_branch_until(&mut self, handle: DeviceHandle, until: Timestamp) {
+        if self.code_branch(handle).is_some() {
+            self.record_mut(handle).incidents.contest.coded_until = until;
         }
     }
 
-    pub(crate) fn set_code_branch(&mut self, slot: Slot, branch: Option<Epoch>) {
+    pub(crate) fn set_code_branch(&mut self, handle: DeviceHandle, branch: Option<Epoch>) {
         // Writing to `incidents` allocates them.
-        let (branch, now) = (branch.unwrap_or(0), self.stamp);
-        if self.records.get(slot).is_some_and(|record| record.incidents.contest.coded != branch)
-            && let Some(record) = self.records.get_mut(slot)
-        {
+        let (branch, now) = (branch.unwrap_or(Epoch::NONE), self.stamp);
+        if self.record(handle).incidents.contest.coded != branch {
+            let record = self.record_mut(handle);
             let has_expired = record.incidents.contest.coded_until <= now;
             record.incidents.contest.coded = branch;
-            if branch == 0 || has_expired {
+            if branch == Epoch::NONE || has_expired {
                 record.incidents.contest.coded_until = Timestamp::ZERO;
             }
         }
     }
 
     /// The index in `holders` of the terminal that was granted this epoch, or `None` for the terminal in the row.
-    pub(crate) fn holder_of(&self, slot: Slot, epoch: Epoch) -> Option<usize> {
-        let holders = &self.records.get(slot)?.incidents.contest.holders;
+    pub(crate) fn holder_of(&self, handle: DeviceHandle, epoch: Epoch) -> Option<usize> {
+        let holders = &self.record(handle).incidents.contest.holders;
         holders.iter().position(|holder| holder.session.find(epoch).is_some())
     }
 
     /// Row and session of the terminal that this epoch was granted to; those of the device's row if there is none.
-    pub(crate) fn speaker(&self, slot: Slot, epoch: Epoch) -> Option<(&Row, &Session)> {
-        let (row, record) = (self.rows.get(slot)?, self.records.get(slot)?);
-        match self.holder_of(slot, epoch).and_then(|at| record.incidents.contest.holders.get(at)) {
-            Some(holder) => Some((&holder.row, &holder.session)),
-            None => Some((row, &record.session)),
+    pub(crate) fn speaker(&self, handle: DeviceHandle, epoch: Epoch) -> (&Row, &Session) {
+        let record = self.record(handle);
+        match self.holder_of(handle, epoch).and_then(|at| record.incidents.contest.holders.get(at)) {
+            Some(holder) => (&holder.row, &holder.session),
+            None => (self.row(handle), &record.session),
         }
     }
 }

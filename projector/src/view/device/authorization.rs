@@ -34,7 +34,7 @@ pub struct Authorization<'a> {
 impl<'a> DeviceView<'a> {
     #[must_use]
     pub fn authorization(&self) -> Authorization<'a> {
-        let license = self.state.license_at(self.slot);
+        let license = self.state.license_at(self.handle);
         let plan = license.and_then(|license| self.state.plan_of(license));
         let floor = license.map(|license| license.floor).unwrap_or_default();
         let is_at_home = self.record.incidents.contest.evidence.location() == Location::Home;
@@ -44,8 +44,8 @@ impl<'a> DeviceView<'a> {
             license: self.license().zip(plan),
             min_lease_to_open: floor.to_open,
             min_lease_to_continue: floor.to_continue,
-            confined: self.state.is_confined(self.slot),
-            disputed: self.state.needs_locations(self.slot),
+            confined: self.state.is_confined(self.handle),
+            disputed: self.state.needs_locations(self.handle),
             owner_lease: if is_at_home { self.record.held.lease } else { 0 },
             ended_after_restore: refusal == Some(ServiceReason::Expired)
                 && self.was_shortened_after_restore(),
@@ -53,7 +53,7 @@ impl<'a> DeviceView<'a> {
     }
 
     fn was_shortened_after_restore(&self) -> bool {
-        let license = self.record.license.zip(self.state.license_at(self.slot));
+        let license = self.record.license.zip(self.state.license_at(self.handle));
         license.zip(self.state.restored_at()).is_some_and(|((at, license), restored)| {
             let changes = self.state.changes_of(at).rev().take_while(|it| it.stamp >= restored);
             changes.filter_map(|it| it.before).any(|before| ends_before(license.expires, before.expires))

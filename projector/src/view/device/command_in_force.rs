@@ -8,6 +8,7 @@ use crate::apply::working_state::WorkingState;
 use crate::state::bans::Ban;
 use crate::state::command::Command;
 use crate::state::flag::Flag;
+use crate::state::handle::DeviceHandle;
 use crate::vocabulary::LicenseState;
 use crate::vocabulary::subject::FlagSubject;
 use events::case_notice::{CaseNotice, reason};
@@ -27,18 +28,19 @@ pub(crate) struct CommandInForce<'a> {
 
 impl WorkingState {
     /// A restricted terminal gets no license token either, so a restriction takes precedence over a license suspension.
-    pub(crate) fn taken(&self, slot: Slot, epoch: Epoch) -> Option<CommandInForce<'_>> {
-        let (row, record) = (self.rows.get(slot)?, self.records.get(slot)?);
+    pub(crate) fn taken(&self, handle: DeviceHandle, epoch: Epoch) -> Option<CommandInForce<'_>> {
+        let row = self.row(handle);
+        let record = self.record(handle);
         let incidents = &record.incidents;
         let (legitimacy, bound_by) =
-            match self.holder_of(slot, epoch).and_then(|at| incidents.contest.holders.get(at)) {
+            match self.holder_of(handle, epoch).and_then(|at| incidents.contest.holders.get(at)) {
                 Some(holder) => (holder.row.legitimacy, holder.bound_by),
                 None => (row.legitimacy, incidents.bound_by),
             };
         let order = match legitimacy {
             Legitimacy::Restricted | Legitimacy::Revoked => bound_by,
             Legitimacy::Provisioned | Legitimacy::Legitimate | Legitimacy::Suspect | Legitimacy::Retired => {
-                self.license_held_by(slot)
+                self.license_held_by(handle)
             }
         };
         let order = self.operations.get(order?)?;
@@ -46,8 +48,8 @@ impl WorkingState {
     }
 
     /// The command with which automation suspended the device's license.
-    fn license_held_by(&self, slot: Slot) -> Option<u32> {
-        let record = self.records.get(slot)?;
+    fn license_held_by(&self, handle: DeviceHandle) -> Option<u32> {
+        let record = self.record(handle);
         let license = self.licenses.get(record.license?)?;
         record.incidents.license_held_by.filter(|_| license.state == LicenseState::Suspended)
     }
@@ -63,7 +65,7 @@ impl WorkingState {
 
 impl<'a> DeviceView<'a> {
     pub(crate) fn taken(&self) -> Option<CommandInForce<'a>> {
-        self.state.taken(self.slot, self.epoch())
+        self.state.taken(self.handle, self.epoch())
     }
 
     /// The ban that blocks all messages of this device.
@@ -99,7 +101,7 @@ impl Projector {
     /// The notice that the terminal with this epoch displays while an automated restriction is in force.
     #[must_use]
     pub fn case_notice(&self, slot: Slot, epoch: Epoch) -> Option<CaseNotice> {
-        let CommandInForce { order, case } = self.state.taken(slot, epoch)?;
+        let CommandInForce { order, case } = self.state.taken(self.state.handle(slot)?, epoch)?;
         let (at, case) = case?;
         let kind = self.state.flags.get(case.flag).and_then(Flag::shown_kind);
         Some(CaseNotice { case: CaseNumber::of(at), kind, until: order.directive.expires })
@@ -108,8 +110,9 @@ impl Projector {
     /// The reason text for that notice, if the terminal cannot derive it from the kind, and its agent can display text.
     #[must_use]
     pub fn case_words(&self, slot: Slot, epoch: Epoch) -> Option<String> {
-        let flag = self.state.flags.get(self.state.taken(slot, epoch)?.case?.1.flag)?;
-        let (_, session) = self.state.speaker(slot, epoch)?;
+        let handle = self.state.handle(slot)?;
+        let flag = self.state.flags.get(self.state.taken(handle, epoch)?.case?.1.flag)?;
+        let (_, session) = self.state.speaker(handle, epoch);
         let is_read = session.find(epoch)?.link().abilities & SHOWS_WORDS != 0;
         let is_known = flag.shown_kind().is_some_and(|kind| reason(kind) == flag.reason());
         (is_read && !is_known).then(|| flag.reason().to_owned())

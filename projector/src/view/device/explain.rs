@@ -14,7 +14,7 @@ use crate::view::api_types::RolloutDeviceState;
 use crate::view::explanation::{Explanation, HolderView, RefusedView, UnfinishedUpdate, UnusedCode};
 use crate::vocabulary::subject::FlagSubject;
 use events::case_number::CaseNumber;
-use events::ids::FlagId;
+use events::ids::{FlagId, Epoch};
 use events::time::{HOUR_MILLIS, Timestamp};
 use events::vocabulary::heartbeat::condition;
 use events::vocabulary::operation::Cause;
@@ -111,7 +111,7 @@ impl DeviceView<'_> {
             owner_confirmed: self.state.confirmed_owner(self.slot).is_some(),
             unused_code,
             hardware_key: self.hardware_key(),
-            storage_failed_at: self.state.storage_failure(self.slot),
+            storage_failed_at: self.state.storage_failure(self.handle),
             rekey_allowed_at: self.rekey_allowed_at(),
         }
     }
@@ -154,7 +154,7 @@ impl DeviceView<'_> {
 
     fn unfinished_update(&self) -> Option<UnfinishedUpdate> {
         let at = self.record.incidents.tried?.rollout;
-        let (rollout, own) = (self.state.rollouts.get(at)?, self.state.rollout_device(at, self.slot)?);
+        let (rollout, own) = (self.state.rollouts.get(at)?, self.state.rollout_device(at, self.handle)?);
         let (firmware, state) = (rollout.offer()?.firmware, own.state);
         // A rollout that has ended has nothing left to install.
         let matters = state == RolloutDeviceState::Failed

@@ -24,7 +24,7 @@ impl DeviceView<'_> {
             return Diagnosis::new(Reason::ClonedWithoutChallenges, advice);
         }
         let is_tied = matches!(
-            self.state.ownership(self.slot),
+            self.state.ownership(self.handle),
             Ownership::Disputed(Stage::AwaitsCode { .. } | Stage::Inconclusive)
         );
         if is_tied && !legacy::restricts_tied_terminals(self.state) {
@@ -35,7 +35,7 @@ impl DeviceView<'_> {
         }
         let asks_code = self
             .state
-            .challenge_at(self.slot)
+            .challenge_at(self.handle)
             .filter(|asked| asked.judged == ChallengeResult::NotYet && asked.factors.has(Factor::Code));
         if let Some(asked) = asks_code {
             return Diagnosis::new(Reason::ClonedAskedForCode { until: asked.until() }, self.by_code());

@@ -102,7 +102,7 @@ impl DeviceView<'_> {
     }
 
     pub(super) fn unused_code(&self) -> Option<UnusedCode> {
-        let (code, at) = self.state.typed_code(self.slot)?;
+        let (code, at) = self.state.typed_code(self.handle)?;
         Some(UnusedCode {
             code: license_id(&code.digest),
             plan: self.state.code_batches.get(code.batch)?.plan.clone(),

@@ -11,13 +11,13 @@ impl DeviceView<'_> {
     /// Whether a node should log the terminal's report.
     #[must_use]
     pub fn is_storage_failure_news(&self) -> bool {
-        self.state.is_storage_failure_news(self.slot)
+        self.state.is_storage_failure_news(self.handle)
     }
 
     pub(super) fn rekey_allowed_at(&self) -> Option<Timestamp> {
         let is_exempt =
-            self.state.rekey_is_demanded(self.slot) || self.state.admits_reset_terminal(self.slot);
-        self.state.rekey_cooldown_end(self.slot).filter(|_| !is_exempt && self.is_licensed())
+            self.state.rekey_is_demanded(self.handle) || self.state.admits_reset_terminal(self.handle);
+        self.state.rekey_cooldown_end(self.handle).filter(|_| !is_exempt && self.is_licensed())
     }
 
     pub(super) fn add_fault(&self, diagnosis: &mut Diagnosis) {

@@ -11,35 +11,35 @@ impl DeviceView<'_> {
     /// The key that must sign the device's session requests.
     #[must_use]
     pub fn bound_key(&self) -> Option<HardwareKey> {
-        self.state.bound_key(self.slot)
+        self.state.bound_key(self.handle)
     }
 
     /// The bound key, or else the last one that signed a granted request.
     #[must_use]
     pub fn known_key(&self) -> Option<HardwareKey> {
-        self.state.key_record(self.slot).map(|known| known.key)
+        self.state.key_record(self.handle).map(|known| known.key)
     }
 
     /// Whether the terminal must sign another request before its key can be bound as part of a list.
     #[must_use]
     pub fn needs_new_key_proof(&self) -> bool {
-        self.state.needs_new_key_proof(self.slot)
+        self.state.needs_new_key_proof(self.handle)
     }
 
     /// Whether a node should log that it refused a request because of its signature.
     #[must_use]
     pub fn is_key_refusal_news(&self) -> bool {
-        self.state.is_key_refusal_news(self.slot)
+        self.state.is_key_refusal_news(self.handle)
     }
 
     #[must_use]
     pub fn hardware_key(&self) -> Option<HardwareKeyView> {
-        let known = self.state.key_record(self.slot)?;
+        let known = self.state.key_record(self.handle)?;
         let refused = known.refused.map(|(cause, at)| KeyRefusalView {
             cause: cause.to_string(),
             at,
             heard_since: self.last_heard() > at,
-            may_be_copy: !self.state.has_missed_heartbeat(self.slot),
+            may_be_copy: !self.state.has_missed_heartbeat(self.handle),
         });
         Some(HardwareKeyView { key: known.key, bound: known.is_bound, since: known.since, refused })
     }

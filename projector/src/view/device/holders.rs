@@ -47,7 +47,7 @@ impl DeviceView<'_> {
         let view = |terminal: Claimant<'_>| {
             let Claimant { row, session, proof, .. } = terminal;
             let TerminalLocation { at_home, network, asn, country, .. } = terminal.location()?;
-            let proof = self.state.with_code(self.slot, proof);
+            let proof = self.state.with_code(self.handle, proof);
             let has_code = terminal.evidence.code_entered_at > Timestamp::ZERO;
             let proven = if has_code { proof.proven.and(Factors::CODE) } else { proof.proven };
             let link = session.current.as_ref().or(session.pending.first())?;
@@ -60,7 +60,7 @@ impl DeviceView<'_> {
                 asked: proof
                     .asked
                     .iter()
-                    .filter(|it| *it != Factor::Code || !self.state.lacks_code(self.slot))
+                    .filter(|it| *it != Factor::Code || !self.state.lacks_code(self.handle))
                     .collect(),
                 proven: proven.iter().collect(),
                 answers: session.supports_challenges(),
@@ -71,7 +71,7 @@ impl DeviceView<'_> {
                 ..self.holder(latest, sessions.collect())
             })
         };
-        self.state.claimants(self.slot).into_iter().filter_map(view).collect()
+        self.state.claimants(self.handle).into_iter().filter_map(view).collect()
     }
 
     fn holder(&self, link: &Link, sessions: Vec<Timestamp>) -> HolderView {

@@ -68,8 +68,8 @@ impl Projector {
     pub fn banned_devices(&self) -> BannedDevices {
         let mut banned = BannedDevices::default();
         for ban in self.state.bans.iter() {
-            match ban.source.at_gate().and_then(|who| self.state.slot_of(&who.parse().ok()?)) {
-                Some(slot) => _ = banned.slots.insert(slot),
+            match ban.source.at_gate().and_then(|who| self.state.handle_of(&who.parse().ok()?)) {
+                Some(handle) => _ = banned.slots.insert(handle.slot()),
                 None => banned.sources.extend(self.state.index.sources.get(&ban.source)),
             }
         }
@@ -84,14 +84,15 @@ impl Projector {
         banned: &BannedDevices,
         counts: &mut BTreeMap<Option<ServiceReason>, u32>,
     ) {
-        for (slot, row) in slots.map_while(|slot| Some((slot, self.state.rows.get(slot)?))) {
+        for handle in self.state.handles_in(slots) {
+            let row = self.state.row(handle);
             let is_plain = row.condition & condition::RESTRICTED == 0
                 && !banned.sources.contains(&row.source)
-                && !banned.slots.contains(&slot);
+                && !banned.slots.contains(&handle.slot());
             let reason = match row.legitimacy {
                 Legitimacy::Legitimate if is_plain && row.has(marks::LICENSED) => None,
                 Legitimacy::Provisioned if is_plain => Some(ServiceReason::NoLicense),
-                _ => self.device(slot).and_then(|device| device.service().reason),
+                _ => DeviceView::of(&self.state, handle).service().reason,
             };
             *counts.entry(reason).or_default() += 1;
         }
@@ -102,7 +103,7 @@ impl Projector {
     #[must_use]
     pub fn service_notice(&self, slot: Slot, epoch: Epoch) -> Option<ServiceNotice> {
         let device = self.device(slot).filter(|_| !legacy::omits_service_notices(&self.state))?;
-        let (row, session) = self.state.speaker(slot, epoch)?;
+        let (row, session) = self.state.speaker(device.handle, epoch);
         let is_about_license = !device.row.has(marks::LICENSED)
             && [row, device.row].iter().all(|it| it.legitimacy != Legitimacy::Restricted);
         if device.record.session.find(epoch).is_none() && !is_about_license {
@@ -131,7 +132,7 @@ struct Obstacle<'a> {
 impl<'a> DeviceView<'a> {
     #[must_use]
     pub fn service(&self) -> Service {
-        let expires = self.state.license_at(self.slot).map(|license| license.service_ends());
+        let expires = self.state.license_at(self.handle).map(|license| license.service_ends());
         let expires = expires.filter(|end| *end != Timestamp::ZERO);
         let obstacles = self.obstacles();
         let Some(first) = obstacles.first() else {
@@ -197,7 +198,7 @@ impl<'a> DeviceView<'a> {
         let by_policy = incidents.license_held_by.map(|order| ordered(ServiceReason::Suspended, Some(order)));
         let mut obstacles: Vec<_> =
             [revoked, banned, restricted, hardware, by_policy].into_iter().flatten().collect();
-        match self.record.license.zip(self.state.license_at(self.slot)) {
+        match self.record.license.zip(self.state.license_at(self.handle)) {
             Some((_, license)) if license.state == LicenseState::Active => {}
             Some((at, _)) => obstacles.extend(self.license_obstacles(at)),
             None => obstacles.push(lasting(ServiceReason::NoLicense)),

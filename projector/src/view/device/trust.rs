@@ -83,7 +83,7 @@ impl DeviceView<'_> {
     /// Whether a re-key with this transcript moves the device to a newer key set, which is always allowed.
     #[must_use]
     pub fn moves_key_set(&self, transcript: &[u8], boot: &BootId, epoch_claimed: Epoch) -> bool {
-        self.state.moves_key_set(self.slot, transcript, boot, epoch_claimed)
+        self.state.moves_key_set(self.handle, transcript, boot, epoch_claimed)
     }
 
     /// Whether an activation that claims this epoch was made before the device's confirmed session.
@@ -112,7 +112,7 @@ impl FrozenState {
     #[must_use]
     pub fn trust_counts(&self, spread_millis: u32) -> (Vec<TrustCount>, u64) {
         let (mut counts, mut unseen) = (BTreeMap::new(), 0);
-        for ((slot, row), record) in self.state.rows.numbered().zip(self.state.records.iter()) {
+        for ((handle, row), record) in self.state.rows_with_handles().zip(self.state.records.iter()) {
             unseen += u64::from(record.factory.has_keys() && record.session.all().next().is_none());
             if let Some(trust @ TerminalTrust { key_set, bundle_version }) = TerminalTrust::of(row, record) {
                 let count = counts.entry(trust).or_insert(TrustCount {
@@ -124,8 +124,8 @@ impl FrozenState {
                 count.terminals += 1;
                 let is_stolen = key_set <= self.state.additions.keys.key_sets.stolen_through;
                 let last_heard = row.last_heard.plus_millis(if is_stolen { spread_millis.into() } else { 0 });
-                let is_silent = self.state.is_silent(slot, &Row { last_heard, ..row.clone() });
-                count.online += u64::from(row.epoch != 0 && record.license.is_some() && !is_silent);
+                let is_silent = self.state.is_silent(handle, &Row { last_heard, ..row.clone() });
+                count.online += u64::from(row.epoch != Epoch::NONE && record.license.is_some() && !is_silent);
             }
         }
         (counts.into_values().collect(), unseen)

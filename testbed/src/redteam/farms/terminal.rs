@@ -27,7 +27,7 @@ impl Terminal {
     pub fn new(device: DeviceId, slot: Slot, unit: u32, source: SourceId) -> Self {
         let mut session = testkit::terminal::Terminal::new(device, slot, unit);
         (session.source, session.boot_count) = (source, 0);
-        Terminal { session, unit, network: Network::default(), former: 0 }
+        Terminal { session, unit, network: Network::default(), former: Epoch(0) }
     }
 
     /// Simulates flash losing its last write, so that the terminal continues from its previous session.
@@ -105,7 +105,7 @@ impl Terminal {
     /// Sends a heartbeat as an agent does. If another terminal has taken over the session, it resumes, and re-keys if
     /// that is refused. Returns false if it got no session.
     pub fn speak(&mut self, log: &mut Log, chance: &mut Chance) -> Result<bool> {
-        if self.session.epoch != 0 && self.beat(log, chance)? {
+        if self.session.epoch != Epoch(0) && self.beat(log, chance)? {
             return Ok(true);
         }
         Ok(self.boot(log, chance)? && self.beat(log, chance)?)

@@ -6,6 +6,7 @@ use super::player::{Player, Proofs};
 use super::report::AttackOutcome;
 use super::world::{EVENING_SECONDS, Layout, MINUTE, World};
 use super::{QUIET_SECONDS, START, Script};
+use events::ids::Epoch;
 use projector::view::FlagSubject;
 use std::net::IpAddr;
 
@@ -63,7 +64,7 @@ pub(super) struct Cloning {
     owner: Viewer,
     copy: Option<Viewer>,
     /// The owner's epoch when it was copied. It identifies the owner, although the copy shows it too.
-    copied_epoch: Option<u32>,
+    copied_epoch: Option<Epoch>,
     networks: Vec<IpAddr>,
     prompted_seconds: u32,
     /// What the cluster has concluded about the copy at any time.

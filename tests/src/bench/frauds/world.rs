@@ -1,7 +1,7 @@
 //! What terminals, shops and staff can do, as the events that nodes would log.
 
 use super::log::Log;
-use events::ids::{AddressDigest, ClusterId, CodeDigest, DeviceId, LicenseId, Slot};
+use events::ids::{AddressDigest, ClusterId, CodeDigest, DeviceId, Epoch, Generation, LicenseId, Slot};
 use events::time::DAY_MILLIS;
 use events::vocabulary::billing::{
     Actor, End, HoldAuthority, HoldName, LedgerChange, PlanSelection, ServicePeriod,
@@ -88,7 +88,7 @@ impl World {
         let mut events: Vec<Event> = vec![
             ClusterCreated {
                 cluster: ClusterId::from_bytes([5; 16]),
-                generation: 1,
+                generation: Generation(1),
                 heartbeat_millis: heartbeat_millis as u32,
             }
             .into(),
@@ -124,9 +124,9 @@ impl World {
     pub fn provision(&mut self, networks: &[DescribedNetwork]) -> usize {
         let first = self.units.len();
         let mut events = Vec::new();
-        for (slot, network) in (self.log.state.fleet_size() as Slot..).zip(networks) {
+        for (slot, network) in (self.log.state.fleet_size() as u32..).zip(networks) {
             let event = factory::device(slot + 1);
-            let mut terminal = Terminal::new(event.device, slot, slot + 1);
+            let mut terminal = Terminal::new(event.device, Slot(slot), slot + 1);
             terminal.source = "eu.gate".parse().unwrap_or(terminal.source);
             self.units.push(Unit { terminal, network: *network, is_mismatched: false });
             events.push(event.into());
@@ -243,7 +243,7 @@ impl World {
                 .into(),
             );
             requests.push(events.len());
-            events.push(match terminal.epoch == 0 || code.is_some() {
+            events.push(match terminal.epoch == Epoch(0) || code.is_some() {
                 true => {
                     let mismatched = Vec::from_iter(is_mismatched.then_some(ComponentKind::EmmcCid));
                     DeviceActivated { mismatched, ..terminal.activation(&self.log.state, code) }.into()
@@ -263,7 +263,7 @@ impl World {
                 heartbeats.push(terminal.observed(&header).into());
             } else {
                 // Like the agent, it re-keys when its session is gone.
-                terminal.epoch = if code.is_some() { terminal.epoch } else { 0 };
+                terminal.epoch = if code.is_some() { terminal.epoch } else { Epoch(0) };
                 refused.push(outcomes[request].clone());
             }
         }
@@ -277,7 +277,7 @@ impl World {
         let mut rows = Vec::with_capacity(units.len());
         for &unit in units {
             let terminal = &mut self.units[unit].terminal;
-            if terminal.epoch != 0 {
+            if terminal.epoch != Epoch(0) {
                 let header = terminal.next_header(self.log.state.applied());
                 match obeys(terminal, &self.log) {
                     true => events.push(terminal.observed(&header).into()),

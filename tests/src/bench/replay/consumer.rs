@@ -74,8 +74,8 @@ fn messages(log: &GeneratedLog, count: usize) -> Result<Vec<Bytes>> {
 
 fn message(row: &HeartbeatRow, stamp: u64) -> Bytes {
     let mut bytes = Vec::with_capacity(MESSAGE_BYTES);
-    bytes.extend_from_slice(&(u128::from(row.slot) * 0x9e37_79b9_7f4a_7c15_f39c_0c16).to_le_bytes());
-    bytes.extend_from_slice(&row.sequence.to_le_bytes());
+    bytes.extend_from_slice(&(u128::from(row.slot.0) * 0x9e37_79b9_7f4a_7c15_f39c_0c16).to_le_bytes());
+    bytes.extend_from_slice(&row.sequence.0.to_le_bytes());
     bytes.extend_from_slice(&stamp.to_le_bytes());
     bytes.extend_from_slice(&row.digest.to_le_bytes());
     bytes.extend_from_slice(&row.seen_low.to_le_bytes());

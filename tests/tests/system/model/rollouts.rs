@@ -10,7 +10,7 @@ use super::laws::{self, Law};
 use super::outcome::{Outcome, Stop};
 use events::batch::{Batch, BatchId, HeartbeatRow, stamped};
 use events::identity::key::SigningKey;
-use events::ids::{ClusterId, CodeBatchId, LotId, RolloutId, StationId};
+use events::ids::{ClusterId, CodeBatchId, Generation, LotId, RolloutId, Slot, StationId};
 use events::time::Timestamp;
 use events::update::{Offer, UpdateFailure, UpdateScope};
 use events::vocabulary::heartbeat::condition::{KNOWS_PLANS, RESTRICTED};
@@ -93,7 +93,7 @@ impl Fleet {
         let events = [
             ClusterCreated {
                 cluster: ClusterId::from_bytes([1; 16]),
-                generation: 1,
+                generation: Generation(1),
                 heartbeat_millis: INTERVAL as u32,
             }
             .into(),
@@ -127,7 +127,7 @@ impl Fleet {
         for _ in 0..self.chance.spread(3, 50) {
             let unit = self.units.len() as u32;
             self.cluster.append(&[DeviceProvisioned { lot, station, ..factory::device(unit) }.into()], &[]);
-            let mut terminal = Terminal::new(factory::device_id(unit), unit, unit);
+            let mut terminal = Terminal::new(factory::device_id(unit), Slot(unit), unit);
             terminal.activate(&mut self.cluster, factory::code(unit));
             let bedtime = self.chance.happens(700).then(|| self.chance.below(24));
             let keeps_lot_file = self.chance.happens(500);
@@ -259,7 +259,7 @@ impl Unit {
         self.is_dark = true;
         let report = TamperReported {
             lot: factory::LOT,
-            record: factory::record_digest(self.terminal.slot),
+            record: factory::record_digest(self.terminal.slot.0),
             reason: rejection::TamperReason::RecordInvalid,
             mismatched: 0,
             source: self.terminal.source.clone(),

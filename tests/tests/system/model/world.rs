@@ -9,6 +9,7 @@ use super::manual::{KEYRING_FULL, NO_BACKUP, NO_HIGHER_LEVEL, OLD_LEVEL};
 use super::office::{Cluster as _, Model};
 use super::outcome::{Outcome, Stop, require, was_taken};
 use super::simulated::Simulated;
+use events::ids::Slot;
 use events::keyring::rotation::KeyList;
 use events::log::horizon::Horizon;
 use events::log::merkle::{Frontier, TreeHash};
@@ -264,7 +265,7 @@ impl World<'_> {
             cluster.fleet.commit(&[KeyringChanged { key_sets, ticket_keys }.into()]);
         }
         let rewrapper = Rewrapper { keyring, entropy, projector, proposer };
-        cluster.rig.api.run(&mut cluster.fleet, rewrapper.step(0)).unwrap().0.unwrap();
+        cluster.rig.api.run(&mut cluster.fleet, rewrapper.step(Slot(0))).unwrap().0.unwrap();
         cluster.edge.fetch_keys(&cluster.fleet).unwrap();
     }
 

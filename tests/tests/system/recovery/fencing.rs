@@ -4,6 +4,7 @@ use super::fencing_keys::{install, rotate};
 use super::site::{Shared, Site, reports, sell};
 use crate::released::programs::released;
 use control::offline::read_keyring;
+use events::ids::Generation;
 use events::keyring::Keyring;
 use events::log::takeover::{Branch, Lineage, Takeover};
 use futures::StreamExt as _;
@@ -173,16 +174,16 @@ async fn forged_statements_and_replayed_replies_stop_nobody() {
     let keyring = read_keyring(&stage.cluster.files.keyring).unwrap();
     let other = Keyring::generate(&mut EntropyRng(&OsEntropy), events::ids::ClusterId::from_bytes([7; 16]));
     let mut lineage = Lineage::default();
-    lineage.push(Branch::at_unknown_index(9));
+    lineage.push(Branch::at_unknown_index(Generation(9)));
     let sign =
         |keys: &Keyring, cluster| Takeover::new(lineage.clone(), []).sign(keys.checkpoint_key(), cluster);
     let valid = sign(&keyring, keyring.cluster);
     let mut altered = valid.clone();
-    altered.takeover.replaces.insert(2);
+    altered.takeover.replaces.insert(Generation(2));
     let probe = |asker, statements| {
         let sender = Announcement {
             instance: asker,
-            generation: 9,
+            generation: Generation(9),
             is_active: true,
             statements,
             ..Default::default()

@@ -10,6 +10,7 @@ use edge_agent::license::wire::{Answer, Nonce};
 use events::case_notice::CaseNotice;
 use events::case_number::CaseNumber;
 use events::envelope::Directive;
+use events::ids::Generation;
 use events::license::ActivationCode;
 use events::time::Timestamp;
 use events::vocabulary::shared::{DirectiveId, Factors, FlagKind, Legitimacy, OperationKind};
@@ -102,7 +103,7 @@ async fn life_of_a_terminal(language: Language, seed: u64) {
     cluster().withholds_tokens = true;
     cluster().stamp = Timestamp::from_millis(number(&until));
     client.until(&[("why_not", "EXPIRED"), ("play", "")]);
-    let id = DirectiveId { generation: 1, index: 900, ordinal: 0 };
+    let id = DirectiveId { generation: Generation(1), index: 900, ordinal: 0 };
     let suspension = Directive { id, kind: OperationKind::SuspendLicense, expires: Timestamp::ZERO };
     cluster().device_mut(terminal.device).directive = Some(suspension);
     client.until(&[("why_not", "NO_LICENSE"), ("ask_code", "")]);

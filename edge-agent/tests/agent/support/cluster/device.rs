@@ -50,7 +50,7 @@ impl ModelDevice {
         self.sessions.clear();
         self.activations.clear();
         self.resumes.clear();
-        self.next_epoch = 1;
+        self.next_epoch = Epoch(1);
     }
 
     /// Whether `epoch` is `ancestor` or one of its descendants.

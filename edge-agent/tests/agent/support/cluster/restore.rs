@@ -3,12 +3,13 @@
 use super::ModelCluster;
 use events::envelope::ticket::parse_hello;
 use events::envelope::{EnvelopeError, RestoreNotice, Ticket};
+use events::ids::Generation;
 use events::vocabulary::rejection::RejectionReason;
 
 impl ModelCluster {
     /// Restores a backup that has no session.
     pub fn restore(&mut self) {
-        self.generation = u32::try_from(self.stamp.as_millis() / 1_000).unwrap();
+        self.generation = Generation(u32::try_from(self.stamp.as_millis() / 1_000).unwrap());
         for device in self.devices.values_mut() {
             device.forget_sessions();
             device.rekeyed_at = None;

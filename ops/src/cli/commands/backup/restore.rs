@@ -395,7 +395,8 @@ impl Restore<'_> {
         let (seen, rehearsal) = (&self.catalog.generations | &plan.generations, self.arguments.rehearsal);
         let former = members_of(self.backup).into_iter().map(|member| member.id);
         RestoreNote {
-            generation: generation_at(now()).max(seen.last().map_or(0, |highest| highest.saturating_add(1))),
+            generation: generation_at(now())
+                .max(seen.last().map_or(Generation(0), |highest| highest.saturating_add(1))),
             without: self.arguments.without.clone(),
             rebuilt_in_term: None,
             repeat: Vec::new(),

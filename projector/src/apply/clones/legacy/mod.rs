@@ -8,7 +8,7 @@ use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
 use crate::state::State;
-use events::ids::Slot;
+use crate::state::handle::DeviceHandle;
 use events::time::Timestamp;
 
 /// Before feature level 11, even the code did not decide against a terminal that cannot answer challenges.
@@ -32,11 +32,11 @@ pub(super) fn ignores_earlier_clone_flags(state: &State) -> bool {
 }
 
 /// Before feature level 12, no epoch that had been used was evicted for another terminal's. Returns whether there is room.
-pub(super) fn evict_only_unused_epoch(state: &mut State, slot: Slot) -> Option<bool> {
+pub(super) fn evict_only_unused_epoch(state: &mut State, handle: DeviceHandle) -> Option<bool> {
     if state.has_level(features::OWNER_RECOVERY) {
         return None;
     }
-    let session = &mut state.records.get_mut(slot)?.session;
+    let session = &mut state.record_mut(handle).session;
     if session.superseded.len() == SUPERSEDED_MAX {
         session.drop_unused();
     }
@@ -99,14 +99,14 @@ pub(super) fn always_prompts(state: &State) -> bool {
 }
 
 /// Before feature level 15, all terminals were asked for the code only in these two stages, and before level 11 in none.
-pub(super) fn asks_all_for_code(state: &WorkingState, slot: Slot) -> Option<bool> {
+pub(super) fn asks_all_for_code(state: &WorkingState, handle: DeviceHandle) -> Option<bool> {
     if state.has_level(features::HOME_NETWORKS) {
         return None;
     }
     Some(
         state.has_level(features::CODE_CHALLENGES)
             && matches!(
-                state.ownership(slot),
+                state.ownership(handle),
                 Ownership::Disputed(Stage::AwaitsCode { .. } | Stage::LeftToPeople { .. })
             ),
     )
@@ -145,19 +145,17 @@ pub(super) fn stores_no_basis(state: &State) -> bool {
 /// Before feature level 15, a decision by the code or by support needed a challenge. Returns when that was issued.
 pub(super) fn encode_customer_decision(
     step: &mut Step<'_>,
-    slot: Slot,
+    handle: DeviceHandle,
     flagged_at: Timestamp,
 ) -> Option<Timestamp> {
     if !stores_no_basis(step.state) {
         return None;
     }
-    let record = step.state.records.get_mut(slot)?;
+    let record = step.state.record_mut(handle);
     Some(record.incidents.contest.encode_customer_decision(flagged_at, step.index))
 }
 
 /// Before feature level 15, a placeholder replaced the challenge to mark the likely owner.
-pub(super) fn encode_likely_owner(step: &mut Step<'_>, slot: Slot) {
-    if let Some(record) = step.state.records.get_mut(slot) {
-        record.incidents.contest.encode_likely_owner(step.now, step.index);
-    }
+pub(super) fn encode_likely_owner(step: &mut Step<'_>, handle: DeviceHandle) {
+    step.state.record_mut(handle).incidents.contest.encode_likely_owner(step.now, step.index);
 }

@@ -3,8 +3,8 @@
 use crate::apply::clones::code_entry::RESERVED_MILLIS;
 use crate::apply::step::Step;
 use crate::state::escalation::Phase;
+use crate::state::handle::DeviceHandle;
 use crate::vocabulary::subject::FlagSubject;
-use events::ids::Slot;
 use events::limits::REKEY_REST_MILLIS;
 use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
@@ -18,25 +18,29 @@ impl Step<'_> {
                 && self.state.has_case_without_action(it.flag)
         });
         for (key, escalation) in Vec::from_iter(idle.map(|(key, it)| (key.clone(), it.clone()))) {
-            if let Some(slot) = self.state.slot_of_subject(&key.0).filter(|slot| self.state.lacks_code(*slot))
+            if let Some(handle) =
+                self.state.handle_of_subject(&key.0).filter(|handle| self.state.lacks_code(*handle))
                 && let Some(policy) = self.state.policy(&key.1).filter(|policy| !policy.simulate).cloned()
             {
-                if self.state.has_equal_rival(slot) {
-                    self.change_floor(slot, |floor| (floor.to_open, floor.awaited) = (floor.to_continue, 0));
+                if self.state.has_equal_rival(handle) {
+                    self.change_floor(handle, |floor| {
+                        (floor.to_open, floor.awaited) = (floor.to_continue, 0)
+                    });
                 }
-                self.refer_to_support(slot, &policy, key, escalation);
+                self.refer_to_support(handle, &policy, key, escalation);
             }
         }
     }
 
     /// Before feature level 15, devices had no homes, and disputes had no course.
     pub(crate) fn upgrade_homes(&mut self) {
-        for slot in 0..Slot::try_from(self.state.rows.len()).unwrap_or(Slot::MAX) {
-            let login = self.state.rows.get(slot).and_then(|row| Some((row.places.stay()?, row.last_heard)));
-            let is_contested = self.state.is_contested(slot);
-            let copied_until = self.last_sign_of_copy(slot).map(|last| last.plus_millis(RESERVED_MILLIS));
+        for handle in self.state.handles() {
+            let row = self.state.row(handle);
+            let login = row.places.stay().map(|stay| (stay, row.last_heard));
+            let is_contested = self.state.is_contested(handle);
+            let copied_until = self.last_sign_of_copy(handle).map(|last| last.plus_millis(RESERVED_MILLIS));
             let now = self.now;
-            self.change_addresses(slot, |known| {
+            self.change_addresses(handle, |known| {
                 known.upgrade();
                 let Some(((network, since), until)) = login else { return };
                 // The last login may have been a copy's, and then only proofs can make its network a home.
@@ -48,59 +52,55 @@ impl Step<'_> {
                     *known = known.with_login(network, since, until);
                 }
             });
-            self.limit_code_reservation(slot);
-            self.keep_rekey_cooldown(slot);
+            self.limit_code_reservation(handle);
+            self.keep_rekey_cooldown(handle);
             if is_contested {
-                self.upgrade_dispute(slot);
+                self.upgrade_dispute(handle);
             }
         }
     }
 
     /// Earlier levels reserved the identity for the code without an end.
-    fn limit_code_reservation(&mut self, slot: Slot) {
-        if self.state.code_branch(slot).is_some() {
-            let last_sign = self.last_sign_of_copy(slot).unwrap_or_default();
-            self.state.reserve_code_branch_until(slot, last_sign.plus_millis(RESERVED_MILLIS));
+    fn limit_code_reservation(&mut self, handle: DeviceHandle) {
+        if self.state.code_branch(handle).is_some() {
+            let last_sign = self.last_sign_of_copy(handle).unwrap_or_default();
+            self.state.reserve_code_branch_until(handle, last_sign.plus_millis(RESERVED_MILLIS));
         }
     }
 
-    fn last_sign_of_copy(&self, slot: Slot) -> Option<Timestamp> {
-        let flags = self.state.flags_of(&FlagSubject::Device(self.state.device_at(slot)?));
+    fn last_sign_of_copy(&self, handle: DeviceHandle) -> Option<Timestamp> {
+        let flags = self.state.flags_of(&FlagSubject::Device(self.state.device_at(handle)));
         let signs = flags.filter(|flag| flag.kind == FlagKind::Clone || flag.is_about_usage());
         signs.map(|flag| flag.raised_at.max(flag.seen_again)).max()
     }
 
     /// A wait that was announced before the upgrade still ends at its time.
-    fn keep_rekey_cooldown(&mut self, slot: Slot) {
-        let is_waiting = self.state.records.get(slot).is_some_and(|it| {
-            let at = it.incidents.rekeyed_at;
-            it.incidents.rekey_burst == 0
-                && at > Timestamp::ZERO
-                && self.now < at.plus_millis(REKEY_REST_MILLIS)
-        });
-        if is_waiting
-            && !self.state.shows_no_copy(slot)
-            && let Some(record) = self.state.records.get_mut(slot)
-        {
-            record.incidents.rekey_burst = 1;
+    fn keep_rekey_cooldown(&mut self, handle: DeviceHandle) {
+        let incidents = &self.state.record(handle).incidents;
+        let at = incidents.rekeyed_at;
+        let is_waiting = incidents.rekey_burst == 0
+            && at > Timestamp::ZERO
+            && self.now < at.plus_millis(REKEY_REST_MILLIS);
+        if is_waiting && !self.state.shows_no_copy(handle) {
+            self.state.record_mut(handle).incidents.rekey_burst = 1;
         }
     }
 
     /// Earlier levels restricted all terminals without evidence. A copy that is still in use raises a new flag.
-    fn upgrade_dispute(&mut self, slot: Slot) {
-        self.begin_dispute(slot, self.now);
-        if self.state.clone_restriction(slot).is_none() {
+    fn upgrade_dispute(&mut self, handle: DeviceHandle) {
+        self.begin_dispute(handle, self.now);
+        if self.state.clone_restriction(handle).is_none() {
             return;
         }
-        let case = self.state.open_clone(slot).and_then(|flag| self.state.case_of_flag(flag));
+        let case = self.state.open_clone(handle).and_then(|flag| self.state.case_of_flag(flag));
         let is_reviewed = case.is_some_and(|(_, case)| {
             case.decided.is_some()
                 || case.ask.as_ref().is_some_and(|ask| ask.given.len() >= usize::from(ask.needed))
         });
         if is_reviewed {
-            self.change_course(slot, |course| course.is_enforced_by_person = true);
-        } else if !self.state.ownership(slot).spares_primary() {
-            self.dismiss_contest(slot, "its restriction may have stopped the owner");
+            self.change_course(handle, |course| course.is_enforced_by_person = true);
+        } else if !self.state.ownership(handle).spares_primary() {
+            self.dismiss_contest(handle, "its restriction may have stopped the owner");
         }
     }
 }

@@ -8,12 +8,13 @@ use super::request::Request;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
+use crate::state::handle::DeviceHandle;
 use crate::state::ledger::HoldId;
 use crate::state::license::{CodeStatus, LicenseChange, license_id};
 use crate::state::subscription::{ChangeDetail, ends_before};
 use crate::state::timers::Timer;
 use crate::vocabulary::{CodeKind, DirectiveView, LicenseState};
-use events::ids::{CodeBatchId, LicenseId, Slot};
+use events::ids::{CodeBatchId, LicenseId};
 use events::limits::{BATCH_EVENTS_MAX, CODES_PER_EVENT_MAX};
 use events::time::Timestamp;
 use events::vocabulary::billing::HoldName;
@@ -175,11 +176,11 @@ impl Step<'_> {
 
     /// Withdraws the token recall, because the device gets a new token to replace that of its canceled license, and
     /// must not delete the new one.
-    pub(crate) fn withdraw_recall(&mut self, slot: Slot) {
-        let license = self.state.records.get(slot).and_then(|record| record.license);
-        let has_ended = self.state.license_at(slot).is_some_and(|license| license.has_ended());
+    pub(crate) fn withdraw_recall(&mut self, handle: DeviceHandle) {
+        let license = self.state.record(handle).license;
+        let has_ended = self.state.license_at(handle).is_some_and(|license| license.has_ended());
         if has_ended && license.is_some_and(|at| self.state.token_before_cancellation_ends(at).is_some()) {
-            self.withdraw(slot, |kind| kind == OperationKind::SuspendLicense);
+            self.withdraw(handle, |kind| kind == OperationKind::SuspendLicense);
         }
     }
 
@@ -187,22 +188,23 @@ impl Step<'_> {
     pub(crate) fn recall_tokens(&mut self) {
         let mut ordinals = RECALL_ORDINALS;
         for at in std::mem::take(&mut self.recalls) {
-            let Some((slot, order)) = self.recall_of(at) else { continue };
+            let Some((handle, order)) = self.recall_of(at) else { continue };
             let Some(ordinal) = ordinals.next() else {
-                self.state.timers.set(self.now, Timer::LicenseExpires, slot);
+                self.state.timers.set(self.now, Timer::LicenseExpires, handle.slot());
                 continue;
             };
             let id = DirectiveId { generation: self.state.generation, index: self.index, ordinal };
             let directive = DirectiveView { id, kind: order.kind, expires: order.expires };
-            let operation = self.record_order(slot, directive, &order);
-            self.direct(slot, operation, directive);
+            let operation = self.record_order(handle, directive, &order);
+            self.direct(handle, operation, directive);
         }
     }
 
     /// Returns `None` if the license has since been renewed or replaced, or its token was already recalled.
-    fn recall_of(&self, at: u32) -> Option<(Slot, OperationOrdered)> {
+    fn recall_of(&self, at: u32) -> Option<(DeviceHandle, OperationOrdered)> {
         let license = self.state.licenses.get(at)?;
-        let record = self.state.records.get(license.slot).filter(|record| record.license == Some(at))?;
+        let handle = self.state.attached_handle(at)?;
+        let record = self.state.record(handle);
         let (expires, LicenseChange { by, reason, .. }) = match license.state {
             LicenseState::Active => return None,
             LicenseState::Suspended => {
@@ -223,6 +225,6 @@ impl Step<'_> {
         let is_open =
             record.directives.iter().any(|open| (open.view.kind, open.view.expires) == (kind, expires));
         let order = OperationOrdered { kind, device: record.factory.device, cause, expires };
-        (!is_open).then_some((license.slot, order))
+        (!is_open).then_some((handle, order))
     }
 }

@@ -25,7 +25,7 @@ impl WorkingState {
     /// suspending the license itself records one, and recalls its token with a command in the same entry.
     pub(crate) fn suspending_command(&self, at: u32) -> Option<&Cause> {
         let license = self.licenses.get(at).filter(|license| license.is_withheld())?;
-        let commands = self.index.operations_of.get(&self.device_at(license.slot)?)?;
+        let commands = self.index.operations_of.get(&self.device_at(self.handle_of_license(license)?))?;
         let mut commands = commands.iter().filter_map(|at| self.operations.get(*at));
         let command = commands.rfind(|command| command.directive.kind == OperationKind::SuspendLicense)?;
         let change = self.changes_of(at).rfind(|change| change.what == LicenseMove::Suspended);

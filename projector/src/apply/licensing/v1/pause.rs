@@ -6,9 +6,9 @@
 use super::request::Request;
 use crate::apply::outcome::Outcome;
 use crate::apply::step::Step;
+use crate::state::handle::DeviceHandle;
 use crate::state::subscription::ChangeDetail;
 use crate::vocabulary::LicenseMove;
-use events::ids::Slot;
 use events::time::Timestamp;
 use events::vocabulary::LicensePaused;
 
@@ -17,8 +17,8 @@ impl Step<'_> {
         self.request((&event.license, &event.by, &event.reason), Request::Pause(event.until))
     }
 
-    pub(crate) fn end_pause_when_due(&mut self, slot: Slot) {
-        let at = self.state.records.get(slot).and_then(|record| record.license);
+    pub(crate) fn end_pause_when_due(&mut self, handle: DeviceHandle) {
+        let at = self.state.record(handle).license;
         let Some(edit) = at.and_then(|at| self.state.edit_by_timer(at, "the pause ended")) else { return };
         if edit.license.is_paused() && edit.license.subscription.paused_until <= self.now {
             self.activate_license(edit.at);

@@ -3,11 +3,12 @@
 use super::pause::shifted;
 use super::request::Request;
 use super::undo::Reversal;
+use crate::apply::clones::holder::Terminal;
 use crate::apply::licensing::license_edit::LicenseEdit;
 use crate::apply::step::Step;
 use crate::state::device_history::HistoryEvent;
 use crate::state::ledger::{Ledger, LedgerStatus};
-use crate::state::license::{CodeStatus, NO_DEVICE};
+use crate::state::license::CodeStatus;
 use crate::state::subscription::ChangeDetail;
 use crate::vocabulary::{LicenseMove, LicenseState};
 use events::time::Timestamp;
@@ -30,7 +31,7 @@ impl Step<'_> {
             self.continue_trial(edit, code);
         }
         if matches!(request, Request::Suspend | Request::Resume) {
-            self.let_license_go(edit.license.slot);
+            self.let_go_of(&edit.license);
         }
         self.store_and_report(edit, ledger, |step, end| step.report_request(edit, request, end));
     }
@@ -98,7 +99,7 @@ impl Step<'_> {
         let Reversal { from, to, codes } = reversal;
         self.restore_plan(edit, reversal);
         if to.state == LicenseState::Suspended {
-            self.let_license_go(edit.license.slot);
+            self.let_go_of(&edit.license);
         }
         self.store_and_report(edit, ledger, |step, mut end| {
             if to.subscription.is_repaid {
@@ -136,12 +137,14 @@ impl Step<'_> {
         report: impl FnOnce(&mut Self, ReportedEnd),
     ) {
         let LicenseEdit { at, license, .. } = *edit;
-        if license.has_ended() && license.slot != NO_DEVICE && self.state.status_with(at, &ledger).is_running
+        if license.has_ended()
+            && let Some(handle) = self.state.handle_of_license(&license)
+            && self.state.status_with(at, &ledger).is_running
         {
-            if self.state.may_take(license.slot).is_ok() {
-                self.return_to_device(at, license.slot);
+            if self.state.may_take(handle).is_ok() {
+                self.return_to_device(at, handle);
             }
-            self.admit(edit.terminal());
+            self.admit(edit.entered_at.unwrap_or(Terminal::primary(handle)));
         }
         self.store_ledger_with(at, ledger, |step, license, status: &LedgerStatus| {
             let expiry = |end: Option<End>| end.map_or(license.created_at, End::to_expiry);
@@ -169,7 +172,7 @@ impl Step<'_> {
             Some(_) => HistoryEvent::LicenseCancelled { license: edit.id, ends: expires },
             None => HistoryEvent::LicenseRenewed { license: edit.id, expires },
         };
-        self.add_history(edit.license.slot, history);
+        self.add_license_history(&edit.license, history);
         self.record_move(edit, LicenseMove::Renewed { expires }, cancelled_from, detail);
     }
 

@@ -5,7 +5,7 @@ use crate::apply::licensing::license_edit::LicenseEdit;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::state::license::{License, NO_DEVICE};
+use crate::state::license::License;
 use crate::state::subscription::ends_before;
 use crate::vocabulary::LicenseState;
 use events::ids::{CodeDigest, LicenseId};
@@ -45,9 +45,9 @@ impl WorkingState {
         let has_ended = license.has_ended();
         let is_cancelled = self.cancellation(at).is_some();
         // A license returns to its former device, unless that has another one by now.
-        let may_return = || match license.slot == NO_DEVICE || self.is_on_its_device(at) {
-            true => Ok(()),
-            false => self.may_take(license.slot),
+        let may_return = || match self.handle_of_license(license) {
+            Some(former) if !self.is_on_its_device(at) => self.may_take(former),
+            Some(_) | None => Ok(()),
         };
         match request {
             Request::Renew(end) if end == license.expires && !has_ended && !is_cancelled => {

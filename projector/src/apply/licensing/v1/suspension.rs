@@ -3,9 +3,9 @@
 use super::legacy;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
+use crate::state::handle::DeviceHandle;
 use crate::state::ledger::{Fact, HoldId, Ledger, Origin};
 use crate::state::license::License;
-use events::ids::Slot;
 use events::vocabulary::billing::{End, HoldName};
 
 impl WorkingState {
@@ -22,8 +22,8 @@ impl WorkingState {
 
 impl Step<'_> {
     /// Records an operator's `suspend-license` command.
-    pub(crate) fn place_suspension(&mut self, slot: Slot, operator: &str) {
-        let Some(at) = self.state.records.get(slot).and_then(|record| record.license) else { return };
+    pub(crate) fn place_suspension(&mut self, handle: DeviceHandle, operator: &str) {
+        let Some(at) = self.state.record(handle).license else { return };
         let id = HoldId { name: HoldName::Suspension, owner: Some(operator.to_owned()), reference: None };
         self.amend_ledger(at, |state, ledger| {
             if !ledger.open_holds(state.stamp).any(|hold| hold.id == id) {

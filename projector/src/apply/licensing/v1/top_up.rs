@@ -7,10 +7,11 @@ use crate::apply::licensing::license_edit::LicenseEdit;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
+use crate::state::handle::DeviceHandle;
 use crate::state::license::{Code, CodeStatus, License};
 use crate::state::subscription::{ChangeDetail, TYPED_CODE_KEPT_MILLIS};
 use crate::vocabulary::CodeKind;
-use events::ids::{BootId, CodeDigest, Slot};
+use events::ids::{BootId, CodeDigest};
 use events::time::Timestamp;
 use events::vocabulary::{LicenseToppedUp, TopUpCodesIssued};
 
@@ -59,9 +60,9 @@ impl WorkingState {
 
     /// The license that this code extends if it is entered at this terminal. A top-up code that has no license to
     /// extend acts as an ordinary code.
-    pub(crate) fn extended_by(&self, slot: Slot, code: &CodeDigest) -> Option<u32> {
+    pub(crate) fn extended_by(&self, handle: DeviceHandle, code: &CodeDigest) -> Option<u32> {
         let code = self.code(code).filter(|code| code.status == CodeStatus::Unused)?;
-        let (batch, at) = (self.code_batches.get(code.batch)?, self.records.get(slot)?.license?);
+        let (batch, at) = (self.code_batches.get(code.batch)?, self.record(handle).license?);
         if self.follows_trial(at, batch) {
             return Some(at);
         }
@@ -77,18 +78,19 @@ impl WorkingState {
     }
 
     /// Anybody can buy a top-up code, so it must not give a copy a session that only the license's own code may open.
-    pub(crate) fn may_top_up(&self, slot: Slot, boot: &BootId) -> bool {
+    pub(crate) fn may_top_up(&self, handle: DeviceHandle, boot: &BootId) -> bool {
         // In a dispute, the owner may be any of the terminals.
-        let accepts_others = self.reservation(slot).is_open() && !legacy::tops_up_only_at_primary(self, slot);
-        self.records.get(slot).is_some_and(|record| record.session.is_of(boot) || accepts_others)
+        let accepts_others =
+            self.reservation(handle).is_open() && !legacy::tops_up_only_at_primary(self, handle);
+        self.record(handle).session.is_of(boot) || accepts_others
     }
 
     /// The unused code that was recently refused at this terminal because it already has a license, and the time of the
     /// refusal.
-    pub(crate) fn typed_code(&self, slot: Slot) -> Option<(&Code, Timestamp)> {
-        let &(code, at) = self.additions.code_history.typed.get(&slot)?;
+    pub(crate) fn typed_code(&self, handle: DeviceHandle) -> Option<(&Code, Timestamp)> {
+        let &(code, at) = self.additions.code_history.typed.get(&handle.slot())?;
         let code = self.codes.get(code).filter(|code| code.status == CodeStatus::Unused)?;
-        (self.stamp.millis_since(at) < TYPED_CODE_KEPT_MILLIS && self.has_customer(slot))
+        (self.stamp.millis_since(at) < TYPED_CODE_KEPT_MILLIS && self.has_customer(handle))
             .then_some((code, at))
     }
 }
@@ -107,7 +109,7 @@ impl Step<'_> {
 
     /// Whether the code was a top-up for the device's license.
     pub(crate) fn top_up_at_terminal(&mut self, terminal: Terminal, code: CodeDigest) -> bool {
-        let at = self.state.extended_by(terminal.slot, &code);
+        let at = self.state.extended_by(terminal.handle, &code);
         let edit =
             at.and_then(|at| self.state.edit(at, "the customer", "typed a top-up code at the terminal"));
         let edit = edit.map(|edit| LicenseEdit { entered_at: Some(terminal), ..edit });
@@ -115,11 +117,11 @@ impl Step<'_> {
     }
 
     /// Remembers a valid code that a licensed terminal refused, so that support can apply it.
-    pub(crate) fn remember_typed_code(&mut self, slot: Slot, code: &CodeDigest) {
+    pub(crate) fn remember_typed_code(&mut self, handle: DeviceHandle, code: &CodeDigest) {
         let Some(code) = self.state.code_at(code) else { return };
-        if !legacy::omits_code_history(self.state) && self.state.has_customer(slot) {
+        if !legacy::omits_code_history(self.state) && self.state.has_customer(handle) {
             let (now, typed) = (self.now, &mut self.state.additions.code_history.typed);
-            if typed.insert(slot, (code, now)).is_none() {
+            if typed.insert(handle.slot(), (code, now)).is_none() {
                 typed.retain(|_, (_, at)| now.millis_since(*at) < TYPED_CODE_KEPT_MILLIS);
             }
         }

@@ -9,7 +9,7 @@ use crate::apply::licensing::license_edit::LicenseEdit;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::state::license::{CodeStatus, LicenseChange, NO_DEVICE};
+use crate::state::license::{CodeStatus, LicenseChange};
 use crate::state::subscription::{ChangeDetail, Terms};
 use crate::vocabulary::{LicenseMove, LicenseState};
 use events::ids::LogIndex;
@@ -87,10 +87,13 @@ impl WorkingState {
         let to = self.restored(from, first.before.ok_or_else(nothing)?, &parts, first.stamp);
         let codes = own.filter_map(|change| self.code_after_undo(at, &change.detail).transpose());
         let codes: Vec<_> = codes.collect::<Result<_, _>>()?;
-        let slot = self.licenses.get(at).ok_or_else(nothing)?.slot;
-        let was_replaced = slot != NO_DEVICE && !self.is_on_its_device(at);
-        if from.state == LicenseState::Expired && to.state != from.state && was_replaced {
-            self.may_take(slot)?;
+        let license = self.licenses.get(at).ok_or_else(nothing)?;
+        if from.state == LicenseState::Expired
+            && to.state != from.state
+            && let Some(former) = self.handle_of_license(license)
+            && !self.is_on_its_device(at)
+        {
+            self.may_take(former)?;
         }
         // The terms say nothing about a period that has not begun.
         let changes_ledger = || {

@@ -4,7 +4,7 @@ use super::{open_checkpoint, open_note, public_key, read_document};
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
-use events::ids::{ClusterId, Generation, LogIndex, NodeId, Slot};
+use events::ids::{ClusterId, Generation, LogIndex, NodeId, Sequence, Slot};
 use events::log::checkpoint::{Checkpoint, CheckpointError};
 use events::log::leaf::{BatchLeaf, Item};
 use events::log::proof_file::{ProofError, ProofFile, ProvenClaim};
@@ -47,10 +47,27 @@ struct CheckReport {
 #[serde(tag = "shows", rename_all = "snake_case")]
 enum ProvenFact {
     Checkpoint,
-    Growth { since: u64 },
-    Entry { index: LogIndex, batch: Option<BatchSummary> },
-    Event { index: LogIndex, item: u32, batch: BatchSummary, event: Box<Event> },
-    Heartbeat { index: LogIndex, item: u32, batch: BatchSummary, slot: Slot, sequence: u32, condition: u8 },
+    Growth {
+        since: u64,
+    },
+    Entry {
+        index: LogIndex,
+        batch: Option<BatchSummary>,
+    },
+    Event {
+        index: LogIndex,
+        item: u32,
+        batch: BatchSummary,
+        event: Box<Event>,
+    },
+    Heartbeat {
+        index: LogIndex,
+        item: u32,
+        batch: BatchSummary,
+        slot: Slot,
+        sequence: Sequence,
+        condition: u8,
+    },
 }
 
 #[derive(Serialize)]

@@ -54,7 +54,7 @@ impl Step<'_> {
                 if license.is_paused() {
                     self.cut_pause(edit);
                 } else if license.is_withheld() {
-                    self.let_license_go(license.slot);
+                    self.let_go_of(&license);
                 } else {
                     self.set_license_state(edit.at, LicenseState::Suspended);
                 }
@@ -77,26 +77,33 @@ impl Step<'_> {
     /// Sets a later end, which the caller records. A license that has ended is active again.
     fn extend(&mut self, edit: &LicenseEdit<'_>, expires: Timestamp) {
         let LicenseEdit { at, id, license, .. } = *edit;
-        let slot = license.slot;
 
-        self.return_to_device(at, slot);
+        if let Some(handle) = self.state.handle_of_license(&license) {
+            self.return_to_device(at, handle);
+        }
         if let Some(license) = self.state.licenses.get_mut(at) {
             (license.expires, license.subscription.is_repaid) = (expires, false);
         }
         self.set_license_timers(at);
-        self.add_history(slot, HistoryEvent::LicenseRenewed { license: id, expires });
+        self.add_license_history(&license, HistoryEvent::LicenseRenewed { license: id, expires });
         if license.has_ended() {
             self.set_license_state(at, self.state.state_when_reopened(at));
         }
-        self.admit(edit.terminal());
+        if let Some(terminal) = edit.terminal(self.state) {
+            self.admit(terminal);
+        }
     }
 
     /// Makes a license that has ended active again. The caller sets its end.
     fn reopen(&mut self, at: u32) {
-        let Some(slot) = self.state.licenses.get(at).map(|license| license.slot) else { return };
-        self.return_to_device(at, slot);
+        let handle = self.state.handle_of_license_at(at);
+        if let Some(handle) = handle {
+            self.return_to_device(at, handle);
+        }
         self.set_license_state(at, self.state.state_when_reopened(at));
-        self.admit(Terminal::primary(slot));
+        if let Some(handle) = handle {
+            self.admit(Terminal::primary(handle));
+        }
     }
 
     /// Moves the end time in either direction. The license ends if that time has passed, but an ended license is not
@@ -109,10 +116,10 @@ impl Step<'_> {
     ) {
         let Some(license) = self.state.licenses.get_mut(edit.at) else { return };
         license.expires = expires;
-        let (slot, has_ended) = (license.slot, license.has_ended());
+        let license = *license;
         self.refresh_token(edit.at);
-        self.add_history(
-            slot,
+        self.add_license_history(
+            &license,
             match cancelled_from {
                 Some(_) => HistoryEvent::LicenseCancelled { license: edit.id, ends: expires },
                 None => HistoryEvent::LicenseRenewed { license: edit.id, expires },
@@ -121,17 +128,17 @@ impl Step<'_> {
         self.record_move(edit, LicenseMove::Renewed { expires }, cancelled_from, detail);
         if expires == Timestamp::ZERO || expires > self.now {
             self.set_license_timers(edit.at);
-        } else if !has_ended {
+        } else if !license.has_ended() {
             self.end_license(edit.at);
         }
     }
 
     /// Suspends the license and recalls its token. With `until` it is a pause; the caller moves the end.
     fn suspend_until(&mut self, edit: &LicenseEdit<'_>, until: Timestamp) {
-        self.let_license_go(edit.license.slot);
+        self.let_go_of(&edit.license);
         self.change_subscription(edit.at, |subscription| subscription.paused_until = until);
         self.set_license_state(edit.at, LicenseState::Suspended);
-        self.device_changed(edit.license.slot);
+        self.device_of_license_changed(&edit.license);
         self.set_license_timers(edit.at);
         self.report_suspension(edit, until);
     }
@@ -139,7 +146,7 @@ impl Step<'_> {
     /// Ends a pause before its time. The license stays suspended.
     fn cut_pause(&mut self, edit: &LicenseEdit<'_>) {
         self.change_subscription(edit.at, |subscription| subscription.paused_until = Timestamp::ZERO);
-        self.device_changed(edit.license.slot);
+        self.device_of_license_changed(&edit.license);
         self.shift_end(edit, edit.license.subscription.paused_until, self.now);
     }
 
@@ -180,11 +187,9 @@ impl Step<'_> {
     fn end_at(&mut self, at: u32, id: LicenseId, ends: Timestamp) {
         let Some(license) = self.state.licenses.get_mut(at) else { return };
         license.expires = ends;
-        let slot = license.slot;
-        if let Some(row) = self.state.rows.get_mut(slot) {
-            row.lease_due = Timestamp::ZERO;
-        }
-        self.add_history(slot, HistoryEvent::LicenseCancelled { license: id, ends });
+        let Some(handle) = self.state.handle_of_license_at(at) else { return };
+        self.make_lease_due(handle);
+        self.add_history(handle, HistoryEvent::LicenseCancelled { license: id, ends });
     }
 
     fn top_up(&mut self, edit: &LicenseEdit<'_>, digest: CodeDigest) {

@@ -10,8 +10,8 @@ use crate::apply::licensing::license_edit::LicenseEdit;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
+use crate::state::handle::DeviceHandle;
 use crate::state::license::LicenseChange;
-use events::ids::Slot;
 use events::time::Timestamp;
 pub(crate) use translation::with_ledger_entries;
 
@@ -73,6 +73,6 @@ pub(super) fn converts_mixed_plans(state: &WorkingState) -> bool {
 }
 
 /// Before feature level 15, a disputed device accepted a top-up only from its primary terminal.
-pub(super) fn tops_up_only_at_primary(state: &WorkingState, slot: Slot) -> bool {
-    !state.has_level(features::HOME_NETWORKS) && state.is_contested(slot)
+pub(super) fn tops_up_only_at_primary(state: &WorkingState, handle: DeviceHandle) -> bool {
+    !state.has_level(features::HOME_NETWORKS) && state.is_contested(handle)
 }
