@@ -164,7 +164,7 @@ impl<'a> Step<'a> {
         let is_held =
             v1_state == LicenseState::Active && self.state.has_active_hold(at, |hold| !hold.is_v1());
         let to = if is_held { LicenseState::Suspended } else { v1_state };
-        let Some(license) = self.state.licenses.get_mut(at) else { return };
+        let Some(license) = self.state.licenses.existing_mut(at) else { return };
         license.has_only_v2_holds = is_held;
         let from = std::mem::replace(&mut license.state, to);
         let code = license.code;

@@ -63,7 +63,7 @@ impl State {
 
     /// The devices in `count` slots, for callers that scan the fleet in parts.
     pub(crate) fn handles_from(&self, first: Slot, count: u32) -> impl Iterator<Item = DeviceHandle> + use<> {
-        self.handles_in(first..Slot(first.0.saturating_add(count)))
+        self.handles_in(first..first.saturating_add(count))
     }
 
     pub(crate) fn rows_with_handles(&self) -> impl Iterator<Item = (DeviceHandle, &Row)> {

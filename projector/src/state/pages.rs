@@ -93,6 +93,13 @@ impl<T, K: Position, const PAGE: usize> Pages<T, K, PAGE> {
         }
     }
 
+    /// An item that must exist. A replica must not panic if it is missing, so only a debug build does.
+    #[track_caller]
+    pub(crate) fn existing(&self, index: K) -> Option<&T> {
+        debug_assert!(index < self.end(), "the item {} does not exist", index.offset());
+        self.get(index)
+    }
+
     /// Like [`Pages::get`], but also reads the page's reference count and the part's digest, so that everything that
     /// [`Pages::get_mut`] needs is in the cache.
     #[inline]
@@ -151,6 +158,13 @@ impl<T: Clone, K: Position, const PAGE: usize> Pages<T, K, PAGE> {
             Some(items) => Some(&mut Arc::make_mut(items)[at]),
             None => is_there.then(|| Arc::make_mut(&mut self.tail).get_mut(at)).flatten(),
         }
+    }
+
+    /// See [`Pages::existing`].
+    #[track_caller]
+    pub(crate) fn existing_mut(&mut self, index: K) -> Option<&mut T> {
+        debug_assert!(index < self.end(), "the item {} does not exist", index.offset());
+        self.get_mut(index)
     }
 
     /// Adds an item and returns its index.

@@ -102,7 +102,7 @@ pub(crate) struct CodeHistory {
     /// In the order of the log.
     pub voided: Pages<VoidedCode>,
     /// The last unused code that each licensed terminal refused, and when.
-    pub typed: BTreeMap<Slot, (u32, Timestamp)>,
+    pub refused: BTreeMap<Slot, (u32, Timestamp)>,
 }
 
 /// Codes are named by their index.

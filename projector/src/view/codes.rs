@@ -100,15 +100,15 @@ impl Projector {
     #[must_use]
     pub fn typed_at(&self, digest: &CodeDigest) -> Option<Slot> {
         let code = self.state.code_at(digest)?;
-        let typed = self.state.additions.code_history.typed.iter();
-        let typed = typed.filter(|(slot, (typed, _))| {
-            *typed == code
+        let refusals = self.state.additions.code_history.refused.iter();
+        let refusals = refusals.filter(|(slot, (refused, _))| {
+            *refused == code
                 && self
                     .state
                     .stored_handle(**slot)
                     .is_some_and(|handle| self.state.typed_code(handle).is_some())
         });
-        typed.max_by_key(|(_, (_, at))| *at).map(|(slot, _)| *slot)
+        refusals.max_by_key(|(_, (_, at))| *at).map(|(slot, _)| *slot)
     }
 
     /// The batch that a code belongs to.

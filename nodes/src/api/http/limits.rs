@@ -16,7 +16,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// The timeout multiplier for importing a manifest or issuing codes.
-const LARGE_TIMES: u32 = 10;
+const LONG_TIMEOUT_FACTOR: u32 = 10;
 /// The maximum number of concurrent large requests.
 const LARGE_AT_ONCE: usize = 2;
 /// A request waits for a slot for this fraction of its timeout before it is rejected.
@@ -114,10 +114,10 @@ pub(in crate::api) async fn bound(
     let (places, kind, times) = match limits {
         Limits::Small => (&state.places.requests, "requests", 1),
         Limits::BySize if is_short => (&state.places.requests, "requests", 1),
-        Limits::Large | Limits::BySize => (&state.places.large, "large requests", LARGE_TIMES),
-        Limits::UsageReports => (&state.places.usage_reports, "usage reports", LARGE_TIMES),
-        Limits::Proofs => (&state.places.proofs, "proofs", LARGE_TIMES),
-        Limits::Replays => (&state.places.stories, "full history queries", LARGE_TIMES),
+        Limits::Large | Limits::BySize => (&state.places.large, "large requests", LONG_TIMEOUT_FACTOR),
+        Limits::UsageReports => (&state.places.usage_reports, "usage reports", LONG_TIMEOUT_FACTOR),
+        Limits::Proofs => (&state.places.proofs, "proofs", LONG_TIMEOUT_FACTOR),
+        Limits::Replays => (&state.places.stories, "full history queries", LONG_TIMEOUT_FACTOR),
         Limits::Streams => return super::freshness::end_streams(state, request, next).await,
     };
     let usual = Duration::from_millis(state.deps.config.api.limits.request_ms_max);
@@ -126,11 +126,11 @@ pub(in crate::api) async fn bound(
         Err(full) => return refuse(&state, full, kind),
     };
     request.extensions_mut().insert(limits);
-    if times == LARGE_TIMES {
+    if times == LONG_TIMEOUT_FACTOR {
         request.extensions_mut().insert(LargeBodyPermit(place.clone()));
     }
     let place = RequestPermit(Arc::new(Mutex::new(place)));
-    if times != LARGE_TIMES {
+    if times != LONG_TIMEOUT_FACTOR {
         request.extensions_mut().insert(place.clone());
     }
     let within = usual * times;

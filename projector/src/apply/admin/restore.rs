@@ -53,7 +53,7 @@ impl Step<'_> {
         let skipped = LEASES_SKIPPED + self.state.generation.0 % LEASES_SKIPPED;
         let mut due = self.now;
         for at in 0..u32::try_from(self.state.licenses.len()).unwrap_or(u32::MAX) {
-            let Some(license) = self.state.licenses.get_mut(at) else { continue };
+            let Some(license) = self.state.licenses.existing_mut(at) else { continue };
             license.leases = license.leases.saturating_add(skipped);
             let Some(handle) = self.state.handle_of_license_at(at) else { continue };
             let row = self.state.row_mut(handle);

@@ -90,7 +90,7 @@ impl Step<'_> {
 
     /// Removes devices from a rollout's counts, unless they installed it, and re-evaluates its phase.
     fn leave_out(&mut self, at: u32, handles: impl IntoIterator<Item = DeviceHandle>) {
-        let Some(rollout) = self.state.stored.rollouts.get_mut(at) else { return };
+        let Some(rollout) = self.state.stored.rollouts.existing_mut(at) else { return };
         for handle in handles {
             let tried = self.state.stored.records[handle].incidents.tried;
             let Some(tried) =
@@ -108,7 +108,7 @@ impl Step<'_> {
     }
 
     fn pass_phase(&mut self, at: u32) {
-        let Some(rollout) = self.state.rollouts.get(at) else { return };
+        let Some(rollout) = self.state.rollouts.existing(at) else { return };
         if !rollout.is_running() || !rollout.has_next_phase() {
             return;
         }
@@ -148,7 +148,7 @@ impl Step<'_> {
 
     /// A phase without terminals proves nothing, so a planned rollout enlarges it until it includes a terminal.
     pub(crate) fn fill_phase(&mut self, at: u32) {
-        let Some(rollout) = self.state.rollouts.get(at) else { return };
+        let Some(rollout) = self.state.rollouts.existing(at) else { return };
         if !rollout.is_active() || rollout.steering.is_none() || rollout.is_in_first() {
             return;
         }
@@ -175,7 +175,7 @@ impl Step<'_> {
     /// Handles a phase whose duration has elapsed without the next phase starting. Notifies operators as soon as the
     /// stall cannot resolve by itself, or after the duration has passed a second time.
     fn look_for_stall(&mut self, at: u32, tally: Tally) {
-        let Some(rollout) = self.state.rollouts.get_mut(at) else { return };
+        let Some(rollout) = self.state.rollouts.existing_mut(at) else { return };
         let Tally { offered: told, working: installed, failed, waiting } = tally;
         let (silent, lasts) =
             (told.saturating_sub(installed + failed), u64::from(rollout.phase_lasts()) * 1000);
@@ -196,7 +196,7 @@ impl Step<'_> {
         if self.state.rollouts.get(at).is_some_and(|it| it.is_active() && it.too_many_failed()) {
             self.forget_doubtful_results(at);
         }
-        let Some(rollout) = self.state.rollouts.get(at) else { return };
+        let Some(rollout) = self.state.rollouts.existing(at) else { return };
         if !rollout.is_active() {
             return;
         }

@@ -197,14 +197,14 @@ impl Step<'_> {
 
     /// Also updates the counts of the code's batch, and its reseller's quota.
     pub(crate) fn set_code_status(&mut self, at: u32, to: CodeStatus) {
-        let Some(code) = self.state.codes.get_mut(at) else { return };
+        let Some(code) = self.state.codes.existing_mut(at) else { return };
         let (from, batch) = (std::mem::replace(&mut code.status, to), code.batch);
         match (from, to) {
             (CodeStatus::Unused, CodeStatus::Void) => self.state.charge_codes(batch, -1),
             (CodeStatus::Void, CodeStatus::Unused) => self.state.charge_codes(batch, 1),
             _ => {}
         }
-        let Some(batch) = self.state.code_batches.get_mut(batch) else { return };
+        let Some(batch) = self.state.code_batches.existing_mut(batch) else { return };
         for (status, step) in [(from, -1), (to, 1)] {
             let count = match status {
                 CodeStatus::Unused => continue,
@@ -216,8 +216,8 @@ impl Step<'_> {
     }
 
     pub(crate) fn report_code(&mut self, at: u32, replaced_by: Option<u32>, reason: &str) {
-        let Some(&Code { digest, batch, status }) = self.state.codes.get(at) else { return };
-        let Some(batch) = self.state.code_batches.get(batch) else { return };
+        let Some(&Code { digest, batch, status }) = self.state.codes.existing(at) else { return };
+        let Some(batch) = self.state.code_batches.existing(batch) else { return };
         self.changed(Change::Code {
             code: license_id(&digest),
             batch: batch.batch,

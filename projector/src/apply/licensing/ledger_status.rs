@@ -73,7 +73,7 @@ impl Step<'_> {
         mut ledger: Ledger,
         apply: impl FnOnce(&mut Self, &License, &LedgerStatus),
     ) {
-        let Some(&license) = self.state.licenses.get(at) else { return };
+        let Some(&license) = self.state.licenses.existing(at) else { return };
         self.state.merge_old_entries(&mut ledger);
         let status = self.state.status_with(at, &ledger);
         let plan_due = self.state.plan_due(at, &ledger);

@@ -164,7 +164,7 @@ impl Step<'_> {
     pub(super) fn give_license(&mut self, terminal: Terminal, at: u32, history: HistoryEvent) {
         let handle = terminal.handle;
         let has_code = self.state.has_code(at);
-        let Some(license) = self.state.licenses.get_mut(at) else { return };
+        let Some(license) = self.state.licenses.existing_mut(at) else { return };
         license.slot = handle.slot();
         let active = license.state == LicenseState::Active;
         let (row, record) = self.state.device_mut(handle);
@@ -260,7 +260,7 @@ impl Step<'_> {
             return Err(if same { Outcome::Duplicate } else { Outcome::Declined(Decline::CodeConflict) });
         }
         let before = self.state.code_in_use(at).unwrap_or(license.code);
-        let Some(code) = self.state.codes.get_mut(before) else {
+        let Some(code) = self.state.codes.existing_mut(before) else {
             return Err(Outcome::Declined(Decline::UnknownCode));
         };
         code.status = CodeStatus::Replaced(at);

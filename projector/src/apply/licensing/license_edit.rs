@@ -179,7 +179,9 @@ impl Step<'_> {
 
     /// Timers belong to a device, so a transfer needs new ones too.
     pub(crate) fn set_license_timers(&mut self, at: u32) {
-        let Some(&License { slot, expires, subscription, .. }) = self.state.licenses.get(at) else { return };
+        let Some(&License { slot, expires, subscription, .. }) = self.state.licenses.existing(at) else {
+            return;
+        };
         let plan_starts = self.state.plan_in(subscription.next_plan).map(|(_, starts)| starts);
         if slot == NO_DEVICE {
             return self.state.timers.set_for_ledger(plan_starts.unwrap_or_default(), at);

@@ -62,7 +62,7 @@ impl Step<'_> {
         }
         self.forget_lost_activation(handle);
         self.forget_label_and_networks(handle);
-        self.state.additions.code_history.typed.remove(&handle.slot());
+        self.state.additions.code_history.refused.remove(&handle.slot());
         let (row, record) = self.state.device_mut(handle);
         *row =
             Row { legitimacy: Legitimacy::Retired, next_epoch: row.next_epoch, ..Row::new(row.generation) };

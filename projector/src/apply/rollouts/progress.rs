@@ -82,7 +82,7 @@ impl Step<'_> {
 
     /// Removes the results of these lots from a rollout.
     fn take_out(&mut self, at: u32, lots: &[LotId]) {
-        let Some(rollout) = self.state.stored.rollouts.get_mut(at) else { return };
+        let Some(rollout) = self.state.stored.rollouts.existing_mut(at) else { return };
         let of_lots = self.state.stored.records.iter().filter(|record| lots.contains(&record.factory.lot));
         for tried in of_lots.filter_map(|record| record.incidents.tried).filter(|tried| tried.rollout == at) {
             rollout.offered = rollout.offered.saturating_sub(1);
@@ -144,7 +144,7 @@ impl Step<'_> {
                 && (row.firmware < version || legacy::retries_on_new_version(self.state))
         };
         let again: Vec<DeviceHandle> = self.state.handles().filter(can_retry).collect();
-        let Some(rollout) = self.state.stored.rollouts.get_mut(at) else { return };
+        let Some(rollout) = self.state.stored.rollouts.existing_mut(at) else { return };
         for handle in again {
             let record = &mut self.state.stored.records[handle];
             let Some(tried) = record.incidents.tried.take() else { continue };

@@ -231,7 +231,7 @@ impl Step<'_> {
     /// Counts a device that gets the offer for the first time; false if this minute's limit is reached.
     fn count_offer(&mut self, handle: DeviceHandle, at: u32) -> bool {
         let (now, after) = (self.now, self.unfinished_before(handle, at));
-        let Some(rollout) = self.state.rollouts.get_mut(at) else { return false };
+        let Some(rollout) = self.state.rollouts.existing_mut(at) else { return false };
         if !rollout.take_place(now) {
             return false;
         }

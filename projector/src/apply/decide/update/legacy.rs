@@ -22,7 +22,7 @@ pub(super) fn advances_by_installations(state: &State) -> bool {
 
 /// Before feature level 15, the installations were checked once, when the phase's duration had elapsed.
 pub(super) fn pass_phase(step: &mut Step<'_>, at: u32) {
-    let Some(rollout) = step.state.rollouts.get(at) else { return };
+    let Some(rollout) = step.state.rollouts.existing(at) else { return };
     if rollout.awaits_results {
         let tally = Tally {
             offered: rollout.offered,
@@ -42,7 +42,7 @@ pub(super) fn advance_after_installation(step: &mut Step<'_>, at: u32) {
     if !advances_by_installations(step.state) {
         return;
     }
-    let Some(rollout) = step.state.rollouts.get(at) else { return };
+    let Some(rollout) = step.state.rollouts.existing(at) else { return };
     if rollout.is_running()
         && rollout.awaits_results
         && rollout.has_next_phase()

@@ -37,7 +37,7 @@ impl WorkingState {
 
     /// The end that the customer has paid for, which a cancellation does not change. Zero means no end time.
     pub(crate) fn paid_until(&self, at: u32) -> Timestamp {
-        let Some(license) = self.licenses.get(at) else { return Timestamp::ZERO };
+        let Some(license) = self.licenses.existing(at) else { return Timestamp::ZERO };
         let former = self.cancellation(at).and_then(|cancellation| cancellation.cancelled_from);
         former.filter(|_| !self.is_repaid(at)).unwrap_or(license.expires)
     }

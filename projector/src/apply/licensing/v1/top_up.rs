@@ -88,7 +88,7 @@ impl WorkingState {
     /// The unused code that was recently refused at this terminal because it already has a license, and the time of the
     /// refusal.
     pub(crate) fn typed_code(&self, handle: DeviceHandle) -> Option<(&Code, Timestamp)> {
-        let &(code, at) = self.additions.code_history.typed.get(&handle.slot())?;
+        let &(code, at) = self.additions.code_history.refused.get(&handle.slot())?;
         let code = self.codes.get(code).filter(|code| code.status == CodeStatus::Unused)?;
         (self.stamp.millis_since(at) < TYPED_CODE_KEPT_MILLIS && self.has_customer(handle))
             .then_some((code, at))
@@ -120,9 +120,10 @@ impl Step<'_> {
     pub(crate) fn remember_typed_code(&mut self, handle: DeviceHandle, code: &CodeDigest) {
         let Some(code) = self.state.code_at(code) else { return };
         if !legacy::omits_code_history(self.state) && self.state.has_customer(handle) {
-            let (now, typed) = (self.now, &mut self.state.additions.code_history.typed);
-            if typed.insert(handle.slot(), (code, now)).is_none() {
-                typed.retain(|_, (_, at)| now.millis_since(*at) < TYPED_CODE_KEPT_MILLIS);
+            let now = self.now;
+            let refused = &mut self.state.additions.code_history.refused;
+            if refused.insert(handle.slot(), (code, now)).is_none() {
+                refused.retain(|_, (_, at)| now.millis_since(*at) < TYPED_CODE_KEPT_MILLIS);
             }
         }
     }

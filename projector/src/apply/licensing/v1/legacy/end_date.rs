@@ -114,7 +114,7 @@ impl Step<'_> {
         (expires, cancelled_from): (Timestamp, Option<Timestamp>),
         detail: ChangeDetail,
     ) {
-        let Some(license) = self.state.licenses.get_mut(edit.at) else { return };
+        let Some(license) = self.state.licenses.existing_mut(edit.at) else { return };
         license.expires = expires;
         let license = *license;
         self.refresh_token(edit.at);
@@ -185,7 +185,7 @@ impl Step<'_> {
     }
 
     fn end_at(&mut self, at: u32, id: LicenseId, ends: Timestamp) {
-        let Some(license) = self.state.licenses.get_mut(at) else { return };
+        let Some(license) = self.state.licenses.existing_mut(at) else { return };
         license.expires = ends;
         let Some(handle) = self.state.handle_of_license_at(at) else { return };
         self.make_lease_due(handle);
