@@ -7,8 +7,8 @@ use super::scenario::{ObservationView, ScenarioFinding};
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
 use crate::state::case::{Ask, Case};
+use crate::state::handle::DeviceHandle;
 use crate::vocabulary::subject::{FlagSubject, TypedId};
-use crate::state::handle::{DeviceHandle};
 use events::case_number::CaseNumber;
 use events::ids::{DeviceId, FlagId, LogIndex};
 use events::time::Timestamp;
@@ -156,7 +156,7 @@ impl WorkingState {
         let license = view.as_ref().and_then(DeviceView::license);
         let spares_owner = case.is_open() && view.as_ref().is_some_and(|view| case.spares(view.legitimacy()));
         let by_code = case.step == Some(OperationKind::Restrict)
-            && slot.zip(view.as_ref()).is_some_and(|(slot, view)| self.ends_by_code(slot, view));
+            && handle.zip(view.as_ref()).is_some_and(|(handle, view)| self.ends_by_code(handle, view));
         let number = CaseNumber::of(at);
         let advice = match (case.step, &case.decided) {
             // Nothing was restricted, or the owner is not affected.
@@ -168,11 +168,12 @@ impl WorkingState {
         };
         let effect = if spares_owner { OWNER_SPARED } else { case.step.map_or("", effect) };
         let stops = |ask: &Ask| {
-            let slot = slot.filter(|slot| !ask.settled && self.open_clone(*slot) == Some(case.flag))?;
+            let handle =
+                handle.filter(|handle| !ask.settled && self.open_clone(*handle) == Some(case.flag))?;
             if !self.spares(&flag.subject, ask.kind) {
                 return Some(Advice::ApproveForAll);
             }
-            let spared = self.claimants(slot).first().and_then(|it| it.location());
+            let spared = self.claimants(handle).first().and_then(|it| it.location());
             let epoch = spared.as_ref().map(|it| it.epoch);
             Some(Advice::ApproveForOthers {
                 device: device?,

@@ -245,8 +245,8 @@ impl WorkingState {
             )));
         }
         let FlagSubject::Device(device) = &key.0 else { return self.ban_held_by(key, escalation) };
-        let slot = self.slot_of(device)?;
-        if let Err(decline) = may_step(self, slot, rung.kind, escalation.approved) {
+        let handle = self.handle_of(device)?;
+        if let Err(decline) = may_step(self, handle, rung.kind, escalation.approved) {
             return Some(Guard::Other(match decline {
                 Decline::CoolingDown => {
                     let until = self.record(handle).incidents.hands_off_until;
@@ -257,7 +257,7 @@ impl WorkingState {
                 other => other.to_string(),
             }));
         }
-        if self.waits_for_software(slot, rung.kind) {
+        if self.waits_for_software(handle, rung.kind) {
             return Some(Guard::Other(
                 "its software does not support challenges; update it, or decide manually".to_owned(),
             ));

@@ -82,9 +82,9 @@ pub(in crate::api) async fn devices(
             (None, Some(reference)) => {
                 Some(projector.licenses_with_reference(reference).map(|(_, slot)| slot.0).collect())
             }
-            (None, None) => {
-                ids.as_ref().map(|ids| ids.iter().filter_map(|id| projector.slot_of(id)).map(u32::from).collect())
-            }
+            (None, None) => ids
+                .as_ref()
+                .map(|ids| ids.iter().filter_map(|id| projector.slot_of(id)).map(u32::from).collect()),
         };
         let (stamp, count, descending) =
             (projector.stamp(), projector.counts().burned, *descending == Some(true));

@@ -13,7 +13,7 @@
 //! An id may be any word; the same word is the same id, and `*` is a new one each time.
 
 use super::limits::LEAK_MILLIS_MAX;
-use super::read::has_no;
+use super::read::unknown_field_error;
 use crate::rules::file::{Item, Mistakes, Read, Reader, RuleError};
 use crate::rules::signal::{
     CodeTrouble, Detail, Field, LicenseChangeKind, NetworkChangeKind, SIZED, SharingReason, Signal,
@@ -177,7 +177,7 @@ impl Reader<'_> {
             }
             let Some(field) = Field::named(name).filter(|field| kind.has(*field)) else {
                 let fields: Vec<_> = kind.fields().iter().map(|field| field.as_str()).collect();
-                return self.refuse(&key.span(), has_no(kind, name, &fields));
+                return self.refuse(&key.span(), unknown_field_error(kind, name, &fields));
             };
             let text = match value.get_ref() {
                 DeValue::String(text) => text.trim().to_owned(),

@@ -285,7 +285,7 @@ impl Reader<'_> {
         let wanted = format!("one of {}, in quotes", fields.join(", "));
         let text = self.text(item, key, &wanted)?;
         let Some(field) = Field::named(text).filter(|field| on.has(*field)) else {
-            return self.refuse(&item.span(), has_no(on, text, &fields));
+            return self.refuse(&item.span(), unknown_field_error(on, text, &fields));
         };
         if !is_good(field) {
             let what = format!(
@@ -321,7 +321,10 @@ impl Reader<'_> {
         for (name, value) in table {
             let text = name.get_ref();
             let Some(field) = Field::named(text).filter(|field| on.has(*field)) else {
-                return self.refuse(&name.span(), has_no(on, text, &names(&on.fields(), Field::as_str)));
+                return self.refuse(
+                    &name.span(),
+                    unknown_field_error(on, text, &names(&on.fields(), Field::as_str)),
+                );
             };
             let one = std::slice::from_ref(value);
             let items = value.get_ref().as_array().map_or(one, |array| array);
@@ -381,7 +384,7 @@ fn is_unprintable(char: char) -> bool {
 }
 
 /// The error message for a field that the signal does not have.
-pub(crate) fn has_no(on: SignalKind, text: &str, fields: &[&'static str]) -> String {
+pub(crate) fn unknown_field_error(on: SignalKind, text: &str, fields: &[&'static str]) -> String {
     let hint = near::hint(text, fields.iter().copied());
     format!("a `{on}` signal has no field `{}`; it has {}{hint}", excerpt(text), fields.join(", "))
 }

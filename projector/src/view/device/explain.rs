@@ -14,7 +14,7 @@ use crate::view::api_types::RolloutDeviceState;
 use crate::view::explanation::{Explanation, HolderView, RefusedView, UnfinishedUpdate, UnusedCode};
 use crate::vocabulary::subject::FlagSubject;
 use events::case_number::CaseNumber;
-use events::ids::{FlagId, Epoch};
+use events::ids::{Epoch, FlagId};
 use events::time::{HOUR_MILLIS, Timestamp};
 use events::vocabulary::heartbeat::condition;
 use events::vocabulary::operation::Cause;
@@ -58,7 +58,7 @@ impl DeviceView<'_> {
         };
         diagnosis
             .reasons
-            .extend(self.state.next_code_at(self.slot).map(|until| Reason::CodesThrottled { until }));
+            .extend(self.state.next_code_at(self.handle).map(|until| Reason::CodesThrottled { until }));
         if diagnosis.advice.is_empty() && holders.iter().any(HolderView::has_lost_service) {
             diagnosis.reasons.push(Reason::CopyRestricted);
             diagnosis.advice = vec![Advice::CheckOwnerPlays, self.by_code()];
@@ -107,8 +107,8 @@ impl DeviceView<'_> {
             holders,
             update,
             usage: self.usage(),
-            confined: self.state.is_confined(self.slot),
-            owner_confirmed: self.state.confirmed_owner(self.slot).is_some(),
+            confined: self.state.is_confined(self.handle),
+            owner_confirmed: self.state.confirmed_owner(self.handle).is_some(),
             unused_code,
             hardware_key: self.hardware_key(),
             storage_failed_at: self.state.storage_failure(self.handle),
@@ -118,24 +118,24 @@ impl DeviceView<'_> {
 
     /// Adds the measures against copies that the owner normally does not notice.
     fn add_sharing(&self, diagnosis: &mut Diagnosis) {
-        if self.state.is_confined(self.slot) {
+        if self.state.is_confined(self.handle) {
             diagnosis.reasons.push(Reason::Confined);
         }
-        if self.state.ownership(self.slot) == Ownership::Decided(Basis::Home) {
+        if self.state.ownership(self.handle) == Ownership::Decided(Basis::Home) {
             diagnosis.reasons.push(Reason::OwnerAtHome);
         }
         let subject = FlagSubject::Device(self.id());
         if self.state.escalations_of(&subject).any(|(key, it)| self.state.is_referred(key, it)) {
             diagnosis.advise_if_none(self.by_support());
         }
-        if self.state.confirmed_owner(self.slot).is_some() {
+        if self.state.confirmed_owner(self.handle).is_some() {
             diagnosis.reasons.push(Reason::OwnerConfirmed);
             // A copy that was confirmed by mistake is heard between the owner's attempts.
             let was_refused = self.record.incidents.refused.iter().any(|refused| {
                 refused.reason == RejectionReason::NotLicensed
                     && refused.last.plus_millis(HOUR_MILLIS) > self.last_heard()
             });
-            if self.state.awaits_reset_terminal(self.slot) {
+            if self.state.awaits_reset_terminal(self.handle) {
                 diagnosis.advice = vec![Advice::RestartAfterConfirmation];
             } else if (was_refused || self.is_silent()) && self.is_licensed() {
                 diagnosis.advice = vec![Advice::ConfirmResetTerminal { device: self.id() }];
@@ -146,7 +146,7 @@ impl DeviceView<'_> {
     fn add_unused_code(&self, diagnosis: &mut Diagnosis, unused: &UnusedCode) {
         diagnosis.reasons.push(Reason::CodeNotNeeded { at: unused.at });
         let can_be_extended =
-            self.state.license_at(self.slot).is_some_and(|license| license.expires != Timestamp::ZERO);
+            self.state.license_at(self.handle).is_some_and(|license| license.expires != Timestamp::ZERO);
         if let Some(license) = self.license().filter(|_| can_be_extended) {
             diagnosis.advice.push(Advice::ApplyCode { license, code: unused.code });
         }
@@ -181,19 +181,21 @@ impl DeviceView<'_> {
         let device = self.id();
         let has_failed_update = || {
             self.state
-                .attempt(self.slot)
+                .attempt(self.handle)
                 .is_some_and(|it| it.result == UpdateResult::Failed(BOOT_CHECK_FAILED))
         };
         match self.legitimacy() {
             Legitimacy::Provisioned if let Some(reason) = self.lost_activation() => {
                 Diagnosis::new(reason, Advice::RepeatActivation)
             }
-            _ if let Some(theft) = self.state.theft(self.slot) => self.stolen(theft),
+            _ if let Some(theft) = self.state.theft(self.handle) => self.stolen(theft),
             Legitimacy::Restricted | Legitimacy::Revoked => self.stopped(),
             Legitimacy::Suspect if self.open_clone() => self.cloned(),
             Legitimacy::Suspect => self.suspect(),
             Legitimacy::Retired => Diagnosis::new(Reason::Retired, None),
-            Legitimacy::Provisioned if self.epoch() == 0 && self.last_heard() == Timestamp::ZERO => {
+            Legitimacy::Provisioned
+                if self.epoch() == Epoch::NONE && self.last_heard() == Timestamp::ZERO =>
+            {
                 Diagnosis::new(Reason::NeverConnected, Advice::ConnectAndActivate { device })
             }
             Legitimacy::Provisioned => Diagnosis::new(Reason::NoLicense, Advice::Activate { device }),

@@ -15,10 +15,10 @@ impl DeviceView<'_> {
     /// The device has an open `clone` flag, but is not restricted yet.
     pub(super) fn cloned(&self) -> Diagnosis {
         let device = self.id();
-        if self.state.lacks_code(self.slot) {
+        if self.state.lacks_code(self.handle) {
             return Diagnosis::new(Reason::Cloned, self.by_support());
         }
-        let asking = self.state.open_clone(self.slot).and_then(|flag| self.state.case_of_flag(flag));
+        let asking = self.state.open_clone(self.handle).and_then(|flag| self.state.case_of_flag(flag));
         if let Some((until, (case, _))) = self.state.undecided(&FlagSubject::Device(device)).zip(asking) {
             let advice = Advice::EnterCodeOrApprove { case: CaseNumber::of(case), until };
             return Diagnosis::new(Reason::ClonedWithoutChallenges, advice);
@@ -30,7 +30,7 @@ impl DeviceView<'_> {
         if is_tied && !legacy::restricts_tied_terminals(self.state) {
             return Diagnosis::new(Reason::ClonedUndecided, self.by_code());
         }
-        if let Ownership::Disputed(Stage::AwaitsCode { until }) = self.state.ownership(self.slot) {
+        if let Ownership::Disputed(Stage::AwaitsCode { until }) = self.state.ownership(self.handle) {
             return Diagnosis::new(Reason::ClonedAwaitingCode { until }, self.by_code());
         }
         let asks_code = self
@@ -40,14 +40,14 @@ impl DeviceView<'_> {
         if let Some(asked) = asks_code {
             return Diagnosis::new(Reason::ClonedAskedForCode { until: asked.until() }, self.by_code());
         }
-        let spares_owner = self.state.ownership(self.slot).spares_primary();
+        let spares_owner = self.state.ownership(self.handle).spares_primary();
         Diagnosis::new(Reason::Cloned, Advice::ChallengeOrRestrict { device, spares_owner })
     }
 
     /// How the owner of a cloned identity regains service. The caller may have the copy, so the first step is the check
     /// that only the owner can pass.
     pub(super) fn by_code(&self) -> Advice {
-        if self.state.lacks_code(self.slot) {
+        if self.state.lacks_code(self.handle) {
             return self.by_support();
         }
         let was_asked = |holder: &HolderView| {
@@ -62,7 +62,7 @@ impl DeviceView<'_> {
         Advice::VerifyOwner {
             device: self.id(),
             license: self.license(),
-            has_code: !self.state.lacks_code(self.slot),
+            has_code: !self.state.lacks_code(self.handle),
             needs_epoch: self.open_clone(),
         }
     }

@@ -28,7 +28,7 @@ impl DeviceView<'_> {
                 if is_reinstated { Advice::RestartAfterReinstatement } else { Advice::CheckConnection };
             return Diagnosis::new(Reason::Silent { at: self.last_heard() }, advice);
         }
-        let until = self.state.license_at(self.slot).and_then(|license| if_set(license.service_ends()));
+        let until = self.state.license_at(self.handle).and_then(|license| if_set(license.service_ends()));
         Diagnosis::new(Reason::Licensed { until, at: if_set(self.last_heard()) }, None)
     }
 
@@ -41,7 +41,7 @@ impl DeviceView<'_> {
     pub(super) fn without_service(&self) -> Option<Diagnosis> {
         let at = self.record.license?;
         let license = self.license()?;
-        let stored = self.state.license_at(self.slot)?;
+        let stored = self.state.license_at(self.handle)?;
         let status = || self.state.ledger(at).status(self.state.stamp);
         Some(match stored.state {
             LicenseState::Active => return None,

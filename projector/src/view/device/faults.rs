@@ -21,13 +21,13 @@ impl DeviceView<'_> {
     }
 
     pub(super) fn add_fault(&self, diagnosis: &mut Diagnosis) {
-        let lost_at = self.state.identity_lost_at(self.slot).filter(|_| self.is_silent());
+        let lost_at = self.state.identity_lost_at(self.handle).filter(|_| self.is_silent());
         let fault = if let Some(at) = lost_at {
             Diagnosis::new(
                 Reason::IdentityLost { at },
                 Advice::RestoreLotFile { lot: self.record.factory.lot },
             )
-        } else if let Some(at) = self.state.storage_failure(self.slot) {
+        } else if let Some(at) = self.state.storage_failure(self.handle) {
             Diagnosis::new(Reason::StorageFailed { at }, Advice::FreeStorage { license: self.license() })
         } else if let Some(until) = self.rekey_allowed_at() {
             let advice = self.are_all_terminals_silent().then(|| Advice::Rekey { device: self.id() });

@@ -47,9 +47,9 @@ impl DeviceView<'_> {
     /// Adds a refusal that no heartbeat has followed. The cluster cannot distinguish a failed chip from a copy of a
     /// terminal that is switched off.
     pub(super) fn add_key_refusal(&self, diagnosis: &mut Diagnosis) {
-        let refused = self.state.key_record(self.slot).and_then(|known| known.refused);
+        let refused = self.state.key_record(self.handle).and_then(|known| known.refused);
         let Some((failure, at)) = refused.filter(|(_, at)| self.last_heard() <= *at) else { return };
-        let may_be_copy = !self.state.has_missed_heartbeat(self.slot);
+        let may_be_copy = !self.state.has_missed_heartbeat(self.handle);
         diagnosis.reasons.push(Reason::KeyRefused { at, failure, may_be_copy });
         let is_stopped =
             matches!(self.legitimacy(), Legitimacy::Restricted | Legitimacy::Revoked) || self.ban().is_some();

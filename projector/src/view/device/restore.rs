@@ -13,7 +13,7 @@ impl DeviceView<'_> {
     }
 
     pub(super) fn lost_activation(&self) -> Option<Reason> {
-        let at = self.state.restored_at().filter(|_| self.state.has_lost_activation(self.slot))?;
+        let at = self.state.restored_at().filter(|_| self.state.has_lost_activation(self.handle))?;
         Some(Reason::ActivationLost { at })
     }
 
@@ -23,7 +23,7 @@ impl DeviceView<'_> {
         self.state.has_returned(self.row).filter(|has_returned| !has_returned)?;
         let is_recent_agent =
             self.record.session.current.as_ref().is_some_and(|link| link.abilities & HAS_EXTENSIONS != 0);
-        let advice = match self.state.needs_code_after_restore(self.slot) {
+        let advice = match self.state.needs_code_after_restore(self.handle) {
             true => Advice::EnterCodeAfterRestore,
             false => Advice::WaitForReconnect { is_old_agent: !is_recent_agent },
         };

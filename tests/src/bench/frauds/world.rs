@@ -124,7 +124,7 @@ impl World {
     pub fn provision(&mut self, networks: &[DescribedNetwork]) -> usize {
         let first = self.units.len();
         let mut events = Vec::new();
-        for (slot, network) in (self.log.state.fleet_size() as u32..).zip(networks) {
+        for (slot, network) in (self.log.state.fleet_size()..).zip(networks) {
             let event = factory::device(slot + 1);
             let mut terminal = Terminal::new(event.device, Slot(slot), slot + 1);
             terminal.source = "eu.gate".parse().unwrap_or(terminal.source);
