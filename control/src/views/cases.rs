@@ -178,7 +178,7 @@ pub struct Listed<T> {
 }
 
 /// Returns no items if the node is too old to have the list, or the user may not read it.
-async fn read_list<P: pages::Page>(api: &Api, list: impl Address<NoBody, P>) -> Result<Listed<P::Item>> {
+pub async fn read_list<P: pages::Page>(api: &Api, list: impl Address<NoBody, P>) -> Result<Listed<P::Item>> {
     let began = Instant::now();
     let mut items = Vec::new();
     let take = |page| {

@@ -8,9 +8,9 @@ use super::in_common::in_words;
 use super::labels::Labels;
 use super::parts::{since, words};
 use super::rule_titles::RuleTitles;
-use control::listing::pages::{self, Page as ListPage};
+use control::listing::pages;
 use control::output::{counted, thousands};
-use control::views::cases::{Selection, grouped_rules};
+use control::views::cases::{Listed, Selection, grouped_rules, read_list};
 use control::views::series::DAY_MILLIS;
 use control::views::shared_properties::{Distinction, distinctions};
 use events::ids::{DeviceId, FlagId};
@@ -18,7 +18,7 @@ use events::time::Timestamp;
 use events::vocabulary::shared::{FlagKind, OperationKind};
 use futures::StreamExt as _;
 use maud::{Markup, html};
-use nodes_api::endpoint::{Address, NoBody};
+
 use nodes_api::endpoints;
 use nodes_client::Api;
 use projector::scenario::default_title;
@@ -27,9 +27,9 @@ use projector::{CaseStatus, CaseView, EscalationView};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How many recent flags and cases are read. The flag counts come from the state, and are not subject to this limit.
+/// How many recent flags are read. The flag counts come from the state, and are not subject to this limit.
 const LATEST: usize = 200;
-/// The time limit for each list. Most flags of a long history are closed.
+/// The time limit for that. Most flags of a long history are closed.
 const LOOK_FOR: Duration = Duration::from_millis(300);
 const SUBJECTS_SHOWN: usize = 3;
 /// The number of concurrent requests. A node allows each caller only a few.
@@ -47,11 +47,13 @@ pub(super) struct Attack {
     latest: Timestamp,
     /// The latest subjects, with the labels that are known.
     subjects: Vec<(FlagSubject, Option<String>)>,
-    /// The number of recent cases by automated step, and by whether the step affected only copies.
+    /// The number of cases by automated step, and by whether the step affected only copies.
     taken: BTreeMap<(OperationKind, bool), usize>,
     asks: usize,
     /// Steps that the circuit breaker is blocking.
     held: usize,
+    /// There are too many cases or held steps to count them all.
+    is_partial: bool,
     /// The escalation state of the most recent subject that has no case.
     ladder: Option<EscalationView>,
     /// What sets its latest devices apart from the fleet, if there are many.
@@ -73,15 +75,25 @@ pub(super) async fn read(
     let ungrouped = Selection { rule: "", except_groups: &grouped_rules(stopped) };
     let (titles, flags, cases, held) = tokio::join!(
         RuleTitles::read(api),
-        latest(api, endpoints::FLAGS.with(&ungrouped.open_flags())),
-        latest(api, endpoints::CASES.with(&ungrouped.open_cases())),
-        latest(api, endpoints::HELD_STEPS.with(&ungrouped.held_steps()))
+        pages::first(api, endpoints::FLAGS.with(&ungrouped.open_flags()), LATEST, LOOK_FOR),
+        read_list(api, endpoints::CASES.with(&ungrouped.open_cases())),
+        read_list(api, endpoints::HELD_STEPS.with(&ungrouped.held_steps()))
     );
+    // If a list cannot be read, the rest of the page is still shown.
+    let flags = flags.unwrap_or_default();
+    let cases = cases.unwrap_or(Listed { items: Vec::new(), is_partial: true });
+    let held = held.unwrap_or(Listed { items: Vec::new(), is_partial: true });
+    let is_partial = cases.is_partial || held.is_partial;
     let attack = |(rule, &count): (&String, &u32)| {
-        let held = held.iter().filter(|step| step.flag_name() == rule).count();
+        let held = held.items.iter().filter(|step| step.flag_name() == rule).count();
         (
-            Attack { held, title: titles.title(rule), ..attack_of(rule, count, &flags, &cases) },
-            without_case(rule, &flags, &cases),
+            Attack {
+                held,
+                is_partial,
+                title: titles.title(rule),
+                ..attack_of(rule, count, &flags, &cases.items)
+            },
+            without_case(rule, &flags, &cases.items),
         )
     };
     let mut attacks: Vec<_> = open.iter().filter(|(_, count)| **count > 0).map(attack).collect();
@@ -111,11 +123,6 @@ pub(super) async fn read(
         attack
     });
     futures::stream::iter(asked).buffered(ASKED_AT_ONCE).collect().await
-}
-
-/// The first items of a list. If the list cannot be read, the rest of the page is still shown.
-async fn latest<P: ListPage>(api: &Api, list: impl Address<NoBody, P>) -> Vec<P::Item> {
-    pages::first::<P>(api, list, LATEST, LOOK_FOR).await.unwrap_or_default()
 }
 
 fn attack_of(rule: &str, count: u32, flags: &[FlagView], cases: &[CaseView]) -> Attack {
@@ -150,6 +157,7 @@ fn attack_of(rule: &str, count: u32, flags: &[FlagView], cases: &[CaseView]) -> 
         taken,
         asks: cases.iter().filter(|case| case.standing == CaseStatus::Asks).count(),
         held: 0,
+        is_partial: false,
         ladder: None,
         common: Vec::new(),
     }
@@ -195,6 +203,7 @@ impl Attack {
                     @if !taken.is_empty() { "Muster " strong { (taken.join(", ")) } "." }
                     (waits(self.asks, "asking", "step needs your approval", "steps need your approval"))
                     (waits(self.held, "held", "step is held by the circuit breaker", "steps are held by the circuit breaker"))
+                    @if self.is_partial { " There may be more, because not all cases could be read." }
                 }
             }
             @else if let Some(ladder) = &self.ladder { (standing_on(ladder)) }
@@ -287,6 +296,7 @@ mod tests {
             taken: [((OperationKind::Restrict, false), taken)].into(),
             asks: 0,
             held,
+            is_partial: false,
             ladder: None,
             common: vec![Distinction {
                 shared: SharedProperty { property: "source", value: "eu.<b>".to_owned(), devices: 190 },

@@ -10,6 +10,7 @@ use super::license::license_facts;
 use super::license_acts::{LicenseActs, move_here, sold_plans};
 use super::next_step::NextStep;
 use super::parts::{refusal, since, source_link, time, with_times, words};
+use super::rule_titles::RuleTitles;
 use super::service::{badge, customer_view, device_status};
 use super::{Page, page};
 use crate::console::Shared;
@@ -30,10 +31,11 @@ use projector::view::{
 pub(in crate::console) async fn show(State(console): Shared, Path(device): Path<String>) -> Page {
     let id: DeviceId = device.parse().map_err(anyhow::Error::from)?;
     let api = &console.api;
-    let (detail, story, plans) = tokio::join!(
+    let (detail, story, plans, titles) = tokio::join!(
         api.get(endpoints::DEVICE.at(id)),
         api.get(endpoints::DEVICE_HISTORY.at(id)),
-        sold_plans(api)
+        sold_plans(api),
+        RuleTitles::read(api)
     );
     let (detail, story) = (detail?, story?);
     let license = match detail.summary.license {
@@ -41,7 +43,15 @@ pub(in crate::console) async fn show(State(console): Shared, Path(device): Path<
         None => None,
     };
     let title = detail.summary.label.clone().unwrap_or_else(|| id.to_string());
-    let main = screen(&Forms::of(&console), &detail, license.as_ref(), &story, &plans, control::times::now());
+    let main = screen(
+        &Forms::of(&console),
+        &detail,
+        license.as_ref(),
+        &story,
+        &plans,
+        &titles,
+        control::times::now(),
+    );
     Ok(page(&console, "/device", &title, &main))
 }
 
@@ -51,6 +61,7 @@ fn screen(
     license: Option<&LicenseDetails>,
     story: &DeviceHistory,
     plans: &[Plan],
+    titles: &RuleTitles,
     now: Timestamp,
 ) -> Markup {
     let summary = &detail.summary;
@@ -104,7 +115,7 @@ fn screen(
                 }
             }
             (cases(&detail.cases))
-            (flags(&detail.flags, summary.label.as_deref(), now))
+            (flags(&detail.flags, titles, summary.label.as_deref(), now))
             (commands(&detail.operations, now))
             @if let Some(why) = why { (usage(&why.usage, now)) (refusals(&why.refusals, now)) }
             (history(story, &detail.flags))

@@ -3,13 +3,14 @@
 use super::parts::{
     cause, headline, history_text, refusal, settlement, since, source_link, table, time, words,
 };
+use super::rule_titles::RuleTitles;
 use control::output::thousands;
 use events::time::Timestamp;
 use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::OperationKind;
 use maud::{Markup, html};
 use nodes_api::DeviceHistory;
-use projector::scenario::default_title;
+
 use projector::view::{DeviceHistoryLine, FlagView, OperationView, RefusedView, UsageView};
 use projector::{CaseStatus, CaseView};
 
@@ -48,12 +49,12 @@ pub(super) fn cases(cases: &[CaseView]) -> Markup {
     panel("Cases", &["Case", "Reason", "Step.minor", "Status", "End.minor"], cases.iter().rev().map(row))
 }
 
-pub(super) fn flags(flags: &[FlagView], label: Option<&str>, now: Timestamp) -> Markup {
+pub(super) fn flags(flags: &[FlagView], titles: &RuleTitles, label: Option<&str>, now: Timestamp) -> Markup {
     let row = |flag: &FlagView| {
         html! {
             tr {
                 td.free {
-                    a href={ "/flag/" (flag.id) } { (default_title(flag.rule())) }
+                    a href={ "/flag/" (flag.id) } { (titles.title(flag.rule())) }
                     @if let Some(says) = flag.says() { br; small { (headline(&says, label)) } }
                     @if let Some(cleared) = &flag.cleared { br; small { "Closed by " bdi { (cleared.by) } ": " bdi { (cleared.reason) } } }
                 }
