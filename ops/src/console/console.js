@@ -98,12 +98,11 @@ document.addEventListener("pointerover", (event) => {
   }
 });
 
-// A menu that covers the page closes on Escape, and when the pointer or the focus goes elsewhere.
-for (const type of ["click", "focusin", "keydown"]) {
+// A menu that covers the page closes when the pointer or the focus goes elsewhere.
+for (const type of ["click", "focusin"]) {
   document.addEventListener(type, (event) => {
     for (const menu of document.querySelectorAll(".menuhead .menu[open]")) {
-      if (event.key === "Escape") menu.querySelector("summary").focus();
-      if (type === "keydown" ? event.key === "Escape" : !menu.contains(event.target)) menu.open = false;
+      if (!menu.contains(event.target)) menu.open = false;
     }
   });
 }

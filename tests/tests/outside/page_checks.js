@@ -6,8 +6,16 @@ globalThis.checks = {
 
   backticks: () => document.body.innerText.split("\n").filter((line) => line.includes("`")),
 
+  // Enter in a text field presses the form's first button, unless that is disabled.
+  ambiguousForms: () =>
+    [...document.forms].filter((form) => {
+      const buttons = form.querySelectorAll("button, [type=submit]");
+      return buttons.length > 1 && !buttons[0].disabled && form.querySelector("[name=reason]");
+    }).map(checks.describe),
+
   // Opens every menu, lists the controls, and notes how each one looks when Tab leaves it.
   watchFocus() {
+    document.activeElement.blur();
     document.querySelectorAll("details").forEach((menu) => {
       menu.removeAttribute("name");
       menu.open = true;
@@ -21,6 +29,8 @@ globalThis.checks = {
 
   noteFocus() {
     const control = document.activeElement;
+    // A menu closes when the focus leaves it, so it is opened again, as the Enter key would.
+    if (control.matches("summary")) control.parentElement.open = true;
     // Arrow keys move between the radio buttons of a group.
     if (control.type === "radio") document.getElementsByName(control.name).forEach((it) => it !== control && this.unreached.delete(it));
     if (!this.unreached.delete(control)) return;

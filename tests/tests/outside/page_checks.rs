@@ -35,6 +35,7 @@ pub(crate) fn inspect(browser: &mut Browser, folder: &Path, name: &str) -> Vec<S
         faults.extend(overflow(browser, width).map(|fault| format!("with open menus, {fault}")));
     }
     faults.extend(found(browser, "raw backticks", "checks.backticks()"));
+    faults.extend(found(browser, "Enter chooses between buttons", "checks.ambiguousForms()"));
     faults.into_iter().map(|fault| format!("{name}: {fault}")).collect()
 }
 
@@ -76,6 +77,7 @@ async fn each_kind_of_fault_is_found() {
         ("<button>Save</button>", None),
         ("<p style='width: 500px'>Wide</p>", Some("overflow")),
         ("<p>Run `muster status`</p>", Some("raw backticks")),
+        ("<form><input name=reason><button>Yes</button><button>No</button></form>", Some("Enter chooses")),
         ("<button tabindex='-1'>Save</button>", Some("Tab does not reach")),
         ("<button style='outline: none'>Save</button>", Some("no visible focus")),
         (

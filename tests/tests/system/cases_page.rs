@@ -1,11 +1,12 @@
-//! The console's Cases page on a generated log with many cloned devices.
+//! The console's pages of cases and flags.
 
+use crate::support::muster;
 use nodes_api::{CasePage, DevicePage, Done, ScenariosInForce};
 use nodes_client::Api;
 use nodes_common::entropy::OsEntropy;
 use ops::console::{Console, Guard};
 use reqwest::header::{COOKIE, LOCATION, ORIGIN, SET_COOKIE};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use tests::generated::AttackedCluster;
 
@@ -116,4 +117,56 @@ async fn a_rule_is_shown_under_its_title() {
     }
     assert!(!table.contains(['{', '`']), "{table}");
     assert!(visitor.get("/cases?rule=echoes").await.contains("<h1>Echoes &lt;b&gt;</h1>"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_flag_leads_to_its_customer_and_to_the_decision_on_its_step() {
+    let staged = tests::staged_on(1, &tests::programs(), 3).await;
+    let dir = staged.dir.path();
+    let context = staged.stage.context_file.display().to_string();
+    let run = |line: &str| -> Value {
+        let ran = muster(dir, &Vec::from_iter(line.split(' ').chain(["--json", "--context", &context])));
+        assert_eq!(ran.code, 0, "{line}: {}{}", ran.stdout, ran.stderr);
+        serde_json::from_str(&ran.stdout).unwrap()
+    };
+    let rule = |name: &str, group: &str| {
+        format!(
+            "[rule.{name}]\nstatus = 'stable'\non = 'license_changed'\nwhere = {{ change = 'credited' }}\n\
+             group_by = '{group}'\ncapacity = 0\nleak_every = '1d'\n"
+        )
+    };
+    let policy = |name: &str, step: &str| {
+        format!("[policy.{name}]\nwhen = {{ scenario = '{name}' }}\nladder = [{{ {step} }}]\n")
+    };
+    let rules = [rule("gifts", "customer"), rule("held", "device"), rule("asked", "device")];
+    let policies = [policy("held", "restrict = '1d'"), policy("asked", "restrict = '2h', approvals = 1")];
+    std::fs::write(dir.join("rules.toml"), rules.concat()).unwrap();
+    std::fs::write(dir.join("policies.toml"), policies.concat()).unwrap();
+    run("rule add rules.toml --skip-tests --reason test");
+    run("policy adopt policies.toml --skip-tests --reason test");
+    run("operation trip-breaker --reason test");
+    let license = tests::wait::until("a license", || run("license list").get(0).cloned()).await;
+    let license = license["license"].as_str().unwrap();
+    run(&format!("license set {license} --customer C-1002"));
+    run(&format!("license pay {license} --reference gift --credit 7d --reason gift"));
+    let visitor = Visitor::of(&staged.stage.cluster.api).await;
+    let flag_of = |rule: &str| run(&format!("flag list --rule {rule}"))[0]["id"].as_str().unwrap().to_owned();
+
+    let page = visitor.get(&format!("/flag/{}", flag_of("gifts"))).await;
+    let customer = parts(&page, "href=\"/customer/", "\"").next().unwrap();
+    assert!(visitor.get(&format!("/customer/{customer}")).await.contains("C-1002"));
+    assert!(!page.contains("value=\"release\""), "{page}");
+
+    let case = tests::wait::until("a request", || run("case list --rule asked").get(0).cloned()).await;
+    let page = visitor.get(&format!("/case/{}", case["case"].as_str().unwrap())).await;
+    assert!(page.contains("<strong>2h</strong>"), "{page}");
+    let form = parts(&page, "<form", "</form>").find(|form| form.contains("value=\"approve\"")).unwrap();
+    let before_buttons = form.split("<button").next().unwrap();
+    assert!(before_buttons.contains("type=\"submit\" disabled"), "Enter would approve: {form}");
+
+    let held = flag_of("held");
+    assert!(visitor.get(&format!("/flag/{held}")).await.contains("value=\"release\""));
+    visitor.post("/act/held", format!("flag={held}&do=release&reason=checked")).await;
+    let is_restricted = || (run("case list --rule held")[0]["step"] == "restrict").then_some(());
+    tests::wait::until("the released step", is_restricted).await;
 }

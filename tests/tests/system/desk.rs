@@ -77,7 +77,8 @@ impl<'a> OverHttp<'a> {
         let form = form.unwrap_or_else(|| panic!("no button “{button}” in {}", self.page));
         let pressed =
             parts(form, "<button", "</button>").filter(|tag| tag.ends_with(button) && tag.contains(" name="));
-        let inputs = parts(form, "<input", ">").filter(|input| !input.contains("type=\"checkbox\""));
+        let inputs = parts(form, "<input", ">")
+            .filter(|input| !input.contains("type=\"checkbox\"") && !input.contains(" disabled"));
         let fields = inputs.chain(pressed).map(|input| (attribute(input, "name"), attribute(input, "value")));
         (attribute(form, "action"), fields.collect())
     }

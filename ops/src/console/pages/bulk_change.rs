@@ -1,6 +1,6 @@
 //! Renders bulk changes: the confirmation page, the page of one change, and the summaries on other pages.
 
-use super::forms::{Forms, hidden};
+use super::forms::{Forms, hidden, no_default_button};
 use super::labels::Labels;
 use super::parts::{sentence, since, table, time};
 use super::{Page, page};
@@ -176,6 +176,7 @@ fn buttons(change: &BulkChangeView, reader: &Reader) -> Markup {
         @if reject || undo {
             form method="post" action={ "/large-change/" (change.id) } {
                 (reader.forms.fields(&id).reason())
+                @if confirm { (no_default_button()) }
                 @if reject { button.plain name="do" value="reject" { "Reject" } }
                 @if confirm { button.plain.danger name="do" value="confirm" { "Confirm" } }
                 @if undo { button name="do" value="undo" { "Undo" } }

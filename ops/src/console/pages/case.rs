@@ -13,11 +13,11 @@ use super::{Page, page};
 use crate::console::Shared;
 use axum::extract::{Path, State};
 use events::case_number::CaseNumber;
-use events::vocabulary::shared::FlagKind;
+use events::vocabulary::shared::{FlagKind, OperationKind};
 use maud::{Markup, html};
 use nodes_api::{CaseDetail, endpoints};
 use projector::view::FlagSubject;
-use projector::{AskView, CaseStatus, CaseView};
+use projector::{AskView, CaseStatus, CaseView, EscalationView};
 
 pub(in crate::console) async fn show(State(console): Shared, Path(number): Path<String>) -> Page {
     let api = &console.api;
@@ -48,7 +48,7 @@ pub(in crate::console) async fn show(State(console): Shared, Path(number): Path<
                         None => (titles.summary(rule).unwrap_or(&case.reason)),
                     }
                 }
-                (consequences(&case))
+                (consequences(&case, &ladders))
                 (decision(&Forms::of(&console), &case))
             }
             div.beside {
@@ -82,20 +82,29 @@ fn open_request(case: &CaseView) -> Option<&AskView> {
     case.asks.as_ref().filter(|_| case.standing == CaseStatus::Asks)
 }
 
+/// How long the requested step would last, if it has an end.
+fn duration_of<'a>(case: &CaseView, ask: &AskView, escalations: &'a [EscalationView]) -> Option<&'a str> {
+    let escalation = escalations.iter().find(|it| it.flag == case.flag && !it.simulate)?;
+    let step = escalation.steps.iter().find(|step| step.is_here && step.kind == ask.kind)?;
+    Some(step.lasts.as_str()).filter(|lasts| !lasts.is_empty() && step.kind != OperationKind::Revoke)
+}
+
 /// What is in force, what is requested, and what was decided.
-fn consequences(case: &CaseView) -> Markup {
+fn consequences(case: &CaseView, escalations: &[EscalationView]) -> Markup {
     html! {
         @if case.standing == CaseStatus::Ended { p { "The case ended at " (time(case.ended_at)) "." } }
         @else if !case.effect.is_empty() { p { (sentence(&case.effect)) " " (ends(case.until)) } }
         @if let Some(ask) = open_request(case) {
             p {
-                "Requested action: " strong { (words(ask.kind.as_str())) } ". The request expires at " (time(ask.until)) "."
+                "Requested action: " strong { (words(ask.kind.as_str())) }
+                @if let Some(duration) = duration_of(case, ask, escalations) { " for " strong { (duration) } }
+                ". Without a decision, the request expires at " (time(ask.until)) "."
                 @if ask.needed > 1 { " Approved by " (ask.given.len()) " of " (ask.needed) " approvers" @for given in &ask.given { ", " bdi { (given.by) } " (" bdi { (given.reason) } ")" } "." }
             }
             @if !ask.effect.is_empty() { p { strong { (advice_text(&ask.advice, &ask.effect)) } } }
         }
         @if let Some(decided) = &case.decision {
-            p { (verdict(decided.decision)) " by " bdi { (decided.by) } " at " (time(decided.at)) ": " bdi { (decided.reason) } }
+            p { (verdict(case, decided.decision)) " by " bdi { (decided.by) } " at " (time(decided.at)) ": " bdi { (decided.reason) } }
         }
     }
 }

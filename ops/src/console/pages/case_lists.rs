@@ -2,7 +2,7 @@
 
 use super::case_rows::{COLUMNS, List, Row, total};
 use super::cases::{CONFIRM, Filter, SHOWN, link, pager};
-use super::forms::{Forms, hidden};
+use super::forms::{Forms, hidden, no_default_button};
 use super::labels::Labels;
 use super::parts::table;
 use super::rule_titles::RuleTitles;
@@ -116,6 +116,7 @@ pub(super) fn explanation(list: List, has_copies: bool) -> Markup {
 
 pub(super) fn buttons(list: List, has_copies: bool) -> Markup {
     html! {
+        (no_default_button())
         @match list {
             List::Approvals => {
                 button name="decision" value="approve" { "Approve" }

@@ -235,7 +235,7 @@ async fn lists(console: &Console, filter: &Filter, titles: &RuleTitles, now: Tim
     Ok(html! {
         (common)
         @for read in &groups { @for group in &read.groups { (group_form(&forms, group, read.through, titles)) } }
-        @if lists.is_empty() { div.nothing { h2 { "No open cases" } } }
+        @if lists.is_empty() { div.nothing { h2 { "Nothing to decide in this list" } } }
         @for (list, rows) in &lists { (context.form(*list, rows)) }
     })
 }
@@ -279,6 +279,8 @@ pub(super) fn subject(subject: &FlagSubject, label: Option<&str>) -> Markup {
             (None, FlagSubject::Source(source)) => a href={ "/device?source=" (source) } { "source " (source) },
             (None, FlagSubject::Lot(lot)) => a href={ "/device?lot=" (lot) } { (with_noun("lot", &lot.to_string())) },
             (None, FlagSubject::License(license)) => a href={ "/license/" (license) } { "license " (brief(&license.to_string())) },
+            (None, FlagSubject::Customer(customer)) => a href={ "/customer/" (customer) } { "customer " (customer) },
+            (None, FlagSubject::Reseller(name)) => a href=(address("/sales", [("reseller", name.as_str())])) { (with_noun("reseller", name)) },
             (None, other) => span title=(other) { (with_noun(other.what(), &brief(&other.name()))) },
         }
     }
@@ -306,8 +308,8 @@ async fn history(console: &Console, filter: &Filter, titles: &RuleTitles, now: T
                 td.minor { @if let Some(step) = case.step { (words(step.as_str())) } }
                 td.status {
                     @match &case.decision {
-                        Some(decision) => { (verdict(decision.decision)) " " small title=(decision.reason) { "by " bdi { (decision.by) } } }
-                        None if case.confirmed => (verdict(Decision::Upheld)),
+                        Some(decision) => { (verdict(case, decision.decision)) " " small title=(decision.reason) { "by " bdi { (decision.by) } } }
+                        None if case.confirmed => (verdict(case, Decision::Upheld)),
                         None => span.quiet { "expired" },
                     }
                 }
@@ -328,10 +330,11 @@ async fn history(console: &Console, filter: &Filter, titles: &RuleTitles, now: T
     })
 }
 
-pub(super) fn verdict(decision: Decision) -> Markup {
+pub(super) fn verdict(case: &CaseView, decision: Decision) -> Markup {
     html! {
         @match decision {
             Decision::Upheld => span.state.restricted { "confirmed" },
+            Decision::Reversed if case.step.is_none() => span.state { "rejected" },
             Decision::Reversed => span.state.legitimate { "service restored" },
         }
     }

@@ -19,7 +19,8 @@ use axum::http::header::CONTENT_DISPOSITION;
 use axum::response::{IntoResponse, Response};
 use control::listing::pages;
 use control::output::counted;
-use events::ids::LicenseId;
+use control::views::search::search;
+use events::ids::{CustomerDigest, LicenseId};
 use events::vocabulary::license::Plan;
 use maud::{Markup, html};
 use nodes_api::billing::{LicenseDetailsPage, LicenseDetailsQuery};
@@ -32,9 +33,16 @@ const SHOWN: usize = 50;
 /// A node allows each caller only a few concurrent requests.
 const READS_AT_ONCE: usize = 8;
 
-/// The URL names one of the customer's licenses, which keeps customer references out of access logs.
-pub(in crate::console) async fn customer_of(api: &Api, license: &str) -> Result<(LicenseId, String)> {
-    let details = api.get(endpoints::SHOW_LICENSE_DETAILS.at(license.parse::<LicenseId>()?)).await?;
+/// The URL names one of the customer's licenses, or the digest in a flag. That keeps customer references out of access
+/// logs.
+pub(in crate::console) async fn customer_of(api: &Api, id: &str) -> Result<(LicenseId, String)> {
+    let details = match id.parse::<CustomerDigest>() {
+        Ok(_) => {
+            let licenses = search(api, id).await?.licenses;
+            licenses.into_iter().next().context("no license has this customer, who may have been erased")?
+        }
+        Err(_) => api.get(endpoints::SHOW_LICENSE_DETAILS.at(id.parse::<LicenseId>()?)).await?,
+    };
     Ok((details.license, details.customer.context("this license has no customer reference")?))
 }
 

@@ -13,6 +13,7 @@ pub(super) fn by_importance(reasons: &[Reason]) -> Vec<&Reason> {
         Reason::Silent { .. } => 1,
         Reason::Licensed { .. } => 2,
         Reason::Confined | Reason::OwnerAtHome | Reason::OwnerConfirmed => 3,
+        Reason::RekeysExhausted { .. } => 4,
         _ => 0,
     });
     reasons
@@ -93,7 +94,7 @@ pub fn reason_text(reason: &Reason, label: Option<&str>, now: Timestamp) -> Mark
             Reason::MissingSinceRestore { at } => { "The terminal has not connected since the restore at " (time(*at)) "." }
             Reason::IdentityLost { .. } => "The terminal is switched on, but cannot open its identity record.",
             Reason::StorageFailed { .. } => "The terminal's storage has failed, so it plays only until its lease ends.",
-            Reason::RekeysExhausted { until } => { "The terminal was reset too often. After another reset, it must wait until " (time(*until)) "." }
+            Reason::RekeysExhausted { until } => { "Its keys were renewed several times in a row. If the terminal is reset now, it must wait until " (time(*until)) "." }
             Reason::KeyRefused { failure, may_be_copy: false, .. } => { "The terminal gets no session, because its requests have " (failure.describe()) "." }
             Reason::KeyRefused { failure, may_be_copy: true, .. } => { "A request, perhaps from a copy, had " (failure.describe()) "." }
             Reason::Confined => "Its access tokens are valid only in their own networks.",

@@ -31,7 +31,7 @@ pub(super) fn cases(cases: &[CaseView]) -> Markup {
                 td.free {
                     bdi { (case.reason) }
                     @if let Some(decided) = &case.decision {
-                        br; small { @if decided.decision == Decision::Upheld { "Confirmed" } @else { "Reversed" } " by " bdi { (decided.by) } ": " bdi { (decided.reason) } }
+                        br; small { @if decided.decision == Decision::Upheld { "Confirmed" } @else if case.step.is_none() { "Rejected" } @else { "Reversed" } " by " bdi { (decided.by) } ": " bdi { (decided.reason) } }
                     }
                 }
                 td.minor { @if let Some(step) = step { (words(step.as_str())) } }
@@ -42,7 +42,13 @@ pub(super) fn cases(cases: &[CaseView]) -> Markup {
                         CaseStatus::Ended => span.state { "ended" },
                     }
                 }
-                td.minor { (time(if case.standing == CaseStatus::Ended { case.ended_at } else { case.until })) }
+                td.minor {
+                    @match case.standing {
+                        CaseStatus::Asks if case.step.is_none() => {}
+                        CaseStatus::Asks | CaseStatus::InForce => (time(case.until)),
+                        CaseStatus::Ended => (time(case.ended_at)),
+                    }
+                }
             }
         }
     };

@@ -1,10 +1,11 @@
 //! The page of one flag: what was detected, the participants, the automated response, and whether it is a true
 //! positive.
 
-use super::case_rows::case_link;
+use super::case_lists::{buttons, explanation, right_for};
+use super::case_rows::{List, case_link};
 use super::cases::{link, subject};
 use super::devices::first_cells;
-use super::forms::Forms;
+use super::forms::{Forms, hidden, no_default_button};
 use super::labels::Labels;
 use super::parts::{
     brief, headline, history_text, participant, prose, sentence, since, table, time, times, words,
@@ -16,7 +17,7 @@ use axum::extract::{Path, State};
 use control::output::{counted, thousands};
 use events::ids::{FlagId, LogIndex};
 use events::time::Timestamp;
-use events::vocabulary::shared::OperationKind;
+use events::vocabulary::shared::{FlagKind, OperationKind};
 use maud::{Markup, html};
 use nodes_api::{FlagDetail, endpoints};
 use nodes_client::Api;
@@ -95,6 +96,7 @@ fn screen(
                 @if flag.found.is_some() { p.lead { (title(flag, label)) "." } }
                 @else if let Some(summary) = titles.summary(flag.rule()) { p.lead { (summary) } }
                 @if let Some(case) = &detail.case { p { "Automation opened case " (case_link(case.case)) "." } }
+                (held_step(forms, detail))
                 (judge(forms, flag, detail.right))
             }
             div.beside {
@@ -237,6 +239,24 @@ pub(super) fn facts(FlagDetail { flag, right, .. }: &FlagDetail, now: Timestamp)
     }
 }
 
+/// The form that releases or drops the flag's step, if the circuit breaker holds one.
+fn held_step(forms: &Forms, detail: &FlagDetail) -> Markup {
+    let flag = &detail.flag;
+    let is_held =
+        detail.ladders.iter().any(|it| it.flag == flag.id && it.advice.contains(&Advice::ResetBreaker));
+    html! {
+        @if is_held && forms.may(right_for(List::Held)) {
+            form.step #held method="post" action="/act/held" {
+                p { "The circuit breaker holds the next step." }
+                (hidden("flag", flag.id))
+                (forms.fields("held").reason())
+                (buttons(List::Held, flag.kind == FlagKind::Clone))
+                p.effect { (explanation(List::Held, flag.kind == FlagKind::Clone)) }
+            }
+        }
+    }
+}
+
 /// The form that marks a flag as a true or false positive. An open flag can also be closed.
 fn judge(forms: &Forms, flag: &FlagView, right: Option<bool>) -> Markup {
     let is_open = flag.cleared.is_none();
@@ -245,11 +265,12 @@ fn judge(forms: &Forms, flag: &FlagView, right: Option<bool>) -> Markup {
             form.step #decide method="post" action="/act/decide" {
                 input type="hidden" name="flag" value=(flag.id);
                 (forms.fields(&flag.id.to_string()).reason())
+                @if is_open { (no_default_button()) }
                 @if right != Some(true) { button name="decision" value="confirm" { "Confirm" } }
                 @if is_open {
                     button.plain name="decision" value="settle" { "Confirm and close" }
                     button.plain name="decision" value="clear" { "Close as false positive" }
-                    p.effect { "Automation continues while the flag is open. After you close it, no further steps are taken." }
+                    p.effect { "After you close the flag, automation takes no further step for it." }
                 }
             }
         }

@@ -1,7 +1,7 @@
 //! The form that decides all flags, cases and held steps of a rule at once.
 
 use super::cases::link;
-use super::forms::{Forms, hidden};
+use super::forms::{Forms, hidden, no_default_button};
 use super::parts::since;
 use super::rule_titles::RuleTitles;
 use control::output::thousands;
@@ -37,6 +37,7 @@ pub(super) fn group_form(forms: &Forms, group: &FlagGroup, through: LogIndex, ti
                 (hidden("rule", &group.rule))
                 (hidden("through", through))
                 (fields.reason())
+                @if may_uphold { (no_default_button()) }
                 button.plain[has_copies].danger[has_copies] name="decision" value="reversed" { "Close as false positives" }
                 @if may_uphold { button.plain.danger name="decision" value="upheld" { "Confirm all" } }
                 p.effect {

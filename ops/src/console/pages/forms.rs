@@ -93,6 +93,11 @@ pub(super) fn hidden(name: &str, value: impl std::fmt::Display) -> Markup {
     html! { input type="hidden" name=(name) value=(value); }
 }
 
+/// Precedes buttons with different effects. Enter in a field presses a form's first button, unless that is disabled.
+pub(super) fn no_default_button() -> Markup {
+    html! { input type="submit" disabled hidden; }
+}
+
 /// A button that reveals a form, which posts to `path`. It is open if the form was rejected.
 pub(super) fn collapsed(name: &str, path: &str, fields: Fields, contents: &Markup) -> Markup {
     html! {

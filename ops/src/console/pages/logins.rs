@@ -1,7 +1,7 @@
 //! Lists the users and programs that have made changes. An admin can revoke and restore their logins here.
 
 use super::changes::tabs;
-use super::forms::Forms;
+use super::forms::{Forms, no_default_button};
 use super::parts::{address, since, table};
 use super::{Page, page};
 use crate::console::Shared;
@@ -34,6 +34,7 @@ pub(in crate::console) async fn show(State(console): Shared) -> Page {
                     label { "Name" input name="name" value=(fields.value("name", "")) list="names" required maxlength="200" autocomplete="off"; }
                     datalist #names { @for login in &logins { option value=(login.name) {} } }
                     (fields.reason())
+                    (no_default_button())
                     button.plain.danger name="do" value="revoke" { "Revoke" }
                     button.plain name="do" value="restore" { "Restore" }
                 }

@@ -43,7 +43,7 @@ pub(super) fn issued(codes: &[PlainCode], form: &Form) -> Markup {
         form method="post" action="/sales" {
             @for (name, value) in form.fields() { (hidden(name, value)) }
             button name="download" value="csv" { "Download as CSV" }
-            p { "Save them now. They cannot be shown after you leave this page." }
+            p { "Save them now. They cannot be shown after you leave or reload this page." }
         }
         ol.newcodes tabindex="0" aria-label="New codes" { @for code in codes { li { code { (code.0.as_str()) } } } }
     }

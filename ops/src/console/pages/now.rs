@@ -3,7 +3,7 @@
 use super::attacks::{self, Attack};
 use super::bulk_change::{self, Reader};
 use super::chart::{chart, share};
-use super::forms::Forms;
+use super::forms::{Forms, no_default_button};
 use super::icons::icon;
 use super::parts::{sentence, standing, table, time};
 use super::{Page, authorizers, page, service_state};
@@ -271,6 +271,7 @@ fn automation(now: &Overview, forms: &Forms) -> Markup {
                     summary { "Actions" }
                     form method="post" action="/act/automation" {
                         (fields.reason())
+                        @if may_resume && !tripped { (no_default_button()) }
                         @if may_resume { button name="do" value="reset" { "Resume automation" } }
                         @if !tripped { button.plain.danger name="do" value="trip" { "Stop automation" } }
                     }

@@ -2,7 +2,7 @@
 
 use crate::console::time_zone::zone;
 use control::output::thousands;
-use events::ids::{DeviceId, SourceId};
+use events::ids::{DeviceId, LicenseId, SourceId};
 use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
@@ -85,11 +85,12 @@ pub(super) fn brief(text: &str) -> String {
     text.split(' ').map(word).collect::<Vec<_>>().join(" ")
 }
 
-/// Renders a participant: a device, or the name of any other subject.
+/// Renders a participant: a device, a license, or the name of any other subject.
 pub(super) fn participant(who: &str) -> Markup {
-    match who.parse() {
-        Ok(device) => device_link(device),
-        Err(_) => html! { (who) },
+    match (who.parse(), who.parse::<LicenseId>()) {
+        (Ok(device), _) => device_link(device),
+        (_, Ok(license)) => html! { a.id href={ "/license/" (license) } { (license) } },
+        _ => html! { (who) },
     }
 }
 

@@ -1,6 +1,6 @@
 //! The rollouts page: the state of each rollout, with buttons to control it, followed by the open commands.
 
-use super::forms::Forms;
+use super::forms::{Forms, no_default_button};
 use super::labels::Labels;
 use super::new_rollout::new_rollout;
 use super::parts::{cause, since, table, time, words};
@@ -149,6 +149,7 @@ pub(super) fn steer(forms: &Forms, update: &RolloutView) -> Markup {
                 input type="hidden" name="rollout" value=(update.rollout);
                 input type="hidden" name="phase" value=(update.phase);
                 (forms.fields(&update.rollout.to_string()).reason())
+                (no_default_button())
                 @for (at, (act, words)) in acts.into_iter().enumerate() { button.plain[at > 0 || act == "pause"].danger[act == "abort"] name="do" value=(act) { (words) } }
                 @for (lot, _) in held_back(update) { button.plain name="include" value=(lot) { "Include " (lot) } }
             }

@@ -150,7 +150,7 @@ fn screen(forms: &Forms, known: &ScenariosInForce, charts: &Charts, draft: Optio
             }
             None => {}
         }
-        section.panel { (table(&["Rule", "Status.minor", &format!("{DAYS} days.minor"), "Per day.number", "Open.number", "Precision.number", "Policy.minor"], scenarios.into_iter().map(|(scenario, status)| row(scenario, status, known, &titles, charts)))) }
+        section.panel { (table(&["Rule", "Status.minor", &format!("{DAYS} days.minor"), "Per day.number.minor", "Open.number", "Precision.number.minor", "Policy.minor"], scenarios.into_iter().map(|(scenario, status)| row(scenario, status, known, &titles, charts)))) }
         details.panel.edit open[draft.is_some()] {
             summary { "Edit rules" }
             form method="post" action="/scenarios" {
@@ -189,9 +189,9 @@ fn row(
             }
             td.minor { span.state.suspect[matches!(status, "experimental" | "inactive")] { (status) } }
             td.minor { @if has_chart { (drawn(scenario.raises.as_str(), charts)) } }
-            td.number { @if scenario.raised == 0 { span.quiet { "0" } } @else { (format!("{:.1}", scenario.raised_per_day)) } }
+            td.number.minor { @if scenario.raised == 0 { span.quiet { "0" } } @else { (format!("{:.1}", scenario.raised_per_day)) } }
             td.number { @if scenario.open == 0 { span.quiet { "0" } } @else { (thousands(scenario.open)) } }
-            td.number { @match scenario.precision { Some(part) => (format!("{:.0} %", part * 100.0)), None => span.quiet { "–" } } }
+            td.number.minor { @match scenario.precision { Some(part) => (format!("{:.0} %", part * 100.0)), None => span.quiet { "–" } } }
             td.minor {
                 @if scenario.answered_by.is_empty() { span.quiet { "none" } }
                 @for (at, policy) in scenario.answered_by.iter().enumerate() { @if at > 0 { ", " } a href="#policies" { (policy) } }
