@@ -4,22 +4,25 @@
 const part = () => document.querySelector("[data-live]");
 // The console says every few seconds that the page is to be read again. If it is silent for longer, or does not answer, it hangs.
 const PATIENCE = 10000;
+// A page that someone is using is not replaced. After this time, it says that it is out of date.
+const PAUSE_MAX = 60000;
 let waiting = false;
 let newest = new Date();
+let shown = newest;
 const isError = () => "error" in part().dataset;
 
-// What a person is doing is not taken away.
+// What a person is doing is not taken away. A section with `data-expanded` was opened by the console, and not by a person.
 const busy = () => {
   const live = part();
   const typed = [...live.querySelectorAll("input:not([type=hidden]):not([type=checkbox])")].some((field) => field.value !== field.defaultValue);
-  return typed || live.querySelector(":focus-visible, input:checked, details[open], [data-typed], .slot:hover") !== null || String(getSelection()) !== "";
+  return typed || live.querySelector(":focus-visible, input:checked, details[open]:not([data-expanded]), [data-typed], .slot:hover") !== null || String(getSelection()) !== "";
 };
 
 // Old numbers must not look like new ones.
 const old = (isOld) => {
   if (isError()) return;
   const said = document.querySelector("#old");
-  if (isOld && said.hidden) said.querySelector("time").textContent = newest.toLocaleTimeString("en-GB", { timeZone: document.querySelector("#zone").textContent });
+  if (isOld && said.hidden) said.querySelector("time").textContent = shown.toLocaleTimeString("en-GB", { timeZone: document.querySelector("#zone").textContent });
   if (said.hidden === isOld) said.hidden = !isOld;
 };
 
@@ -35,9 +38,12 @@ const refresh = async () => {
     const fresh = page.querySelector("[data-live]");
     if (!fresh || isError()) return location.reload();
     newest = new Date();
-    old(false);
     document.title = page.title;
-    if (!busy()) part().replaceWith(fresh);
+    if (!busy()) {
+      part().replaceWith(fresh);
+      shown = newest;
+    }
+    old(newest - shown > PAUSE_MAX);
     document.querySelector("#silent").replaceWith(page.querySelector("#silent"));
   } catch {
     old(true);

@@ -181,6 +181,20 @@ async fn many_pages_are_open_at_once_and_say_when_the_cluster_does_not_answer() 
     until_old(&mut browser, false);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium: ./ops/test outside"]
+async fn the_overview_keeps_updating_while_automation_is_stopped() {
+    let staged = tests::staged_on(1, &tests::programs(), 3).await;
+    let trip = json!({ "by": "ada", "reason": "a test" });
+    let _: Done = staged.stage.cluster.api.post("/v1/breaker/trip", &trip).await.unwrap();
+    let mut browser = Browser::open();
+    browser.go(&console_of(&staged.stage).await);
+    assert_eq!(browser.ask("document.querySelector('details[open] [value=reset]') !== null"), true);
+    let is_replaced = "new Promise((done) => { const shown = document.querySelector('[data-live]'); \
+                       setInterval(() => shown.isConnected || done(true), 50); setTimeout(() => done(false), 45000); })";
+    assert_eq!(browser.ask(is_replaced), true);
+}
+
 /// Waits until the page's stale-data notice is shown or hidden, according to `is_old`.
 pub(crate) fn until_old(browser: &mut Browser, is_old: bool) {
     let wait = "new Promise((done) => { const began = Date.now(), look = () => document.querySelector('#old').hidden !== IS_OLD \

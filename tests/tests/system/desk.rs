@@ -220,7 +220,7 @@ async fn console_forms_change_filtered_licenses_and_ranges_of_cards() {
     desk.open("box-12");
     desk.press("Apply", &[("serials", "2-3, 6"), ("action", "void"), ("reason", "stolen")]);
     desk.press("Apply the change", &[("number", "3")]);
-    let export = desk.download("Codes as CSV");
+    let export = desk.download("Statuses as CSV");
     let void =
         export.lines().filter(|line| line.contains(",void,")).map(|line| line.rsplit(',').nth(2).unwrap());
     assert_eq!(BTreeSet::from_iter(void), ["2", "3", "6"].into());

@@ -25,7 +25,7 @@ pub(super) fn group_form(forms: &Forms, group: &FlagGroup, through: LogIndex, ti
     let may_uphold = group.held == 0 || forms.may(endpoints::RELEASE_HELD.right());
     let has_copies = group.rule == FlagKind::Clone.as_str();
     html! {
-        details.panel.wholerule id=(id) open[group.stopped || fields.is_refused()] {
+        details.panel.wholerule id=(id) open[group.stopped || fields.is_refused()] data-expanded[group.stopped] {
             summary { "Decide the whole rule " (stopped_badge(group)) " " span.count { (group_contents(group)) } }
             p.facts {
                 (affected(group))

@@ -182,7 +182,7 @@ fn frame(title: &str, head: &Markup, main: &Markup) -> Html<String> {
                 a.skip href="#main" { "Skip to content" }
                 header { a.brand href="/" { (mark()) "muster" } (head) (login::account()) }
                 main #main tabindex="-1" {
-                    p.said.bad #old role="alert" hidden { "This page is out of date: no response since " time {} "." }
+                    p.said.bad #old role="alert" hidden { "This page is out of date, and shows the state at " time {} ". It updates when the cluster answers and no form or menu is in use." }
                     (main)
                 }
                 footer { "All times are in " span #zone { (super::time_zone::zone()) } "." }

@@ -267,7 +267,7 @@ fn automation(now: &Overview, forms: &Forms) -> Markup {
             @if forms.may(endpoints::TRIP_BREAKER.right()) {
                 @let fields = forms.fields("automation");
                 @let may_resume = is_stopped || !scopes.is_empty();
-                details open[may_resume || fields.is_refused()] {
+                details open[may_resume || fields.is_refused()] data-expanded[may_resume] {
                     summary { "Actions" }
                     form method="post" action="/act/automation" {
                         (fields.reason())

@@ -82,7 +82,7 @@ pub(in crate::console) async fn order(
             div.title {
                 h1 { (super::cases::with_noun("Order", &reference)) }
                 span.quiet { (counted(codes.len(), "code")) @if !is_whole { " on this page" } }
-                a.aside href={ "/sale/" (id) "/codes.csv" } download { "Codes as CSV" }
+                a.aside href={ "/sale/" (id) "/codes.csv" } download { "Statuses as CSV" }
             }
             (list(&console, &forms, ("sale", &id.to_string()), &codes, (next, is_whole)).await)
             @if let Some(act) = void(&forms, id, &reference, &codes, is_whole).filter(|act| forms.may(act.right)) {
@@ -111,7 +111,7 @@ pub(in crate::console) async fn batch(
     let (forms, is_whole) = (Forms::of(&console), is_first && next.is_none() && start.serial.is_none());
     let main = html! {
         div.live data-live="" {
-            div.title { h1 { "Batch" } code.whole { (id) } a.aside href={ "/batch/" (id) "/codes.csv" } download { "Codes as CSV" } }
+            div.title { h1 { "Batch" } code.whole { (id) } a.aside href={ "/batch/" (id) "/codes.csv" } download { "Statuses as CSV" } }
             section.panel #batch {
                 dl {
                     dt { "Codes" } dd {

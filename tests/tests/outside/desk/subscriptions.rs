@@ -383,14 +383,14 @@ impl Subscriptions {
                 DAY_MILLIS / 1_000 - 1 + credit
             );
         }
-        assert_eq!(desk.download("Codes as CSV").matches(",active,").count(), 28);
+        assert_eq!(desk.download("Statuses as CSV").matches(",active,").count(), 28);
         terminal.plays_for(72).await;
 
         desk.press("Void the order", &[REASON]);
         // One room pays for the time before the renewal with its credit.
         desk.press("Apply the change", &[("number", "1")]);
         assert_eq!(
-            desk.download("Codes as CSV").matches(",active,").count(),
+            desk.download("Statuses as CSV").matches(",active,").count(),
             28,
             "the renewal was paid for separately"
         );
