@@ -107,9 +107,15 @@ impl Observer {
         .await;
         until("top", async || names(trouble, &self.run(&["top", "--json"]).1)).await;
         until("the console", async || {
-            // The console shows commands as code or as buttons, and capitalizes the first letter of a sentence.
+            // The console shows commands as code, and capitalizes the first letter of a sentence. Where its own pages resolve
+            // the issue, it links to them instead.
+            let next_step = match trouble.code {
+                "BREAKER_OPEN" => "href=\"/#automation\">resume",
+                "DEVICES_SILENT" | "FLEET_RETURNING" => "href=\"/device?silent=true\">silent devices",
+                _ => trouble.next_step,
+            };
             let screen = self.first_screen().await.to_lowercase();
-            let mut parts = trouble.next_step.split('`').step_by(2).chain([trouble.code]);
+            let mut parts = next_step.split('`').step_by(2).chain([trouble.code]);
             check(parts.all(|part| screen.contains(&part.to_lowercase())), &screen)
         })
         .await;
