@@ -43,7 +43,8 @@ async fn a_flood_of_cases_shows_what_they_have_in_common_and_is_decided_in_bulk(
     browser.type_into("#findings input[name=reason]", "copies of a test");
     browser.click("#findings button");
     let done = browser.text();
-    assert!(done.contains(" decided.") && !done.contains("Other open flags"), "{done}");
+    assert!(done.contains(" decided."), "{done}");
+    assert_eq!(browser.ask("document.querySelector('#findings .big').textContent"), "0", "{done}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
