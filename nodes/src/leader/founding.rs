@@ -8,9 +8,7 @@ use events::vocabulary::{CustomerKeySet, Event, LevelRaised, PoliciesAdopted, Sc
 use projector::{Projector, SNAPSHOT_VERSION, policy};
 
 const BY: &str = "muster";
-const REASON: &str = "shipped with this version; `muster policy adopt` replaces them";
-
-const SCENARIOS_REASON: &str = "shipped with this version; `muster rule adopt` replaces them";
+const REASON: &str = "shipped with this version";
 
 /// The events that remain to be proposed, provided that all members support them.
 #[must_use]
@@ -36,7 +34,7 @@ pub fn founding_events(
         events.push(PoliciesAdopted { text: policy::SHIPPED.to_owned(), by, reason }.into());
     }
     if adopt_shipped && fold.scenarios().is_none() {
-        let (by, reason) = (BY.to_owned(), SCENARIOS_REASON.to_owned());
+        let (by, reason) = (BY.to_owned(), REASON.to_owned());
         events.push(ScenariosAdopted { text: projector::scenario::shipped().text(), by, reason }.into());
     }
     events

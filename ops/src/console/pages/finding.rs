@@ -47,16 +47,13 @@ pub(in crate::console) async fn show(State(console): Shared, Path(flag): Path<St
 /// What a flag detected, in one line. `label` is that of the subject, if it is a device.
 pub(super) fn title(flag: &FlagView, label: Option<&str>) -> String {
     let Some(text) = flag.says() else { return default_title(flag.rule()) };
-    // A rule's text may end with advice for the command line.
-    let sentences = text.trim_end_matches('.').split(". ").enumerate();
-    let kept = sentences.filter(|(at, sentence)| *at == 0 || !sentence.contains("muster "));
-    let text = Vec::from_iter(kept.map(|(_, sentence)| sentence)).join(". ");
+    let text = text.trim_end_matches('.');
     match flag.subject {
         FlagSubject::Customer(_)
         | FlagSubject::License(_)
         | FlagSubject::Code(_)
-        | FlagSubject::Record(_) => headline(&brief(&text), label),
-        _ => headline(&text, label),
+        | FlagSubject::Record(_) => headline(&brief(text), label),
+        _ => headline(text, label),
     }
 }
 
@@ -335,6 +332,16 @@ mod tests {
         let detail = crate::fixtures::flag_with_observation("365 days, by <kim>");
         let shown = observations(detail.flag.observations()).into_string();
         assert!(shown.contains("365 days, by &lt;kim&gt;"), "{shown}");
+    }
+
+    #[test]
+    fn the_headline_keeps_every_sentence_of_a_custom_rule() {
+        let says = "Many restarts. Ask the muster team";
+        let found = json!({
+            "scenario": "own", "version": 1, "reports_only": false, "says": says, "members": [], "honest": [],
+            "gave_way": 0,
+        });
+        assert_eq!(title(&detail(json!({ "lot": LotId::from_bytes([1; 4]) }), found).flag, None), says);
     }
 
     #[test]

@@ -129,7 +129,7 @@ fn screen(forms: &Forms, known: &ScenariosInForce, charts: &Charts, draft: Optio
     html! {
         div.title {
             h1 { "Detection rules" }
-            @if let Some(adopted) = adopted { p.quiet { "adopted by " bdi { (adopted.by) } ": " bdi { (without_command(&adopted.reason)) } } }
+            @if let Some(adopted) = adopted { p.quiet { "adopted by " bdi { (adopted.by) } ": " bdi { (adopted.reason) } } }
         }
         @if let Some(newer) = adopted.filter(|_| draft.and_then(|draft| draft.since).is_some_and(|since| since < adopted_at(known))) {
             p.said.warn role="alert" {
@@ -198,11 +198,6 @@ fn row(
             }
         }
     }
-}
-
-/// The reason that a new cluster logs for its default rules ends with advice for the command line.
-fn without_command(reason: &str) -> &str {
-    reason.strip_suffix("; `muster rule adopt` replaces them").unwrap_or(reason)
 }
 
 fn drawn(kind: &str, charts: &Charts) -> Markup {
