@@ -99,13 +99,11 @@ impl Projector {
                 ReasonIn::Flag(flag) => {
                     let Some(flag) = self.flag(&flag) else {
                         // The flag has expired, and this kind does not tell which rule raised it.
-                        line.what = line.what.replacen(&format!("{} ", FlagKind::CodeReuse), "", 1);
+                        replace_kind(line, &format!("{} ", FlagKind::CodeReuse), "");
                         return None;
                     };
                     line.rule_name = flag.rule_name();
-                    line.what = line.what.replacen(flag.kind.as_str(), flag.rule(), 1);
-                    line.summary =
-                        line.summary.take().map(|it| it.replacen(flag.kind.as_str(), flag.rule(), 1));
+                    replace_kind(line, flag.kind.as_str(), flag.rule());
                     (line.index == flag.raised).then(|| format!(", {}", evidence(&flag.evidence)))
                 }
                 ReasonIn::Command(kind) => match self.cause_of(device, line.index, kind)? {
@@ -157,9 +155,34 @@ impl Projector {
     }
 }
 
+/// The stored history has only a flag's kind, which many rules share.
+fn replace_kind(line: &mut DeviceHistoryLine, kind: &str, name: &str) {
+    for text in std::iter::once(&mut line.what).chain(&mut line.summary) {
+        *text = text.replacen(kind, name, 1);
+    }
+}
+
 /// For example, `evidence at log index 12, 14`.
 #[must_use]
 pub fn evidence(indices: &[LogIndex]) -> String {
     let shown: Vec<_> = indices.iter().map(ToString::to_string).collect();
     format!("evidence at log index {}", shown.join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use events::ids::FlagId;
+    use serde_json::json;
+
+    #[test]
+    fn the_history_of_an_expired_flag_does_not_name_the_shared_kind() {
+        let text = "flag code_reuse raised";
+        let line = json!({ "index": 1, "stamp": 1, "what": text, "summary": text });
+        let reason = Some(ReasonIn::Flag(FlagId::from_bytes([2; 8])));
+        let mut lines = [DeviceHistoryLine { reason, ..serde_json::from_value(line).unwrap() }];
+        Projector::new().add_reasons(&DeviceId::from_bytes([1; 16]), &mut lines);
+        let [line] = lines;
+        assert_eq!((line.what.as_str(), line.summary.as_deref()), ("flag raised", Some("flag raised")));
+    }
 }

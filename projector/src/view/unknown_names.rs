@@ -8,6 +8,7 @@ use crate::text::names::{did_you_mean, same};
 use crate::text::{names, near};
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::SourceId;
+use events::vocabulary::shared::FlagKind;
 use std::collections::BTreeSet;
 
 /// The maximum number of unknown names reported per scenario, because each suggestion scans all names.
@@ -97,7 +98,12 @@ impl Projector {
     /// As [`Projector::unknown_name`], among the rules in force, the protocol checks, and removed rules that have flags.
     #[must_use]
     pub fn unknown_rule(&self, name: &str) -> Option<String> {
-        let known: BTreeSet<_> = self.active_rules().chain(self.flags().map(|flag| flag.rule())).collect();
+        let mut known: BTreeSet<_> =
+            self.active_rules().chain(self.flags().map(|flag| flag.rule())).collect();
+        // Before a cluster adopts rules, its built-in counters are named by their kinds.
+        if self.scenarios().is_none() {
+            known.extend(FlagKind::ALL.iter().map(|kind| kind.as_str()));
+        }
         names::unknown("rule", name, known)
     }
 
