@@ -208,9 +208,9 @@ impl WorkingState {
                     .to_owned()
             }
             Phase::Running if policy.simulate => {
-                format!("would be under `{kind}`{time}: this policy is simulated")
+                format!("the step `{kind}` would be in effect{time}: this policy is simulated")
             }
-            Phase::Running => format!("under `{kind}`{time}"),
+            Phase::Running => format!("the step `{kind}` is in effect{time}"),
             Phase::Asking if self.is_referred(key, escalation) => {
                 let spares_owner = self.spares(&key.0, rung.kind);
                 advice.push(Advice::ChooseOwner { device: key.0.device(), spares_owner });
@@ -224,7 +224,7 @@ impl WorkingState {
                 format!("{cause}, so `{kind}` is waiting for approval; it may stop the owner")
             }
             Phase::Asking => format!("`{kind}` is waiting for approval"),
-            Phase::Over => format!("`{kind}` is over"),
+            Phase::Over => format!("the step `{kind}` is no longer requested or in effect"),
             Phase::Wanted => match self.held_by(key, escalation, rung) {
                 Some(Guard::Breaker(why)) => {
                     advice.push(Advice::ResetBreaker);

@@ -40,14 +40,14 @@ fn operators_see_the_repeated_challenge_and_the_next_step() {
     world.obey_wants();
     world.wait(DAY);
     let (now, next) = ladder(&world, &honest).remove(0);
-    assert_eq!(now, "`restrict` is over");
+    assert_eq!(now, "the step `restrict` is no longer requested or in effect");
     assert!(next.starts_with("if it happens again: `challenge`, then `restrict` for 2 days;"), "{next}");
 
     honest.entropy += 1_000_000;
     be_cloned(&mut world, &mut honest);
     world.obey_wants();
     let (now, next) = ladder(&world, &honest).remove(0);
-    assert_eq!(now, "under `challenge`");
+    assert_eq!(now, "the step `challenge` is in effect");
     assert!(next.starts_with("`restrict` for 2 days"), "{next}");
 }
 

@@ -47,7 +47,7 @@ fn a_duplicate_message_is_answered_with_the_first_and_logged_once() {
     ));
     queue.applied(40);
     assert_eq!(
-        queue.row(row(Slot(1), Sequence(1), 7), Priority::High, free(), "the fold's to judge"),
+        queue.row(row(Slot(1), Sequence(1), 7), Priority::High, free(), "the projector decides"),
         RowAdmission::Placed
     );
 }
