@@ -143,6 +143,10 @@ async fn define_new_plan(console: &Console, form: &Form) -> Result<Notice> {
         DefinePlan { name: name.to_owned(), entitlements, lease_seconds, grace_seconds, by, reason };
     console.api.post(endpoints::DEFINE_PLAN, &request).await?;
     let mut notice = Notice::from("The plan was created.".to_owned());
+    if request.entitlements.is_empty() {
+        let warning = "the plan has no entitlements, so its licenses cannot play anything that needs one";
+        notice.warnings.push(warning.to_owned());
+    }
     if let Some(seconds) = lease_seconds {
         notice.warnings.extend(short_lease_warning(&console.api, seconds).await);
     }

@@ -86,6 +86,16 @@ document.addEventListener("submit", (event) => {
 });
 addEventListener("pageshow", () => [...document.forms].forEach((form) => delete form.sentAt));
 
+// New codes are shown only once, so the browser asks before it leaves codes that were neither downloaded nor copied.
+const newCodes = document.querySelector(".newcodes");
+if (newCodes) {
+  const ask = (event) => event.preventDefault();
+  const saved = () => removeEventListener("beforeunload", ask);
+  addEventListener("beforeunload", ask);
+  document.addEventListener("copy", saved);
+  document.querySelector("button[name=download]").addEventListener("click", saved);
+}
+
 // Escape closes the innermost open menu or form, and returns the focus to its button.
 document.addEventListener("keydown", (event) => {
   const menu = event.key === "Escape" && event.target.closest?.("details[open]");

@@ -161,6 +161,10 @@ async fn every_page_after_the_demo() {
     tour.browser.type_into("[name=term]", "30 days");
     tour.browser.photograph(&tour.folder.join("issue-codes-form.png"));
     tour.browser.enter();
+    let asks = "!dispatchEvent(new Event('beforeunload', { cancelable: true }))";
+    assert_eq!(tour.browser.ask(asks), true, "the codes are not saved yet");
+    tour.browser.ask("document.dispatchEvent(new Event('copy'))");
+    assert_eq!(tour.browser.ask(asks), false);
     tour.inspect("issued-codes");
     tour.follow_links();
 

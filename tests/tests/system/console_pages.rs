@@ -100,6 +100,10 @@ async fn billing_creates_a_plan_and_its_codes_once() {
         assert_eq!(lee.send(from_elsewhere).await.unwrap().status, 403);
     }
 
+    let bare = [("form", "plan-create"), ("name", "bare"), ("reason", "new")];
+    let page = submit(&mut lee, "/plans", &bare).await;
+    assert!(!is_refused(&page) && page.contains("class=\"said warn\""), "it grants nothing: {page}");
+
     let key_in = |page: &str| all_between(page, "name=\"key\" value=\"", "\"")[0].to_owned();
     let key = key_in(&lee.get("/sales").await.unwrap().text);
     let form = |count, term| {

@@ -86,7 +86,9 @@ fn draw(series: &Series, goes_on: bool, (last, now): (&str, &str)) -> Markup {
                     span.half { (short_number(top / 2)) }
                 }
             }
-            p.axis aria-hidden="true" { @for tick in 0..ticks { span { (when(room * tick / ticks)) } } }
+            p.axis aria-hidden="true" {
+                @for bar in (0..ticks).map(|tick| room * tick / ticks) { span { @if bar < length { (when(bar)) } } }
+            }
             @if series.parts.len() > 1 {
                 ul.legend { @for part in &series.parts { li class=(class_of(part)) { (in_words(part)) } } }
             }
@@ -219,6 +221,12 @@ mod tests {
         assert!(drawn.contains("11 Feb: 8 flags (clone 4, replay 4)"), "{drawn}");
         assert_eq!(drawn.matches("class=\"slot\"").count(), 3);
         assert_eq!(drawn.matches("<li class=\"part-").count(), 2);
+    }
+
+    #[test]
+    fn the_axis_of_a_growing_chart_has_no_future_dates() {
+        let drawn = chart(&series([0, 4, 2])).into_string();
+        assert!(drawn.contains("<span>10 Feb</span><span></span><span></span><span></span>"), "{drawn}");
     }
 
     #[test]
