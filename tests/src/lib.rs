@@ -100,7 +100,7 @@ pub async fn staged_on(nodes: u64, programs: &Programs, devices: u32) -> Tempora
     TemporaryStage { stage, dir }
 }
 
-/// The size of a drill: `full` in `./ops/test drills`, and otherwise `quick`.
+/// The size of a drill: `full` in `./ops/test drills` and `./ops/test released`, and otherwise `quick`.
 pub fn drill_size<T>(quick: T, full: T) -> T {
     if std::env::var_os("MUSTER_FULL_DRILLS").is_some() { full } else { quick }
 }
