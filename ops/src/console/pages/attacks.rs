@@ -314,7 +314,7 @@ mod tests {
             "Copied devices",
             "and 497 more",
             "latest <time",
-            "<strong>190 of 200</strong> last connected",
+            "<strong>190 of 200</strong> examined devices last connected",
             "eu.&lt;b&gt;",
             "Muster <strong>restricted 1 device</strong>.",
             "30 steps are held by the circuit breaker",

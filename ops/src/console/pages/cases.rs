@@ -31,8 +31,7 @@ const ROWS_BY_RULE: usize = 30;
 const ROWS_PER_RULE_MIN: usize = 2;
 const ROWS_PER_RULE_MAX: usize = 10;
 /// Explains the Confirm button.
-pub(super) const CONFIRM: &str =
-    "“Confirm” only records that the detection was correct. The restriction still expires as scheduled.";
+pub(super) const CONFIRM: &str = "“Confirm” only records that the detection was correct. It does not change whether or when the restriction ends.";
 
 #[derive(Default, Deserialize)]
 #[serde(default)]

@@ -96,7 +96,7 @@ fn list(found: &AuditPage, filter: &Filter, labels: &Labels) -> Markup {
                 p.quiet { (sentence(found.warning.as_deref().unwrap_or("changes made by users and API clients appear here"))) }
             }
         } @else {
-            section.panel { (table(&["When", "Who", "What", "Device", "Reason"], found.changes.iter().map(|change| row(change, labels)))) }
+            section.panel.stacked { (table(&["When", "Who", "What", "Device", "Reason"], found.changes.iter().map(|change| row(change, labels)))) }
         }
         @if let Some(more) = more { p.more { a.button.plain href=(more) { "Older changes" } } }
     }

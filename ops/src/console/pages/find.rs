@@ -134,7 +134,7 @@ fn advice(why: Option<&str>) -> Markup {
 
 fn list(found: &[SearchResult]) -> Markup {
     html! {
-        section.panel { (table(&["Device", "Status", "Found by", "License", "Reference", "Source"], found.iter().map(row))) }
+        section.panel.stacked { (table(&["Device", "Status", "Found by", "License", "Reference", "Source"], found.iter().map(row))) }
     }
 }
 

@@ -31,7 +31,7 @@ pub(super) fn in_words(distinction: &Distinction) -> Markup {
     let Distinction { shared: SharedProperty { property, value, devices }, examined, .. } = distinction;
     let link = html! { a href=(address("/device", [(*property, value.as_str())])) { (value) } };
     html! {
-        strong { (thousands(*devices)) " of " (thousands(*examined)) } " "
+        strong { (thousands(*devices)) " of " (thousands(*examined)) } " examined devices "
         @match *property {
             "source" => { "last connected through source " (link) }
             "lot" => { "belong to lot " (link) }
