@@ -72,7 +72,9 @@ async fn show_demo(
     site: &mut ProtectedSite,
     say: &dyn Fn(&str),
 ) -> Result<()> {
-    sample_data::add(stage, say).await?;
+    say("adding labels, orders, plans, customers and a rollout");
+    let devices = Vec::from_iter(stage.devices());
+    sample_data::add(&stage.cluster.api, &devices, &stage.codes, stage.burned.lot).await?;
     let pause = if is_interactive() { story::PAUSE } else { Duration::ZERO };
     let protection = Protection::start(stage, &site.demo, pause).await?;
     let on_cluster = attacks::prepare(stage, story::ATTACK_TIME, &|_| {}).await?;

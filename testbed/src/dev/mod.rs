@@ -20,7 +20,7 @@ pub mod protection;
 pub mod ready;
 pub mod report;
 pub mod roles;
-mod sample_data;
+pub mod sample_data;
 pub mod scene;
 mod site;
 pub mod stage;

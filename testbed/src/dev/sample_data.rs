@@ -1,10 +1,9 @@
 //! `muster dev --demo`: labels, orders, plans, customers and a rollout, so that no page of the console is empty.
 
-use super::stage::Stage;
 use super::{OPERATOR, REASON};
 use anyhow::Result;
 use control::times::{DAY_MILLIS, now};
-use events::ids::RolloutId;
+use events::ids::{DeviceId, LotId, RolloutId};
 use events::update::{Offer, UpdateKey, UpdateScope};
 use events::vocabulary::update::{RolloutPhase, RolloutRules};
 use nodes_api::billing::{DefinePlan, RecordPayment, SelectPlan, SetCustomer};
@@ -23,38 +22,34 @@ const PLANS: [(&str, &[&str]); 3] =
 /// The owners of the first licenses, which include those of the real agents.
 const CUSTOMERS: [&str; 6] = ["ada", "ben", "chen", "dana", "emil", "fatima"];
 
-pub(super) async fn add(stage: &Stage, say: &dyn Fn(&str)) -> Result<()> {
-    say("adding labels, orders, plans, customers and a rollout");
-    label_devices(stage).await?;
-    create_orders(stage).await?;
-    define_plans(&stage.cluster.api, &PLANS).await?;
-    add_customers(&stage.cluster.api).await?;
-    schedule_rollout(stage).await
+/// Labels `devices`, groups `codes` into orders, and schedules a rollout for `lot`.
+pub async fn add(api: &Api, devices: &[DeviceId], codes: &[String], lot: LotId) -> Result<()> {
+    label_devices(api, devices).await?;
+    create_orders(api, codes).await?;
+    define_plans(api, &PLANS).await?;
+    add_customers(api).await?;
+    schedule_rollout(api, lot).await
 }
 
-async fn label_devices(stage: &Stage) -> Result<()> {
+async fn label_devices(api: &Api, devices: &[DeviceId]) -> Result<()> {
     let label = |(device, number)| DeviceLabel { device, label: Some(format!("SN {number:04}")) };
-    let labels: Vec<_> = stage.devices().zip(1_u32..).map(label).collect();
+    let labels: Vec<_> = devices.iter().copied().zip(1_u32..).map(label).collect();
     for labels in labels.chunks(ROWS_MAX) {
-        stage
-            .cluster
-            .api
-            .post(endpoints::LABEL_DEVICES, &LabelUnits { labels: labels.to_vec(), by: None })
-            .await?;
+        api.post(endpoints::LABEL_DEVICES, &LabelUnits { labels: labels.to_vec(), by: None }).await?;
     }
     Ok(())
 }
 
-async fn create_orders(stage: &Stage) -> Result<()> {
+async fn create_orders(api: &Api, codes: &[String]) -> Result<()> {
     let row = |(number, code): (usize, &String)| ReferenceRow {
         code: Some(PlainCode(code.clone().into())),
         license: None,
         reference: Some(format!("order {}", 1001 + number / CODES_PER_ORDER)),
     };
-    let rows: Vec<_> = stage.codes.iter().enumerate().map(row).collect();
+    let rows: Vec<_> = codes.iter().enumerate().map(row).collect();
     for rows in rows.chunks(ROWS_MAX) {
         let request = SetReferences { references: rows.to_vec(), by: None };
-        stage.cluster.api.post(endpoints::SET_REFERENCES, &request).await?;
+        api.post(endpoints::SET_REFERENCES, &request).await?;
     }
     Ok(())
 }
@@ -103,11 +98,11 @@ async fn add_customers(api: &Api) -> Result<()> {
 }
 
 /// The rollout starts in a week. No terminal pins its key, so none would download the artifact, which does not exist.
-async fn schedule_rollout(stage: &Stage) -> Result<()> {
+async fn schedule_rollout(api: &Api, lot: LotId) -> Result<()> {
     let key = UpdateKey::generate(&mut EntropyRng(&OsEntropy));
     let offer = Offer {
         rollout: RolloutId::from_bytes(*b"muster demo 0002"),
-        scope: UpdateScope::of_lots(vec![stage.burned.lot]),
+        scope: UpdateScope::of_lots(vec![lot]),
         firmware: 2,
         floor: 1,
         not_after: now().plus_millis(90 * DAY_MILLIS),
@@ -135,7 +130,7 @@ async fn schedule_rollout(stage: &Stage) -> Result<()> {
         by: author(),
         reason: REASON.to_owned(),
     };
-    stage.cluster.api.post(endpoints::CREATE_UPDATE, &request).await?;
+    api.post(endpoints::CREATE_UPDATE, &request).await?;
     Ok(())
 }
 

@@ -6,7 +6,7 @@ use crate::console::{console_with, picture};
 use crate::page_checks::{DESKTOP, inspect};
 use control::listing::pages;
 use events::vocabulary::shared::FlagKind;
-use nodes_api::{CaseQuery, Done, FlagQuery, endpoints};
+use nodes_api::{CaseQuery, CodesDone, Done, FlagQuery, endpoints};
 use nodes_client::Api;
 use nodes_client::context::Context;
 use serde_json::json;
@@ -14,6 +14,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
+use testbed::dev::sample_data;
 use testbed::{children, wait};
 use tests::generated::GeneratedCluster;
 use tests::team::TeamConsole;
@@ -108,7 +109,8 @@ impl Tour {
         self.browser.photograph(&picture(&format!("console-{name}.png")));
     }
 
-    fn finish(self) {
+    fn finish(mut self) {
+        self.faults.extend(self.unvisited.iter().map(|route| format!("{route}: no page links to it")));
         eprintln!("screenshots are in {}", self.folder.display());
         assert!(self.faults.is_empty(), "{}", self.faults.join("\n"));
     }
@@ -172,12 +174,9 @@ async fn every_page_after_the_demo() {
     team.start("").await.unwrap();
     tour.browser.go(&format!("{}/login", team.url));
     tour.inspect("login");
-    let unvisited = std::mem::take(&mut tour.unvisited);
-    tour.faults.extend(unvisited.iter().map(|route| format!("{route}: no page links to it")));
     tour.finish();
 }
 
-/// The log has no plans, customers or rollouts, so this visits only the pages that its data leads to.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium: ./ops/test pictures DIR"]
 async fn every_page_of_a_large_fleet() {
@@ -198,8 +197,22 @@ async fn every_page_of_a_large_fleet() {
         Ok((count >= LARGE_CASES).then_some(()))
     });
     all_open.await.unwrap();
+
+    let plan =
+        json!({ "name": "basic", "entitlements": ["tv"], "term_seconds": 86_400, "lease_seconds": 86_400 });
+    let order = json!({ "count": 1_000, "reseller": "north", "plan": plan });
+    let issued: CodesDone = api.post("/v1/codes", &order).await.unwrap();
+    let codes = Vec::from_iter(issued.codes.iter().map(|code| code.0.to_string()));
+    let first = api.get(endpoints::DEVICES).await.unwrap().devices;
+    let devices = Vec::from_iter(first.iter().map(|it| it.device));
+    sample_data::add(api, &devices, &codes, first[0].lot).await.unwrap();
+
     let mut tour = Tour::start(api, "large").await;
     tour.follow_links();
-    eprintln!("no data leads to {:?}", tour.unvisited);
+    tour.find("SN 001");
+    tour.inspect("find");
+    tour.go(&format!("/batch/{}", issued.batch));
+    tour.inspect("batch-of-orders");
+    tour.follow_links();
     tour.finish();
 }
