@@ -28,6 +28,9 @@ pub struct AuditEntry {
     /// The target of that event, such as a license, a source or a kind of command. May be empty.
     pub about: String,
     pub reason: String,
+    /// The number of affected licenses, with or without a device; 0 if there is none, or if it was not recorded.
+    #[serde(default)]
+    pub license_count: u32,
     pub device_count: usize,
     /// The first 10 affected devices.
     pub devices: Vec<DeviceId>,
@@ -111,8 +114,18 @@ impl AuditEntry {
             event: Event::name_of(record.kind).unwrap_or_default().to_owned(),
             about: record.about.to_string(),
             reason: record.reason.to_string(),
+            license_count: record.licenses,
             device_count: record.devices.len(),
             devices: record.devices.iter().take(DEVICES_NAMED).copied().collect(),
+        }
+    }
+
+    /// What the change affected. `about` names only the first of several licenses.
+    #[must_use]
+    pub fn target(&self) -> String {
+        match self.license_count {
+            0 | 1 => self.about.clone(),
+            count => format!("{} ({count} licenses in all)", self.about).trim_start().to_owned(),
         }
     }
 

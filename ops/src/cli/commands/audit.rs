@@ -46,7 +46,7 @@ pub(crate) async fn run(global: &Global, arguments: AuditArguments) -> Result<()
 const CHANGES: &[Column<AuditEntry>] = &[
     ("when", |change| change.stamp.to_string()),
     ("who", |change| format!("{} ({})", change.name, change.role)),
-    ("what", |change| format!("{} {}", change.what(), change.about)),
+    ("what", |change| format!("{} {}", change.what(), change.target())),
     ("devices", |change| match change.devices[..] {
         [] => "-".to_owned(),
         [only] => only.to_string(),

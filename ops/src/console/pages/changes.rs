@@ -111,7 +111,7 @@ fn row(change: &AuditEntry, labels: &Labels) -> Markup {
                 a href=(address("/changes", [("name", change.name.as_str())])) { (change.name) } br;
                 small { (change.role) @if !change.is_person { " token or certificate" } }
             }
-            td.free { strong { (change.what()) } br; small { (change.about) } }
+            td.free { strong { (change.what()) } br; small { (change.target()) } }
             td {
                 @for device in &change.devices { div { (labels.link(*device)) } }
                 @if others > 0 { small { "and " (thousands(others)) " more" } }
