@@ -86,14 +86,15 @@ document.addEventListener("submit", (event) => {
 });
 addEventListener("pageshow", () => [...document.forms].forEach((form) => delete form.sentAt));
 
-// New codes are shown only once, so the browser asks before it leaves codes that were neither downloaded nor copied.
-const newCodes = document.querySelector(".newcodes");
-if (newCodes) {
+// New codes are shown only once, so the browser asks before it leaves them. A page cannot see whether a download succeeded.
+const newCodes = [...document.querySelectorAll(".newcodes code")].map((code) => code.textContent);
+if (newCodes.length > 0) {
   const ask = (event) => event.preventDefault();
-  const saved = () => removeEventListener("beforeunload", ask);
   addEventListener("beforeunload", ask);
-  document.addEventListener("copy", saved);
-  document.querySelector("button[name=download]").addEventListener("click", saved);
+  document.addEventListener("copy", () => {
+    const copied = String(getSelection());
+    if (newCodes.every((code) => copied.includes(code))) removeEventListener("beforeunload", ask);
+  });
 }
 
 // Escape closes the innermost open menu or form, and returns the focus to its button.

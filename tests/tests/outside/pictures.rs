@@ -164,9 +164,12 @@ async fn every_page_after_the_demo() {
     tour.browser.photograph(&tour.folder.join("issue-codes-form.png"));
     tour.browser.enter();
     let asks = "!dispatchEvent(new Event('beforeunload', { cancelable: true }))";
-    assert_eq!(tour.browser.ask(asks), true, "the codes are not saved yet");
-    tour.browser.ask("document.dispatchEvent(new Event('copy'))");
-    assert_eq!(tour.browser.ask(asks), false);
+    for (copied, is_unsaved) in [(".newcodes li", true), (".newcodes", false)] {
+        tour.browser.ask(&format!("getSelection().selectAllChildren(document.querySelector('{copied}'))"));
+        tour.browser.ask("document.dispatchEvent(new Event('copy'))");
+        assert_eq!(tour.browser.ask(asks), is_unsaved, "after copying {copied}");
+    }
+    tour.browser.ask("getSelection().empty()");
     tour.inspect("issued-codes");
     tour.follow_links();
 

@@ -37,10 +37,11 @@ pub(super) fn form(fields: Fields, plans: &[PlanView], reseller: Option<&str>) -
     collapsed("Issue codes", "/sales", fields, &contents)
 }
 
-/// The download button sends `form` again, which returns the same codes.
+/// The download button sends `form` again, which returns the same codes. An error opens in a new tab, so that this page
+/// keeps them.
 pub(super) fn issued(codes: &[PlainCode], form: &Form) -> Markup {
     html! {
-        form method="post" action="/sales" {
+        form method="post" action="/sales" target="_blank" {
             @for (name, value) in form.fields() { (hidden(name, value)) }
             button name="download" value="csv" { "Download as CSV" }
             p { "Save them now. They cannot be shown after you leave or reload this page." }
