@@ -3,6 +3,7 @@
 use control::listing::pages;
 use events::ids::DeviceId;
 use nodes_api::{DevicePage, FindCode, PlainCode, endpoints};
+use projector::view::LicenseDetails;
 use reqwest::Method;
 use serde_json::{Value, json};
 use tests::team::{TeamConsole, Visitor, add_tokens, small_cluster};
@@ -61,6 +62,17 @@ async fn the_overview_counts_every_device_without_service_and_lists_show_labels(
     assert_eq!(found.devices.len(), 2);
     assert!(found.devices.iter().all(|it| [devices[12], devices[3]].contains(&it.device)));
     assert!(api.get::<DevicePage>("/v1/devices?ids=SN1").await.is_err());
+
+    let list = kim.get("/device?rule=clone").await.unwrap().text;
+    let rules = all_between(&list, "<select name=\"rule\">", "</select>")[0];
+    assert!(rules.contains("value=\"clone\" selected") && !list.contains("code_reuse"), "{list}");
+
+    let licenses = api.get(endpoints::LIST_LICENSE_DETAILS).await.unwrap().licenses;
+    let credit = |it: &LicenseDetails| json!({ "license": it.license, "reference": format!("gift {}", it.license), "credit_seconds": 60 });
+    let payments = Vec::from_iter(licenses[..3].iter().map(credit));
+    let _: Value =
+        api.post("/v2/payments", &json!({ "payments": payments, "reason": "outage" })).await.unwrap();
+    assert_eq!(api.get(endpoints::LIST_AUDIT).await.unwrap().changes[0].license_count, 3);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -41,7 +41,7 @@ impl List {
 
     pub(super) const fn heading(self) -> &'static str {
         match self {
-            List::Approvals => "Approval needed",
+            List::Approvals => "Steps to approve",
             List::Held => "Held by the circuit breaker",
             List::Restrictions => "Restrictions to review",
             List::Flags => "Other open flags",

@@ -2,18 +2,22 @@
 
 use super::labels::named;
 use super::parts::{address, sentence, since, source_link, table, words};
+use super::rule_titles::RuleTitles;
 use super::service::device_status;
 use super::{Page, page};
 use crate::console::Shared;
 use axum::extract::{Query, State};
 use control::output::thousands;
+use control::views::scenarios::in_force;
 use events::time::Timestamp;
-use events::vocabulary::shared::{FlagKind, Legitimacy};
+use events::vocabulary::shared::Legitimacy;
 use maud::{Markup, html};
 use nodes_api::{Cursor, DeviceQuery, RefusalCode, endpoints};
+use nodes_client::Api;
 use nodes_client::exit::{REFUSED, refused};
 use projector::names::key;
 use projector::view::{DeviceSummary, ServiceReason};
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 /// Devices on one page of the list.
@@ -54,6 +58,7 @@ pub(in crate::console) async fn show(
     let source = conditions.iter().find(|(name, _)| name == "source").map(|(_, source)| source.as_str());
     let source = super::source::source(&console, source, now).await;
     let above = html! { @if let Some(warning) = warning { p.said.bad role="alert" { (sentence(&warning)) } } (source) };
+    let above = html! { (filter(&conditions, &rules(&console.api).await)) (above) };
     Ok(page(&console, "/device", "Devices", &screen(&conditions, &devices, next, &above, now)))
 }
 
@@ -71,7 +76,6 @@ fn screen(
     });
     html! {
         div.title { h1 { "Devices" } }
-        (filter(conditions))
         (above)
         @if devices.is_empty() {
             div.nothing {
@@ -85,7 +89,15 @@ fn screen(
     }
 }
 
-fn filter(conditions: &Conditions) -> Markup {
+/// The title and the name of each rule and protocol check, sorted by title. Empty if the user may not read them.
+async fn rules(api: &Api) -> BTreeSet<(String, String)> {
+    let Ok(known) = in_force(api).await else { return BTreeSet::new() };
+    let titles = RuleTitles::of(&known);
+    let all = known.scenarios.iter().chain(&known.proven);
+    all.map(|rule| (titles.title(&rule.name), rule.name.clone())).collect()
+}
+
+fn filter(conditions: &Conditions, rules: &BTreeSet<(String, String)>) -> Markup {
     let value =
         |name: &str| conditions.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
     let choice = |name: &str, label: &str, options: Vec<&str>| {
@@ -104,7 +116,12 @@ fn filter(conditions: &Conditions) -> Markup {
             (choice("reason", "Reason", ServiceReason::ALL.iter().filter(|reason| **reason != ServiceReason::HardwareKey).map(|reason| reason.as_str()).collect()))
             (choice("legitimacy", "Legitimacy", Legitimacy::ALL.iter().map(|state| state.as_str()).collect()))
             (choice("license", "License", vec!["active", "suspended", "expired"]))
-            (choice("flag", "Open flag", FlagKind::ALL.iter().map(|kind| kind.as_str()).collect()))
+            label { "Open flag"
+                select name="rule" {
+                    option value="" { "any" }
+                    @for (title, name) in rules { option value=(name) selected[value("rule") == Some(name.as_str())] { (title) } }
+                }
+            }
             label { "Source" input name="source" value=[value("source")] maxlength="100"; }
             label { "Region" input name="region" value=[value("region")] maxlength="32"; }
             @if let Some(lot) = value("lot") { label { "Lot" input name="lot" value=(lot) maxlength="32"; } }

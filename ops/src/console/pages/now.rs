@@ -146,7 +146,8 @@ fn decisions(now: &Overview, pending: &[BulkChangeView]) -> Markup {
     if let Some(work) = now.work() {
         items.push(item(&work, "Confirm or reverse what automation did, or approve what it asks.", "/cases"));
     } else if flags > 0 {
-        items.push(item(&counted(flags, "open flag"), "No case waits for a decision.", "/cases"));
+        let detail = "No case waits for a decision. Confirmed flags stay open until they are closed.";
+        items.push(item(&counted(flags, "open flag"), detail, "/cases"));
     }
     html! {
         section.panel #decisions {

@@ -155,7 +155,7 @@ async fn list(
         if is_whole { format!("All {}", codes.len()) } else { "All, including other pages".to_owned() };
     html! {
         form.decide.sold method="post" action="/act/selection" aria-label="Change the selection" {
-            (table(&["Select", "Serial.number", "Device or code", "Status", "Service.minor", "Plan.minor", "Used.minor", "Expires", "Order.minor"], rows))
+            (table(&["Select", "Serial.number", "Device or code", "Status", "Service", "Plan.minor", "Used.minor", "Expires.minor", "Order.minor"], rows))
             @if may_change {
                 div.bar {
                     (hidden(kind, id))
@@ -205,10 +205,10 @@ fn cells(code: &SoldCode) -> Markup {
                 None => span.state.restricted[code.fate == CodeFate::Void] { (code_status(code)) },
             }
         }
-        td.minor { @if let Some(device) = &code.device { (status(device.legitimacy, device.service.as_ref())) } }
+        td { @if let Some(device) = &code.device { (status(device.legitimacy, device.service.as_ref())) } }
         td.minor { bdi { (code.redeemed.as_ref().map_or(&code.plan, |license| &license.plan).name) } }
         td.minor { @if let Some(used) = code.used_at { (day(used)) } }
-        td { @if let Some(license) = &code.redeemed { (day(license.expires)) } }
+        td.minor { @if let Some(license) = &code.redeemed { (day(license.expires)) } }
     }
 }
 
