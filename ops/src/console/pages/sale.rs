@@ -154,7 +154,7 @@ async fn list(
     let every =
         if is_whole { format!("All {}", codes.len()) } else { "All, including other pages".to_owned() };
     html! {
-        form.decide.sold method="post" action="/act/selection" aria-label="Change the selection" {
+        form.decide.sold.stacked method="post" action="/act/selection" aria-label="Change the selection" {
             (table(&["Select", "Serial.number", "Device or code", "Status", "Service", "Plan.minor", "Used.minor", "Expires.minor", "Order.minor"], rows))
             @if may_change {
                 div.bar {
