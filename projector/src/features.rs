@@ -149,3 +149,5 @@ pub const REUSED_UNIT_NUMBERS: u16 = 15;
 pub const RESELLER_TOKENS: u16 = 15;
 /// A period can be a trial, and the plan of a code follows a trial that the code extends.
 pub const TRIALS: u16 = 15;
+/// The audit log counts the licenses that a write creates.
+pub const AUDITED_CREATIONS: u16 = 15;

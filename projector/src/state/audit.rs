@@ -44,7 +44,7 @@ pub(crate) struct AuditRecord {
     pub reason: Box<str>,
     /// Ascending.
     pub devices: Box<[DeviceId]>,
-    /// The number of changed licenses, with or without a device.
+    /// The number of changed or created licenses, with or without a device.
     #[serde(with = "Since::<14>")]
     pub licenses: u32,
 }

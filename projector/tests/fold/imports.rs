@@ -8,6 +8,7 @@ use events::ids::LicenseId;
 use events::vocabulary::billing::End;
 use events::vocabulary::*;
 use projector::scenario::{ScenarioSet, shipped};
+use projector::view::AuditFilter;
 use projector::{Decline, Outcome, policy};
 use std::ops::Range;
 
@@ -51,6 +52,18 @@ pub(crate) fn import(world: &mut World, numbers: Range<u8>, days: u64) {
 
 fn flagged(world: &World) -> Vec<(&str, u64)> {
     world.fold.flags().map(|flag| (flag.rule(), flag.count)).collect()
+}
+
+#[test]
+fn the_audit_log_counts_the_licenses_that_an_import_creates_from_level_15() {
+    for (level, counts) in [(14, [2, 0]), (15, [5, 8])] {
+        let (mut world, _) = subscriber_at(level);
+        import(&mut world, 0..8, 30);
+        // Extends two licenses, and creates three.
+        import(&mut world, 6..11, 60);
+        let entries = world.fold.audit().latest(&AuditFilter::default(), 2);
+        assert_eq!(Vec::from_iter(entries.iter().map(|entry| entry.license_count)), counts, "level {level}");
+    }
 }
 
 #[test]

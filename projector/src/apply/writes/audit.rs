@@ -6,7 +6,7 @@ use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::state::audit::AuditRecord;
-use events::ids::DeviceId;
+use events::ids::{DeviceId, LicenseId};
 use events::vocabulary::description::{Audit, Description};
 use events::vocabulary::{AccountNamed, Event, LoginRestored, LoginRevoked, WriteAttributed};
 use std::collections::BTreeSet;
@@ -26,6 +26,8 @@ struct Summary {
     reason: String,
     devices: Vec<DeviceId>,
     licenses: Vec<u32>,
+    /// The license that the event would create.
+    new_license: Option<LicenseId>,
 }
 
 impl AttributedWrite {
@@ -50,6 +52,7 @@ impl AttributedWrite {
                 reason: reason.unwrap_or_default().to_owned(),
                 devices: state.resolve_devices(&subjects),
                 licenses: subjects.iter().filter_map(|subject| state.resolve_license(*subject)).collect(),
+                new_license: new_license(state, event),
             })
         };
         Some(Self {
@@ -59,6 +62,11 @@ impl AttributedWrite {
                 && !legacy::audits_restore_as_one_change(state),
         })
     }
+}
+
+fn new_license(state: &WorkingState, event: &Event) -> Option<LicenseId> {
+    let Event::LicenseCreated(event) = event else { return None };
+    state.license_by_id(&event.license).is_none().then_some(event.license)
 }
 
 impl Step<'_> {
@@ -83,8 +91,9 @@ impl Step<'_> {
 
     fn add_record(&mut self, caller: WriteAttributed, done: Vec<Summary>) {
         let devices: BTreeSet<_> = done.iter().flat_map(|summary| &summary.devices).copied().collect();
-        let licenses = legacy::audited_licenses(self.state)
-            .unwrap_or_else(|| BTreeSet::from_iter(done.iter().flat_map(|summary| &summary.licenses)).len());
+        let changed = BTreeSet::from_iter(done.iter().flat_map(|summary| &summary.licenses)).len();
+        let created = BTreeSet::from_iter(done.iter().filter_map(|summary| summary.new_license)).len();
+        let licenses = legacy::audited_licenses(self.state, changed).unwrap_or(changed + created);
         let Some(Summary { kind, about, reason, .. }) = done.into_iter().next() else { return };
         let WriteAttributed { name, role, is_person } = caller;
         self.state.additions.audit.login_mut(&name).add(AuditRecord {

@@ -17,9 +17,13 @@ pub(super) fn audits_restore_as_one_change(state: &WorkingState) -> bool {
     !state.has_level(features::RESTORE_AUDIT)
 }
 
-/// Before feature level 14, an audit record counted no licenses.
-pub(super) fn audited_licenses(state: &WorkingState) -> Option<usize> {
-    (!state.has_level(features::COMPLETE_BULK_LIMITS)).then_some(0)
+/// Before feature level 15, an audit record counted only the licenses that existed before the write, and before level 14,
+/// none.
+pub(super) fn audited_licenses(state: &WorkingState, changed: usize) -> Option<usize> {
+    if !state.has_level(features::COMPLETE_BULK_LIMITS) {
+        return Some(0);
+    }
+    (!state.has_level(features::AUDITED_CREATIONS)).then_some(changed)
 }
 
 /// Before feature level 14, an expired token was forgotten even if it had issued others.
