@@ -66,3 +66,13 @@ fn a_license_keeps_the_reference_of_the_code_that_it_was_sold_as() {
     assert_eq!(world.fold.license(&license).unwrap().reference, None);
     assert_eq!(world.tell(set(5_000, "x")), Outcome::Declined(Decline::UnknownCode));
 }
+
+#[test]
+fn built_in_counters_are_known_by_their_kinds_only_until_rules_are_adopted() {
+    let mut world = World::new();
+    assert_eq!(world.fold.unknown_rule("code_reuse"), None);
+    assert!(world.fold.unknown_rule("code_reus").is_some());
+    world.adopt(&projector::scenario::shipped().text(), projector::policy::SHIPPED);
+    assert!(world.fold.unknown_rule("code_reuse").is_some());
+    assert_eq!(world.fold.unknown_rule("clone"), None);
+}
