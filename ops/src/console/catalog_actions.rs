@@ -141,8 +141,9 @@ async fn define_new_plan(console: &Console, form: &Form) -> Result<Notice> {
     let entitlements = entitlements.into_iter().collect();
     let request =
         DefinePlan { name: name.to_owned(), entitlements, lease_seconds, grace_seconds, by, reason };
-    console.api.post(endpoints::DEFINE_PLAN, &request).await?;
+    let done = console.api.post(endpoints::DEFINE_PLAN, &request).await?;
     let mut notice = Notice::from("The plan was created.".to_owned());
+    notice.warnings.extend(done.warning);
     if request.entitlements.is_empty() {
         let warning = "the plan has no entitlements, so its licenses cannot play anything that needs one";
         notice.warnings.push(warning.to_owned());

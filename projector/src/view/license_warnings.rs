@@ -2,16 +2,16 @@
 
 use crate::apply::licensing::v1::request::Request;
 use crate::apply::projector::Projector;
-use crate::state::billing::catalog_key;
+use crate::state::billing::{catalog_key, same_entitlements};
 use crate::state::ledger::{Fact, Hold, Ledger, LedgerStatus, RENEWAL_PREFIX};
-use crate::state::license::{CodeStatus, LicenseChange, license_id};
+use crate::state::license::{CodeBatch, CodeStatus, LicenseChange, license_id};
 use crate::state::subscription::{ChangeDetail, Subscription, ends_before};
 use crate::view::legacy;
 use events::ids::{CodeDigest, LicenseId};
 use events::span::in_words;
 use events::time::Timestamp;
 use events::vocabulary::billing::{End, HoldName, LedgerChange, PlanSelection};
-use events::vocabulary::{Event, LedgerChanged, LicenseCreated};
+use events::vocabulary::{Event, LedgerChanged, LicenseCreated, PlanDefined};
 
 impl Projector {
     /// Call it before the event is applied.
@@ -24,6 +24,7 @@ impl Projector {
                 joined([self.shop_warning(event), of_plan, self.ledger_warning(event)])
             }
             Event::LicenseCreated(event) => self.creation_warning(event),
+            Event::PlanDefined(event) => self.new_plan_warning(event),
             Event::SaleVoided(event) => event.codes.iter().find_map(|code| self.refund_warning(code)),
             Event::PlanSelected(event) => match &event.selection {
                 PlanSelection::AddOns { entitlements }
@@ -301,6 +302,22 @@ LedgerChange::Refund { reference } if is_renewed(&ledger, reference, self.state.
             | LedgerChange::CancelAtPeriodEnd
             | LedgerChange::WithdrawCancellation => None,
         }
+    }
+
+    /// Codes can name a plan that the catalog lacks. They follow a new plan only if their entitlements match it.
+    fn new_plan_warning(&self, event: &PlanDefined) -> Option<String> {
+        let key = catalog_key(&event.name);
+        let keeps_its_own = |batch: &CodeBatch| {
+            catalog_key(&batch.plan.name) == key
+                && !batch.kind.is_top_up()
+                && batch.void < batch.issued
+                && !same_entitlements(&batch.plan.entitlements, &event.entitlements)
+        };
+        let is_new = self.state.catalog_plan(&event.name).is_none();
+        (is_new && self.state.code_batches.iter().any(keeps_its_own)).then(|| {
+            "earlier codes of this plan have other entitlements, which they and their licenses keep"
+                .to_owned()
+        })
     }
 
     fn creation_warning(&self, event: &LicenseCreated) -> Option<String> {

@@ -46,9 +46,10 @@ pub(in crate::api) async fn define_plan(
     });
     let event = PlanDefined { name, entitlements, lease_seconds, by, reason }.into();
     done(0, &state.read(|projector| projector.expected_outcome(&event)))?;
+    let warning = state.read(|projector| projector.license_warning(&event));
     let (index, outcomes) = propose(&state, key, [event].into_iter().chain(grace).collect()).await?;
     let results = outcomes.iter().map(|outcome| done(index, outcome)).collect::<Result<Vec<_>, _>>()?;
-    Ok(Json(Done { index, duplicate: results.iter().all(|done| done.duplicate), warning: None }))
+    Ok(Json(Done { index, duplicate: results.iter().all(|done| done.duplicate), warning }))
 }
 
 pub(in crate::api) async fn select_plan(

@@ -5,6 +5,7 @@ use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
 use clap::Subcommand;
+use control::listing::pages;
 use control::output::{Column, table};
 use control::times::{Unit, in_words};
 use control::views::ledger::grace_text;
@@ -81,11 +82,11 @@ pub(crate) async fn run(global: &Global, command: PlanCommand) -> Result<()> {
             }
             let request =
                 DefinePlan { name, entitlements, lease_seconds, grace_seconds, by: Some(by), reason };
-            global.print(&api.post(endpoints::DEFINE_PLAN, &request).await?, |done: &Done| {
-                match done.duplicate {
-                    true => format!("{what}; this was already the case, so nothing changed"),
-                    false => format!("{what}; done at log index {}", done.index),
-                }
+            let done = api.post(endpoints::DEFINE_PLAN, &request).await?;
+            pages::warn(done.warning.as_deref());
+            global.print(&done, |done: &Done| match done.duplicate {
+                true => format!("{what}; this was already the case, so nothing changed"),
+                false => format!("{what}; done at log index {}", done.index),
             })
         }
     }
