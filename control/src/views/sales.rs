@@ -183,6 +183,12 @@ pub fn term_text(plan: &Plan) -> String {
     Some(plan.term_seconds).filter(|term| *term > 0).map_or("no end".to_owned(), times::in_words)
 }
 
+/// `None` for licenses without codes, because each has its own paid time.
+#[must_use]
+pub fn sold_term(kind: CodeKind, plan: &Plan) -> Option<String> {
+    (kind != CodeKind::Direct).then(|| term_text(plan))
+}
+
 #[must_use]
 pub fn entitlements_text(entitlements: &[String]) -> String {
     if entitlements.is_empty() { "none".to_owned() } else { entitlements.join(", ") }

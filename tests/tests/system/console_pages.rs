@@ -153,4 +153,35 @@ async fn billing_creates_a_plan_and_its_codes_once() {
     assert_eq!((found.plan.term_seconds, found.reference.as_deref()), (30 * 86_400, Some("A-17")));
     assert_eq!(found.plan.entitlements, plans[0].entitlements);
     assert!(!std::fs::read_to_string(console.dir.join("console.log")).unwrap().contains(codes[0]));
+
+    let row = |customer| json!({ "customer": customer, "plan": "family", "unpaid": true });
+    let import = json!({ "licenses": [row("C-1"), row("C-2")], "reason": "migration" });
+    let _: Value = api.post("/v2/license-imports", &import).await.unwrap();
+    assert_eq!(api.get(endpoints::LIST_AUDIT).await.unwrap().changes[0].license_count, 2);
+    for listed in batches().await {
+        let page = lee.get(&format!("/batch/{}", listed.batch)).await.unwrap().text;
+        let term = all_between(&page, "<dt>Plan</dt><dd><bdi>family</bdi>", "</dd>")[0];
+        assert_eq!(term.is_empty(), listed.batch != batch, "only codes have a term: {term}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_plan_warns_of_earlier_codes_that_keep_other_entitlements() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = small_cluster(dir.path(), &PEOPLE).await.unwrap();
+    let mut console = TeamConsole::lay_out(&cluster.nodes, dir.path()).unwrap();
+    console.start("").await.unwrap();
+    let mut lee = console.logged_in("lee").await.unwrap();
+
+    for (name, entitlements, warns) in [("same", "tv", false), ("larger", "tv, kids", true)] {
+        let plan =
+            json!({ "name": name, "entitlements": ["tv"], "term_seconds": 0, "lease_seconds": 86_400 });
+        let codes = json!({ "plan": plan, "reseller": "direct", "count": 1 });
+        let _: Value = cluster.nodes.api.post("/v1/codes", &codes).await.unwrap();
+        let form =
+            [("form", "plan-create"), ("name", name), ("entitlements", entitlements), ("reason", "new")];
+        let page = submit(&mut lee, "/plans", &form).await;
+        assert!(!is_refused(&page), "{page}");
+        assert_eq!(page.contains("class=\"said warn\""), warns, "{page}");
+    }
 }

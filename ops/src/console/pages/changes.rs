@@ -49,7 +49,7 @@ pub(in crate::console) async fn show(State(console): Shared, Query(filter): Quer
             button { "Filter" }
             @if [&filter.name, &filter.day, &filter.device].iter().any(|typed| !typed.is_empty()) { a href="/changes" { "Clear" } }
         }
-        (list)
+        div.live data-live="" { (list) }
     };
     Ok(page(&console, "/changes", "Audit log", &main))
 }

@@ -10,7 +10,7 @@ use super::{Page, page};
 use crate::console::Shared;
 use anyhow::Context as _;
 use axum::extract::{Path, State};
-use control::views::sales::{entitlements_text, kind_text, term_text};
+use control::views::sales::{entitlements_text, kind_text};
 use control::views::search::search;
 use events::ids::LicenseId;
 use maud::{Markup, html};
@@ -91,7 +91,7 @@ fn facts(sold: &FoundLicense) -> Markup {
         dl {
             @if let Some(plan) = &sold.plan {
                 dt { "Kind" } dd { (kind_text(sold.kind)) }
-                dt { "Plan" } dd { bdi { (plan.name) } ", " (term_text(plan)) }
+                dt { "Plan" } dd { (super::sale::plan_with_term(sold.kind, plan)) }
                 dt { "Entitlements" } dd { bdi { (entitlements_text(&plan.entitlements)) } }
             }
             @if let Some((reseller, batch)) = sold.reseller.as_ref().zip(sold.batch) {

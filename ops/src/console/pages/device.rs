@@ -181,7 +181,7 @@ fn facts(summary: &DeviceSummary, key: Option<&HardwareKeyView>, now: Timestamp)
             dt { "Last seen" } dd { (since(summary.last_heard, now)) }
             dt { "Heartbeats" } dd { (thousands(summary.heartbeats)) @if summary.spooled > 0 { ", " (thousands(summary.spooled)) " late" } }
             dt { "Source" } dd { @match &summary.source { Some(source) => (source_link(source)), None => "none" } }
-            dt { "Firmware" } dd { (summary.firmware) }
+            dt { "Firmware" } dd { (super::devices::firmware(summary)) }
             dt { "Legitimacy" } dd { (summary.legitimacy) }
             @if let Some(key) = key { dt { "Hardware key" } dd { (with_times(&key.to_string())) } }
             dt { "Lot" } dd { a href={ "/device?lot=" (summary.lot) } { (summary.lot) } }

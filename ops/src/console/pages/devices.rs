@@ -142,12 +142,17 @@ pub(super) fn first_cells(device: &DeviceSummary, now: Timestamp) -> Markup {
     }
 }
 
+/// The cluster stores version 0 until a device reports one.
+pub(super) fn firmware(device: &DeviceSummary) -> Markup {
+    html! { @if device.firmware == 0 && device.heartbeats == 0 { span.quiet { "unknown" } } @else { (device.firmware) } }
+}
+
 fn row(device: &DeviceSummary, now: Timestamp) -> Markup {
     html! {
         tr {
             (first_cells(device, now))
             td.number.minor { (thousands(device.heartbeats)) }
-            td.number.minor { (device.firmware) }
+            td.number.minor { (firmware(device)) }
             td.number { @if !device.flags.is_empty() { a.bad href={ "/device/" (device.device) } { (device.flags.len()) } } @else { span.quiet { "0" } } }
         }
     }

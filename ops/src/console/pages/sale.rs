@@ -14,7 +14,7 @@ use anyhow::{Context as _, Result};
 use axum::extract::{Path, Query, State};
 use axum::response::Response;
 use control::output::{Column, counted, thousands};
-use control::views::sales::{Sale, code_status, entitlements_text, kind_text, term_text};
+use control::views::sales::{Sale, code_status, entitlements_text, kind_text, sold_term};
 use control::views::search::{reason_text, search};
 use events::ids::{CodeBatchId, LicenseId};
 use events::time::Timestamp;
@@ -23,7 +23,7 @@ use maud::{Markup, html};
 use nodes_api::roles::Right;
 use nodes_api::{BatchPage, CodeFate, Cursor, PageQuery, SalePage, SaleQuery, SoldCode, endpoints};
 use nodes_client::Api;
-use projector::view::{LicenseState, LicenseView};
+use projector::view::{CodeKind, LicenseState, LicenseView};
 use serde::Deserialize;
 use std::collections::BTreeSet;
 
@@ -119,7 +119,7 @@ pub(in crate::console) async fn batch(
                         (thousands(batch.void)) " void, " (thousands(batch.unused())) " unused"
                     }
                     dt { "Kind" } dd { (kind_text(batch.kind)) }
-                    dt { "Plan" } dd { bdi { (batch.plan.name) } ", " (term_text(&batch.plan)) }
+                    dt { "Plan" } dd { (plan_with_term(batch.kind, &batch.plan)) }
                     dt { "Entitlements" } dd { bdi { (entitlements_text(&batch.plan.entitlements)) } }
                     dt { "Sold by" } dd { (reseller_link(&batch.reseller)) @if let Some(time) = batch.issued_at { ", from " (day(time)) } }
                 }
@@ -128,6 +128,10 @@ pub(in crate::console) async fn batch(
         }
     };
     Ok(page(&console, "/customers", "Batch", &main))
+}
+
+pub(super) fn plan_with_term(kind: CodeKind, plan: &Plan) -> Markup {
+    html! { bdi { (plan.name) } @if let Some(term) = sold_term(kind, plan) { ", " (term) } }
 }
 
 /// `kind` is both the first segment of the page's path and the name of the form field that contains `id`.
@@ -155,7 +159,7 @@ async fn list(
         if is_whole { format!("All {}", codes.len()) } else { "All, including other pages".to_owned() };
     html! {
         form.decide.sold.stacked method="post" action="/act/selection" aria-label="Change the selection" {
-            (table(&["Select", "Serial.number", "Device or code", "Status", "Service", "Plan.minor", "Used.minor", "Expires.minor", "Order.minor"], rows))
+            (table(&["Select", "Serial.number", "Device or code", "Status", "Service", "Plan.minor", "Used.minor", "Expires", "Order.minor"], rows))
             @if may_change {
                 div.bar {
                     (hidden(kind, id))
@@ -208,7 +212,7 @@ fn cells(code: &SoldCode) -> Markup {
         td { @if let Some(device) = &code.device { (status(device.legitimacy, device.service.as_ref())) } }
         td.minor { bdi { (code.redeemed.as_ref().map_or(&code.plan, |license| &license.plan).name) } }
         td.minor { @if let Some(used) = code.used_at { (day(used)) } }
-        td.minor { @if let Some(license) = &code.redeemed { (day(license.expires)) } }
+        td data-label="Expires:" { @if let Some(license) = &code.redeemed { (day(license.expires)) } }
     }
 }
 

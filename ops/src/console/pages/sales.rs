@@ -10,7 +10,7 @@ use axum::extract::{Query, State};
 use axum::response::Response;
 use control::listing::pages;
 use control::output::{Column, thousands};
-use control::views::sales::{kind_text, quotas_text, term_text};
+use control::views::sales::{kind_text, quotas_text};
 use maud::{Markup, html};
 use nodes_api::{BatchQuery, Cursor, endpoints};
 use nodes_client::exit::catch_refusal;
@@ -128,7 +128,7 @@ fn batch_row(batch: &CodeBatchView, serial: Option<u32>) -> Markup {
         tr {
             td { a.id href={ "/batch/" (batch.batch) @if let Some(serial) = serial { "?serial=" (serial) } } { (batch.batch) } }
             td.minor { @if let Some(time) = batch.issued_at { (day(time)) } }
-            td { bdi { (batch.plan.name) } ", " (term_text(&batch.plan)) }
+            td { (super::sale::plan_with_term(batch.kind, &batch.plan)) }
             td.minor { (kind_text(batch.kind)) }
             td.minor { (reseller_link(&batch.reseller)) }
             (counts([batch.issued, batch.used, batch.void, batch.unused()].map(u64::from)))

@@ -3,8 +3,8 @@
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use control::listing::{Listing, pages};
-use control::output::{Column, table};
-use control::views::sales::{kind_text, quotas_text, term_text};
+use control::output::{Column, or_dash, table};
+use control::views::sales::{kind_text, quotas_text, sold_term};
 use nodes_api::{BatchQuery, CodePage, endpoints};
 use projector::view::{CodeBatchView, ResellerView};
 
@@ -15,7 +15,7 @@ const BATCHES: &[Column<CodeBatchView>] = &[
     ("issued", |batch| batch.issued.to_string()),
     ("used", |batch| batch.used.to_string()),
     ("void", |batch| batch.void.to_string()),
-    ("term", |batch| term_text(&batch.plan)),
+    ("term", |batch| or_dash(sold_term(batch.kind, &batch.plan))),
     ("kind", |batch| kind_text(batch.kind).to_owned()),
 ];
 
