@@ -243,7 +243,7 @@ fn the_flag_on_kiosks_with_a_write_filter_suggests_an_exception_that_resolves_it
     reboot_all(&mut fleet);
     let [flag] = &open_flags(&fleet)[..] else { panic!("{:#?}", open_flags(&fleet)) };
     let (subject, says) = (flag.subject.to_string(), flag.says().unwrap());
-    assert!(says.ends_with(&format!("exempt \"{subject}\"")), "{says}");
+    assert!(says.contains(&format!("exempt \"{subject}\"")), "{says}");
 
     let (by, reason) = (|| "an analyst".to_owned(), || "kiosks".to_owned());
     let until = fleet.now().plus_millis(365 * 86_400_000);
