@@ -205,3 +205,22 @@ async fn a_released_cli_edits_the_policies_without_losing_their_confinement() {
     let adopted = served.members.core(1).projector().read(Projector::policies).unwrap();
     assert_eq!(adopted.text, policy::SHIPPED.replace("15m", "20m"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_back_test_gives_a_released_cli_only_the_fields_that_it_knows() {
+    let mut served = served().await;
+    fleet(&served, 1).await;
+    let adopted = json!({ "text": shipped().text(), "by": "kim", "reason": "a test" });
+    let _: Done = served.done("/v1/scenarios", &adopted).await;
+    for (version, knows_customers) in [("0.3.0", false), ("0.4.0", true)] {
+        let root = reqwest::Certificate::from_pem(served.authority.certificate().as_bytes()).unwrap();
+        let client = reqwest::Client::builder().tls_backend_rustls().tls_certs_only([root]).no_proxy();
+        served.http = client.user_agent(format!("muster/{version}")).build().unwrap();
+        let tried = json!({ "policies": policy::SHIPPED });
+        let report: Value = served.done("/v1/scenarios/back-test", &tried).await;
+        let rules = report["scenarios"].as_array().unwrap();
+        let groups_by = |field: &str| rules.iter().any(|rule| rule["group_by"] == field);
+        assert_eq!((rules.len(), groups_by("device")), (shipped().len(), true));
+        assert_eq!(groups_by("customer"), knows_customers, "{version}");
+    }
+}

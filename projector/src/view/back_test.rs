@@ -155,6 +155,17 @@ pub struct BackTestReport {
     pub reactions: Reactions,
 }
 
+impl BackTestReport {
+    /// This report for a command line of an earlier release, which rejects a `group_by` that it does not know.
+    #[must_use]
+    pub fn for_level(mut self, level: u16) -> BackTestReport {
+        for hits in &mut self.scenarios {
+            hits.group_by = hits.group_by.filter(|field| field.is_known_at(level));
+        }
+        self
+    }
+}
+
 impl BackTest {
     #[must_use]
     pub fn new(instead: TrialRules) -> BackTest {

@@ -141,7 +141,7 @@ pub(in crate::api) async fn back_test(
     let test = with_history(&state.deps.history, place, move |log| {
         judge(log, key, &instead, tried.since, through).map_err(not_tested)
     });
-    test.await.map(Json)
+    Ok(Json(test.await?.for_level(client_level(&heads))))
 }
 
 /// Runs the back-test. Blocking.

@@ -6,6 +6,17 @@ use crate::rules::scenario::limits::{CAPACITY_MAX, LEAK_MILLIS_MIN, RELEASED_SCE
 use crate::rules::scenario::{Scenario, ScenarioSet, Status};
 use crate::rules::signal::{Field, LicenseChangeKind, SignalKind, Value};
 
+impl Field {
+    /// Whether a reader of this level can parse its name.
+    pub(crate) fn is_known_at(self, level: u16) -> bool {
+        let has_it = |signal: &SignalKind| match level < features::BUSINESS_RULES {
+            true => signal.own_fields().contains(&self),
+            false => signal.has(self),
+        };
+        SignalKind::ALL.iter().filter(|signal| signal.is_known_at(level)).any(has_it)
+    }
+}
+
 impl Scenario {
     /// Whether it uses a signal of authorizers.
     #[must_use]
