@@ -2,7 +2,7 @@
 
 use super::household::Customer::{WithCode, WithoutCode};
 use super::household::{ABROAD, HOUR, Household, MINUTE, OWNER};
-use crate::released::programs::released;
+use crate::released::programs::{level_of, released};
 use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::{Factor, OperationKind};
@@ -91,12 +91,8 @@ fn random_disputes_keep_the_invariants() {
 #[test]
 #[ignore = "needs MUSTER_RELEASED: ./ops/test released"]
 fn random_disputes_have_the_same_digest_in_the_released_program() {
-    let released = released().expect("MUSTER_RELEASED is set").muster;
-    // Release 0.N has the levels up to 10 + N.
-    let version =
-        crate::support::ran(std::process::Command::new(&released).arg("--version").output().unwrap()).stdout;
-    let minor: u16 = version.split('.').nth(1).unwrap().parse().unwrap();
-    for level in 10..=(10 + minor).min(projector::SNAPSHOT_VERSION - 1) {
+    let released = released().expect("MUSTER_RELEASED is set");
+    for level in 10..=level_of(&released) {
         for seed in 0..8 {
             let (home, folder) = (random_dispute(seed, level), tempfile::tempdir().unwrap());
             let folder = folder.path();
@@ -108,7 +104,7 @@ fn random_disputes_have_the_same_digest_in_the_released_program() {
             .unwrap();
             assert_eq!(
                 digest(&tests::muster(), folder),
-                digest(&released, folder),
+                digest(&released.muster, folder),
                 "seed {seed} at level {level}"
             );
         }

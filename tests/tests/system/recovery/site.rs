@@ -38,6 +38,11 @@ pub struct Shared {
 impl Shared {
     /// Returns the original site too, which is running and has the name `cluster`.
     pub async fn start(nodes: u64, programs: &Programs) -> (Shared, Site) {
+        Shared::start_with(nodes, programs, "").await
+    }
+
+    /// Appends `settings` to the configuration of each node.
+    pub async fn start_with(nodes: u64, programs: &Programs, settings: &str) -> (Shared, Site) {
         let mut staged = tests::staged_on(nodes, programs, 6).await;
         let (deliveries, listener) = (Deliveries::default(), TcpListener::bind("127.0.0.1:0").await.unwrap());
         let receiver = listener.local_addr().unwrap();
@@ -54,8 +59,8 @@ impl Shared {
         site.edit_configs(|text| {
             format!(
                 "{text}\n[[webhooks]]\nname = \"shop\"\nurl = \"http://{receiver}/cluster/hook\"\n\
-                 secret_file = \"../../hook.secret\"\n"
-            ) + &crate::model::logins()
+                 secret_file = \"../../hook.secret\"\n{settings}"
+            )
         });
         site.start().await;
         (Shared { staged, deliveries }, site)

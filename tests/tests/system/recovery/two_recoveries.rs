@@ -84,7 +84,7 @@ struct Drill {
 
 impl Drill {
     async fn start(nodes: u64, mut chance: Chance) -> Self {
-        let (shared, site) = Shared::start(nodes, &tests::programs()).await;
+        let (shared, site) = Shared::start_with(nodes, &tests::programs(), &crate::model::logins()).await;
         let mut drill = Drill {
             workload: Workload::start(&site.context(), chance.clone().below(1 << 32)),
             clients: JoinSet::new(),

@@ -390,6 +390,14 @@ fn recording_of(released: &Programs) -> PathBuf {
     newest.expect("tests/released has a recording of the programs in MUSTER_RELEASED")
 }
 
+/// The highest feature level of these programs, from the table of releases.
+pub(crate) fn level_of(released: &Programs) -> u16 {
+    let commit = format!("`{}`", recording_of(released).file_name().unwrap().display());
+    let table = text_of(tests::root().join("docs/internals/releases.md"));
+    let row = table.lines().find(|row| row.contains(&commit)).expect("the table lists each recording");
+    row.split('|').nth(4).unwrap().trim().parse().unwrap()
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs MUSTER_RELEASED: ./ops/test released"]
 async fn the_released_command_line_gets_its_recorded_answers_from_todays_node() {
