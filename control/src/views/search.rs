@@ -10,7 +10,7 @@ use nodes_api::{
 };
 use nodes_client::Api;
 use nodes_client::exit::{is_unsupported, refusal_of};
-use projector::view::Service;
+use projector::view::{DeviceSummary, Service};
 use std::time::Duration;
 
 const INVOICES_SHOWN: usize = 50;
@@ -106,6 +106,15 @@ pub fn service_text(service: Option<&Service>) -> String {
 #[must_use]
 pub fn starts_later(service: &Service) -> bool {
     service.reason == Some(projector::view::ServiceReason::Expired) && service.until.is_some()
+}
+
+/// The cluster stores version 0 until a device reports one.
+#[must_use]
+pub fn firmware_text(device: &DeviceSummary) -> String {
+    match device.firmware == 0 && device.heartbeats == 0 {
+        true => "unknown".to_owned(),
+        false => device.firmware.to_string(),
+    }
 }
 
 /// Like [`service_text`], with the values of released exports.

@@ -396,8 +396,12 @@ async fn find(global: &Global) -> Result<()> {
             (CodeFate::Unused, _) => format!("not redeemed yet; {sold}"),
             (CodeFate::Void, _) => format!("void: it can no longer be redeemed; {sold}"),
             (CodeFate::Used, Some(license)) => {
-                let (id, device) = (license.license, license.device);
-                format!("redeemed: {id} of {device}, {}; {sold}", license_status(license))
+                let of = if license.unassigned {
+                    "without a device".to_owned()
+                } else {
+                    format!("of {}", license.device)
+                };
+                format!("redeemed: {} {of}, {}; {sold}", license.license, license_status(license))
             }
             (CodeFate::Used, None) => format!("redeemed; {sold}"),
         }

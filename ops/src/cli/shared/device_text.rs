@@ -7,7 +7,7 @@ use control::offline::device_history::ReplayedHistory;
 use control::output::{Table, counted, joined};
 use control::views::holders::{location_of, proof_of};
 use control::views::sales::{entitlements_text, license_status};
-use control::views::search::service_text;
+use control::views::search::{firmware_text, service_text};
 use events::ids::Epoch;
 use nodes_api::{DeviceDetail, DeviceHistory};
 use projector::view::HolderView;
@@ -40,7 +40,7 @@ pub(crate) fn human_detail(detail: &DeviceDetail) -> String {
         counted(summary.heartbeats, "heartbeat"),
         when(summary.last_heard),
         summary.boot_count,
-        summary.firmware,
+        firmware_text(summary),
     );
     if let Some(label) = &summary.label {
         text.push_str(&format!("label         {label}\n"));

@@ -16,6 +16,7 @@ use super::{Page, page};
 use crate::console::Shared;
 use axum::extract::{Path, State};
 use control::output::thousands;
+use control::views::search::firmware_text;
 use control::views::series::DAY_MILLIS;
 use events::ids::DeviceId;
 use events::time::Timestamp;
@@ -181,7 +182,7 @@ fn facts(summary: &DeviceSummary, key: Option<&HardwareKeyView>, now: Timestamp)
             dt { "Last seen" } dd { (since(summary.last_heard, now)) }
             dt { "Heartbeats" } dd { (thousands(summary.heartbeats)) @if summary.spooled > 0 { ", " (thousands(summary.spooled)) " late" } }
             dt { "Source" } dd { @match &summary.source { Some(source) => (source_link(source)), None => "none" } }
-            dt { "Firmware" } dd { (super::devices::firmware(summary)) }
+            dt { "Firmware" } dd { (firmware_text(summary)) }
             dt { "Legitimacy" } dd { (summary.legitimacy) }
             @if let Some(key) = key { dt { "Hardware key" } dd { (with_times(&key.to_string())) } }
             dt { "Lot" } dd { a href={ "/device?lot=" (summary.lot) } { (summary.lot) } }

@@ -9,6 +9,7 @@ use crate::console::Shared;
 use axum::extract::{Query, State};
 use control::output::thousands;
 use control::views::scenarios::in_force;
+use control::views::search::firmware_text;
 use events::time::Timestamp;
 use events::vocabulary::shared::Legitimacy;
 use maud::{Markup, html};
@@ -142,17 +143,12 @@ pub(super) fn first_cells(device: &DeviceSummary, now: Timestamp) -> Markup {
     }
 }
 
-/// The cluster stores version 0 until a device reports one.
-pub(super) fn firmware(device: &DeviceSummary) -> Markup {
-    html! { @if device.firmware == 0 && device.heartbeats == 0 { span.quiet { "unknown" } } @else { (device.firmware) } }
-}
-
 fn row(device: &DeviceSummary, now: Timestamp) -> Markup {
     html! {
         tr {
             (first_cells(device, now))
             td.number.minor { (thousands(device.heartbeats)) }
-            td.number.minor { (firmware(device)) }
+            td.number.minor { (firmware_text(device)) }
             td.number { @if !device.flags.is_empty() { a.bad href={ "/device/" (device.device) } { (device.flags.len()) } } @else { span.quiet { "0" } } }
         }
     }

@@ -151,7 +151,7 @@ async fn list(
                 td { @if may_change { input type="checkbox" name="license" value=(id) checked[fields.has("license", &id)] aria-label={ "Select " (id) }; } }
                 td.number { @if let Some(serial) = code.serial { (serial) } }
                 (cells(code))
-                td.minor { @if let Some(reference) = &code.reference { a href={ "/sale/" (id) } { bdi { (reference) } } } }
+                td data-label="Order:" { @if let Some(reference) = &code.reference { a href={ "/sale/" (id) } { bdi { (reference) } } } }
             }
         }
     });
@@ -159,7 +159,7 @@ async fn list(
         if is_whole { format!("All {}", codes.len()) } else { "All, including other pages".to_owned() };
     html! {
         form.decide.sold.stacked method="post" action="/act/selection" aria-label="Change the selection" {
-            (table(&["Select", "Serial.number", "Device or code", "Status", "Service", "Plan.minor", "Used.minor", "Expires", "Order.minor"], rows))
+            (table(&["Select", "Serial.number", "Device or code", "Status", "Service", "Plan.minor", "Used.minor", "Expires", "Order"], rows))
             @if may_change {
                 div.bar {
                     (hidden(kind, id))
@@ -194,13 +194,14 @@ pub(super) fn action_fields(forms: &Forms, plans: &[Plan], has_codes: bool) -> M
 }
 
 fn cells(code: &SoldCode) -> Markup {
+    let short_id: String = code.license.to_string().chars().take(12).collect();
     html! {
         td {
             @match &code.device {
                 Some(device) => (named(device.device, device.label.as_deref())),
-                None if code.redeemed.is_some() => a href={ "/license/" (code.license) } { "no device" },
+                None if code.redeemed.is_some() => a href={ "/license/" (code.license) } { "no device " span.id { (short_id) "…" } },
                 None if code.extended.is_some() => a href=[code.extended.map(|it| format!("/license/{it}"))] { "extended license" },
-                None => a href={ "/code/" (code.license) } { "code " span.id { (code.license.to_string().get(..12).unwrap_or_default()) "…" } },
+                None => a href={ "/code/" (code.license) } { "code " span.id { (short_id) "…" } },
             }
         }
         td {

@@ -43,7 +43,7 @@ const COLUMNS: &[Column<SoldCode>] = &[
     ("license", |code| code.license.to_string()),
     ("state", |code| code_status(code).to_owned()),
     ("plan", |code| code.redeemed.as_ref().map_or(&code.plan, |license| &license.plan).name.clone()),
-    ("device", |code| code.redeemed.as_ref().map_or("-".to_owned(), |license| license.device.to_string())),
+    ("device", |code| or_dash(code.redeemed.as_ref().filter(|it| !it.unassigned).map(|it| it.device))),
     ("reseller", |code| code.reseller.clone()),
     ("serial", |code| or_dash(code.serial)),
 ];
