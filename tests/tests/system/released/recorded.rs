@@ -107,14 +107,20 @@ async fn clients_of_a_release_get_the_same_answers_webhooks_and_metrics() {
         let listener = tokio::net::TcpListener::bind(stored.receiver).await.unwrap();
         tokio::spawn(axum::serve(listener, Router::new().fallback(receive)).into_future());
 
-        for was in lines_of::<RecordedRequest>(release.join("requests.jsonl")) {
-            // Background tasks report some health issues shortly after the node has started.
-            if let Some(issues) = was.answer["troubles"].as_array().filter(|_| was.path == "/v1/status") {
+        for mut was in lines_of::<RecordedRequest>(release.join("requests.jsonl")) {
+            // Background tasks report and withdraw some health issues with a delay.
+            let issues = was.answer.get_mut("troubles").and_then(Value::as_array_mut);
+            if let Some(issues) = issues.filter(|_| was.path == "/v1/status") {
+                // A recording can have this issue just after the expiry was turned off.
+                let is_outdated =
+                    |issue: &Value| issue["code"] == "EXPIRY_SCHEDULED" && !stored.has_scheduled_expiry();
+                issues.retain(|issue| !is_outdated(issue));
                 tests::wait::until_true("the node has reported its health issues", async || {
                     let status = stored.request("GET", &was.path).send().await.unwrap().text().await.unwrap();
                     // A count could be reached with issues that pass, such as a missing leader.
                     let now = parsed(&status)["troubles"].as_array().cloned().unwrap_or_default();
                     issues.iter().all(|issue| now.iter().any(|it| it["code"] == issue["code"]))
+                        && !now.iter().any(is_outdated)
                 })
                 .await;
             }

@@ -110,6 +110,10 @@ impl RestartedNode {
         self.http.request(method.parse().unwrap(), url).bearer_auth(token.trim())
     }
 
+    pub(super) fn has_scheduled_expiry(&self) -> bool {
+        self.node.core().projector().read(|projector| projector.retention().scheduled.is_some())
+    }
+
     /// Whether a difference is the corrected address of a moved member: releases showed the one in the log.
     pub(super) fn is_its_new_address(&self, difference: &str) -> bool {
         difference.contains("[].address was") && difference.ends_with(&format!("is \"{}\"", self.peers))
