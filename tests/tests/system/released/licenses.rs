@@ -69,17 +69,25 @@ async fn an_upgrade_changes_no_end_date_or_status() {
         }
     }
     let before = list().await;
+    let pauses_in = |details: &Value| {
+        details["holds"].as_array().unwrap().iter().filter(|hold| hold["name"] == "pause").count()
+    };
+    // Release 0.2.0 lists no holds. In 0.3.0, a cancellation ends a pause and begins a shorter one.
+    let mut listed_pauses = Vec::new();
+    for [license, ..] in &before[..histories.len()] {
+        let details = api.get::<Value>(&format!("/v2/licenses/{}", license.as_str().unwrap())).await;
+        listed_pauses.push(details.map_or(1, |details| pauses_in(&details)));
+    }
     for node in 1..=3 {
         cluster.restart_as(node, &tests::programs()).await;
     }
     cluster.until("the level rises", |all| all.iter().all(|it| it.level_in_force >= Some(13))).await;
     assert_eq!(list().await, before);
-    for [license, expires, undoable, ..] in &before[..histories.len()] {
+    for ([license, expires, undoable, ..], listed) in before.iter().zip(listed_pauses) {
         let path = format!("/v2/licenses/{}", license.as_str().unwrap());
         let details = api.get::<Value>(&path).await.unwrap();
         assert_eq!(details["term"]["ends"], *expires);
-        let pauses = details["holds"].as_array().unwrap().iter().filter(|hold| hold["name"] == "pause");
-        assert!(pauses.count() <= 1, "{details}");
+        assert!(pauses_in(&details) <= listed, "{details}");
         let undone = post(format!("{path}/undo"), json!({ "change": undoable, "reason": "a mistake" })).await;
         assert_eq!(undone["duplicate"], false);
     }
