@@ -151,7 +151,7 @@ async fn list(
                 td { @if may_change { input type="checkbox" name="license" value=(id) checked[fields.has("license", &id)] aria-label={ "Select " (id) }; } }
                 td.number { @if let Some(serial) = code.serial { (serial) } }
                 (cells(code))
-                td data-label="Order:" { @if let Some(reference) = &code.reference { a href={ "/sale/" (id) } { bdi { (reference) } } } }
+                td { @if let Some(reference) = &code.reference { a href={ "/sale/" (id) } { bdi { (reference) } } } }
             }
         }
     });
