@@ -151,3 +151,5 @@ pub const RESELLER_TOKENS: u16 = 15;
 pub const TRIALS: u16 = 15;
 /// The audit log counts the licenses that a write creates.
 pub const AUDITED_CREATIONS: u16 = 15;
+
+// Level 16

@@ -106,6 +106,6 @@ mod tests {
             replay: BucketSettings { capacity: 10, leak_every_ms: 6_000 },
             code_bruteforce: BucketSettings { capacity: 11, leak_every_ms: minute },
         };
-        assert_eq!((VERSION, Settings::default()), (15, of_level_11), "other numbers need another level");
+        assert_eq!((VERSION, Settings::default()), (16, of_level_11), "other numbers need another level");
     }
 }

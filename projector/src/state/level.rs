@@ -10,7 +10,7 @@ use std::cell::Cell;
 use std::ops::RangeInclusive;
 
 /// The highest level that this version knows.
-pub const VERSION: u16 = 15;
+pub const VERSION: u16 = 16;
 /// Logs begin with the rules of this level.
 const FIRST: u16 = 10;
 /// The levels whose snapshots this version reads and writes.
