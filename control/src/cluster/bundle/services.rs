@@ -7,20 +7,24 @@ use crate::cluster::certificates::{Authority, CertificateWithKey};
 use crate::cluster::certify::{OF_MEMBERS, authority_in};
 use crate::cluster::node_files::NodeFile;
 use crate::dirs::create_dir;
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use nodes_api::Base64;
 use nodes_api::roles::AccessRole;
 use nodes_client::context::{ClientCertificate, Context};
 use nodes_client::exit::usage;
-use nodes_client::files::{read_text, write_public, write_secret};
-
+use nodes_client::files::{read_text, read_toml, write_public, write_secret};
 use std::path::Path;
+use toml_edit::DocumentMut;
 
 pub(in crate::cluster) const AUTHORIZERS_FOLDER: &str = "authorizers";
 pub(in crate::cluster) const CONSOLES_FOLDER: &str = "consoles";
 pub(super) const AUTHORIZER_FILE: &str = "authorizer.toml";
 pub(super) const AUTHORIZER_PORT: u16 = 7600;
-const CHANNEL_LIMIT: &str = "limits.channels.paths = [\"/live/{channel}/\", \"/sports/live/{channel}/\"]\n";
+const FIRST_SETTINGS: &str = r#"# See docs/reference/authorizer.md.
+context = "context.json"
+mode = "enforce"
+limits.channels.paths = ["/live/{channel}/", "/sports/live/{channel}/"]
+"#;
 const CONSOLE_PORT: u16 = 8443;
 /// In a service's directory: the certificate and key of the last bundle.
 const ISSUED_FILE: &str = ".issued.json";
@@ -33,14 +37,17 @@ pub struct AuthorizerPlan<'a> {
 }
 
 impl AuthorizerPlan<'_> {
-    /// The text of `authorizer.toml`.
-    fn settings(&self) -> String {
-        let mode = if self.is_shadow { "shadow" } else { "enforce" };
-        let text = format!(
-            "# See docs/reference/authorizer.md.\ncontext = \"context.json\"\nmode = \"{mode}\"\n{CHANNEL_LIMIT}"
-        );
-        let Some(upstream) = self.upstream.map(toml::Value::from) else { return text };
-        format!("{text}\n[relay]\nupstream = {upstream}\n")
+    /// The text of an `authorizer.toml`, with the settings that the plan names. The others stay as they are.
+    fn applied_to(&self, text: &str) -> Result<String> {
+        let mut settings: DocumentMut = text.parse()?;
+        if self.is_shadow {
+            settings["mode"] = toml_edit::value("shadow");
+        }
+        if let Some(upstream) = self.upstream {
+            let relay = settings.entry("relay").or_insert_with(toml_edit::table).as_table_like_mut();
+            relay.context("`relay` is not a table")?.insert("upstream", toml_edit::value(upstream));
+        }
+        Ok(settings.to_string())
     }
 }
 
@@ -53,13 +60,14 @@ pub fn trust_client_certificates(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// A plan without settings copies those of an existing authorizer. Returns warnings.
-pub fn add_authorizers(dir: &Path, plan: &AuthorizerPlan<'_>) -> Result<Vec<String>> {
+/// A new authorizer starts with the settings of an existing one, so that it refuses no request that the others allow.
+/// Writes nothing if the plan contradicts the settings that one of its hosts already has.
+pub fn add_authorizers(dir: &Path, plan: &AuthorizerPlan<'_>) -> Result<()> {
     let accepts =
         |file: &NodeFile| file.document.get("api").is_some_and(|api| api.get("client_authority").is_some());
     let existing =
         entries(&dir.join(AUTHORIZERS_FOLDER), |own| own.join(AUTHORIZER_FILE).exists())?.into_iter().min();
-    let (has_settings, mut warnings) = (plan.upstream.is_some() || plan.is_shadow, Vec::new());
+    let mut additions = Vec::new();
     for host in plan.hosts {
         let own = dir.join(AUTHORIZERS_FOLDER).join(host);
         if !own.join("context.json").exists() && !NodeFile::all(dir)?.iter().all(accepts) {
@@ -69,17 +77,23 @@ pub fn add_authorizers(dir: &Path, plan: &AuthorizerPlan<'_>) -> Result<Vec<Stri
                 own.display()
             )));
         }
-        let (file, mut text) = (own.join(AUTHORIZER_FILE), plan.settings());
-        if let Some((other, its)) = existing.as_ref().filter(|_| !file.exists() && !has_settings) {
-            text = read_text(&its.join(AUTHORIZER_FILE))?;
-            warnings
-                .push(format!("{} is a copy of the settings for {other}; check its `mode`", file.display()));
+        let file = own.join(AUTHORIZER_FILE);
+        let source = match &existing {
+            Some((_, other)) if !file.exists() => other.join(AUTHORIZER_FILE),
+            _ => file.clone(),
+        };
+        let before = if source.exists() { read_toml(&source)? } else { FIRST_SETTINGS.to_owned() };
+        let after = plan.applied_to(&before).map_err(|why| usage(format!("{}: {why}", source.display())))?;
+        if file.exists() && before.parse::<toml::Table>()? != after.parse()? {
+            return Err(usage(format!(
+                "nothing was changed: {} has another `mode` or `relay.upstream`. Edit that file, or leave out \
+                 --shadow and --upstream",
+                file.display()
+            )));
         }
-        if !add_settings(&own, AUTHORIZER_FILE, &text)? && has_settings {
-            warnings.push(format!("{} keeps its earlier settings; edit it instead", file.display()));
-        }
+        additions.push((own, after));
     }
-    Ok(warnings)
+    additions.iter().try_for_each(|(own, text)| add_settings(own, AUTHORIZER_FILE, text))
 }
 
 pub fn add_console(dir: &Path, host: &str) -> Result<()> {
@@ -88,20 +102,20 @@ pub fn add_console(dir: &Path, host: &str) -> Result<()> {
          certificate = \"tls.pem\"\nkey = \"tls.key\"\n",
         any_address(host)
     );
-    add_settings(&dir.join(CONSOLES_FOLDER).join(host), "console.toml", &text).map(drop)
+    add_settings(&dir.join(CONSOLES_FOLDER).join(host), "console.toml", &text)
 }
 
 pub(super) fn any_address(host: &str) -> &'static str {
     if host.starts_with('[') { "[::]" } else { "0.0.0.0" }
 }
 
-/// Keeps an existing file. Returns whether the file now has `text`.
-fn add_settings(dir: &Path, name: &str, text: &str) -> Result<bool> {
+/// Keeps an existing file.
+fn add_settings(dir: &Path, name: &str, text: &str) -> Result<()> {
     create_dir(dir)?;
     if dir.join(name).exists() {
-        return Ok(std::fs::read(dir.join(name))? == text.as_bytes());
+        return Ok(());
     }
-    write_public(&dir.join(name), text.as_bytes()).map(|()| true)
+    write_public(&dir.join(name), text.as_bytes())
 }
 
 /// Adds a client certificate and a context, unless the operator has supplied a login.

@@ -233,6 +233,33 @@ fn the_services_of_a_host_follow_its_new_name() {
 }
 
 #[test]
+fn a_new_authorizer_keeps_the_mode_and_settings_of_the_others() {
+    let site = Site::new();
+    let file = |host: &str| site.path(format!("cluster/authorizers/{host}/authorizer.toml"));
+    let settings = fs::read_to_string(file(FIRST)).unwrap().replace("enforce", "shadow");
+    fs::write(file(FIRST), settings + "trusted_proxies = ['10.0.0.0/8']\n").unwrap();
+    site.json(&format!("cluster bundle --dir cluster --authorizer {SECOND} --upstream http://127.0.0.1:1"));
+    let [first, second] = [FIRST, SECOND].map(|host| authorizer::Config::load(&file(host)).unwrap());
+    assert_eq!((second.mode, second.trusted_proxies), (first.mode, first.trusted_proxies));
+    assert!(second.relay.upstream.is_some());
+}
+
+#[test]
+fn options_that_an_existing_authorizer_would_ignore_are_refused() {
+    let site = Site::new();
+    let both = format!("cluster bundle --dir cluster --authorizer {SECOND} --authorizer {FIRST}");
+    assert_eq!(site.code(&format!("{both} --shadow")), 2);
+    assert_eq!(site.code(&format!("{both} --upstream http://127.0.0.1:1")), 2);
+    assert!(!site.path(format!("cluster/authorizers/{SECOND}")).exists());
+
+    let add =
+        format!("cluster bundle --dir cluster --authorizer {SECOND} --shadow --upstream http://127.0.0.1:1");
+    site.json(&add);
+    site.append(format!("cluster/authorizers/{SECOND}/authorizer.toml").as_str(), "grace = '3m'\n");
+    site.json(&add);
+}
+
+#[test]
 fn the_units_get_a_credential_and_an_archive_that_they_would_not_see() {
     let site = Site::new();
     fs::write(site.path("cluster/keyring.json"), r#"{"credential": "keyring"}"#).unwrap();

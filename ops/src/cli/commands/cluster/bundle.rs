@@ -12,7 +12,6 @@ use control::output::{joined, shell_word};
 use control::times::this_year;
 use nodes_client::context::Context;
 use nodes_client::exit::usage;
-use nodes_client::stderr::say;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -105,7 +104,7 @@ impl ServiceArguments {
             upstream: self.upstream.as_deref(),
             is_shadow: self.shadow,
         };
-        add_authorizers(dir, &plan)?.iter().for_each(|warning| say(&format!("muster: warning: {warning}")));
+        add_authorizers(dir, &plan)?;
         self.console.iter().try_for_each(|host| add_console(dir, host))?;
         write_bundles(dir, this_year())
     }
