@@ -9,6 +9,7 @@ use control::views::health_issues::Survey;
 use events::ids::NodeId;
 use nodes_api::{AddMember, MemberView, MembershipStatus, RemoveMember, endpoints};
 use nodes_client::Api;
+use nodes_client::exit::{CHECK_FAILED, coded};
 use nodes_client::stderr::say;
 use std::path::PathBuf;
 
@@ -48,6 +49,9 @@ pub(crate) struct RemoveArguments {
     /// ID of the member
     #[arg(value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     node: NodeId,
+    /// Remove a running member even if it has the last copy of some log entries
+    #[arg(long)]
+    force: bool,
     /// Reason for the change, which is recorded in the log
     #[arg(long, value_name = "TEXT")]
     reason: String,
@@ -57,8 +61,10 @@ pub(crate) async fn run(global: &Global, command: MemberCommand) -> Result<()> {
     match command {
         MemberCommand::List => list(global).await,
         MemberCommand::Add(arguments) => add(global, arguments).await,
-        MemberCommand::Remove(RemoveArguments { node, reason }) => {
-            warn_of_last_copy(&global.api()?, node).await;
+        MemberCommand::Remove(RemoveArguments { node, force, reason }) => {
+            if !force {
+                check_last_copy(&global.api()?, node).await?;
+            }
             let remove = RemoveMember { by: None, reason };
             let done = global.api()?.post(endpoints::REMOVE_MEMBER.at(node), &remove).await?;
             global.print(&done, |done| match done.duplicate {
@@ -72,8 +78,8 @@ pub(crate) async fn run(global: &Global, command: MemberCommand) -> Result<()> {
     }
 }
 
-/// Warns if all other members lack entries that this one may have.
-async fn warn_of_last_copy(api: &Api, node: NodeId) {
+/// Refuses if this member has entries that all others lack. A lost member cannot hand them over, so it can be removed.
+async fn check_last_copy(api: &Api, node: NodeId) -> Result<()> {
     let survey = Survey::of(api).await;
     let members = survey.newest().map_or(&[][..], |status| &status.members);
     let stays = |id| members.iter().any(|it| it.id == id && it.standing != Some(MembershipStatus::Leaving));
@@ -81,12 +87,23 @@ async fn warn_of_last_copy(api: &Api, node: NodeId) {
     let (own, others): (Vec<_>, Vec<_>) = statuses.partition(|status| status.node == node);
     let lacking = others.iter().map(|status| status.last_missing_entry).min().flatten();
     let Some(last) = lacking.filter(|last| own.iter().all(|it| it.last_missing_entry < Some(*last))) else {
-        return;
+        return Ok(());
     };
+    if stays(node) && !own.is_empty() {
+        return Err(coded(
+            CHECK_FAILED,
+            format!(
+                "nothing was changed: only node {node} has the entries up to log index {last}. Repeat this command once \
+             another member has fetched them. If they are in cold storage, copy them back to its archive, or keep \
+             that archive and pass --force"
+            ),
+        ));
+    }
     say(&format!(
         "muster: warning: node {node} may have the last copy of entries up to log index {last}, which the other \
          responding members lack. Keep its data directory, its archive and its files in cold storage"
     ));
+    Ok(())
 }
 
 async fn add(global: &Global, arguments: AddArguments) -> Result<()> {

@@ -57,7 +57,9 @@ async fn new_members_and_restores_get_all_history_after_the_cold_segment() {
     );
     let verify = format!("log verify {}", site.history(2));
     until(&verify, || (site.run(&verify).code == 0).then_some(())).await;
-    assert!(site.run("member remove 1 --reason test").stderr.contains("warning"));
+    assert_eq!(site.run("member remove 1 --reason test").code, 5, "only its archive has the first segment");
+    assert_eq!(site.json("member list")[0]["standing"], "voter");
+    site.json("member remove 1 --reason test --force");
     site.cut_power();
 
     for (name, moment) in [("earlier", point.to_string()), ("latest", "latest".to_owned())] {

@@ -262,7 +262,10 @@ impl Drill {
         let site = self.current();
         let old = *site.ids().last().unwrap();
         site.add_member().await;
-        site.json(&format!("member remove {old} --reason drill"));
+        let remove =
+            || Some(site.run(&format!("member remove {old} --reason drill"))).filter(|it| it.code != 5);
+        let removed = tests::wait::until("another member has all entries", remove).await;
+        assert_eq!(removed.code, 0, "{}", removed.stderr);
         site.nodes.forget(old);
         site.until("the old member is gone", |all| all.iter().all(|it| it.members.len() == all.len())).await;
     }
