@@ -6,7 +6,7 @@ use events::limits::COMPONENT_VALUE_BYTES_MAX;
 use events::vocabulary::shared::ComponentKind;
 use nodes_client::exit::usage;
 use provisioning::otp::{Board, Host as _};
-use provisioning::saved_value::{self, UnlikelyValue};
+use provisioning::saved_value;
 use std::path::PathBuf;
 use zeroize::Zeroizing;
 
@@ -23,11 +23,11 @@ pub struct Value {
 }
 
 impl Value {
-    /// Returns a reason and a message if the value appears to have been saved in a different form than the terminal
+    /// Returns a message if the value appears to have been saved in a different form than the terminal
     /// reads.
-    pub fn doubt(&self) -> Option<(UnlikelyValue, String)> {
+    pub fn doubt(&self) -> Option<String> {
         let why = saved_value::check(self.kind, &self.bytes).err().filter(|_| !self.is_first_hand)?;
-        Some((why, format!("component {} in {}: {why}", self.kind, self.file.display())))
+        Some(format!("component {} in {}: {why}", self.kind, self.file.display()))
     }
 }
 

@@ -100,8 +100,8 @@ fn a_station_keeps_accepting_a_component_format_that_it_used_before_and_refuses_
     std::fs::remove_file(dir.join("station/spellings")).unwrap();
     assert_eq!(burn("2", "\u{feff}02:00:5E:10:00:02").code, 2);
     assert_eq!(burn("2", "02:00:50:10:00:02").code, 0, "it has no letter");
-    let first = burn("3", "02:00:5E:10:00:03");
-    assert!(first.code == 0 && first.stderr.contains("An earlier version"), "{}", first.stderr);
+    assert_eq!(burn("3", "02:00:5E:10:00:03").code, 2, "nothing shows that the station has used capitals");
+    assert_eq!(run("burn", "3", "02:00:5E:10:00:03", &["--raw-components"]).code, 0);
     let next = burn("4", "02:00:5E:10:00:04");
     assert_eq!((next.code, next.stderr.as_str()), (0, ""));
     assert_eq!(burn("5", "02-00-5E-10-00-05").code, 2);

@@ -58,21 +58,13 @@ impl TerminalArguments {
     ) -> Result<T> {
         let (board, values) = self.connect()?;
         let mut station = super::open(&self.dir)?;
-        let mut spellings = Spellings::open(&self.dir, &station)?;
-        for value in
-            values.iter().filter(|value| !self.raw_components && !spellings.has(value.kind, &value.bytes))
-        {
-            let Some((why, doubt)) = value.doubt() else { continue };
-            if !spellings.may_have(value.kind, why) {
-                let what_to_do = "The terminal compares this value with the one it reads at boot, and \
-                    provisioning is permanent. Use the bare value as the running terminal reports it, or pass \
-                    --raw-components if it reads exactly this value";
-                return Err(usage(format!("{doubt}. {what_to_do}")));
-            }
-            say(&format!(
-                "muster: warning: {doubt}. An earlier version may have provisioned such values at this station, \
-                 so this format is accepted. Check that this terminal passes its boot check"
-            ));
+        let mut spellings = Spellings::open(&self.dir)?;
+        let is_new_format = |value: &&Value| !self.raw_components && !spellings.has(value.kind, &value.bytes);
+        if let Some(doubt) = values.iter().filter(is_new_format).find_map(Value::doubt) {
+            let what_to_do = "The terminal compares this value with the one it reads at boot, and \
+                provisioning is permanent. Use the bare value as the running terminal reports it, or pass \
+                --raw-components if it reads exactly this value";
+            return Err(usage(format!("{doubt}. {what_to_do}")));
         }
         let burned = self.with_terminal(&mut station, board.clone(), &values, |station, terminal| {
             let Some(helper) = key_helper else { return work(station, terminal, None) };
@@ -101,7 +93,7 @@ impl TerminalArguments {
             });
         let may_differ =
             |value: &&Value| !verified.as_ref().is_ok_and(|unit| !unit.mismatched.contains(&value.kind));
-        for (_, doubt) in values.iter().filter(may_differ).filter_map(Value::doubt) {
+        for doubt in values.iter().filter(may_differ).filter_map(Value::doubt) {
             say(&format!("muster: warning: {doubt}"));
         }
         verified
