@@ -10,10 +10,13 @@ use events::text::with_plain_signs;
 use events::vocabulary::license::Plan;
 use nodes_api::{CodeFate, LicenseAction, SaleQuery, SoldCode, endpoints};
 use nodes_client::Api;
+use nodes_client::exit::usage;
 use projector::view::{CodeKind, LicenseState, LicenseView, QuotaView};
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
+use std::time::Duration;
+use tokio::time::timeout;
 
 /// A set of codes.
 #[derive(Clone, Debug)]
@@ -50,21 +53,30 @@ impl std::fmt::Display for Sale {
 
 /// The reseller of codes for which none is named.
 pub const DEFAULT_RESELLER: &str = "direct";
+/// Codes can be issued offline, so a check must not wait long for the cluster.
+const STATUS_WITHIN: Duration = Duration::from_secs(2);
 
-/// Only a warning, because released versions accept any lease. A short heartbeat interval is assumed if the caller may not
-/// read the cluster status.
-pub async fn short_lease_warning(api: &Api, lease_seconds: u32) -> Option<String> {
-    let interval = api.get(endpoints::STATUS).await.ok().and_then(|status| status.heartbeat_ms);
-    let interval_millis = u64::from(interval.unwrap_or(0));
+/// The cluster's heartbeat interval, or `None` if the caller may not read it, or no node responds in time.
+pub async fn heartbeat_millis(api: &Api) -> Option<u32> {
+    timeout(STATUS_WITHIN, api.get(endpoints::STATUS)).await.ok()?.ok()?.heartbeat_ms
+}
+
+/// Refuses a lease with which license tokens would expire before a terminal can renew them. An unknown heartbeat
+/// interval counts as a short one.
+pub fn check_lease(lease_seconds: u32, heartbeat_millis: Option<u32>) -> Result<()> {
+    let interval_millis = u64::from(heartbeat_millis.unwrap_or(0));
     let (needed_seconds, limit) = if interval_millis < RESUME_INTERVAL_MILLIS_MIN {
         (RENEWALS_PER_LEASE * RESUME_INTERVAL_MILLIS_MIN / 1_000, "the renewal rate limit allows")
     } else {
         ((2 * interval_millis).div_ceil(1_000), "two heartbeat intervals")
     };
-    (u64::from(lease_seconds) < needed_seconds).then(|| {
-        let needed = times::in_words(needed_seconds);
-        format!("the lease is shorter than {limit} ({needed}), so tokens may expire before they are renewed")
-    })
+    if u64::from(lease_seconds) >= needed_seconds {
+        return Ok(());
+    }
+    let needed = times::in_words(needed_seconds);
+    Err(usage(format!(
+        "the lease is shorter than {limit} ({needed}), so paid terminals would stop; choose a longer one"
+    )))
 }
 
 /// Whether an action on a whole order or batch includes this code. A renewal skips canceled licenses, so that it does

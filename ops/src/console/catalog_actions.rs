@@ -14,7 +14,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use control::output::counted;
 use control::times::{self, Unit};
 use control::uploads::top_up_of;
-use control::views::sales::{DEFAULT_RESELLER, short_lease_warning};
+use control::views::sales::{DEFAULT_RESELLER, check_lease, heartbeat_millis};
 use events::vocabulary::license::Plan;
 use nodes_api::billing::DefinePlan;
 use nodes_api::{CodesDone, IssueCodes, RefusalCode, endpoints};
@@ -62,6 +62,7 @@ async fn issue(console: &Console, form: &Form) -> Result<Response> {
         top_up.is_none() || sold.plan.term_seconds > 0,
         "a top-up code needs a term, which is the time that it adds"
     );
+    check_lease(sold.plan.lease_seconds, heartbeat_millis(&console.api).await)?;
     let request = IssueCodes {
         batch: None,
         plan: sold.plan.clone(),
@@ -83,8 +84,7 @@ async fn issue(console: &Console, form: &Form) -> Result<Response> {
         true => format!("This form had already issued {amount}, so no others were issued."),
         false => format!("Issued {amount}."),
     };
-    let short_lease = short_lease_warning(&console.api, sold.plan.lease_seconds).await;
-    let warnings = warning.into_iter().chain(short_lease).collect();
+    let warnings = Vec::from_iter(warning);
     console.answer(Ok(Notice { issued: Some((codes, form.clone())), warnings, ..text.into() }), None);
     Ok(Redirect::to(&format!("/batch/{batch}")).into_response())
 }
@@ -137,6 +137,9 @@ async fn define_new_plan(console: &Console, form: &Form) -> Result<Notice> {
         );
         return Ok("This plan already exists, so nothing changed.".to_owned().into());
     }
+    if let Some(seconds) = lease_seconds {
+        check_lease(seconds, heartbeat_millis(&console.api).await)?;
+    }
     let (by, reason) = signature(console, form);
     let entitlements = entitlements.into_iter().collect();
     let request =
@@ -147,9 +150,6 @@ async fn define_new_plan(console: &Console, form: &Form) -> Result<Notice> {
     if request.entitlements.is_empty() {
         let warning = "the plan has no entitlements, so its licenses cannot play anything that needs one";
         notice.warnings.push(warning.to_owned());
-    }
-    if let Some(seconds) = lease_seconds {
-        notice.warnings.extend(short_lease_warning(&console.api, seconds).await);
     }
     Ok(notice)
 }

@@ -3,7 +3,7 @@
 use crate::support::muster;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn risky_intervals_and_leases_are_reported_before_they_harm_terminals() {
+async fn a_long_interval_is_reported_and_a_lease_that_cannot_be_renewed_is_refused() {
     let staged = tests::staged_on(1, &tests::programs(), 10).await;
     let context = staged.stage.context_file.display().to_string();
     let run = |line: &str| {
@@ -27,21 +27,25 @@ async fn risky_intervals_and_leases_are_reported_before_they_harm_terminals() {
 
     let issued = run("code issue --count 1 --out short.csv --lease-hours 3");
     assert!(
-        issued.code == 0 && issued.stderr.contains("two heartbeat intervals (4 hours)"),
+        issued.code == 2 && issued.stderr.contains("two heartbeat intervals (4 hours)"),
         "{}",
         issued.stderr
     );
+    assert!(!staged.dir.path().join("short.csv").exists());
     assert_eq!(run("code issue --count 1 --out long.csv --lease-hours 4").stderr, "");
 
     let refused = run("cluster set-heartbeat 3h --reason test");
     assert!(refused.code == 4 && refused.stderr.contains("at most 1 hour 30 minutes"), "{}", refused.stderr);
 
-    let plan_warns = |lease: &str| {
+    let set_plan = |lease: &str| {
         let set = run(&format!("plan set p{lease} --entitlement tv --lease {lease} --reason test"));
-        assert_eq!(set.code, 0, "{}", set.stderr);
-        !set.stderr.is_empty()
+        (set.code, run("plan list").stdout.contains(&format!("p{lease}")))
     };
-    assert_eq!(["3h", "4h"].map(plan_warns), [true, false]);
+    assert_eq!(["3h", "4h"].map(set_plan), [(2, false), (0, true)]);
     assert_eq!(run("cluster set-heartbeat 1s --reason test").code, 0);
-    assert_eq!(["239s", "240s"].map(plan_warns), [true, false]);
+    assert_eq!(["239s", "240s"].map(set_plan), [(2, false), (0, true)]);
+
+    // The plan's lease was long enough when it was set.
+    assert_eq!(run("cluster set-heartbeat 5min --reason test").code, 0);
+    assert_eq!(run("code issue --count 1 --plan p240s --out plan.csv").code, 2);
 }

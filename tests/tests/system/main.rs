@@ -27,6 +27,7 @@ mod garbage;
 mod gate;
 mod guides;
 mod hardware_keys;
+mod harmful_input;
 mod heartbeat_interval;
 mod homes;
 mod kubernetes;

@@ -96,7 +96,7 @@ fn terms(person: &Person<'_>, license: &str) {
     let issue = "code issue --count 1 --out";
     person.sees(&format!("{issue} a.csv --term-days 12m"), 2, &["12min for minutes, or 12months"]);
     person.sees(&format!("{issue} a.csv --term-days 12w --reseller Büro~Süd"), 0, &["84 days", "3 days"]);
-    person.sees(&format!("{issue} b.csv --term-days 99999"), 0, &["99999 days", "warning: the end date"]);
+    person.sees(&format!("{issue} b.csv --term-days 99999 --allow-distant-date"), 0, &["99999 days"]);
     let _ = person.gets(&format!("{issue} c.csv --term-days 99999 --far-off"));
     person.sees(&format!("license renew {license} --reason paid --until 12m"), 2, &["is ambiguous"]);
     let for_ever = format!("license renew {license} --reason paid --until 9999-12-31");

@@ -84,9 +84,6 @@ async fn one_command_undoes_automated_actions_on_many_devices_and_a_list_is_appl
         assert!(revoke.env("USER", "").current_dir(dir.path()).status().unwrap().success());
     }
     assert_eq!(run(&["large-change", "list"]).stdout.matches("twice").count(), 2);
-    std::fs::write(dir.path().join("labels.csv"), format!("device,label\n{},1.23457E+12\n", ids[0])).unwrap();
-    let labelled = run(&["device", "label", "--list", "labels.csv"]);
-    assert!(labelled.code == 0 && labelled.stderr.contains("line 2: a spreadsheet"), "{}", labelled.stderr);
 
     // A month may end while the test runs.
     let month: serde_json::Value =

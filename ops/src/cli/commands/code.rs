@@ -145,7 +145,7 @@ pub(crate) struct IssueArguments {
     /// Lifetime of a license token; a plain number means hours [default: that in the catalog, or 72h]
     #[arg(long = "lease", alias = "lease-hours", value_name = "DURATION", value_parser = durations::span(Unit::Hours))]
     lease_hours: Option<u64>,
-    /// Do not warn about a term of 25 years or more
+    /// Accept a term of 25 years or more
     #[arg(long = "allow-distant-date", alias = "far-off")]
     far_off: bool,
     /// Issue top-up codes, which extend the existing license of the terminal on which they are entered
@@ -257,7 +257,10 @@ pub(crate) async fn run(global: &Global, command: CodeCommand) -> Result<()> {
 async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
     for seconds in [arguments.term_days, arguments.lease_hours].into_iter().flatten() {
         let end = control::times::now().plus_millis(seconds.saturating_mul(1_000));
-        times::plausible(end, control::times::now(), arguments.far_off).map_err(usage)?;
+        times::plausible(end, control::times::now(), true).map_err(usage)?;
+        if let Some(why) = times::far_off_warning(end, control::times::now()).filter(|_| !arguments.far_off) {
+            return Err(usage(format!("{why}; if that is intended, add --allow-distant-date")));
+        }
     }
     if arguments.top_up && arguments.term_days == Some(0) {
         return Err(usage(
@@ -274,11 +277,12 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
     let (mut codes, file) = match (&arguments.resume, arguments.count, &arguments.out) {
         (Some(file), _, _) => (as_sold(file, &arguments)?, file.clone()),
         (None, Some(count), Some(out)) => {
-            // Both must end within the time that an interrupted command has left.
+            // All must end within the time that an interrupted command has left.
             let patience = Duration::from_secs(2);
-            let (identity, plans) = tokio::join!(
+            let (identity, plans, heartbeat_millis) = tokio::join!(
                 timeout(patience, api.get(endpoints::ME)),
-                timeout(patience, catalog::read(&api))
+                timeout(patience, catalog::read(&api)),
+                sales::heartbeat_millis(&api)
             );
             let reseller = identity.ok().and_then(|identity| identity.ok()?.reseller);
             let sold = arguments.sold(&usual(reseller));
@@ -297,6 +301,7 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
                 }
                 _ => lacks_lease = arguments.lease_hours.is_none(),
             }
+            sales::check_lease(codes.sold.plan.lease_seconds, heartbeat_millis)?;
             // Write the codes to disk before registering them, so that a valid code is never lost.
             codes.write_csv_for(out, arguments.spreadsheet)?;
             (codes, out.clone())
@@ -305,6 +310,7 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
     };
     let earlier = UnsentNote::read(&file)?.filter(|unsent| unsent.batch == codes.batch);
     lacks_lease |= earlier.as_ref().is_some_and(|unsent| unsent.lacks_lease);
+    let is_resumed_unsent = arguments.resume.is_some() && earlier.is_some();
     let was_confirmed = arguments.resume.is_some() && earlier.is_none();
     let reference = arguments.reference.clone().or(earlier.and_then(|unsent| unsent.reference));
     let needs_reference = was_confirmed && reference.is_none();
@@ -317,6 +323,11 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
     if std::mem::take(&mut unsent.lacks_lease) {
         let completed = interrupt.or_result_of(catalog::complete(&api, &mut codes, &file)).await;
         completed.and_then(|()| unsent.write(&file)).context(unsent.what_to_do.clone())?;
+    }
+    // Codes that the cluster has once confirmed may be sold, so they are registered with any lease.
+    if is_resumed_unsent {
+        sales::check_lease(codes.sold.plan.lease_seconds, sales::heartbeat_millis(&api).await)
+            .with_context(|| format!("do not sell the codes in {}", file.display()))?;
     }
     let done = match &saved {
         Some(saved) => interrupt.or_result_of(saved.register(&api, &codes)).await,
@@ -337,8 +348,6 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
         ));
     }
     UnsentNote::remove(&file);
-    let remedy = "void these codes and issue others with a longer --lease";
-    super::plan::warn_of_short_lease(&api, codes.sold.plan.lease_seconds, remedy).await;
     let (batch, count, Done { index, duplicate, .. }) = (codes.batch, codes.codes.len(), done);
     let adds = codes.top_up.map(|_| {
         format!("\neach adds {} to the license of its terminal", sales::term_text(&codes.sold.plan))

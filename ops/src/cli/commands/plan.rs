@@ -9,12 +9,10 @@ use control::listing::pages;
 use control::output::{Column, table};
 use control::times::{Unit, in_words};
 use control::views::ledger::grace_text;
-use control::views::sales::{entitlements_text, short_lease_warning};
+use control::views::sales::{check_lease, entitlements_text, heartbeat_millis};
 use nodes_api::billing::{DefinePlan, PlanCatalog};
 use nodes_api::{Done, endpoints};
-use nodes_client::Api;
 use nodes_client::exit::usage;
-use nodes_client::stderr::say;
 use projector::view::PlanView;
 
 #[derive(Subcommand)]
@@ -76,9 +74,7 @@ pub(crate) async fn run(global: &Global, command: PlanCommand) -> Result<()> {
             let what =
                 format!("the plan {name} has {grace}the entitlements: {}", entitlements_text(&entitlements));
             if let Some(seconds) = lease_seconds {
-                let remedy =
-                    "set a longer --lease before you create licenses or codes, because they keep theirs";
-                warn_of_short_lease(&api, seconds, remedy).await;
+                check_lease(seconds, heartbeat_millis(&api).await)?;
             }
             let request =
                 DefinePlan { name, entitlements, lease_seconds, grace_seconds, by: Some(by), reason };
@@ -89,11 +85,5 @@ pub(crate) async fn run(global: &Global, command: PlanCommand) -> Result<()> {
                 false => format!("{what}; done at log index {}", done.index),
             })
         }
-    }
-}
-
-pub(super) async fn warn_of_short_lease(api: &Api, lease_seconds: u32, remedy: &str) {
-    if let Some(warning) = short_lease_warning(api, lease_seconds).await {
-        say(&format!("muster: warning: {warning}; {remedy}"));
     }
 }

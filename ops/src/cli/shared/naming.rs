@@ -71,9 +71,6 @@ struct NamingTotals {
     index: u64,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     refused: Vec<RefusedLine>,
-    /// Lines whose name looks like a number that a spreadsheet has rounded.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    lines_rounded: Vec<usize>,
 }
 
 #[derive(Serialize)]
@@ -114,28 +111,23 @@ impl NamingTotals {
         Ok(())
     }
 
-    /// Whether the cluster accepts a name of this length. If not, its line is rejected without a request.
+    /// Whether a name can be stored. If not, its line is rejected without a request.
     fn takes(&mut self, line: usize, name: &str) -> bool {
-        self.lines_rounded.extend(is_scientific(name).then_some(line));
-        let fits = name.chars().count() <= NAMING_CHARS_MAX;
-        if !fits {
-            self.refused
-                .push(RefusedLine { line, why: format!("it has more than {NAMING_CHARS_MAX} characters") });
-        }
-        fits
+        let why = if name.chars().count() > NAMING_CHARS_MAX {
+            format!("it has more than {NAMING_CHARS_MAX} characters")
+        } else if is_scientific(name) {
+            // It would replace the real name, and give several customers or orders the same one.
+            "a spreadsheet has rounded this number; export the column as text".to_owned()
+        } else {
+            return true;
+        };
+        self.refused.push(RefusedLine { line, why });
+        false
     }
 
     /// Prints the totals, and the lines that were refused.
     fn finish(mut self, global: &Global, noun: &str) -> Result<()> {
         self.refused.sort_by_key(|refused| refused.line);
-        self.lines_rounded.sort_unstable();
-        if !self.lines_rounded.is_empty() {
-            nodes_client::stderr::say(&format!(
-                "muster: warning: {}: a spreadsheet has probably rounded these numbers; export the column \
-                 as text, and submit the list again",
-                control::output::lines_in_words(&self.lines_rounded)
-            ));
-        }
         global.print(&self, |totals| {
             let done = format!("{} updated at log index {}", counted(totals.named, noun), totals.index);
             let refused =

@@ -180,14 +180,9 @@ impl ImportFormat {
         if let Some(name) =
             ignored_like(&["next_payment", "next_due", "next_billing"]).filter(|_| !is_end_given)
         {
-            let doubt = format!(
+            return Err(format!(
                 "the end date may be that of the contract, and `{name}` that of the paid time; choose with --column ends=NAME"
-            );
-            // Released versions import such a file.
-            if !self.columns.is_empty() {
-                return Err(doubt);
-            }
-            notes.push(format!("warning: {doubt}"));
+            ));
         }
         Ok((layout, notes))
     }
