@@ -69,8 +69,6 @@ pub struct Agent {
     clock: TrustedClock,
     /// Answers to update requests, which the machine does not handle.
     update_answers: Vec<Bytes>,
-    /// Whether no node was listening when the last update request was sent.
-    update_unheard: bool,
     update_requests: RequestId,
     /// When the last sealed reply from the cluster arrived.
     answered: Option<Instant>,
@@ -132,7 +130,6 @@ impl Agent {
             bundles,
             clock,
             update_answers,
-            update_unheard: false,
             update_requests: UPDATE_REQUESTS,
             answered: None,
             config: config.clone(),
@@ -179,11 +176,8 @@ impl Agent {
                 if self.detect_standby() {
                     return Ok(());
                 }
-                let Some(bytes) = answer else {
-                    // Only update requests need this: the machine retries its own requests.
-                    self.update_unheard |= request == self.update_requests;
-                    return Ok(());
-                };
+                // No node is listening. Every sender repeats its own requests.
+                let Some(bytes) = answer else { return Ok(()) };
                 if request >= UPDATE_REQUESTS {
                     self.update_answers.push(bytes);
                     return Ok(());
@@ -340,10 +334,10 @@ impl Agent {
         }
     }
 
-    /// Publishes an update request. False if there is no connection.
-    pub fn ask_update(&mut self, payload: Vec<u8>) -> bool {
+    /// Publishes an update request. Without a connection it is lost, and the caller repeats it.
+    pub fn ask_update(&mut self, payload: Vec<u8>) {
         self.update_requests += 1;
-        self.bus.ask_update(self.update_requests, payload)
+        self.bus.ask_update(self.update_requests, payload);
     }
 
     /// Reports the result of an update to the cluster. Without a session the report is lost, and the caller repeats
@@ -357,11 +351,6 @@ impl Agent {
     /// The answers to update requests since the last call.
     pub fn take_update_answers(&mut self) -> Vec<Bytes> {
         std::mem::take(&mut self.update_answers)
-    }
-
-    /// Whether the last update request reached a NATS server without a listening node. True only once per request.
-    pub fn take_update_unheard(&mut self) -> bool {
-        std::mem::take(&mut self.update_unheard)
     }
 
     /// Sets what heartbeats report of the last update.

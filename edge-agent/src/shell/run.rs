@@ -124,9 +124,6 @@ async fn live(
         for answer in agent.take_update_answers() {
             updates.answered(answer);
         }
-        if agent.take_update_unheard() {
-            updates.unheard();
-        }
 
         tokens.answer_held(&agent);
         agent.tell_update_failure(updates.failure());
@@ -142,11 +139,7 @@ async fn live(
         tokio::select! {
             woken = agent.wait() => woken?,
             wanted = updates.next(), if reopen_updates.is_none() => match wanted {
-                Ok(UpdateEffect::Ask(request)) => {
-                    if agent.ask_update(request) {
-                        updates.question_left();
-                    }
-                }
+                Ok(UpdateEffect::Ask(request)) => agent.ask_update(request),
                 Ok(UpdateEffect::Report(report)) => agent.report_update(&report),
                 Ok(UpdateEffect::Described(id, offer)) => announcer.offer(id, offer.as_deref()),
                 Ok(UpdateEffect::Tell(event)) => told.push(AgentEvent::Update(event)),

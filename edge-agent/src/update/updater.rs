@@ -129,16 +129,6 @@ impl Updater {
         let _full = self.inputs.try_send(Input::Answer(bytes));
     }
 
-    /// Reports that the last request was sent over a working connection, so a missing reply counts as consent.
-    pub fn question_left(&self) {
-        let _full = self.inputs.try_send(Input::QuestionLeft);
-    }
-
-    /// The NATS server reports that no node listens.
-    pub fn unheard(&self) {
-        let _full = self.inputs.try_send(Input::Unheard);
-    }
-
     /// Submits a signed offer from a user at the terminal. The result is always reported, even if the offer was
     /// accepted before.
     pub fn handed(&self, offer: Vec<u8>) {

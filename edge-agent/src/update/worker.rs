@@ -65,10 +65,6 @@ pub(super) enum Input {
     Acknowledged,
     /// A signed offer from a user at the terminal.
     Handed(Vec<u8>),
-    /// The last request was sent over a working connection.
-    QuestionLeft,
-    /// The NATS server reported no responders.
-    Unheard,
 }
 
 /// The worker's next step.
@@ -278,14 +274,6 @@ impl Worker {
                 self.answered(&answer.offer, answer.plan)
             }
             Input::Handed(offer) => self.consider(&offer, Source::Hand, None),
-            Input::QuestionLeft => {
-                self.consent = self.consent.question_left();
-                Ok(())
-            }
-            Input::Unheard => {
-                self.consent = self.consent.unheard();
-                Ok(())
-            }
         }
     }
 
@@ -313,9 +301,7 @@ impl Worker {
 
     fn ask_consent(&mut self) {
         self.consent = self.consent.asked(Instant::now(), TIMEOUT.min(self.config.ask_interval()));
-        if self.consent != Consent::Given {
-            self.ask_cluster();
-        }
+        self.ask_cluster();
     }
 
     /// Postpones the next poll, because verdicts announce every offer. A poll that is already due stays due.

@@ -7,6 +7,7 @@ use std::fs;
 use std::io::Write;
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex};
+use std::time::Duration;
 use testkit::http;
 use tests::wait::until;
 
@@ -193,4 +194,41 @@ async fn a_rollout_ended_during_its_downloads_is_installed_nowhere_and_the_next_
         let hook = terminal.text("hook.log");
         assert!(hook.contains("MUSTER_UPDATE_FIRMWARE=4") && !hook.contains("_FIRMWARE=2"), "{hook}");
     }
+}
+
+#[tokio::test]
+async fn a_terminal_waits_for_a_silent_cluster_before_it_installs_even_after_a_restart() {
+    /// The agent repeats its request ten times in this time.
+    const SILENCE: Duration = Duration::from_secs(3);
+    let mut staged = tests::staged_on(1, &tests::programs(), 5).await;
+    let dir = staged.dir.path().to_owned();
+    let keys = muster_json(&dir, &["keys", "update", "--dir", "updates"]);
+    let desk = RolloutCommands { dir: &dir, lot: staged.stage.burned.lot.to_string() };
+    let (home, running) = &mut staged.stage.agents[0];
+    running.stop().await.unwrap();
+    prepare_terminal(&home.config(), keys["public_key"].as_str().unwrap());
+    let terminal = Terminal { dir: home.config().parent().unwrap().to_owned() };
+    let config = terminal.text("agent.toml").replace("[update]\n", "[update]\nask_interval_ms = 300\n");
+    fs::write(home.config(), config).unwrap();
+    *running = home.run().unwrap();
+
+    let artifact = vec![7; 4 * BEFORE_GATE];
+    let server = GatedServer::serve(artifact.clone(), None);
+    let rollout = desk.offer(2, &artifact, &server.url);
+    until("the download to begin", || (server.waiting() > 0).then_some(())).await;
+    muster_json(&dir, &["update", "abort", &rollout, "--reason", "test", "--context", "context.json"]);
+    // Its connection stays open, so NATS does not report that no node is listening.
+    let node = staged.stage.cluster.nodes.process(1).unwrap();
+    node.freeze();
+    server.open();
+    until("the download to end", || (terminal.said("verified", &rollout) > 0).then_some(())).await;
+    tokio::time::sleep(SILENCE).await;
+    running.stop().await.unwrap();
+    *running = home.run().unwrap();
+    tokio::time::sleep(SILENCE).await;
+    node.go_on();
+    assert_eq!(terminal.text("hook.log"), "", "the hook ran");
+
+    until("the cluster's answer", || (terminal.said("held", &rollout) > 0).then_some(())).await;
+    terminal.is_as_it_was().await;
 }

@@ -62,6 +62,8 @@ impl Worker {
             Ok(None) => {
                 tracing::warn!("the artifact has changed: downloading it again");
                 self.remove_artifact();
+                // The cluster may withdraw the rollout during that download.
+                self.consent = Consent::default();
                 return self.journal.advance(Step::Downloading);
             }
             Err(error) => {

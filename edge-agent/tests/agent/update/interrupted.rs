@@ -206,7 +206,7 @@ async fn next_told(updater: &mut Updater) -> UpdateEvent {
 }
 
 #[tokio::test]
-async fn only_unanswered_requests_that_were_actually_sent_allow_installation() {
+async fn unanswered_requests_never_allow_installation_even_after_a_restart() {
     let mut bench = Bench::new(GOOD_HOOK, artifact());
     bench.config.ask_interval_ms = Some(Millis::try_from(20).unwrap());
     let rollout = bench.offer().rollout;
@@ -214,21 +214,35 @@ async fn only_unanswered_requests_that_were_actually_sent_allow_installation() {
     bench.give(&updater, bench.offer());
     let taken = (next_told(&mut updater).await, next_told(&mut updater).await);
     assert_eq!(taken, (UpdateEvent::Taken { rollout, firmware: 8 }, UpdateEvent::Verified { rollout }));
-    // Without a connection, these requests do not count.
-    for _question in 0..40 {
-        assert!(matches!(updater.next().await.unwrap(), UpdateEffect::Ask(_)));
+    for _start in 0..2 {
+        for _question in 0..40 {
+            assert!(matches!(updater.next().await.unwrap(), UpdateEffect::Ask(_)));
+        }
+        drop(updater);
+        updater = bench.start(7);
     }
     assert!(!bench.hook_ran());
-    loop {
-        match updater.next().await.unwrap() {
-            UpdateEffect::Ask(_) => updater.question_left(),
-            UpdateEffect::Report(_) | UpdateEffect::Described(..) => {}
-            UpdateEffect::Tell(event) => {
-                assert_eq!(event, UpdateEvent::Installed { rollout, firmware: 8 });
-                break;
-            }
+    assert_eq!(bench.next(&mut updater).await, UpdateEvent::Installed { rollout, firmware: 8 });
+}
+
+#[tokio::test]
+async fn an_artifact_that_is_downloaded_again_needs_the_clusters_consent_again() {
+    let bench = Bench::new(GOOD_HOOK, artifact());
+    let rollout = bench.offer().rollout;
+    let mut updater = bench.start(7);
+    bench.give(&updater, bench.offer());
+    let _verified = (next_told(&mut updater).await, next_told(&mut updater).await);
+    assert!(matches!(updater.next().await.unwrap(), UpdateEffect::Ask(_)));
+    for file in fs::read_dir(folder(bench.dir.path())).unwrap().map(|entry| entry.unwrap().path()) {
+        if fs::read(&file).is_ok_and(|contents| contents == artifact()) {
+            fs::write(file, vec![0; artifact().len()]).unwrap();
         }
     }
+    bench.answer(&updater);
+    bench.withdraw();
+    assert_eq!(bench.next(&mut updater).await, UpdateEvent::Verified { rollout });
+    assert_eq!(bench.next(&mut updater).await, UpdateEvent::Held { rollout });
+    assert!(!bench.hook_ran());
 }
 
 #[tokio::test]
