@@ -1,7 +1,8 @@
 //! Detects that a connection cannot continue, because the terminal has moved to another address. The kernel would keep
 //! sending from the old one until the connection times out.
 
-use std::io::{self, ErrorKind};
+use fileio::local_address::is_local;
+use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 use tokio::net::TcpStream;
@@ -25,15 +26,10 @@ impl Route {
     pub(crate) async fn replaced(self) {
         loop {
             tokio::time::sleep(CHECK_EVERY).await;
-            if self.has_lost_address() && self.has_route() {
+            if !is_local(self.local) && self.has_route() {
                 return;
             }
         }
-    }
-
-    fn has_lost_address(mut self) -> bool {
-        self.local.set_port(0);
-        UdpSocket::bind(self.local).is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
     }
 
     /// Connecting a UDP socket sends nothing.

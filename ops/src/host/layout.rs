@@ -1,5 +1,6 @@
 //! Where each part of a bundle goes. The paths, users and variables are those of the units in `ops/deploy/systemd`.
 
+use super::login_rules;
 use super::plan::{Plan, variable_in};
 use super::service::Service;
 use super::step::Owner;
@@ -78,9 +79,10 @@ fn nats_server(plan: &mut Plan, nats: &NatsPart) -> Result<()> {
     // Root loads the rules, so the server's user must not be able to change them.
     if let Some(rules) = files.remove(Path::new(LOGIN_RULES_FILE)) {
         plan.service = Service::LoginRules;
-        let rules = String::from_utf8_lossy(&rules.0);
-        plan.system_file(LOGIN_RULES.as_ref(), &rules)?;
-        plan.nftables_unit("muster-nats-logins.service", &rules);
+        plan.system_file(LOGIN_RULES.as_ref(), &String::from_utf8_lossy(&rules.0))?;
+        if !login_rules::are_turned_off(plan.root.as_deref()) {
+            plan.unit(Service::LoginRules.unit());
+        }
     }
     plan.service = Service::Nats;
     plan.service_files(NATS_DIR.as_ref(), "muster-nats", &files)?;

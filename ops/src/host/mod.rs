@@ -4,6 +4,7 @@
 //! changed until the whole plan is known to be valid. Only `update` replaces or deletes files.
 
 mod layout;
+mod login_rules;
 pub(crate) mod node_health;
 mod package;
 mod plan;
@@ -13,6 +14,7 @@ mod step;
 mod update;
 
 pub(crate) use layout::{DEFAULT_ARCHIVE, NGINX_SNIPPETS, NODE_DIR, installed_node_config, plan_for};
+pub(crate) use login_rules::require_nftables;
 pub(crate) use package::{install_package_files, lacks_package};
 pub(crate) use state::HostState;
 pub(crate) use step::Step;

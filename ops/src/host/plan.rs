@@ -1,7 +1,7 @@
 //! Compares what a host needs with what it has, and lists the steps in between.
 
 use super::service::Service;
-use super::step::{FileVersion, NFT, Owner, Step, check_nftables, systemctl};
+use super::step::{FileVersion, Owner, Step, systemctl};
 use anyhow::{Context as _, Result};
 use control::cluster::bundle::Files;
 use nodes_client::exit::usage;
@@ -156,22 +156,6 @@ impl Plan {
         if self.root.is_none() && systemctl(None, &["is-active", unit]).is_err() {
             self.units.push(Step::Start { unit: unit.to_owned() });
         }
-    }
-
-    /// The services work without the rules, so a host that cannot load them gets a warning. A masked unit stays off.
-    pub(super) fn nftables_unit(&mut self, unit: &str, rules: &str) {
-        let mask = self.on_disk("/etc/systemd/system").join(unit);
-        if mask.read_link().is_ok_and(|target| target == Path::new("/dev/null")) {
-            return;
-        }
-        let obstacle = if !self.on_disk(NFT).exists() {
-            format!("{NFT} is missing; install the package nftables, and run this command again")
-        } else if let Some(Err(error)) = self.root.is_none().then(|| check_nftables(rules)) {
-            format!("nft cannot load them: {}", error.to_string().lines().next().unwrap_or_default())
-        } else {
-            return self.unit(unit);
-        };
-        self.warnings.push(format!("the rules against login floods are not loaded, because {obstacle}"));
     }
 
     fn directory(&mut self, path: PathBuf, owner: &Owner) -> Result<()> {

@@ -11,7 +11,6 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-pub(super) const NFT: &str = "/usr/sbin/nft";
 const GET_NATS_SERVER: &str = "/usr/share/muster/get-nats-server";
 /// A service with an invalid file or a port that is in use exits within this time.
 const FAILS_WITHIN: Duration = Duration::from_secs(2);
@@ -191,11 +190,6 @@ pub(super) fn systemctl(root: Option<&Path>, arguments: &[&str]) -> Result<Strin
             .args(root.into_iter().flat_map(|root| ["--root".as_ref(), root]))
             .args(arguments),
     )
-}
-
-/// Asks the kernel whether it would accept these rules, without loading them.
-pub(super) fn check_nftables(rules: &str) -> Result<()> {
-    output_of(Command::new(NFT).args(["--check", "--", rules])).map(drop)
 }
 
 pub(super) fn output_of(command: &mut Command) -> Result<String> {

@@ -1,5 +1,6 @@
 //! Bundles, installed into directories that stand for hosts. `tests/outside/production` covers systemd.
 
+mod server;
 mod update;
 
 use crate::support::{CommandOutput, muster, muster_json, ports_of_a_small_cluster, ran};
@@ -41,14 +42,17 @@ impl Site {
         muster(self.0.path(), &Vec::from_iter(line.split(' '))).code
     }
 
-    /// A host with the package's users and nats-server.
+    /// A host with the package's users, nftables and nats-server.
     fn host(&self, name: &str) {
         let (root, own) = (self.path(name), self.0.path().metadata().unwrap());
-        ["etc", "usr/local/bin"].iter().for_each(|dir| fs::create_dir_all(root.join(dir)).unwrap());
+        ["etc", "usr/local/bin", "usr/sbin"]
+            .iter()
+            .for_each(|dir| fs::create_dir_all(root.join(dir)).unwrap());
         let users = ["", "-nats", "-console", "-authorizer"]
             .map(|user| format!("muster{user}:x:{}:{}:::\n", own.uid(), own.gid()));
         fs::write(root.join("etc/passwd"), users.concat()).unwrap();
         fs::write(root.join("usr/local/bin/nats-server"), "").unwrap();
+        fs::write(root.join("usr/sbin/nft"), "").unwrap();
     }
 
     fn install(&self, bundle: impl AsRef<Path>, host: &str, flags: &[&str]) -> CommandOutput {
@@ -201,7 +205,7 @@ fn tokens_work_without_a_restart(site: &Site) {
 }
 
 #[test]
-fn login_rules_follow_the_server_and_a_missing_nft_is_a_warning() {
+fn login_rules_follow_the_server_unless_their_unit_is_masked() {
     let site = Site::new();
     let read = |file: &str| fs::read_to_string(site.path(file)).unwrap();
     let nats = "cluster/nats/home";
@@ -222,7 +226,7 @@ fn login_rules_follow_the_server_and_a_missing_nft_is_a_warning() {
         let result: Value = serde_json::from_str(&output.stdout).unwrap();
         (result["warnings"].as_array().unwrap().len(), result["steps"].to_string().contains("logins.service"))
     };
-    assert_eq!(install(&[]), (1, false));
+    assert_eq!(install(&[]), (0, false));
     let rules = read("a/etc/muster-nats-logins.nft");
     for part in [&format!("dport {{ 443, {port} }}"), "850/second", "# exempt localhost\n"] {
         assert!(rules.contains(part), "{part}");
@@ -230,9 +234,23 @@ fn login_rules_follow_the_server_and_a_missing_nft_is_a_warning() {
 
     // From here on, no unit counts as enabled.
     fs::remove_file(site.path("systemctl")).unwrap();
-    ["a/usr/sbin", "a/etc/systemd/system"].iter().for_each(|dir| fs::create_dir_all(site.path(dir)).unwrap());
-    fs::write(site.path("a/usr/sbin/nft"), "").unwrap();
+    fs::create_dir_all(site.path("a/etc/systemd/system")).unwrap();
     assert_eq!(install(&["--dry-run"]), (0, true));
     symlink("/dev/null", site.path("a/etc/systemd/system/muster-nats-logins.service")).unwrap();
+    fs::remove_file(site.path("a/usr/sbin/nft")).unwrap();
     assert_eq!(install(&["--dry-run"]), (0, false));
+}
+
+#[test]
+fn a_host_without_nftables_is_refused_and_stays_unchanged() {
+    let site = Site::new();
+    site.host("a");
+    fs::remove_file(site.path("a/usr/sbin/nft")).unwrap();
+    let before = files_below(&site.path("a"));
+    for flags in [&[][..], &["--update"], &["--dry-run"]] {
+        assert_eq!(site.install(bundle(FIRST), "a", flags).code, 2, "{flags:?}");
+        assert_eq!(files_below(&site.path("a")), before);
+    }
+    let package = include_str!("../../../../ops/deploy/debian/muster.control");
+    assert!(package.lines().any(|line| line.starts_with("Depends:") && line.contains("nftables")));
 }

@@ -2,14 +2,16 @@
 
 use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
-use crate::host::{HostState, Step, Update, UpdateOptions, install_package_files, lacks_package, plan_for};
+use crate::host::{
+    HostState, Step, Update, UpdateOptions, install_package_files, lacks_package, plan_for, require_nftables,
+};
 use anyhow::{Context as _, Result};
 use clap::Args;
 use control::cluster::bundle::Bundle;
 use control::output::joined;
+use fileio::local_address::is_local_host;
 use nodes_client::exit::usage;
 use std::io::{IsTerminal as _, stdin};
-use std::net::UdpSocket;
 use std::path::PathBuf;
 
 /// Install this host's bundle: files, owners, systemd units and the backup timer
@@ -58,12 +60,13 @@ pub(crate) async fn run(global: &Global, arguments: InstallArguments) -> Result<
     let bundle = bundle.map_err(|why| usage(format!("{name}: {why}")))?;
     let Bundle { cluster, host, .. } = &bundle;
     let serial = bundle.serial.number;
-    if root.is_none() && !skip_host_check && UdpSocket::bind(format!("{host}:0")).is_err() {
+    if root.is_none() && !skip_host_check && !is_local_host(host) {
         return Err(usage(format!(
             "nothing was installed: the bundle is for {host}, which does not resolve to an address of this host. \
              If the host is behind NAT, pass --skip-host-check"
         )));
     }
+    require_nftables(&bundle, root.as_deref())?;
     let mut state = HostState::open(root.as_deref(), dry_run)?;
     if root.is_none() && !dry_run && lacks_package() {
         install_package_files()?;

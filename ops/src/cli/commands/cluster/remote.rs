@@ -1,10 +1,10 @@
 //! Runs commands as root on a cluster's hosts.
 
 use anyhow::{Context as _, Result};
+use fileio::local_address::is_local_host;
 use nodes_client::exit::UNREACHABLE;
 use nodes_client::files::{load_toml, write_public};
 use serde::{Deserialize, Serialize};
-use std::net::UdpSocket;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -33,9 +33,7 @@ impl Remote {
 
     pub fn is_this_machine(&self, host: &str) -> bool {
         // With a user, the name may lead elsewhere, such as through a forwarded port.
-        self.user.is_none()
-            && self.server.as_deref() == Some(host)
-            && UdpSocket::bind(format!("{host}:0")).is_ok()
+        self.user.is_none() && self.server.as_deref() == Some(host) && is_local_host(host)
     }
 
     /// Returns the exit status of a shell command, whose output goes to standard error.

@@ -24,7 +24,11 @@ const READY_WITHIN: Duration = Duration::from_secs(60);
 /// The exit statuses of [`PROBE`].
 const NO_SYSTEMD: i32 = 80;
 const NO_PROGRAM: i32 = 81;
-const PROBE: &str = "sh -c 'test -d /run/systemd/system || exit 80; command -v muster >/dev/null || exit 81'";
+const NO_NFTABLES: i32 = 82;
+const PROBE: &str = "sh -c 'test -d /run/systemd/system || exit 80; \
+                     test /etc/systemd/system/muster-nats-logins.service -ef /dev/null || \
+                     /usr/sbin/nft list tables >/dev/null || exit 82; \
+                     command -v muster >/dev/null || exit 81'";
 /// Installs the binary on standard input, if it runs on the host.
 const RECEIVE_PROGRAM: &str = "sh -c 'set -e; cd /usr/bin; trap \"rm -f muster.new\" EXIT; cat >muster.new; \
                                chmod 755 muster.new; ./muster.new --version >/dev/null; sync muster.new; mv muster.new muster'";
@@ -132,6 +136,10 @@ fn prepare(remote: &Remote, host: &str) -> Result<()> {
     match remote.run_as_root(host, PROBE, Stdio::null())? {
         0 => Ok(()),
         NO_SYSTEMD => Err(usage(format!("{host} does not run systemd"))),
+        NO_NFTABLES => Err(usage(format!(
+            "nftables does not work on {host}, and NATS needs it against login floods. Install the package nftables, or see \
+             \"Login floods\" in docs/operate/nats.md"
+        ))),
         NO_PROGRAM => {
             say(&format!("{host} has no muster package, so this binary is copied to its /usr/bin"));
             match remote.run_as_root(host, RECEIVE_PROGRAM, File::open(std::env::current_exe()?)?.into())? {
