@@ -8,6 +8,7 @@ mod authorizer;
 mod authorizer_guide;
 mod authorizer_status;
 mod backup;
+mod backup_keyring;
 mod billing;
 mod bundles;
 mod cases_page;

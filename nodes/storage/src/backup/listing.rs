@@ -14,6 +14,8 @@ use crate::lost_writes::{LOST_WRITES_FILE, SYNC_MARK_FILE};
 use crate::retention::ARCHIVE_ID_FILE;
 use crate::theft_record::THEFT_FILE;
 use crate::{LOG_FOLDER, SNAPSHOT_FOLDER, segment_number_of};
+use events::keyring::Keyring;
+use fileio::text_file::read_text;
 use std::collections::BTreeMap;
 use std::fs::{File, Metadata};
 use std::io::ErrorKind;
@@ -23,6 +25,9 @@ use std::path::{Path, PathBuf};
 /// Files specific to one installation. A restored archive gets a new id, so that it is not mistaken for the original.
 pub(super) const NOT_BACKED_UP: [&str; 6] =
     [RESTORED_FILE, ARCHIVE_ID_FILE, LAST_BACKUP_FILE, THEFT_FILE, SYNC_MARK_FILE, LOST_WRITES_FILE];
+
+/// Larger files are not examined. A keyring has a few kilobytes.
+const KEYRING_BYTES_MAX: u64 = 256 * 1024;
 
 /// A file of the node, as it was when it was listed.
 pub(super) struct SourceFile {
@@ -51,6 +56,14 @@ impl SourceFile {
 
     pub(super) fn only_grows(&self) -> bool {
         segment_number_of(&self.name).is_some() || self.has_extension("jsonl")
+    }
+
+    /// A backup with its keyring would be as good as unencrypted. This goes by the contents, so that it also finds links to the
+    /// keyring, and the copies that an operator made before a rotation.
+    fn is_keyring(&self) -> bool {
+        !self.only_grows()
+            && self.metadata.len() <= KEYRING_BYTES_MAX
+            && read_text(&self.path).is_ok_and(|text| Keyring::from_json(&text).is_ok())
     }
 
     /// Small files may be replaced twice within one tick of the clock, so they are always copied.
@@ -101,7 +114,9 @@ pub(super) fn list_one_moment(config: &StorageConfig) -> Result<Option<Vec<Sourc
             file.name.clone(),
         )
     });
-    Ok((defining(&before) == defining(&after) && defining(&found) == defining(&after)).then_some(found))
+    let is_consistent = defining(&before) == defining(&after) && defining(&found) == defining(&after);
+    found.retain(|file| !file.is_keyring());
+    Ok(is_consistent.then_some(found))
 }
 
 /// Opens a file. For an append-only file, only the listed length is used. Files that the log does not depend on are
