@@ -1,4 +1,4 @@
-//! Parses the ASCII-armored files that carry keys, certificates, manifests and update offers.
+//! Writes and parses the ASCII-armored files that carry keys, certificates, manifests and update offers.
 //!
 //! ```text
 //! muster update offer v1                    document kind
@@ -11,6 +11,9 @@
 use crate::text::{TextError, decode_guessing, pem, trim};
 use data_encoding::BASE64;
 use zeroize::Zeroizing;
+
+/// These make the 64 characters of RFC 7468.
+const BYTES_PER_LINE: usize = 48;
 
 /// Why a file is not the expected document. The error never quotes a file of unknown kind, which may hold a secret.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -29,6 +32,13 @@ pub enum ArmoredError {
     NoEnd,
     #[error("its base64 is damaged: restore the file from its copy")]
     Base64,
+}
+
+/// Encodes a public payload as a document of the kind `first_line`.
+#[must_use]
+pub fn encode(first_line: &str, note: &str, label: &str, payload: &[u8]) -> String {
+    let lines = String::from_iter(payload.chunks(BYTES_PER_LINE).map(|line| BASE64.encode(line) + "\n"));
+    format!("{first_line}\n{note}\n-----BEGIN {label}-----\n{lines}-----END {label}-----\n")
 }
 
 /// Decodes the payload between the BEGIN and END lines of `label`, in a document of the kind `first_line`. Tolerates

@@ -198,6 +198,13 @@ impl SignedBundle {
         SignedBundle::parse(&armored::contents(file, FIRST_LINE, ARMOR_LABEL)?)
     }
 
+    /// The armored file.
+    #[must_use]
+    pub fn to_file(&self) -> String {
+        let note = format!("version {} for {}. Public.", self.bundle.version, self.bundle.keys.cluster);
+        armored::encode(FIRST_LINE, &note, ARMOR_LABEL, &self.bytes)
+    }
+
     /// Checks that this bundle may replace `current`.
     pub fn accept(
         &self,

@@ -9,7 +9,6 @@
 //! Keys are PKCS #8 and SubjectPublicKeyInfo, so that other tools and an HSM can read them. The first line prevents a
 //! key from being used for another purpose.
 
-use data_encoding::BASE64;
 use events::armored::{self, ArmoredError};
 use events::identity::key::{PublicKey, SigningKey};
 use events::trust_bundle;
@@ -19,9 +18,6 @@ use p384::elliptic_curve::sec1::ToSec1Point;
 use p384::pkcs8::{DecodePrivateKey, DecodePublicKey, EncodePrivateKey, EncodePublicKey, LineEnding};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
-
-/// Width of base64 lines (RFC 7468 section 2).
-const PEM_WIDTH: usize = 64;
 
 /// The kinds of text files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,15 +112,7 @@ pub fn public_key(kind: Kind, path: &Path, text: &[u8]) -> Result<PublicKey, Arm
 /// Encodes arbitrary bytes as armored text.
 #[must_use]
 pub fn encode_bytes(kind: Kind, note: &str, bytes: &[u8]) -> String {
-    let label = kind.label();
-    let base64 = BASE64.encode(bytes);
-    let mut text = format!("{}\n{note}\n-----BEGIN {label}-----\n", kind.first_line());
-    for line in base64.as_bytes().chunks(PEM_WIDTH) {
-        text.extend(line.iter().map(|&b| char::from(b)));
-        text.push('\n');
-    }
-    text.push_str(&format!("-----END {label}-----\n"));
-    text
+    armored::encode(kind.first_line(), note, kind.label(), bytes)
 }
 
 /// Decodes the output of [`encode_bytes`].
@@ -198,7 +186,7 @@ mod tests {
         fn bytes_round_trip(bytes: Vec<u8>) {
             let text = encode_bytes(Kind::Manifest, "a note", &bytes);
             let windows = text.replace('\n', "\r\n");
-            prop_assert!(text.lines().all(|line| line.len() <= PEM_WIDTH));
+            prop_assert!(text.lines().all(|line| line.len() <= 64));
             for text in [text, windows] {
                 prop_assert_eq!(&decode_bytes(Kind::Manifest, Path::new("m"), text.as_bytes()).unwrap(), &bytes);
             }

@@ -12,7 +12,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use events::ids::{ClusterId, Generation, LogIndex};
 use nodes_api::{
     AuthorizationPage, AuthorizerKeys, AuthorizerStatus, Done, FeedQuery, LimitViolation, RefusalCode,
-    RotateAuthorizerKeys, UsageReceipt, UsageReport, VIOLATIONS_MAX, endpoints,
+    RotateAuthorizerKeys, UsageReceipt, UsageReport, VIOLATIONS_MAX, endpoints, trust_bundle_checksum,
 };
 use nodes_client::Api;
 use nodes_client::exit::{UNREACHABLE, coded, refusal_of};
@@ -33,6 +33,7 @@ pub struct Follower {
     replaced: BTreeSet<Generation>,
     /// None until the keys were fetched by this process.
     keys_version: Option<LogIndex>,
+    trust_bundle_checksum: Option<u32>,
 }
 
 impl Follower {
@@ -56,6 +57,7 @@ impl Follower {
             cache,
             cursor,
             keys_version: None,
+            trust_bundle_checksum: None,
         }
     }
 
@@ -79,7 +81,10 @@ impl Follower {
         }
         let mut refreshed = Ok(());
         // A restore can change the keys without changing their version.
-        if page.reset || self.keys_version != Some(page.keys_version) {
+        if page.reset
+            || self.keys_version != Some(page.keys_version)
+            || self.trust_bundle_checksum != page.trust_bundle_checksum
+        {
             match fetch_keys(&self.api, self.cluster).await {
                 Ok(keys) => self.install(keys)?,
                 // Revocations must still arrive while the nodes lack a key.
@@ -106,6 +111,7 @@ impl Follower {
         self.authorizer.rotation().check_successor(&mut keys).inspect_err(|_| self.api.avoid_last_node())?;
         self.authorizer.set_keys(KeySet::new(&keys)?);
         self.keys_version = Some(keys.version);
+        self.trust_bundle_checksum = keys.trust_bundle.as_ref().and_then(|it| trust_bundle_checksum(&it.0));
         if let Some(cache) = &self.cache {
             cache.store_keys(keys);
         }

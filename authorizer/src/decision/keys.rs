@@ -8,11 +8,13 @@ use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{
     ECDSA_P256_SHA256_FIXED, ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, ParsedPublicKey,
 };
+use bytes::Bytes;
 use data_encoding::{BASE64, BASE64URL_NOPAD};
 use events::identity::key::PublicKey;
 use events::ids::ClusterId;
 use events::license::KeyThumbprint;
 use events::time::Timestamp;
+use events::trust_bundle::SignedBundle;
 use nodes_api::{AuthorizerKey, AuthorizerKeys};
 use serde_json::{Value, json};
 
@@ -32,6 +34,8 @@ pub struct KeySet {
     signing: EcdsaKeyPair,
     /// The first key corresponds to `signing`.
     keys: Vec<Key>,
+    /// The file of the published trust bundle. Terminals verify it themselves.
+    pub trust_bundle: Option<Bytes>,
 }
 
 pub(super) struct Key {
@@ -61,7 +65,9 @@ impl KeySet {
                 keys.iter().map(|key| Ok((key.key_set, parse(&key.public_key.0)?))).collect::<Result<_>>()?
             }
         };
+        let bundle = fetched.trust_bundle.as_ref().and_then(|bytes| SignedBundle::parse(&bytes.0).ok());
         Ok(KeySet {
+            trust_bundle: bundle.map(|bundle| bundle.to_file().into()),
             cluster: fetched.cluster,
             rotation: Rotation { key_sets: fetched.key_sets, ticket_keys: fetched.ticket_keys },
             license_key,

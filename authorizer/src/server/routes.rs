@@ -140,6 +140,11 @@ fn read(shared: &Shared, path: &str) -> Result<Response, Refusal> {
             "application/x-pem-file",
             authorizer.keys()?.license_pems(),
         )),
+        // A cached copy could name servers that are gone.
+        "/muster/trust.bundle" => response::with_body(
+            "text/plain",
+            authorizer.keys()?.trust_bundle.clone().ok_or(Refusal::NotFound)?,
+        ),
         "/health/live" => response::json(&json!({ "live": true })),
         "/health/ready" => {
             let can_answer =

@@ -209,6 +209,7 @@ impl Enrollment {
         settings.set_cluster(&self.cluster);
         settings.set_player(player_uid, shell.fact("player").and_then(|former| shell.uid_of(former).ok()));
         settings.set_options(options, shell.has("packages"));
+        settings.set_trust_url(&shell, options)?;
         let reported = self.summary(device)?.firmware;
         if i64::from(reported) > settings.firmware() {
             warnings.push(format!(

@@ -9,6 +9,7 @@ use data_encoding::HEXLOWER;
 use events::identity::key::PublicKey;
 use events::vocabulary::shared::ComponentKind;
 use provisioning::ceremony::cluster_public_text;
+use reqwest::Url;
 use std::path::PathBuf;
 use toml_edit::{Array, DocumentMut, Item, Table, table, value};
 
@@ -143,9 +144,21 @@ impl Settings {
         if options.site_ca.is_some() {
             self.section(&["update"])["ca_file"].or_insert(value(SITE_CA_FILE));
         }
-        if let Some(url) = &options.trust_url {
-            self.section(&["trust"])["url"] = value(url.as_str());
+    }
+
+    /// The URL follows the proxy's site, unless somebody has chosen another one.
+    pub fn set_trust_url(&mut self, shell: &Shell, options: &Options) -> Result<()> {
+        let bundle_at = |site: &str| format!("{}/muster/trust.bundle", site.trim_end_matches('/'));
+        let variables = read_variables(shell, PROXY_FILE)?;
+        let former_site = proxy_arguments(&variables).skip_while(|word| *word != "--url").nth(1);
+        let site = options.site.as_ref().map(Url::as_str).or(former_site);
+        let present = self.0.get("trust").and_then(|trust| trust.get("url")?.as_str());
+        let follows_site = present.is_none() || present == former_site.map(bundle_at).as_deref();
+        let implied = site.filter(|_| follows_site).map(bundle_at);
+        if let Some(url) = options.trust_url.as_ref().map(Url::to_string).or(implied) {
+            self.section(&["trust"])["url"] = value(url);
         }
+        Ok(())
     }
 
     /// The configuration comes last, so that it never names a missing file.
@@ -203,9 +216,7 @@ fn state_dir(identity: &Identity) -> String {
 /// describe the site, which are none without a site.
 pub(super) fn configure_proxy(shell: &Shell, options: &Options, player: &str) -> Result<Vec<String>> {
     let old = read_variables(shell, PROXY_FILE)?;
-    let arguments = old.lines().rev().find_map(|line| line.strip_prefix("PROXY_ARGS="));
-    let mut words =
-        Vec::from_iter(arguments.unwrap_or_default().trim().trim_matches(['"', '\'']).split_whitespace());
+    let mut words = Vec::from_iter(proxy_arguments(&old));
     let site = options.site.as_ref().map(|url| url.as_str().trim_end_matches('/'));
     for (flag, wanted) in [("--url", site), ("--ca-file", options.site_ca.as_ref().map(|_| SITE_CA_FILE))] {
         let Some(wanted) = wanted else { continue };
@@ -219,6 +230,11 @@ pub(super) fn configure_proxy(shell: &Shell, options: &Options, player: &str) ->
     let of_site =
         words.windows(2).filter(|pair| words.contains(&"--url") && ["--url", "--ca-file"].contains(&pair[0]));
     Ok(of_site.flatten().map(|word| (*word).to_owned()).collect())
+}
+
+fn proxy_arguments(variables: &str) -> impl Iterator<Item = &str> {
+    let arguments = variables.lines().rev().find_map(|line| line.strip_prefix("PROXY_ARGS="));
+    arguments.unwrap_or_default().trim().trim_matches(['"', '\'']).split_whitespace()
 }
 
 fn read_variables(shell: &Shell, file: &str) -> Result<String> {

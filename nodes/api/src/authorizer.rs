@@ -34,6 +34,15 @@ pub struct AuthorizerKeys {
     pub signing_key: Base64,
     /// The current signing key, the next signing key, and previous keys that are still valid for verification.
     pub keys: Vec<AuthorizerKey>,
+    /// The published trust bundle, which is public.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trust_bundle: Option<Base64>,
+}
+
+/// Identifies a trust bundle in the feed. Its version cannot, because new signers may use a version again.
+#[must_use]
+pub fn trust_bundle_checksum(bundle: &[u8]) -> Option<u32> {
+    (!bundle.is_empty()).then(|| crc32c::crc32c(bundle))
 }
 
 #[derive(Clone, Serialize, Deserialize, ToSchema)]
@@ -80,6 +89,9 @@ pub struct AuthorizationPage {
     pub as_of: Option<Timestamp>,
     /// Fetch the keys again when this changes.
     pub keys_version: LogIndex,
+    /// The CRC-32C of the published trust bundle. Fetch the keys again if their `trust_bundle` has another.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trust_bundle_checksum: Option<u32>,
     pub plans: Vec<AuthorizedPlan>,
     /// A device that was never listed has no license.
     pub devices: Vec<DeviceAuthorization>,

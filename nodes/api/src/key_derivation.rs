@@ -42,6 +42,7 @@ pub fn authorizer_keys(
             tickets.first()?.key.authorizer_secret(AuthorizerSecret::Signing, numbers.current).to_vec(),
         ),
         keys,
+        trust_bundle: (!rotation.bundle.is_empty()).then(|| Base64(rotation.bundle.clone())),
     })
 }
 

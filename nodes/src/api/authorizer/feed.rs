@@ -152,6 +152,7 @@ pub fn feed_page(
         reset: known.is_none(),
         as_of,
         keys_version: projector.authorizer_keys().rotated,
+        trust_bundle_checksum: nodes_api::trust_bundle_checksum(&projector.key_rotation().bundle),
         plans: plans.into_iter().map(plan).collect(),
         devices: page.devices,
         lost_periods: projector.lost_periods().to_vec(),

@@ -1,5 +1,7 @@
 //! `muster device add` with a real cluster and real agents. `tests/outside/first-server` covers systemd and SSH.
 
+mod new_address;
+
 use crate::shell::{Shell, blocks};
 use serde_json::{Value, json};
 use std::process::Command;

@@ -74,7 +74,7 @@ pub(crate) struct AddArguments {
     /// Install program on the terminal for one kind of update; can be repeated [default: deb, where apt is available]
     #[arg(long = "install", value_name = "KIND=PROGRAM", value_parser = installer)]
     installers: Vec<(String, String)>,
-    /// Public URL at which the terminal looks for trust bundles if it cannot reach NATS
+    /// Public URL at which the terminal looks for trust bundles if it cannot reach NATS [default: your site's authorizer]
     #[arg(long, value_name = "URL", value_parser = url)]
     trust_url: Option<Url>,
     /// Region of the terminal [default: the first]

@@ -11,7 +11,6 @@ use events::trust_bundle::{SignedBundle, TrustBundle};
 use nodes_api::{Base64, PublishBundle, endpoints};
 use nodes_client::exit::usage;
 use nodes_client::files::{read_bytes, write_public};
-use provisioning::armor::{Kind, encode_bytes};
 use sha2::{Digest, Sha256};
 use std::path::{Path, PathBuf};
 
@@ -71,7 +70,7 @@ pub(super) async fn run(global: &Global, command: BundleCommand) -> Result<()> {
                 .iter()
                 .for_each(|warning| nodes_client::stderr::say(&format!("muster: warning: {warning}")));
             let version = signed.contents().version;
-            global.print(&done, |_| format!("trust bundle {version} is published. Also upload the file to the terminals' `[trust] url`.\nFollow the progress with: muster keys status"))
+            global.print(&done, |_| format!("trust bundle {version} is published, and the authorizers serve it. If a terminal's `[trust] url` names another server, upload the file there.\nFollow the progress with: muster keys status"))
         }
     }
 }
@@ -87,9 +86,7 @@ fn write(path: &Path, signed: &SignedBundle) -> Result<()> {
             path.display()
         )));
     }
-    let bundle = signed.contents();
-    let note = format!("version {} for {}. Public.", bundle.version, bundle.keys.cluster);
-    write_public(path, encode_bytes(Kind::TrustBundle, &note, signed.as_bytes()).as_bytes())
+    write_public(path, signed.to_file().as_bytes())
 }
 
 fn print(global: &Global, signed: &SignedBundle) -> Result<()> {
