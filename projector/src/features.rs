@@ -153,3 +153,5 @@ pub const TRIALS: u16 = 15;
 pub const AUDITED_CREATIONS: u16 = 15;
 
 // Level 16
+/// Revoking an admin suspends the `admin` and `operator` tokens that it issued.
+pub const TOKEN_SUSPENSIONS: u16 = 16;

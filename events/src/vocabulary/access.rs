@@ -37,7 +37,7 @@ pub struct AccountNamed {
     pub name: String,
 }
 
-/// Nodes accept the bearer token with this digest until it expires. For a known token, only the expiry changes.
+/// Nodes accept the bearer token with this digest until it expires. For a known token, this is a renewal.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct ApiTokenCreated {
     pub token_id: String,

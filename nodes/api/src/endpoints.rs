@@ -35,15 +35,15 @@ endpoints! {
         LIST_LOGINS: get "/v1/logins" -> LoginList, Only(Read), Closed, Small;
         /// Restores a revoked login. Its token or certificate works again, but its earlier sessions remain invalid.
         RESTORE_LOGIN: post "/v1/logins/restore" (SwitchLogin) -> Done, Only(Administer), Closed, Small;
-        /// Revokes every user, token and certificate with this name, and ends its sessions and streams.
+        /// Revokes every user, token and certificate with this name, ends its sessions and streams, and suspends the `admin` and `operator` tokens that it issued.
         REVOKE_LOGIN: post "/v1/logins/revoke" (SwitchLogin) -> Done, Only(Administer), Closed, Small;
         /// Returns the caller's name and permissions.
         ME: get "/v1/me" -> Identity, Only(Identify), Scoped, Small;
         /// Lists the tokens that were created through the API.
         LIST_TOKENS: get "/v1/tokens" -> TokenList, Only(Read), Closed, Small;
-        /// Registers a token by its digest. If the token exists with the same name and role, only its expiry changes.
+        /// Registers a token by its digest. If it exists with the same name and role, it gets the new expiry, and a suspension ends.
         CREATE_TOKEN: post "/v1/tokens" (CreateToken) -> TokenView, Only(Administer), Closed, Small;
-        /// Revokes a token for good, and ends its console sessions and streams.
+        /// Revokes a token for good, ends its console sessions and streams, and suspends the `operator` tokens that it issued.
         REVOKE_TOKEN: post "/v1/tokens/{id}/revoke" ["id": String] (RevokeToken) -> Done, Only(Administer), Closed, Small;
     }
 

@@ -58,7 +58,7 @@ pub struct TokenView {
     pub issued_by: String,
     pub created_at: Timestamp,
     pub expires: Timestamp,
-    /// `active`, `expired` or `revoked`; or `suspended` while a revoked login blocks it.
+    /// `active`, `expired` or `revoked`; or `suspended` if its name or its issuer was revoked.
     pub status: String,
 }
 

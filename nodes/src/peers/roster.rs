@@ -11,6 +11,7 @@
 //! were removed.
 
 use super::PeerAddress;
+use super::identity::IdentityError;
 use crate::config::{MemberConfig, NodeConfig};
 use crate::raft_types::Membership;
 use events::ids::NodeId;
@@ -69,7 +70,9 @@ impl Roster {
 
     /// Follows Raft's membership, and the members that were removed for good. Does nothing before the cluster is
     /// formed.
-    pub fn follow(&self, membership: &Membership, gone: BTreeSet<NodeId>) {
+    pub fn follow(&self, membership: &Membership, mut gone: BTreeSet<NodeId>) {
+        // This node's log may end before its own removal.
+        gone.extend(self.was_removed(self.own).then_some(self.own));
         let voters: BTreeSet<NodeId> = membership.voter_ids().collect();
         let members: Vec<Member> = membership
             .nodes()
@@ -81,7 +84,19 @@ impl Roster {
                 votes: voters.contains(id),
             })
             .collect();
-        let known = KnownMembers { members, gone };
+        self.store(KnownMembers { members, gone });
+    }
+
+    /// Remembers it if a peer gives this node's removal as the reason for a refusal.
+    pub(super) fn learn_from_refusal(&self, why: &str) {
+        if why.ends_with(&IdentityError::Removed { node: self.own }.to_string()) {
+            let mut known = self.known.read().clone();
+            known.gone.insert(self.own);
+            self.store(known);
+        }
+    }
+
+    fn store(&self, known: KnownMembers) {
         if known.members.is_empty() || *self.known.read() == known {
             return;
         }
@@ -114,7 +129,7 @@ impl Roster {
         self.known.read().members.iter().filter(|member| member.votes).map(|member| member.id).collect()
     }
 
-    /// Whether the log says that this node was removed.
+    /// Whether the log says that this node was removed. A node may also have heard of its own removal from a peer.
     #[must_use]
     pub fn was_removed(&self, node: NodeId) -> bool {
         self.known.read().gone.contains(&node)

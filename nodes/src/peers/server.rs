@@ -22,7 +22,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::task::{AbortHandle, JoinHandle};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -41,6 +41,8 @@ const HANDSHAKE_WITHIN: Duration = Duration::from_secs(3);
 const PROVEN_MAX: usize = 64;
 /// The maximum number of concurrent calls handled per stream. Further calls wait in the socket.
 const UNDER_WAY_MAX: usize = 64;
+/// Removed members may hold this many connections in all, on which they are only told of their removal.
+const REMOVED_CONNECTIONS_MAX: usize = 32;
 
 /// This node's identity, with which callers are checked.
 #[derive(Clone)]
@@ -51,6 +53,7 @@ struct PeerCheck {
     counters: Arc<PeerCounters>,
     /// Separate for each stage, so that a port scan does not hide a member with the wrong name.
     refusals: Arc<Refusals>,
+    removed_slots: Arc<Semaphore>,
 }
 
 struct Refusals {
@@ -80,7 +83,8 @@ impl PeerServer {
         let (stop, stopping) = watch::channel(false);
         let rare = RareLog::once_a_minute;
         let refusals = Arc::new(Refusals { handshakes: rare(), names: rare(), heads: rare() });
-        let gate = PeerCheck { cluster, own, roster, counters, refusals };
+        let removed_slots = Arc::new(Semaphore::new(REMOVED_CONNECTIONS_MAX));
+        let gate = PeerCheck { cluster, own, roster, counters, refusals, removed_slots };
         let (proven, incoming) = mpsc::channel(PROVEN_MAX);
         let listening =
             supervisor.spawn("peer listener", accept(listener, tls, gate.clone(), proven, stopping.clone()));
@@ -189,11 +193,14 @@ async fn shake_hands(
     };
     let proven = prove(gate.cluster, stream.get_ref().1.peer_certificates());
     let proven = proven.and_then(|peer| match gate.roster.welcomes(peer.node) {
-        true => Ok(peer),
-        false => Err(IdentityError::Removed { node: peer.node }),
+        true => Ok((peer, None)),
+        false => match gate.removed_slots.clone().try_acquire_owned() {
+            Ok(slot) => Ok((peer, Some(slot))),
+            Err(_) => Err(IdentityError::Removed { node: peer.node }),
+        },
     });
     match proven {
-        Ok(peer) => Some(ProvenStream { stream: trust.guard(stream), peer }),
+        Ok((peer, slot)) => Some(ProvenStream { stream: trust.guard(stream), peer, _removed_slot: slot }),
         Err(error) => {
             PeerCounters::count(&gate.counters.identities_refused);
             if let Some(before) = gate.refusals.names.may_speak() {
@@ -204,10 +211,11 @@ async fn shake_hands(
     }
 }
 
-/// A connection that belongs to a member.
+/// A connection that belongs to a member, or to a former one.
 struct ProvenStream {
     stream: TrustedStream<TlsStream<TcpStream>>,
     peer: ProvenPeer,
+    _removed_slot: Option<OwnedSemaphorePermit>,
 }
 
 impl Connected for ProvenStream {
@@ -276,6 +284,15 @@ async fn serve_line(
             return Ok(Status::permission_denied(error.to_string()).into_http());
         }
     };
+    // A member that was away during its removal learns of it here. None of its calls is read.
+    if !endpoint.gate.roster.welcomes(peer.node) {
+        PeerCounters::count(&endpoint.gate.counters.identities_refused);
+        let error = IdentityError::Removed { node: peer.node };
+        if let Some(before) = endpoint.gate.refusals.names.may_speak() {
+            tracing::warn!(%error, more = before, "rejected a peer because of the name in its certificate");
+        }
+        return Ok(Status::permission_denied(error.to_string()).into_http());
+    }
     if request.uri().path() != LINE_PATH {
         return Ok(Status::unimplemented("the peer service has only one method, Line").into_http());
     }

@@ -74,6 +74,7 @@ mod steering;
 mod subscriptions;
 mod terminal;
 mod throttles;
+mod token_suspension;
 mod update_results;
 mod updates;
 mod usage;

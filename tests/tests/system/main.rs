@@ -48,6 +48,7 @@ mod other_cluster;
 mod recovery;
 mod released;
 mod restarts;
+mod revocation;
 mod rule_names;
 mod sales;
 mod shell;

@@ -10,6 +10,7 @@
 //! the configuration. If a request has both a token and a certificate, the token takes precedence. Only a caller with
 //! the role `console` may act on behalf of a user ([`Person`]), who then becomes the caller.
 
+use super::isolation::Isolation;
 use super::managed_tokens;
 use crate::api::ApiState;
 use crate::api::http::freshness;
@@ -58,6 +59,8 @@ pub(in crate::api) struct Caller {
     is_issued_by_user: bool,
     /// The ID of a managed token.
     token_id: Option<String>,
+    /// A token from `node.toml`, which an operator can remove without a leader.
+    pub(super) is_configured_token: bool,
 }
 
 impl Caller {
@@ -70,6 +73,7 @@ impl Caller {
             creator: None,
             is_issued_by_user: false,
             token_id: None,
+            is_configured_token: false,
         }
     }
 
@@ -179,7 +183,7 @@ impl Caller {
     /// The names whose revocation locks the caller out: its own and its console's.
     fn login_names(&self, state: &ApiState) -> Vec<String> {
         let mut names = self.names(state);
-        // A revoked admin must not keep control through a token. Other tokens stay valid, since services depend on them.
+        // The projector suspends such a token too, but not while a member of an older version is running.
         if let Some((creator, _)) = self.creator.as_ref().filter(|_| self.may(Right::Administer)) {
             names.extend(state.read(|projector| projector.names_of_person(creator)));
         }
@@ -192,12 +196,21 @@ impl Caller {
         state.read(|projector| names.iter().filter_map(|name| projector.login(name)).collect())
     }
 
-    /// Whether an unfinished restore is about to revoke one of its names, or a token with such a name.
+    /// Whether an unfinished restore is about to revoke one of its names or its issuer, or a token with such a name.
     fn awaits_revocation(&self, state: &ApiState) -> bool {
         let generations = &state.deps.generations;
         let note = generations.fence.is_restoring().then(|| generations.restore_note()).flatten();
         let mut revoked = note.into_iter().flat_map(|note| note.repeat).filter_map(|change| change.name);
-        revoked.any(|revoked| self.login_names(state).iter().any(|name| name.eq_ignore_ascii_case(&revoked)))
+        revoked.any(|revoked| {
+            let issuers =
+                self.managed_token(state).filter(ManagedToken::is_privileged).map(|it| it.issuers());
+            let mut names = self.login_names(state).into_iter().chain(issuers.into_iter().flatten());
+            names.any(|name| name.eq_ignore_ascii_case(&revoked))
+        })
+    }
+
+    fn managed_token(&self, state: &ApiState) -> Option<ManagedToken> {
+        self.token_id.as_ref().and_then(|id| state.read(|projector| projector.api_tokens().get(id).cloned()))
     }
 
     pub(super) fn revoked_login(&self, state: &ApiState) -> Option<LoginView> {
@@ -205,8 +218,8 @@ impl Caller {
     }
 
     fn require_valid(&self, state: &ApiState) -> Result<(), Refused> {
-        let token = self.token_id.as_ref().and_then(|id| state.read(|it| it.api_tokens().get(id).cloned()));
-        if let Some(token) = token.filter(|token| !token.is_active(freshness::now(state))) {
+        if let Some(token) = self.managed_token(state).filter(|token| !token.is_active(freshness::now(state)))
+        {
             return Err(inactive(state, &token));
         }
         let Some(revoked) = self.revoked_login(state) else { return Ok(()) };
@@ -264,6 +277,10 @@ pub(in crate::api) async fn identify(state: ApiState, mut request: Request, next
     };
     let Some(caller) = caller else {
         state.counters.unauthorized.fetch_add(1, Ordering::Relaxed);
+        // The other nodes may have a newer `node.toml`.
+        if let Some(isolation) = Isolation::of(&state) {
+            return Refused::from(isolation).into_response();
+        }
         let what_to_do =
             "send a token as `Authorization: Bearer …`, or use a client certificate signed by the client CA";
         let why = "the request has no token or certificate that this node accepts";
@@ -309,8 +326,10 @@ pub(in crate::api) async fn allow(
     let caller = caller.ok_or_else(|| {
         Refused::new(RefusalCode::Unauthorized, "the request is not authenticated", "send a token")
     })?;
+    if let Some(isolation) = Isolation::of(&state).filter(|isolation| !isolation.admits(caller, route)) {
+        return Err(isolation.into());
+    }
     caller.require_valid(&state)?;
-    freshness::require_shared_history(&state, route)?;
     if caller.reseller.is_some() && route.resellers == ForResellers::Closed {
         return Err(forbidden(
             &state,
@@ -382,7 +401,7 @@ async fn of_token(state: &ApiState, token: &str) -> Result<Option<Caller>, Refus
     if managed.is_none()
         && let Some(known) = state.tokens.find(&digest)
     {
-        return Ok(Some(Caller::new(&known.name, known.role)));
+        return Ok(Some(Caller { is_configured_token: true, ..Caller::new(&known.name, known.role) }));
     }
     let is_active = |token: &ManagedToken| token.is_active(freshness::now(state));
     // The token may have been created or renewed in an entry that this node has not applied yet.
@@ -404,9 +423,10 @@ async fn of_token(state: &ApiState, token: &str) -> Result<Option<Caller>, Refus
 }
 
 fn inactive(state: &ApiState, token: &ManagedToken) -> Refused {
-    let why = match token.revoked {
-        Some(at) => format!("the token was revoked at {at}"),
-        None => format!("the token expired at {}", token.expires),
+    let why = match (token.revoked, &token.suspended_with) {
+        (Some(at), _) => format!("the token was revoked at {at}"),
+        (None, Some(issuer)) => format!("the token is suspended, because its issuer {issuer} was revoked"),
+        (None, None) => format!("the token expired at {}", token.expires),
     };
     state.counters.unauthorized.fetch_add(1, Ordering::Relaxed);
     Refused::new(RefusalCode::Unauthorized, why, "ask an admin to run `muster token create`")

@@ -121,7 +121,7 @@ pub(in crate::api) async fn revoke(
         || state.usage_budgets.has_login(&name);
     let warning = state.read(|projector| unknown_login(projector, &name)).filter(|_| !is_known);
     let Json(done) = commit(&state, key, LoginRevoked { name, by, reason }.into()).await?;
-    let warning = managed_tokens::still_valid(&state, &names).or(warning);
+    let warning = managed_tokens::issued_tokens(&state, &names).or(warning);
     Ok(Json(Done { warning, ..done }))
 }
 

@@ -62,9 +62,11 @@ pub(super) fn all(state: &ApiState) -> Vec<TokenView> {
 fn view(state: &ApiState, id: String, token: ManagedToken) -> TokenView {
     let status = if token.revoked.is_some() {
         "revoked"
-    } else if !token.is_active(freshness::now(state)) {
+    } else if token.expires <= freshness::now(state) {
         "expired"
-    } else if Caller::of_managed(state, &token).is_none_or(|caller| caller.revoked_login(state).is_some()) {
+    } else if token.suspended_with.is_some()
+        || Caller::of_managed(state, &token).is_none_or(|caller| caller.revoked_login(state).is_some())
+    {
         "suspended"
     } else {
         "active"
@@ -141,6 +143,11 @@ pub(in crate::api) async fn create(
                 format!("this token already belongs to {} ({}){scope}", token.name, token.roles.join(", "));
             Err(Refused::conflict("token_exists", why, NEW_TOKEN))
         }
+        Some(ManagedToken { suspended_with: Some(revoked), .. }) => Err(Refused::conflict(
+            "token_suspended",
+            format!("this token was suspended when {revoked} was revoked, and its issuer cannot renew it"),
+            "ask another admin to renew it, or create a new token",
+        )),
         Some(token) => Ok(Json(view(&state, id_of(&digest), token))),
         None => Err(Refused::new(
             RefusalCode::Unknown,
@@ -228,16 +235,22 @@ pub(in crate::api) async fn revoke(
     let name = name.ok_or_else(|| Refused::not_found(format!("the token {token_id}")))?;
     let Json(done) =
         commit(&state, key, ApiTokenRevoked { token_id, name: name.clone(), by, reason }.into()).await?;
-    Ok(Json(Done { warning: still_valid(&state, &[name]), ..done }))
+    Ok(Json(Done { warning: issued_tokens(&state, &[name]), ..done }))
 }
 
-/// Warns of the active tokens that a caller with these names has created.
-pub(super) fn still_valid(state: &ApiState, names: &[String]) -> Option<String> {
+/// Lists the suspended and the valid tokens that a caller with these names has issued.
+pub(super) fn issued_tokens(state: &ApiState, names: &[String]) -> Option<String> {
     let is_named = |name: &str| names.iter().any(|own| own.eq_ignore_ascii_case(name));
     let mut tokens = all(state);
-    tokens
-        .retain(|token| token.status == "active" && (is_named(&token.creator) || is_named(&token.issued_by)));
-    let listed =
-        Vec::from_iter(tokens.iter().map(|token| format!("{} ({})", token.id, token.name))).join(", ");
-    (!tokens.is_empty()).then(|| format!("API tokens that this login created are still valid: {listed}"))
+    tokens.retain(|token| is_named(&token.creator) || is_named(&token.issued_by));
+    let list = |(status, result): (&str, &str)| {
+        let tokens = tokens.iter().filter(|token| token.status == status);
+        let listed =
+            Vec::from_iter(tokens.map(|token| format!("{} ({}, {})", token.id, token.name, token.role)));
+        (!listed.is_empty())
+            .then(|| format!("API tokens that this login created {result}: {}", listed.join(", ")))
+    };
+    let results =
+        [("suspended", "are suspended until another admin renews them"), ("active", "are still valid")];
+    results.into_iter().filter_map(list).reduce(|first, second| format!("{first}. {second}"))
 }

@@ -1,5 +1,5 @@
-//! Marks responses that may be stale. A node that is partitioned from its peers still serves reads, since stale state
-//! is better than none, but its clients need to know.
+//! Marks responses that may be stale. A node that is partitioned from its peers serves reads for a while
+//! (`auth::isolation`), since stale state is better than none, but its clients need to know.
 //!
 //! ```text
 //!   Muster-Read: current ─▶ find the last log index of a majority ─▶ applied that far ─▶ current
@@ -21,8 +21,7 @@ use events::ids::{LogIndex, NodeId};
 use events::time::Timestamp;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use nodes_api::endpoint::Route;
-use nodes_api::{READ_HEADER, RefusalCode, STATE_AGE_HEADER, endpoints};
+use nodes_api::{READ_HEADER, RefusalCode, STATE_AGE_HEADER};
 use openraft::async_runtime::watch::WatchReceiver;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -84,14 +83,8 @@ fn outdated() -> Refused {
     )
 }
 
-/// A node with another history never learns of a revocation, so it reports only on itself.
-pub(in crate::api) fn require_shared_history(state: &ApiState, route: &Route) -> Result<(), Refused> {
-    let is_own_report = [endpoints::STATUS.route.path, endpoints::METRICS.route.path].contains(&route.path);
-    if has_other_history(state) && !is_own_report { Err(outdated()) } else { Ok(()) }
-}
-
 /// Such a node's log indexes say nothing about the cluster's entries.
-fn has_other_history(state: &ApiState) -> bool {
+pub(in crate::api) fn has_other_history(state: &ApiState) -> bool {
     matches!(*state.deps.disk_guard.state().borrow(), DiskState::LeftOut { .. })
 }
 

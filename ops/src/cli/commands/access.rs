@@ -22,6 +22,8 @@ pub(crate) enum AccessCommand {
         roles: bool,
     },
     /// Revoke a user, token or certificate immediately, and end its sessions and streams
+    ///
+    /// The admin and operator tokens that it issued are suspended until another admin renews them.
     Revoke(LoginArguments),
     /// Allow a revoked identity to log in again
     Restore(LoginArguments),

@@ -32,6 +32,8 @@ pub(crate) enum TokenCommand {
     /// List the tokens from `muster token create`; `muster access list --roles` also shows those in node.toml
     List,
     /// Revoke a token for good, and end its console sessions and streams
+    ///
+    /// The operator tokens that it issued are suspended, unless a newer admin token has the same name.
     Revoke {
         /// ID of the token, or its name if only one token has that name
         token: String,

@@ -1,19 +1,20 @@
-//! Lists the users and programs that have made changes. An admin can revoke and restore their logins here.
+//! Lists the users and programs that have made changes, and the API tokens. An admin can revoke and restore their logins here.
 
 use super::changes::tabs;
 use super::forms::{Forms, no_default_button};
-use super::parts::{address, since, table};
+use super::parts::{address, since, table, time};
 use super::{Page, page};
 use crate::console::Shared;
 use crate::console::form::Form;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::response::Redirect;
-use maud::html;
-use nodes_api::{LoginList, SwitchLogin, endpoints};
+use maud::{Markup, html};
+use nodes_api::{LoginList, SwitchLogin, TokenList, TokenView, endpoints};
 
 pub(in crate::console) async fn show(State(console): Shared) -> Page {
     let LoginList { logins } = console.api.get(endpoints::LIST_LOGINS).await?;
+    let TokenList { tokens } = console.api.get(endpoints::LIST_TOKENS).await?;
     let now = control::times::now();
     let rows = logins.iter().map(|login| html! {
         tr {
@@ -41,8 +42,26 @@ pub(in crate::console) async fn show(State(console): Shared) -> Page {
             }
         }
         section.panel { (table(&["Name", "Login", "Last change"], rows)) }
+        @if !tokens.is_empty() {
+            section.panel {
+                h2 { "API tokens" }
+                (table(&["Name", "Roles", "Created by", "Expires", "Status"], tokens.iter().map(token_row)))
+            }
+        }
     };
     Ok(page(&console, "/changes", "Logins", &main))
+}
+
+fn token_row(token: &TokenView) -> Markup {
+    html! {
+        tr {
+            td { (token.name) }
+            td { (token.role) }
+            td { (token.issued_by) }
+            td { (time(token.expires)) }
+            td { span.state.revoked[token.status != "active"] { (token.status) } }
+        }
+    }
 }
 
 pub(in crate::console) async fn switch(State(console): Shared, body: Bytes) -> Redirect {

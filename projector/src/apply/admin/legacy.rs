@@ -6,6 +6,7 @@ use crate::apply::licensing;
 use crate::apply::outcome::Outcome;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
+use crate::apply::writes;
 use crate::features;
 use crate::state::State;
 use crate::state::session::{EpochState, Session};
@@ -32,6 +33,9 @@ pub(crate) fn raise_level(step: &mut Step<'_>, level: u16) -> Outcome {
     }
     if starts(features::HOME_NETWORKS) {
         step.upgrade_homes();
+    }
+    if starts(features::TOKEN_SUSPENSIONS) {
+        writes::legacy::suspend_tokens_of_revoked(step);
     }
     if starts(features::EXACT_PAID_TIME) {
         licensing::legacy::upgrade_saved_plans(step);

@@ -11,8 +11,13 @@ use events::vocabulary::{ApiTokenCreated, ApiTokenRevoked};
 const EXPIRED_KEPT_MILLIS: u64 = 30 * DAY_MILLIS;
 
 impl Step<'_> {
-    /// A known token that is revoked, or has another name, role or reseller, does not change.
+    /// A known token that is revoked, or has another name, role or reseller, does not change. The admin who renews a
+    /// suspended token becomes its issuer.
     pub(crate) fn api_token_created(&mut self, event: ApiTokenCreated, reseller: Option<String>) -> Outcome {
+        let known = self.state.additions.api_tokens.get(&event.token_id);
+        if self.is_from_revoked_caller(&event) || known.is_some_and(|known| !self.may_renew(known, &event)) {
+            return Outcome::Duplicate;
+        }
         let ApiTokenCreated {
             token_id,
             sha256,
@@ -29,7 +34,14 @@ impl Step<'_> {
         if let Some(known) = self.state.additions.api_tokens.get_mut(&token_id) {
             let is_same = (known.sha256, &known.name, &known.roles, known.is_person, &known.reseller)
                 == (sha256, &name, &roles, is_person, &reseller);
-            if !is_same || known.revoked.is_some() || known.expires == expires {
+            if !is_same || known.revoked.is_some() {
+                return Outcome::Duplicate;
+            }
+            if known.suspended_with.take().is_some() {
+                known.creator = creator;
+                known.creator_is_person = creator_is_person;
+                known.issued_by = issued_by;
+            } else if known.expires == expires {
                 return Outcome::Duplicate;
             }
             (known.renewed, known.expires) = (now, expires);
@@ -49,6 +61,7 @@ impl Step<'_> {
             expires,
             revoked: None,
             reseller,
+            suspended_with: None,
         };
         self.state.additions.api_tokens.insert(token_id, token);
         Outcome::Accepted
@@ -70,6 +83,8 @@ impl Step<'_> {
         match self.state.additions.api_tokens.get_mut(&event.token_id) {
             Some(token) if token.revoked.is_none() => {
                 token.revoked = Some(self.now);
+                let token = token.clone();
+                self.suspend_tokens_of_token(&token);
                 Outcome::Accepted
             }
             _ => Outcome::Duplicate,

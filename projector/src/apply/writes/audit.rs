@@ -110,6 +110,7 @@ impl Step<'_> {
     }
 
     pub(crate) fn login_revoked(&mut self, event: &LoginRevoked) -> Outcome {
+        self.suspend_tokens_of_login(&event.name);
         self.set_revoked(&event.name, true)
     }
 

@@ -1,5 +1,6 @@
 //! How earlier feature levels audited and limited API writes. The results must never change.
 
+use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
 use crate::state::bulk_change::{BulkChange, Hits};
@@ -29,6 +30,21 @@ pub(super) fn audited_licenses(state: &WorkingState, changed: usize) -> Option<u
 /// Before feature level 14, an expired token was forgotten even if it had issued others.
 pub(super) fn kept_issuers(state: &WorkingState) -> Option<BTreeSet<String>> {
     (!state.has_level(features::COMPLETE_BULK_LIMITS)).then(BTreeSet::new)
+}
+
+/// Before feature level 16, a revocation did not change the tokens that the revoked admin had issued.
+pub(super) fn omits_token_suspensions(state: &WorkingState) -> bool {
+    !state.has_level(features::TOKEN_SUSPENSIONS)
+}
+
+/// Before feature level 16, revocations suspended no tokens. This catches up on those that are still in force.
+pub(crate) fn suspend_tokens_of_revoked(step: &mut Step<'_>) {
+    let additions = &step.state.additions;
+    let logins = additions.audit.logins.iter().filter(|(_, login)| login.is_revoked);
+    let names = Vec::from_iter(logins.map(|(name, _)| name.clone()));
+    let tokens = additions.api_tokens.clone();
+    tokens.values().for_each(|token| step.suspend_tokens_of_token(token));
+    names.iter().for_each(|name| step.suspend_tokens_of_login(name));
 }
 
 /// Before feature level 12, a write was compared with pending changes only by the number of its targets.

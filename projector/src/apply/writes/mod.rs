@@ -6,6 +6,7 @@ mod billing_impact;
 pub(super) mod bulk_change;
 pub(crate) mod held_terms;
 pub(super) mod impact;
-mod legacy;
+pub(super) mod legacy;
 pub(super) mod request;
 pub(super) mod subjects;
+mod token_suspension;

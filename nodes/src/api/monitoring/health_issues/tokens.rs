@@ -54,6 +54,7 @@ mod tests {
             expires: day(expires),
             revoked: None,
             reseller: None,
+            suspended_with: None,
         };
         let warnings = |tokens: &[ManagedToken], now| {
             expiring(&(0..).map(|id: u8| id.to_string()).zip(tokens.to_vec()).collect(), day(now)).len()
