@@ -78,7 +78,14 @@ impl Node {
 
     fn restored(&self, backup: &Backup, also: &[PathBuf]) -> Vec<LogEntry> {
         let target = RestoreTarget::Latest;
-        let request = RestoreRequest { target, also, keeps_generation: false, allows_old_keyring: false };
+        let request = RestoreRequest {
+            target,
+            also,
+            damaged: &[],
+            uses_survivors: true,
+            keeps_generation: false,
+            allows_old_keyring: false,
+        };
         let plan = RestorePlan::new(backup, &self.config, request, &mut |_, _| {}).unwrap();
         plan.entries(0).map(Result::unwrap).collect()
     }

@@ -28,6 +28,12 @@ pub enum BackupError {
         intact: Option<PathBuf>,
     },
     #[error(
+        "nothing was restored, because the backup {damaged} is damaged or incomplete, and the sound backup {sound} would \
+         lose {lost}. Copy the damaged one again, or add a surviving data directory with --also. To accept the loss, \
+         restore every node with `--from {sound}`"
+    )]
+    LosesEntries { damaged: PathBuf, sound: PathBuf, lost: String },
+    #[error(
         "{file} differs from the archive's manifest, so no backup was made. Replace it with a copy from another backup, or move \
          it and all older segments to cold storage"
     )]

@@ -19,6 +19,8 @@ pub struct BackupCatalog {
     dir: PathBuf,
     /// The candidates, by descending generation and length.
     pub(super) backups: Vec<Backup>,
+    /// All backups whose list of files is intact, including the older and the incomplete ones.
+    pub(super) opened: Vec<Backup>,
     /// The backups that cannot be used, with the reason.
     skipped: Vec<(PathBuf, BackupError)>,
     /// The backups that need a newer keyring.
@@ -75,8 +77,17 @@ impl BackupCatalog {
             replaced.extend(HistoryRecord::read(&OsDisk, &dir.join(DATA)).unwrap_or_default().replaced());
         }
         let generations = histories().flat_map(|history| &history.known).copied().collect();
-        let backups = best_of_each(opened.into_iter().rev().filter(|it| it.1).map(|it| it.0).collect());
-        Ok(BackupCatalog { dir: dir.to_owned(), backups, skipped, undecryptable, replaced, generations })
+        let backups = best_of_each(opened.iter().rev().filter(|it| it.1).map(|it| it.0.clone()).collect());
+        let opened = opened.into_iter().rev().map(|(backup, _)| backup).collect();
+        Ok(BackupCatalog {
+            dir: dir.to_owned(),
+            backups,
+            opened,
+            skipped,
+            undecryptable,
+            replaced,
+            generations,
+        })
     }
 
     /// Fails if a backup needs a newer keyring, because using an earlier one would lose changes.

@@ -32,6 +32,7 @@ mod listing;
 mod plan;
 mod rebuild;
 mod restore;
+mod sound;
 mod sources;
 mod store;
 mod take;
@@ -47,6 +48,7 @@ pub use rebuild::{NewMembership, REBUILD_TERMS, rebuild};
 pub use restore::{
     RESTORED_FILE, RESTORING_FILE, RestoreNote, RestoreOutcome, generation_at, restore, update_note,
 };
+pub use sound::SoundBackup;
 pub use store::{BackupStore, KeepPolicy};
 pub use take::{LastBackup, NewBackup, TakeOptions, check_active, take};
 pub use theft::{TheftEvidence, find_theft};

@@ -6,6 +6,7 @@ use super::restore::archives_set_aside;
 use super::sources::HistorySource;
 use super::{Backup, BackupError, ReportProgress};
 use crate::config::StorageConfig;
+use crate::history_record::HistoryRecord;
 use crate::replay_snapshots::PointFile;
 use crate::snapshot_file::StoredSnapshot;
 use crate::view::LogEntry;
@@ -44,6 +45,10 @@ pub struct RestoreRequest<'a> {
     pub target: RestoreTarget,
     /// Other sources of later entries.
     pub also: &'a [PathBuf],
+    /// The backups that this one is used instead of. The restore must lose none of their entries.
+    pub damaged: &'a [&'a Backup],
+    /// Whether the data directories beside the node's own are sources too.
+    pub uses_survivors: bool,
     /// The operator chose the backup's generation, so the restore stays in it even if it was replaced.
     pub keeps_generation: bool,
     /// The newest keyring is lost, so archives are read only as far as this one decrypts them.
@@ -70,6 +75,12 @@ pub struct RestorePlan<'a> {
     pub left_out: Option<LeftOut>,
     /// Archives and other copies that continue the backup's history, each with its last entry.
     pub continued_by: Vec<(PathBuf, LogIndex)>,
+    /// Those of them that the operator did not name: data directories beside the node's own.
+    pub survivors: Vec<PathBuf>,
+    /// The last entry that is available without the survivors.
+    pub named_through: LogIndex,
+    /// The restored entries after it.
+    pub only_in_survivors: LeftOut,
     /// Sources that have later entries but do not continue the backup's history, each with its last entry.
     pub unconnected: Vec<(PathBuf, LogIndex)>,
     /// The history that is restored.
@@ -89,11 +100,11 @@ pub struct RestorePlan<'a> {
 }
 
 impl<'a> RestorePlan<'a> {
-    /// Looks for later entries in `also`, and then in all archives that `config` can see.
+    /// Looks for later entries in `also`, in all archives that `config` can see, and beside its data directory.
     pub fn new(
         backup: &'a Backup,
         config: &StorageConfig,
-        RestoreRequest { target, also, keeps_generation, allows_old_keyring }: RestoreRequest<'_>,
+        RestoreRequest { target, also, damaged, uses_survivors, keeps_generation, allows_old_keyring }: RestoreRequest<'_>,
         progress: ReportProgress<'_>,
     ) -> Result<Self, BackupError> {
         let own = backup.source().ok_or_else(|| BackupError::NoHistory { dir: backup.dir.clone() })?;
@@ -102,17 +113,26 @@ impl<'a> RestorePlan<'a> {
             others.extend(HistorySource::all_at(path, backup)?);
         }
         others.iter().try_for_each(|source| source.check_readable(Some(config.cluster)))?;
+        let mut survivors =
+            if uses_survivors { HistorySource::survivors(config, &backup.keys) } else { Vec::new() };
+        survivors.retain(|survivor| !also.iter().any(|named| survivor.was_at(named)));
+        let records = Vec::from_iter(others.iter().chain(&survivors).map(HistorySource::record));
+        let replaced: BTreeSet<_> = records.iter().flat_map(HistoryRecord::replaced).collect();
         // A power cut or damage can lose the record of an acknowledged write's commit. With peers, the entry may have
         // been replaced instead.
-        if let [only] = &mut Vec::from_iter(others.iter_mut().filter(|it| it.is_data_directory()))[..] {
+        let is_current = |it: &&mut HistorySource| {
+            it.is_data_directory() && !replaced.contains(&it.record().generation.max(Generation::FIRST))
+        };
+        if let [only] = &mut Vec::from_iter(others.iter_mut().chain(&mut survivors).filter(is_current))[..] {
             only.includes_tail = backup.history().members.len() == 1;
         }
+        others.extend(damaged.iter().filter_map(|backup| backup.source()));
         let archives =
             config.retention.iter().flat_map(|retention| node_folders_in(&retention.archive_directory));
         let archives = archives_set_aside(config).into_iter().chain(archives);
         others.extend(archives.filter_map(|archive| HistorySource::at(&archive, &backup.keys)));
         if target != RestoreTarget::BackupFiles && !allows_old_keyring {
-            others.iter().try_for_each(|source| source.check_readable(None))?;
+            others.iter().chain(&survivors).try_for_each(|source| source.check_readable(None))?;
         }
         let mut plan = RestorePlan {
             backup,
@@ -122,17 +142,36 @@ impl<'a> RestorePlan<'a> {
             recovery_point: Timestamp::ZERO,
             left_out: None,
             continued_by: Vec::new(),
+            survivors: Vec::new(),
+            named_through: 0,
+            only_in_survivors: LeftOut::default(),
             unconnected: Vec::new(),
             lineage: backup.history().branches.clone(),
-            generations: others.iter().flat_map(|source| source.record().generations()).collect(),
+            generations: records.iter().flat_map(HistoryRecord::generations).collect(),
             removed_members: BTreeSet::new(),
             snapshot: None,
             horizon: crate::horizon::read_record(&crate::disk::OsDisk, &backup.data_directory())?,
             point: None,
             parts: vec![(own, backup.summary.last_index)],
         };
-        plan.connect(others, keeps_generation)?;
+        plan.connect(&mut others, &replaced, keeps_generation)?;
+        plan.named_through = plan.end();
+        let found = Vec::from_iter(survivors.iter().map(|survivor| survivor.path.clone()));
+        others.extend(survivors);
+        plan.connect(&mut others, &replaced, keeps_generation)?;
+        plan.survivors =
+            found.into_iter().filter(|dir| plan.continued_by.iter().any(|it| it.0 == *dir)).collect();
+        if target != RestoreTarget::BackupFiles
+            && !keeps_generation
+            && replaced.contains(&plan.lineage.generation())
+        {
+            return Err(BackupError::ReplacedHistory { histories: vec![backup.describe()] });
+        }
+        let (all, end) =
+            (others.iter().chain(plan.parts.iter().skip(1).map(|(source, _)| source)), plan.end());
+        plan.unconnected = all.filter_map(|it| Some((it.path.clone(), it.last_from(end + 1)?))).collect();
         plan.cut(target, progress)?;
+        damaged.iter().try_for_each(|damaged| plan.check_covers(damaged))?;
         plan.lineage = plan.lineage.through(plan.last.index);
         Ok(plan)
     }
@@ -203,13 +242,44 @@ impl<'a> RestorePlan<'a> {
         })
     }
 
+    /// The last entry that any source provides.
+    fn end(&self) -> LogIndex {
+        self.parts.last().map_or(self.backup.summary.last_index, |(_, last)| *last)
+    }
+
+    /// Fails if a restore from `damaged` would have kept entries that this plan lacks.
+    fn check_covers(&self, damaged: &Backup) -> Result<(), BackupError> {
+        let (own, wanted) = (self.backup.history(), damaged.history());
+        let ends_as_asked = match self.target {
+            RestoreTarget::Index(_) => true,
+            RestoreTarget::Time(_) => self.left_out.is_some(),
+            RestoreTarget::BackupFiles | RestoreTarget::Latest => false,
+        };
+        let lost = if !ends_as_asked && self.last.index < damaged.summary.last_index {
+            let (first, last) = (self.last.index + 1, damaged.summary.last_index);
+            format!(
+                "entries {first} to {last}: every change between {} and {}",
+                self.recovery_point, wanted.last_entry_at
+            )
+        } else if wanted.first_index < own.first_index {
+            format!("the history before entry {}", own.first_index)
+        } else {
+            return Ok(());
+        };
+        Err(BackupError::LosesEntries { damaged: damaged.dir.clone(), sound: self.backup.dir.clone(), lost })
+    }
+
     /// Appends the sources that continue the history so far. A source that continues into a later generation wins over
     /// one that continues the history which that generation replaced.
-    fn connect(&mut self, mut others: Vec<HistorySource>, keeps_generation: bool) -> Result<(), BackupError> {
+    fn connect(
+        &mut self,
+        others: &mut Vec<HistorySource>,
+        replaced: &BTreeSet<Generation>,
+        keeps_generation: bool,
+    ) -> Result<(), BackupError> {
         let entry = |source: &HistorySource, index| source.history().range(index, 0).ok()?.into_iter().next();
         let is_rebuild = self.target != RestoreTarget::BackupFiles;
-        let replaced: BTreeSet<_> = others.iter().flat_map(|source| source.record().replaced()).collect();
-        let mut end = self.backup.summary.last_index;
+        let mut end = self.end();
         while let Some(known) = self.parts.last().and_then(|(source, last)| entry(source, *last)) {
             let mut candidates = Vec::new();
             for (at, source) in others.iter().enumerate().filter(|(_, source)| source.continues(&known)) {
@@ -232,18 +302,13 @@ impl<'a> RestorePlan<'a> {
             self.continued_by.push((source.path.clone(), end));
             self.parts.push((source, end));
         }
-        if is_rebuild && !keeps_generation && replaced.contains(&self.lineage.generation()) {
-            return Err(BackupError::ReplacedHistory { histories: vec![self.backup.describe()] });
-        }
-        let all = others.iter().chain(self.parts.iter().skip(1).map(|(source, _)| source));
-        self.unconnected = all.filter_map(|it| Some((it.path.clone(), it.last_from(end + 1)?))).collect();
         Ok(())
     }
 
     /// Reads the history, and finds the last entry to keep.
     fn cut(&mut self, target: RestoreTarget, progress: ReportProgress<'_>) -> Result<(), BackupError> {
         let backup_end = self.backup.summary.last_index;
-        let end = self.parts.last().map_or(backup_end, |(_, last)| *last);
+        let end = self.end();
         let recent = backup_end.saturating_sub(RECENT_ENTRIES);
         let (mut next, until_index, until_time) = match target {
             RestoreTarget::BackupFiles => (recent, backup_end, None),
@@ -275,6 +340,9 @@ impl<'a> RestorePlan<'a> {
                         first_after_gap = Some(entry.at);
                     }
                     (self.last, self.recovery_point) = (entry.at, stamp);
+                    if entry.at.index > self.named_through {
+                        self.only_in_survivors.add(entry, stamp);
+                    }
                     let events = if entry.at.index >= recent { events_of(entry) } else { Vec::new() };
                     self.removed_members.extend(events.iter().filter_map(|event| match event {
                         Event::MemberRemoved(removed) => Some(removed.node),

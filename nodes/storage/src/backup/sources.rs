@@ -1,7 +1,7 @@
 //! The sources from which a restore reads history: a backup, and any other surviving copies.
 
 use super::find::{BackupCatalog, is_keyring_older, node_folders_in};
-use super::{ARCHIVE, Backup, BackupError, DATA, RestoreOutcome, files};
+use super::{ARCHIVE, Backup, BackupError, DATA, RESTORING_FILE, RestoreOutcome, files};
 use crate::config::StorageConfig;
 use crate::disk::OsDisk;
 use crate::error::StorageError;
@@ -70,6 +70,19 @@ impl HistorySource {
         if found.is_empty() { Err(BackupError::NoHistory { dir: path.to_owned() }) } else { Ok(found) }
     }
 
+    /// The data directories of this cluster beside the node's own, such as one that was renamed to `data.old`.
+    pub fn survivors(config: &StorageConfig, keys: &SegmentKeys) -> Vec<Self> {
+        let mut dirs = files::entries_of(folder_of(&config.data_directory)).unwrap_or_default();
+        // A restore that starts over empties its unfinished directory.
+        dirs.retain(|dir| dir.join(LOG_FOLDER).is_dir() && !dir.join(RESTORING_FILE).exists());
+        dirs.retain(|dir| !is_rehearsal(&OsDisk, dir));
+        dirs.sort_unstable();
+        let is_foreign = |source: &Self| {
+            matches!(source.check_readable(Some(config.cluster)), Err(BackupError::OtherCluster { .. }))
+        };
+        dirs.iter().filter_map(|dir| HistorySource::at(dir, keys)).filter(|it| !is_foreign(it)).collect()
+    }
+
     /// The same source after the restore may have renamed it.
     pub fn after(&self, config: &StorageConfig, outcome: &RestoreOutcome) -> HistorySource {
         let own = config.retention.as_ref().map(|retention| retention.archive_of(config.node));
@@ -83,7 +96,7 @@ impl HistorySource {
     }
 
     /// Compares folders by their real paths, even if the last part no longer exists.
-    fn was_at(&self, other: &Path) -> bool {
+    pub fn was_at(&self, other: &Path) -> bool {
         let real = |path: &Path| Some(folder_of(path).canonicalize().ok()?.join(path.file_name()?));
         real(&self.path).is_some_and(|own| Some(own) == real(other))
     }

@@ -4,6 +4,7 @@ mod create;
 mod fence;
 mod replace;
 mod restore;
+mod restore_losses;
 mod restore_preview;
 mod restore_theft;
 mod restore_undone;

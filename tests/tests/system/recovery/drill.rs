@@ -7,10 +7,10 @@
 //! | `MUSTER_DRILL_HEARTBEATS` | so many heartbeats are in the log before the first backup |
 //! | `MUSTER_BACKUP_REMOTE` | the off-site store; a local folder without it |
 
-use super::flip_bit;
 use super::replace::keep_essential_files;
+use super::{flip_bit, runbook};
 use crate::released::programs::Cluster;
-use crate::shell::{Shell, blocks};
+use crate::shell::Shell;
 use events::ids::{GATE, NodeId};
 use nodes_api::Status;
 use nodes_client::Api;
@@ -29,7 +29,6 @@ use testbed::programs::Programs;
 use testbed::service::{AuthorizerProcess, Identity, Player, Site};
 use testbed::{Chance, factory, wait};
 
-const RUNBOOK: &str = "docs/operate/recovery.md";
 const PATIENCE: Duration = Duration::from_secs(120);
 
 fn number(name: &str, default: u64) -> u64 {
@@ -215,40 +214,18 @@ impl Drill {
 
     /// Returns the last index that the restore promised to keep.
     fn follow_runbook(&mut self) -> u64 {
-        let ports = testbed::ports::free(2).unwrap();
+        let variables = "remote=$MUSTER_BACKUP_REMOTE hosts='127.0.0.4 127.0.0.5 127.0.0.6'";
+        let output = runbook::follow(&mut self.shell, variables, true);
         self.shell.run(
-"remote=$MUSTER_BACKUP_REMOTE factory_key=recent/factory/factory.pub hosts='127.0.0.4 127.0.0.5 127.0.0.6'
-            export MUSTER_CONTEXT=$PWD/cluster/context.json; mkdir stored; mv cluster stored");
-        let replace =
-            format!("backup replace --peers-port {} --api-port {}", ports[0].port(), ports[1].port());
-        let mut output = String::new();
-        for line in blocks(RUNBOOK, "sh")[1..].iter().flat_map(|block| block.lines()) {
-            let block = &without_bundles(line).replace("backup replace", &replace);
-            let began = Instant::now();
-            output += &self.shell.run(block);
-            eprintln!("drill: {:?} for `{}` …", began.elapsed(), block.lines().next().unwrap());
-        }
+            "jq --slurpfile new $MUSTER_CONTEXT '.apis = $new[0].apis' edge/context.json >edge/new.json
+            mv edge/{new,context}.json",
+        );
         let kept = output.split("kept:    entries 0 to ").nth(1).unwrap_or_else(|| panic!("{output}"));
         kept.split(';').next().unwrap().parse().unwrap()
     }
 
     fn json(&mut self, command: &str) -> Value {
         serde_json::from_str(&self.shell.run(&format!("muster {command} --json"))).unwrap()
-    }
-}
-
-/// `tests/outside/production` runs the commands that need other hosts.
-fn without_bundles(line: &str) -> &str {
-    if line.contains("sudo muster backup restore") {
-        r#"for config in cluster/nodes/*/node.toml; do muster cluster restore --config $config --from backups --until latest; done
-        for config in cluster/nodes/*/node.toml; do muster node --config $config >>${config%.toml}.log 2>&1 & done
-        jq --slurpfile new $MUSTER_CONTEXT '.apis = $new[0].apis' edge/context.json >edge/new.json; mv edge/{new,context}.json"#
-    } else if line.contains("muster-backup") {
-        "muster cluster backup --config cluster/nodes/4/node.toml --to new-backups"
-    } else if ["vault:", "--deploy", "scp "].iter().any(|word| line.contains(word)) {
-        ":"
-    } else {
-        line
     }
 }
 
@@ -282,7 +259,7 @@ async fn the_runbook_brings_back_the_data_and_the_fleet_from_one_off_site_copy()
     let history = number("HEARTBEATS", 0);
     let mut shell = Shell::with_time_limit(280 + history / 100);
     if !shell.run("type rclone jq >/dev/null || echo missing").is_empty() {
-        eprintln!("SKIPPED: rclone or jq is missing, so {RUNBOOK} was not tested (Debian: rclone jq)");
+        eprintln!("SKIPPED: rclone or jq is missing, so the runbook was not tested (Debian: rclone jq)");
         return;
     }
     let mut drill = Drill::start(shell).await;

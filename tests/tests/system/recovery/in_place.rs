@@ -33,8 +33,11 @@ async fn a_grown_cluster_keeps_its_members_and_status_ignores_a_removed_one() {
         site.cut_power();
         for node in 1..=3 {
             let data = site.path(&format!("cluster/nodes/{node}/data"));
-            fs::rename(&data, data.with_file_name(format!("{aside}-{node}"))).unwrap();
-            assert_eq!(site.json(&site.roll_back(node, "--until latest"))["voters"], json!([1, 2, 3]));
+            let old = data.with_file_name(format!("{aside}-{node}"));
+            fs::rename(&data, &old).unwrap();
+            let also = if aside == "data.old" { format!("--also {}", old.display()) } else { String::new() };
+            let report = site.json(&site.roll_back(node, &format!("--until latest {also}")));
+            assert_eq!(report["voters"], json!([1, 2, 3]));
         }
         site.start().await;
         site.sell("restored").await;

@@ -3,6 +3,7 @@
 mod blocked_log;
 mod checker;
 mod cold_storage;
+mod damaged_backup;
 mod drill;
 mod expiry;
 mod fencing;
@@ -16,7 +17,9 @@ mod lost_writes;
 mod off_site;
 mod point_in_time;
 mod replace;
+pub(crate) mod runbook;
 pub(crate) mod site;
+mod survivors;
 mod two_recoveries;
 mod upload;
 

@@ -311,6 +311,7 @@ pub(super) fn with_code(error: BackupError) -> anyhow::Error {
         BackupError::Incomplete { .. }
         | BackupError::DamagedList { .. }
         | BackupError::Damaged { .. }
+        | BackupError::LosesEntries { .. }
         | BackupError::DamagedArchive { .. }
         | BackupError::DamagedSnapshot { .. }
         | BackupError::FailedCheck(_)

@@ -2,6 +2,7 @@
 //! directory.
 
 use super::create::{BackupReport, load, with_code, with_progress};
+use super::restore_losses::refuse_avoidable_loss;
 use super::restore_preview::{Preview, key_warnings, missing_device_keys};
 use super::restore_theft::{self, TheftReport};
 use super::restore_undone::UndoneArguments;
@@ -12,7 +13,6 @@ use control::offline::Moment;
 use control::times::{TimeRole, now};
 use events::ids::{Generation, NodeId};
 use events::keyring::Keyring;
-use fileio::atomic_file::folder_of;
 use nodes::config::{MemberConfig, NodeConfig};
 use nodes::node::{
     MissingKeys, RebuiltMembers, RestoreOutlook, RunningLeader, check_before_restore, expiring_certificates,
@@ -21,10 +21,9 @@ use nodes::node::{
 use nodes::peers::Roster;
 use nodes_client::exit::{REFUSED, coded, usage};
 use nodes_client::stderr::say;
-use nodes_storage::LOG_FOLDER;
 use nodes_storage::backup::{
     self, Backup, BackupCatalog, LastBackup, RestoreNote, RestoreOutcome, RestorePlan, RestoreRequest,
-    RestoreTarget, generation_at,
+    RestoreTarget, SoundBackup, generation_at,
 };
 use nodes_storage::disk::OsDisk;
 use nodes_storage::history_record::RecordedMember;
@@ -44,11 +43,12 @@ use std::sync::Arc;
 /// docs/operate/recovery.md.
 ///
 /// Exit status 2: the backup does not match the node, its history was replaced or is one of several, a file
-/// or key that the node needs is missing, the keyring was stolen, or the data directory is not empty.
+/// or key that the node needs is missing, the keyring was stolen, the data directory is not empty, or
+/// surviving changes would be lost.
 ///
 /// Exit status 4: a member is still the leader.
 ///
-/// Exit status 5: the backup is truncated or damaged.
+/// Exit status 5: the backup is truncated or damaged, and no sound one has all of its entries.
 #[derive(Args)]
 pub(crate) struct RestoreArguments {
     /// Node configuration file (TOML) [default: that of the node that `muster cluster install` installed]
@@ -58,7 +58,7 @@ pub(crate) struct RestoreArguments {
     #[arg(long, value_name = "DIR")]
     from: PathBuf,
     /// Point-in-time recovery: `latest`, a time or a log index. Entries newer than the backup are also read
-    /// from surviving archives
+    /// from surviving archives, and from old data directories beside the node's own
     #[arg(long, value_name = "WHEN")]
     until: Option<String>,
     /// Another source of newer entries: a data directory, archive or backup of any node; can be repeated
@@ -111,6 +111,8 @@ struct Restore<'a> {
     target: RestoreTarget,
     catalog: &'a BackupCatalog,
     backup: &'a Backup,
+    /// The backups that it is used instead of.
+    damaged: Vec<&'a Backup>,
     notes: Vec<String>,
     theft: Option<TheftRecord>,
 }
@@ -146,6 +148,12 @@ pub(super) async fn run(global: &Global, arguments: RestoreArguments) -> Result<
         notes.iter().for_each(|note| say(note));
         with_code(error)
     })?;
+    let SoundBackup { backup, damaged } = with_progress(global, |progress| match arguments.check {
+        true => backup.check(progress).map(|()| SoundBackup { backup, damaged: Vec::new() }),
+        false => catalog.sound(backup, node, progress),
+    })?;
+    notes
+        .extend(damaged.iter().map(|it| format!("the backup {} is damaged or incomplete", it.dir.display())));
     let others = catalog.histories().filter(|it| it.history().generation != backup.history().generation);
     notes.extend(others.map(|other| format!("not used: {}", other.describe())));
     notes.extend(expiring_certificates(&config, now()).map(|which| {
@@ -162,6 +170,7 @@ pub(super) async fn run(global: &Global, arguments: RestoreArguments) -> Result<
         target,
         catalog: &catalog,
         backup,
+        damaged,
         notes,
         theft,
     };
@@ -188,14 +197,15 @@ impl Restore<'_> {
         self.print(None, missing, &format!("{notes}every file matches what was backed up"))
     }
 
-    /// Verifies the backup, and that the keyring can decrypt the state at `target`.
+    /// Verifies that the keyring can decrypt the state at `target`.
     fn plan(&self, target: RestoreTarget) -> Result<(RestorePlan<'_>, MissingKeys)> {
         let RestoreArguments { also, generation, allow_missing_device_keys, .. } = self.arguments;
-        with_progress(self.global, |progress| self.backup.check(progress))?;
         self.backup.check_segment_keys().map_err(with_code)?;
         let request = RestoreRequest {
             target,
             also,
+            damaged: &self.damaged,
+            uses_survivors: !self.arguments.check,
             keeps_generation: generation.is_some(),
             allows_old_keyring: self.arguments.allow_stolen_keys,
         };
@@ -259,6 +269,8 @@ impl Restore<'_> {
             check_majority(&voters, &arguments.without, true)?;
             refuse_removed_ids(&voters, &roster, &plan)?;
         }
+        let loss = refuse_avoidable_loss(&plan, self.target, voters.len());
+        let obstacle = if arguments.dry_run { obstacle.or(loss.err()) } else { loss.map(|()| None)? };
         let mut note = self.note(&plan, &voters, predecessors);
         note.repeat = arguments.undone.select(&outlook.undone)?;
         let mut notes = self.notes.clone();
@@ -328,39 +340,8 @@ impl Restore<'_> {
         )
     }
 
-    /// The same recovery point, followed by the entries in data directories that were moved aside.
-    fn with_old_data(&self, plan: &RestorePlan<'_>) -> Option<RestorePlan<'_>> {
-        let data = &self.config.data_directory;
-        let name = data.file_name()?.as_encoded_bytes();
-        let siblings = std::fs::read_dir(folder_of(data))
-            .ok()?
-            .flatten()
-            .filter(|it| it.file_name().as_encoded_bytes().starts_with(name));
-        let mut also = Vec::from_iter(
-            siblings
-                .map(|it| it.path())
-                .filter(|dir| dir.join(LOG_FOLDER).is_dir() && !self.arguments.also.contains(dir)),
-        );
-        if also.is_empty() || !self.is_rebuild() {
-            return None;
-        }
-        also.extend_from_slice(&self.arguments.also);
-        let request = RestoreRequest {
-            target: RestoreTarget::Index(plan.last_index()),
-            also: &also,
-            keeps_generation: self.arguments.generation.is_some(),
-            allows_old_keyring: true,
-        };
-        let longer = with_progress(self.global, |progress| {
-            RestorePlan::new(self.backup, &self.config.storage(), request, progress)
-        });
-        longer.ok().filter(|longer| longer.lineage == plan.lineage)
-    }
-
     /// Replays the log only if the result can matter.
     fn outlook(&self, plan: &RestorePlan<'_>, roster: &Roster) -> RestoreOutlook {
-        let longer = self.with_old_data(plan);
-        let plan = longer.as_ref().unwrap_or(plan);
         let known = roster.members();
         let configured = || self.config.members.iter().map(|member| member.id);
         let is_old =

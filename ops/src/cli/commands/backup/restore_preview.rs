@@ -45,14 +45,6 @@ impl Preview {
         };
         notes.extend(plan.continued_by.iter().map(found));
         notes.extend(plan.unconnected.iter().map(|(path, last)| {
-            let horizon = [path.clone(), path.join("data")].into_iter().find_map(|dir| control::offline::horizon_of(&[dir]));
-            if horizon.is_some_and(|it| it.index >= plan.last_index()) {
-                return format!(
-                    "{} has NEWER entries, up to {last}, which this restore drops because the entries in between have expired. To \
-                     keep them, run `muster backup create` with a node.toml that names this data directory, and restore from the new backup",
-                    path.display()
-                );
-            }
             format!(
                 "{} has entries up to {last} that cannot be used: entries before them are missing or damaged, or they belong to \
                  the history of another restore",

@@ -1,0 +1,53 @@
+//! A restore whose best backup is damaged uses a sound one, unless that would lose entries.
+
+use super::flip_bit;
+use super::site::{Shared, Site};
+use std::fs;
+use std::path::PathBuf;
+
+/// Takes a backup before and after a sale, loses the node's data, and returns both backups.
+async fn two_backups(site: &mut Site) -> [PathBuf; 2] {
+    let older = site.json(&site.backup("backups"));
+    site.sell("late").await;
+    let newer = site.json(&site.backup("backups --full"));
+    site.lose_data();
+    [older, newer].map(|report| site.path(report["backup"].as_str().unwrap()))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sound_backup_is_used_if_the_damage_spares_the_later_entries() {
+    let (_shared, mut site) = Shared::start(1, &tests::programs()).await;
+    let [older, newer] = two_backups(&mut site).await;
+    flip_bit(&newer.join("data/members.json"), 99);
+    assert_eq!(site.run(&site.restore_first("--from backups --check")).code, 5);
+
+    let report = site.restore("--from backups");
+    assert_eq!(site.path(report["backup"].as_str().unwrap()), older);
+    site.start().await;
+    assert!(site.has_sale("late"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sound_backup_that_lacks_later_entries_is_used_only_on_request() {
+    let (_shared, mut site) = Shared::start(1, &tests::programs()).await;
+    let [older, newer] = two_backups(&mut site).await;
+    let files = fs::read_dir(newer.join("data/log")).unwrap().map(|file| file.unwrap().path());
+    let segment = files.max_by_key(|file| nodes_storage::segment_number_of(file)).unwrap();
+    let summary = fs::read(older.join("backup.json")).unwrap();
+    let summary = serde_json::Deserializer::from_slice(&summary).into_iter::<serde_json::Value>().next();
+    let first_lost = summary.unwrap().unwrap()["last_index"].as_u64().unwrap() + 1;
+
+    let assert_refused = || {
+        let refused = site.run(&site.restore_first("--from backups"));
+        assert!(refused.code == 5 && !site.path(&site.data()).exists(), "{}", refused.stderr);
+        assert!(refused.stderr.contains(&format!("entries {first_lost} ")), "{}", refused.stderr);
+    };
+    fs::write(&segment, "").unwrap();
+    assert_refused();
+    fs::remove_file(&segment).unwrap();
+    assert_refused();
+
+    site.restore(&format!("--from {}", older.display()));
+    site.start().await;
+    assert!(!site.has_sale("late"));
+}
