@@ -174,6 +174,7 @@ async fn verify(global: &Global, arguments: &VerifyArguments, keyring: &Keyring)
             folder.read(reader, from, &mut progress);
             progress.pass_done(bytes);
         }
+        folder.merge_gaps();
         folder.read_notes(keyring)?;
         folder.read_horizon(&horizons);
         folder.absent = MissingSegments::at_beginning(&OsDisk, data);

@@ -40,6 +40,9 @@ pub(super) struct Folder {
     /// Events of unknown kinds, by kind. A newer version wrote them, and their contents are not checked.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub unknown: BTreeMap<u16, u64>,
+    /// The ranges of entries that were read.
+    #[serde(skip)]
+    pub held: Vec<(LogIndex, LogIndex)>,
     /// The last entry that retention removed from this directory, or that was moved out of this archive.
     #[serde(skip)]
     pub archived_through: Option<LogIndex>,
@@ -89,6 +92,26 @@ impl Folder {
         self.snapshot_faults.push(format!("{fault}. A running node repairs its horizon from its peers"));
     }
 
+    /// Keeps the gaps that both logs have. The node's own log and its fetched history fill each other's gaps.
+    pub(super) fn merge_gaps(&mut self) {
+        let mut gaps = std::mem::take(&mut self.gaps);
+        for &(first, last) in &self.held {
+            let outside = |(from, through): (LogIndex, LogIndex)| {
+                let before = (from < first).then(|| (from, through.min(first - 1)));
+                let after = (through > last).then(|| (from.max(last + 1), through));
+                before.into_iter().chain(after)
+            };
+            gaps = gaps.into_iter().flat_map(outside).collect();
+        }
+        gaps.sort_unstable();
+        for (from, through) in gaps {
+            match self.gaps.last_mut().filter(|(_, end)| from <= *end + 1) {
+                Some((_, end)) => *end = through.max(*end),
+                None => self.gaps.push((from, through)),
+            }
+        }
+    }
+
     /// Checks the order of the entries, and that each batch and event can be read, from entry `from` on.
     pub(super) fn read(&mut self, mut reader: LogReader, from: LogIndex, progress: &mut Progress) {
         let (mut last, mut passed) = (None, BytesRead::default());
@@ -107,6 +130,10 @@ impl Folder {
                         .into_iter()
                         .for_each(|(kind, count)| *self.unknown.entry(kind).or_default() += count);
                     self.first = Some(self.first.map_or(index, |first| first.min(index)));
+                    match self.held.last_mut().filter(|(_, through)| *through + 1 == index) {
+                        Some((_, through)) => *through = index,
+                        None => self.held.push((index, index)),
+                    }
                     last = Some(index);
                 }
                 Ok(CheckedItem::Gap(first, through)) => {
@@ -179,5 +206,19 @@ fn check(history: History, last: Option<LogIndex>) -> Result<CheckedItem, Fault>
     match PrintedEntry::of(&entry) {
         Ok(line) => Ok(CheckedItem::Entry(index, line.into_unknown())),
         Err(why) => Err(Fault { why: format!("{place}: entry {index}: {why}"), place }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_entries_that_neither_log_has_are_gaps() {
+        let (own, fetched) = ([(0, 99), (150, 199)], [(0, 9), (100, 149)]);
+        let held = vec![(100, 149), (200, 250), (10, 99), (150, 160)];
+        let mut folder = Folder { gaps: [own, fetched].concat(), held, ..Folder::default() };
+        folder.merge_gaps();
+        assert_eq!(folder.gaps, [(0, 9), (161, 199)]);
     }
 }
