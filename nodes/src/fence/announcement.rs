@@ -15,6 +15,7 @@ pub struct Announcement {
     pub generation: Generation,
     /// The node is not fenced or waiting, and reaches a majority of its voters.
     pub is_active: bool,
+    /// A statement has fenced the node, or it yields to a pending takeover.
     pub is_fenced: bool,
     pub is_restoring: bool,
     pub awaits_operator: bool,

@@ -1,8 +1,8 @@
 //! Decides whether this node's history may serve (docs/reference/restore.md). `node::fencing` feeds it with messages.
 //!
 //! ```text
-//!   Restoring ── new generation ──▶ open, takeover pending ── no predecessor replies ──▶ open, statement signed
-//!       └────────── a predecessor replies ──┴──▶ AwaitsOperator ── `cluster take-over` ──────────▲
+//!   Restoring ── new generation ──▶ open, takeover pending ── confirmed, see `claim` ──▶ open, statement signed
+//!       └────────── a predecessor serves ───┴──▶ AwaitsOperator ── `cluster take-over` ──────────▲
 //!
 //!   open ── a statement names this generation ──▶ Replaced ── `cluster fence lift` ──▶ open, in a new generation
 //! ```
@@ -13,6 +13,7 @@
 //! - A statement is signed only after its generation is committed.
 
 mod announcement;
+mod claim;
 mod keys;
 mod sightings;
 
@@ -24,6 +25,7 @@ use crate::config::NodeConfig;
 use crate::shared_projector::SharedProjector;
 use events::ids::Generation;
 use events::log::takeover::{Takeover, TakeoverStatement};
+use events::time::Timestamp;
 use nodes_common::entropy::Entropy;
 use nodes_common::shared_keyring::SharedKeyring;
 use nodes_storage::backup::RESTORED_FILE;
@@ -50,6 +52,8 @@ pub enum Closed {
         "this node is fenced: a restore has replaced its history (generation {own}) with generation {by}"
     )]
     Replaced { own: Generation, by: Generation },
+    #[error("a cluster was restored while this node was down, and is about to fence it")]
+    Yielding,
 }
 
 pub struct Fence {
@@ -57,6 +61,7 @@ pub struct Fence {
     keyring: SharedKeyring,
     projector: SharedProjector,
     disk: Arc<dyn Disk>,
+    started_at: Timestamp,
     pub instance: u64,
     pub is_rehearsal: bool,
     pub sightings: Mutex<Sightings>,
@@ -73,6 +78,8 @@ struct FenceState {
     has_majority: bool,
     /// Until then, replies to the first probe on a new connection may arrive.
     listens_until: Option<Instant>,
+    /// The generation whose pending takeover this node has yielded to, and until when.
+    yields_to: Option<(Generation, Instant)>,
     /// The statements after their last review, which is repeated only if they or the keys change.
     reviewed: Option<(FenceKeys, Generation, Vec<TakeoverStatement>)>,
 }
@@ -103,6 +110,8 @@ pub enum Survey {
     /// None replied, but NATS is unreachable.
     WithoutNats,
     Clear,
+    /// None has replied since this generation's takeover got a witness.
+    Confirmed(Generation),
     Found,
 }
 
@@ -113,6 +122,7 @@ impl Fence {
         keyring: SharedKeyring,
         projector: SharedProjector,
         (disk, entropy): (Arc<dyn Disk>, &dyn Entropy),
+        started_at: Timestamp,
     ) -> Self {
         let data = &config.data_directory;
         let mut record = HistoryRecord::read(&*disk, data).unwrap_or_else(|error| {
@@ -130,6 +140,7 @@ impl Fence {
             sightings: Mutex::default(),
             state: watch::Sender::new(FenceState { record, is_restoring, ..FenceState::default() }),
             saved,
+            started_at,
             config,
             keyring,
             projector,
@@ -156,7 +167,8 @@ impl Fence {
         match replacing.filter(|_| !state.is_restoring) {
             Some(statement) => Some(Closed::Replaced { own, by: statement.takeover.generation() }),
             None if state.record.awaits_operator => Some(Closed::AwaitsOperator),
-            None => state.is_restoring.then_some(Closed::Restoring),
+            None if state.is_restoring => Some(Closed::Restoring),
+            None => state.is_yielding(own).then_some(Closed::Yielding),
         }
     }
 
@@ -238,7 +250,7 @@ impl Fence {
         });
     }
 
-    /// Records that this cluster has started a generation. Its statement is signed once no predecessor is found.
+    /// Records that this cluster has started a generation. Its statement is signed once it is confirmed.
     pub fn propose_takeover(&self, takeover: Takeover) {
         self.update(|state| {
             state.is_restoring = false;
@@ -265,7 +277,7 @@ impl Fence {
                 && state.has_majority
                 && generation > Generation(0)
                 && !self.is_rehearsal,
-            is_fenced: matches!(closed, Some(Closed::Replaced { .. })),
+            is_fenced: matches!(closed, Some(Closed::Replaced { .. } | Closed::Yielding)),
             is_restoring: state.is_restoring,
             awaits_operator: state.record.awaits_operator,
             pending: state.record.pending.clone(),
@@ -280,7 +292,7 @@ impl Fence {
         let wanted = [record.statement_of(whole.generation), record.replacing(reader)];
         let mut statements: Vec<_> = wanted.into_iter().flatten().cloned().collect();
         statements.dedup();
-        Announcement { pending: None, statements, ..whole }
+        Announcement { statements, ..whole }
     }
 
     /// The replies to a node of the generation `reader`. Its keyring is unknown, so it gets every signature of the statement
@@ -306,6 +318,8 @@ impl Fence {
         self.sightings.lock().generations.insert(other.generation, Instant::now());
         if is_member {
             self.sightings.lock().note_member(other);
+        } else {
+            self.consider_claim(other);
         }
         self.update(|state| {
             new.into_iter().for_each(|statement| state.record.add(statement));
@@ -350,12 +364,15 @@ impl Fence {
                 record.pending.take().filter(|it| it.generation() >= own && !record.covers(it))
             {
                 let has_taken_over = record.statement_of(pending.generation()).is_some();
-                match has_taken_over || (state.survey == Survey::Clear && !record.awaits_operator) {
+                let is_confirmed = state.survey == Survey::Confirmed(pending.generation());
+                match has_taken_over || (is_confirmed && !record.awaits_operator) {
                     true => record.add(self.sign(pending)),
                     false => record.pending = Some(pending),
                 }
             }
             record.awaits_operator &= state.is_restoring || record.pending.is_some();
+            record.is_unopposed |= state.survey == Survey::Clear;
+            record.is_unopposed &= record.pending.is_some() && !record.awaits_operator;
             has_new_theft = state.review(keys);
         });
         if has_new_theft {

@@ -37,6 +37,8 @@ pub struct Sightings {
     /// These two are keyed by instance. A node before 0.3.0 has none, and is keyed by its ID.
     members: BTreeMap<u64, (Announcement, Instant)>,
     rivals: BTreeMap<u64, (Rival, Instant)>,
+    /// The last instance that replied that it yields to this cluster's takeover.
+    yielding: Option<(u64, Instant)>,
     /// When each generation was last announced.
     pub generations: BTreeMap<Generation, Instant>,
 }
@@ -47,8 +49,15 @@ impl Sightings {
         self.members.insert(member.instance, (member.clone(), Instant::now()));
     }
 
-    /// Records a fresh reply from a node that is not known to be a member.
-    pub fn note_reply(&mut self, other: &Announcement, address: Option<String>) {
+    pub(super) fn note_yielding_node(&mut self, instance: u64) {
+        self.yielding = Some((instance, Instant::now()));
+    }
+
+    pub(super) fn has_yielding_node(&self) -> bool {
+        self.yielding.is_some_and(|(instance, at)| at.elapsed() < RIVAL_FOR && !self.is_member(instance))
+    }
+
+    pub(super) fn note_reply(&mut self, other: &Announcement, address: Option<String>) {
         let rival = Rival { node: other.node, generation: Some(other.generation), address };
         self.set_rival(other.instance, other.is_active.then_some(rival));
     }

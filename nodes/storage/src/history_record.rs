@@ -35,8 +35,10 @@ pub struct HistoryRecord {
     pub generation: Generation,
     /// Verified statements, in ascending order of generation.
     pub statements: Vec<TakeoverStatement>,
-    /// This generation's takeover. It is not signed until the node knows that no predecessor is running.
+    /// This generation's takeover. It is not signed while this cluster may be a test copy.
     pub pending: Option<Takeover>,
+    /// The search for a predecessor has found none that opposes the pending takeover.
+    pub is_unopposed: bool,
     /// A predecessor was running, so only an operator can complete the takeover.
     pub awaits_operator: bool,
     /// The generation with which an operator completed a pending takeover. It has the recovery point of its parent.
@@ -66,8 +68,16 @@ impl HistoryRecord {
         self.statements.iter().rfind(|it| it.takeover.generation() == generation)
     }
 
+    /// The generations whose backups a restore passes over. That must not wait for the first terminal.
     #[must_use]
     pub fn replaced(&self) -> BTreeSet<Generation> {
+        let unopposed = self.pending.iter().filter(|_| self.is_unopposed);
+        unopposed.flat_map(|it| &it.replaces).copied().chain(self.fenced()).collect()
+    }
+
+    /// The generations that a signed statement replaces.
+    #[must_use]
+    pub fn fenced(&self) -> BTreeSet<Generation> {
         self.statements.iter().flat_map(|it| &it.takeover.replaces).copied().collect()
     }
 

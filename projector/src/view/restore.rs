@@ -1,5 +1,6 @@
 //! Tracks how much of the fleet has reconnected after a restore from a backup.
 
+use crate::apply::projector::Projector;
 use crate::history::frozen::FrozenState;
 use events::ids::Generation;
 use events::time::Timestamp;
@@ -23,6 +24,14 @@ pub struct RestoreProgress {
     pub not_returned: u64,
     /// Terminals that were activated after the recovery point, have contacted the cluster, and need their code again.
     pub awaiting_code: u64,
+}
+
+impl Projector {
+    /// Whether any terminal has sent a heartbeat at or after `time`. May read every device.
+    #[must_use]
+    pub fn has_heard_terminal_since(&self, time: Timestamp) -> bool {
+        self.state.rows.iter().any(|row| row.last_heard >= time)
+    }
 }
 
 impl FrozenState {

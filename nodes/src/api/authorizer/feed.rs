@@ -111,7 +111,7 @@ pub(in crate::api) async fn follow(
             });
         if has_news || !matches!(tokio::time::timeout_at(deadline, applied.changed()).await, Ok(Ok(()))) {
             // Authorizers never forget these, so a statement from a stolen key must not turn them away from this history.
-            let mut replaced_generations = fence.record().replaced();
+            let mut replaced_generations = fence.record().fenced();
             replaced_generations.retain(|replaced| Some(*replaced) < page.generation());
             return Ok(Json(AuthorizationPage { replaced_generations, ..page }).into_response());
         }

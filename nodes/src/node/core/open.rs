@@ -389,7 +389,13 @@ fn proposer(
 ) -> Proposer {
     let timers = &deps.config.raft;
     let services = (deps.disk.clone(), &*deps.entropy);
-    let fence = Fence::open(deps.config.clone(), deps.keyring.clone(), recovered.projector.clone(), services);
+    let fence = Fence::open(
+        deps.config.clone(),
+        deps.keyring.clone(),
+        recovered.projector.clone(),
+        services,
+        deps.clock.now(),
+    );
     let proposer = ProposerDeps {
         fence: Arc::new(fence),
         node: deps.config.node,

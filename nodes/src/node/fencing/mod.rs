@@ -12,6 +12,7 @@ use crate::leader::generation::Generations;
 use crate::peers::PeerTransport;
 use crate::raft::MusterRaft;
 use crate::rare_log::RareLog;
+use events::ids::Generation;
 use futures::future::join_all;
 use nodes_api::health_issues::{FENCED, FENCING_UNAVAILABLE, PREDECESSOR_RUNNING, REHEARSAL, TWO_CLUSTERS};
 use nodes_common::shared_keyring::SharedKeyring;
@@ -85,6 +86,7 @@ impl FencingTask {
 
     async fn decide(&self) {
         let (fence, failures) = (&self.generations.fence, RareLog::default());
+        let mut witnessed: Option<(Generation, Instant)> = None;
         loop {
             let record = fence.record();
             if let Err(error) = fence.save().await
@@ -102,16 +104,20 @@ impl FencingTask {
                     && (identified.contains(&rival.node) || peers.iter().all(|peer| peer.node != rival.node))
             };
             let certain: Vec<_> = rivals.iter().filter(is_certain).collect();
-            fence.set_survey(self.survey(&rivals, !certain.is_empty()), self.has_majority());
+            witnessed = fence.witnessed_takeover().map(|generation| {
+                witnessed.filter(|(known, _)| *known == generation).unwrap_or((generation, Instant::now()))
+            });
+            fence.set_survey(self.survey(&rivals, !certain.is_empty(), witnessed), self.has_majority());
             self.report(&certain);
-            let is_urgent =
-                fence.closed() == Some(Closed::Restoring) || self.prober.started.elapsed() < SURVEY_FOR;
+            let is_urgent = fence.closed() == Some(Closed::Restoring)
+                || self.prober.started.elapsed() < SURVEY_FOR
+                || witnessed.is_some();
             let pause = if is_urgent { ROUND_EVERY_AFTER_RESTORE } else { ROUND_EVERY };
             let _ = timeout_at(ticks::next(pause).deadline(), fence.differs_from(&record)).await;
         }
     }
 
-    fn survey(&self, rivals: &[Rival], is_certain: bool) -> Survey {
+    fn survey(&self, rivals: &[Rival], is_certain: bool, witnessed: Option<(Generation, Instant)>) -> Survey {
         let since = self.prober.link.lock().since;
         let has_waited = since.unwrap_or(self.prober.started).elapsed() >= SURVEY_FOR;
         match since {
@@ -120,7 +126,11 @@ impl FencingTask {
                 Survey::Undecided
             }
             None => Survey::WithoutNats,
-            Some(_) => Survey::Clear,
+            // A test copy that meets production hears its terminals before its nodes, so the search starts again.
+            Some(_) => match witnessed {
+                Some((generation, at)) if at.elapsed() >= SURVEY_FOR => Survey::Confirmed(generation),
+                Some(_) | None => Survey::Clear,
+            },
         }
     }
 

@@ -41,7 +41,7 @@ pub(super) async fn visit(
             (_, Some(theirs)) if theirs.instance == fence.instance => {}
             (_, Some(theirs)) => {
                 fence.learn(&theirs, false);
-                fence.sightings.lock().note_reply(&theirs, Some(member.address.clone()));
+                fence.note_reply(&theirs, Some(member.address.clone()));
             }
             (status, None) => {
                 return (member.votes && status.initialized && status.level < FENCING_LEVEL)

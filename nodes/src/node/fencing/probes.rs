@@ -96,7 +96,7 @@ impl Prober {
         }
         if probe.asker == self.fence.instance {
             if is_trusted && self.uptime().abs_diff(probe.asked_at_millis) <= REPLY_WITHIN_MILLIS {
-                self.fence.sightings.lock().note_reply(&probe.sender, None);
+                self.fence.note_reply(&probe.sender, None);
             }
         } else if probe.asker == probe.sender.instance && !self.fence.sightings.lock().is_member(probe.asker)
         {
