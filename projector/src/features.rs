@@ -155,3 +155,5 @@ pub const AUDITED_CREATIONS: u16 = 15;
 // Level 16
 /// Revoking an admin suspends the `admin` and `operator` tokens that it issued.
 pub const TOKEN_SUSPENSIONS: u16 = 16;
+/// The state records the last entry that rewrapped secrets, so that nodes know which backups need an old device key.
+pub const REWRAP_INDEX: u16 = 16;

@@ -274,6 +274,7 @@ pub(crate) const LIMITS: Limits = Limits {
     activations_parallel: 2,
     disk_reserve_bytes: 0,
     checkpoint_ms: 0,
+    expect_backups: false,
     danger_explain_refusals: false,
     danger_disable_fencing: false,
     adopt_shipped: true,

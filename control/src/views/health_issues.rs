@@ -192,7 +192,16 @@ impl Survey {
             let what = format!("the webhook receivers differ between {}", groups.join(" and "));
             found.push(health_issues::WEBHOOKS_DIFFER.because(what));
         }
+        found.extend(self.without_backup());
         found
+    }
+
+    /// One member's backup can rebuild the cluster, and a member that does not respond may have it.
+    fn without_backup(&self) -> Option<Finding> {
+        let (answered, members) = (self.answered(), &self.newest()?.members);
+        let lacks_backup = |id| answered.iter().any(|status| status.node == id && status.backup_missing);
+        (!members.is_empty() && members.iter().all(|member| lacks_backup(member.id)))
+            .then(|| health_issues::NO_BACKUP.found())
     }
 
     fn without_leader(&self) -> Option<Finding> {

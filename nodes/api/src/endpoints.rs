@@ -134,7 +134,7 @@ endpoints! {
         CHARTS: get "/v1/charts" -> Charts, Only(Look), Closed, Small;
         /// Sets the heartbeat interval. Each terminal receives it with its next verdict.
         SET_HEARTBEAT_INTERVAL: post "/v1/heartbeat-interval" (SetHeartbeatInterval) -> Done, Only(Administer), Closed, Small;
-        /// Lists the keys that encrypt secrets in the current state. You can retire a key once it is no longer listed.
+        /// Lists the keys that encrypt secrets in the current state or in this node's backups. You can retire a key once it is no longer listed.
         KEYS: get "/v1/keys" -> Vec<KeyUse>, Only(Administer), Closed, Small;
         /// Transfers leadership to another voter. Any node accepts this request. It ignores `Idempotency-Key`, because nothing is
         /// written to the log. With `to`, a retry has no further effect; without it, the new leader transfers leadership again.

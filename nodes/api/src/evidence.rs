@@ -90,6 +90,9 @@ pub struct KeyUse {
     /// For a session key: the number of terminals whose current session uses it. Older nodes omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub terminals: Option<u64>,
+    /// For an old device key: a backup of the responding node that needs it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<String>,
 }
 
 impl KeyUse {

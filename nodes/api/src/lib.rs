@@ -222,6 +222,9 @@ pub struct Status {
     /// Age of this node's last successful backup; null if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup_age_seconds: Option<u64>,
+    /// The cluster has terminals, but this node has no current backup outside its own disk.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub backup_missing: bool,
     /// Secrets encrypted with keys that are missing from this node's keyring. It rejects terminals that need them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lacking_keys: Vec<KeyUse>,

@@ -245,6 +245,8 @@ pub struct Limits {
     /// How long a new or shorter maximum age can be canceled before it takes effect (3 days).
     #[serde(deserialize_with = "span::millis")]
     pub expiry_delay_ms: u64,
+    /// Whether a cluster without backups has the health issue [NO_BACKUP](../troubles.md#no_backup).
+    pub expect_backups: bool,
     /// Whether to tell terminals why a message was rejected. **For development only**.
     pub danger_explain_refusals: bool,
     /// Whether to keep serving after a restore has [replaced this history](restore.md). **For tests only**.
@@ -270,6 +272,7 @@ impl Default for Limits {
             checkpoint_ms: 300_000,
             history_age_min_ms: 2_592_000_000,
             expiry_delay_ms: 259_200_000,
+            expect_backups: true,
             danger_explain_refusals: false,
             danger_disable_fencing: false,
             adopt_shipped: false,

@@ -172,6 +172,7 @@ impl From<&Limits> for IngressLimits {
             // Ingress does not use these. The node reads them for the leader's duties and the disk.
             heartbeat_ms: _,
             danger_disable_fencing: _,
+            expect_backups: _,
             checkpoint_ms: _,
             history_age_min_ms: _,
             expiry_delay_ms: _,

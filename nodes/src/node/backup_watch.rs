@@ -1,4 +1,4 @@
-//! Reports the age of the last good backup, which `muster backup create` records in the data directory.
+//! Reports the age and the destination of the last good backup, which `muster backup create` records in the data directory.
 
 use super::blocking::blocking;
 use crate::config::NodeConfig;
@@ -6,9 +6,10 @@ use crate::telemetry::measures::Measures;
 use events::span::in_words;
 use nodes_api::health_issues::{BACKUP_OLD, UPLOADS_STOPPED};
 use nodes_common::clock::Clock;
-use nodes_storage::backup::LastBackup;
+use nodes_storage::backup::{Destinations, LastBackup};
 use nodes_storage::disk::Disk;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 const CHECK_EVERY: Duration = Duration::from_secs(2);
@@ -30,6 +31,9 @@ pub(super) async fn run(
                 overdue.map(|it| format!("it has uploaded no backup since {}", it.taken_at)),
             );
         }
+        let (data, record_disk) = (config.data_directory.clone(), disk.clone());
+        let destinations =
+            blocking(move || Destinations::read(&*record_disk, &data)).await.unwrap_or_default();
         let (data, disk) = (config.data_directory.clone(), disk.clone());
         // If the file cannot be read, keep reporting the age of the last known backup.
         last = blocking(move || LastBackup::read(&*disk, &data)).await.unwrap_or(last);
@@ -40,6 +44,12 @@ pub(super) async fn run(
             format!("its last successful backup was taken at {}, more than {limit} ago", last.taken_at)
         });
         measures.troubles.set(&BACKUP_OLD, overdue);
+        // If the last backup of all is overdue, BACKUP_OLD says so.
+        let is_covered = destinations.last_off_disk.is_some_and(|off_disk| {
+            clock.now().millis_since(off_disk.taken_at) / 1_000 <= off_disk.max_age_seconds
+                || last.is_some_and(|last| last.taken_at == off_disk.taken_at)
+        });
+        measures.lacks_off_disk_backup.store(!is_covered, Ordering::Relaxed);
         tokio::time::sleep(CHECK_EVERY).await;
     }
 }

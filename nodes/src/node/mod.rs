@@ -50,6 +50,7 @@ mod scrubbing;
 mod segment_repairer;
 mod segment_watch;
 mod service_switch;
+mod snapshot_watch;
 mod tree_indexer;
 
 pub use certificate_watch::expiring_certificates;

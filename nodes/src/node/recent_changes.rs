@@ -5,7 +5,7 @@
 //! again.
 
 use super::opening::segment_keys;
-use super::{NodeError, running::NodeDeps};
+use super::{NodeError, running::NodeDeps, snapshot_watch};
 use crate::config::NodeConfig;
 use crate::feed::KeptChanges;
 use crate::raft::MusterRaft;
@@ -13,13 +13,12 @@ use crate::shared_projector::SharedProjector;
 use events::ids::LogIndex;
 use nodes_common::shared_keyring::SharedKeyring;
 use nodes_common::ticks;
+use nodes_storage::CHANGES_FOLDER;
 use nodes_storage::snapshot_file::{SnapshotFiles, SnapshotOptions};
 use openraft::async_runtime::watch::WatchReceiver;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The folder's name within the data directory.
-const FOLDER: &str = "changes";
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 
 pub(super) struct RecentChanges {
@@ -36,7 +35,7 @@ impl RecentChanges {
         projector: SharedProjector,
     ) -> Result<Self, NodeError> {
         let options = SnapshotOptions {
-            dir: config.data_directory.join(FOLDER),
+            dir: config.data_directory.join(CHANGES_FOLDER),
             cluster: config.cluster,
             node: config.node,
             keys: segment_keys(config, keyring)?,
@@ -83,8 +82,14 @@ impl RecentChanges {
         let _ = tokio::task::spawn_blocking(move || own.keep()).await;
     }
 
-    /// Saves the changes after each snapshot, since the next start resumes from there, and after each expiry. Never returns.
+    /// Keeps the files current and intact. Never returns.
     pub async fn run(self: Arc<Self>, raft: MusterRaft) {
+        let scrub = snapshot_watch::run(self.clone(), |changes| &changes.files, || self.keep_now());
+        tokio::join!(scrub, self.follow(raft));
+    }
+
+    /// Saves the changes after each snapshot, since the next start resumes from there, and after each expiry.
+    async fn follow(self: &Arc<Self>, raft: MusterRaft) {
         // Polled, because the metrics change with every entry and every Raft heartbeat.
         let metrics = raft.data_metrics();
         let mut last = (metrics.borrow_watched().snapshot, None);

@@ -9,6 +9,7 @@
 use super::NodeError;
 use super::blocking::{at_leisure, blocking};
 use super::segment_repairer::SegmentRepairer;
+use super::snapshot_watch;
 use crate::raft::snapshot::SnapshotStore;
 use crate::raft::snapshotting::LogGrowth;
 use crate::telemetry::measures::Measures;
@@ -45,7 +46,19 @@ pub(super) struct ScrubTask {
 }
 
 impl ScrubTask {
-    pub async fn run(mut self) {
+    pub async fn run(self) {
+        let grown = self.grown.clone();
+        let rebuild = move || {
+            grown.lost_one();
+            std::future::ready(())
+        };
+        tokio::select! {
+            () = snapshot_watch::run(self.snapshots.clone(), |store| &store.0, rebuild) => {}
+            () = self.scrub_log() => {}
+        }
+    }
+
+    async fn scrub_log(mut self) {
         self.measures.damaged_segments.set(i64::from(self.is_suspected().await));
         let mut mended_in_a_row = 0;
         loop {
@@ -69,9 +82,6 @@ impl ScrubTask {
             }
             mended_in_a_row = 0;
             self.check_fetched().await;
-            if self.check_snapshots().await > 0 {
-                self.grown.lost_one();
-            }
             let _ = tokio::time::timeout(AGAIN_AFTER, self.wake.notified()).await;
         }
     }
@@ -155,16 +165,6 @@ impl ScrubTask {
         let check = move || scrub.run(&mut goes_on);
         // A panic is already logged, and the next check will find the damage.
         tokio::task::spawn_blocking(check).await.unwrap_or(Ok(None))
-    }
-
-    /// Checks the snapshots before this node or a lagging member needs one. Returns how many were damaged.
-    async fn check_snapshots(&self) -> usize {
-        let (mut goes_on, _stop) = at_leisure(REST_RATIO);
-        let snapshots = self.snapshots.clone();
-        // Each damaged snapshot was already logged when it was set aside.
-        let checked =
-            blocking(move || snapshots.0.check_all(&mut goes_on)).await.map(|damaged| damaged.len());
-        checked.inspect_err(|error| tracing::warn!(%error, "the snapshots could not be checked")).unwrap_or(0)
     }
 
     /// Whether damage was found by an earlier check, or when the log was opened.

@@ -17,6 +17,7 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
 /// The metrics of one node. `api::monitoring::metrics` describes those that it exports.
@@ -52,6 +53,8 @@ pub struct Measures {
     pub deleted_through: Mutex<Option<events::ids::LogIndex>>,
     /// None if no backup of this node was recorded.
     pub backup_age_seconds: Mutex<Option<u64>>,
+    /// No current backup of this node was uploaded, or written to another disk.
+    pub lacks_off_disk_backup: AtomicBool,
     /// The generation of the last new ticket that another cluster issued, and when a terminal presented it here.
     pub foreign_ticket: Mutex<Option<(events::ids::Generation, tokio::time::Instant)>>,
     pub snapshots_skipped: Counter,
@@ -116,6 +119,7 @@ impl Default for Measures {
             deleted_through: Mutex::default(),
             ticket_keys: Mutex::default(),
             backup_age_seconds: Mutex::default(),
+            lacks_off_disk_backup: AtomicBool::default(),
             foreign_ticket: Mutex::default(),
             snapshots_skipped: Counter::default(),
             histories_disbelieved: Counter::default(),

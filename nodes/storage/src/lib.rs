@@ -59,6 +59,7 @@ pub mod scrub;
 pub mod segment_repair;
 pub mod snapshot_file;
 pub mod snapshot_on_disk;
+pub mod snapshot_repair;
 pub mod snapshot_spill;
 pub mod theft_record;
 pub mod tree_index;
@@ -86,5 +87,7 @@ pub const LOG_FOLDER: &str = "log";
 pub const CURSORS_FILE: &str = "webhooks.json";
 /// The snapshots' folder within the data directory.
 pub const SNAPSHOT_FOLDER: &str = "snapshots";
+/// The folder of the recent changes within the data directory. Its files have the snapshot format.
+pub const CHANGES_FOLDER: &str = "changes";
 /// The folder within the data directory in which back-tests cache signals.
 pub const SIGNALS_FOLDER: &str = "signals";

@@ -3,7 +3,7 @@
 use super::State;
 use super::handle::DeviceHandle;
 use super::session::{EpochState, Link, Session};
-use events::ids::Epoch;
+use events::ids::{Epoch, LogIndex};
 use events::keyring::KeyNumbers;
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -17,6 +17,9 @@ pub struct KeyRotation {
     /// The version of `bundle`, or 0 if none is published.
     pub bundle_version: u16,
     pub bundle: Vec<u8>,
+    /// The last entry that moved secrets to a newer device key. A backup that ends before it needs an older key.
+    #[serde(with = "super::level::Since::<16>")]
+    pub rewrapped_at: LogIndex,
 }
 
 /// What the terminal of a session trusts.

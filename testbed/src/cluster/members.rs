@@ -86,6 +86,9 @@ impl DevCluster {
             if let Some(sessions) = plan.sessions_kept {
                 text = text.replace("[limits]\n", &format!("[limits]\nsessions_kept = {sessions}\n"));
             }
+            if !plan.expect_backups {
+                text = text.replace("[limits]\n", "[limits]\nexpect_backups = false\n");
+            }
             if let Some(endpoint) = plan.otlp {
                 text += &format!("\n[telemetry]\notlp_endpoint = {}\n", toml::Value::from(endpoint));
             }

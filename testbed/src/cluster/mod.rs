@@ -69,6 +69,8 @@ pub struct LocalPlan<'a> {
     pub fleet: Option<&'a ActiveFleet>,
     /// The nodes' `limits.sessions_kept`, if it is not the default.
     pub sessions_kept: Option<u32>,
+    /// The nodes' `limits.expect_backups`.
+    pub expect_backups: bool,
 }
 
 impl<'a> LocalPlan<'a> {
@@ -89,6 +91,7 @@ impl<'a> LocalPlan<'a> {
             clock: None,
             fleet: None,
             sessions_kept: None,
+            expect_backups: true,
         }
     }
 }

@@ -77,7 +77,9 @@ pub(super) async fn set_up_for(
     ));
     let usual = LocalPlan::new(&programs.muster, &programs.nats_server, dir, plan.nodes);
     let clock = (purpose == Purpose::Attacks).then(history::clock);
-    let mut local = LocalCluster::start(LocalPlan { otlp: plan.otlp.as_deref(), clock, ..usual }).await?;
+    let expect_backups = purpose == Purpose::Tests;
+    let mut local =
+        LocalCluster::start(LocalPlan { otlp: plan.otlp.as_deref(), clock, expect_backups, ..usual }).await?;
 
     say(&format!("provisioning {} simulated terminals at an offline station", plan.devices));
     let burned = burn(dir, &local.public, plan.devices, say).await?;

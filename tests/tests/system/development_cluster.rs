@@ -83,6 +83,8 @@ fn commands_keep_using_the_first_development_cluster_when_a_second_starts_in_the
     };
     let mut first = up_by(dir.path(), &["--nodes", "1"]);
     let of_first = cluster();
+    let issues = crate::support::muster_json(dir.path(), &["status"])["troubles"].to_string();
+    assert!(!issues.contains(nodes_api::health_issues::NO_BACKUP.code), "{issues}");
     let mut second = up_by(dir.path(), &["--nodes", "1"]);
     assert_eq!(cluster(), of_first);
     for child in [&mut first, &mut second] {

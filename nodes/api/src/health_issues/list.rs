@@ -169,11 +169,11 @@ troubles! {
         cause: "the node's backups no longer reach the off-site storage",
         next_step: "check `journalctl -u muster-backup`, and `backup.env` in the cluster directory",
     }
-    /// No node has recorded a backup.
+    /// The cluster has terminals, and no member has a current backup outside its own disk.
     NO_BACKUP {
-        seen: FromOutside, alert: warning("MusterNoBackup", "6h"), expression: Some("max(muster_backup_age_seconds) < 0"),
-        cause: "no node has been backed up",
-        next_step: "set up scheduled backups: `systemctl enable --now muster-backup.timer`",
+        seen: FromOutside, alert: warning("MusterNoBackup", "6h"), expression: Some("min(muster_backup_missing) == 1"),
+        cause: "no node has a backup outside its own disk",
+        next_step: "schedule backups of at least one node to another disk, or upload them",
     }
 
     /// The clock is more than 5 s from the median of the peers'.

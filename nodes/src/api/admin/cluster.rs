@@ -10,7 +10,9 @@ use crate::peers::{PeerError, PeerReply, PeerRequest};
 use crate::raft::leadership::Leadership;
 use axum::Json;
 use events::ids::NodeId;
+use events::keyring::rotation::KeyList;
 use nodes_api::{KeyUse, LeaderTransfer, RefusalCode, SnapshotAnswer, TransferLeader};
+use nodes_storage::backup::Destinations;
 use std::time::Duration;
 
 const HAND_OVER_WITHIN: Duration = Duration::from_secs(3);
@@ -98,10 +100,32 @@ pub(in crate::api) async fn snapshot(state: ApiState) -> ApiResult<SnapshotAnswe
 
 pub(in crate::api) async fn keys(state: ApiState) -> ApiResult<Vec<KeyUse>> {
     // Count on a copy of the state, to avoid blocking the projector.
-    let frozen = state.read(projector::Projector::freeze);
-    let counted = tokio::task::spawn_blocking(move || frozen.wrapped_under()).await;
-    let counted = counted.map_err(|error| unavailable(error.to_string()))?;
-    Ok(Json(key_uses(&counted)))
+    let (frozen, rewrapped_at) =
+        state.read(|projector| (projector.freeze(), projector.key_rotation().rewrapped_at));
+    let count = move || {
+        let mut uses = key_uses(&frozen.wrapped_under());
+        let (keyring, purpose) = (state.deps.keyring.current(), KeyList::Device.as_str());
+        let active = keyring.progress(KeyList::Device).active;
+        for key in keyring.key_numbers(KeyList::Device).0.into_iter().filter(|key| *key < active) {
+            let backup =
+                Destinations::needing_device_key(&state.deps.config.data_directory, key, rewrapped_at);
+            match uses.iter_mut().find(|it| it.purpose == purpose && it.key == key) {
+                Some(listed) => listed.backup = backup,
+                None if backup.is_some() => {
+                    uses.push(KeyUse {
+                        purpose: purpose.to_owned(),
+                        key,
+                        secrets: 0,
+                        terminals: None,
+                        backup,
+                    });
+                }
+                None => {}
+            }
+        }
+        uses
+    };
+    tokio::task::spawn_blocking(count).await.map(Json).map_err(|error| unavailable(error.to_string()))
 }
 
 fn moves(from: NodeId, to: NodeId) -> LeaderTransfer {

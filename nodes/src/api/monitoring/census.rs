@@ -121,12 +121,14 @@ pub(in crate::api) fn key_uses(under: &WrappedCounts) -> Vec<KeyUse> {
         key,
         secrets,
         terminals: None,
+        backup: None,
     });
     let session = under.session.iter().map(|(&key, &secrets)| KeyUse {
         purpose: KeyList::Session.as_str().to_owned(),
         key,
         secrets,
         terminals: Some(under.speaking.get(&key).copied().unwrap_or(0)),
+        backup: None,
     });
     device.chain(session).collect()
 }

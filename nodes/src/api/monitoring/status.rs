@@ -27,6 +27,7 @@ use openraft::{RaftMetrics, ServerState};
 use projector::view::RestoreProgress;
 use projector::{Projector, RegionTerminals};
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 
 pub(in crate::api) async fn status(state: ApiState) -> Json<Status> {
     let counted = state.census.now(&state).await;
@@ -106,6 +107,7 @@ pub(in crate::api) fn without_troubles(state: &ApiState, counted: &FleetCounts) 
             .filter(is_latest)
             .map(|restore| with_first_recovery_point(deps, restore)),
         backup_age_seconds: *deps.measures.backup_age_seconds.lock(),
+        backup_missing: is_backup_missing(deps),
         lacking_keys: counted.lacking.clone(),
         certificates: deps.measures.certificates.installed.lock().clone(),
         keys: loaded_keys(&deps.keyring.current()),
@@ -114,6 +116,16 @@ pub(in crate::api) fn without_troubles(state: &ApiState, counted: &FleetCounts) 
         recent_requests: Vec::new(),
         troubles: None,
     }
+}
+
+/// A rehearsal and a node behind the fence cannot take a backup that counts.
+pub(super) fn is_backup_missing(deps: &ApiDeps) -> bool {
+    let fence = &deps.generations.fence;
+    deps.measures.lacks_off_disk_backup.load(Ordering::Relaxed)
+        && deps.config.limits.expect_backups
+        && !fence.is_rehearsal
+        && fence.closed().is_none()
+        && deps.projector.read(|projector| projector.counts().burned) > 0
 }
 
 /// A takeover that waited for an operator starts a second generation, but the data was lost by the first.

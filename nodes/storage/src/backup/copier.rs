@@ -54,12 +54,12 @@ pub(super) struct Copier {
 }
 
 impl Copier {
-    /// Copies a consistent set of files, and returns their total size in bytes.
+    /// Copies a consistent set of files.
     pub fn copy_one_moment(
         &mut self,
         config: &StorageConfig,
         progress: ReportProgress<'_>,
-    ) -> Result<u64, BackupError> {
+    ) -> Result<(), BackupError> {
         'attempts: for _ in 0..ATTEMPTS_MAX {
             let Some(listed) = list_one_moment(config)? else { continue };
             let archived = archived_digests(&listed)?;
@@ -90,7 +90,7 @@ impl Copier {
                 progress(done, total);
             }
             self.digests = digests;
-            return Ok(self.remove_others()?);
+            return Ok(self.remove_others().map(drop)?);
         }
         Err(BackupError::KeepsChanging)
     }
@@ -153,7 +153,7 @@ impl Copier {
     }
 
     /// Removes what earlier attempts left, and returns the bytes of the rest.
-    fn remove_others(&self) -> Result<u64, StorageError> {
+    pub fn remove_others(&self) -> Result<u64, StorageError> {
         let mut bytes = 0;
         for (path, metadata) in files_below(&self.dir)? {
             match path.strip_prefix(&self.dir).is_ok_and(|name| self.digests.contains_key(name)) {

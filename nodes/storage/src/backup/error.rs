@@ -40,7 +40,7 @@ pub enum BackupError {
     DamagedArchive { file: PathBuf },
     #[error(
         "no backup was made, because the node's snapshot {file} is damaged in the part at offset {offset}. Check the disk. \
-         Restart the node, which stops using that snapshot, and run the backup again"
+         A running node replaces that snapshot; then run the backup again"
     )]
     DamagedSnapshot { file: PathBuf, offset: u64 },
     #[error("{dir} belongs to cluster {found}, but this node belongs to cluster {expected}")]

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 const BUFFER_BYTES: usize = 256 * 1024;
 
 /// Lists a folder's contents. Returns an empty list if the folder is missing.
-pub(super) fn entries_of(dir: &Path) -> Result<Vec<PathBuf>, StorageError> {
+pub(crate) fn entries_of(dir: &Path) -> Result<Vec<PathBuf>, StorageError> {
     match std::fs::read_dir(dir).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect()) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
         entries => entries.map_err(StorageError::io("listing", dir)),

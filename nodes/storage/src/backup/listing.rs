@@ -4,6 +4,7 @@
 //! recording their lengths is enough. The files that determine the valid segments and snapshot are replaced
 //! occasionally, so the listing is repeated until those files are unchanged before and after it.
 
+use super::destinations::DESTINATIONS_FILE;
 use super::files::files_below;
 use super::take::LAST_BACKUP_FILE;
 use super::{DATA, RESTORED_FILE, folders_of};
@@ -13,7 +14,7 @@ use crate::gaps::BACKFILL_FOLDER;
 use crate::lost_writes::{LOST_WRITES_FILE, SYNC_MARK_FILE};
 use crate::retention::ARCHIVE_ID_FILE;
 use crate::theft_record::THEFT_FILE;
-use crate::{LOG_FOLDER, SNAPSHOT_FOLDER, segment_number_of};
+use crate::{CHANGES_FOLDER, LOG_FOLDER, SNAPSHOT_FOLDER, segment_number_of};
 use events::keyring::Keyring;
 use fileio::text_file::read_text;
 use std::collections::BTreeMap;
@@ -23,8 +24,15 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// Files specific to one installation. A restored archive gets a new id, so that it is not mistaken for the original.
-pub(super) const NOT_BACKED_UP: [&str; 6] =
-    [RESTORED_FILE, ARCHIVE_ID_FILE, LAST_BACKUP_FILE, THEFT_FILE, SYNC_MARK_FILE, LOST_WRITES_FILE];
+pub(super) const NOT_BACKED_UP: [&str; 7] = [
+    DESTINATIONS_FILE,
+    RESTORED_FILE,
+    ARCHIVE_ID_FILE,
+    LAST_BACKUP_FILE,
+    THEFT_FILE,
+    SYNC_MARK_FILE,
+    LOST_WRITES_FILE,
+];
 
 /// Larger files are not examined. A keyring has a few kilobytes.
 const KEYRING_BYTES_MAX: u64 = 256 * 1024;
@@ -88,6 +96,7 @@ fn list(name: &str, dir: &Path) -> Result<Vec<SourceFile>, StorageError> {
     let newest = snapshots.map(|file| file.name.clone()).max();
     found.retain(|file| match file.is_in(SNAPSHOT_FOLDER) {
         true => Some(&file.name) == newest.as_ref(),
+        false if file.is_in(CHANGES_FOLDER) => file.has_extension("snap"),
         false => !file.has_extension("tmp") && !NOT_BACKED_UP.iter().any(|name| file.name.ends_with(name)),
     });
     Ok(found)

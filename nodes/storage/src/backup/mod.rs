@@ -14,6 +14,7 @@
 //! |---|---|
 //! | `store` | Manages one node's backup directory: lock, ownership, pruning |
 //! | `take`, `listing`, `copier` | Take a backup |
+//! | `destinations`, `physical_disks` | Record where the node's backups are |
 //! | `identity`, `lineage` | Identify the history in a backup |
 //! | `find` | Selects the backup to restore |
 //! | `theft` | Finds evidence that the keyring was stolen |
@@ -23,12 +24,14 @@
 
 mod copier;
 mod derived;
+mod destinations;
 mod error;
 pub(crate) mod files;
 mod find;
 mod identity;
 mod lineage;
 mod listing;
+mod physical_disks;
 mod plan;
 mod rebuild;
 mod restore;
@@ -39,6 +42,7 @@ mod take;
 mod theft;
 mod undone;
 
+pub use destinations::Destinations;
 pub use error::BackupError;
 pub use find::BackupCatalog;
 pub use identity::HistoryIdentity;

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::config::StorageConfig;
 use crate::disk::{Disk, OsDisk};
-use crate::error::{CorruptionKind, StorageError};
+use crate::error::{Corruption, CorruptionKind, StorageError};
 use crate::files::write_file;
 use crate::gaps::{BACKFILL_FOLDER, GapTracker};
 use crate::history_record::{HistoryRecord, RecordedMember};
@@ -19,7 +19,7 @@ use crate::scrub::Scrub;
 use crate::segment_file::Owner;
 use crate::snapshot_file::{SnapshotFiles, SnapshotOptions};
 use crate::theft_record::TheftRecord;
-use crate::{LOG_FOLDER, SNAPSHOT_FOLDER, json_file, segment_number_of};
+use crate::{CHANGES_FOLDER, LOG_FOLDER, SNAPSHOT_FOLDER, json_file, segment_number_of, snapshot_repair};
 use events::ids::LogIndex;
 use events::keyring::Keyring;
 use events::keyring::rotation::KeyList;
@@ -118,10 +118,12 @@ pub fn take(
     if let Some(applied) = applied {
         wait_for_commit_record(config, keys, applied);
     }
-    let bytes = copier.copy_one_moment(config, progress)?;
+    copier.copy_one_moment(config, progress)?;
     // The archive may have been unmounted meanwhile.
     check_source(config)?;
     check_snapshot(&copier, config, keys)?;
+    let damaged_changes = omit_damaged_changes(&mut copier, config, keys);
+    let bytes = copier.remove_others()?;
     let state = check_log(&copier, config, keys).map_err(BackupError::FailedCheck)?;
     let committed = committed_index(&state);
     // A crash can lose the record of a commit, but a cluster's only node commits every entry that it has stored.
@@ -129,6 +131,7 @@ pub fn take(
         state.last.filter(|last| applied.is_none() && members.len() == 1 && last.index > committed);
     let last_index = tail_end.map_or(committed, |last| last.index);
     let mut not_included = check_history(&copier.dir, config, keys, accepted)?;
+    not_included.extend(damaged_changes);
     not_included.extend(applied.filter(|applied| *applied > last_index).map(|applied| {
         format!(
             "entries {} to {applied}, which the node has applied but not yet written to its disk",
@@ -224,17 +227,40 @@ fn committed_index(state: &HardState) -> LogIndex {
     state.committed.max(state.floor).map_or(0, |position| position.index)
 }
 
-/// Decrypts the snapshot, if it is new in the copy.
 fn check_snapshot(copier: &Copier, config: &StorageConfig, keys: &SegmentKeys) -> Result<(), BackupError> {
-    let snapshots = Path::new(DATA).join(SNAPSHOT_FOLDER);
-    let is_new = |name: &&PathBuf| name.starts_with(&snapshots) && copier.copied.contains(*name);
-    let Some(name) = copier.digests.keys().find(is_new) else { return Ok(()) };
-    let (dir, cluster, node) = (copier.dir.join(&snapshots), config.cluster, config.node);
+    let damaged = damage_in(SNAPSHOT_FOLDER, copier, config, keys).map_err(BackupError::FailedCheck)?;
+    let Some(Corruption { path, offset, .. }) = damaged.into_iter().next() else { return Ok(()) };
+    let file = config.data_directory.join(SNAPSHOT_FOLDER).join(path.file_name().unwrap_or_default());
+    Err(BackupError::DamagedSnapshot { file, offset })
+}
+
+/// A restore does not need the recent changes, so they never fail a backup. Describes the files that were left out.
+fn omit_damaged_changes(copier: &mut Copier, config: &StorageConfig, keys: &SegmentKeys) -> Vec<String> {
+    let damaged = damage_in(CHANGES_FOLDER, copier, config, keys).unwrap_or_default();
+    let omit = |damage: Corruption| {
+        let name = Path::new(CHANGES_FOLDER).join(damage.path.file_name().unwrap_or_default());
+        copier.digests.remove(&Path::new(DATA).join(&name));
+        let file = config.data_directory.join(name);
+        snapshot_repair::request_check(&file);
+        format!("{}, which is damaged and not needed for a restore; check that disk", file.display())
+    };
+    damaged.into_iter().map(omit).collect()
+}
+
+/// Decrypts the copies of a folder's snapshot files, if one of them is new.
+fn damage_in(
+    folder: &str,
+    copier: &Copier,
+    config: &StorageConfig,
+    keys: &SegmentKeys,
+) -> Result<Vec<Corruption>, StorageError> {
+    let folder = Path::new(DATA).join(folder);
+    if !copier.digests.keys().any(|name| name.starts_with(&folder) && copier.copied.contains(name)) {
+        return Ok(Vec::new());
+    }
+    let (dir, cluster, node) = (copier.dir.join(folder), config.cluster, config.node);
     let options = SnapshotOptions { dir, cluster, node, keys: keys.clone(), reserve_bytes: 0 };
-    let copies = SnapshotFiles::open(Arc::new(OsDisk), Arc::new(OsEntropy), options);
-    let damaged = copies.and_then(|copies| copies.check_all(|| true)).map_err(BackupError::FailedCheck)?;
-    let file = config.data_directory.join(files::below_top(name));
-    damaged.first().map_or(Ok(()), |damage| Err(BackupError::DamagedSnapshot { file, offset: damage.offset }))
+    SnapshotFiles::untouched(Arc::new(OsDisk), Arc::new(OsEntropy), options).check_all(|| true)
 }
 
 /// Decrypts the segments that are new in the copy, and returns the state at the end of its log.

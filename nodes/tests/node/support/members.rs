@@ -410,6 +410,7 @@ pub fn config(dir: &Path, node: NodeId, count: NodeId, raft: RaftTimers) -> Node
             activations_parallel: 1,
             disk_reserve_bytes: 1_000_000,
             checkpoint_ms: 0,
+            expect_backups: true,
             danger_explain_refusals: false,
             danger_disable_fencing: false,
             adopt_shipped: false,

@@ -62,6 +62,9 @@ impl Step<'_> {
                 lot.tamper_key = tamper_key;
             }
         }
+        if !legacy::omits_rewrap_index(self.state) {
+            self.state.additions.keys.rewrapped_at = self.index;
+        }
         Outcome::Accepted
     }
 

@@ -52,3 +52,8 @@ pub(super) fn unit_number_is_taken(state: &WorkingState, event: &DeviceProvision
     !state.has_level(features::REUSED_UNIT_NUMBERS)
         && state.handle_of_unit(event.station, event.unit).is_some()
 }
+
+/// Before feature level 16, the last entry that rewrapped secrets was not recorded.
+pub(super) fn omits_rewrap_index(state: &WorkingState) -> bool {
+    !state.has_level(features::REWRAP_INDEX)
+}

@@ -4,7 +4,7 @@
 use super::rules::firing;
 use crate::support::muster;
 use events::ids::NodeId;
-use nodes_api::health_issues::{DISK_LOW, HealthIssue, Seen, TIMERS_DO_NOT_FIT, VERDICTS_SLOW};
+use nodes_api::health_issues::{DISK_LOW, HealthIssue, NO_BACKUP, Seen, TIMERS_DO_NOT_FIT, VERDICTS_SLOW};
 use nodes_client::context::Context;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -14,8 +14,8 @@ use testbed::children::{Child, spawn_with_output};
 use testbed::cluster::members::DevCluster;
 
 const PATIENCE: Duration = Duration::from_secs(90);
-/// Health issues that depend on the machine that runs the test.
-static OF_THE_MACHINE: &[&HealthIssue] = &[&DISK_LOW, &VERDICTS_SLOW, &TIMERS_DO_NOT_FIT];
+/// Health issues that depend on the machine that runs the test, which may have only one disk.
+static OF_THE_MACHINE: &[&HealthIssue] = &[&DISK_LOW, &NO_BACKUP, &VERDICTS_SLOW, &TIMERS_DO_NOT_FIT];
 
 /// The result of a check. The error describes what is still missing.
 type Check = Result<(), String>;

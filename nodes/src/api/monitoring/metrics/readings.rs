@@ -5,6 +5,7 @@
 
 use crate::api::monitoring::census::FleetCounts;
 use crate::api::monitoring::health_issues::readiness::hanging_disk;
+use crate::api::monitoring::status::is_backup_missing;
 use crate::api::monitoring::{health_issues, status};
 use crate::api::{ApiDeps, ApiState};
 use crate::bus::BusHealth;
@@ -43,6 +44,8 @@ pub(super) fn text(state: &ApiState, counted: &FleetCounts) -> Result<String, fm
     let age = state.deps.measures.backup_age_seconds.lock().map_or(-1, i128::from);
     let help = "Age of this node's last successful backup, or -1 if there is none";
     page.gauge("backup_age_seconds", help, age);
+    let help = "1 if the cluster has terminals, but this node has no current backup outside its own disk";
+    page.gauge("backup_missing", help, u8::from(is_backup_missing(&state.deps)));
     let waiting = state.deps.measures.archive.lock().as_ref().map_or(0, |archive| archive.waiting_segments);
     let help = "Closed segments that are not archived yet, because Raft still needs them";
     page.gauge("archive_waiting_segments", help, waiting);

@@ -21,13 +21,14 @@ use nodes_client::stderr::say;
 use nodes_common::clock::{Clock, SystemClock};
 use nodes_common::entropy::OsEntropy;
 use nodes_storage::backup::{
-    self, Backup, BackupError, BackupStore, HistoryIdentity, KeepPolicy, LastBackup, NewBackup,
+    self, Backup, BackupError, BackupStore, Destinations, HistoryIdentity, KeepPolicy, LastBackup, NewBackup,
     ReportProgress, TakeOptions,
 };
 use nodes_storage::disk::OsDisk;
 use nodes_storage::error::StorageError;
 use nodes_storage::history_record::is_rehearsal;
 use nodes_storage::retention::ArchiveIdentity;
+use nodes_storage::snapshot_repair;
 use serde::Serialize;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -147,7 +148,15 @@ fn back_up_locally(global: &Global, arguments: &BackupArguments, full: bool) -> 
         full,
         now,
     };
-    let new = with_progress(global, |progress| backup::take(&store, &options, progress))?;
+    let new = with_progress(global, |progress| match backup::take(&store, &options, progress) {
+        Err(BackupError::DamagedSnapshot { file, .. })
+            if applied.is_some() && snapshot_repair::replace(&file) =>
+        {
+            say(&format!("{} was damaged, and the node has replaced it; check that disk", file.display()));
+            backup::take(&store, &options, progress)
+        }
+        taken => taken,
+    })?;
     // Prune before the upload, so that an outage of the remote store does not fill the disk.
     let pruned = match (arguments.keep_last, arguments.keep_daily) {
         (None, None) => Ok(Vec::new()),
@@ -155,6 +164,7 @@ fn back_up_locally(global: &Global, arguments: &BackupArguments, full: bool) -> 
             store.prune(KeepPolicy { last: last.unwrap_or(0), daily: daily.unwrap_or(0) }, &new.backup)
         }
     };
+    let _reported_after_the_upload = Destinations::record(&config.data_directory, &new.backup, last, false);
     Ok(LocalBackup {
         store,
         new,
@@ -211,7 +221,8 @@ pub(super) fn run_backup(global: &Global, arguments: &BackupArguments) -> Result
         continue_backups_during(global, arguments, || upload(program, store, &new.backup))?;
     }
     let record_upload = || upload_program.as_ref().map_or(Ok(()), |_| last.write_upload(&data_directory));
-    if let Err(error) = last.write(&data_directory).and_then(|()| record_upload()) {
+    let recorded = Destinations::record(&data_directory, &new.backup, last, upload_program.is_some());
+    if let Err(error) = last.write(&data_directory).and_then(|()| record_upload()).and(recorded) {
         say(&format!("The node cannot report the age of this backup: {error}"));
     }
     let report = NewBackupReport {

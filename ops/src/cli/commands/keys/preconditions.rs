@@ -1,5 +1,6 @@
 //! Asks the running cluster whether a rotation step is safe. Each check gets the keyring as it is after the step.
 
+use crate::cli::shared::lots;
 use crate::cli::shared::options::Global;
 use anyhow::{Context as _, Result};
 use control::output::{counted, joined};
@@ -14,7 +15,7 @@ use nodes_client::stderr::say;
 use nodes_common::key_fingerprints::fingerprints;
 use nodes_storage::key_usage::{file_needing, has_segments};
 use projector::features::KEY_ROTATION;
-use projector::view::TrustCount;
+use projector::view::{StationView, TrustCount};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -128,6 +129,8 @@ fn lacks_keys(authorizer: &AuthorizerView, keyring: &Keyring, lists: &[KeyList])
 }
 
 pub(super) async fn retire(global: &Global, keyring: &Keyring, list: KeyList, key: u32) -> Result<()> {
+    // A stolen key must go whoever holds it, and nobody holds a key that was only staged.
+    let may_be_held = key > keyring.stolen_through(list) && key < keyring.progress(list).active;
     match list {
         KeyList::Segment => return Ok(()),
         KeyList::Device | KeyList::Session => {
@@ -138,9 +141,12 @@ pub(super) async fn retire(global: &Global, keyring: &Keyring, list: KeyList, ke
                 !node.keys.iter().any(|it| it.active && it.key == key && it.purpose == list.as_str())
             };
             let problem = format!("{} key {key} is still active", list.as_str());
-            return on_every_member(&api, &api.get(endpoints::STATUS).await?, &problem, is_inactive)
-                .await
-                .map(drop);
+            let status = api.get(endpoints::STATUS).await?;
+            on_every_member(&api, &status, &problem, is_inactive).await?;
+            if list == KeyList::Device && may_be_held {
+                check_backups(&api, &status, key).await?;
+            }
+            return Ok(());
         }
         KeyList::Cluster | KeyList::Import | KeyList::Ticket => {}
     }
@@ -160,9 +166,50 @@ pub(super) async fn retire(global: &Global, keyring: &Keyring, list: KeyList, ke
     match list {
         KeyList::Cluster => check_terminals(&trust, keyring, key)?,
         KeyList::Ticket => check_nats(&survey, key)?,
+        _ if may_be_held => return check_stations(&api, &status, key).await,
         _ => return Ok(()),
     }
-    check_streams(&survey, list, key)
+    check_streams(&survey, list, key)?;
+    // This check comes last, because its remedy can be --force.
+    if list == KeyList::Cluster && may_be_held && trust.never_seen > 0 {
+        return Err(refusal(format!(
+            "{} never connected, such as unsold stock, and may pin key set {key}. If their firmware has a newer \
+             set or accepts the published trust bundle, pass --force; all other checks have passed",
+            counted(trust.never_seen, "device")
+        )));
+    }
+    Ok(())
+}
+
+async fn check_backups(api: &Api, status: &Status, key: u32) -> Result<()> {
+    let responses = api.patient().get_from_each(endpoints::KEYS).await;
+    let nodes: Vec<_> = responses.into_iter().filter_map(|(url, uses)| Some((url, uses.ok()?))).collect();
+    if nodes.len() < status.members.len() {
+        return Err(coded(UNREACHABLE, format!("{UNCHANGED}not every member has checked its backups")));
+    }
+    for (url, uses) in nodes {
+        if let Some(backup) = uses.into_iter().filter(|it| it.key == key).find_map(|it| it.backup) {
+            return Err(refusal(format!(
+                "the node {url} needs device key {key} for {backup}. Wait until the backups from before the \
+                 rotation have expired, or pass --force to give them up"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Stations are offline, so the cluster does not know which import key they have.
+async fn check_stations(api: &Api, status: &Status, key: u32) -> Result<()> {
+    let is_open = |it: &&StationView| !it.revoked && it.used < it.quota && it.until > status.stamp;
+    let stations = lots::all(api).await?.stations;
+    let open = joined(stations.iter().filter(is_open).map(|it| it.station), ", ");
+    if open.is_empty() {
+        return Ok(());
+    }
+    Err(refusal(format!(
+        "these stations may still encrypt units to import key {key}: {open}. Once they have the new key, and you \
+         have imported their earlier units, pass --force"
+    )))
 }
 
 pub(super) async fn retire_segment_key(
@@ -292,13 +339,6 @@ fn check_terminals(trust: &TrustStatus, keyring: &Keyring, key: u32) -> Result<(
         .filter(|it| it.key_set == key)
         .partition(|it| can_catch_up(it, trust, keyring));
     let total = |groups: &[&TrustCount]| groups.iter().map(|it| it.terminals).sum::<u64>();
-    if trust.never_seen > 0 && key < keyring.progress(KeyList::Cluster).active {
-        say(&format!(
-            "muster: warning: {} never connected, such as unsold stock. Without key set {key}, firmware that pins \
-             it can activate only if it accepts the published trust bundle",
-            counted(trust.never_seen, "device")
-        ));
-    }
     let (terminals, advice) = match (total(&stranded), following.iter().map(|it| it.online).sum()) {
         (0, 0) => return Ok(()),
         (0, online) => (counted(online, "online terminal"), "Wait until they have re-keyed"),

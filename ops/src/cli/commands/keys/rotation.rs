@@ -72,13 +72,14 @@ pub(crate) struct StageArguments {
 
 /// Key rotation, step 3: remove an old key from the keyring
 ///
-/// The command refuses to remove a device key while any secret is still encrypted with it; the leader
-/// re-encrypts those secrets automatically. It refuses to remove a session key while terminals have sessions
+/// The command refuses to remove a device key while a secret or a kept backup is encrypted with it; the leader
+/// re-encrypts the secrets automatically. It refuses to remove a session key while terminals have sessions
 /// that use it; each terminal gets a new session when it renews its license token. A segment key is needed
 /// until the history that it encrypts has expired on every node, and from every backup.
 ///
-/// It refuses to remove a cluster key while terminals would be cut off, and a ticket key while a NATS server
-/// uses it.
+/// It refuses to remove a cluster key while terminals or unsold stock would be cut off, an import key while a
+/// station may use it, and a ticket key while a NATS server uses it. Backups, stock and stations never block
+/// the removal of a stolen device, cluster or import key.
 #[derive(Args)]
 pub(crate) struct RetireArguments {
     /// The cluster's keyring [default: the keyring in the context]

@@ -1,0 +1,84 @@
+//! Records in the data directory where the node's backups are. From that, the node knows whether one would survive its
+//! disk, and which device keys they need.
+
+use super::files::entries_of;
+use super::physical_disks::share_a_disk;
+use super::{Backup, BackupSummary, LastBackup, SUMMARY_FILE};
+use crate::disk::{Disk, OsDisk};
+use crate::error::StorageError;
+use crate::json_file;
+use events::ids::LogIndex;
+use events::keyring::rotation::KeyList;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+pub(super) const DESTINATIONS_FILE: &str = "backup-destinations.json";
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Destinations {
+    /// The oldest backup in each of the node's backup directories. It is used while that directory is not mounted, or
+    /// is hidden from the node.
+    oldest: BTreeMap<PathBuf, KeptBackup>,
+    /// The last backup that was uploaded, or written to another disk.
+    pub last_off_disk: Option<LastBackup>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct KeptBackup {
+    /// The device key that was active.
+    device_key: u32,
+    last_index: LogIndex,
+    dir: PathBuf,
+}
+
+impl Destinations {
+    pub fn read(disk: &dyn Disk, data: &Path) -> Result<Self, StorageError> {
+        Ok(json_file::read(disk, &data.join(DESTINATIONS_FILE))?.unwrap_or_default())
+    }
+
+    /// Records a new backup. Call it after pruning.
+    pub fn record(
+        data: &Path,
+        backup: &Backup,
+        last: LastBackup,
+        is_uploaded: bool,
+    ) -> Result<(), StorageError> {
+        let dir = backup.dir.canonicalize().map_err(StorageError::io("finding", &backup.dir))?;
+        let store = dir.parent().unwrap_or(&dir);
+        let mut record = Self::read(&OsDisk, data).unwrap_or_default();
+        record.oldest.extend(kept_in(store).into_iter().min().map(|oldest| (store.to_owned(), oldest)));
+        if is_uploaded || !share_a_disk(data, store) {
+            record.last_off_disk = Some(last);
+        }
+        json_file::persist(&OsDisk, &data.join(DESTINATIONS_FILE), &record)
+    }
+
+    /// Describes a backup that may need an old device key: one from while it was active, or from before the entry
+    /// `rewrapped_at`, which moved the last secrets to a newer key.
+    #[must_use]
+    pub fn needing_device_key(data: &Path, key: u32, rewrapped_at: LogIndex) -> Option<String> {
+        let record = Self::read(&OsDisk, data).unwrap_or_default();
+        if record.oldest.is_empty() && !matches!(LastBackup::read(&OsDisk, data), Ok(None)) {
+            return Some("its backups, whose directory is unknown until the next one".to_owned());
+        }
+        let kept = record.oldest.into_iter().flat_map(|(store, recorded)| match kept_in(&store) {
+            visible if visible.is_empty() => vec![recorded],
+            visible => visible,
+        });
+        let needing = kept.filter(|it| it.device_key <= key || it.last_index < rewrapped_at);
+        needing.max().map(|newest| newest.dir.display().to_string())
+    }
+}
+
+/// Includes renamed backups. The summaries are not authenticated, because they can only cause a refusal.
+fn kept_in(store: &Path) -> Vec<KeptBackup> {
+    let kept = |dir: PathBuf| {
+        let text = std::fs::read(dir.join(SUMMARY_FILE)).ok()?;
+        let summary =
+            serde_json::Deserializer::from_slice(&text).into_iter::<BackupSummary>().next()?.ok()?;
+        let device_key = summary.keys_in_use.get(KeyList::Device.as_str()).copied().unwrap_or(0);
+        Some(KeptBackup { device_key, last_index: summary.last_index, dir })
+    };
+    entries_of(store).unwrap_or_default().into_iter().filter_map(kept).collect()
+}
