@@ -64,6 +64,16 @@ async fn respond(
             service.release.wait().await;
             [("x-accel-redirect", "/docs/index.html")].into_response()
         }
+        "own-401" | "own-403" => {
+            let status: StatusCode = uri.path()[uri.path().len() - 3..].parse().unwrap();
+            let headers = [
+                ("content-type", "application/problem+json"),
+                ("www-authenticate", r#"Bearer realm="shop""#),
+                ("set-cookie", "login=; Max-Age=0"),
+                ("x-request-id", "7"),
+            ];
+            (status, headers, r#"{"title":"the cashier is signed out"}"#).into_response()
+        }
         "silent" => std::future::pending().await,
         "device" => header("muster-device").to_owned().into_response(),
         last => {

@@ -7,6 +7,7 @@ mod json_api;
 mod migration;
 mod playback;
 mod restarts;
+mod service_errors;
 
 use crate::shell::{Shell, blocks};
 use axum::body::Bytes;
