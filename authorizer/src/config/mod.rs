@@ -5,7 +5,7 @@ mod ranges;
 mod relay;
 mod route;
 
-pub use paths::{ChannelLimit, ChannelPattern, LimitedPath, PathLimit, PathPrefix};
+pub use paths::{ChannelLimit, ChannelPattern, NormalizedPath, PathLimit, PathPrefix};
 pub use relay::{HttpServer, RelayConfig};
 pub use route::Route;
 

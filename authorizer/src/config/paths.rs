@@ -1,4 +1,4 @@
-//! The limits that depend on a request's path, and how paths are compared.
+//! How limits and routes match a request's path, and the limits that depend on it.
 
 use super::Mode;
 use percent_encoding::percent_decode;
@@ -45,31 +45,29 @@ impl Default for ChannelLimit {
     }
 }
 
-/// A request's path as the most lenient service reads it, so that no other spelling evades a limit. Compare it without
-/// regard to case.
+/// A request's path as the most lenient service reads it, so that no other spelling evades a limit or a queue. Compare it
+/// without regard to case.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct LimitedPath<'a>(Cow<'a, [u8]>);
+pub struct NormalizedPath<'a>(Cow<'a, [u8]>);
 
-impl<'a> LimitedPath<'a> {
+impl<'a> NormalizedPath<'a> {
     #[must_use]
     pub fn of(uri: &'a [u8]) -> Self {
-        let path = uri.split(|byte| matches!(byte, b'?' | b'#')).next().unwrap_or_default();
+        NormalizedPath::of_path(uri.split(|byte| matches!(byte, b'?' | b'#')).next().unwrap_or_default())
+    }
+
+    fn of_path(path: &'a [u8]) -> Self {
         let is_plain = |pair: &[u8]| !matches!(pair, [_, b'%' | b';' | b'\\'] | [b'/', b'/' | b'.']);
         if let [b'/', rest @ ..] = path
             && path.windows(2).all(is_plain)
         {
-            return LimitedPath(rest.into());
+            return NormalizedPath(rest.into());
         }
         let decoded = Vec::from_iter(percent_decode(path));
         let segments = decoded.split(|byte| matches!(byte, b'/' | b'\\'));
         let without_parameters = segments.flat_map(|segment| segment.split(|byte| *byte == b';').take(1));
-        LimitedPath(resolved(without_parameters).into())
+        NormalizedPath(resolved(without_parameters).into())
     }
-}
-
-/// The path by which a reverse proxy chooses its location: decoded, and without empty segments and dot segments.
-pub(super) fn normalized(path: &str) -> Vec<u8> {
-    resolved(Vec::from_iter(percent_decode(path.as_bytes())).split(|byte| *byte == b'/'))
 }
 
 /// The result has no leading slash.
@@ -97,9 +95,9 @@ fn segment_length(path: &[u8]) -> usize {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
-#[serde(try_from = "String")]
+#[serde(from = "String")]
 pub struct PathPrefix {
-    /// Two spellings of one prefix are two limits, so that neither is dropped.
+    /// Two spellings of one prefix are two limits or routes, so that neither is dropped.
     written: String,
     path: Vec<u8>,
 }
@@ -107,9 +105,20 @@ pub struct PathPrefix {
 impl PathPrefix {
     /// A prefix also matches without its final slash.
     #[must_use]
-    pub fn matches(&self, path: &LimitedPath<'_>) -> bool {
+    pub fn matches(&self, path: &NormalizedPath<'_>) -> bool {
         strip_prefix(&path.0, &self.path).is_some()
             || self.path.strip_suffix(b"/").is_some_and(|directory| path.0.eq_ignore_ascii_case(directory))
+    }
+
+    /// Orders the prefixes that match a path. The one that covers most of it is the greatest, and then the one that
+    /// spells it exactly.
+    pub(super) fn specificity(&self, path: &NormalizedPath<'_>) -> (usize, bool) {
+        (self.path.len().min(path.0.len()), path.0.starts_with(&self.path))
+    }
+
+    /// Whether it is the start of a path, without a host, wildcard or query.
+    pub(super) fn is_plain(&self) -> bool {
+        self.written.trim().starts_with('/') && !self.written.contains(['?', '#', '*', '{'])
     }
 
     #[must_use]
@@ -118,17 +127,9 @@ impl PathPrefix {
     }
 }
 
-impl TryFrom<String> for PathPrefix {
-    type Error = &'static str;
-
-    fn try_from(written: String) -> Result<Self, Self::Error> {
-        let text = written.trim();
-        if !text.starts_with('/') || text.contains(['?', '#', '*', '{']) {
-            return Err(
-                "expected the start of a path, such as \"/api/search\", without a host, wildcard or query",
-            );
-        }
-        Ok(PathPrefix { path: LimitedPath::of(text.as_bytes()).0.into_owned(), written })
+impl From<String> for PathPrefix {
+    fn from(written: String) -> Self {
+        PathPrefix { path: NormalizedPath::of_path(written.trim().as_bytes()).0.into_owned(), written }
     }
 }
 
@@ -144,7 +145,7 @@ pub struct ChannelPattern {
 impl ChannelPattern {
     /// The channel is the longest part of one segment that fits.
     #[must_use]
-    pub fn channel_of<'a>(&self, path: &'a LimitedPath<'_>) -> Option<&'a [u8]> {
+    pub fn channel_of<'a>(&self, path: &'a NormalizedPath<'_>) -> Option<&'a [u8]> {
         let (first, after_wildcards) = self.before.split_first()?;
         let mut rest = strip_prefix(&path.0, first)?;
         for text in after_wildcards {
@@ -162,7 +163,7 @@ impl TryFrom<String> for ChannelPattern {
         const EXPECTED: &str = "expected the start of a path with one {channel}, such as \"/live/{channel}/\", without a \
                                 query; before {channel}, * stands for one whole segment";
         let text = Some(text.trim()).filter(|text| text.starts_with('/') && !text.contains(['?', '#']));
-        let path = LimitedPath::of(text.ok_or(EXPECTED)?.as_bytes());
+        let path = NormalizedPath::of(text.ok_or(EXPECTED)?.as_bytes());
         let (before, after) =
             str::from_utf8(&path.0).ok().and_then(|it| it.split_once(CHANNEL)).ok_or(EXPECTED)?;
         let is_valid = |segment: &str| segment == "*/" || !segment.contains(['*', '{', '}']);

@@ -1,7 +1,7 @@
 //! Checks the values of settings.
 
 use super::route::MAX_BODY;
-use super::{ChannelLimit, Config, Limits, PathLimit};
+use super::{ChannelLimit, Config, Limits, PathLimit, PathPrefix};
 use events::limits::{ACCESS_TOKEN_SECONDS_MAX, USAGE_WINDOW_SECONDS_MAX};
 use std::ops::RangeInclusive;
 
@@ -13,7 +13,9 @@ impl Config {
     pub(super) fn check(&self) -> Result<(), Invalid> {
         let Limits { requests, paths, channels, sessions, failed_attempts, networks, streams } = &self.limits;
         let relay = &self.relay;
-        if let Some(prefix) = relay.routes.keys().find(|prefix| !prefix.starts_with('/')) {
+        if let Some(prefix) =
+            relay.routes.keys().map(PathPrefix::as_str).find(|prefix| !prefix.starts_with('/'))
+        {
             return Err((
                 "relay.routes".to_owned(),
                 format!("a table of paths that start with a slash; got {prefix:?}"),
@@ -31,10 +33,18 @@ impl Config {
             ));
         }
         let mut queued = relay.routes.iter().filter(|(_, route)| route.capacity.is_some());
-        if let Some((prefix, _)) = queued.find(|(prefix, _)| prefix.contains(['*', '{', '?'])) {
+        if let Some((prefix, _)) = queued.find(|(prefix, _)| !prefix.is_plain()) {
             let expected =
                 "in a route whose name is a path prefix without a wildcard or query, such as \"/api/\"";
-            return Err(in_table("relay.routes", prefix)(("capacity".to_owned(), expected.to_owned())));
+            return Err(in_table("relay.routes", prefix.as_str())((
+                "capacity".to_owned(),
+                expected.to_owned(),
+            )));
+        }
+        if let Some(prefix) = paths.keys().find(|prefix| !prefix.is_plain()) {
+            let expected = "in a limit whose name is a path prefix without a host, wildcard or query, such as \"/api/search\"";
+            let invalid = ("per_minute".to_owned(), expected.to_owned());
+            return Err(in_table("limits.paths", prefix.as_str())(invalid));
         }
         if channels.paths.is_empty() && *channels != ChannelLimit::default() {
             let expected =
@@ -93,7 +103,7 @@ impl Config {
                 ("max_waiting", route.max_waiting, 1..=100_000, ""),
                 ("max_waiting_per_device", route.max_waiting_per_device, 1..=128, ""),
             ])
-            .map_err(in_table("relay.routes", prefix))?;
+            .map_err(in_table("relay.routes", prefix.as_str()))?;
         }
         Ok(())
     }

@@ -1,7 +1,6 @@
 //! The settings of the stream relay.
 
-use super::Route;
-use super::paths::normalized;
+use super::{NormalizedPath, PathPrefix, Route};
 use hyper::Uri;
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -16,9 +15,9 @@ pub struct RelayConfig {
     /// The service behind the [stream relay](../service/streams.md), as `http://HOST:PORT`; without it or a route, the
     /// relay is off.
     pub upstream: Option<HttpServer>,
-    /// Services by prefix of the normalized path, each a URL or a [table with a capacity](#fair-queuing); the longest
+    /// Services by [path prefix](#path-matching), each a URL or a [table with a capacity](#fair-queuing); the longest
     /// prefix wins.
-    pub routes: BTreeMap<String, Route>,
+    pub routes: BTreeMap<PathPrefix, Route>,
     /// The `listen` addresses of the service's authorizers, optionally including this one; a host name stands for all
     /// its addresses.
     pub peers: Vec<HttpServer>,
@@ -56,12 +55,10 @@ impl RelayConfig {
     /// The route with the longest matching prefix.
     #[must_use]
     pub fn route_for(&self, path: &str) -> Option<(&str, &Route)> {
-        let path = normalized(path);
-        let routes = self.routes.iter().map(|(prefix, route)| (normalized(prefix), (prefix.as_str(), route)));
-        routes
-            .filter(|(prefix, _)| path.starts_with(prefix))
-            .max_by_key(|(prefix, _)| prefix.len())
-            .map(|it| it.1)
+        let path = NormalizedPath::of(path.as_bytes());
+        let matching = self.routes.iter().filter(|(prefix, _)| prefix.matches(&path));
+        let (prefix, route) = matching.max_by_key(|(prefix, _)| prefix.specificity(&path))?;
+        Some((prefix.as_str(), route))
     }
 
     /// All services behind the relay.

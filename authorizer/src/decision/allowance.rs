@@ -6,7 +6,7 @@ use super::channels::Channels;
 use super::check::enforce;
 use super::rate::{Bucket, Rate};
 use super::refusal::Refusal;
-use crate::config::{LimitedPath, Limits, Mode, PathLimit};
+use crate::config::{Limits, Mode, NormalizedPath, PathLimit};
 use events::time::Timestamp;
 use std::hash::{BuildHasher as _, Hasher as _};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -91,7 +91,7 @@ impl Authorizer {
             if limits.paths.is_empty() && limits.channels.paths.is_empty() {
                 return Ok(());
             }
-            let paths = target.uris.map(|uri| uri.map(LimitedPath::of));
+            let paths = target.uris.map(|uri| uri.map(NormalizedPath::of));
             self.charge_prefixes(limits, allowance, &paths, &mut verdict, now)?;
             let limit = &limits.channels;
             for channel in paths.iter().flatten().filter_map(|path| self.channel_of(limits, path)) {
@@ -124,7 +124,7 @@ impl Authorizer {
         &self,
         limits: &Limits,
         allowance: &mut Allowance,
-        paths: &[Option<LimitedPath<'_>>],
+        paths: &[Option<NormalizedPath<'_>>],
         verdict: &mut Verdict,
         now: Timestamp,
     ) -> Result<(), Refusal> {
@@ -151,7 +151,7 @@ impl Authorizer {
     }
 
     /// A keyed hash of the channel's name, so that its length does not matter.
-    fn channel_of(&self, limits: &Limits, path: &LimitedPath<'_>) -> Option<u64> {
+    fn channel_of(&self, limits: &Limits, path: &NormalizedPath<'_>) -> Option<u64> {
         let name = limits.channels.paths.iter().find_map(|pattern| pattern.channel_of(path))?;
         let mut hasher = self.hasher.build_hasher();
         name.iter().for_each(|byte| hasher.write_u8(byte.to_ascii_lowercase()));

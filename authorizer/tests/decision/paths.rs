@@ -2,7 +2,7 @@
 
 use crate::settings::load;
 use crate::support::{HOME, Terminal, World};
-use authorizer::config::{ChannelPattern, LimitedPath};
+use authorizer::config::{ChannelPattern, NormalizedPath};
 use authorizer::decision::{Authorizer, Refusal, Target};
 use nodes_api::{DeviceAuthorization, DeviceLimit};
 use std::collections::BTreeSet;
@@ -190,7 +190,7 @@ fn a_pattern_finds_the_channel() {
         ("/*/tv/{channel}/", "/a/b/tv/one/1.ts", None),
     ] {
         let (pattern, path) =
-            (ChannelPattern::try_from(pattern.to_owned()).unwrap(), LimitedPath::of(uri.as_bytes()));
+            (ChannelPattern::try_from(pattern.to_owned()).unwrap(), NormalizedPath::of(uri.as_bytes()));
         assert_eq!(pattern.channel_of(&path), expected.map(str::as_bytes), "{uri}");
     }
 }

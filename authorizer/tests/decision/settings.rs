@@ -60,6 +60,14 @@ fn the_longest_route_chooses_the_upstream() {
 }
 
 #[test]
+fn of_routes_that_match_equally_the_one_with_the_spelling_of_the_path_wins() {
+    let text = "relay.routes = { '/a' = 'one:80', '/a/' = 'two:80', '/A/' = 'three:80', '/b?c' = 'four:80' }";
+    let relay = load(text).unwrap().relay;
+    let chosen = ["/a", "/a/", "/A/1", "/b"].map(|path| relay.route_for(path).map(|(prefix, _)| prefix));
+    assert_eq!(chosen, [Some("/a"), Some("/a/"), Some("/A/"), None]);
+}
+
+#[test]
 fn a_reload_names_the_settings_that_need_a_restart_and_keeps_the_others() {
     let mut changed = load("token_lifetime = 60\naudience = 'b'\nrelay.upstream = 'tv:80'").unwrap();
     assert_eq!(changed.keep_fixed_settings(&Config::default()), ["audience", "relay"]);

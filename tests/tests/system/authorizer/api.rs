@@ -206,3 +206,27 @@ async fn a_stopping_authorizer_finishes_a_write_that_has_no_queue() {
     assert_eq!(outcome(slow), "200");
     site.authorizers[0].stop().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_spelling_of_a_path_meets_both_its_limit_and_its_queue() {
+    let api = Api::default();
+    let route = format!("'/api/' = {{ upstream = '{}', capacity = 1, max_body = 0 }}", api.start());
+    let limit = "limits.paths.'/api/' = { per_minute = 1, burst = 1, mode = 'report' }";
+    let (site, relay) = Protected::with_routes(limit, &route).await;
+    let token = token_of(&site.player(0).await);
+    assert_eq!(outcome(post(relay, "/api/1", &token, 0, "")), "200");
+    // Only the queue refuses a body, and the limit names itself in the response.
+    let met = |path| {
+        let is_queued = outcome(post(relay, path, &token, 1, "a")) == "413 too_large";
+        (
+            Connection::get(relay, path, &token).header("muster-shadow-reason") == Some("path_limited"),
+            is_queued,
+        )
+    };
+    for path in ["/api/1", "//%61pi/1", "/API/1", "/api", "/api;v=2/1", "/api%5c1", "/a/..;/api/1"] {
+        assert_eq!(met(path), (true, true), "{path}");
+    }
+    for path in ["/apiary", "/api/../1", "/1?/api/"] {
+        assert_eq!(met(path), (false, false), "{path}");
+    }
+}
