@@ -140,6 +140,7 @@ struct StateInner {
     places: PermitPools,
     census: monitoring::census::Census,
     usage_budgets: authorizer::LogBudgets,
+    client_addresses: authorizer::ClientAddresses,
     last_read: log::past_events::PastChangesCache,
     /// The health issues from the last check, at most a second ago.
     last_troubles: parking_lot::Mutex<Vec<Finding>>,
@@ -255,6 +256,7 @@ impl ApiServer {
             places,
             census: monitoring::census::Census::default(),
             usage_budgets: authorizer::LogBudgets::default(),
+            client_addresses: authorizer::ClientAddresses::default(),
             last_read: log::past_events::PastChangesCache::default(),
             last_troubles: parking_lot::Mutex::default(),
             draining: draining.clone(),

@@ -689,7 +689,7 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "CLIENT_ADDRESSES_HIDDEN at {{ $labels.instance }}: an authorizer probably sees a CDN's addresses instead of the viewers', so ordinary viewers can be confined"
+          summary: "CLIENT_ADDRESSES_HIDDEN at {{ $labels.instance }}: an authorizer probably sees a CDN's addresses instead of the viewers', so shared tokens and clones can go undetected"
           next_step: "add the CDN's ranges to the authorizer's `trusted_proxies`, or to `set_real_ip_from` if you use nginx"
           runbook: docs/troubles.md#client_addresses_hidden
       - alert: MusterAuthorizerSilent

@@ -46,6 +46,7 @@ mod unknown_names;
 pub(crate) mod updates;
 mod usage;
 mod usage_site;
+mod viewer;
 
 pub use crate::apply::changes::{LicenseMoveView, PlanChange, TerminalLocation};
 pub use crate::state::api_token::ManagedToken;
@@ -83,3 +84,4 @@ pub use retention::{CustomerRecords, ExpiryPreview};
 pub use scenario::{AdoptionView, AllowanceView, Member, ObservationView, ScenarioFinding};
 pub use shop_warning::shop_advice;
 pub use usage::{CROWD_MIN, SessionSeen, SessionSurvey};
+pub use viewer::{Payer, Viewer};

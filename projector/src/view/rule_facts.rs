@@ -6,7 +6,7 @@ use crate::rules::scenario::Scenario;
 use crate::rules::scenario::limits::PLACES_MAX;
 use crate::state::counts::EVIDENCE_KEPT;
 use crate::state::observations::{OBSERVATIONS_KEPT, Observation};
-use events::ids::{AddressDigest, CustomerDigest, DeviceId, Slot};
+use events::ids::{AddressDigest, CustomerDigest, Slot};
 use events::vocabulary::network::NetworkFacts;
 use events::vocabulary::signal::CustomerKey;
 use serde::{Deserialize, Serialize};
@@ -73,13 +73,6 @@ impl Projector {
     #[must_use]
     pub fn network_facts(&self, slot: Slot) -> NetworkFacts {
         self.state.handle(slot).map(|handle| self.state.facts_at(handle).network).unwrap_or_default()
-    }
-
-    /// Whether this is the network of the device's last or previous NATS login.
-    #[must_use]
-    pub fn connects_from(&self, device: &DeviceId, address: AddressDigest) -> bool {
-        let handle = self.state.handle_of(device);
-        handle.is_some_and(|handle| self.state.row(handle).places.includes(address.as_bytes()) == Some(true))
     }
 
     /// Whether the log has the address of any device.

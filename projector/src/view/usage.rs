@@ -119,6 +119,17 @@ impl WorkingState {
         self.stamp.millis_since(heard) <= MISSED_HEARTBEATS * self.expected_interval(0, heard)
     }
 
+    fn allowed_silence_millis(&self, handle: DeviceHandle) -> u64 {
+        let row = self.row(handle);
+        MISSED_HEARTBEATS * self.expected_interval(self.throttle_in(handle, row), row.last_heard)
+    }
+
+    pub(super) fn misses_heartbeats(&self, handle: DeviceHandle) -> bool {
+        let licensed_at = self.license_at(handle).map_or(Timestamp::ZERO, |license| license.created_at);
+        let heard = self.row(handle).last_heard.max(licensed_at).max(self.round.listens_since);
+        self.stamp.millis_since(heard) > self.allowed_silence_millis(handle)
+    }
+
     fn is_outdated_token(&self, handle: DeviceHandle, session: &SessionSeen) -> bool {
         if session.refused {
             return self.license_at(handle).is_some_and(|license| session.lease < license.floor.to_open);
@@ -134,11 +145,7 @@ impl SessionSurvey {
         let handle = state.handle_of(&session.device)?;
         let (row, license) = (state.row(handle), state.license_at(handle)?);
         let source = state.sources.get(row.source).or_else(|| state.sources.get(license.source?))?;
-        let heard = row.last_heard.max(license.created_at).max(state.round.listens_since);
-        let unheard = state.stamp.millis_since(heard);
-        let patience =
-            MISSED_HEARTBEATS * state.expected_interval(state.throttle_in(handle, row), row.last_heard);
-        let is_silent = unheard > patience;
+        let is_silent = state.misses_heartbeats(handle);
         // If addresses are unknown, a NATS user that is entirely silent is treated as one site with a broken uplink.
         let elsewhere = match row.places.includes(session.address.as_bytes()) {
             Some(is_home) => !is_home,
@@ -170,7 +177,7 @@ impl SessionSurvey {
         } else if !session.refused {
             let entry = match is_silent {
                 // A terminal that was just switched on can play before its first heartbeat.
-                true if u64::from(session.age_seconds) * 1000 <= patience => None,
+                true if u64::from(session.age_seconds) * 1000 <= state.allowed_silence_millis(handle) => None,
                 true => due(UsageKind::WithoutHeartbeats, elsewhere),
                 false => due(UsageKind::CrowdedAddress, elsewhere).filter(|_| elsewhere),
             };

@@ -20,7 +20,7 @@ troubles! {
     /// A usage report has the pattern of a CDN whose addresses are taken for those of the viewers.
     CLIENT_ADDRESSES_HIDDEN {
         is_confidential: true, alert: warning("MusterClientAddressesHidden", "1m"),
-        cause: "an authorizer probably sees a CDN's addresses instead of the viewers', so ordinary viewers can be confined",
+        cause: "an authorizer probably sees a CDN's addresses instead of the viewers', so shared tokens and clones can go undetected",
         next_step: "add the CDN's ranges to the authorizer's `trusted_proxies`, or to `set_real_ip_from` if you use nginx",
     }
     /// The reports of a listed authorizer are overdue.

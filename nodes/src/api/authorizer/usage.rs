@@ -1,7 +1,7 @@
 //! Processes usage reports. The node keeps only anomalies and new service addresses, replaces addresses with digests,
 //! and logs a bounded number of entries.
 
-use super::require_level;
+use super::{client_addresses, require_level};
 use crate::api::ApiState;
 use crate::api::auth::access::Caller;
 use crate::api::http::extract::Write;
@@ -35,11 +35,11 @@ use std::time::Duration;
 const REFUSAL_SHOWN_FOR: Duration = Duration::from_secs(USAGE_WINDOW_SECONDS_MAX as u64 + 60);
 const INSTANCE_BYTES_MAX: usize = 64;
 /// Sessions compared with the state per read, which blocks the projector.
-const SESSIONS_AT_ONCE: usize = 1_000;
+pub(super) const SESSIONS_AT_ONCE: usize = 1_000;
 
 pub(in crate::api) async fn report(
     state: ApiState,
-    Write { body: report, caller, key, large, .. }: Write<UsageReport>,
+    Write { body: mut report, caller, key, large, .. }: Write<UsageReport>,
 ) -> ApiResult<UsageReceipt> {
     require_level(&state)?;
     Refused::unless_at_most("violations", report.violations.len(), VIOLATIONS_MAX)?;
@@ -53,11 +53,14 @@ pub(in crate::api) async fn report(
         return Err(Refused::malformed(format!("`instance` must have 1 to {INSTANCE_BYTES_MAX} bytes")));
     }
     state.deps.measures.authorizers.record_usage(&caller.name, &report.instance, report.window_seconds);
-    super::client_addresses::check(&state, &caller.name, &report);
+    let is_behind_cdn = client_addresses::check(&state, &caller.name, &report);
     let (instance, window_seconds) = (report.instance.clone(), report.window_seconds);
     let (projector, keyring) = (state.deps.projector.clone(), state.deps.keyring.current());
     let databases = state.deps.network_databases.clone();
-    let select = move || {
+    let mut select = move || {
+        if is_behind_cdn {
+            client_addresses::withhold(&projector, &keyring, &mut report);
+        }
         let (entries, addresses) = usage_entries(&projector, &keyring, &report);
         let mut devices = BTreeSet::from_iter(entries.iter().map(|entry| entry.device));
         let sightings = projector.read(|projector| {

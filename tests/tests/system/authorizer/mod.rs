@@ -1,6 +1,7 @@
 //! `muster authorizer` with real nodes and agents.
 
 mod api;
+mod cdn;
 mod changes;
 mod keyring;
 mod outages;
