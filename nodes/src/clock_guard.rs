@@ -5,10 +5,14 @@
 //! - Log time never goes backward, so a forward jump is accepted only after a majority has kept it for a while. Until
 //!   then, timestamps follow the monotonic clock. A starting node detects a jump by a member whose clock has not made it.
 //!   Without such a member, it cannot tell a jump from downtime, and trusts the majority.
+//! - A lone node has no second clock. It distrusts a long gap after the last entry as it does a jump, until its clock is
+//!   synchronized or has held for an hour.
 //! - If log time is ahead of the clocks, it advances at three quarters of their speed, so that timers and limits still
 //!   work.
 
+use events::limits::LOG_PAUSE_MILLIS;
 use events::time::Timestamp;
+use events::vocabulary::ClockJumpDoubted;
 use nodes_common::clock::Clock;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -26,7 +30,8 @@ pub const LOG_AHEAD_MILLIS_MAX: u64 = 30_000;
 /// their log time lags for that long.
 pub const DOUBT_MILLIS_MAX: u64 = 15 * 60_000;
 /// After a gap of this length in the log, a starting node waits for the clocks of all members, for [`MEMBERS_WAIT_MILLIS`].
-const LONG_GAP_MILLIS: u64 = 3_600_000;
+/// A lone node distrusts its unsynchronized clock for as long.
+const LONG_GAP_MILLIS: u64 = ClockJumpDoubted::MILLIS_MIN;
 const MEMBERS_WAIT_MILLIS: u64 = 30_000;
 const TIME_ZONE_MILLIS_MAX: u64 = 14 * 3_600_000;
 /// While log time is ahead of the clock, it runs slow by one millisecond in this many. Slowing it more would make
@@ -109,6 +114,9 @@ struct Anchors {
     ahead: Option<Anchor>,
     /// When a majority first agreed.
     started: Option<Anchor>,
+    has_stamped: bool,
+    /// `believed` continues from the last entry before a long gap.
+    is_after_gap: bool,
 }
 
 impl Anchors {
@@ -131,16 +139,34 @@ impl Anchors {
             || self.started.get_or_insert(now).millis_until(now) >= MEMBERS_WAIT_MILLIS
     }
 
+    /// Chooses the time of a lone node's first entry.
+    fn start_alone(&mut self, now: Anchor, log_time: Timestamp) {
+        self.is_after_gap = now.time.millis_since(log_time) > LONG_GAP_MILLIS;
+        // A pause in the log marks the recovery point of a restore.
+        let time = if self.is_after_gap { log_time.plus_millis(LOG_PAUSE_MILLIS) } else { now.time };
+        self.believed = Some(Anchor { time, ..now });
+        self.doubted = self.is_after_gap.then_some(now);
+    }
+
+    /// How long a jump of this size must hold.
+    fn doubt_millis(&self, jump_millis: u64) -> u64 {
+        jump_millis.min(if self.is_after_gap { LONG_GAP_MILLIS } else { DOUBT_MILLIS_MAX })
+    }
+
+    fn believe(&mut self, now: Anchor) {
+        (self.believed, self.doubted, self.is_after_gap) = (Some(now), None, false);
+    }
+
     fn agree(&mut self, now: Anchor) {
         let jump = self.believed.map_or(0, |believed| now.time.millis_since(believed.at(now)));
         if jump > CLOCK_APART_MILLIS_MAX {
             let since = self.doubted.filter(|since| since.leads_to(now)).unwrap_or(now);
-            if since.millis_until(now) < jump.min(DOUBT_MILLIS_MAX) {
+            if since.millis_until(now) < self.doubt_millis(jump) {
                 self.doubted = Some(since);
                 return;
             }
         }
-        (self.believed, self.doubted) = (Some(now), None);
+        self.believe(now);
     }
 
     /// Accepts a jump that the log has already made through another leader's timestamp.
@@ -148,7 +174,7 @@ impl Anchors {
         if let Some(jumped) =
             self.doubted.take_if(|jumped| jumped.time.millis_since(log_time) <= CLOCK_APART_MILLIS_MAX)
         {
-            self.believed = Some(jumped);
+            self.believe(jumped);
         }
     }
 
@@ -203,6 +229,7 @@ impl ClockGuard {
                 || anchors.start(now, log_time, ahead_millis, ahead_millis.len() + 1 >= members)
             {
                 anchors.agree(now);
+                self.end_gap_if_synchronized(&mut anchors);
                 self.verdict.send_replace(ClockVerdict::Agrees);
             }
         } else if ahead_millis.len() >= majority {
@@ -235,6 +262,12 @@ impl ClockGuard {
     /// Returns the timestamp for the next entry, given the previous entry's `log_time`.
     pub fn stamp(&self, log_time: Timestamp) -> Result<Timestamp, NoStamp> {
         let (verdict, mut anchors) = (self.verdict(), self.anchors.lock());
+        // Only a leader that has applied the whole log knows the time of the last entry.
+        let is_first = !std::mem::replace(&mut anchors.has_stamped, true);
+        if is_first && log_time > Timestamp::ZERO && self.members.load(Ordering::Relaxed) == 1 {
+            anchors.start_alone(self.read(), log_time);
+            self.end_gap_if_synchronized(&mut anchors);
+        }
         anchors.follow(log_time);
         let believed = match (verdict, anchors.believed) {
             (ClockVerdict::Off { by_millis }, _) => return Err(NoStamp::Off { by_millis }),
@@ -253,14 +286,32 @@ impl ClockGuard {
         anchors.follow(log_time);
         let (believed, since) = (anchors.believed?, anchors.doubted?);
         let by_millis = since.time.millis_since(believed.at(since));
-        let believed_in_millis = by_millis.min(DOUBT_MILLIS_MAX).saturating_sub(since.millis_until(now));
+        let believed_in_millis = anchors.doubt_millis(by_millis).saturating_sub(since.millis_until(now));
         Some(ClockJump { by_millis, believed_in_millis })
+    }
+
+    /// What a leader tells the projector about a long jump that log time has not followed.
+    pub fn jump_to_log(&self, log_time: Timestamp) -> Result<ClockJumpDoubted, NoStamp> {
+        let (stamp, now) = (self.stamp(log_time)?, self.read());
+        let held_millis = self.anchors.lock().doubted.map_or(0, |since| since.millis_until(now));
+        let by_millis = now.time.millis_since(stamp);
+        Ok(ClockJumpDoubted {
+            since: Timestamp::from_millis(stamp.as_millis().saturating_sub(held_millis)),
+            by_millis: if by_millis > LONG_GAP_MILLIS { by_millis } else { 0 },
+        })
     }
 
     /// How far `log_time` is ahead of a majority's clocks; 0 unless this node's clock agrees with that majority.
     #[must_use]
     pub fn log_ahead_millis(&self, log_time: Timestamp) -> u64 {
         if self.verdict() == ClockVerdict::Agrees { log_time.millis_since(self.now()) } else { 0 }
+    }
+
+    /// Reads the time after the status, because the time service may correct the clock in between.
+    fn end_gap_if_synchronized(&self, anchors: &mut Anchors) {
+        if anchors.is_after_gap && self.clock.is_synchronized() {
+            anchors.believe(self.read());
+        }
     }
 
     fn read(&self) -> Anchor {

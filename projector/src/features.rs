@@ -157,3 +157,5 @@ pub const AUDITED_CREATIONS: u16 = 15;
 pub const TOKEN_SUSPENSIONS: u16 = 16;
 /// The state records the last entry that rewrapped secrets, so that nodes know which backups need an old device key.
 pub const REWRAP_INDEX: u16 = 16;
+/// While the leader distrusts a long jump of its clock, leases and purchases allow for both times.
+pub const DOUBTED_JUMPS: u16 = 16;

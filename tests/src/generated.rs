@@ -102,7 +102,9 @@ impl AttackedCluster {
     /// may.
     pub async fn start(dir: &Path, devices: u32, copied: u32) -> Result<Self> {
         let (muster, patience) = (crate::muster(), Duration::from_secs(120));
-        let flags = format!("--devices {devices} --heartbeats 2000 --copied {copied} --begin 2h");
+        // The log ends half an hour ago, because a single node would distrust a long gap.
+        let begin = 30 + 2000 / devices;
+        let flags = format!("--devices {devices} --heartbeats 2000 --copied {copied} --begin {begin}m");
         // The generated agents answer no challenges. Without policies, devices are restricted at once, with no
         // challenge.
         let without_rules = |text: String| text.replace("adopt_shipped = true", "adopt_shipped = false");

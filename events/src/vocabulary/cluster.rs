@@ -2,6 +2,7 @@
 
 use crate::ids::{ClusterId, Generation, NodeId, RegionName};
 use crate::log::merkle::TreeHash;
+use crate::time::{HOUR_MILLIS, Timestamp};
 use rkyv::{Archive, Deserialize, Serialize};
 
 /// The first event of every log.
@@ -23,6 +24,20 @@ pub struct LevelRaised {
 /// Time passed without other events. Timers depend on the log's time.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct Tick {}
+
+/// The leader's clock is far ahead of log time, and the leader does not trust it yet. Either time may be the right one.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct ClockJumpDoubted {
+    /// The log time at which the doubt began.
+    pub since: Timestamp,
+    /// Zero ends the doubt, because the clock was corrected.
+    pub by_millis: u64,
+}
+
+impl ClockJumpDoubted {
+    /// Only a longer jump is logged.
+    pub const MILLIS_MIN: u64 = HOUR_MILLIS;
+}
 
 /// A signed head of the log ([`crate::log::checkpoint`]). It covers the entries before `size`, which were committed
 /// before it was signed. Every node compares `root` with its own.

@@ -54,8 +54,8 @@ pub use bulk_change::{
 };
 pub use challenge::{AbilitiesSeen, ChallengeOrdered};
 pub use cluster::{
-    CheckpointSigned, ClusterCreated, HeartbeatIntervalSet, LevelRaised, MemberAdded, MemberPlace,
-    MemberRemoved, Tick,
+    CheckpointSigned, ClockJumpDoubted, ClusterCreated, HeartbeatIntervalSet, LevelRaised, MemberAdded,
+    MemberPlace, MemberRemoved, Tick,
 };
 pub use flag::{ConfirmationWithdrawn, FlagCleared, FlagConfirmed};
 pub use hardware_key::{
@@ -311,6 +311,7 @@ vocabulary! {
     180 => ResellerTokenCreated since 15,
     181 => WriteScoped since 15,
     182 => QuotaChanged since 15,
+    198 => ClockJumpDoubted since 16,
     old:
 }
 

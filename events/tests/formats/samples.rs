@@ -469,6 +469,7 @@ fn subscriptions() -> Vec<Event> {
         HardwareKeyBound { device: device(), key: Some(key()), by: by(), reason: reason() }.into(),
         HardwareKeyUnbound { device: device(), by: by(), reason: reason() }.into(),
         HardwareKeyReplaced { device: device(), key: key(), by: by(), reason: reason() }.into(),
+        events::vocabulary::ClockJumpDoubted { since: Timestamp::from_millis(5), by_millis: 6 }.into(),
         HeartbeatIntervalSet { heartbeat_millis: 300_000, by: by(), reason: reason() }.into(),
         BindingChangeUndone { device: device(), change: 812, by: by(), reason: reason() }.into(),
     ]

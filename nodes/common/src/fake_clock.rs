@@ -2,7 +2,7 @@
 
 use crate::clock::{Clock, SystemClock};
 use events::time::Timestamp;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 /// By default it starts in 1970, and moves only when it is advanced.
 #[derive(Default)]
@@ -12,6 +12,7 @@ pub struct FakeClock {
     real: Option<SystemClock>,
     advanced_millis: AtomicU64,
     ahead_millis: AtomicI64,
+    is_synchronized: AtomicBool,
 }
 
 impl FakeClock {
@@ -46,6 +47,10 @@ impl FakeClock {
         self.ahead_millis.store(millis, Ordering::SeqCst);
     }
 
+    pub fn set_synchronized(&self) {
+        self.is_synchronized.store(true, Ordering::SeqCst);
+    }
+
     /// Sets the wall clock, in milliseconds since 1970.
     pub fn jump_to(&self, millis: u64) {
         self.ahead_millis
@@ -63,6 +68,10 @@ impl Clock for FakeClock {
 
     fn monotonic_millis(&self) -> u64 {
         self.real.as_ref().map_or(0, Clock::monotonic_millis) + self.advanced_millis.load(Ordering::SeqCst)
+    }
+
+    fn is_synchronized(&self) -> bool {
+        self.is_synchronized.load(Ordering::SeqCst)
     }
 }
 

@@ -9,6 +9,7 @@ use super::automation::AutomationSwitch;
 use super::checkpoint_signer::CheckpointSigner;
 use super::founding::founding_events;
 use super::rewrap::{self, Rewrapper};
+use crate::clock_guard::ClockGuard;
 use crate::proposer::Proposer;
 use crate::raft::leadership::LeadershipWatch;
 use crate::shared_projector::{EntryEffect, SharedProjector};
@@ -16,7 +17,8 @@ use events::ids::{ClusterId, Generation, LogIndex, Slot};
 use events::keyring::rotation::KeyList;
 use events::limits::BATCH_EVENTS_MAX;
 use events::vocabulary::{
-    ClusterCreated, Event, KeyringChanged, OperationOrdered, SegmentBoundary, SourceBanned, Tick,
+    ClockJumpDoubted, ClusterCreated, Event, KeyringChanged, OperationOrdered, SegmentBoundary, SourceBanned,
+    Tick,
 };
 use nodes_common::ticks;
 use projector::{Effect, Projector, WantBan, WantOperation};
@@ -37,6 +39,7 @@ pub struct Duties {
     pub leadership: LeadershipWatch,
     pub proposer: Proposer,
     pub projector: SharedProjector,
+    pub clock_guard: Arc<ClockGuard>,
     pub automation: AutomationSwitch,
     pub cluster: ClusterId,
     /// The interval that the first event grants, in milliseconds.
@@ -91,6 +94,7 @@ impl Duties {
                         (device_key, rewrap_from, rewrap_at) = (self.rewrapper.active_key(), Slot(0), now);
                     }
                     founded = founded || self.found().await;
+                    self.log_doubted_jump().await;
                     self.log_keyring().await;
                     if self.projector.read(|state| state.retention().is_boundary_due(state.stamp())) {
                         self.propose(vec![SegmentBoundary {}.into()]).await;
@@ -141,6 +145,18 @@ impl Duties {
                 && fold.customer_key().is_some()
                 && (!self.adopt_shipped || fold.policies().is_some())
         })
+    }
+
+    /// Logs a long jump of the clock that log time has not followed, and its correction.
+    async fn log_doubted_jump(&self) {
+        let Ok(jump) = self.clock_guard.jump_to_log(self.projector.read(Projector::stamp)) else { return };
+        let is_new = self.projector.read(|projector| {
+            projector.has_level(projector::features::DOUBTED_JUMPS)
+                && jump.by_millis.abs_diff(projector.doubted_jump_millis()) > ClockJumpDoubted::MILLIS_MIN
+        });
+        if is_new {
+            self.propose(vec![jump.into()]).await;
+        }
     }
 
     /// Logs the keyring's progress if it is ahead of the log: after a rotation step, or after a restore.

@@ -192,6 +192,7 @@ impl Core {
             leadership: self.leadership.clone(),
             proposer: self.proposer.clone(),
             projector: self.projector.clone(),
+            clock_guard: self.clock_guard.clone(),
             automation: self.automation.clone(),
             cluster: self.config.cluster,
             heartbeat_millis: self.config.limits.heartbeat_ms,

@@ -3,11 +3,11 @@
 
 use super::blocking::blocking;
 use crate::config::NodeConfig;
+use crate::shared_projector::SharedProjector;
 use crate::telemetry::measures::Measures;
 use events::log::keys::SegmentKeys;
 use events::time::Timestamp;
 use nodes_api::ArchiveView;
-use nodes_common::clock::Clock;
 use nodes_storage::config::RetentionConfig;
 use nodes_storage::disk::Disk;
 use nodes_storage::error::{Corruption, StorageError};
@@ -34,7 +34,8 @@ pub struct RetentionTask {
     pub disk: Arc<dyn Disk>,
     /// The data directory, and the bytes that must stay free there.
     pub data: (PathBuf, u64),
-    pub clock: Arc<dyn Clock>,
+    /// Ages count in log time, which does not follow a distrusted clock.
+    pub projector: SharedProjector,
     pub measures: Arc<Measures>,
 }
 
@@ -44,7 +45,7 @@ impl RetentionTask {
         config: &NodeConfig,
         keys: &SegmentKeys,
         disk: &Arc<dyn Disk>,
-        clock: &Arc<dyn Clock>,
+        projector: &SharedProjector,
         measures: &Arc<Measures>,
         gaps: &Arc<GapTracker>,
     ) -> Option<Self> {
@@ -62,7 +63,7 @@ impl RetentionTask {
             unproven,
             disk: disk.clone(),
             data: (data.clone(), config.limits.disk_reserve_bytes),
-            clock: clock.clone(),
+            projector: projector.clone(),
             measures: measures.clone(),
         })
     }
@@ -112,7 +113,7 @@ impl RetentionTask {
         let free_bytes =
             tokio::task::spawn_blocking(move || disk.free_bytes(&data).ok()).await.ok().flatten();
         let limits = within_disk(&self.config, &holdings, free_bytes.unwrap_or(u64::MAX), reserve_bytes);
-        let going = too_much(&holdings, &limits, self.clock.now());
+        let going = too_much(&holdings, &limits, self.projector.read(projector::Projector::stamp));
         for (log, through) in self.logs.iter().zip(going) {
             let Some(through) = through else { continue };
             let log = log.clone();

@@ -35,6 +35,7 @@ mod api_updates;
 mod automation;
 mod checkpoints;
 mod clock;
+mod clock_gap;
 mod cluster;
 mod config;
 mod expiry;

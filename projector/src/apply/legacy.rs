@@ -26,6 +26,7 @@ pub(super) fn refuse_later_event(step: &mut Step<'_>, event: &Event) -> Option<O
         | Event::DeviceRetired(_)
         | Event::CustomerErased(_) => (features::RETENTION, UNSUPPORTED),
         Event::ResellerTokenCreated(_) | Event::QuotaChanged(_) => (features::RESELLER_TOKENS, UNSUPPORTED),
+        Event::ClockJumpDoubted(_) => (features::DOUBTED_JUMPS, UNSUPPORTED),
         Event::WriteScoped(_) => return refuse_batch(step, features::RESELLER_TOKENS),
         _ => return None,
     };

@@ -211,6 +211,7 @@ impl Step<'_> {
             Event::KeyringChanged(event) => self.keyring_changed(&event),
             Event::TrustBundlePublished(event) => self.trust_bundle_published(event),
             Event::RetentionChanged(event) => self.retention_changed(event),
+            Event::ClockJumpDoubted(event) => self.clock_jump_doubted(&event),
             Event::SegmentBoundary(_) => self.segment_boundary(),
             Event::HorizonAdvanced(event) => self.horizon_advanced(event.horizon),
             Event::DeviceRetired(event) => self.device_retired(ordinal, &event),

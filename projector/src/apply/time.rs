@@ -18,6 +18,7 @@ use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
 
 impl Step<'_> {
     pub(crate) fn pass_time(&mut self) {
+        self.follow_doubted_jump();
         let mut reconsider = false;
         while let Some((timer, number)) = self.state.timers.next_due(self.now) {
             match timer {

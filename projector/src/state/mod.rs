@@ -29,6 +29,7 @@ pub(crate) mod detection;
 pub(crate) mod device;
 mod device_facts;
 pub(crate) mod device_history;
+pub(crate) mod doubted_jump;
 pub(crate) mod escalation;
 mod expiring_map;
 pub(crate) mod factory;
@@ -226,6 +227,8 @@ pub(crate) struct Additions {
     pub has_session_reports: bool,
     #[serde(with = "Since::<15>")]
     pub quotas: quota::Quotas,
+    #[serde(with = "Since::<16>")]
+    pub doubted_jump: doubted_jump::DoubtedJump,
 }
 
 impl State {

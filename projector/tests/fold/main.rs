@@ -20,6 +20,7 @@ mod comparing;
 mod conditions;
 mod connection_leaks;
 mod cool_downs;
+mod doubted_jump;
 mod explain;
 mod factory;
 mod fixed_lines;

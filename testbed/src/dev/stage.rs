@@ -76,7 +76,8 @@ pub(super) async fn set_up_for(
         dir.display()
     ));
     let usual = LocalPlan::new(&programs.muster, &programs.nats_server, dir, plan.nodes);
-    let clock = (purpose == Purpose::Attacks).then(history::clock);
+    let past_clock = (purpose == Purpose::Attacks).then(history::clock);
+    let clock = past_clock.clone().map(|clock| clock as _);
     let expect_backups = purpose == Purpose::Tests;
     let mut local =
         LocalCluster::start(LocalPlan { otlp: plan.otlp.as_deref(), clock, expect_backups, ..usual }).await?;
@@ -102,9 +103,9 @@ pub(super) async fn set_up_for(
         start_agent(&agent_plan, &burned.terminals[number], &users[GATE], &codes[number], purpose)
     };
     let mut copied = start(roles.copied).await?;
-    if purpose == Purpose::Attacks {
+    if let Some(clock) = past_clock {
         say(&format!("{} was activated {} hours ago; restarting the nodes", copied.0.device, history::HOURS));
-        history::return_to_present(&mut local, &mut copied.1).await?;
+        history::return_to_present(&mut local, &clock, &mut copied.1).await?;
     }
     let mut agents = Vec::new();
     for number in (0..AGENTS).filter(|number| *number != roles.copied) {

@@ -185,7 +185,7 @@ async fn every_page_after_the_demo() {
 async fn every_page_of_a_large_fleet() {
     let dir = tempfile::tempdir().unwrap();
     let muster = tests::muster();
-    let flags = format!("--devices {LARGE_DEVICES} --heartbeats 2000 --copied {LARGE_CASES} --begin 2h");
+    let flags = format!("--devices {LARGE_DEVICES} --heartbeats 2000 --copied {LARGE_CASES} --begin 40m");
     // Without policies, clones are restricted with no challenge, which generated devices would not answer.
     let without_policies = |text: String| text.replace("adopt_shipped = true", "adopt_shipped = false");
     let cluster = GeneratedCluster::lay_out(&muster, dir.path(), &flags, without_policies).unwrap();

@@ -9,7 +9,7 @@ use tests::generated::{GeneratedCluster, answer};
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_keeps_a_replay_snapshot_from_which_replays_and_back_tests_begin() {
     let (dir, muster, patience) = (tempfile::tempdir().unwrap(), tests::muster(), Duration::from_secs(120));
-    let flags = "--devices 200 --heartbeats 60000 --segment-bytes 500000 --begin 6h";
+    let flags = "--devices 200 --heartbeats 60000 --segment-bytes 500000 --begin 330m";
     let configure = |text| text + "\n[raft]\nsnapshot_entries = 3\n";
     let cluster = GeneratedCluster::lay_out(&muster, dir.path(), flags, configure).unwrap();
     let _node = cluster.start(&muster, patience).await.unwrap();

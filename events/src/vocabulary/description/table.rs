@@ -30,6 +30,7 @@ impl Event {
             Event::DeviceRetired(event) => super::retention::retirement(event),
             Event::CustomerErased(event) => super::retention::erasure(event),
             Event::SegmentBoundary(_) => describe("start a log segment", [], Unguarded).audit(Audit::Kind),
+            Event::ClockJumpDoubted(_) => describe("distrust the clock", [], Unguarded).audit(Audit::Kind),
             Event::HorizonAdvanced(_) => describe("expire old history", [], Unguarded).audit(Audit::Kind),
             Event::KeyringChanged(_) => describe("change the keyring", [], Unguarded).audit(Audit::Kind),
             Event::TrustBundlePublished(event) => describe("publish a trust bundle", [], Unguarded)

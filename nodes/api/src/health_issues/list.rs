@@ -185,8 +185,8 @@ troubles! {
     /// A majority of the wall clocks advanced more than 5 s beyond the elapsed time.
     CLOCKS_JUMPED {
         alert: critical("MusterClocksJumped", "30s"),
-        cause: "the members' clocks jumped forward, and log time will follow within 15 minutes",
-        next_step: "if the new time is wrong, fix time synchronization now, and do not restart any node until then",
+        cause: "the members' clocks jumped forward, and log time will follow within an hour",
+        next_step: "if the new time is wrong, fix time synchronization now, and with several nodes, restart none until then",
     }
     /// Log time is ahead, and has ended licenses that would still run by the clocks.
     LICENSES_ENDED_EARLY {

@@ -343,8 +343,9 @@ fn tree_indexer(
 }
 
 fn retaining(deps: &CoreDeps, recovered: &RecoveredNode) -> Result<Option<RetentionTask>, NodeError> {
-    let CoreDeps { config, keyring, clock, disk, measures, .. } = deps;
-    Ok(RetentionTask::of(config, &segment_keys(config, keyring)?, disk, clock, measures, &recovered.gaps))
+    let CoreDeps { config, keyring, disk, measures, .. } = deps;
+    let keys = segment_keys(config, keyring)?;
+    Ok(RetentionTask::of(config, &keys, disk, &recovered.projector, measures, &recovered.gaps))
 }
 
 fn point_keeper(deps: &CoreDeps, recovered: &RecoveredNode) -> ReplaySnapshotKeeper {

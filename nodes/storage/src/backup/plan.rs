@@ -429,6 +429,7 @@ pub fn name_of_change(event: &Event) -> Option<String> {
         | Event::LotFileSeen(_)
         | Event::KeyringChanged(_)
         | Event::SegmentBoundary(_)
+        | Event::ClockJumpDoubted(_)
         | Event::HorizonAdvanced(_)
         | Event::ConnectionSeen(_)
         | Event::NetworksDescribed(_)

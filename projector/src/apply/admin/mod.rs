@@ -1,6 +1,7 @@
 //! The cluster itself: creation, members, keys and restores.
 
 pub(super) mod authorizer_keys;
+mod clock_jump;
 pub(super) mod cluster;
 pub(super) mod keys;
 pub(super) mod legacy;

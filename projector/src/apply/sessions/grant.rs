@@ -28,7 +28,9 @@ impl WorkingState {
         if license.state != LicenseState::Active || lease == 0 {
             return None;
         }
-        let whole = given.plus_millis(u64::from(plan.lease_seconds) * 1000);
+        // A terminal that stayed on during an outage knows the time that the leader still doubts.
+        let start = given.plus_millis(self.additions.doubted_jump.by_millis);
+        let whole = start.plus_millis(u64::from(plan.lease_seconds) * 1000);
         let expires = license.service_ends();
         let lease_expires = if expires == Timestamp::ZERO { whole } else { whole.min(expires) };
         let license = license_id(&code.digest);

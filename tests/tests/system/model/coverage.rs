@@ -26,6 +26,8 @@ const EXEMPT: &[&str] = &[
     "TrustBundlePublished",
     "BundleVersionSeen",
     "LotFileSeen",
+    // The simulated log has no leader, and its clock is always right.
+    "ClockJumpDoubted",
     // It needs a NATS server.
     "ConnectionsLeaked",
     // It needs an identity provider.

@@ -14,6 +14,7 @@ mod in_place;
 mod key_retirement;
 mod keyring_at_rest;
 mod keyring_reload;
+mod long_gap;
 mod losses;
 mod lost_writes;
 mod no_backup;
