@@ -44,7 +44,7 @@ pub use history::snapshot::{LEVEL_BYTES as SNAPSHOT_LEVEL_BYTES, SnapshotError, 
 pub use parallel::{DoAll, Work};
 pub use rules::field_names::with_released_names;
 pub use rules::file::RuleError;
-pub use rules::{policy, settings, signal};
+pub use rules::{policy, released, settings, signal};
 pub use state::bans::Ban;
 pub use state::command::{Command, CommandResult};
 pub use state::factory::{Lot, Station};

@@ -1,14 +1,11 @@
 //! Raises the feature level once every member supports it, and adopts the shipped detection rules and policies in a new
-//! cluster. Adoption depends on `limits.adopt_shipped`, which `cluster init` writes, so that an older cluster keeps its
-//! behavior until an operator adopts rules.
+//! cluster. That depends on `limits.adopt_shipped`, which `cluster init` writes, so that a cluster can run without any.
 
 use super::levels::MemberLevels;
+use super::shipped::{self, BY, REASON};
 use events::keyring::Keyring;
 use events::vocabulary::{CustomerKeySet, Event, LevelRaised, PoliciesAdopted, ScenariosAdopted};
 use projector::{Projector, SNAPSHOT_VERSION, policy};
-
-const BY: &str = "muster";
-const REASON: &str = "shipped with this version";
 
 /// The events that remain to be proposed, provided that all members support them.
 #[must_use]
@@ -23,7 +20,7 @@ pub fn founding_events(
     }
     let mut events = Vec::new();
     if !fold.has_level(SNAPSHOT_VERSION) {
-        events.push(LevelRaised { level: SNAPSHOT_VERSION }.into());
+        events = shipped::with_adoptions(fold, LevelRaised { level: SNAPSHOT_VERSION });
     }
     // An event of a new level can be proposed only after the level was raised.
     if fold.has_level(SNAPSHOT_VERSION) && fold.customer_key().is_none() {

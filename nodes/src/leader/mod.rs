@@ -29,5 +29,6 @@ pub mod report_monitor;
 pub mod rewrap;
 pub mod room;
 pub mod serving;
+mod shipped;
 pub mod succession;
 pub mod transfer;

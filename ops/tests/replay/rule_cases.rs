@@ -28,8 +28,8 @@ fn the_summary_counts_the_failed_cases() {
 
 #[test]
 fn every_default_rule_of_a_release_can_be_shown() {
-    let released = include_str!("../../src/cli/commands/rule/released-defaults.txt");
-    let lines = released.lines().filter(|line| !line.starts_with('#'));
+    let released = include_str!("../../../projector/src/rules/released-defaults.txt");
+    let lines = released.lines().filter_map(|line| line.strip_prefix("rule "));
     let names = std::collections::BTreeSet::from_iter(lines.filter_map(|line| line.split(' ').next()));
     assert!(names.contains("part-exchanged"));
     for name in names {

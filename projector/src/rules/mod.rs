@@ -3,6 +3,7 @@
 pub(crate) mod field_names;
 pub(crate) mod file;
 pub mod policy;
+pub mod released;
 pub(crate) mod scenario;
 pub mod settings;
 pub mod signal;

@@ -1,4 +1,4 @@
-//! Finds rules in force that harm legitimate customers. Earlier versions shipped them, and an upgrade changes no rule.
+//! Finds rules in force that harm legitimate customers. An upgrade replaces only those that nobody has edited.
 
 use crate::apply::projector::Projector;
 use crate::rules::policy::{EscalationStep, Policy};

@@ -52,6 +52,7 @@ mod revocation;
 mod rule_names;
 mod sales;
 mod shell;
+mod shipped_rules;
 mod starting_points;
 mod streaming;
 mod support;

@@ -1,11 +1,7 @@
 //! Tells rules that an operator has tuned from the unmodified defaults of any release.
 
-use data_encoding::HEXLOWER;
+use projector::released::Released as _;
 use projector::scenario::{Scenario, ScenarioSet, shipped};
-use sha2::{Digest as _, Sha256};
-
-/// One [`fingerprint`] per line.
-const RELEASED_DEFAULTS: &str = include_str!("released-defaults.txt");
 
 /// The rules that releases up to 0.3.0 shipped, and that are now examples.
 #[allow(clippy::expect_used, reason = "a test reads this constant text")]
@@ -14,20 +10,11 @@ pub(super) fn former_defaults() -> ScenarioSet {
         .expect("the examples are valid")
 }
 
-fn fingerprint(scenario: &Scenario) -> String {
-    format!("{} {}", scenario.name, HEXLOWER.encode(&Sha256::digest(scenario.text())[..8]))
-}
-
-fn is_released(scenario: &Scenario) -> bool {
-    let fingerprint = fingerprint(scenario);
-    RELEASED_DEFAULTS.lines().any(|line| line == fingerprint)
-}
-
 /// The names of the active rules that are not a default of this version or an earlier one.
 pub(super) fn tuned(active: &ScenarioSet) -> Vec<String> {
     let defaults = shipped();
     let is_tuned =
-        |scenario: &&Scenario| defaults.get(&scenario.name) != Some(*scenario) && !is_released(scenario);
+        |scenario: &&Scenario| defaults.get(&scenario.name) != Some(*scenario) && !scenario.is_released();
     active.iter().filter(is_tuned).map(|scenario| scenario.name.clone()).collect()
 }
 
@@ -36,7 +23,7 @@ pub(super) fn withdrawn(active: &ScenarioSet) -> Vec<String> {
     let defaults = shipped();
     active
         .iter()
-        .filter(|rule| defaults.get(&rule.name).is_none() && is_released(rule))
+        .filter(|rule| defaults.get(&rule.name).is_none() && rule.is_released())
         .map(|rule| rule.name.clone())
         .collect()
 }
@@ -64,7 +51,11 @@ mod tests {
         let releases = recorded_defaults();
         assert!(releases.len() >= 3);
         for defaults in releases {
-            let missing: Vec<_> = defaults.iter().filter(|one| !is_released(one)).map(fingerprint).collect();
+            let missing: Vec<_> = defaults
+                .iter()
+                .filter(|one| !one.is_released())
+                .map(|one| format!("rule {} {}", one.name, one.digest()))
+                .collect();
             assert!(missing.is_empty(), "add to released-defaults.txt:\n{}", missing.join("\n"));
             let edited = Scenario { capacity: 77, ..defaults.get("forgery").unwrap().clone() };
             assert_eq!(
