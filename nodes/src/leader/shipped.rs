@@ -71,13 +71,13 @@ impl Past {
         self.is_untouched || self.level < level
     }
 
-    /// The shipped items that replace an unedited one, followed by the new ones. A set without any default gets none.
+    /// The shipped items that replace an unedited one, followed by the new ones. A set without an unedited default gets none.
     fn updates<'a, T: Released + PartialEq>(
         self,
         active: &[&T],
         shipped: impl Iterator<Item = &'a T>,
     ) -> Vec<&'a T> {
-        let uses_defaults = active.iter().any(|item| item.released_since().is_some());
+        let uses_defaults = active.iter().any(|item| item.is_released());
         let (mut replacing, mut new) = (Vec::new(), Vec::new());
         for item in shipped {
             let is_new = self.predates(item.released_since().unwrap_or(SNAPSHOT_VERSION));

@@ -79,7 +79,7 @@ fn keyring_in(cluster: &Path) -> Keyring {
 fn replay(cluster: &Path, mut visit: impl FnMut(&Projector)) {
     let mut replay = Replay::new(open_logs(&[cluster.join("nodes/1/data")], &keyring_in(cluster)).unwrap());
     while replay.next_up_to(Moment::END).unwrap().is_some() {
-        visit(replay.projector());
+        visit(replay.state());
     }
 }
 
@@ -103,7 +103,7 @@ async fn the_cluster_of_each_release_gets_the_current_rules_and_keeps_its_own_po
         let policies =
             policies.iter().filter(|it| !it.is_released()).map(|it| (it.name.clone(), it.digest()));
         assert_eq!(Vec::from_iter(rules.chain(policies)), [], "add these to released-defaults.txt");
-        let policies_in = |cluster| {
+        let policies_in = |cluster: &Path| {
             let mut policies = Vec::new();
             replay(cluster, |state| policies = state.policies().map(|it| it.policies).unwrap_or_default());
             policies
@@ -121,12 +121,7 @@ async fn the_cluster_of_each_release_gets_the_current_rules_and_keeps_its_own_po
 
         let rules = ScenarioSet::read_adopted(&shown.stdout).unwrap();
         assert!(rules == shipped(), "{} has other rules: {:?}", recorded.display(), names(&rules));
-        let policies = policies_in(dir.path());
-        assert!(own.iter().all(|policy| policies.contains(policy)), "{policies:?}");
-        assert!(
-            policies.iter().all(|it| own.contains(it) || it.name.starts_with("service-")),
-            "{policies:?}"
-        );
+        assert_eq!(policies_in(dir.path()), own);
     }
 }
 
@@ -151,7 +146,7 @@ impl OldCluster {
         let mut batch = Batch::new(BatchId { node: 1, boot: 1, counter: index });
         events.iter().for_each(|event| batch.push(event).unwrap());
         let payload = stamped(Timestamp::from_millis(1_800_000_000_000 + index), &batch.encode().unwrap());
-        self.0.apply(index, &payload).unwrap();
+        drop(self.0.apply(index, &payload).unwrap());
     }
 
     fn with_rules(mut self, rules: &ScenarioSet, (by, reason): (&str, &str)) -> Self {
