@@ -97,7 +97,7 @@ fn a_station_keeps_accepting_a_component_format_that_it_used_before_and_refuses_
     assert_eq!(burn("2", "02:00:5E:10:00:02").code, 2, "a station that burned small letters");
 
     // Simulate a station directory from an earlier version, which lacks this file.
-    std::fs::remove_file(dir.join("station/spellings")).unwrap();
+    _ = std::fs::remove_file(dir.join("station/spellings"));
     assert_eq!(burn("2", "\u{feff}02:00:5E:10:00:02").code, 2);
     assert_eq!(burn("2", "02:00:50:10:00:02").code, 0, "it has no letter");
     assert_eq!(burn("3", "02:00:5E:10:00:03").code, 2, "nothing shows that the station has used capitals");

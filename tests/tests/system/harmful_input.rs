@@ -28,9 +28,9 @@ async fn a_number_that_a_spreadsheet_has_rounded_replaces_no_label() {
 #[tokio::test(flavor = "multi_thread")]
 async fn codes_for_centuries_need_confirmation() {
     let staged = tests::staged_on(1, &tests::programs(), 10).await;
-    let issue = "code issue --count 1 --for 365y --out codes.csv";
+    let issue = "code issue --count 1 --for 365y --out cards.csv";
     assert_eq!(run(&staged, issue).code, 2);
-    assert!(!staged.dir.path().join("codes.csv").exists());
+    assert!(!staged.dir.path().join("cards.csv").exists());
     assert_eq!(run(&staged, &format!("{issue} --allow-distant-date")).code, 0);
 }
 

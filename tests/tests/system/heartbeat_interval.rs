@@ -35,7 +35,7 @@ async fn a_long_interval_is_reported_and_a_lease_that_cannot_be_renewed_is_refus
     assert_eq!(run("code issue --count 1 --out long.csv --lease-hours 4").stderr, "");
 
     let refused = run("cluster set-heartbeat 3h --reason test");
-    assert!(refused.code == 4 && refused.stderr.contains("at most 1 hour 30 minutes"), "{}", refused.stderr);
+    assert!(refused.code == 4 && refused.stderr.contains("at most 2 hours"), "{}", refused.stderr);
 
     let set_plan = |lease: &str| {
         let set = run(&format!("plan set p{lease} --entitlement tv --lease {lease} --reason test"));
