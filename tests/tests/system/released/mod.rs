@@ -1,7 +1,8 @@
-//! Backward compatibility tests. `tests/released` contains the stored files, requests and responses of each release.
+//! Backward compatibility tests. `tests/released` contains the stored files of each release, and the interface of the last.
 //! docs/internals/releases.md describes how to record them.
 
 mod authorizer;
+mod data;
 mod licenses;
 mod life;
 mod names;

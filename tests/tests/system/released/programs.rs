@@ -1,6 +1,6 @@
 //! Tests released programs with current ones. `MUSTER_RELEASED` names their folder; `./ops/test released` runs them.
 
-use super::{recorded, releases_with, text_of};
+use super::{recorded, release_named, text_of};
 use crate::support::ran;
 use events::ids::{GATE, NodeId};
 use nodes_api::Status;
@@ -377,25 +377,22 @@ async fn the_released_command_line_keeps_the_service_rules_when_it_changes_other
     assert!(service_rules(&cluster).iter().eq(expected));
 }
 
-/// The recording of these programs. Several releases print the same version, so their API routes identify them.
-fn recording_of(released: &Programs) -> PathBuf {
-    let routes = |document: &str| -> BTreeSet<String> {
-        let document: Value = serde_json::from_str(document).unwrap();
-        document["paths"].as_object().unwrap().keys().cloned().collect()
-    };
-    let own = routes(&ran(Command::new(&released.muster).args(["node", "openapi"]).output().unwrap()).stdout);
-    let recordings = releases_with("session.jsonl").into_iter();
-    let matching = recordings.filter(|release| routes(&text_of(release.join("openapi.json"))) == own);
-    let newest = matching.max_by_key(|release| text_of(release.join("time.txt")));
-    newest.expect("tests/released has a recording of the programs in MUSTER_RELEASED")
+/// One cell of these programs' row in the table of releases.
+fn release_table_cell(released: &Programs, column: usize) -> String {
+    let version = ran(Command::new(&released.muster).arg("--version").output().unwrap()).stdout;
+    let start = format!("| {} |", version.split_whitespace().last().unwrap());
+    let table = text_of(tests::root().join("docs/internals/releases.md"));
+    let row = table.lines().find(|row| row.starts_with(&start)).expect("the table lists each release");
+    row.split('|').nth(column).unwrap().trim_matches([' ', '`']).to_owned()
 }
 
-/// The highest feature level of these programs, from the table of releases.
+fn recording_of(released: &Programs) -> PathBuf {
+    release_named(&release_table_cell(released, 2))
+}
+
+/// The highest feature level of these programs.
 pub(crate) fn level_of(released: &Programs) -> u16 {
-    let commit = format!("`{}`", recording_of(released).file_name().unwrap().display());
-    let table = text_of(tests::root().join("docs/internals/releases.md"));
-    let row = table.lines().find(|row| row.contains(&commit)).expect("the table lists each recording");
-    row.split('|').nth(4).unwrap().trim().parse().unwrap()
+    release_table_cell(released, 4).parse().unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -45,38 +45,43 @@ fn close(path: &Path) {
     path.read_dir().into_iter().flatten().for_each(|entry| close(&entry.unwrap().path()));
 }
 
+/// Copies a release's files, and gives them certificates and free ports, which it returns in the order of `PORTS`.
+pub(super) fn unpack(release: &Path) -> (TempDir, Vec<SocketAddr>) {
+    let dir = tempfile::tempdir().unwrap();
+    let file = |name: &str| dir.path().join(name);
+    control::dirs::copy_dir(&release.join("files"), dir.path(), |_| false).unwrap();
+    let free = testbed::ports::free(PORTS.len()).unwrap();
+    let with_ports =
+        [CONFIG, "cluster/context.json", "cluster/edge.json", "terminal/agent.toml", "nats/nats.conf"];
+    for name in with_ports.into_iter().filter(|name| file(name).exists()) {
+        let put = |text: String, (old, new): (&u16, &SocketAddr)| {
+            text.replace(&format!("127.0.0.1:{old}"), &new.to_string())
+        };
+        fs::write(file(name), PORTS.iter().zip(&free).fold(text_of(file(name)), put)).unwrap();
+    }
+    close(dir.path());
+    let keyring = read_keyring(&file("cluster/keyring.json")).unwrap();
+    let cluster = keyring.cluster;
+    let year = SystemClock::new().now().to_string()[..4].parse().unwrap();
+    let authority = Authority::generate(cluster, year).unwrap();
+    let node = authority.certify_node(cluster, 1, "127.0.0.1").unwrap();
+    for (name, certified) in [("cluster/ca", authority.own()), ("cluster/nodes/1/node", &node)] {
+        nodes_client::files::write_secret(&file(&format!("{name}.pem")), certified.certificate.as_bytes())
+            .unwrap();
+        nodes_client::files::write_secret(&file(&format!("{name}.key")), certified.key.as_bytes()).unwrap();
+    }
+
+    (dir, free)
+}
+
 impl RestartedNode {
     /// Starts a node from the release's snapshot, and returns once it has raised the feature level.
     pub(super) async fn start(release: &Path) -> Self {
-        let dir = tempfile::tempdir().unwrap();
+        let (dir, free) = unpack(release);
         let file = |name: &str| dir.path().join(name);
-        control::dirs::copy_dir(&release.join("files"), dir.path(), |_| false).unwrap();
-        let free = testbed::ports::free(PORTS.len()).unwrap();
-        let with_ports = [CONFIG, "cluster/context.json", "cluster/edge.json", "terminal/agent.toml"];
-        for name in with_ports.into_iter().filter(|name| file(name).exists()) {
-            let put = |text: String, (old, new): (&u16, &SocketAddr)| {
-                text.replace(&format!("127.0.0.1:{old}"), &new.to_string())
-            };
-            fs::write(file(name), PORTS.iter().zip(&free).fold(text_of(file(name)), put)).unwrap();
-        }
-        close(dir.path());
         let keyring = read_keyring(&file("cluster/keyring.json")).unwrap();
-        let cluster = keyring.cluster;
-        let year = SystemClock::new().now().to_string()[..4].parse().unwrap();
-        let authority = Authority::generate(cluster, year).unwrap();
-        let node = authority.certify_node(cluster, 1, "127.0.0.1").unwrap();
-        for (name, certified) in [("cluster/ca", authority.own()), ("cluster/nodes/1/node", &node)] {
-            nodes_client::files::write_secret(
-                &file(&format!("{name}.pem")),
-                certified.certificate.as_bytes(),
-            )
-            .unwrap();
-            nodes_client::files::write_secret(&file(&format!("{name}.key")), certified.key.as_bytes())
-                .unwrap();
-        }
-
         nodes_client::tls::install_provider();
-        let root = reqwest::Certificate::from_pem(authority.own().certificate.as_bytes()).unwrap();
+        let root = reqwest::Certificate::from_pem(text_of(file("cluster/ca.pem")).as_bytes()).unwrap();
         let http = reqwest::Client::builder().tls_backend_rustls().tls_certs_only([root]).no_proxy();
         let config = NodeConfig::load(&file(CONFIG)).unwrap();
         let time = Timestamp::from_millis(text_of(release.join("time.txt")).trim().parse().unwrap());

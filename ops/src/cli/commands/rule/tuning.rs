@@ -31,19 +31,26 @@ pub(super) fn withdrawn(active: &ScenarioSet) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::Value;
+    use control::offline::{open_logs, read_keyring};
+    use events::vocabulary::Event;
+    use nodes_storage::backup::events_of;
+    use std::path::PathBuf;
 
-    /// The defaults of each recorded release, as its CLI first sent them.
+    /// The defaults of each recorded release, as its cluster adopted them at its start.
     fn recorded_defaults() -> Vec<ScenarioSet> {
         let releases = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/released")).unwrap();
-        let defaults = |requests: String| {
-            let mut requests = requests.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
-            let check = requests.find(|request| request["path"] == "/v1/scenarios/check").unwrap();
-            let body: Value = serde_json::from_str(check["body"].as_str().unwrap()).unwrap();
-            ScenarioSet::read_adopted(body["text"].as_str().unwrap()).unwrap()
+        let defaults = |cluster: PathBuf| {
+            let keyring = read_keyring(&cluster.join("keyring.json")).unwrap();
+            let mut logs = open_logs(&[cluster.join("nodes/1/data")], &keyring).unwrap();
+            let entries = std::iter::from_fn(|| logs.next_entry().unwrap());
+            let adopted = entries.flat_map(|it| events_of(&it.entry)).filter_map(|event| match event {
+                Event::ScenariosAdopted(adopted) => Some(adopted.text),
+                _ => None,
+            });
+            ScenarioSet::read_adopted(&adopted.last().unwrap()).unwrap()
         };
-        let files = releases.map(|release| release.unwrap().path().join("requests.jsonl"));
-        files.filter_map(|file| std::fs::read_to_string(file).ok()).map(defaults).collect()
+        let clusters = releases.map(|release| release.unwrap().path().join("files/cluster"));
+        clusters.filter(|cluster| cluster.exists()).map(defaults).collect()
     }
 
     #[test]
