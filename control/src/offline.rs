@@ -4,6 +4,7 @@
 //!   directories ──▶ logs.rs ──▶ replay.rs ┬─▶ the state at a moment.rs ──▶ differences.rs, device_history.rs
 //!   (read_ahead.rs) merges      replays   └─▶ export/: events and projections as tables
 //!   start.rs: finds where to start reading for a time range
+//!   erasures.rs: removes erased text from every entry and state that is shown
 //!   audit.rs: compares the history with signed tree heads
 //!   bytes_read.rs: tracks progress through the files
 //!   errors.rs: describes file errors, and what can still be read
@@ -15,6 +16,7 @@ pub mod back_test;
 mod bytes_read;
 pub mod device_history;
 pub mod differences;
+mod erasures;
 mod errors;
 pub mod export;
 mod logs;
@@ -30,6 +32,7 @@ pub mod what_if;
 
 pub use affected::items_about;
 pub use bytes_read::BytesRead;
+pub use erasures::Erasures;
 pub use errors::refusal;
 pub use logs::Logs;
 pub use moment::{Moment, Span};

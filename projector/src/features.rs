@@ -159,3 +159,5 @@ pub const TOKEN_SUSPENSIONS: u16 = 16;
 pub const REWRAP_INDEX: u16 = 16;
 /// While the leader distrusts a long jump of its clock, leases and purchases allow for both times.
 pub const DOUBTED_JUMPS: u16 = 16;
+/// The state lists what was erased, and an erasure covers the reasons for codes, cases, exemptions and pending writes.
+pub const LISTED_ERASURES: u16 = 16;

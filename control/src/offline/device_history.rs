@@ -37,7 +37,7 @@ pub fn device_story(
         story.follow(replay.state(), !since.is_after(folded.index, replay.stamp()));
     }
     replay.check_reached(until)?;
-    let state = replay.state();
+    let state = &*replay.shown_state()?;
     let view = state.slot_of(&device).and_then(|slot| state.device(slot));
     let summary = view.map(|view| view.summary()).ok_or_else(|| unknown(device, state.applied()))?;
     Ok(ReplayedHistory { applied: state.applied(), summary, lines: story.end(state) })

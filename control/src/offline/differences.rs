@@ -114,7 +114,7 @@ pub fn between(
         on_entry(replay);
     }
     replay.check_reached(to)?;
-    let mut differences = compare(&mut before, replay.projector(), None, |slot, fact| causes.of(slot, fact));
+    let mut differences = compare(&mut before, replay, None, |slot, fact| causes.of(slot, fact))?;
     (differences.from.skipped, differences.to.skipped) = (skipped, replay.skipped().clone());
     Ok(differences)
 }
@@ -152,8 +152,7 @@ pub fn of_logs(
     }
     left.check_reached(until)?;
     right.check_reached(until)?;
-    let mut differences =
-        compare(left.projector(), right.projector(), other, |slot, fact| causes.of(slot, fact));
+    let mut differences = compare(left.projector(), right, other, |slot, fact| causes.of(slot, fact))?;
     differences.say_skipped(left, right);
     Ok(differences)
 }
@@ -167,13 +166,13 @@ impl Differences {
 
 pub(super) fn compare(
     before: &mut Projector,
-    after: &mut Projector,
+    replay: &mut Replay,
     first_other_entry: Option<OtherEntry>,
     cause: impl Fn(Slot, &'static str) -> Option<(LogIndex, String)>,
-) -> Differences {
+) -> Result<Differences> {
     // Computing a digest needs `&mut` only for its cache.
-    let (from, to) = (summary_of(before), summary_of(after));
-    let (before, after) = (&*before, &*after);
+    let (from, to) = (summary_of(before), summary_of(replay.projector()));
+    let (before, after) = (&*before, replay.state());
     let slots: BTreeSet<Slot> = before.devices().chain(after.devices()).map(|device| device.slot()).collect();
     let mut devices = Vec::new();
     for slot in slots {
@@ -195,19 +194,24 @@ pub(super) fn compare(
     let is_other = |flag: &&Flag| {
         before.flag(&flag.id).is_none_or(|old| old.cleared != flag.cleared) && !is_of_device(flag)
     };
-    let flags = after.flags().filter(is_other).map(Into::into).collect();
-    Differences { from, to, first_other_entry, devices, flags, flags_only: None }
+    let flags = shown_flags(replay, after.flags().filter(is_other))?;
+    Ok(Differences { from, to, first_other_entry, devices, flags, flags_only: None })
+}
+
+fn shown_flags<'a>(replay: &Replay, flags: impl Iterator<Item = &'a Flag>) -> Result<Vec<FlagView>> {
+    let shown = replay.shown_state()?;
+    Ok(flags.filter_map(|flag| shown.flag(&flag.id)).map(Into::into).collect())
 }
 
 /// Finds the flags (by kind, subject and time) that only one of two replays of a log has.
-pub(super) fn flags_only(from: &Projector, to: &Projector) -> FlagsOnly {
+pub(super) fn flags_only(from: &Replay, to: &Replay) -> Result<FlagsOnly> {
     let lacks = |other: &Projector, flag: &Flag| {
         !other.flags_of(&flag.subject).any(|one| one.class() == flag.class() && one.raised == flag.raised)
     };
-    FlagsOnly {
-        from: from.flags().filter(|flag| lacks(to, flag)).map(Into::into).collect(),
-        to: to.flags().filter(|flag| lacks(from, flag)).map(Into::into).collect(),
-    }
+    let only = |own: &Replay, other: &Replay| {
+        shown_flags(own, own.state().flags().filter(|flag| lacks(other.state(), flag)))
+    };
+    Ok(FlagsOnly { from: only(from, to)?, to: only(to, from)? })
 }
 
 fn summary_of(projector: &mut Projector) -> StateSummary {
@@ -311,7 +315,7 @@ impl Causes {
     pub(super) fn fold(&mut self, replay: &mut Replay, entry: &HistoryEntry) -> Result<ReplayedEntry> {
         // Which devices an entry changes is known only after replaying it. The facts before it must be stored for all
         // devices that it may change, so its events are read first.
-        let about = about(replay.state(), entry)?;
+        let about = about(replay, entry)?;
         for device in about.keys() {
             if let Some(slot) = replay.state().slot_of(device) {
                 self.known.entry(slot).or_insert_with(|| facts(replay.state(), slot));
@@ -351,7 +355,8 @@ impl Causes {
 }
 
 /// The devices that an entry's events concern, with descriptions.
-fn about(state: &Projector, entry: &HistoryEntry) -> Result<BTreeMap<DeviceId, String>> {
+fn about(replay: &Replay, entry: &HistoryEntry) -> Result<BTreeMap<DeviceId, String>> {
+    let state = replay.state();
     let mut about: BTreeMap<DeviceId, String> = BTreeMap::new();
     let payload = match &entry.entry.body {
         EntryBody::Batch(payload) => payload,
@@ -362,7 +367,7 @@ fn about(state: &Projector, entry: &HistoryEntry) -> Result<BTreeMap<DeviceId, S
     let batch =
         access(bytes).with_context(|| format!("{} at offset {}", entry.file.display(), entry.offset))?;
     // The projector refuses or skips an event that cannot be read.
-    for event in batch.decode_events().filter_map(Result::ok) {
+    for event in replay.shown_events(entry)?.into_iter().flatten() {
         for device in state.devices_of(&event) {
             about
                 .entry(device)

@@ -1,11 +1,12 @@
 //! Replays a log's history entry by entry.
 
+use super::erasures::Erasures;
 use super::logs::Logs;
 use super::moment::{Moment, Span};
 use super::rewrite::with_events_replaced;
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
-use events::batch::{BatchError, split_stamp};
+use events::batch::{BatchError, access, split_stamp};
 use events::ids::LogIndex;
 use events::log::record::{EntryBody, LogPosition};
 use events::time::Timestamp;
@@ -16,6 +17,7 @@ use nodes_storage::log_reader::HistoryEntry;
 use projector::scenario::Note;
 use projector::settings::Settings;
 use projector::{AppliedEntry, ApplyError, Change, Effect, Outcomes, Projector};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -28,6 +30,8 @@ pub struct Replay {
     /// An entry that was read, but is after the requested moment.
     lookahead: Option<HistoryEntry>,
     projector: Projector,
+    /// None for a replay that shows nothing, or has no files.
+    erasures: Option<Arc<Erasures>>,
     skip_unknown: bool,
     skipped: BTreeMap<u16, u64>,
     /// Whether an entry was replayed.
@@ -42,7 +46,7 @@ pub struct Replay {
 pub struct ReplayedEntry {
     pub index: LogIndex,
     pub term: u64,
-    /// The batch's bytes and its outcomes; none for an entry without a batch.
+    /// The batch's bytes and its outcomes; none for an entry without a batch. Output needs [`Replay::shown_events`].
     pub batch: Option<(Bytes, Outcomes)>,
     pub changes: Vec<Change>,
     pub effects: Vec<Effect>,
@@ -61,6 +65,7 @@ impl Replay {
             started_after: None,
             lookahead: None,
             projector: Projector::new(),
+            erasures: None,
             skip_unknown: false,
             skipped: BTreeMap::new(),
             has_entry: false,
@@ -74,6 +79,19 @@ impl Replay {
     #[must_use]
     pub fn after(self, state: Projector) -> Self {
         Replay { started_after: Some(state.applied()), projector: state, has_entry: true, ..self }
+    }
+
+    #[must_use]
+    pub(super) fn concealing(self, erasures: Option<Arc<Erasures>>) -> Self {
+        Replay { erasures, ..self }
+    }
+
+    /// A replay without logs, to which the caller passes the entries that this one reads.
+    #[must_use]
+    pub fn follower(&self) -> Self {
+        Replay::new(Logs::new(Vec::new()))
+            .skipping_unknown(self.skip_unknown)
+            .concealing(self.erasures.clone())
     }
 
     /// From now on a separate thread reads each log.
@@ -184,7 +202,27 @@ impl Replay {
         &mut self.projector
     }
 
-    /// The state so far, for reading.
+    /// The state so far without erased text, for output. Its digest is not that of the log.
+    pub fn shown_state(&self) -> Result<Cow<'_, Projector>> {
+        Ok(match &self.erasures {
+            Some(erasures) => erasures.state()?.shown_state(&self.projector),
+            None => Cow::Borrowed(&self.projector),
+        })
+    }
+
+    /// An entry's events without erased text, for output. Unknown kinds are `None`.
+    pub fn shown_events(&self, entry: &HistoryEntry) -> Result<Vec<Option<Event>>> {
+        let EntryBody::Batch(payload) = &entry.entry.body else { return Ok(Vec::new()) };
+        let at = || format!("{} at offset {}", entry.file.display(), entry.offset);
+        let batch = split_stamp(payload).and_then(|(_, batch)| access(batch)).with_context(at)?;
+        let mut erased = match &self.erasures {
+            Some(erasures) => erasures.erased_events(entry.entry.at.index, payload)?,
+            None => BTreeMap::new(),
+        };
+        Ok(batch.decode_events().enumerate().map(|(at, event)| erased.remove(&at).or(event.ok())).collect())
+    }
+
+    /// The state so far. It may contain erased text, so output needs [`Replay::shown_state`].
     #[must_use]
     pub fn state(&self) -> &Projector {
         &self.projector

@@ -1,6 +1,7 @@
 //! Finds where to start reading for a range of the log: at a replay snapshot, at the horizon, or at the segment that
 //! contains a moment.
 
+use super::erasures::Erasures;
 use super::errors::expired;
 use super::logs::Logs;
 use super::moment::{Moment, Span};
@@ -57,7 +58,7 @@ pub fn open_replay(data: &[PathBuf], keyring: &Keyring, span: Span) -> Result<Re
     let horizon = horizon_before(data, span)?;
     let load = |point: OpenPoint| point.load(|index, stamp| span.can_begin_after(index, stamp));
     let (logs, start) = open_after_point(data, keyring, span, load)?;
-    Ok(match (start, horizon) {
+    let replay = match (start, horizon) {
         (Some(start), _) => Replay::new(logs).after(start.state),
         (None, Some(horizon)) => {
             let start = starting_points(data, keyring, 0)?.horizons().load(&horizon).map_err(|why| {
@@ -74,7 +75,9 @@ pub fn open_replay(data: &[PathBuf], keyring: &Keyring, span: Span) -> Result<Re
             Replay::new(after_horizon(logs, Some(&horizon))).after(start.state)
         }
         (None, None) => Replay::new(logs),
-    })
+    };
+    let first = replay.started_after.map_or(0, |index| index + 1);
+    Ok(replay.concealing(Some(Arc::new(Erasures::of(data, keyring, first)))))
 }
 
 /// The entries after the last replay snapshot before `span`, and what `read` extracts from that snapshot. Without a

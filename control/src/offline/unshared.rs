@@ -3,7 +3,6 @@
 use super::affected::{devices_by_event, in_words};
 use super::{Moment, Replay, Span, entries_end, horizon_of, open_log, open_near, refusal};
 use anyhow::Result;
-use events::batch::access;
 use events::ids::{DeviceId, LogIndex};
 use events::keyring::Keyring;
 use events::time::Timestamp;
@@ -50,12 +49,12 @@ fn apply(replay: &mut Replay, entry: &HistoryEntry, shared: LogIndex) -> Result<
     let mut writes = Vec::new();
     let is_shared = entry.entry.at.index <= shared;
     let devices = if is_shared { Vec::new() } else { devices_by_event(entry, replay.state()) };
-    let entry = replay.apply(entry)?;
-    let Some((payload, outcomes)) = entry.batch.filter(|(_, it)| !is_shared && !it.duplicate) else {
+    let replayed = replay.apply(entry)?;
+    let Some((_, outcomes)) = replayed.batch.filter(|(_, it)| !is_shared && !it.duplicate) else {
         return Ok(writes);
     };
-    let events = access(&payload)?.decode_events().collect::<Result<Vec<_>, _>>()?;
-    if events.iter().any(|event| matches!(event, Event::ClusterCreated(_))) {
+    let events = replay.shown_events(entry)?;
+    if events.iter().flatten().any(|event| matches!(event, Event::ClusterCreated(_))) {
         return Ok(writes);
     }
     for ((event, outcome), devices) in events.into_iter().zip(&outcomes.events).zip(devices) {
@@ -67,8 +66,8 @@ fn apply(replay: &mut Replay, entry: &HistoryEntry, shared: LogIndex) -> Result<
             Outcome::Repeated { .. } => break,
             _ => continue,
         }
-        if name_of_change(&event).is_some() {
-            let (index, at, summary) = (entry.index, outcomes.stamp, summary_of(&event));
+        if let Some(event) = event.filter(|event| name_of_change(event).is_some()) {
+            let (index, at, summary) = (replayed.index, outcomes.stamp, summary_of(&event));
             writes.push(UnsharedWrite { index, at, devices, summary, event, known_committed: true });
         }
     }

@@ -42,11 +42,10 @@ pub fn of_settings(
         on_entry(left);
     }
     left.check_reached(until)?;
-    let mut differences =
-        compare(left.projector(), right.projector(), None, |slot, fact| causes.of(slot, fact));
+    let mut differences = compare(left.projector(), right, None, |slot, fact| causes.of(slot, fact))?;
     differences.say_skipped(left, right);
     differences.flags.clear();
-    differences.flags_only = Some(super::differences::flags_only(left.state(), right.state()));
+    differences.flags_only = Some(super::differences::flags_only(left, right)?);
     Ok(differences)
 }
 

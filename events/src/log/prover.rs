@@ -33,6 +33,10 @@ pub enum ProverError {
     Entry { index: LogIndex, source: BatchError },
     #[error("entry {index} has no item {number}: it carries {count}")]
     NoItem { index: LogIndex, number: u32, count: usize },
+    #[error(
+        "item {number} of entry {index} contains the text of an erased customer, which a proof would show"
+    )]
+    Erased { index: LogIndex, number: u32 },
     #[error("the log ends after {got} entries, but the checkpoint covers {size}")]
     TooShort { got: u64, size: u64 },
     #[error("these entries are not those that the checkpoint covers: their root hash differs")]

@@ -17,6 +17,7 @@ pub mod challenge;
 pub mod cluster;
 pub mod description;
 pub mod flag;
+mod free_text;
 pub mod hardware_key;
 pub mod heartbeat;
 pub mod keys;

@@ -79,18 +79,30 @@ pub struct CustomerErased {
     pub by: String,
 }
 
+impl CustomerErased {
+    /// Its kind, by which a reader finds erasures without decoding other events.
+    pub const KIND: u16 = 168;
+}
+
 /// The cluster's key for digests of erased payment references.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, serde::Deserialize, Clone, Copy, PartialEq, Eq)]
 pub struct ReferenceKey(pub [u8; 32]);
 
 impl ReferenceKey {
+    const PREFIX: &str = "erased-";
+
+    /// Whether [`ReferenceKey::conceal`] has made this reference.
+    #[must_use]
+    pub fn is_digest(reference: &str) -> bool {
+        let is_hex = |text: &str| text.len() == 24 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+        reference.strip_prefix(Self::PREFIX).is_some_and(is_hex)
+    }
+
     /// Replaces a reference with its digest, unless it is one already.
     pub fn conceal(&self, reference: &mut String) {
-        const PREFIX: &str = "erased-";
-        let is_digest = |text: &str| text.len() == 24 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-        if !reference.strip_prefix(PREFIX).is_some_and(is_digest) {
+        if !Self::is_digest(reference) {
             let digest = hmac_sha384_mac(&self.0, &[reference.as_bytes()]).finalize().into_bytes();
-            *reference = format!("{PREFIX}{}", data_encoding::HEXLOWER.encode(&digest[..12]));
+            *reference = format!("{}{}", Self::PREFIX, data_encoding::HEXLOWER.encode(&digest[..12]));
         }
     }
 }

@@ -24,3 +24,11 @@ fn a_description_has_the_author_reason_and_device_of_its_event() {
         }
     }
 }
+
+#[test]
+fn the_reason_of_every_event_with_a_subject_can_be_erased() {
+    for mut event in samples().into_iter().filter(|event| !event.description().subjects.is_empty()) {
+        let reason = event.description().reason.map(str::to_owned);
+        assert_eq!(event.reason_mut().cloned(), reason, "{}", event.name());
+    }
+}

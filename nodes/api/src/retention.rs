@@ -112,6 +112,10 @@ pub struct CustomerErasure {
     pub records: CustomerRecords,
     /// The text is gone from the log once the horizon reaches this entry. Null without `confirm`.
     pub index: Option<LogIndex>,
+    /// By when the encrypted files of all nodes will have lost the text, if the cluster keeps running. Null while expiry is
+    /// off or on hold.
+    #[serde(default)]
+    pub files_expire_at: Option<Timestamp>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize, utoipa::IntoParams)]

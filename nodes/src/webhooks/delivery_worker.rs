@@ -142,8 +142,13 @@ impl DeliveryWorker {
         for (ordinal, change) in changes.iter().enumerate() {
             if self.hook.wants(EventKind::of(change)) {
                 let place = (self.generation_at(changed.index), changed.index, ordinal);
-                let change = self.projector.read(|fold| fold.with_reference(change));
-                outbox.send(&CloudEvent::of(self.to.cluster, place, *stamp, &change)).await;
+                let (cluster, index, stamp) = (self.to.cluster, changed.index, *stamp);
+                let (projector, change) = (self.projector.clone(), change.clone());
+                let event = move || {
+                    let shown = projector.read(|state| state.shown_change(index, &change));
+                    CloudEvent::of(cluster, place, stamp, &shown)
+                };
+                outbox.send_current(event).await;
             }
         }
         outbox.came_to(changed.index);

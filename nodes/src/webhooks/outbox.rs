@@ -48,7 +48,8 @@ pub(super) struct Destination {
 struct Outgoing {
     id: String,
     kind: &'static str,
-    body: Vec<u8>,
+    /// Builds the event for each attempt, because a customer may be erased while it waits.
+    build: Box<dyn Fn() -> CloudEvent + Send + Sync>,
     happened: Timestamp,
     /// The cursor from which the next leader would resume while this event is pending.
     after: LogIndex,
@@ -102,8 +103,15 @@ impl Outbox {
 
     /// Returns once the event is accepted, rejected, or queued after a 400.
     pub(super) async fn send(&mut self, event: &CloudEvent) {
+        let event = event.clone();
+        self.send_current(move || event.clone()).await;
+    }
+
+    /// Like [`Outbox::send`], for an event whose data depends on the present state.
+    pub(super) async fn send_current(&mut self, build: impl Fn() -> CloudEvent + Send + Sync + 'static) {
+        let event = self.outgoing(build);
         let is_other_type = self.waiting.iter().rev().all(|waiting| waiting.kind != event.kind);
-        self.waiting.push_back(Arc::new(self.outgoing(event)));
+        self.waiting.push_back(Arc::new(event));
         self.publish_oldest();
         if is_other_type {
             self.try_waiting().await;
@@ -122,14 +130,9 @@ impl Outbox {
         }
     }
 
-    fn outgoing(&self, event: &CloudEvent) -> Outgoing {
-        Outgoing {
-            id: event.id.clone(),
-            kind: event.kind,
-            body: event.body(),
-            happened: event.at,
-            after: self.read,
-        }
+    fn outgoing(&self, build: impl Fn() -> CloudEvent + Send + Sync + 'static) -> Outgoing {
+        let CloudEvent { id, kind, at, .. } = build();
+        Outgoing { id, kind, build: Box::new(build), happened: at, after: self.read }
     }
 
     async fn try_waiting(&mut self) {
@@ -189,7 +192,8 @@ impl Outbox {
 
     /// Whether the receiver accepts a test event or, if `repeats`, the last event that it accepted.
     async fn takes_another(&self, repeats: bool) -> bool {
-        let test = self.outgoing(&CloudEvent::test(self.to.cluster, self.to.clock.now()));
+        let (cluster, now) = (self.to.cluster, self.to.clock.now());
+        let test = self.outgoing(move || CloudEvent::test(cluster, now));
         if self.post(&test).await == AttemptResult::Taken {
             return true;
         }
@@ -261,7 +265,8 @@ impl Outbox {
     }
 
     async fn post(&self, event: &Outgoing) -> AttemptResult {
-        self.to.receiver.post(&event.id, self.to.clock.now().as_millis() / 1000, &event.body).await
+        let body = (event.build)().body();
+        self.to.receiver.post(&event.id, self.to.clock.now().as_millis() / 1000, &body).await
     }
 
     /// Returns between 50% and 100% of the backoff delay, so that attempts do not coincide.

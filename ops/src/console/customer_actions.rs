@@ -8,7 +8,7 @@ use super::{Console, Notice};
 use anyhow::{Result, ensure};
 use control::output::counted;
 use nodes_api::billing::CreateLicense;
-use nodes_api::{EraseCustomer, endpoints};
+use nodes_api::{CustomerErasure, EraseCustomer, endpoints};
 use projector::names::same;
 
 pub(super) async fn create_license(console: &Console, form: &Form) -> Result<Notice> {
@@ -35,13 +35,15 @@ pub(super) async fn erase(console: &Console, form: &Form) -> Result<Notice> {
         "nothing was erased: type the customer as the title of this page shows it"
     );
     let request = EraseCustomer { name, confirm: true, by: Some(console.by.clone()) };
-    let records = console.api.post(endpoints::ERASE_CUSTOMER, &request).await?.records;
+    let CustomerErasure { records, files_expire_at, .. } =
+        console.api.post(endpoints::ERASE_CUSTOMER, &request).await?;
     let mut warnings = Vec::from_iter(
         records.shared_references.iter().map(|it| format!("other codes keep the reference {it}")),
     );
     if records.paid_licenses > 0 {
         warnings.push(format!("service continues for {}", counted(records.paid_licenses, "license")));
     }
-    let text = "The customer was erased. The log and backups keep the data until they expire.".to_owned();
+    let until = files_expire_at.map_or_else(|| "they expire".to_owned(), |time| time.to_string());
+    let text = format!("The customer was erased. The encrypted log files keep the data until {until}.");
     Ok(Notice { page: Some(format!("/license/{license}")), warnings, ..text.into() })
 }

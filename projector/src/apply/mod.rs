@@ -21,7 +21,7 @@ pub(crate) mod lookup;
 pub mod outcome;
 pub(crate) mod projector;
 mod repeated_batch;
-mod retention;
+pub(crate) mod retention;
 mod rollouts;
 pub(crate) mod sessions;
 pub(crate) mod step;

@@ -1,6 +1,7 @@
 //! The stored state, together with the projector's runtime data.
 
 use super::detect::trial::Trial;
+use super::retention::legacy::UnstoredErasures;
 use crate::rules::settings::Settings;
 use crate::state::State;
 use crate::state::index::Index;
@@ -20,6 +21,7 @@ pub(crate) struct WorkingState {
     pub unlogged_customer_key: Option<CustomerKey>,
     /// Set if this projector is a back-test that gets notes instead of a log.
     pub trial: Option<Box<Trial>>,
+    pub unstored_erasures: UnstoredErasures,
 }
 
 impl Deref for WorkingState {

@@ -12,6 +12,7 @@
 
 use super::invariants::{Violation, check_indexed};
 use crate::apply::projector::Projector;
+use crate::apply::retention;
 use crate::apply::working_state::WorkingState;
 use crate::parallel::{DoAll, one_by_one};
 use crate::state::State;
@@ -85,8 +86,9 @@ impl Projector {
     }
 
     fn restore(stored: State, do_all: DoAll<'_>) -> Result<Projector, SnapshotError> {
-        let state = WorkingState { index: Index::of(&stored, do_all), stored, ..WorkingState::default() };
+        let mut state = WorkingState { index: Index::of(&stored, do_all), stored, ..WorkingState::default() };
         check_indexed(&state, do_all)?;
+        retention::legacy::infer_unstored_erasures(&mut state);
         Ok(Projector { state })
     }
 }

@@ -117,6 +117,18 @@ impl Login {
         indices
     }
 
+    /// Replaces the records for which `replacement` returns another.
+    pub(crate) fn replace(&mut self, replacement: impl Fn(&AuditRecord) -> Option<AuditRecord>) {
+        for list in [&mut self.older, &mut self.newer] {
+            let found = list.numbered().filter_map(|(at, record)| Some((at, replacement(record)?)));
+            for (at, new) in Vec::from_iter(found) {
+                if let Some(record) = list.get_mut(at) {
+                    *record = new;
+                }
+            }
+        }
+    }
+
     /// The login's changes, newest first, skipping those that are too recent. The skipped changes must form a suffix of
     /// the list.
     pub(crate) fn latest_first(

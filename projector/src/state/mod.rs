@@ -30,6 +30,7 @@ pub(crate) mod device;
 mod device_facts;
 pub(crate) mod device_history;
 pub(crate) mod doubted_jump;
+pub(crate) mod erasures;
 pub(crate) mod escalation;
 mod expiring_map;
 pub(crate) mod factory;
@@ -229,6 +230,8 @@ pub(crate) struct Additions {
     pub quotas: quota::Quotas,
     #[serde(with = "Since::<16>")]
     pub doubted_jump: doubted_jump::DoubtedJump,
+    #[serde(with = "Since::<16>")]
+    pub erasures: erasures::Erasures,
 }
 
 impl State {

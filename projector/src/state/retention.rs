@@ -98,6 +98,18 @@ impl Retention {
         }
     }
 
+    /// By when an entry of `now` will have expired, if the cluster keeps running. `None` if expiry is off or on hold.
+    #[must_use]
+    pub fn expiry_of_new_entry(&self, now: Timestamp) -> Option<Timestamp> {
+        // The entry waits for the next segment boundary, and that for the allowance in `cutoff_for`.
+        let after = |age: u64| {
+            let step = step_of(age);
+            now.plus_millis(age.saturating_add(step + step.min(HOUR_MILLIS)))
+        };
+        let scheduled = self.scheduled.map(|(age, due)| after(age).max(due));
+        self.max_age_millis.map(after).into_iter().chain(scheduled).min().filter(|_| self.holds.is_empty())
+    }
+
     /// The highest index and time that the next horizon may have, if one is due.
     #[must_use]
     pub fn next_horizon(&self, now: Timestamp) -> Option<(LogIndex, Timestamp)> {

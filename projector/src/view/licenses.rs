@@ -183,26 +183,11 @@ impl Projector {
         self.state.index.labels.find(&self.state.labels, label, Slot(0))
     }
 
-    /// Adds the license's reference to a change before it is sent. Stored changes omit it, so that an erased reference
-    /// appears in no response.
-    #[must_use]
-    pub fn with_reference(&self, change: &Change) -> Change {
-        let mut told = change.clone();
-        if let Change::License { license, reference, .. }
-        | Change::LicenseActivated { license, reference, .. }
-        | Change::Code { code: license, reference, .. }
-        | Change::LicenseMoved(LicenseMoveView { license, reference, .. }) = &mut told
-        {
-            *reference = self.reference(license).map(ToOwned::to_owned);
-        }
-        told
-    }
-
     /// The changes for event streams, which released clients must be able to read.
     #[must_use]
-    pub fn for_streams(&self, changes: &[Change]) -> Vec<Change> {
+    pub fn for_streams(&self, index: LogIndex, changes: &[Change]) -> Vec<Change> {
         let known = changes.iter().filter(|change| !matches!(change, Change::Code { .. }));
-        known.map(|change| self.with_reference(change)).collect()
+        known.map(|change| self.shown_change(index, change)).collect()
     }
 }
 

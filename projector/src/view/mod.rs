@@ -13,6 +13,7 @@ mod charts;
 mod codes;
 pub(crate) mod device;
 mod device_history;
+mod erased;
 pub(crate) mod escalation;
 mod explanation;
 pub mod find;

@@ -9,6 +9,8 @@ use crate::offline::replay::{Replay, ReplayedEntry};
 use anyhow::{Context as _, Result};
 use events::batch::access;
 use events::ids::{DeviceId, LogIndex};
+use events::vocabulary::{Event, Tick};
+use projector::Projector;
 use projector::view::LicenseMoveView;
 use serde_json::Value;
 
@@ -180,7 +182,7 @@ pub(super) fn write(
             continue;
         }
         match table {
-            Table::Events => events(&folded, devices, filter, put)?,
+            Table::Events => events(&folded, replay.shown_events(&entry)?, devices, filter, put)?,
             Table::Heartbeats => heartbeats(replay, &folded, filter, put)?,
             Table::Devices | Table::Flags | Table::Operations | Table::Licenses => {}
         }
@@ -193,20 +195,27 @@ pub(super) fn write(
     };
     match table {
         Table::Events | Table::Heartbeats => Ok(()),
-        Table::Devices => devices(replay, filter, put),
-        Table::Flags => flags(replay, filter, put),
-        Table::Operations => operations(replay, filter, put),
-        Table::Licenses => licenses(replay, filter, put),
+        Table::Devices => devices(&*replay.shown_state()?, filter, put),
+        Table::Flags => flags(&*replay.shown_state()?, filter, put),
+        Table::Operations => operations(&*replay.shown_state()?, filter, put),
+        Table::Licenses => licenses(&*replay.shown_state()?, filter, put),
     }
 }
 
-fn events(folded: &ReplayedEntry, devices: Vec<Vec<DeviceId>>, filter: &Filter, put: Put<'_>) -> Result<()> {
+fn events(
+    folded: &ReplayedEntry,
+    events: Vec<Option<Event>>,
+    devices: Vec<Vec<DeviceId>>,
+    filter: &Filter,
+    put: Put<'_>,
+) -> Result<()> {
     let Some((bytes, outcomes)) = &folded.batch else { return Ok(()) };
     let batch = access(bytes).with_context(|| format!("entry {}", folded.index))?;
     for (ordinal, ((event, outcome), devices)) in
-        batch.decode_events().zip(&outcomes.events).zip(devices).enumerate()
+        events.into_iter().zip(&outcomes.events).zip(devices).enumerate()
     {
-        let event = event.with_context(|| format!("entry {}", folded.index))?;
+        // The replay has skipped an unknown kind as a tick.
+        let event = event.unwrap_or_else(|| Tick {}.into());
         if !filter.wants_kind(event.name()) || !filter.wants_any(&devices) {
             continue;
         }
@@ -251,8 +260,8 @@ fn heartbeats(replay: &Replay, folded: &ReplayedEntry, filter: &Filter, put: Put
     Ok(())
 }
 
-fn devices(replay: &Replay, filter: &Filter, put: Put<'_>) -> Result<()> {
-    for view in replay.state().devices().filter(|view| filter.wants_device(view.id())) {
+fn devices(state: &Projector, filter: &Filter, put: Put<'_>) -> Result<()> {
+    for view in state.devices().filter(|view| filter.wants_device(view.id())) {
         let device = view.summary();
         put(vec![
             Cell::text(device.device),
@@ -278,8 +287,8 @@ fn devices(replay: &Replay, filter: &Filter, put: Put<'_>) -> Result<()> {
     Ok(())
 }
 
-fn flags(replay: &Replay, filter: &Filter, put: Put<'_>) -> Result<()> {
-    for flag in replay.state().flags() {
+fn flags(state: &Projector, filter: &Filter, put: Put<'_>) -> Result<()> {
+    for flag in state.flags() {
         if !filter.wants_any(&Vec::from_iter(flag.devices()))
             || !filter.wants_kind(flag.kind.as_str())
             || !filter.wants_rule(flag.rule())
@@ -306,8 +315,8 @@ fn flags(replay: &Replay, filter: &Filter, put: Put<'_>) -> Result<()> {
     Ok(())
 }
 
-fn operations(replay: &Replay, filter: &Filter, put: Put<'_>) -> Result<()> {
-    for order in replay.state().operations() {
+fn operations(state: &Projector, filter: &Filter, put: Put<'_>) -> Result<()> {
+    for order in state.operations() {
         let (ordered, kind) = (order.directive.id.index, order.directive.kind);
         let wanted = filter.wants_device(order.device) && filter.wants_kind(kind.as_str());
         if !wanted || is_before(filter, ordered, order.ordered_at) {
@@ -328,8 +337,7 @@ fn operations(replay: &Replay, filter: &Filter, put: Put<'_>) -> Result<()> {
     Ok(())
 }
 
-fn licenses(replay: &Replay, filter: &Filter, put: Put<'_>) -> Result<()> {
-    let state = replay.state();
+fn licenses(state: &Projector, filter: &Filter, put: Put<'_>) -> Result<()> {
     for license in (0..state.license_count()).filter_map(|at| state.license_numbered(at)) {
         let device = (!license.unassigned).then_some(license.device);
         if !filter.wants_any(device.as_slice()) || is_before(filter, license.created, license.created_at) {

@@ -141,7 +141,8 @@ pub(in crate::api) async fn back_test(
     let test = with_history(&state.deps.history, place, move |log| {
         judge(log, key, &instead, tried.since, through).map_err(not_tested)
     });
-    Ok(Json(test.await?.for_level(client_level(&heads))))
+    let report = test.await?.for_level(client_level(&heads));
+    Ok(Json(state.read(|projector| projector.shown_back_test(report))))
 }
 
 /// Runs the back-test. Blocking.

@@ -65,8 +65,10 @@ pub(in crate::api) async fn erase(
             "the name matches {count} records, but one erasure covers at most {DEVICES_MAX}; erase them by ID"
         )));
     }
+    let files_expire_at =
+        state.read(|projector| projector.retention().expiry_of_new_entry(projector.stamp()));
     if !body.confirm {
-        return Ok(Json(CustomerErasure { records, index: None }));
+        return Ok(Json(CustomerErasure { records, index: None, files_expire_at }));
     }
     let mut random = [0; 32];
     state.deps.entropy.fill(&mut random);
@@ -75,5 +77,5 @@ pub(in crate::api) async fn erase(
     let done =
         commit(&state, key, CustomerErased { licenses, devices, key: ReferenceKey(random), by }.into())
             .await?;
-    Ok(Json(CustomerErasure { records, index: Some(done.index) }))
+    Ok(Json(CustomerErasure { records, index: Some(done.index), files_expire_at }))
 }

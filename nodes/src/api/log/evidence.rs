@@ -78,8 +78,12 @@ pub(in crate::api) async fn prove(
     let note = CheckpointKeys::of(&state.deps.keyring.current()).note(&head, &last.signature);
     let index = state.deps.history.tree_index(&state.deps.config.storage(), &state.deps.keyring);
     let size = state.deps.projector.read(|projector| projector.applied()) + 1;
+    let projector = state.deps.projector.clone();
     let proof = with_history(&state.deps.history, place, move |log| {
-        LogTree::open(&index, log, size).prove(ask, head, &note).map_err(|error| match error {
+        let mut tree = LogTree::open(&index, log, size);
+        let erased = |index, payload: &[u8]| Ok(projector.read(|state| state.erased_events(index, payload)));
+        let proof = tree.prove(ask, head, &note);
+        proof.and_then(|proof| tree.refuse_erased(ask, erased).map(|()| proof)).map_err(|error| match error {
             TreeError::Source(error) => error.into(),
             TreeError::Prover(error) => not_proven(error),
         })
@@ -119,6 +123,9 @@ fn not_proven(error: ProverError) -> Refused {
             Refused::new(RefusalCode::NotFound, why, "create a newer checkpoint with `muster log checkpoint`")
         }
         ProverError::Expired(expired) => expired.into(),
+        ProverError::Erased { .. } => {
+            Refused::conflict("item_erased", why, "prove the whole entry, which shows none of its items")
+        }
         ProverError::NoItem { .. } => {
             Refused::new(RefusalCode::NotFound, why, "check which items the entry contains")
         }

@@ -9,7 +9,7 @@ use nodes_api::health_issues::HORIZON_DAMAGED;
 use nodes_storage::SIGNALS_FOLDER;
 use nodes_storage::gaps::BACKFILL_FOLDER;
 use nodes_storage::horizon::read_record;
-use nodes_storage::retention::{ArchiveIdentity, Manifest, expire_segments};
+use nodes_storage::retention::{ArchiveIdentity, expire_earlier_histories, expire_segments};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -173,26 +173,7 @@ impl ExpiryTask {
                 *self.measures.deleted_through.lock() = Some(index);
             }
         }
-        self.report_earlier_histories(horizon)
-    }
-
-    /// These may be the only record of what a restore has dropped, so only an operator deletes them.
-    fn report_earlier_histories(&self, horizon: &Horizon) -> Result<(), Failure> {
-        const RESTORES_SOUGHT: u32 = 32;
-        let Some(archive) = self.archive().map(|it| it.archive) else { return Ok(()) };
-        let names = (1..=RESTORES_SOUGHT).map(|number| format!("before-restore-{number}"));
-        for dir in names.flat_map(|name| [archive.join(&name), archive.with_extension(name)]) {
-            let manifest = Manifest::read(&*self.store.disk, &dir)?;
-            let first = manifest.iter().flat_map(Manifest::lines).find_map(|line| line.first_stamp);
-            let first = read_record(&*self.store.disk, &dir)?.map(|it| it.stamp).or(first);
-            if first.is_some_and(|first| first < horizon.stamp) {
-                return Err(format!(
-                    "{} has expired history from before a restore; delete it once you no longer need it",
-                    dir.display()
-                )
-                .into());
-            }
-        }
-        Ok(())
+        let Some(archive) = self.archive() else { return Ok(()) };
+        Ok(expire_earlier_histories(disk, &archive.archive, horizon.stamp)?)
     }
 }

@@ -23,6 +23,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+/// The name of the directory of an earlier history, before its number.
+pub(super) const EARLIER_PREFIX: &str = "before-restore-";
 /// Directories of earlier histories are searched at least up to this number, since operators may remove some.
 const EARLIER_SOUGHT: u32 = 32;
 
@@ -55,7 +57,7 @@ impl Retention {
 
     /// The complete folders, and the one for the next history.
     fn earlier_folders(&self) -> Result<(Vec<PathBuf>, PathBuf), StorageError> {
-        let folder = |number: u32| self.archive.join(format!("before-restore-{number}"));
+        let folder = |number: u32| self.archive.join(format!("{EARLIER_PREFIX}{number}"));
         let (mut complete, mut next, mut number) = (Vec::new(), 1, 1);
         while number <= EARLIER_SOUGHT.max(next) {
             let names = names_in(&*self.disk, &folder(number))?;

@@ -27,6 +27,7 @@
 mod absent;
 mod check;
 mod compare;
+mod earlier_expiry;
 mod expiry;
 mod guard;
 mod headers;
@@ -38,6 +39,7 @@ mod retired;
 
 pub use absent::AbsentSegments;
 pub use check::check_archive;
+pub use earlier_expiry::expire_earlier_histories;
 pub(crate) use expiry::ExpiredSegments;
 pub use expiry::{EXPIRED_FILE, expire_segments};
 pub use guard::ArchiveGuard;

@@ -20,7 +20,8 @@ use events::log::horizon::Horizon;
 use events::log::merkle::{Frontier, TreeHash};
 use events::log::proof_file::ProofFile;
 use events::log::prover::{ProofRequest, ProverError, prove};
-use events::log::record::Record;
+use events::log::record::{EntryBody, Record};
+use events::vocabulary::Event;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
@@ -91,6 +92,21 @@ impl<'a, S: HistorySource> LogTree<'a, S> {
                 self.prove_once(request, head, note)
             }
             result => result,
+        }
+    }
+
+    /// Refuses a request for an item that has erased text. `erased_items` lists them for an index and its payload. The
+    /// proof of a whole entry has only hashes.
+    pub fn refuse_erased(
+        &mut self,
+        request: ProofRequest,
+        erased_items: impl FnOnce(LogIndex, &[u8]) -> std::result::Result<BTreeMap<usize, Event>, S::Error>,
+    ) -> Result<(), S> {
+        let ProofRequest::Item(index, number) = request else { return Ok(()) };
+        let EntryBody::Batch(payload) = self.entry(index)?.body else { return Ok(()) };
+        match erased_items(index, &payload).map_err(TreeError::Source)?.contains_key(&(number as usize)) {
+            true => Err(ProverError::Erased { index, number }.into()),
+            false => Ok(()),
         }
     }
 

@@ -3,11 +3,12 @@
 use super::retention::status;
 use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::Global;
+use crate::cli::shared::time_text::when;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use control::output::{counted, joined, shell_word};
 use events::span::in_words;
-use nodes_api::{CustomerErasure, EraseCustomer, endpoints};
+use nodes_api::{CustomerErasure, EraseCustomer, RetentionStatus, endpoints};
 use nodes_client::confirmation::Confirmation;
 use nodes_client::stderr::say;
 use projector::view::CustomerRecords;
@@ -19,8 +20,8 @@ pub(crate) enum CustomerCommand {
 
 /// Erase a customer's labels, references, reasons and network digests
 ///
-/// They are removed from the state at once, and from the log when it expires (`muster retention`). Service continues;
-/// to end it, cancel the license. The command takes no reason, because a reason might name the customer.
+/// No command or route shows them afterwards, and they leave the encrypted files when the log expires (`muster
+/// retention`). Service continues; to end it, cancel the license. The command takes no reason, because a reason might name the customer.
 #[derive(Args)]
 pub(crate) struct EraseArguments {
     /// A whole customer, reference or label, or the ID of a license or a device
@@ -38,30 +39,32 @@ pub(crate) async fn run(global: &Global, CustomerCommand::Erase(arguments): Cust
     let found: CustomerErasure =
         Confirmation::Unasked.during(api.post(endpoints::ERASE_CUSTOMER, &request)).await.0?;
     let records = records_text(&found.records);
+    let retention = status(&api).await?;
     if Confirmation::current() == Confirmation::DryRun {
-        return global.print(&found, |_| format!("{records}\nnothing was changed"));
+        let files = files_text(&found, &retention);
+        return global.print(&found, |_| format!("{records}\n{files}\nnothing was changed"));
     }
     say(&records);
-    let retention = status(&api).await?;
-    if !retention.holds.is_empty() {
-        say(&format!(
-            "warning: expiry is on hold ({}), so the log keeps the data",
-            joined(retention.holds.keys(), ", ")
-        ));
-    }
     consent.require("Erase it?")?;
     let erased = api.post(endpoints::ERASE_CUSTOMER, &EraseCustomer { confirm: true, ..request }).await?;
-    let log = match retention.scheduled_max_age_seconds.or(retention.max_age_seconds) {
-        Some(age) if retention.holds.is_empty() => {
-            format!("until that entry expires, in about {}", in_words(age))
-        }
-        Some(_) => "until that entry expires, but a hold has suspended expiry".to_owned(),
-        None => "forever, because expiry is off; see `muster retention set --help`".to_owned(),
-    };
     let index = erased.index.unwrap_or_default();
-    global.print(&erased, |_| {
-        format!("erased from the state at log index {index}. The log keeps the data {log}")
-    })
+    global.print(&erased, |_| format!("erased at log index {index}. {}", files_text(&erased, &retention)))
+}
+
+fn files_text(erasure: &CustomerErasure, retention: &RetentionStatus) -> String {
+    let age = retention.scheduled_max_age_seconds.or(retention.max_age_seconds);
+    let until = match (erasure.files_expire_at, age) {
+        (Some(time), _) => format!("until {}", when(time)),
+        (None, None) => "until you turn expiry on with `muster retention set`".to_owned(),
+        // Older nodes do not send the time.
+        (None, Some(age)) if retention.holds.is_empty() => format!("for about {}", in_words(age)),
+        (None, Some(age)) => format!(
+            "for about {}, and until these holds are released: {}",
+            in_words(age),
+            joined(retention.holds.keys(), ", ")
+        ),
+    };
+    format!("The nodes' encrypted files keep the text {until}")
 }
 
 fn records_text(records: &CustomerRecords) -> String {

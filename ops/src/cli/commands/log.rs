@@ -13,7 +13,7 @@ use crate::cli::shared::options::Global;
 use crate::cli::shared::progress::Progress;
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use control::offline::{Moment, Span, entries_end, open_near, read_keyring};
+use control::offline::{Erasures, Moment, Span, entries_end, open_near, read_keyring};
 use events::batch::{BatchId, access, split_stamp};
 use events::ids::{LogIndex, NodeId, Sequence, Slot};
 use events::log::record::EntryBody;
@@ -157,7 +157,12 @@ struct Row {
 }
 
 impl PrintedEntry {
-    fn of(entry: &HistoryEntry) -> Result<Self> {
+    fn of(entry: &HistoryEntry, erasures: &Erasures) -> Result<Self> {
+        Self::as_stored(&*erasures.shown(entry)?)
+    }
+
+    /// It may contain erased text, and must not be printed.
+    fn as_stored(entry: &HistoryEntry) -> Result<Self> {
         let body = match &entry.entry.body {
             EntryBody::Blank => Body::Blank,
             EntryBody::Membership(_) => Body::Membership,
@@ -219,7 +224,9 @@ impl PrintedEntry {
 fn cat(global: &Global, arguments: CatArguments) -> Result<()> {
     let keyring = read_keyring(&options::keyring_path(global, arguments.log.keyring)?)?;
     let (from, until) = (arguments.from.unwrap_or(Moment::BEGINNING), arguments.until.unwrap_or(Moment::END));
-    let mut logs = open_near(&[arguments.log.data], &keyring, Span { since: from, until })?;
+    let data = [arguments.log.data];
+    let mut erasures = None;
+    let mut logs = open_near(&data, &keyring, Span { since: from, until })?;
     let mut progress = Progress::new(global, arguments.log.progress, logs.bytes_total()?);
     let mut stamp = Timestamp::ZERO;
     while let Some(history) = logs.next_history()? {
@@ -241,7 +248,8 @@ fn cat(global: &Global, arguments: CatArguments) -> Result<()> {
         }
         stamp = stamp.max(entry.entry.stamp().unwrap_or(stamp));
         if !from.is_after(entry.entry.at.index, stamp) {
-            let entry = PrintedEntry::of(&entry)?;
+            let erasures = erasures.get_or_insert_with(|| Erasures::of(&data, &keyring, last));
+            let entry = PrintedEntry::of(&entry, erasures)?;
             progress.make_way();
             global.format().print(&entry, PrintedEntry::human)?;
         }

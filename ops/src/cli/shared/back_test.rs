@@ -5,7 +5,7 @@ use super::options::Global;
 use anyhow::Result;
 use clap::Args;
 use control::offline::back_test::LogBackTest;
-use control::offline::{Moment, SignalStore, Span, horizon_of, open_logs, read_keyring};
+use control::offline::{Erasures, Moment, SignalStore, Span, horizon_of, open_logs, read_keyring};
 use nodes_client::exit::{USAGE, coded};
 use nodes_client::stderr::say;
 use projector::scenario::{BackTestReport, TrialRules, TrialStart};
@@ -57,7 +57,7 @@ pub(crate) fn back_test(
     if let Some(store) = &store
         && trial.read(store, adopted_judge)?
     {
-        return Ok(trial.report());
+        return shown_report(global, files, trial);
     }
     let (replay, mut progress) = files.open(global, Span { since: Moment::Index(trial.next()), until })?;
     let mut replay = replay.keeping_signals(keyring.customer_key());
@@ -71,7 +71,7 @@ pub(crate) fn back_test(
              Choose a cache directory with --signals DIR"
         ));
     }
-    Ok(trial.report())
+    shown_report(global, files, trial)
 }
 
 /// Back-tests a range of the log, starting from the cluster's actual state at the beginning of the range.
@@ -88,8 +88,17 @@ pub(crate) fn back_test_from_state(
     trial.fold(&mut replay, None, |replay| progress.show(replay))?;
     progress.end();
     warn_of_damage(&replay.compensated_damage());
-    let report = trial.report();
+    let report = shown_report(global, files, trial)?;
     refuse_nothing(Some(span.since), &report).map(|()| report)
+}
+
+fn shown_report(global: &Global, files: &Files, trial: LogBackTest) -> Result<BackTestReport> {
+    let report = trial.report();
+    let raised =
+        report.gained.iter().map(|flag| flag.raised).chain(report.lost.iter().map(|flag| flag.index));
+    let Some(first) = raised.min() else { return Ok(report) };
+    let erasures = Erasures::of(files.data()?, &read_keyring(&files.keyring(global)?)?, first);
+    Ok(erasures.state()?.shown_back_test(report))
 }
 
 /// Fails if the range is empty, because an empty report would suggest that the rules detect nothing.

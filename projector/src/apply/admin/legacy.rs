@@ -4,6 +4,7 @@
 use crate::apply::detect::notes::Note;
 use crate::apply::licensing;
 use crate::apply::outcome::Outcome;
+use crate::apply::retention;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::apply::writes;
@@ -39,6 +40,9 @@ pub(crate) fn raise_level(step: &mut Step<'_>, level: u16) -> Outcome {
     }
     if starts(features::EXACT_PAID_TIME) {
         licensing::legacy::upgrade_saved_plans(step);
+    }
+    if starts(features::LISTED_ERASURES) {
+        retention::legacy::upgrade_erasures(step.state);
     }
     Outcome::Accepted
 }

@@ -1,25 +1,28 @@
 //! Erases the text and the network digests that belong to a customer's licenses and devices. Service continues.
 
+use super::legacy;
 use crate::apply::outcome::Outcome;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::state::audit::AuditRecord;
+use crate::state::case::Case;
+use crate::state::erasures::Owner;
 use crate::state::handle::DeviceHandle;
 use crate::state::index::Index;
 use crate::state::ledger::{Fact, Origin, is_import};
-use crate::state::license::code_of;
+use crate::state::license::{code_of, license_id};
 use crate::state::networks::Network;
 use crate::state::service_addresses::ServiceAddresses;
 use crate::vocabulary::LicenseMove;
 use crate::vocabulary::subject::FlagSubject;
-use events::ids::{AddressDigest, DeviceId, LicenseId, LogIndex};
+use events::ids::{AddressDigest, CodeDigest, CustomerDigest, DeviceId, LicenseId, LogIndex};
 use events::vocabulary::CustomerErased;
 use events::vocabulary::billing::LedgerChange;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::retention::ReferenceKey;
 use std::collections::BTreeSet;
 
-pub(super) const ERASED: &str = "(erased)";
+pub(crate) const ERASED: &str = "(erased)";
 
 impl WorkingState {
     /// The devices that have or had a license.
@@ -57,13 +60,13 @@ impl WorkingState {
 }
 
 /// The projector finds the payments of codes and imports by their references, which name nobody.
-fn conceal(key: &ReferenceKey, reference: &mut String) {
+pub(super) fn conceal(key: &ReferenceKey, reference: &mut String) {
     if !is_import(reference) && reference.parse::<LicenseId>().is_err() {
         key.conceal(reference);
     }
 }
 
-pub(super) fn erase(text: &mut String) {
+pub(crate) fn erase(text: &mut String) {
     if !text.is_empty() {
         *text = ERASED.to_owned();
     }
@@ -73,6 +76,29 @@ fn erase_cause(cause: Option<&mut Cause>) {
     if let Some(Cause::Operator { reason, .. }) = cause {
         erase(reason);
     }
+}
+
+pub(super) fn erase_reasons_of_case(case: &mut Case) {
+    let approvals = case.ask.iter_mut().flat_map(|ask| &mut ask.given).map(|it| &mut it.reason);
+    approvals.chain(case.decided.as_mut().map(|it| &mut it.reason)).for_each(erase);
+}
+
+/// A digest that no customer has, from the index of the erasure and a serial number.
+pub(super) fn pseudonym(index: LogIndex, number: u128) -> CustomerDigest {
+    let serial = (u128::from(index) << 16 | number).to_le_bytes();
+    CustomerDigest::from_bytes(std::array::from_fn(|at| serial[at]))
+}
+
+/// The index in a [`pseudonym`]. For a real digest, it is far beyond the end of any log.
+pub(super) fn erasure_of_pseudonym(digest: CustomerDigest) -> Option<LogIndex> {
+    let serial = digest.as_bytes().iter().rfold(0, |serial: u128, byte| serial << 8 | u128::from(*byte));
+    LogIndex::try_from(serial >> 16).ok()
+}
+
+/// Applies an erasure that is not the next entry, to a copy of the state that is only read.
+pub(crate) fn erase_unlogged(state: &mut WorkingState, index: LogIndex, erasure: &CustomerErased) {
+    let stamp = state.stamp;
+    Step::begin(state, index, stamp).customer_erased(erasure);
 }
 
 impl Step<'_> {
@@ -106,6 +132,7 @@ impl Step<'_> {
                 }
             }
         }
+        self.list_erasure(&licenses, &codes, &devices);
         self.erase_from_rules(&licenses, &devices);
         licenses.iter().for_each(|at| self.erase_license(*at, &key));
         for device in &devices {
@@ -120,7 +147,27 @@ impl Step<'_> {
         let names =
             event.licenses.iter().map(ToString::to_string).chain(codes.iter().map(ToString::to_string));
         self.erase_write_reasons(&devices, &names.collect(), entries);
+        if !legacy::keeps_indirect_reasons(self.state) {
+            self.state.erase_indirect_reasons();
+        }
         Outcome::Accepted
+    }
+
+    /// Runs while the licenses still have their customer.
+    fn list_erasure(
+        &mut self,
+        licenses: &BTreeSet<u32>,
+        codes: &BTreeSet<CodeDigest>,
+        devices: &BTreeSet<DeviceId>,
+    ) {
+        let customers = licenses.iter().filter_map(|at| self.state.customer_of(*at));
+        let mut owners = Vec::from_iter(customers.map(Owner::customer));
+        owners.extend(codes.iter().map(license_id).map(Owner::License));
+        owners.extend(devices.iter().copied().map(Owner::Device));
+        match legacy::unstored_erasures_mut(self.state) {
+            Some(erasures) => erasures.add(self.index, owners),
+            None => self.state.additions.erasures.add(self.index, owners),
+        }
     }
 
     fn erase_license(&mut self, at: u32, key: &ReferenceKey) {
@@ -186,9 +233,7 @@ impl Step<'_> {
             for at in index.flags_of.get(subject).into_iter().flatten() {
                 if let Some(case) = index.reactions.cases.get(at).and_then(|case| stored.cases.get_mut(*case))
                 {
-                    let approvals =
-                        case.ask.iter_mut().flat_map(|ask| &mut ask.given).map(|it| &mut it.reason);
-                    approvals.chain(case.decided.as_mut().map(|it| &mut it.reason)).for_each(erase);
+                    erase_reasons_of_case(case);
                 }
                 let Some(flag) = stored.flags.get_mut(*at) else { continue };
                 let reviews = flag.cleared.iter_mut().chain(flag.confirmed.as_deref_mut());

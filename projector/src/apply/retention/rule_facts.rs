@@ -1,6 +1,6 @@
 //! Erases a customer's digest and network facts from buckets, flags and exemptions.
 
-use super::erasure::{ERASED, erase};
+use super::erasure::{ERASED, erase, pseudonym};
 use super::legacy;
 use crate::apply::decide::POLICY;
 use crate::apply::step::Step;
@@ -24,11 +24,8 @@ impl Step<'_> {
         subjects.extend(devices.iter().copied().map(FlagSubject::Device));
         subjects.extend(customers.iter().copied().map(FlagSubject::Customer));
         subjects.iter().for_each(|subject| self.erase_facts_of(subject));
-        let index = u128::from(self.index);
-        let mut pseudonyms = (0..).map(|number| {
-            let serial = (index << 16 | number).to_le_bytes();
-            CustomerDigest::from_bytes(std::array::from_fn(|at| serial[at]))
-        });
+        let index = self.index;
+        let mut pseudonyms = (0..).map(|number| pseudonym(index, number));
         for (customer, anonymous) in customers.into_iter().zip(&mut pseudonyms) {
             self.anonymize(customer, anonymous);
         }
@@ -120,7 +117,7 @@ impl Step<'_> {
     }
 }
 
-fn is_network_fact(text: &str) -> bool {
+pub(crate) fn is_network_fact(text: &str) -> bool {
     text.parse::<AddressDigest>().is_ok()
         || text.parse::<NetworkKind>().is_ok()
         || text.parse::<Country>().is_ok_and(|country| country.as_str() == text)

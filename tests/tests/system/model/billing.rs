@@ -248,6 +248,7 @@ impl<C: Cluster> Model<C> {
             Erase => {
                 let name = license.name.take().ok_or(Stop::Skipped(NO_NAME))?;
                 self.write(ADMINISTER, "/v1/erasures", json!({ "name": name, "confirm": true }))?;
+                self.books.reasons.erase(&license.id);
                 self.books
                     .erased
                     .extend([Some(name), license.order.take(), license.import.take()].into_iter().flatten());

@@ -28,7 +28,8 @@ impl World<'_> {
                 self.cluster.fleet.cut_power(*terminal);
             }
         }
-        self.check_snapshot()
+        self.check_snapshot()?;
+        self.check_erased_text()
     }
 
     /// Gives these terminals one heartbeat interval, or as long as the faults take to heal.

@@ -27,6 +27,7 @@ pub struct Books {
     /// The log index up to which the history has expired.
     pub expired_through: u64,
     pub erased: Vec<String>,
+    pub reasons: super::erased::Reasons,
     /// When each caller took the service of one customer in a bulk change, without a second approver.
     pub removals: Vec<(Role, u64)>,
 }
@@ -103,6 +104,7 @@ impl Books {
             grace: 0,
             expired_through: 0,
             erased: Vec::new(),
+            reasons: Default::default(),
             removals: Vec::new(),
         }
     }

@@ -37,6 +37,8 @@ pub enum Law {
     AttacksAreFound,
     /// Snapshots load, and contain no erased name.
     SoundHistory,
+    /// No output contains a name, a reference or a reason that was given for an erased license.
+    NoErasedText,
     /// Nothing panics, and the API understands every request.
     NoError,
 }

@@ -11,6 +11,7 @@ mod coverage;
 mod customer;
 mod desk;
 mod disputes;
+mod erased;
 mod exemptions;
 mod known;
 mod known_disputes;

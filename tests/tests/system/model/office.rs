@@ -118,7 +118,7 @@ impl<C: Cluster> Model<C> {
     pub fn post(&mut self, token: &str, path: &str, mut body: Value) -> (u16, Value) {
         const WITHOUT_REASON: [&str; 5] = ["/v1/codes", "/customer", "/erasures", "/labels", "/reference"];
         if !WITHOUT_REASON.iter().any(|end| path.ends_with(end)) {
-            body["reason"] = self.name("step").into();
+            body["reason"] = self.reason_for(path).into();
         }
         let key = format!("{:032}", self.trace.len());
         let mut request = Request { token: token.into(), path: path.into(), body, headers: Vec::new() };

@@ -93,7 +93,7 @@ pub fn address(home: usize) -> IpAddr {
 
 impl<'a> Simulated<'a> {
     pub fn new(rig: &'a mut Rig, level: u16) -> Self {
-        let fleet = rig.template.anew(level);
+        let fleet = rig.template.recording(level);
         rig.api.serve(&fleet).unwrap();
         Simulated {
             client: Client::of(&rig.api.context),

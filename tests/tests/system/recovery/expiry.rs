@@ -82,7 +82,7 @@ impl Site {
     }
 
     /// The files and directories below `dir` that have this text, as they are or decrypted.
-    fn places_with(&self, dir: &Path, text: &str) -> Vec<PathBuf> {
+    pub fn places_with(&self, dir: &Path, text: &str) -> Vec<PathBuf> {
         let keyring = read_keyring(&self.path("cluster/keyring.json")).unwrap();
         let (cluster, keys) = (keyring.cluster, keyring.segment_keys().unwrap());
         let has = |bytes: &[u8]| bytes.windows(text.len()).any(|it| it == text.as_bytes());

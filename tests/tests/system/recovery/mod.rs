@@ -6,6 +6,7 @@ mod cold_storage;
 mod damaged_backup;
 mod damaged_files;
 mod drill;
+mod erasure;
 mod expiry;
 mod fencing;
 mod fencing_keys;

@@ -6,7 +6,7 @@ use crate::cli::shared::options::Global;
 use crate::cli::shared::progress::Progress;
 use anyhow::Result;
 use clap::Args;
-use control::offline::{BytesRead, entries_end, horizon_of, open_log, read_keyring, refusal};
+use control::offline::{BytesRead, Erasures, entries_end, horizon_of, open_log, read_keyring, refusal};
 use events::ids::LogIndex;
 use nodes_client::stderr::say;
 use nodes_storage::log_reader::{History, LogReader};
@@ -48,20 +48,22 @@ pub(super) async fn run(global: &Global, arguments: TailArguments) -> Result<()>
         Ok(())
     })?;
     progress.end();
-    if let Some(horizon) = horizon_of(&[arguments.log.data]) {
+    let data = [arguments.log.data];
+    if let Some(horizon) = horizon_of(&data) {
         last.retain(|history| entries_end(history) > horizon.index);
         if last.len() < arguments.lines {
             say(&format!("muster: {}", horizon.expired()));
         }
     }
-    last.into_iter().try_for_each(|history| print(global, history))?;
+    let erasures = Erasures::of(&data, &keyring, last.front().map_or(LogIndex::MAX, entries_end));
+    last.into_iter().try_for_each(|history| print(global, history, &erasures))?;
     if !arguments.follow {
         return Ok(());
     }
     loop {
         tokio::time::sleep(LOOK_AGAIN).await;
         reader.read_further()?;
-        read(&mut reader, |history| print(global, history))?;
+        read(&mut reader, |history| print(global, history, &erasures))?;
     }
 }
 
@@ -75,9 +77,11 @@ fn read(reader: &mut LogReader, mut take: impl FnMut(History) -> Result<()>) -> 
     Ok(())
 }
 
-fn print(global: &Global, history: History) -> Result<()> {
+fn print(global: &Global, history: History, erasures: &Erasures) -> Result<()> {
     match history {
-        History::Entry(entry) => global.format().print(&PrintedEntry::of(&entry)?, PrintedEntry::human),
+        History::Entry(entry) => {
+            global.format().print(&PrintedEntry::of(&entry, erasures)?, PrintedEntry::human)
+        }
         History::Gap { from, through } => {
             let gap = Gap::of(from, through);
             global.format().print(&gap, Gap::human)

@@ -75,7 +75,7 @@ pub(super) fn run(global: &Global, files: &Files, arguments: &AtArguments) -> Re
 }
 
 fn detail(replay: &Replay, device: DeviceId) -> Result<DeviceDetail> {
-    let projector = replay.state();
+    let projector = &*replay.shown_state()?;
     let view = projector.slot_of(&device).and_then(|slot| projector.device(slot));
     let view = view.ok_or_else(|| device_history::unknown(device, projector.applied()))?;
     Ok(DeviceDetail {

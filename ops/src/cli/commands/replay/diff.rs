@@ -11,7 +11,7 @@ use anyhow::Result;
 use clap::Args;
 use control::offline::differences::{Differences, FactChange, StateSummary, between, of_logs};
 use control::offline::what_if::of_settings;
-use control::offline::{Logs, Moment, Replay, Span};
+use control::offline::{Moment, Span};
 use nodes_client::exit::{CHECK_FAILED, USAGE, answered, coded};
 use nodes_client::files::load_toml;
 use projector::settings::Settings;
@@ -69,8 +69,7 @@ pub(super) fn run(global: &Global, files: &Files, arguments: &DiffArguments) -> 
         }
         Comparison::Settings(from, to) => {
             let (mut left, mut progress) = files.open(global, span)?;
-            // This projector has no log of its own; it receives the entries that `left` reads.
-            let mut right = Replay::new(Logs::new(Vec::new())).skipping_unknown(files.skip_unknown);
+            let mut right = left.follower();
             if arguments.since.is_some() || left.started_after.is_some() {
                 left.run_before(span, |replay| progress.show(replay))?;
                 right = right.after(left.state().clone());

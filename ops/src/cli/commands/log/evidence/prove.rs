@@ -7,7 +7,7 @@ use crate::cli::shared::options::Global;
 use crate::cli::shared::progress::Progress;
 use anyhow::Result;
 use clap::Args;
-use control::offline::{Moment, Span, items_about, open_replay, read_keyring};
+use control::offline::{Erasures, Moment, Span, items_about, open_replay, read_keyring};
 use events::ids::{DeviceId, LogIndex};
 use events::keyring::Keyring;
 use events::keyring::rotation::KeyList;
@@ -108,7 +108,11 @@ fn from_files(global: &Global, arguments: &ProveArguments, since: Option<&str>) 
         Some(signed) => signed,
         None => tree.head().map(|head| (head, head.sign(keyring.checkpoint_key()))).map_err(not_proven)?,
     };
-    Ok((tree.prove(ask, head, &note).map_err(not_proven)?.write(), head.size))
+    let proof = tree.prove(ask, head, &note).map_err(not_proven)?;
+    let erased =
+        |index, payload: &[u8]| Erasures::of(&arguments.data, &keyring, index).erased_events(index, payload);
+    tree.refuse_erased(ask, erased).map_err(not_proven)?;
+    Ok((proof.write(), head.size))
 }
 
 /// The number of the only item that concerns the device.

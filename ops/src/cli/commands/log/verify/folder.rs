@@ -203,7 +203,7 @@ fn check(history: History, last: Option<LogIndex>) -> Result<CheckedItem, Fault>
     {
         return Err(Fault { why: format!("{place}: entry {index} follows entry {last}"), place });
     }
-    match PrintedEntry::of(&entry) {
+    match PrintedEntry::as_stored(&entry) {
         Ok(line) => Ok(CheckedItem::Entry(index, line.into_unknown())),
         Err(why) => Err(Fault { why: format!("{place}: entry {index}: {why}"), place }),
     }
