@@ -128,9 +128,12 @@ impl Proposer {
 
     fn blocking_fence(&self, batch: &[u8]) -> Option<Closed> {
         let closed = self.fence().closed()?;
-        let starts_generation = |event| matches!(event, Ok(Event::ClusterCreated(_)));
-        (!batch::access(batch).is_ok_and(|batch| batch.decode_events().any(starts_generation)))
-            .then_some(closed)
+        let may_pass = |event| match event {
+            Ok(Event::ClusterCreated(_)) => true,
+            Ok(Event::ChangesRepeated(_) | Event::LevelRaised(_)) => self.fence().is_restoring(),
+            _ => false,
+        };
+        (!batch::access(batch).is_ok_and(|batch| batch.decode_events().any(may_pass))).then_some(closed)
     }
 
     /// Commits events of this node itself in one batch, such as those that a leader must propose. Only one such batch is in

@@ -31,6 +31,7 @@ pub mod provisioning;
 pub mod rejection;
 pub mod request;
 pub mod reseller;
+pub mod restore;
 pub mod retention;
 pub mod rollout;
 pub mod scenario;
@@ -79,6 +80,7 @@ pub use provisioning::{DeviceProvisioned, LotCreated, SecretsRewrapped, StationC
 pub use rejection::{RejectionSummary, TamperReported};
 pub use request::{RequestKeyed, WriteConditioned, WriteKeyed, WriteSubject};
 pub use reseller::{QuotaChanged, ResellerTokenCreated, WriteScoped};
+pub use restore::{ChangesRepeated, LostImportsAllowed};
 pub use retention::{CustomerErased, DeviceRetired, HorizonAdvanced, RetentionChanged, SegmentBoundary};
 pub use rollout::{
     DeviceGroupChanged, LotFileSeen, LotsIncluded, StagedUpdatePlanned, TerminalReinstalled, UpdatePlanned,
@@ -312,6 +314,8 @@ vocabulary! {
     180 => ResellerTokenCreated since 15,
     181 => WriteScoped since 15,
     182 => QuotaChanged since 15,
+    183 => ChangesRepeated since 16,
+    184 => LostImportsAllowed since 16,
     198 => ClockJumpDoubted since 16,
     old:
 }

@@ -13,6 +13,7 @@ mod hardware_key_vectors;
 mod hpke_cross;
 mod key_samples;
 mod protocol_document;
+mod restore_samples;
 mod retention_samples;
 mod rollout_samples;
 mod samples;
@@ -25,6 +26,7 @@ fn samples_of_other_modules(device: events::ids::DeviceId) -> Vec<events::vocabu
     [
         key_samples::samples(device),
         rollout_samples::samples(device),
+        restore_samples::samples(device),
         retention_samples::samples(device),
         token_samples::samples(),
         connection_samples::samples(device),

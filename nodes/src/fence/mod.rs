@@ -8,17 +8,19 @@
 //! ```
 //!
 //! Invariants:
-//! - While the fence is closed, the only batch that can be proposed is one that starts a generation. Raft keeps running.
+//! - While the fence is closed, the only batches that can be proposed start a generation or complete a restore. Raft keeps running.
 //! - The fence depends on the generation that the node has applied, so it opens for a member that was only lagging.
 //! - A statement is signed only after its generation is committed.
 
 mod announcement;
 mod claim;
 mod keys;
+mod selections;
 mod sightings;
 
 pub use announcement::{Announcement, Probe};
 pub use keys::FenceKeys;
+pub use selections::{SelectionPiece, Selections};
 pub use sightings::{Rival, Sightings};
 
 use crate::config::NodeConfig;
@@ -65,6 +67,7 @@ pub struct Fence {
     pub instance: u64,
     pub is_rehearsal: bool,
     pub sightings: Mutex<Sightings>,
+    pub selections: Selections,
     state: watch::Sender<FenceState>,
     /// The record on disk. Locked during a write.
     saved: Arc<Mutex<HistoryRecord>>,
@@ -138,6 +141,9 @@ impl Fence {
             instance: entropy.number(),
             is_rehearsal: is_rehearsal(&*disk, data),
             sightings: Mutex::default(),
+            selections: Selections::new(
+                nodes_storage::json_file::read(&*disk, &data.join(RESTORED_FILE)).ok().flatten(),
+            ),
             state: watch::Sender::new(FenceState { record, is_restoring, ..FenceState::default() }),
             saved,
             started_at,
@@ -224,6 +230,16 @@ impl Fence {
     #[must_use]
     pub fn is_restoring(&self) -> bool {
         self.state.borrow().is_restoring
+    }
+
+    /// The reply to a member that asks which changes this node's restore has selected.
+    #[must_use]
+    pub fn selection_piece(&self, offset: u64) -> SelectionPiece {
+        let (total, data) = self.selections.piece(offset);
+        // In this order, the index of a node that has finished includes its repeated changes.
+        let is_restoring = self.is_restoring();
+        let (generation, applied) = self.projector.read(|state| (state.generation(), state.applied()));
+        SelectionPiece { instance: self.instance, total, data, is_restoring, generation, applied }
     }
 
     /// Whether a restored cluster may start its generation without an operator.

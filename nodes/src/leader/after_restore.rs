@@ -7,8 +7,10 @@
 //!   the other members.
 //! - One member then starts a new generation, unless the predecessor is still running. Until then the node serves no
 //!   terminals, since it would mistake the sessions lost in the restore for clones.
+//! - The node then stays closed until the [selected changes](super::repeat) are logged again.
 
 use super::generation::Generations;
+use super::repeat::Repeater;
 use crate::peers::{PeerReply, PeerRequest};
 use crate::proposer::Proposer;
 use crate::raft::MusterRaft;
@@ -57,9 +59,22 @@ impl AfterRestore {
         let usual = || "it was restored from a backup, and is contacting the other nodes".to_owned();
         troubles.set(&RESTORE_WAITS, Some(usual()));
         let (mut responsible_since, mut chosen) = (None, None);
+        let repeater = Repeater {
+            generations: &self.generations,
+            raft: &self.raft,
+            proposer: &self.proposer,
+            note: &note,
+        };
         while !self.has_new_generation(&note) {
-            let peers = self.compare_logs(&note).await;
+            let mut peers = self.compare_logs(&note).await;
+            if peers.silent.is_empty() {
+                peers.silent = repeater.collect().await.silent;
+            }
+            if peers.mismatched.is_empty() {
+                peers.mismatched = fence.selections.contradicting();
+            }
             let obstacle = peers.obstacle();
+            fence.selections.set_complete(obstacle.is_none());
             self.allow_election(obstacle.is_none() && !peers.is_any_longer);
             troubles.set(&RESTORE_WAITS, Some(obstacle.unwrap_or_else(usual)));
             responsible_since = self.is_responsible().then(|| responsible_since.unwrap_or_else(Instant::now));
@@ -74,9 +89,10 @@ impl AfterRestore {
             tokio::time::sleep(CHECK_EVERY).await;
         }
         tracing::info!("the restored cluster has a new generation");
+        self.allow_election(true);
+        repeater.run().await;
         fence.propose_takeover(self.generations.takeover(parent, &note).await);
         troubles.set(&RESTORE_WAITS, None);
-        self.allow_election(true);
         if let Err(error) =
             fence.save().await.and_then(|()| disk.remove(&config.data_directory.join(RESTORED_FILE)))
         {
@@ -180,7 +196,7 @@ impl PeerLogs {
                 )
             }
             (mismatched, _) => format!(
-                "node {} was not restored with the same `--until`, `--repeat`, `--rehearsal` and `[[members]]`; restore it that way, and pass its old data \
+                "node {} was not restored with the same `--until`, `--repeat`, `--rehearsal`, `[[members]]` and version; restore it that way, and pass its old data \
                  directory as `--also`",
                 list(mismatched)
             ),

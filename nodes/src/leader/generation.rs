@@ -9,12 +9,14 @@ use crate::peers::{PeerAddress, PeerReply, PeerRequest, PeerTransport, Roster};
 use crate::shared_projector::SharedProjector;
 use events::ids::{Generation, LogIndex, NodeId};
 use events::log::takeover::{Branch, Takeover};
-use events::vocabulary::{ClusterCreated, Event, MemberAdded, MemberPlace, MemberRemoved, WriteAttributed};
-use nodes_storage::backup::{LineageScan, RESTORED_FILE, RestoreNote, UndoneChange, generation_at};
+use events::vocabulary::{ClusterCreated, Event, MemberAdded, MemberPlace, MemberRemoved, UpdatePaused};
+use nodes_common::entropy::Entropy;
+use nodes_storage::backup::{LineageScan, RESTORED_FILE, RestoreNote, generation_at};
 use nodes_storage::disk::Disk;
 use nodes_storage::json_file;
 use nodes_storage::node_history::NodeHistory;
-use projector::Projector;
+use projector::view::RolloutStatus;
+use projector::{Projector, features};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,6 +39,7 @@ pub struct Generations {
     pub clock_guard: Arc<ClockGuard>,
     pub disk: Arc<dyn Disk>,
     pub history: Arc<NodeHistory>,
+    pub entropy: Arc<dyn Entropy>,
 }
 
 impl Generations {
@@ -54,10 +57,10 @@ impl Generations {
         generation_at(self.clock_guard.now()).max(highest.saturating_add(1))
     }
 
-    /// The batch that starts `generation`. In a rebuilt cluster, it first repeats the selected changes, and logs the changes of members.
+    /// The batch that starts `generation`. In a rebuilt cluster, it first logs the changes of members.
     #[must_use]
     pub fn events(&self, generation: Generation, note: &RestoreNote) -> Vec<Event> {
-        let mut events = Vec::from_iter(note.repeat.iter().filter_map(UndoneChange::event));
+        let mut events = Vec::new();
         let members = self.roster.members().iter().map(|member| member.id).collect();
         self.projector.read(|fold| {
             if note.rebuilt_in_term.is_some() {
@@ -87,13 +90,8 @@ impl Generations {
             );
             let (cluster, heartbeat_millis) = (self.config.cluster, fold.heartbeat_millis());
             events.push(ClusterCreated { cluster, generation, heartbeat_millis }.into());
+            events.extend(pauses(fold));
         });
-        if !note.repeat.is_empty() {
-            events.push(
-                WriteAttributed { name: "restore".to_owned(), role: "admin".to_owned(), is_person: false }
-                    .into(),
-            );
-        }
         events
     }
 
@@ -133,4 +131,13 @@ impl Generations {
         };
         futures::future::join_all(peers.into_iter().map(exchange)).await.into_iter().flatten().collect()
     }
+}
+
+/// The lost part of the log may have stopped a bad image. From feature level 15 on, the projector pauses rollouts itself.
+fn pauses(state: &Projector) -> impl Iterator<Item = Event> {
+    let is_needed = !state.has_level(features::OBSERVED_UPDATES);
+    state.rollouts().filter(move |it| is_needed && it.standing == RolloutStatus::Running).map(|it| {
+        let reason = "the cluster was restored from a backup".to_owned();
+        UpdatePaused { rollout: it.rollout, by: "restore".to_owned(), reason }.into()
+    })
 }

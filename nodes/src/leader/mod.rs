@@ -25,6 +25,7 @@ pub mod home;
 mod lag;
 pub mod levels;
 pub mod membership;
+mod repeat;
 pub mod report_monitor;
 pub mod rewrap;
 pub mod room;

@@ -238,6 +238,7 @@ impl Core {
             clock_guard: self.clock_guard.clone(),
             disk: self.disk.clone(),
             history: self.history.clone(),
+            entropy: self.entropy.clone(),
         }
     }
 

@@ -133,6 +133,9 @@ impl PeerHandler {
                     Err(error) => PeerReply::Refused(error.to_string()),
                 }
             }
+            PeerRequest::Selection { offset } => {
+                PeerReply::Selection(self.proposer.fence().selection_piece(offset))
+            }
             PeerRequest::DiskSpace => {
                 PeerReply::DiskSpace { is_enough: self.disk_space.borrow().is_enough() }
             }
@@ -290,6 +293,7 @@ fn speaks_for(request: &PeerRequest) -> Option<NodeId> {
         | PeerRequest::Announce(_)
         | PeerRequest::History(_)
         | PeerRequest::Fingerprint { .. }
+        | PeerRequest::Selection { .. }
         | PeerRequest::DiskSpace => None,
     }
 }

@@ -269,6 +269,7 @@ impl PeerService for RepairService {
                 | PeerRequest::Announce(_)
                 | PeerRequest::History(_)
                 | PeerRequest::Fingerprint { .. }
+                | PeerRequest::Selection { .. }
                 | PeerRequest::DiskSpace => takes_no_part(),
                 PeerRequest::LogStatus => self.standing.map_or_else(takes_no_part, PeerReply::LogStatus),
             }

@@ -45,6 +45,7 @@ impl Lane {
             PeerRequest::Snapshot(_)
             | PeerRequest::LogRange { .. }
             | PeerRequest::Authorizers(_)
+            | PeerRequest::Selection { .. }
             | PeerRequest::History(_) => Lane::Bulk,
             PeerRequest::Vote(_)
             | PeerRequest::PreVote(_)

@@ -2,7 +2,7 @@
 
 use super::ProposeError;
 use crate::clock_guard::ClockVerdict;
-use crate::fence::Announcement;
+use crate::fence::{Announcement, SelectionPiece};
 use crate::raft_format::{self, AppendReply};
 use crate::raft_types::{SnapshotMeta, TypeConfig, Vote};
 use crate::shared_projector::LevelDigest;
@@ -78,6 +78,11 @@ pub enum PeerRequest {
     Fingerprint {
         through: LogIndex,
     },
+    /// Asks for the changes that this member's restore has selected, from this byte on. Older versions do not support this
+    /// request.
+    Selection {
+        offset: u64,
+    },
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -120,6 +125,7 @@ pub enum PeerReply {
     },
     /// `None` if the member does not have these entries.
     Fingerprint(Option<Fingerprint>),
+    Selection(SelectionPiece),
 }
 
 /// A hash of the committed entries that end at an index.

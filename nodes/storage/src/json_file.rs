@@ -21,7 +21,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 /// The file size limit. Real files are far smaller, so a larger one was not written by muster.
-const BYTES_MAX: u64 = 64 * 1024 * 1024;
+pub(crate) const BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 /// The integrity check in the file's last line.
 #[derive(Serialize, Deserialize)]

@@ -27,6 +27,8 @@ pub(super) fn refuse_later_event(step: &mut Step<'_>, event: &Event) -> Option<O
         | Event::CustomerErased(_) => (features::RETENTION, UNSUPPORTED),
         Event::ResellerTokenCreated(_) | Event::QuotaChanged(_) => (features::RESELLER_TOKENS, UNSUPPORTED),
         Event::ClockJumpDoubted(_) => (features::DOUBTED_JUMPS, UNSUPPORTED),
+        Event::ChangesRepeated(_) => return refuse_batch(step, features::REPEATED_CHANGES),
+        Event::LostImportsAllowed(_) => (features::REPEATED_CHANGES, UNSUPPORTED),
         Event::WriteScoped(_) => return refuse_batch(step, features::RESELLER_TOKENS),
         _ => return None,
     };

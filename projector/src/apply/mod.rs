@@ -87,6 +87,7 @@ pub(crate) fn entry(
     }
     let write = AttributedWrite::of(step.state, &events);
     step.caller = write.as_ref().map(|write| write.caller.clone());
+    let returning = if duplicate { Vec::new() } else { step.state.returning_subjects(&events) };
     let answer = |(ordinal, event)| match duplicate {
         true => step.repeated_event(event),
         false => step.event(u16::try_from(ordinal).unwrap_or(u16::MAX), event),
@@ -97,6 +98,7 @@ pub(crate) fn entry(
     if let Some(write) = write {
         step.record_write(write, &events);
     }
+    step.apply_deferred(returning, events.len());
     step.close_reviewed_breakers();
     step.recall_tokens();
     step.complete_license_signals();
@@ -150,12 +152,14 @@ impl Step<'_> {
     }
 
     fn dispatch(&mut self, ordinal: u16, event: Event) -> Outcome {
-        if let Some(outcome) = legacy::refuse_later_event(self, &event) {
+        if let Some(outcome) = legacy::refuse_later_event(self, &event).or_else(|| self.defer(&event)) {
             return outcome;
         }
         match event {
             Event::ClusterCreated(event) => self.cluster_created(&event),
             Event::LevelRaised(event) => admin::legacy::raise_level(self, event.level),
+            Event::ChangesRepeated(event) => self.changes_repeated(&event),
+            Event::LostImportsAllowed(event) => self.lost_imports_allowed(event),
             Event::Tick(_) => Outcome::Accepted,
             Event::CheckpointSigned(event) => self.checkpoint_signed(event),
             Event::MemberAdded(event) => self.state.members.add(event),

@@ -53,6 +53,8 @@ pub(crate) struct Step<'a> {
     /// The effect of the batch's idempotency key on its events.
     pub keyed: RequestStatus,
     pub guarded: GuardedWrite,
+    /// The batch repeats changes after a restore.
+    pub is_repeating: bool,
     /// What a node reported about the next resume or activation.
     pub seen: Option<AbilitiesSeen>,
     pub proven_key: Option<HardwareKeyProven>,
@@ -86,6 +88,7 @@ impl<'a> Step<'a> {
             recalls: Vec::new(),
             keyed: RequestStatus::No,
             guarded: GuardedWrite::default(),
+            is_repeating: false,
             seen: None,
             proven_key: None,
             bundle_seen: None,

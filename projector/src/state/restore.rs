@@ -6,10 +6,11 @@ use super::legacy;
 use super::row::Row;
 use crate::rules::settings::QUIET_AFTER_RESTORE_MILLIS;
 use crate::vocabulary::LostPeriod;
-use events::ids::{Epoch, Slot};
+use events::ids::{DeviceId, Epoch, LicenseId, RolloutId, Slot, StationId};
 use events::time::Timestamp;
+use events::vocabulary::restore::ChangeOrigin;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A terminal is expected back after a restore if it was heard within this time before the log ended.
 const EXPECTED_MILLIS: u64 = 86_400_000;
@@ -22,6 +23,27 @@ pub(crate) struct Restores {
     pub periods: Vec<LostPeriod>,
     /// Devices that were activated in one of those periods, and have not been licensed since.
     pub lost_activations: BTreeSet<Slot>,
+}
+
+/// The changes that restores have repeated.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Repeats {
+    pub last_change: Option<ChangeOrigin>,
+    /// The kinds and bytes of the events that wait for their subject, in order.
+    pub deferred: BTreeMap<LostSubject, Vec<(u16, Vec<u8>)>>,
+    /// The devices that can be imported although their station is revoked.
+    pub lost_imports: BTreeMap<StationId, BTreeSet<DeviceId>>,
+}
+
+/// Something that was created after a recovery point.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum LostSubject {
+    Token(String),
+    Station(StationId),
+    Rollout(RolloutId),
+    Device(DeviceId),
+    /// Also a code that has created no license.
+    License(LicenseId),
 }
 
 impl State {

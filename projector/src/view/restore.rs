@@ -1,9 +1,12 @@
-//! Tracks how much of the fleet has reconnected after a restore from a backup.
+//! What a restore from a backup needs to know, and how much of the fleet has reconnected after it.
 
 use crate::apply::projector::Projector;
 use crate::history::frozen::FrozenState;
-use events::ids::Generation;
+use events::identity::hardware_key::HardwareKey;
+use events::ids::{DeviceId, Epoch, Generation};
 use events::time::Timestamp;
+use events::vocabulary::CustomerErased;
+use events::vocabulary::restore::ChangeOrigin;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -31,6 +34,34 @@ impl Projector {
     #[must_use]
     pub fn has_heard_terminal_since(&self, time: Timestamp) -> bool {
         self.state.rows.iter().any(|row| row.last_heard >= time)
+    }
+
+    /// The last change that a restore has repeated.
+    #[must_use]
+    pub fn last_repeated_change(&self) -> Option<ChangeOrigin> {
+        self.state.additions.repeats.last_change
+    }
+
+    /// The session of the terminal that support has confirmed as the device's owner.
+    #[must_use]
+    pub fn confirmed_epoch(&self, device: &DeviceId) -> Option<Epoch> {
+        let handle = self.state.handle_of(device)?;
+        self.state.confirmed_owner(handle).map(|_| self.state.row(handle).epoch)
+    }
+
+    #[must_use]
+    pub fn key_bound_to(&self, device: &DeviceId) -> Option<HardwareKey> {
+        self.state.bound_key(self.state.handle_of(device)?)
+    }
+
+    /// The devices that an erasure names, and those that have or had one of its licenses.
+    #[must_use]
+    pub fn devices_erased_by(&self, erasure: &CustomerErased) -> Vec<DeviceId> {
+        let licenses = erasure.licenses.iter().filter_map(|id| self.state.license_by_id(id));
+        licenses
+            .flat_map(|at| self.state.devices_of_license(at))
+            .chain(erasure.devices.iter().copied())
+            .collect()
     }
 }
 

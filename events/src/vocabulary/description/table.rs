@@ -17,6 +17,12 @@ impl Event {
             Event::Tick(_) => describe("advance the log time", [], Unguarded).audit(Audit::Kind),
             Event::CheckpointSigned(_) => describe("sign a checkpoint", [], Unguarded).audit(Audit::Kind),
             Event::LevelRaised(_) => describe("raise the feature level", [], Unguarded).audit(Audit::Kind),
+            Event::ChangesRepeated(_) => {
+                describe("repeat changes after a restore", [], Auxiliary).audit(Audit::Omitted)
+            }
+            Event::LostImportsAllowed(_) => {
+                describe("allow lost imports", [], Auxiliary).audit(Audit::Omitted)
+            }
             Event::MemberAdded(event) => describe("add a member", [], Unguarded)
                 .by(&event.by, &event.reason)
                 .about(format!("node {}", event.node)),

@@ -10,7 +10,7 @@
 //! the configuration. If a request has both a token and a certificate, the token takes precedence. Only a caller with
 //! the role `console` may act on behalf of a user ([`Person`]), who then becomes the caller.
 
-use super::isolation::Isolation;
+use super::isolation::{Isolation, is_for_recovery};
 use super::managed_tokens;
 use crate::api::ApiState;
 use crate::api::http::freshness;
@@ -196,17 +196,27 @@ impl Caller {
         state.read(|projector| names.iter().filter_map(|name| projector.login(name)).collect())
     }
 
-    /// Whether an unfinished restore is about to revoke one of its names or its issuer, or a token with such a name.
-    fn awaits_revocation(&self, state: &ApiState) -> bool {
-        let generations = &state.deps.generations;
-        let note = generations.fence.is_restoring().then(|| generations.restore_note()).flatten();
-        let mut revoked = note.into_iter().flat_map(|note| note.repeat).filter_map(|change| change.name);
-        revoked.any(|revoked| {
-            let issuers =
-                self.managed_token(state).filter(ManagedToken::is_privileged).map(|it| it.issuers());
-            let mut names = self.login_names(state).into_iter().chain(issuers.into_iter().flatten());
-            names.any(|name| name.eq_ignore_ascii_case(&revoked))
-        })
+    /// Refuses what an unfinished restore may be about to revoke or erase. The operator still needs the status, and may
+    /// have to take over.
+    fn require_restored(&self, state: &ApiState, route: &Route) -> Result<(), Refused> {
+        let fence = &state.deps.generations.fence;
+        if !fence.is_restoring() || !fence.selections.may_change_state() {
+            return Ok(());
+        }
+        let issuers = self.managed_token(state).filter(ManagedToken::is_privileged).map(|it| it.issuers());
+        let names = Vec::from_iter(self.login_names(state).into_iter().chain(issuers.into_iter().flatten()));
+        let why = if fence.selections.revokes_any(&names) {
+            "a restore is about to repeat the revocation of a credential with this name"
+        } else if !is_for_recovery(route) || self.is_managed() && fence.selections.is_uninformed() {
+            "this node was restored from a backup, and may still have to repeat revocations and erasures"
+        } else {
+            return Ok(());
+        };
+        Err(Refused::new(
+            RefusalCode::Unavailable,
+            why,
+            "start all restored nodes, and wait until the restore is complete",
+        ))
     }
 
     fn managed_token(&self, state: &ApiState) -> Option<ManagedToken> {
@@ -290,11 +300,6 @@ pub(in crate::api) async fn identify(state: ApiState, mut request: Request, next
         Ok(caller) => caller,
         Err(refused) => return refused.into_response(),
     };
-    if caller.awaits_revocation(&state) {
-        let why = "a restore is about to repeat the revocation of a credential with this name";
-        return Refused::new(RefusalCode::Unavailable, why, "wait until the restore is complete")
-            .into_response();
-    }
     state.counters.requests.fetch_add(1, Ordering::Relaxed);
     request.extensions_mut().insert(caller);
     next.run(request).await
@@ -329,6 +334,7 @@ pub(in crate::api) async fn allow(
     if let Some(isolation) = Isolation::of(&state).filter(|isolation| !isolation.admits(caller, route)) {
         return Err(isolation.into());
     }
+    caller.require_restored(&state, route)?;
     caller.require_valid(&state)?;
     if caller.reseller.is_some() && route.resellers == ForResellers::Closed {
         return Err(forbidden(

@@ -58,10 +58,15 @@ impl Isolation {
     }
 
     pub(super) fn admits(self, caller: &Caller, route: &Route) -> bool {
-        let always = [endpoints::STATUS.route, endpoints::METRICS.route, endpoints::TAKE_OVER.route];
-        always.iter().any(|open| open.path == route.path)
+        is_for_recovery(route)
             || self == Isolation::Leaderless && (caller.is_configured_token || caller.may(Right::Authorize))
     }
+}
+
+/// Whether an operator needs this route while the node serves nothing else.
+pub(super) fn is_for_recovery(route: &Route) -> bool {
+    let always = [endpoints::STATUS.route, endpoints::METRICS.route, endpoints::TAKE_OVER.route];
+    always.iter().any(|open| open.path == route.path)
 }
 
 impl From<Isolation> for Refused {

@@ -19,6 +19,7 @@
 //! | `find` | Selects the backup to restore |
 //! | `theft` | Finds evidence that the keyring was stolen |
 //! | `plan`, `sources` | Determine what a restore keeps and what it omits |
+//! | `undone`, `undone_scan`, `offshoot`, `repeat` | List the security changes that a restore undoes, and repeat the selected ones |
 //! | `restore` | Copies a backup's files back |
 //! | `rebuild` | Writes a new log from a backup, for any node and up to any entry |
 
@@ -31,9 +32,11 @@ mod find;
 mod identity;
 mod lineage;
 mod listing;
+mod offshoot;
 mod physical_disks;
 mod plan;
 mod rebuild;
+mod repeat;
 mod restore;
 mod sound;
 mod sources;
@@ -41,14 +44,17 @@ mod store;
 mod take;
 mod theft;
 mod undone;
+mod undone_scan;
 
 pub use destinations::Destinations;
 pub use error::BackupError;
 pub use find::BackupCatalog;
 pub use identity::HistoryIdentity;
 pub use lineage::LineageScan;
+pub use offshoot::Offshoot;
 pub use plan::{LeftOut, RestorePlan, RestoreRequest, RestoreTarget, events_of, name_of_change};
 pub use rebuild::{NewMembership, REBUILD_TERMS, rebuild};
+pub use repeat::next_repeat;
 pub use restore::{
     RESTORED_FILE, RESTORING_FILE, RestoreNote, RestoreOutcome, generation_at, restore, update_note,
 };
@@ -56,7 +62,8 @@ pub use sound::SoundBackup;
 pub use store::{BackupStore, KeepPolicy};
 pub use take::{LastBackup, NewBackup, TakeOptions, check_active, take};
 pub use theft::{TheftEvidence, find_theft};
-pub use undone::{UndoneChange, UndoneKind};
+pub use undone::{Selection, UndoneChange, UndoneDetail, UndoneKind};
+pub use undone_scan::UndoneScan;
 
 use super::disk::OsDisk;
 use super::error::StorageError;

@@ -2,6 +2,7 @@
 
 use super::find::node_folders_in;
 use super::lineage::LineageScan;
+use super::offshoot::Offshoot;
 use super::restore::archives_set_aside;
 use super::sources::HistorySource;
 use super::{Backup, BackupError, ReportProgress};
@@ -97,6 +98,10 @@ pub struct RestorePlan<'a> {
     point: Option<(PointFile, LogPosition, Frontier)>,
     /// The backup and the sources that continue it, each with the last entry that is read from it.
     pub(super) parts: Vec<(HistorySource, LogIndex)>,
+    /// Still later entries of this history, which follow damage or lack a record of their commit.
+    pub tail: Option<Offshoot>,
+    /// The history that an earlier restore began, if the operator has chosen the one that it replaced.
+    pub successor: Option<Offshoot>,
 }
 
 impl<'a> RestorePlan<'a> {
@@ -153,6 +158,8 @@ impl<'a> RestorePlan<'a> {
             horizon: crate::horizon::read_record(&crate::disk::OsDisk, &backup.data_directory())?,
             point: None,
             parts: vec![(own, backup.summary.last_index)],
+            tail: None,
+            successor: None,
         };
         plan.connect(&mut others, &replaced, keeps_generation)?;
         plan.named_through = plan.end();
@@ -169,6 +176,10 @@ impl<'a> RestorePlan<'a> {
         }
         let (all, end) =
             (others.iter().chain(plan.parts.iter().skip(1).map(|(source, _)| source)), plan.end());
+        let entry = |index| plan.entries_in(index..=index).next()?.ok();
+        let generation = plan.lineage.generation();
+        let tail = entry(end).and_then(|last| Offshoot::tail(all.clone(), generation, &last));
+        (plan.tail, plan.successor) = (tail, Offshoot::successor(all.clone(), generation, end, entry));
         plan.unconnected = all.filter_map(|it| Some((it.path.clone(), it.last_from(end + 1)?))).collect();
         plan.cut(target, progress)?;
         damaged.iter().try_for_each(|damaged| plan.check_covers(damaged))?;
@@ -222,6 +233,12 @@ impl<'a> RestorePlan<'a> {
     /// The entries after the recovery point.
     pub fn entries_left_out(&self) -> impl Iterator<Item = Result<LogEntry, BackupError>> + use<> {
         self.entries_in(self.last.index + 1..=self.left_out.as_ref().map_or(0, |it| it.last_index))
+    }
+
+    /// Whether any source has entries that the restore drops.
+    #[must_use]
+    pub fn has_later_entries(&self) -> bool {
+        self.left_out.is_some() || self.tail.is_some() || self.successor.is_some()
     }
 
     fn entries_in(
@@ -430,6 +447,8 @@ pub fn name_of_change(event: &Event) -> Option<String> {
         | Event::KeyringChanged(_)
         | Event::SegmentBoundary(_)
         | Event::ClockJumpDoubted(_)
+        | Event::ChangesRepeated(_)
+        | Event::LostImportsAllowed(_)
         | Event::HorizonAdvanced(_)
         | Event::ConnectionSeen(_)
         | Event::NetworksDescribed(_)

@@ -5,7 +5,7 @@
 //! lengths, the longest log wins the first election, and replaces that entry in the others.
 //!
 //! That entry has a term far above all earlier ones, so that no member of the old cluster can be elected. Its term also
-//! depends on the members, `--until`, `--repeat` and `--rehearsal`, so that nodes which disagree about them notice it.
+//! depends on the members, `--until`, `--rehearsal` and the feature level, so that nodes which disagree about them notice it.
 
 use super::plan::{READ_BYTES, RestorePlan, RestoreTarget};
 use super::restore::{RestoreNote, RestoreOutcome, Restoring};
@@ -55,12 +55,10 @@ impl NewMembership {
             RestoreTarget::Time(time) => (2, time.as_millis()),
         };
         let kind = kind | u8::from(note.rehearsal) << 7;
-        let repeated: String =
-            note.repeat.iter().map(|change| format!("{:?} {}\n", change.kind, change.id)).collect();
-        let (digest, last) = (
-            Sha256::digest([&[kind][..], &value.to_le_bytes(), &self.body, repeated.as_bytes()].concat()),
-            plan.last,
-        );
+        // A member of an older version could start the generation without the changes that others repeat.
+        let level = projector::SNAPSHOT_VERSION.to_le_bytes();
+        let (digest, last) =
+            (Sha256::digest([&[kind][..], &value.to_le_bytes(), &self.body, &level].concat()), plan.last);
         let digest = u64::from_le_bytes(std::array::from_fn(|at| digest[at]));
         (last.term / TERMS_APART + 1) * TERMS_APART + digest % REBUILD_TERMS
     }

@@ -22,9 +22,11 @@ use crate::{LOG_FOLDER, json_file, log};
 use events::ids::{Generation, LogIndex, NodeId};
 use events::log::takeover::Lineage;
 use events::time::Timestamp;
+use events::vocabulary::restore::ChangeOrigin;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fs::File;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
 /// A marker in the data directory while a restore is unfinished. It lists the archives that the restore has set aside.
@@ -60,9 +62,12 @@ pub struct RestoreNote {
     /// The members that the log has added, perhaps after the recovery point.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub added_members: Vec<NodeId>,
-    /// Logged again in the entry that starts the generation.
+    /// Logged again after the entry that starts the generation.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub repeat: Vec<super::UndoneChange>,
+    /// The first and the last change that the operator could select.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reviewed: Option<RangeInclusive<ChangeOrigin>>,
     /// The next two outlive the note, so they are stored in other files.
     #[serde(skip)]
     pub predecessors: Vec<Vec<RecordedMember>>,
@@ -71,6 +76,12 @@ pub struct RestoreNote {
 }
 
 impl RestoreNote {
+    /// Whether the node will be able to read it. Only a selection of very many changes is too large.
+    #[must_use]
+    pub fn fits_in_file(&self) -> bool {
+        serde_json::to_vec_pretty(self).is_ok_and(|text| (text.len() as u64) < json_file::BYTES_MAX - 4_096)
+    }
+
     /// Returns the marker of a node that is fully restored and still waiting for its cluster.
     #[must_use]
     pub fn waiting_in(data: &Path) -> Option<RestoreNote> {

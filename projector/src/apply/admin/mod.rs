@@ -6,4 +6,5 @@ pub(super) mod cluster;
 pub(super) mod keys;
 pub(super) mod legacy;
 pub(super) mod members;
+pub(super) mod repeat;
 pub(super) mod restore;

@@ -80,6 +80,10 @@ impl Step<'_> {
         let registered = legacy::station_registration(self.state).unwrap_or(self.index);
         let mut station = Station::new(event, registered);
         if let Some(known) = self.state.stations.get(&id) {
+            // A manifest begins with the certificate, and its devices are judged one by one.
+            if known.revoked && self.state.additions.repeats.lost_imports.contains_key(&id) {
+                return Outcome::Duplicate;
+            }
             if known.revoked {
                 return Outcome::Declined(Decline::StationRevoked);
             }
@@ -141,14 +145,9 @@ impl Step<'_> {
         if station.lot != event.lot {
             return Err(Decline::StationConflict);
         }
-        if station.revoked {
-            return Err(Decline::StationRevoked);
-        }
-        if event.burned_at > station.until {
-            return Err(Decline::CertificateEnded);
-        }
-        if station.used >= station.quota {
-            return Err(Decline::QuotaExhausted);
+        let lost = self.state.additions.repeats.lost_imports.get(&event.station);
+        if !lost.is_some_and(|devices| devices.contains(&event.device)) {
+            check_station(station, event)?;
         }
         if self.state.handle_of_record(&event.record).is_some() {
             return Err(Decline::RecordConflict);
@@ -176,6 +175,19 @@ impl Step<'_> {
         self.add_history(handle, HistoryEvent::Imported);
         handle
     }
+}
+
+fn check_station(station: &Station, event: &DeviceProvisioned) -> Result<(), Decline> {
+    if station.revoked {
+        return Err(Decline::StationRevoked);
+    }
+    if event.burned_at > station.until {
+        return Err(Decline::CertificateEnded);
+    }
+    if station.used >= station.quota {
+        return Err(Decline::QuotaExhausted);
+    }
+    Ok(())
 }
 
 /// A device's ID is the digest of its key, so that nobody can claim another device's ID.

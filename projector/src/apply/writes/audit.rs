@@ -58,8 +58,9 @@ impl AttributedWrite {
         Some(Self {
             caller: caller.clone(),
             events: events.iter().map(summary).collect(),
-            is_restore: matches!(events.last(), Some(Event::ClusterCreated(_)))
-                && !legacy::audits_restore_as_one_change(state),
+            is_restore: matches!(events.first(), Some(Event::ChangesRepeated(_)))
+                || matches!(events.last(), Some(Event::ClusterCreated(_)))
+                    && !legacy::audits_restore_as_one_change(state),
         })
     }
 }

@@ -28,6 +28,9 @@ const EXEMPT: &[&str] = &[
     "LotFileSeen",
     // The simulated log has no leader, and its clock is always right.
     "ClockJumpDoubted",
+    // `rollbacks.rs` has these.
+    "ChangesRepeated",
+    "LostImportsAllowed",
     // It needs a NATS server.
     "ConnectionsLeaked",
     // It needs an identity provider.

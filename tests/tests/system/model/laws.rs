@@ -30,6 +30,8 @@ pub enum Law {
     UpdatesAreSafe,
     /// 8. All that a reseller's customers play, or can redeem, has been taken from its quota for that plan.
     QuotasHold,
+    /// 9. What was revoked or erased stays so through any restore that could know of it, unless the operator excluded it.
+    RevocationsOutlastRestores,
     /// The screen, the authorizer, the API and the console give the same dates and reasons.
     AllAgree,
     /// Nobody exceeds their role.
@@ -135,4 +137,13 @@ pub fn a_quota_pays_for_all_time(
     let is_kept = u64::try_from(left).is_ok_and(|left| given + left <= granted);
     Law::QuotasHold
         .check(is_kept, || format!("{given} of {granted} days are given, and {left} left\n{}", evidence()))
+}
+
+/// Law 9. `last_request` is the last successful one that the operator has not excluded: `false` for a reversal.
+pub fn a_restore_keeps_revocations(
+    last_request: Option<bool>,
+    is_in_force: bool,
+    evidence: impl Fn() -> String,
+) -> Outcome {
+    Law::RevocationsOutlastRestores.check(is_in_force == last_request.unwrap_or(false), evidence)
 }

@@ -26,6 +26,7 @@ mod outlook;
 mod quotas;
 mod refusals;
 mod resellers;
+mod rollbacks;
 mod rollouts;
 mod search;
 mod shops;
@@ -63,6 +64,7 @@ fn fresh_seeds_keep_every_law() {
     let mut failed = Vec::new();
     for seed in first..=u64::MAX {
         let result = search.try_seed(seed).and_then(|()| rollouts::try_seed(seed));
+        let result = result.and_then(|()| rollbacks::try_seed(seed));
         if let Err(failure) = result.and_then(|()| quotas::try_seed(&mut search.rig, seed)) {
             eprintln!("{failure}\n");
             failed.push(seed);

@@ -14,8 +14,19 @@ impl Site {
         self.data().split(' ').for_each(|data| fs::remove_dir_all(self.path(data)).unwrap());
     }
 
-    fn roll_back(&self, node: u64, options: &str) -> String {
+    pub(super) fn roll_back(&self, node: u64, options: &str) -> String {
         format!("cluster restore --config {} --from backups {options}", self.config(node))
+    }
+
+    /// Damages the end of a data directory's log, until nothing records the commit of this entry.
+    pub(super) fn damage_record_of_commit(&self, data: &str, index: u64) {
+        let files = fs::read_dir(self.path(data).join(nodes_storage::LOG_FOLDER)).unwrap();
+        let segment =
+            files.map(|file| file.unwrap().path()).max_by_key(|it| nodes_storage::segment_number_of(it));
+        let stat = format!("log stat --data {data} --keyring cluster/keyring.json");
+        while self.json(&stat)["last"].as_u64() >= Some(index) {
+            damage_last_frame(segment.as_ref().unwrap());
+        }
     }
 }
 
@@ -59,7 +70,7 @@ async fn a_grown_cluster_keeps_its_members_and_status_ignores_a_removed_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rollback_lists_net_effects_and_repeats_only_the_selected_ones() {
+async fn a_rollback_exports_net_effects_and_repeats_only_the_selected_changes() {
     let (shared, mut site) = Shared::start(3, &tests::programs()).await;
     let devices = Vec::from_iter(shared.staged.stage.devices().map(|it| it.to_string()));
     let [leaked, innocent] = ["leaked", "innocent"].map(|name| {
@@ -99,12 +110,12 @@ async fn a_rollback_lists_net_effects_and_repeats_only_the_selected_ones() {
     };
     assert_eq!(
         [&innocent, &leaked, "court", "brief"].map(author),
-        [Some("leaked"), Some("operator"), Some("operator"), None]
+        [Some("leaked"), Some("operator"), Some("operator"), Some("operator")]
     );
     let [found, revoke, reinstate, erase] = ["mark-found", "revoke", "reinstate", "erase"]
         .map(|name| fs::read_to_string(site.path(&format!("undone/{name}.txt"))).unwrap());
     assert_eq!([found.trim(), revoke.trim(), reinstate.trim()], [&devices[4], &devices[0], &devices[2]]);
-    assert_eq!(site.run(&site.roll_back(1, &format!("--until {point} --repeat brief"))).code, 2);
+    assert_eq!(site.run(&site.roll_back(1, &format!("--until {point} --repeat unknown"))).code, 2);
     for node in 1..=3 {
         site.json(&site.roll_back(node, &format!("--until {point} --repeat {leaked},court")));
     }
@@ -148,11 +159,7 @@ async fn a_single_node_keeps_an_acknowledged_write_whose_record_of_the_commit_is
     site.cut_power();
     let old = site.path("damaged");
     fs::rename(site.path(&site.data()), &old).unwrap();
-    let files = fs::read_dir(old.join(nodes_storage::LOG_FOLDER)).unwrap().map(|file| file.unwrap().path());
-    let segment = files.max_by_key(|file| nodes_storage::segment_number_of(file)).unwrap();
-    while site.json("log stat --data damaged --keyring cluster/keyring.json")["last"].as_u64() >= Some(sold) {
-        damage_last_frame(&segment);
-    }
+    site.damage_record_of_commit("damaged", sold);
 
     site.restore("--from backups --also damaged");
     site.start().await;

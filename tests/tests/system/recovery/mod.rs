@@ -22,6 +22,7 @@ mod no_backup;
 mod off_site;
 mod point_in_time;
 mod replace;
+mod rollback;
 pub(crate) mod runbook;
 pub(crate) mod site;
 mod survivors;

@@ -85,7 +85,7 @@ async fn one_backup_and_a_surviving_archive_give_the_latest_state_or_an_earlier_
     cluster.json("cluster backup --config cluster/nodes/2/node.toml --to backups");
     cluster.lose_data_directories();
     // The longer log of a node that got another `--until` must not win.
-    cluster.json(&restore(1, &format!(" --until {before_revocation}")));
+    cluster.json(&restore(1, &format!(" --until {before_revocation} --repeat none")));
     cluster.json(&restore(2, " --until latest"));
     cluster.start_as(1, &programs).await;
     cluster.start_as(2, &programs).await;
@@ -98,7 +98,7 @@ async fn one_backup_and_a_surviving_archive_give_the_latest_state_or_an_earlier_
         std::fs::remove_dir_all(cluster.data(node)).unwrap();
     }
     for node in 1..=3 {
-        let report = cluster.json(&restore(node, &format!(" --until {before_revocation}")));
+        let report = cluster.json(&restore(node, &format!(" --until {before_revocation} --repeat none")));
         assert_eq!(report["left_out"]["changes"]["OperationOrdered (revoke)"], 1, "{report}");
     }
     cluster.start_restored().await;

@@ -10,6 +10,7 @@ mod newer;
 mod openapi;
 pub(crate) mod programs;
 mod recorded;
+mod rollback;
 mod snapshots;
 mod stored;
 

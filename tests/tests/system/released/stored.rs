@@ -23,7 +23,7 @@ const PORTS: [u16; 4] = [4222, 7400, 7500, 7600];
 /// Only the role `authorizer` may call these routes.
 const AUTHORIZER_ROUTES: [&str; 4] =
     ["/v1/authorizer/devices", "/v1/authorizer/keys", "/v1/authorizer/status", "/v1/authorizer/usage"];
-const CONFIG: &str = "cluster/nodes/1/node.toml";
+pub(super) const CONFIG: &str = "cluster/nodes/1/node.toml";
 
 pub(super) struct RestartedNode {
     pub(super) dir: TempDir,
@@ -47,6 +47,11 @@ fn close(path: &Path) {
 
 /// Copies a release's files, and gives them certificates and free ports, which it returns in the order of `PORTS`.
 pub(super) fn unpack(release: &Path) -> (TempDir, Vec<SocketAddr>) {
+    unpack_at(release, SystemClock::new().now())
+}
+
+/// Like [`unpack`], with certificates that are valid at `now`.
+pub(super) fn unpack_at(release: &Path, now: Timestamp) -> (TempDir, Vec<SocketAddr>) {
     let dir = tempfile::tempdir().unwrap();
     let file = |name: &str| dir.path().join(name);
     control::dirs::copy_dir(&release.join("files"), dir.path(), |_| false).unwrap();
@@ -62,7 +67,7 @@ pub(super) fn unpack(release: &Path) -> (TempDir, Vec<SocketAddr>) {
     close(dir.path());
     let keyring = read_keyring(&file("cluster/keyring.json")).unwrap();
     let cluster = keyring.cluster;
-    let year = SystemClock::new().now().to_string()[..4].parse().unwrap();
+    let year = now.to_string()[..4].parse().unwrap();
     let authority = Authority::generate(cluster, year).unwrap();
     let node = authority.certify_node(cluster, 1, "127.0.0.1").unwrap();
     for (name, certified) in [("cluster/ca", authority.own()), ("cluster/nodes/1/node", &node)] {

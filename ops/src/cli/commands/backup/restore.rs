@@ -23,7 +23,7 @@ use nodes_client::exit::{REFUSED, coded, usage};
 use nodes_client::stderr::say;
 use nodes_storage::backup::{
     self, Backup, BackupCatalog, LastBackup, RestoreNote, RestoreOutcome, RestorePlan, RestoreRequest,
-    RestoreTarget, SoundBackup, generation_at,
+    RestoreTarget, Selection, SoundBackup, generation_at,
 };
 use nodes_storage::disk::OsDisk;
 use nodes_storage::history_record::RecordedMember;
@@ -43,8 +43,8 @@ use std::sync::Arc;
 /// docs/operate/recovery.md.
 ///
 /// Exit status 2: the backup does not match the node, its history was replaced or is one of several, a file
-/// or key that the node needs is missing, the keyring was stolen, the data directory is not empty, or
-/// surviving changes would be lost.
+/// or key that the node needs is missing, the keyring was stolen, the data directory is not empty,
+/// surviving changes would be lost, or --repeat is needed.
 ///
 /// Exit status 4: a member is still the leader.
 ///
@@ -272,8 +272,17 @@ impl Restore<'_> {
         let loss = refuse_avoidable_loss(&plan, self.target, voters.len());
         let obstacle = if arguments.dry_run { obstacle.or(loss.err()) } else { loss.map(|()| None)? };
         let mut note = self.note(&plan, &voters, predecessors);
-        note.repeat = arguments.undone.select(&outlook.undone)?;
+        Selection { changes: note.repeat, reviewed: note.reviewed } =
+            arguments.undone.select(&outlook.undone)?;
+        if !note.fits_in_file() {
+            return Err(usage(
+                "--repeat selects too many changes; select fewer, and save the others with --export",
+            ));
+        }
         let mut notes = self.notes.clone();
+        notes.extend(outlook.lost_owners.iter().map(|device| {
+            format!("the confirmed owner of {device} cannot be repeated, because its session is lost; confirm it again")
+        }));
         for (node, member) in &outlook.members {
             if member.is_some() { &mut note.added_members } else { &mut note.former_members }.push(*node);
             notes.extend(
@@ -289,7 +298,6 @@ impl Restore<'_> {
         if self.is_rebuild() && voters.iter().any(is_old) && !is_old(&config.node) {
             notes.push("this node joined after the backup, so older nodes may not know it. Before you start any node, list all members in `[[members]]` on every node, and restore them again".to_owned());
         }
-        arguments.undone.export(&outlook.undone)?;
         notes.extend(
             outlook
                 .incomplete
@@ -298,14 +306,19 @@ impl Restore<'_> {
         let mut preview = Preview::of(&plan, self.target, voters, (&self.keyring, notes));
         preview.undone = outlook.undone;
         preview.repeated = note.repeat.iter().map(|change| change.id.clone()).collect();
+        let undecided = arguments.undone.require_decision(&preview.undone);
         if arguments.dry_run {
+            arguments.undone.export(&preview.undone)?;
             let obstacle = obstacle
+                .or(undecided.err())
                 .map(|why| format!("\nA real restore would be refused now: {why}"))
                 .unwrap_or_default();
             let text = format!("{preview}\nNothing was changed{obstacle}");
             return self.print(Some(preview), missing, &text);
         }
         say(&preview.to_string());
+        undecided?;
+        arguments.undone.export(&preview.undone)?;
         let membership = members.encode()?;
         let outcome = with_progress(global, |progress| match self.is_rebuild() {
             true => backup::rebuild(&plan, &written.storage(), (membership, note), progress),
@@ -350,11 +363,12 @@ impl Restore<'_> {
         let may_differ = !plan.continued_by.is_empty()
             || !plan.removed_members.is_empty()
             || !known.iter().map(|it| (it.id, it.votes)).eq(configured().map(|id| (id, true)));
-        let undoes_changes = plan.left_out.as_ref().is_some_and(|it| !it.changes.is_empty());
-        if !(is_in_place && may_differ || self.is_rebuild() && undoes_changes) {
+        if !(is_in_place && may_differ || plan.has_later_entries()) {
             return RestoreOutlook::default();
         }
-        let mut outlook = RestoreOutlook::of(plan);
+        let branch_point =
+            plan.successor.as_ref().and_then(|it| self.plan(RestoreTarget::Index(it.after)).ok());
+        let mut outlook = RestoreOutlook::of(plan, branch_point.as_ref().map(|(plan, _)| plan));
         outlook.members.retain(|_, _| is_in_place);
         outlook
     }
@@ -381,6 +395,7 @@ impl Restore<'_> {
             without: self.arguments.without.clone(),
             rebuilt_in_term: None,
             repeat: Vec::new(),
+            reviewed: None,
             added_members: Vec::new(),
             former_members: former.filter(|id| self.is_rebuild() && !voters.contains(id)).collect(),
             restored: Some((plan.lineage.clone(), plan.last_index())),

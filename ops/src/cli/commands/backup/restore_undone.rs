@@ -1,4 +1,4 @@
-//! Lists the security changes that a restore undoes, selects those to repeat, and exports the others.
+//! Lists the security changes that a restore undoes, and makes the operator select those to repeat.
 
 use anyhow::Result;
 use clap::Args;
@@ -6,58 +6,87 @@ use control::dirs::create_dir;
 use control::output::{Column, name_of, table};
 use nodes_client::exit::usage;
 use nodes_client::files::write_public;
-use nodes_storage::backup::{UndoneChange, UndoneKind};
+use nodes_storage::backup::UndoneKind::{
+    DeviceReinstatement, DeviceRevocation, Erasure, FoundMark, LoginReinstatement, LoginRevocation,
+    StolenMark,
+};
+use nodes_storage::backup::{Selection, UndoneChange, UndoneKind};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 const LISTED_OF_A_KIND_MAX: usize = 20;
-const EXPORTS: [(UndoneKind, &str); 6] = [
-    (UndoneKind::LoginReinstatement, "access-restore.txt"),
-    (UndoneKind::StolenMark, "mark-stolen.txt"),
-    (UndoneKind::FoundMark, "mark-found.txt"),
-    (UndoneKind::DeviceRevocation, "revoke.txt"),
-    (UndoneKind::DeviceReinstatement, "reinstate.txt"),
-    (UndoneKind::Erasure, "erase.txt"),
+/// Each file has the IDs whose net change is of the first kind. The second kind reverses it.
+const EXPORTS: [(&str, UndoneKind, Option<UndoneKind>); 6] = [
+    ("access-restore.txt", LoginReinstatement, Some(LoginRevocation)),
+    ("mark-stolen.txt", StolenMark, Some(FoundMark)),
+    ("mark-found.txt", FoundMark, Some(StolenMark)),
+    ("revoke.txt", DeviceRevocation, Some(DeviceReinstatement)),
+    ("reinstate.txt", DeviceReinstatement, Some(DeviceRevocation)),
+    ("erase.txt", Erasure, None),
 ];
 
 #[derive(Args)]
 pub(super) struct UndoneArguments {
-    /// Log these undone token revocations, login revocations and legal holds again: their IDs from --dry-run, or `all`.
-    /// Use the same value on every node
-    #[arg(long, value_name = "ID", value_delimiter = ',', requires = "until", conflicts_with = "check")]
+    /// The undone security changes to log again: `all`, `none`, or IDs and entry numbers from --dry-run. Required if
+    /// the restore lists any
+    #[arg(long, value_name = "ID", value_delimiter = ',', conflicts_with = "check")]
     repeat: Vec<String>,
-    /// Write the IDs for the other undone changes to this directory, in one file for each command; also
-    /// with --dry-run
+    /// Write the IDs for undone changes of devices and logins, and for erasures, to this directory, in one file for
+    /// each command; also with --dry-run
     #[arg(long, value_name = "DIR", requires = "until", conflicts_with = "check")]
     export: Option<PathBuf>,
 }
 
 impl UndoneArguments {
-    pub(super) fn select(&self, undone: &[UndoneChange]) -> Result<Vec<UndoneChange>> {
-        let is_selected_by =
-            |change: &UndoneChange, id: &str| id == "all" || change.id.eq_ignore_ascii_case(id.trim());
-        let mut repeatable = Vec::from_iter(undone.iter().filter(|change| change.event().is_some()).cloned());
-        if let Some(id) = self
-            .repeat
-            .iter()
-            .find(|id| *id != "all" && !repeatable.iter().any(|change| is_selected_by(change, id)))
-        {
+    /// The refusal of a restore that would undo changes without the operator's decision.
+    pub(super) fn require_decision(&self, undone: &[UndoneChange]) -> Result<()> {
+        if undone.is_empty() || !self.repeat.is_empty() {
+            return Ok(());
+        }
+        Err(usage(
+            "the restore would undo security changes. Choose those to log again with `--repeat all`, `--repeat \
+             none` or `--repeat ID,…`",
+        ))
+    }
+
+    pub(super) fn select(&self, undone: &[UndoneChange]) -> Result<Selection> {
+        let words = BTreeSet::from_iter(self.repeat.iter().map(|word| word.trim().to_ascii_lowercase()));
+        let ids = BTreeSet::from_iter(undone.iter().map(|change| change.id.to_ascii_lowercase()));
+        let entries = BTreeSet::from_iter(undone.iter().map(|change| change.origin.index.to_string()));
+        if words.contains("none") && words.len() > 1 {
+            return Err(usage("--repeat none cannot be combined with other values"));
+        }
+        let is_known =
+            |word: &String| word == "all" || word == "none" || ids.contains(word) || entries.contains(word);
+        if let Some(word) = words.iter().find(|word| !is_known(word)) {
             return Err(usage(format!(
-                "--repeat {id}: this restore undoes no token revocation, login revocation or legal hold with that ID. If the change is newer than the backup, pass the old data directory as --also"
+                "--repeat {word}: this restore lists no change with that ID or entry. If it is on another disk, pass \
+                 that data directory as --also, or select it only on the node that has the disk"
             )));
         }
-        repeatable.retain(|change| self.repeat.iter().any(|id| is_selected_by(change, id)));
-        Ok(repeatable)
+        let is_selected = |change: &&UndoneChange| {
+            // A hold can have a number as its name, which then does not mean an entry.
+            let entry = change.origin.index.to_string();
+            words.contains("all")
+                || words.contains(&change.id.to_ascii_lowercase())
+                || words.contains(&entry) && !ids.contains(&entry)
+        };
+        Ok(Selection {
+            changes: undone.iter().filter(|_| !words.contains("none")).filter(is_selected).cloned().collect(),
+            reviewed: undone.first().zip(undone.last()).map(|(first, last)| first.origin..=last.origin),
+        })
     }
 
     pub(super) fn export(&self, undone: &[UndoneChange]) -> Result<()> {
         let Some(dir) = &self.export else { return Ok(()) };
         create_dir(dir)?;
-        EXPORTS.into_iter().try_for_each(|(kind, file)| {
-            let ids: String = undone
-                .iter()
-                .filter(|change| change.kind == kind)
-                .map(|change| format!("{}\n", change.id))
-                .collect();
+        EXPORTS.into_iter().try_for_each(|(file, kind, reversal)| {
+            let mut first_and_last = BTreeMap::new();
+            for change in undone.iter().filter(|it| it.kind == kind || Some(it.kind) == reversal) {
+                first_and_last.entry(&change.id).or_insert([change.kind; 2])[1] = change.kind;
+            }
+            first_and_last.retain(|_, kinds| *kinds == [kind; 2]);
+            let ids: String = first_and_last.keys().map(|id| format!("{id}\n")).collect();
             write_public(&dir.join(file), ids.as_bytes())
         })
     }
@@ -65,6 +94,7 @@ impl UndoneArguments {
 
 pub(super) fn describe(undone: &[UndoneChange], repeated: &[String]) -> String {
     let columns: &[Column<UndoneChange>] = &[
+        ("entry", |change| change.origin.index.to_string()),
         ("change", |change| name_of(&change.kind).replace('_', " ")),
         ("ID", |change| change.id.clone()),
         ("name", |change| change.name.clone().unwrap_or_default()),
@@ -73,18 +103,19 @@ pub(super) fn describe(undone: &[UndoneChange], repeated: &[String]) -> String {
         ("reason", |change| change.reason.clone()),
     ];
     let mut text = "these security changes. Check their authors, because some may be a thief's\n".to_owned();
-    let listed = Vec::from_iter(
-        undone
-            .chunk_by(|one, other| one.kind == other.kind)
-            .flat_map(|kind| kind.iter().take(LISTED_OF_A_KIND_MAX))
-            .cloned(),
-    );
+    // One author's bulk change must not hide the changes of another.
+    let mut counts = BTreeMap::new();
+    let mut listed = Vec::new();
+    for change in undone {
+        let count = counts.entry((change.kind, &change.author)).or_insert(0);
+        *count += 1;
+        if *count <= LISTED_OF_A_KIND_MAX {
+            listed.push(change.clone());
+        }
+    }
     text += &table(&listed, columns);
     if undone.len() > listed.len() {
-        text += &format!("and {} more; --json lists all\n", undone.len() - listed.len());
+        text += &format!("and {} more; --dry-run --json lists all\n", undone.len() - listed.len());
     }
-    let repeated = if repeated.is_empty() { "none".to_owned() } else { repeated.join(", ") };
-    text + &format!(
-        "repeat:  {repeated}. Select tokens, logins and holds with --repeat, and save the rest with --export"
-    )
+    text + &format!("repeat:  {} of {}", repeated.len(), undone.len())
 }

@@ -1,0 +1,259 @@
+//! Decides which changes a restore lists, by applying the entries after the recovery point. It reads no disk.
+
+use super::undone::{REPEATED_FOR, UndoneChange, UndoneDetail, UndoneKind};
+use events::batch::{access, split_stamp};
+use events::ids::{DeviceId, LogIndex, StationId};
+use events::time::Timestamp;
+use events::vocabulary::operation::Cause;
+use events::vocabulary::restore::ChangeOrigin;
+use events::vocabulary::retention::{RESTORE_HOLD, RetentionChange};
+use events::vocabulary::shared::{Legitimacy, OperationKind};
+use events::vocabulary::{Event, OperationOrdered};
+use projector::view::{RolloutEnding, RolloutStatus};
+use projector::{ApplyError, Change, Outcome, Projector};
+use std::collections::{BTreeMap, BTreeSet};
+
+const AUTOMATION: &str = "automation";
+const ERASED: &str = "(erased)";
+/// A station's revocation is split into several changes, so that each has a bounded size.
+const IMPORTS_PER_CHANGE: usize = 1_000;
+
+type Found = (UndoneKind, String, Option<UndoneDetail>);
+
+pub struct UndoneScan {
+    state: Projector,
+    changes: Vec<UndoneChange>,
+    imports: BTreeMap<StationId, BTreeSet<DeviceId>>,
+    /// The reasons that were given for changes of each device, until an erasure moves them to `erased_reasons`.
+    reasons: BTreeMap<String, Vec<String>>,
+    erased_reasons: BTreeSet<String>,
+}
+
+impl UndoneScan {
+    /// `state` is the state at the recovery point.
+    #[must_use]
+    pub fn new(state: Projector) -> Self {
+        let (changes, imports, reasons, erased_reasons) = Default::default();
+        UndoneScan { state, changes, imports, reasons, erased_reasons }
+    }
+
+    /// The state after the entries so far.
+    #[must_use]
+    pub fn state(&self) -> &Projector {
+        &self.state
+    }
+
+    /// Goes on with the entries of a later generation, which branched off at this state.
+    pub fn continue_from(&mut self, state: Projector) {
+        self.state = state;
+    }
+
+    /// Applies the entry with this batch. Earlier entries that were not passed, such as damaged ones, count as blank.
+    pub fn read(&mut self, index: LogIndex, payload: &[u8]) -> Result<(), ApplyError> {
+        (self.state.applied() + 1..index).try_for_each(|missing| self.state.skip(missing))?;
+        let (at, batch) = split_stamp(payload).map_err(|source| ApplyError::Entry { index, source })?;
+        let events: Vec<Event> =
+            access(batch).map(|it| it.decode_events().flatten().collect()).unwrap_or_default();
+        let orders = events.iter().filter_map(|event| match event {
+            Event::OperationOrdered(order) => Some(order.device),
+            _ => None,
+        });
+        let had_owner = BTreeSet::from_iter(orders.filter(|it| self.state.confirmed_epoch(it).is_some()));
+        let applied = self.state.apply(index, payload)?;
+        if applied.outcomes.duplicate {
+            return Ok(());
+        }
+        let mut unexplained = Vec::from_iter(applied.changes.iter().filter_map(effect));
+        let effects = BTreeSet::from_iter(unexplained.iter().cloned());
+        let mut explained = BTreeSet::new();
+        let mut case_decision = None;
+        for (event, outcome) in events.iter().zip(&applied.outcomes.events) {
+            let found = match (event, outcome) {
+                (Event::DeviceProvisioned(unit), Outcome::Imported { .. }) => {
+                    self.imports.entry(unit.station).or_default().insert(unit.device);
+                    // A change in the same entry is one that an earlier restore deferred.
+                    explained.insert(unit.device.to_string());
+                    continue;
+                }
+                (Event::LostImportsAllowed(lost), Outcome::Accepted) => {
+                    self.imports.entry(lost.station).or_default().extend(&lost.devices);
+                    continue;
+                }
+                (Event::CaseDecided(_), Outcome::Accepted) => {
+                    case_decision = Some(event);
+                    continue;
+                }
+                // A revocation can spare the owner of a cloned device, and a reinstatement can just end a restriction.
+                (Event::OperationOrdered(order), Outcome::Ordered { .. }) => {
+                    Vec::from_iter(ordered(order).filter(|(kind, id, _)| {
+                        effects.contains(&(*kind, id.clone()))
+                            || *kind == UndoneKind::DeviceReinstatement && had_owner.contains(&order.device)
+                    }))
+                }
+                (_, Outcome::Accepted | Outcome::Ordered { .. }) => self.changes_of(event),
+                _ => continue,
+            };
+            for found in found {
+                explained.insert(found.1.clone());
+                self.add(found, at, Some((event, &events)));
+            }
+            self.track_reasons(event);
+        }
+        unexplained.retain(|(_, id)| !explained.contains(id));
+        for (kind, id) in unexplained {
+            let cause = case_decision.filter(|_| kind == UndoneKind::DeviceReinstatement);
+            let reason = cause.and_then(|event| event.description().reason);
+            self.reasons.entry(id.clone()).or_default().extend(reason.map(str::to_owned));
+            self.add((kind, id, None), at, cause.map(|event| (event, &events[..])));
+        }
+        Ok(())
+    }
+
+    /// The changes in the order of the log, without the text that a later erasure removed.
+    #[must_use]
+    pub fn finish(self) -> Vec<UndoneChange> {
+        let mut all: Vec<UndoneChange> = Vec::new();
+        for mut change in self.changes {
+            if self.erased_reasons.contains(&change.reason) {
+                ERASED.clone_into(&mut change.reason);
+            }
+            let station = change.id.parse().ok().filter(|_| change.kind == UndoneKind::StationRevocation);
+            let imports = station.and_then(|station: StationId| self.imports.get(&station));
+            let imports = Vec::from_iter(imports.into_iter().flatten().copied());
+            let mut details = Vec::from_iter(
+                imports.chunks(IMPORTS_PER_CHANGE).map(|it| Some(UndoneDetail::Imports(it.into()))),
+            );
+            if details.is_empty() {
+                details.push(change.detail.take());
+            }
+            for detail in details {
+                let before = all
+                    .last()
+                    .map(|it| it.origin)
+                    .filter(|it| ChangeOrigin { position: 0, ..*it } == change.origin);
+                let origin =
+                    ChangeOrigin { position: before.map_or(0, |it| it.position + 1), ..change.origin };
+                all.push(UndoneChange { origin, detail, ..change.clone() });
+            }
+        }
+        all
+    }
+
+    /// The changes that an accepted event has made.
+    fn changes_of(&self, event: &Event) -> Vec<Found> {
+        use UndoneKind::*;
+        let key_change = |device: &DeviceId, key: Option<_>| {
+            (HardwareKeyChange, device.to_string(), key.map(UndoneDetail::HardwareKey))
+        };
+        vec![match event {
+            Event::ApiTokenRevoked(token) => (TokenRevocation, token.token_id.clone(), None),
+            Event::LoginRevoked(login) => (LoginRevocation, login.name.to_ascii_lowercase(), None),
+            Event::LoginRestored(login) => (LoginReinstatement, login.name.to_ascii_lowercase(), None),
+            Event::RetentionChanged(event) => match &event.change {
+                RetentionChange::Hold { name } if name != RESTORE_HOLD => (LegalHold, name.clone(), None),
+                RetentionChange::Release { name } if name != RESTORE_HOLD => {
+                    (HoldRelease, name.clone(), None)
+                }
+                _ => return Vec::new(),
+            },
+            Event::OperationOrdered(order) => return Vec::from_iter(ordered(order)),
+            Event::DeviceMarkedStolen(event) => (StolenMark, event.device.to_string(), None),
+            Event::StolenMarkLifted(event) => (FoundMark, event.device.to_string(), None),
+            Event::DeviceRetired(event) => (DeviceRetirement, event.device.to_string(), None),
+            Event::StationRevoked(event) => (StationRevocation, event.station.to_string(), None),
+            Event::UpdateAborted(event) => (RolloutAbort, event.rollout.to_string(), None),
+            // Without an epoch, the repeat could confirm an older session, which a copy may hold.
+            Event::OwnerConfirmed(event) => {
+                let epoch = event.epoch.or_else(|| self.state.confirmed_epoch(&event.device));
+                (OwnerConfirmation, event.device.to_string(), epoch.map(UndoneDetail::Epoch))
+            }
+            Event::HardwareKeyBound(event) => key_change(&event.device, event.key),
+            Event::HardwareKeyReplaced(event) => key_change(&event.device, Some(event.key)),
+            Event::HardwareKeyUnbound(event) => key_change(&event.device, None),
+            Event::BindingChangeUndone(event) => {
+                key_change(&event.device, self.state.key_bound_to(&event.device))
+            }
+            Event::CustomerErased(event) => {
+                let ids = event.licenses.iter().map(ToString::to_string);
+                let ids = ids.chain(event.devices.iter().map(ToString::to_string));
+                return ids.map(|id| (Erasure, id, None)).collect();
+            }
+            _ => return Vec::new(),
+        }]
+    }
+
+    /// `cause` is the event that made the change, and its batch.
+    fn add(&mut self, (kind, id, detail): Found, at: Timestamp, cause: Option<(&Event, &[Event])>) {
+        let event = cause.map(|(event, _)| event);
+        let name = match event {
+            Some(Event::ApiTokenRevoked(token)) => Some(token.name.clone()),
+            Some(Event::LoginRevoked(login)) => Some(login.name.clone()),
+            _ => None,
+        };
+        let reason = match event {
+            Some(Event::OperationOrdered(OperationOrdered { cause: cause @ Cause::Flag(_), .. })) => {
+                cause.to_string()
+            }
+            _ => event.and_then(|event| event.description().reason).unwrap_or_default().to_owned(),
+        };
+        let author = cause.map_or_else(|| AUTOMATION.to_owned(), |(event, batch)| author_of(event, batch));
+        let origin =
+            ChangeOrigin { generation: self.state.generation(), index: self.state.applied(), position: 0 };
+        self.changes.push(UndoneChange { kind, id, name, at, author, reason, origin, detail });
+    }
+
+    /// One reason can belong to many devices, so an erasure removes it from all changes.
+    fn track_reasons(&mut self, event: &Event) {
+        if let Event::CustomerErased(erasure) = event {
+            for device in self.state.devices_erased_by(erasure) {
+                self.erased_reasons.extend(self.reasons.remove(&device.to_string()).into_iter().flatten());
+            }
+        } else if let Some(last) = self.changes.last().filter(|it| it.origin.index == self.state.applied()) {
+            let reason = Some(last.reason.clone()).filter(|reason| !reason.is_empty());
+            self.reasons.entry(last.id.clone()).or_default().extend(reason);
+        }
+    }
+}
+
+fn ordered(order: &OperationOrdered) -> Option<Found> {
+    let kind = match order.kind {
+        OperationKind::Revoke => UndoneKind::DeviceRevocation,
+        OperationKind::Reinstate => UndoneKind::DeviceReinstatement,
+        _ => return None,
+    };
+    Some((kind, order.device.to_string(), None))
+}
+
+/// The changes that can also result from a case decision or from automation, without an event of their own.
+fn effect(change: &Change) -> Option<(UndoneKind, String)> {
+    match change {
+        Change::Legitimacy { from, to, .. } if from == to || *to == Legitimacy::Retired => None,
+        Change::Legitimacy { device, to: Legitimacy::Revoked, .. } => {
+            Some((UndoneKind::DeviceRevocation, device.to_string()))
+        }
+        Change::Legitimacy { device, from: Legitimacy::Revoked, .. } => {
+            Some((UndoneKind::DeviceReinstatement, device.to_string()))
+        }
+        Change::Update { rollout, standing: RolloutStatus::Ended(RolloutEnding::Aborted), .. } => {
+            Some((UndoneKind::RolloutAbort, rollout.to_string()))
+        }
+        _ => None,
+    }
+}
+
+/// The authenticated caller, with the name on whose behalf it claimed to act.
+fn author_of(event: &Event, batch: &[Event]) -> String {
+    let named = event.description().author;
+    let Some(Event::WriteAttributed(caller)) = batch.last() else {
+        return named.unwrap_or(AUTOMATION).to_owned();
+    };
+    let named = named.unwrap_or(&caller.name);
+    if matches!(batch.first(), Some(Event::ChangesRepeated(_))) {
+        return named.strip_prefix(REPEATED_FOR).unwrap_or(named).to_owned();
+    }
+    // A confirmation is among the few events that head a write.
+    if batch.iter().take(8).any(|event| matches!(event, Event::LargeChangeConfirmed(_))) {
+        return format!("{named}, approved by {}", caller.name);
+    }
+    caller.name.clone() + named.find(", for ").map_or("", |at| &named[at..])
+}
