@@ -154,6 +154,8 @@ def case_new_address():
     terminal.activate()
     terminal.start_local_proxy()
     old = terminal.wire.address
+    # A socket can then still bind to an address that is gone.
+    shell("echo 1 >/proc/sys/net/ipv4/ip_nonlocal_bind", terminal.wire.enter)
 
     def connections_to_the_site():
         return shell(f"ss -Htn state established src {old} dport = 8080", terminal.wire.enter)

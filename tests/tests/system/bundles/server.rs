@@ -7,6 +7,7 @@ use crate::shell::Shell;
 const MACHINE: &str = r#"
 mkdir bin
 printf '#!/bin/sh\ntouch ssh-called; exit 255\n' | install /dev/stdin bin/ssh
+printf '127.0.0.1 localhost\n2001:db8::1 own.example\n2001:db8::9 other.example\n' >hosts
 cat >machine <<'END'
 ip link set lo up
 ip link add name near type veth peer name far
@@ -17,6 +18,7 @@ ip address add 192.0.2.2/24 dev near
 ip address add 2001:db8::1/64 dev near nodad
 echo 1 | tee /proc/sys/net/ipv4/ip_nonlocal_bind >/proc/sys/net/ipv6/ip_nonlocal_bind
 mount -t tmpfs none /run
+mount --bind hosts /etc/hosts
 PATH=$PWD/bin:$PATH
 END
 on_machine() { rm -f ssh-called; unshare -rnm sh -ec ". ./machine; $1" >&2 && echo 0 >status || echo $? >status; }
@@ -46,16 +48,16 @@ fn a_workstation_that_may_bind_to_any_address_is_the_server_only_at_its_own() {
     let Some(mut shell) = machine() else { return };
     let hosts = [
         ("192.0.2.9", false),
-        ("[2001:db8::9]", false),
+        ("other.example", false),
         ("192.0.2.1", true),
         ("192.0.2.2", true),
-        ("[2001:db8::1]", true),
+        ("own.example", true),
         ("localhost", true),
     ];
     for (host, is_own) in hosts {
         // The machine has no systemd, so nothing is installed on it even if it is taken for the server.
         let (status, output) =
-            run_on_machine(&mut shell, &format!("muster cluster init --dir cluster --server \"{host}\""));
+            run_on_machine(&mut shell, &format!("muster cluster init --dir cluster --server {host}"));
         let used_ssh = shell.run("ls").contains("ssh-called");
         assert_eq!((used_ssh, status), if is_own { (false, 2) } else { (true, 3) }, "{host}: {output}");
         assert_eq!(output.contains("systemd"), is_own, "{host}: {output}");
