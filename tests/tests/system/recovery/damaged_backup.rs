@@ -18,7 +18,7 @@ async fn two_backups(site: &mut Site) -> [PathBuf; 2] {
 async fn a_sound_backup_is_used_if_the_damage_spares_the_later_entries() {
     let (_shared, mut site) = Shared::start(1, &tests::programs()).await;
     let [older, newer] = two_backups(&mut site).await;
-    flip_bit(&newer.join("data/members.json"), 99);
+    flip_bit(&newer.join("data/log/newest.json"), 99);
     assert_eq!(site.run(&site.restore_first("--from backups --check")).code, 5);
 
     let report = site.restore("--from backups");
