@@ -148,7 +148,7 @@ def case_forgetful_nat():
     report_time("a code on a dead connection", terminal.enter_code(), 30)
 
 
-def case_new_address():
+def case_new_terminal_address():
     Cluster().start_site()
     terminal = Terminal()
     terminal.activate()
