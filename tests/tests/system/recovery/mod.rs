@@ -28,6 +28,7 @@ pub(crate) mod site;
 mod survivors;
 mod test_copy;
 mod two_recoveries;
+mod undone;
 mod upload;
 
 use crate::released::programs::Cluster;
