@@ -107,7 +107,14 @@ impl FencingTask {
             witnessed = fence.witnessed_takeover().map(|generation| {
                 witnessed.filter(|(known, _)| *known == generation).unwrap_or((generation, Instant::now()))
             });
-            fence.set_survey(self.survey(&rivals, !certain.is_empty(), witnessed), self.has_majority());
+            // Two recoveries that did not know of each other must not both stop. They report TWO_CLUSTERS instead.
+            let claim = record.pending.as_ref().filter(|_| record.is_unopposed);
+            let opposes = |rival: &&Rival| {
+                claim.zip(rival.generation).is_none_or(|(claim, theirs)| claim.replaces.contains(&theirs))
+            };
+            let opponents: Vec<_> = rivals.iter().filter(opposes).collect();
+            let survey = self.survey(&opponents, opponents.iter().any(is_certain), witnessed);
+            fence.set_survey(survey, self.has_majority());
             self.report(&certain);
             let is_urgent = fence.closed() == Some(Closed::Restoring)
                 || self.prober.started.elapsed() < SURVEY_FOR
@@ -117,7 +124,12 @@ impl FencingTask {
         }
     }
 
-    fn survey(&self, rivals: &[Rival], is_certain: bool, witnessed: Option<(Generation, Instant)>) -> Survey {
+    fn survey(
+        &self,
+        rivals: &[&Rival],
+        is_certain: bool,
+        witnessed: Option<(Generation, Instant)>,
+    ) -> Survey {
         let since = self.prober.link.lock().since;
         let has_waited = since.unwrap_or(self.prober.started).elapsed() >= SURVEY_FOR;
         match since {
