@@ -232,6 +232,7 @@ pub(crate) struct Additions {
     pub doubted_jump: doubted_jump::DoubtedJump,
     #[serde(with = "Since::<16>")]
     pub erasures: erasures::Erasures,
+    #[serde(with = "Since::<16>")]
     pub repeats: restore::Repeats,
 }
 

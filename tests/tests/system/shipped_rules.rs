@@ -109,6 +109,13 @@ async fn the_cluster_of_each_release_gets_the_current_rules_and_keeps_its_own_po
             policies
         };
         let own = policies_in(dir.path());
+        // In some recordings, an operator has added the example rules.
+        let mut added = ScenarioSet::default();
+        replay(dir.path(), |state| {
+            if state.adoption().is_some_and(|adopted| adopted.by != FOUNDER.0) {
+                added = state.scenarios().unwrap().clone();
+            }
+        });
 
         let mut nodes = NodeProcesses::open(&tests::muster(), dir.path());
         nodes.spawn(1).unwrap();
@@ -120,7 +127,12 @@ async fn the_cluster_of_each_release_gets_the_current_rules_and_keeps_its_own_po
         nodes.stop(1).await.unwrap();
 
         let rules = ScenarioSet::read_adopted(&shown.stdout).unwrap();
-        assert!(rules == shipped(), "{} has other rules: {:?}", recorded.display(), names(&rules));
+        assert!(
+            rules == added.with(&shipped()),
+            "{} has other rules: {:?}",
+            recorded.display(),
+            names(&rules)
+        );
         assert_eq!(policies_in(dir.path()), own);
     }
 }
