@@ -1,6 +1,7 @@
 //! `muster cluster set-heartbeat` on a running cluster.
 
 use crate::support::muster;
+use serde_json::{Value, json};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_long_interval_is_reported_and_a_lease_that_cannot_be_renewed_is_refused() {
@@ -45,7 +46,8 @@ async fn a_long_interval_is_reported_and_a_lease_that_cannot_be_renewed_is_refus
     assert_eq!(run("cluster set-heartbeat 1s --reason test").code, 0);
     assert_eq!(["239s", "240s"].map(set_plan), [(2, false), (0, true)]);
 
-    // The plan's lease was long enough when it was set.
-    assert_eq!(run("cluster set-heartbeat 5min --reason test").code, 0);
-    assert_eq!(run("code issue --count 1 --plan p240s --out plan.csv").code, 2);
+    assert_eq!(run("cluster set-heartbeat 5min --reason test").code, 4, "the plan p240s has no license yet");
+    let plan = json!({ "name": "brief", "entitlements": [], "lease_seconds": 1, "reason": "test" });
+    assert!(staged.stage.cluster.api.post::<_, Value>("/v2/plans", &plan).await.is_err());
+    assert!(!run("plan list").stdout.contains("brief"));
 }

@@ -4,8 +4,8 @@ use super::Bundle;
 use super::services::{AUTHORIZER_FILE, AUTHORIZER_PORT, AUTHORIZERS_FOLDER, any_address};
 use anyhow::Result;
 use nodes_api::Base64;
+use nodes_client::exit::usage;
 use nodes_client::files::{load_toml, read_toml};
-use nodes_client::stderr::say;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -59,11 +59,11 @@ pub(super) fn connect(dir: &Path, bundles: &mut BTreeMap<String, Bundle>) -> Res
         }
         let mut text: DocumentMut = read_toml(&file(host))?.parse()?;
         text.entry("listen").or_insert_with(|| value(format!("{}:{AUTHORIZER_PORT}", any_address(host))));
-        if own.listen.is_some_and(|listen| listen.ip().is_loopback()) {
-            say(&format!(
-                "muster: warning: remove `listen` from {}, or the streams of other authorizers may end",
+        if own.listen.is_some_and(|listen| listen.ip().is_loopback() && host.parse() != Ok(listen.ip())) {
+            return Err(usage(format!(
+                "the other authorizers could not reach this one, and would end their streams; remove `listen` from {}",
                 file(host).display()
-            ));
+            )));
         }
         if own.relays() {
             let peers = BTreeSet::from_iter(group.iter().map(|(host, other)| other.url(host)));

@@ -23,8 +23,26 @@ pub(in crate::api) async fn set(
         )));
     }
     levels::require(&state, features::HEARTBEAT_INTERVAL, "changing the heartbeat interval")?;
+    let shortest = state.read(|projector| projector.catalog().min_by_key(|plan| plan.lease_seconds));
+    shortest.map_or(Ok(()), |plan| check_lease(&plan.name, plan.lease_seconds, body.heartbeat_ms))?;
     let event = HeartbeatIntervalSet { heartbeat_millis: body.heartbeat_ms, by, reason };
     commit(&state, key, event.into()).await.map_err(|refused| name_longest_interval(&state, refused))
+}
+
+/// Refuses a plan whose license tokens would expire before a second heartbeat can renew them.
+pub(in crate::api) fn check_lease(
+    plan: &str,
+    lease_seconds: u32,
+    heartbeat_millis: u32,
+) -> Result<(), Refused> {
+    if u64::from(lease_seconds) * 1_000 >= 2 * u64::from(heartbeat_millis) {
+        return Ok(());
+    }
+    let (lease, longest) = (in_words(lease_seconds.into()), in_words((lease_seconds / 2).into()));
+    let advice = format!(
+        "the plan {plan} would have a lease of {lease}, so it needs a longer one, or an interval of at most {longest}"
+    );
+    Err(Refused::declined(Decline::LeaseTooShort).with_advice(Decline::LeaseTooShort, &advice))
 }
 
 fn name_longest_interval(state: &ApiState, refused: Refused) -> Refused {

@@ -2,6 +2,7 @@
 
 use super::commit::{Target, require_ready};
 use crate::api::ApiState;
+use crate::api::admin::heartbeat_interval::check_lease;
 use crate::api::http::extract::Write;
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::licensing::codes::{checked, plan_for_change, short};
@@ -14,6 +15,7 @@ use events::vocabulary::{GracePeriodSet, PlanDefined, PlanSelected};
 use nodes_api::Done;
 use nodes_api::billing::{DefinePlan, LicenseChanged, PlanCatalog, SelectPlan, SetAddOns};
 use nodes_api::roles::Right;
+use projector::Projector;
 use std::collections::BTreeSet;
 
 const DEFAULT_LEASE_SECONDS: u32 = 72 * 3_600;
@@ -36,6 +38,7 @@ pub(in crate::api) async fn define_plan(
     let entitlements = distinct("entitlements", body.entitlements)?;
     let Plan { name, entitlements, .. } =
         checked(Plan { name: body.name, entitlements, term_seconds: 0, lease_seconds })?;
+    check_lease(&name, lease_seconds, state.read(Projector::heartbeat_millis))?;
     if let Some(seconds) = body.grace_seconds.filter(|seconds| *seconds > GRACE_SECONDS_MAX) {
         return Err(Refused::out_of_bounds(format!(
             "`grace_seconds` is {seconds}, expected at most {GRACE_SECONDS_MAX} (30 days)"

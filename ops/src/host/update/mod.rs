@@ -267,8 +267,9 @@ impl<'a> Update<'a> {
         ))?;
         self.wait_until_healthy(&baseline.services).await?;
         if self.actions.contains_key(&Service::Nats) {
-            let waited =
-                NatsServer::installed()?.wait_for_terminals(baseline.terminals, self.options.timeout).await;
+            let waited = NatsServer::installed()?
+                .wait_for_terminals(baseline.terminals, self.options.timeout, self.options.allow_outage)
+                .await;
             waited.inspect_err(|_| self.state.rejected_certificate = self.nats_certificate())?;
         }
         Ok(())

@@ -31,6 +31,14 @@ pub(super) struct TerminalCount {
     is_local: bool,
 }
 
+impl TerminalCount {
+    /// How many may stay away. Terminals of all servers are switched off meanwhile, so the share is that of the total.
+    fn missing_max(self, allow_outage: bool) -> u64 {
+        let half = self.here / 2;
+        SWITCHED_OFF_MAX.max(if allow_outage { half } else { half.min(self.total / 20) })
+    }
+}
+
 impl NatsServer {
     pub fn installed() -> Result<Self> {
         let variables = read_text("/etc/default/muster-nats".as_ref())?;
@@ -94,8 +102,13 @@ impl NatsServer {
         TerminalCount { here, total: here, is_local: true }
     }
 
-    /// Waits for 95% of them. Fails if most are still missing after their login spread and `patience`.
-    pub async fn wait_for_terminals(&self, before: TerminalCount, patience: Duration) -> Result<()> {
+    /// Waits for 95% of them. Fails if too many are still missing after their login spread and `patience`.
+    pub async fn wait_for_terminals(
+        &self,
+        before: TerminalCount,
+        patience: Duration,
+        allow_outage: bool,
+    ) -> Result<()> {
         let limit = patience + Duration::from_millis(spread_millis(before.total, LOGINS_PER_SECOND).into());
         let started = Instant::now();
         let mut missing = before.here;
@@ -108,7 +121,7 @@ impl NatsServer {
             missing = now.map_or(missing, |now| before.total.saturating_sub(now.total));
         }
         ensure!(
-            before.is_local || missing <= SWITCHED_OFF_MAX.max(before.here / 2),
+            before.is_local || missing <= before.missing_max(allow_outage),
             "{missing} terminals have not reconnected; check that they trust the server's certificate"
         );
         if missing > before.here / 20 {
@@ -117,5 +130,18 @@ impl NatsServer {
             ));
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_accepted_outage_may_lose_more_than_a_twentieth_of_the_fleet() {
+        let count = |here, total| TerminalCount { here, total, is_local: false };
+        assert_eq!([false, true].map(|accepted| count(1_000, 1_000).missing_max(accepted)), [50, 500]);
+        assert_eq!(count(100, 10_000).missing_max(false), 50);
+        assert_eq!(count(10, 10).missing_max(false), 2);
     }
 }

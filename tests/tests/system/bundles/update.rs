@@ -260,6 +260,14 @@ fn options_that_an_existing_authorizer_would_ignore_are_refused() {
 }
 
 #[test]
+fn an_authorizer_that_its_relaying_peers_could_not_reach_is_refused() {
+    let site = Site::new();
+    site.json(&format!("cluster bundle --dir cluster --authorizer {SECOND} --upstream http://127.0.0.1:1"));
+    site.append("cluster/authorizers/127.0.0.1/authorizer.toml", "listen = '[::1]:7699'\n");
+    assert_eq!(site.code("cluster bundle --dir cluster"), 2);
+}
+
+#[test]
 fn the_units_get_a_credential_and_an_archive_that_they_would_not_see() {
     let site = Site::new();
     fs::write(site.path("cluster/keyring.json"), r#"{"credential": "keyring"}"#).unwrap();

@@ -17,7 +17,7 @@ const CONFIRM_WITHIN: Duration = Duration::from_secs(15);
 /// Transfer leadership to another node, for example before maintenance in a region
 ///
 /// If the nodes' configuration sets `raft.leader_regions`, leadership returns to the preferred region after
-/// --hold. The command exits with status 3 if the node does not become the leader.
+/// --hold. The command exits with status 3 if the node does not become the leader, or does not receive the hold.
 #[derive(Args)]
 pub(crate) struct TransferArguments {
     /// The new leader [default: the node with the newest log]
@@ -50,13 +50,14 @@ pub(super) async fn run(global: &Global, arguments: &TransferArguments) -> Resul
     let hold_seconds = u32::try_from(arguments.hold.as_secs()).ok().filter(|seconds| *seconds > 0);
     let done = api.post_once(endpoints::TRANSFER_LEADER, &TransferLeader { to, hold_seconds }).await?;
     wait_for_leader(&api, done.to).await?;
+    if let Some(why) = &done.warning {
+        return Err(coded(UNREACHABLE, format!("{why}; run this again with `--to {}`", done.to)));
+    }
     global.print(&done, |done| {
-        let warning =
-            done.warning.as_ref().map_or_else(String::new, |warning| format!("\nwarning: {warning}"));
         let hold = hold_seconds
             .map(|seconds| format!(" for {}", times::in_words(seconds.into())))
             .unwrap_or_default();
-        format!("node {} is the leader{hold}{warning}", done.to)
+        format!("node {} is the leader{hold}", done.to)
     })
 }
 
