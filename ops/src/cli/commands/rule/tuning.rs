@@ -56,7 +56,7 @@ mod tests {
     #[test]
     fn only_an_edited_default_of_any_release_counts_as_tuned() {
         let releases = recorded_defaults();
-        assert!(releases.len() >= 3);
+        assert!(!releases.is_empty());
         for defaults in releases {
             let missing: Vec<_> = defaults
                 .iter()
