@@ -44,7 +44,7 @@ impl Audience {
             let count = if *networks == ABOVE_THE_LIMIT { *networks } else { 1 };
             for network in (first..first + count).map(|it| it % *networks) {
                 player.address = [198, 19, 16 * network, 1].into();
-                player.get("/check").await.unwrap();
+                player.get_without_renewal("/check").await.unwrap();
             }
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
