@@ -16,6 +16,8 @@ use nodes_api::health_issues::{
 };
 use nodes_client::context::Context;
 use nodes_common::entropy::{EntropyRng, OsEntropy};
+use nodes_storage::disk::OsDisk;
+use nodes_storage::history_record::HistoryRecord;
 use std::time::Duration;
 use testbed::service::AuthorizerProcess;
 use tests::wait::until;
@@ -317,6 +319,9 @@ async fn a_cluster_made_by_the_released_program_is_reported_and_is_fenced_once_u
     old.json(&old.backup("backups"));
     assert_eq!(new.json(&new.restore_first("--from backups --check"))["backup"], current["backup"]);
 
+    // Released nodes do not yield to a pending takeover, so terminals must have used the new cluster.
+    let data = new.path(&new.data());
+    until("the signed statement", || HistoryRecord::read(&OsDisk, &data).ok()?.statements.pop()).await;
     old.nodes.program = released.muster;
     old.boot();
     // Releases before 0.3.0 cannot be fenced.
