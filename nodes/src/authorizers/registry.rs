@@ -55,7 +55,7 @@ enum Report {
 }
 
 impl AuthorizerRegistry {
-    pub(super) fn new(clock: Arc<dyn Clock>) -> Self {
+    pub fn new(clock: Arc<dyn Clock>) -> Self {
         AuthorizerRegistry { clock, table: Mutex::default() }
     }
 

@@ -12,6 +12,7 @@ use super::service_switch::ServiceSwitch;
 use super::{NodeError, archive_watch, backup_watch, certificate_watch, disk_forecast, keyring, nats_probe};
 use crate::api::{ApiDeps, ApiServer, EarlyHealth};
 use crate::auth_callout::{self, AuthCallout, AuthCalloutDeps, Networks};
+use crate::authorizers::AuthorizerRegistry;
 use crate::bus::{Bus, MemBus, NatsBus, NatsOptions};
 use crate::config::NodeConfig;
 use crate::ingress::{Ingress, IngressDeps, IngressLimits, IngressParts};
@@ -262,7 +263,8 @@ fn core_deps(
     roster: Arc<Roster>,
     transport: Arc<TonicTransport>,
 ) -> CoreDeps {
-    let measures = Arc::new(Measures::default());
+    let authorizers = Arc::new(AuthorizerRegistry::new(deps.clock.clone()));
+    let measures = Arc::new(Measures { authorizers, ..Measures::default() });
     let mut disk: Arc<dyn Disk> =
         Arc::new(MeasuredDisk { disk: deps.disk.clone(), measures: measures.clone() });
     if let Some(archive) = ArchiveIdentity::of(&config.storage(), disk.clone()) {

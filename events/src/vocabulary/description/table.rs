@@ -17,12 +17,8 @@ impl Event {
             Event::Tick(_) => describe("advance the log time", [], Unguarded).audit(Audit::Kind),
             Event::CheckpointSigned(_) => describe("sign a checkpoint", [], Unguarded).audit(Audit::Kind),
             Event::LevelRaised(_) => describe("raise the feature level", [], Unguarded).audit(Audit::Kind),
-            Event::ChangesRepeated(_) => {
-                describe("repeat changes after a restore", [], Auxiliary).audit(Audit::Omitted)
-            }
-            Event::LostImportsAllowed(_) => {
-                describe("allow lost imports", [], Auxiliary).audit(Audit::Omitted)
-            }
+            Event::ChangesRepeated(_) => unaudited("repeat changes after a restore"),
+            Event::LostImportsAllowed(_) => unaudited("allow lost imports"),
             Event::MemberAdded(event) => describe("add a member", [], Unguarded)
                 .by(&event.by, &event.reason)
                 .about(format!("node {}", event.node)),
@@ -257,7 +253,7 @@ impl Event {
             Event::ConnectionSeen(event) => {
                 describe("record a connection", [Device(event.device)], Auxiliary).audit(Audit::Kind)
             }
-            Event::NetworksDescribed(_) => describe("describe networks", [], Auxiliary).audit(Audit::Omitted),
+            Event::NetworksDescribed(_) => unaudited("describe networks"),
             Event::CustomerKeySet(_) => describe("set the customer key", [], Unguarded).audit(Audit::Kind),
             Event::HeartbeatObserved(event) => {
                 describe("record a heartbeat", [Device(event.device)], Unguarded).audit(Audit::Kind)
@@ -474,20 +470,12 @@ impl Event {
             .about(&event.group),
 
             // API writes
-            Event::RequestKeyed(_) => {
-                describe("record an idempotency key", [], Auxiliary).audit(Audit::Omitted)
-            }
-            Event::WriteKeyed(_) => {
-                describe("record an idempotency key", [], Auxiliary).audit(Audit::Omitted)
-            }
-            Event::WriteConditioned(_) => {
-                describe("check a precondition", [], Auxiliary).audit(Audit::Omitted)
-            }
-            Event::WriteScoped(_) => describe("record the reseller", [], Auxiliary).audit(Audit::Omitted),
-            Event::WriteListed(_) => describe("record the ID of a list", [], Auxiliary).audit(Audit::Omitted),
-            Event::AccountNamed(_) => {
-                describe("record the name of an account", [], Auxiliary).audit(Audit::Omitted)
-            }
+            Event::RequestKeyed(_) => unaudited("record an idempotency key"),
+            Event::WriteKeyed(_) => unaudited("record an idempotency key"),
+            Event::WriteConditioned(_) => unaudited("check a precondition"),
+            Event::WriteScoped(_) => unaudited("record the reseller"),
+            Event::WriteListed(_) => unaudited("record the ID of a list"),
+            Event::AccountNamed(_) => unaudited("record the name of an account"),
             Event::WriteAttributed(_) => describe("record the caller", [], Auxiliary).audit(Audit::Kind),
             Event::WriteGuarded(event) => describe("request a bulk change", [], Auxiliary)
                 .by(&event.by, &event.reason)
@@ -503,4 +491,9 @@ impl Event {
                 .about(event.large_change),
         }
     }
+}
+
+/// An event that only accompanies another one.
+fn unaudited(what: &'static str) -> Description<'static> {
+    describe(what, [], Auxiliary).audit(Audit::Omitted)
 }

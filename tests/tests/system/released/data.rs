@@ -12,7 +12,7 @@ const COMMANDS: [&str; 10] = [
     "muster log verify --data cluster/nodes/1/data",
     "muster log check head.checkpoint --key cluster/cluster.public.json",
     "muster policy check policies.toml",
-    "muster source add shop-7 --dir nats",
+    "muster source add shop-7 --token shop-7 --dir nats",
     "muster station verify --dir station --otp terminal/otp.bin --component soc-serial=terminal/soc-serial",
     "muster station burn --dir station --otp next/otp.bin --component soc-serial=next/soc-serial",
     "muster station export --dir station --out next.bin",
