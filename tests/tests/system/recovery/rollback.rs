@@ -128,7 +128,8 @@ async fn one_surviving_disk_keeps_revocations_and_erasures_for_all_nodes_and_thr
 async fn nodes_with_contradicting_selections_wait_until_one_is_restored_again() {
     let (_shared, mut site) = Shared::start(3, &tests::programs()).await;
     let leaked = site.create_token("leaked");
-    let point = site.json("retention hold first --reason test")["index"].take();
+    site.until_all_have_applied().await;
+    let point = site.applied().await;
     site.json(&format!("token revoke {leaked} --reason test"));
     site.until_all_have_applied().await;
     site.json(&site.backup("backups"));
@@ -150,12 +151,15 @@ async fn nodes_with_contradicting_selections_wait_until_one_is_restored_again() 
 async fn a_surviving_disk_with_a_damaged_tail_still_yields_its_revocations() {
     let (_shared, mut site) = Shared::start(1, &tests::programs()).await;
     let leaked = site.create_token("leaked");
-    let point = site.json("retention hold first --reason test")["index"].take();
+    site.until_all_have_applied().await;
+    let point = site.applied().await;
     site.json(&site.backup("backups"));
-    let revoked = site.json(&format!("token revoke {leaked} --reason test"))["index"].as_u64();
-    site.until("the commit is recorded", |all| Some(all[0].applied - 1) > revoked).await;
+    site.json(&format!("token revoke {leaked} --reason test"));
+    let last = site.applied().await;
+    site.until("the commit is recorded", |all| all[0].applied > last + 1).await;
     site.keep_only_disk_of(1, "data.old");
-    site.damage_record_of_commit("cluster/nodes/1/data.old", revoked.unwrap());
+    let report = site.json(&site.roll_back(1, &format!("--until {point} --dry-run")));
+    site.damage_record_of_commit("cluster/nodes/1/data.old", listed(&report, &leaked)[0].1);
 
     assert_eq!(site.run(&site.roll_back(1, &format!("--until {point}"))).code, 2);
     site.json(&site.roll_back(1, &format!("--until {point} --repeat all")));
