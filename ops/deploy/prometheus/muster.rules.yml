@@ -181,12 +181,12 @@ groups:
           next_step: "check `journalctl -u muster-backup`, and `backup.env` in the cluster directory"
           runbook: docs/troubles.md#uploads_stopped
       - alert: MusterNoBackup
-        expr: max(muster_backup_age_seconds) < 0
+        expr: min(muster_backup_missing) == 1
         for: 6h
         labels: { severity: warning }
         annotations:
-          summary: "NO_BACKUP: no node has been backed up"
-          next_step: "set up scheduled backups: `systemctl enable --now muster-backup.timer`"
+          summary: "NO_BACKUP: no node has a backup outside its own disk"
+          next_step: "schedule backups of at least one node to another disk, or upload them"
           runbook: docs/troubles.md#no_backup
       - alert: MusterClockOff
         expr: muster_trouble{code="CLOCK_OFF"} == 1
@@ -201,8 +201,8 @@ groups:
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "CLOCKS_JUMPED at {{ $labels.instance }}: the members' clocks jumped forward, and log time will follow within 15 minutes"
-          next_step: "if the new time is wrong, fix time synchronization now, and do not restart any node until then"
+          summary: "CLOCKS_JUMPED at {{ $labels.instance }}: the members' clocks jumped forward, and log time will follow within an hour"
+          next_step: "if the new time is wrong, fix time synchronization now, and with several nodes, restart none until then"
           runbook: docs/troubles.md#clocks_jumped
       - alert: MusterLicensesEndedEarly
         expr: muster_trouble{code="LICENSES_ENDED_EARLY"} == 1
