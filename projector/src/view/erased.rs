@@ -86,11 +86,18 @@ impl Projector {
         change
     }
 
-    /// Removes erased customers and networks from the flags of a back-test.
+    /// Removes erased customers and networks from the report of a back-test.
     #[must_use]
     pub fn shown_back_test(&self, mut report: BackTestReport) -> BackTestReport {
         report.gained.iter_mut().for_each(|flag| self.conceal_flag(flag));
         report.lost.iter_mut().for_each(|it| self.conceal_subject(it.index, &mut it.subject, &mut it.about));
+        // A tally does not say when it counted, so any erasure since the start of the test covers it.
+        let start = self.state.additions.log_times.last_until(report.from).max(1);
+        for tally in report.scenarios.iter_mut().map(|hits| &mut hits.counted) {
+            if let Some(subject) = &mut tally.most_of {
+                self.conceal_subject(start, subject, &mut tally.about);
+            }
+        }
         report
     }
 

@@ -93,12 +93,8 @@ pub(crate) fn back_test_from_state(
 }
 
 fn shown_report(global: &Global, files: &Files, trial: LogBackTest) -> Result<BackTestReport> {
-    let report = trial.report();
-    let raised =
-        report.gained.iter().map(|flag| flag.raised).chain(report.lost.iter().map(|flag| flag.index));
-    let Some(first) = raised.min() else { return Ok(report) };
-    let erasures = Erasures::of(files.data()?, &read_keyring(&files.keyring(global)?)?, first);
-    Ok(erasures.state()?.shown_back_test(report))
+    let erasures = Erasures::of(files.data()?, &read_keyring(&files.keyring(global)?)?, 0);
+    Ok(erasures.state()?.shown_back_test(trial.report()))
 }
 
 /// Fails if the range is empty, because an empty report would suggest that the rules detect nothing.

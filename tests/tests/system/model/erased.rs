@@ -4,10 +4,11 @@
 use super::action::Action::*;
 use super::action::Version::{V1, V2};
 use super::client::{Request, Role};
-use super::known::assert_laws_kept;
+use super::known::{assert_laws_kept, steps};
 use super::laws::Law;
 use super::office::{Cluster, Model};
-use super::outcome::Outcome;
+use super::outcome::{Outcome, Stop};
+use super::simulated::{Rig, Simulated};
 use super::world::World;
 use events::batch::{access, split_stamp};
 use projector::{Projector, SNAPSHOT_VERSION as NEWEST_LEVEL};
@@ -102,4 +103,17 @@ fn no_output_contains_erased_text() {
         &[StartAtLevel(15), Subscribe(30), Detach, Hold("unpaid"), Hold("fraud"), Erase, Watch, RaiseLevel],
     ];
     assert_laws_kept(sequences);
+}
+
+#[test]
+fn the_law_fails_if_a_cluster_ignores_an_erasure() {
+    let mut rig = Rig::new();
+    let mut world = Model::new(Simulated::new(&mut rig, NEWEST_LEVEL), NEWEST_LEVEL);
+    assert!(world.run(steps(&[Subscribe(30), Hold("unpaid")]).iter()).is_ok());
+    let license = world.books.customers[0].license.clone().unwrap();
+    world.books.reasons.erase(&license.id);
+    assert!(matches!(world.check_erased_text(), Err(Stop::Broken(Law::NoErasedText, _))));
+    let erased = Vec::from_iter(world.books.reasons.erased.iter().cloned());
+    let events = world.cluster.fleet.projector().read(|state| world.log_outputs(state, &erased));
+    assert!(events.iter().any(|(_, output)| output.contains(&erased[0])));
 }

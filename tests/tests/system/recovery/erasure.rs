@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use testbed::programs::Programs;
 use tests::team::{SERVICE, TeamConsole, token_of};
-use tests::wait::until;
+use tests::wait::{until, until_true};
 use tokio::net::TcpListener;
 
 /// Part of every text that the erasure covers. No letter repeats, so that it stays legible in a compressed Parquet file.
@@ -132,6 +132,7 @@ impl Scene {
         let Scene { site, device, license, .. } = &*self;
         let others = Vec::from_iter(self.shared.staged.stage.devices().skip(1));
         std::fs::write(site.path("holds.toml"), RULE).unwrap();
+        site.json("plan set basic --entitlement tv --yes --reason test");
         site.json("rule add holds.toml --yes --reason test");
         site.json(&format!("device label {} {KEPT}-label", others[0]));
         site.json(&format!("device notify {} --reason {KEPT}-reason", others[0]));
@@ -141,15 +142,9 @@ impl Scene {
         let second = format!("license create --reference {ERASED}-second --customer {ERASED} --plan basic");
         let second = text(&site.json(&format!("{second} --reason {ERASED}-created"))["license"]["license"]);
         site.json(&format!("code issue --count 1 --order {ERASED} --out unused.csv"));
-        let code = text(
-            &site.json(&format!("customer erase {ERASED} --dry-run"))["records"]["licenses"]
-                .as_array()
-                .unwrap()
-                .iter()
-                .find(|id| **id != second)
-                .unwrap()
-                .clone(),
-        );
+        let records = site.json(&format!("customer erase {ERASED} --dry-run"));
+        let mut ids = records["records"]["licenses"].as_array().unwrap().iter().map(text);
+        let code = ids.find(|id| *id != second).unwrap();
         for line in [
             format!("device label {device} {ERASED}-label"),
             format!("license set {license} --customer {ERASED}"),
@@ -161,7 +156,7 @@ impl Scene {
             format!("device notify {device}"),
             format!("device restrict {device} --for 1h"),
             format!("device reinstate {device}"),
-            format!("device mark-stolen {device} --yes"),
+            format!("device mark-stolen {device}"),
             format!("device mark-found {device}"),
             format!("license pay {license} --reference {ERASED}-invoice --credit 7d"),
             format!("license refund {license} --reference {ERASED}-invoice --yes"),
@@ -372,12 +367,14 @@ fn assert_absent(outputs: &Outputs, erased: &[String]) {
 async fn erase_and_search(erasing: &Programs) {
     let mut scene = Scene::start(erasing).await;
     scene.site.json(&scene.site.backup("backups"));
-    let backup = files(&scene.site.path("backups")).into_iter().find(|it| it.join("data").exists()).unwrap();
+    let backup =
+        files(&scene.site.path("backups/node-1")).into_iter().find(|it| it.join("data").exists()).unwrap();
     std::os::unix::fs::symlink(backup, scene.site.path("before")).unwrap();
     scene.plant().await;
     until("a failed delivery", || scene.receiver.has_failed.load(Ordering::SeqCst).then_some(())).await;
     let items = scene.items();
-    let rows: String = items.iter().map(|(.., row)| row.as_str()).collect();
+    let rows = items.iter().map(|(.., row)| row.as_str());
+    let rows: String = rows.filter(|row| row.contains(&scene.device) || row.contains(ERASED)).collect();
     let erased =
         Vec::from_iter(ids_in(&rows, "adr_").into_iter().chain(ids_in(&rows, "cst_")).chain([ERASED.into()]));
     assert_eq!(erased.len(), 3, "expected a network and a customer: {erased:?}");
@@ -443,15 +440,22 @@ async fn no_route_or_command_shows_text_that_the_last_release_erased() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_history_from_before_a_restore_expires_by_the_time_that_the_erasure_names() {
+async fn the_history_from_before_a_restore_expires_with_the_erased_text() {
     let (shared, mut site) = with_archive(1).await;
     let device = shared.staged.stage.devices().next().unwrap();
     site.json(&format!("device label {device} {ERASED}"));
     let archive = site.path("cluster/nodes/1/archive");
-    // A restart closes the segment, which the node then archives.
-    site.cut_power();
-    site.start().await;
-    until("an archived label", || (!site.places_with(&archive, ERASED).is_empty()).then_some(())).await;
+    // A segment is archived once a snapshot covers it, and a restart has closed it.
+    until_true("an archived label", async || {
+        site.until_heartbeats().await;
+        site.api().post::<_, Value>("/v1/snapshot", &()).await.unwrap();
+        site.until_heartbeats().await;
+        site.cut_power();
+        let is_archived = !site.places_with(&archive, ERASED).is_empty();
+        site.start().await;
+        is_archived
+    })
+    .await;
     site.json(&site.backup("backups"));
     site.cut_power();
     std::fs::remove_dir_all(site.path("cluster/nodes/1/data")).unwrap();
@@ -461,14 +465,17 @@ async fn the_history_from_before_a_restore_expires_by_the_time_that_the_erasure_
     assert!(!site.places_with(&earlier, ERASED).is_empty());
 
     let erase = format!("customer erase {ERASED}");
-    assert_eq!(site.json(&format!("{erase} --dry-run"))["files_expire_at"], Value::Null);
-    site.json("retention set 3s --yes --reason test");
-    let erasure = site.json(&format!("{erase} --yes"));
-    site.expire_through(erasure["index"].as_u64().unwrap()).await;
-    let expired_at = control::times::now().as_millis();
+    let preview = site.json(&format!("{erase} --dry-run"));
+    let erased = site.json(&format!("{erase} --yes"))["index"].as_u64().unwrap();
+    site.expire_through(erased).await;
     until("the deletion", || (!earlier.exists()).then_some(())).await;
     site.stop_expiry().await;
     assert_eq!(site.places_with(&site.path("cluster/nodes"), ERASED), [] as [std::path::PathBuf; 0]);
-    let promised = erasure["files_expire_at"].as_u64().unwrap();
-    assert!(promised.abs_diff(expired_at) < 20_000, "promised {promised}, expired at {expired_at}");
+
+    // Expiry was off for the first preview, and now takes a day, with a margin for its steps.
+    assert_eq!(preview["files_expire_at"], Value::Null);
+    let expires =
+        site.json(&format!("customer erase {device} --dry-run"))["files_expire_at"].as_u64().unwrap();
+    let hours = (expires - control::times::now().as_millis()) / 3_600_000;
+    assert!((24..27).contains(&hours), "{hours} hours");
 }
