@@ -82,6 +82,7 @@ impl Node {
             target,
             also,
             damaged: &[],
+            passed_over: &[],
             uses_survivors: true,
             keeps_generation: false,
             allows_old_keyring: false,

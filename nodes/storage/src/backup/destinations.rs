@@ -44,14 +44,27 @@ impl Destinations {
         last: LastBackup,
         is_uploaded: bool,
     ) -> Result<(), StorageError> {
-        let dir = backup.dir.canonicalize().map_err(StorageError::io("finding", &backup.dir))?;
-        let store = dir.parent().unwrap_or(&dir);
         let mut record = Self::read(&OsDisk, data).unwrap_or_default();
-        record.oldest.extend(kept_in(store).into_iter().min().map(|oldest| (store.to_owned(), oldest)));
-        if is_uploaded || !share_a_disk(data, store) {
+        let store = record.add(backup)?;
+        if is_uploaded || !share_a_disk(data, &store) {
             record.last_off_disk = Some(last);
         }
         json_file::persist(&OsDisk, &data.join(DESTINATIONS_FILE), &record)
+    }
+
+    /// Starts the record of a node that was restored from its own `backup`.
+    pub fn restore(data: &Path, backup: &Backup) -> Result<(), StorageError> {
+        let mut record = Self::default();
+        record.add(backup)?;
+        json_file::persist(&OsDisk, &data.join(DESTINATIONS_FILE), &record)
+    }
+
+    /// Returns the directory that contains the backup.
+    fn add(&mut self, backup: &Backup) -> Result<PathBuf, StorageError> {
+        let dir = backup.dir.canonicalize().map_err(StorageError::io("finding", &backup.dir))?;
+        let store = dir.parent().unwrap_or(&dir).to_owned();
+        self.oldest.extend(kept_in(&store).into_iter().min().map(|oldest| (store.clone(), oldest)));
+        Ok(store)
     }
 
     /// Describes a backup that may need an old device key: one from while it was active, or from before the entry

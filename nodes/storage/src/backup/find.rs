@@ -23,6 +23,8 @@ pub struct BackupCatalog {
     pub(super) opened: Vec<Backup>,
     /// The backups that cannot be used, with the reason.
     skipped: Vec<(PathBuf, BackupError)>,
+    /// The backups without a usable list of files. Their intact entries can still be read.
+    fragments: Vec<PathBuf>,
     /// The backups that need a newer keyring.
     pub undecryptable: Vec<StorageError>,
     /// These two include what incomplete backups say, so that damage to a history does not revive its predecessor.
@@ -77,6 +79,11 @@ impl BackupCatalog {
             replaced.extend(HistoryRecord::read(&OsDisk, &dir.join(DATA)).unwrap_or_default().replaced());
         }
         let generations = histories().flat_map(|history| &history.known).copied().collect();
+        let is_fragment = |(dir, why): &&(PathBuf, BackupError)| {
+            matches!(why, BackupError::Incomplete { .. } | BackupError::DamagedList { .. })
+                && opened.iter().all(|(backup, _)| backup.dir != *dir)
+        };
+        let fragments = skipped.iter().filter(is_fragment).map(|(dir, _)| dir.clone()).collect();
         let backups = best_of_each(opened.iter().rev().filter(|it| it.1).map(|it| it.0.clone()).collect());
         let opened = opened.into_iter().rev().map(|(backup, _)| backup).collect();
         Ok(BackupCatalog {
@@ -84,6 +91,7 @@ impl BackupCatalog {
             backups,
             opened,
             skipped,
+            fragments,
             undecryptable,
             replaced,
             generations,
@@ -136,6 +144,14 @@ impl BackupCatalog {
         self.backups
             .chunk_by(|one, other| one.history().generation == other.history().generation)
             .map(|it| &it[0])
+    }
+
+    /// The other backups that may have later entries: fragments, and the histories after a chosen `generation`.
+    #[must_use]
+    pub fn passed_over(&self, generation: Option<Generation>) -> Vec<PathBuf> {
+        let is_later = |it: &&Backup| generation.is_some_and(|chosen| it.history().generation > chosen);
+        let later = self.histories().filter(is_later).map(|it| it.dir.clone());
+        later.chain(self.fragments.iter().cloned()).collect()
     }
 
     /// The longest backup of `generation`, or else of the only history that was not replaced.

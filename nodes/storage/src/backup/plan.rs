@@ -48,6 +48,8 @@ pub struct RestoreRequest<'a> {
     pub also: &'a [PathBuf],
     /// The backups that this one is used instead of. The restore must lose none of their entries.
     pub damaged: &'a [&'a Backup],
+    /// Backups that were not chosen, but may have later entries.
+    pub passed_over: &'a [PathBuf],
     /// Whether the data directories beside the node's own are sources too.
     pub uses_survivors: bool,
     /// The operator chose the backup's generation, so the restore stays in it even if it was replaced.
@@ -109,9 +111,10 @@ impl<'a> RestorePlan<'a> {
     pub fn new(
         backup: &'a Backup,
         config: &StorageConfig,
-        RestoreRequest { target, also, damaged, uses_survivors, keeps_generation, allows_old_keyring }: RestoreRequest<'_>,
+        request: RestoreRequest<'_>,
         progress: ReportProgress<'_>,
     ) -> Result<Self, BackupError> {
+        let RestoreRequest { target, also, damaged, uses_survivors, keeps_generation, .. } = request;
         let own = backup.source().ok_or_else(|| BackupError::NoHistory { dir: backup.dir.clone() })?;
         let mut others = Vec::new();
         for path in also {
@@ -132,11 +135,12 @@ impl<'a> RestorePlan<'a> {
             only.includes_tail = backup.history().members.len() == 1;
         }
         others.extend(damaged.iter().filter_map(|backup| backup.source()));
+        others.extend(HistorySource::usable(request.passed_over, config.cluster, &backup.keys));
         let archives =
             config.retention.iter().flat_map(|retention| node_folders_in(&retention.archive_directory));
         let archives = archives_set_aside(config).into_iter().chain(archives);
         others.extend(archives.filter_map(|archive| HistorySource::at(&archive, &backup.keys)));
-        if target != RestoreTarget::BackupFiles && !allows_old_keyring {
+        if target != RestoreTarget::BackupFiles && !request.allows_old_keyring {
             others.iter().chain(&survivors).try_for_each(|source| source.check_readable(None))?;
         }
         let mut plan = RestorePlan {

@@ -75,12 +75,17 @@ impl HistorySource {
         let mut dirs = files::entries_of(folder_of(&config.data_directory)).unwrap_or_default();
         // A restore that starts over empties its unfinished directory.
         dirs.retain(|dir| dir.join(LOG_FOLDER).is_dir() && !dir.join(RESTORING_FILE).exists());
-        dirs.retain(|dir| !is_rehearsal(&OsDisk, dir));
         dirs.sort_unstable();
-        let is_foreign = |source: &Self| {
-            matches!(source.check_readable(Some(config.cluster)), Err(BackupError::OtherCluster { .. }))
+        HistorySource::usable(&dirs, config.cluster, keys)
+    }
+
+    /// Leaves out what belongs to another cluster or to a rehearsal, because the operator did not name these directories.
+    pub fn usable(dirs: &[PathBuf], cluster: ClusterId, keys: &SegmentKeys) -> Vec<Self> {
+        let is_usable = |source: &Self| {
+            !source.data().is_some_and(|data| is_rehearsal(&OsDisk, data))
+                && !matches!(source.check_readable(Some(cluster)), Err(BackupError::OtherCluster { .. }))
         };
-        dirs.iter().filter_map(|dir| HistorySource::at(dir, keys)).filter(|it| !is_foreign(it)).collect()
+        dirs.iter().filter_map(|dir| HistorySource::at(dir, keys)).filter(is_usable).collect()
     }
 
     /// The same source after the restore may have renamed it.

@@ -51,3 +51,31 @@ async fn a_sound_backup_that_lacks_later_entries_is_used_only_on_request() {
     site.start().await;
     assert!(!site.has_sale("late"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_entries_of_a_backup_without_its_summary_are_restored() {
+    let (_shared, mut site) = Shared::start(1, &tests::programs()).await;
+    let [_, newer] = two_backups(&mut site).await;
+    fs::remove_file(newer.join("backup.json")).unwrap();
+    site.restore("--from backups");
+    site.start().await;
+    assert!(site.has_sale("late"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn choosing_a_replaced_history_lists_the_revocations_in_the_backups_of_its_successor() {
+    let (shared, mut site) = Shared::start(1, &tests::programs()).await;
+    site.json(&site.backup("backups"));
+    site.lose_data();
+    site.restore("--from backups");
+    site.start().await;
+    let device = shared.staged.stage.devices().next().unwrap().to_string();
+    site.json(&format!("device revoke {device} --yes --reason test"));
+    site.json(&site.backup("backups"));
+    site.lose_data();
+
+    assert_eq!(site.run(&site.restore_first("--from backups --generation 1")).code, 2);
+    site.restore("--from backups --generation 1 --repeat all");
+    site.start().await;
+    assert_eq!(site.json(&format!("device show {device}"))["summary"]["legitimacy"], "revoked");
+}

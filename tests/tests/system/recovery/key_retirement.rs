@@ -39,6 +39,11 @@ async fn a_device_key_stays_until_the_backups_that_need_it_are_gone() {
     site.start().await;
     promote(&mut site).await;
     assert_refused(&site, RETIRE_DEVICE_KEY, &early);
+    site.cut_power();
+    fs::rename(site.path(&site.data()), site.path(&site.data()).with_extension("old")).unwrap();
+    site.restore("--from backups");
+    site.start().await;
+    assert_refused(&site, RETIRE_DEVICE_KEY, &early);
 
     fs::rename(site.path(&early), site.path("backups/node-1/before-rotation")).unwrap();
     site.json(&site.backup("backups --keep-last 1"));

@@ -22,8 +22,8 @@ use nodes::peers::Roster;
 use nodes_client::exit::{REFUSED, coded, usage};
 use nodes_client::stderr::say;
 use nodes_storage::backup::{
-    self, Backup, BackupCatalog, LastBackup, RestoreNote, RestoreOutcome, RestorePlan, RestoreRequest,
-    RestoreTarget, Selection, SoundBackup, generation_at,
+    self, Backup, BackupCatalog, Destinations, LastBackup, RestoreNote, RestoreOutcome, RestorePlan,
+    RestoreRequest, RestoreTarget, Selection, SoundBackup, generation_at,
 };
 use nodes_storage::disk::OsDisk;
 use nodes_storage::history_record::RecordedMember;
@@ -201,10 +201,13 @@ impl Restore<'_> {
     fn plan(&self, target: RestoreTarget) -> Result<(RestorePlan<'_>, MissingKeys)> {
         let RestoreArguments { also, generation, allow_missing_device_keys, .. } = self.arguments;
         self.backup.check_segment_keys().map_err(with_code)?;
+        let passed_over =
+            if self.arguments.check { Vec::new() } else { self.catalog.passed_over(*generation) };
         let request = RestoreRequest {
             target,
             also,
             damaged: &self.damaged,
+            passed_over: &passed_over,
             uses_survivors: !self.arguments.check,
             keeps_generation: generation.is_some(),
             allows_old_keyring: self.arguments.allow_stolen_keys,
@@ -329,6 +332,9 @@ impl Restore<'_> {
         }
         if let Some(max_age_seconds) = self.upload_interval().filter(|_| !arguments.rehearsal) {
             LastBackup { taken_at: now(), max_age_seconds }.write_upload(&written.data_directory)?;
+        }
+        if backup.summary.node == config.node {
+            Destinations::restore(&written.data_directory, backup)?;
         }
         if let Some(record) = self.theft {
             record.write(&OsDisk, &written.data_directory)?;
