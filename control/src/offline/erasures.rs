@@ -13,6 +13,7 @@ use events::keyring::Keyring;
 use events::log::record::EntryBody;
 use events::vocabulary::{CustomerErased, Event};
 use nodes_client::exit::{CHECK_FAILED, coded};
+use nodes_storage::backup::{TERMS_APART, events_of};
 use nodes_storage::disk::OsDisk;
 use nodes_storage::gaps::BACKFILL_FOLDER;
 use nodes_storage::log_reader::{History, HistoryEntry, LogReader};
@@ -92,15 +93,18 @@ impl Erasures {
     fn find(&self) -> Result<Found> {
         let newest = self.newest_snapshot(|point| point.check().map(|()| Some(point.file.index())))?;
         let after_snapshot = newest.map_or(0, |(_, index)| index + 1);
-        let later = self.search(after_snapshot.max(self.from))?;
+        let (later, last_return) = self.search(after_snapshot.max(self.from))?;
         let last = later.keys().next_back().copied();
-        if last.is_none() && after_snapshot <= self.from {
+        if last.or(last_return).is_none() && after_snapshot <= self.from {
             return Ok(Found::default());
         }
         let mut replay = self.replay()?;
         // The command itself reports damage, if it needs those entries.
         let is_complete =
             last.is_none_or(|last| replay.run_to(Moment::Index(last)).is_ok() || replay.ended());
+        if let Some(index) = last_return.filter(|index| is_complete && Some(*index) > last) {
+            let _reported_by_the_command = replay.run_to(Moment::Index(index));
+        }
         let mut state = std::mem::take(replay.projector());
         let next = state.applied() + 1;
         later.range(next..).for_each(|(index, erasure)| state.danger_erase(*index, erasure));
@@ -145,9 +149,9 @@ impl Erasures {
     }
 
     /// The erasures from an index on, by their index. It reads past damage, and includes the last entries, which a node
-    /// acknowledges before it records that they are committed.
-    fn search(&self, from: LogIndex) -> Result<BTreeMap<LogIndex, CustomerErased>> {
-        let mut found = BTreeMap::new();
+    /// acknowledges before it records that they are committed. Also returns the last entry that may apply a deferred erasure.
+    fn search(&self, from: LogIndex) -> Result<(BTreeMap<LogIndex, CustomerErased>, Option<LogIndex>)> {
+        let (mut found, mut last_return) = (BTreeMap::new(), None);
         let dirs = self.data.iter().flat_map(|dir| [dir.clone(), dir.join(BACKFILL_FOLDER)]);
         for folder in dirs.filter_map(|dir| log_folder(&dir).ok()) {
             let reader = LogReader::open_past_damage(Arc::new(OsDisk), folder, self.keyring.segment_keys()?)?;
@@ -155,12 +159,21 @@ impl Erasures {
             for history in reader.by_ref().map_while(Result::ok) {
                 if let History::Entry(entry) = history {
                     found.extend(erasures_in(&entry));
+                    last_return = last_return.max(may_return_license(&entry).then_some(entry.entry.at.index));
                 }
             }
             reader.into_uncommitted().for_each(|entry| found.extend(erasures_in(&entry)));
         }
-        Ok(found.split_off(&from))
+        Ok((found.split_off(&from), last_return.filter(|index| *index >= from)))
     }
+}
+
+/// A rollback defers the erasure of a license that it has lost, until an entry creates that license again.
+fn may_return_license(entry: &HistoryEntry) -> bool {
+    let returns = |event: &Event| {
+        matches!(event, Event::LicenseCreated(_) | Event::CustomerSet(_) | Event::ReferenceSet(_))
+    };
+    entry.entry.at.term >= TERMS_APART && events_of(&entry.entry).iter().any(returns)
 }
 
 /// All erasures of an entry, as one.

@@ -53,7 +53,7 @@ pub use identity::HistoryIdentity;
 pub use lineage::LineageScan;
 pub use offshoot::Offshoot;
 pub use plan::{LeftOut, RestorePlan, RestoreRequest, RestoreTarget, events_of, name_of_change};
-pub use rebuild::{NewMembership, REBUILD_TERMS, rebuild};
+pub use rebuild::{NewMembership, REBUILD_TERMS, TERMS_APART, rebuild};
 pub use repeat::next_repeat;
 pub use restore::{
     RESTORED_FILE, RESTORING_FILE, RestoreNote, RestoreOutcome, generation_at, restore, update_note,

@@ -4,6 +4,7 @@ use super::plan::READ_BYTES;
 use super::sources::HistorySource;
 use crate::view::LogEntry;
 use events::ids::{Generation, LogIndex};
+use std::path::Path;
 
 pub struct Offshoot {
     source: HistorySource,
@@ -54,6 +55,12 @@ impl Offshoot {
         let mut source = source.clone();
         source.includes_tail = true;
         Offshoot { source, after }
+    }
+
+    /// Its directory, if committed entries are among its own. In a tail, those follow damage.
+    #[must_use]
+    pub fn with_committed_entries(&self) -> Option<&Path> {
+        self.source.last_from(self.after + 1).map(|_| self.source.path.as_path())
     }
 
     /// Its own entries, without the damaged ones.

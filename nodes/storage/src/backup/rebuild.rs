@@ -33,7 +33,7 @@ use sha2::{Digest as _, Sha256};
 use std::sync::Arc;
 
 /// Each rebuild starts at the next term that is a multiple of this.
-pub(super) const TERMS_APART: u64 = 10_000_000_000;
+pub const TERMS_APART: u64 = 10_000_000_000;
 /// The number of terms from that multiple that are reserved for the new membership entry. Elections use later terms.
 pub const REBUILD_TERMS: u64 = 1_000_000;
 

@@ -127,6 +127,13 @@ impl HistorySource {
         Ok(())
     }
 
+    /// Why the end of a data directory's log cannot be read.
+    pub fn damage_at_end(&self) -> Option<StorageError> {
+        let log = self.log().filter(|_| self.is_data_directory())?;
+        let reader = LogReader::open(Arc::new(OsDisk), log.clone(), self.keys.clone());
+        reader.and_then(|it| it.starting_near(LogIndex::MAX).try_for_each(|history| history.map(drop))).err()
+    }
+
     pub fn history(&self) -> NodeHistory {
         NodeHistory::new(Arc::new(OsDisk), self.dirs.clone(), self.keys.clone())
             .including_tail(self.includes_tail)

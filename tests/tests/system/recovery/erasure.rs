@@ -432,11 +432,9 @@ async fn no_route_or_command_shows_erased_text() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs MUSTER_RELEASED: ./ops/test released"]
 async fn no_route_or_command_shows_text_that_the_last_release_erased() {
-    // Earlier releases lack some of the commands that write the text.
-    let has_commands = |it: &Programs| crate::released::programs::level_of(it) >= 15;
-    let Some(released) = released().filter(has_commands) else { return };
-    erase_and_search(&released).await;
+    erase_and_search(&released().expect("MUSTER_RELEASED is set")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,6 +1,8 @@
 //! A restore in place never drops the changes in an old data directory beside the node's own.
 
-use super::site::{Shared, Site};
+use super::flip_bit;
+use super::site::{Shared, Site, sell};
+use control::offline::{open_logs, read_keyring};
 use std::fs;
 
 impl Site {
@@ -61,4 +63,47 @@ async fn several_members_get_a_command_that_keeps_those_sales() {
     }
     site.start().await;
     assert!(site.has_sale("early") && site.has_sale("late"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn intact_sales_after_damage_are_given_up_only_on_request() {
+    let (_shared, mut site) = Shared::start(1, &tests::programs()).await;
+    site.json(&site.backup("backups"));
+    let damaged = sell(&site.api(), "damaged").await.unwrap();
+    site.until("later entries follow", |all| all[0].applied > damaged + 1).await;
+    site.fail_after_sale("intact", "data.old").await;
+    let keyring = read_keyring(&site.path("cluster/keyring.json")).unwrap();
+    let mut logs = open_logs(&[site.path("cluster/nodes/1/data.old")], &keyring).unwrap();
+    let mut entries = std::iter::from_fn(|| logs.next_entry().unwrap());
+    let entry = entries.find(|it| it.entry.at.index == damaged).unwrap();
+    flip_bit(&entry.file, 8 * (entry.offset as usize + 40));
+
+    let refused = site.run(&site.restore_first("--from backups"));
+    assert!(refused.code == 5 && !site.path(&site.data()).exists(), "{}", refused.stderr);
+    let point = refused.stderr.rsplit_once("--until ").unwrap().1.trim_end_matches(['`', '\n']);
+    site.json(&format!("backup restore --config {} --from backups --until {point}", site.config(1)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_license_that_is_created_again_after_a_rollback_stays_erased_in_exports() {
+    const CREATE: &str =
+        "license create --reference MARK-order --customer MARK-name --plan basic --reason MARK";
+    let (_shared, mut site) = Shared::start(1, &tests::programs()).await;
+    let point = site.json("plan set basic --entitlement tv --reason test --yes")["index"].take();
+    site.json(&site.backup("backups"));
+    site.json(CREATE);
+    site.json("customer erase MARK-name --yes");
+    site.fail_after_sale("late", "data.old").await;
+    site.json(&format!(
+        "backup restore --config {} --from backups --until {point} --repeat all",
+        site.config(1)
+    ));
+    site.start().await;
+    site.json(CREATE);
+    let last = site.applied().await;
+    site.until("the commit is recorded", |all| all[0].applied > last + 1).await;
+
+    let exported = site.run(&format!("replay export --data {} --table events", site.data()));
+    assert!(exported.stdout.contains("LicenseCreated"), "{}", exported.stderr);
+    assert!(!exported.stdout.contains("MARK"));
 }

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use control::output::{joined, shell_word};
-use nodes_client::exit::usage;
+use nodes_client::exit::{CHECK_FAILED, coded, usage};
 use nodes_storage::backup::{LeftOut, RestorePlan, RestoreTarget};
 
 pub(super) fn refuse_avoidable_loss(
@@ -35,12 +35,42 @@ pub(super) fn refuse_avoidable_loss(
             joined(std::env::args_os().map(shell_word), " "),
         )));
     }
+    if target != RestoreTarget::Latest {
+        return Ok(());
+    }
+    refuse_expired_gap(plan)?;
+    refuse_changes_after_damage(plan)
+}
+
+fn refuse_changes_after_damage(plan: &RestorePlan<'_>) -> Result<()> {
+    let Some((tail, dir)) = plan.tail.as_ref().and_then(|tail| Some((tail, tail.with_committed_entries()?)))
+    else {
+        return Ok(());
+    };
+    let mut intact = LeftOut::default();
+    tail.entries().for_each(|entry| intact.add(&entry, entry.stamp().unwrap_or_default()));
+    if intact.changes.is_empty() {
+        return Ok(());
+    }
+    let last = plan.last_index();
+    Err(coded(
+        CHECK_FAILED,
+        format!(
+            "nothing was restored, because {} is damaged after entry {last}, and the changes that follow cannot be \
+             kept ({}). Add another copy of the log with --also. To give them up instead, pass `--until {last}`",
+            dir.display(),
+            counts(&intact)
+        ),
+    ))
+}
+
+fn refuse_expired_gap(plan: &RestorePlan<'_>) -> Result<()> {
     let has_expired_gap = |(dir, _): &&(std::path::PathBuf, _)| {
         let horizon =
             [dir.clone(), dir.join("data")].into_iter().find_map(|it| control::offline::horizon_of(&[it]));
         horizon.is_some_and(|horizon| horizon.index >= plan.last_index())
     };
-    match plan.unconnected.iter().find(has_expired_gap).filter(|_| target == RestoreTarget::Latest) {
+    match plan.unconnected.iter().find(has_expired_gap) {
         Some((dir, last)) => Err(usage(format!(
             "nothing was restored, because {} has newer entries, up to {last}, and those between the backup and them \
              have expired. To keep them, run `muster backup create` with a node.toml that names this data directory, \

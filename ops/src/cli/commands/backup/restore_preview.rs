@@ -51,6 +51,9 @@ impl Preview {
                 path.display()
             )
         }));
+        notes.extend(plan.damage.iter().map(|why| {
+            format!("an old data directory is damaged, so acknowledged writes may be missing after the recovery point: {why}")
+        }));
         notes.extend(plan.backup.keys_missing_from(keyring).iter().map(|(purpose, key)| {
             format!(
                 "the keyring is older than the backup: it lacks {purpose} key {key}, so terminals will be \
