@@ -25,5 +25,5 @@ pub struct ChangesRepeated {
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct LostImportsAllowed {
     pub station: StationId,
-    pub devices: Vec<DeviceId>,
+    pub lost_devices: Vec<DeviceId>,
 }

@@ -8,6 +8,6 @@ pub(crate) fn samples(device: DeviceId) -> Vec<Event> {
     let origin = |index| ChangeOrigin { generation: Generation(3), index, position: 2 };
     vec![
         ChangesRepeated { previous_change: Some(origin(7)), last_change: origin(9) }.into(),
-        LostImportsAllowed { station: StationId::from_bytes([4; 4]), devices: vec![device] }.into(),
+        LostImportsAllowed { station: StationId::from_bytes([4; 4]), lost_devices: vec![device] }.into(),
     ]
 }

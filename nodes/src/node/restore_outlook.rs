@@ -50,6 +50,9 @@ impl RestoreOutlook {
                     .push(format!("cannot replay the history that began after entry {}", successor.after)),
             }
         }
+        let missing = plan.tail.iter().chain(&plan.successor).filter_map(Offshoot::first_missing);
+        failures
+            .extend(missing.map(|index| format!("the later entries from {index} on are partly unreadable")));
         let incomplete = failures.into_iter().next();
         let undone = scan.finish();
         let lost_owners = undone.iter().filter(|it| has_lost_session(it, &restored)).map(|it| it.id.clone());

@@ -63,6 +63,13 @@ impl Offshoot {
         self.source.last_from(self.after + 1).map(|_| self.source.path.as_path())
     }
 
+    /// The first of its own entries that damage has made unreadable, if later ones follow.
+    #[must_use]
+    pub fn first_missing(&self) -> Option<LogIndex> {
+        let mut indices = (self.after + 1..).zip(self.entries());
+        indices.find(|(expected, entry)| entry.at.index != *expected).map(|(expected, _)| expected)
+    }
+
     /// Its own entries, without the damaged ones.
     pub fn entries(&self) -> impl Iterator<Item = LogEntry> {
         let history = self.source.history();

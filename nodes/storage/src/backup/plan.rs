@@ -7,7 +7,6 @@ use super::restore::archives_set_aside;
 use super::sources::HistorySource;
 use super::{Backup, BackupError, ReportProgress};
 use crate::config::StorageConfig;
-use crate::error::StorageError;
 use crate::history_record::HistoryRecord;
 use crate::replay_snapshots::PointFile;
 use crate::snapshot_file::StoredSnapshot;
@@ -87,8 +86,8 @@ pub struct RestorePlan<'a> {
     pub only_in_survivors: LeftOut,
     /// Sources that have later entries but do not continue the backup's history, each with its last entry.
     pub unconnected: Vec<(PathBuf, LogIndex)>,
-    /// The damage at the end of this history's data directories.
-    pub damage: Vec<StorageError>,
+    /// The data directories of this history whose last entries are lost.
+    pub damaged_directories: Vec<PathBuf>,
     /// The history that is restored.
     pub lineage: Lineage,
     /// The generations that the sources contain or know of.
@@ -158,7 +157,7 @@ impl<'a> RestorePlan<'a> {
             named_through: 0,
             only_in_survivors: LeftOut::default(),
             unconnected: Vec::new(),
-            damage: Vec::new(),
+            damaged_directories: Vec::new(),
             lineage: backup.history().branches.clone(),
             generations: records.iter().flat_map(HistoryRecord::generations).collect(),
             removed_members: BTreeSet::new(),
@@ -189,7 +188,8 @@ impl<'a> RestorePlan<'a> {
         let tail = entry(end).and_then(|last| Offshoot::tail(all.clone(), generation, &last));
         (plan.tail, plan.successor) = (tail, Offshoot::successor(all.clone(), generation, end, entry));
         let current = all.clone().filter(|it| it.record().generation.max(Generation::FIRST) == generation);
-        plan.damage = current.filter_map(HistorySource::damage_at_end).collect();
+        plan.damaged_directories =
+            current.filter(|it| it.has_damaged_end(config.cluster)).map(|it| it.path.clone()).collect();
         plan.unconnected = all.filter_map(|it| Some((it.path.clone(), it.last_from(end + 1)?))).collect();
         plan.cut(target, progress)?;
         damaged.iter().try_for_each(|damaged| plan.check_covers(damaged))?;

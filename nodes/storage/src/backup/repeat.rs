@@ -26,7 +26,7 @@ pub fn next_repeat(changes: &[UndoneChange], state: &Projector, key: ReferenceKe
     let mut events = vec![ChangesRepeated { previous_change, last_change: batch.last()?.origin }.into()];
     for change in batch {
         if let (Some(UndoneDetail::Imports(devices)), Ok(station)) = (&change.detail, change.id.parse()) {
-            events.push(LostImportsAllowed { station, devices: devices.clone() }.into());
+            events.push(LostImportsAllowed { station, lost_devices: devices.clone() }.into());
         }
         events.extend(event_of(change, key));
     }

@@ -127,11 +127,14 @@ impl HistorySource {
         Ok(())
     }
 
-    /// Why the end of a data directory's log cannot be read.
-    pub fn damage_at_end(&self) -> Option<StorageError> {
-        let log = self.log().filter(|_| self.is_data_directory())?;
-        let reader = LogReader::open(Arc::new(OsDisk), log.clone(), self.keys.clone());
-        reader.and_then(|it| it.starting_near(LogIndex::MAX).try_for_each(|history| history.map(drop))).err()
+    /// Whether this is a data directory whose last segment is damaged, truncated or missing.
+    pub fn has_damaged_end(&self, cluster: ClusterId) -> bool {
+        let Some(log) = self.log().filter(|_| self.is_data_directory()) else { return false };
+        let read = LogReader::open(Arc::new(OsDisk), log.clone(), self.keys.clone()).and_then(|reader| {
+            let reader = reader.of_cluster(cluster).checking_end();
+            reader.starting_near(LogIndex::MAX).try_for_each(|history| history.map(drop))
+        });
+        read.is_err()
     }
 
     pub fn history(&self) -> NodeHistory {

@@ -76,7 +76,7 @@ impl UndoneScan {
                     continue;
                 }
                 (Event::LostImportsAllowed(lost), Outcome::Accepted) => {
-                    self.imports.entry(lost.station).or_default().extend(&lost.devices);
+                    self.imports.entry(lost.station).or_default().extend(&lost.lost_devices);
                     continue;
                 }
                 (Event::CaseDecided(_), Outcome::Accepted) => {

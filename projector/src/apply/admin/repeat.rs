@@ -25,7 +25,13 @@ impl Step<'_> {
     }
 
     pub(crate) fn lost_imports_allowed(&mut self, event: LostImportsAllowed) -> Outcome {
-        self.state.additions.repeats.lost_imports.entry(event.station).or_default().extend(event.devices);
+        self.state
+            .additions
+            .repeats
+            .lost_imports
+            .entry(event.station)
+            .or_default()
+            .extend(event.lost_devices);
         Outcome::Accepted
     }
 

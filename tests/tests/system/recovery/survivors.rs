@@ -85,6 +85,16 @@ async fn intact_sales_after_damage_are_given_up_only_on_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_old_data_directory_without_its_last_segment_is_named() {
+    let (_shared, mut site) = Shared::start(1, &tests::programs()).await;
+    site.json(&site.backup("backups"));
+    site.fail_after_sale("lost", "data.old").await;
+    let files = fs::read_dir(site.path("cluster/nodes/1/data.old/log")).unwrap().map(|it| it.unwrap().path());
+    fs::remove_file(files.max_by_key(|file| nodes_storage::segment_number_of(file)).unwrap()).unwrap();
+    assert!(site.restore("--from backups")["notes"].to_string().contains("data.old is damaged"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_license_that_is_created_again_after_a_rollback_stays_erased_in_exports() {
     const CREATE: &str =
         "license create --reference MARK-order --customer MARK-name --plan basic --reason MARK";

@@ -7,6 +7,8 @@ use super::expiry::allow_quick_expiry;
 use super::site::{Shared, Site, faketime, sell};
 use crate::model::Workload;
 use nodes_api::health_issues::PREDECESSOR_RUNNING;
+use nodes_storage::disk::OsDisk;
+use nodes_storage::history_record::HistoryRecord;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -33,6 +35,8 @@ enum Step {
         site: usize,
         clock_offset: i64,
     },
+    /// A node without fencing does not yield, so a recovery that it meets earlier would wait for its operator.
+    AwaitStatement,
     RotateKeys,
     ReplaceMember,
     /// All history so far expires, and the next backup follows.
@@ -147,6 +151,7 @@ impl Drill {
                 Step::Recover { clock_offset } => self.recover(clock_offset).await,
                 Step::OldSiteReturns { site, is_isolated } => self.bring_back(site, is_isolated).await,
                 Step::OldTimerRuns { site, clock_offset } => self.run_old_timer(site, clock_offset),
+                Step::AwaitStatement => self.await_statement().await,
                 Step::RotateKeys => self.rotate_keys().await,
                 Step::ReplaceMember => self.replace_member().await,
                 Step::Expire => self.expire().await,
@@ -193,6 +198,13 @@ impl Drill {
         new.start().await;
         self.workload.recover(&new.context());
         self.add(new);
+    }
+
+    async fn await_statement(&mut self) {
+        let site = self.current();
+        let data = site.path(&site.data());
+        let statement = || HistoryRecord::read(&OsDisk, &data).ok()?.statements.pop();
+        tests::wait::until("the signed statement", statement).await;
     }
 
     async fn bring_back(&mut self, site: usize, is_isolated: bool) {
@@ -311,6 +323,7 @@ async fn the_checker_fails_without_fencing() {
     let steps = [
         Step::BackUp,
         Step::Recover { clock_offset: 0 },
+        Step::AwaitStatement,
         Step::OldSiteReturns { site: 0, is_isolated: false },
     ];
     let found = drill.run(&steps).await;

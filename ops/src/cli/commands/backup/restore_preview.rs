@@ -51,8 +51,11 @@ impl Preview {
                 path.display()
             )
         }));
-        notes.extend(plan.damage.iter().map(|why| {
-            format!("an old data directory is damaged, so acknowledged writes may be missing after the recovery point: {why}")
+        notes.extend(plan.damaged_directories.iter().map(|dir| {
+            format!(
+                "{} is damaged, so acknowledged writes after the recovery point may be lost",
+                dir.display()
+            )
         }));
         notes.extend(plan.backup.keys_missing_from(keyring).iter().map(|(purpose, key)| {
             format!(
