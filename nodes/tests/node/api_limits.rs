@@ -56,7 +56,16 @@ async fn a_client_that_never_ends_its_body_times_out_while_commits_continue() {
         api.limits.request_ms_max = 1_000;
     })
     .await;
-    let slow = tokio::spawn(promise_a_body(served.url.clone(), served.authority.certificate().to_owned()));
+    let (url, authority) = (served.url.clone(), served.authority.certificate().to_owned());
+    let slow = tokio::spawn(async move {
+        loop {
+            // One of the requests below may have the slot when this one arrives.
+            let answer = promise_a_body(url.clone(), authority.clone()).await;
+            if !answer.starts_with("HTTP/1.1 429") {
+                break answer;
+            }
+        }
+    });
     // The slow client eventually takes the only concurrency slot.
     let busy = in_time("the place to be taken", async {
         loop {

@@ -83,7 +83,7 @@ impl Node {
             also,
             damaged: &[],
             passed_over: &[],
-            uses_survivors: true,
+            uses_survivors: false,
             keeps_generation: false,
             allows_old_keyring: false,
         };
