@@ -47,7 +47,8 @@ impl Audience {
                 player.get_without_renewal("/check").await.unwrap();
             }
         }
-        tokio::time::sleep(Duration::from_millis(100)).await;
+        // Each viewer stays below the default limit of 50 requests a second, or it would be flagged for a flood.
+        tokio::time::sleep(Duration::from_millis(300)).await;
     }
 
     async fn reports_sent(&self) -> u64 {
