@@ -10,6 +10,7 @@ from pathlib import Path
 from fleet import (
     HOST,
     QUICK,
+    ROOT,
     Cluster,
     Terminal,
     muster,
@@ -62,6 +63,12 @@ def subscriber(days):
     terminal.start()
     terminal.until_playing()
     return terminal
+
+
+def wrong_time_service(name, offset):
+    """Like `clock`, but the kernel calls it synchronized, so that a lone node trusts it at once."""
+    shell(f"cc -shared -fPIC -o kernel_clock.so '{ROOT}/tests/tests/system/recovery/kernel_clock.c'; echo synchronized >kernel")
+    return clock(name, offset).replace("LD_PRELOAD=", "KERNEL_CLOCK=kernel LD_PRELOAD=$PWD/kernel_clock.so:")
 
 
 def restore(cluster, environment=""):
@@ -196,7 +203,7 @@ def case_restore_after_jump(released=None):
         updated.start()
     shell("muster cluster backup --config cluster/nodes/1/node.toml --to backups")
     stop(cluster.nodes[0])
-    cluster.nodes[0] = cluster.start_node(1, clock("node", 300 * DAY))
+    cluster.nodes[0] = cluster.start_node(1, wrong_time_service("node", 300 * DAY))
     until("licenses have ended", lambda: ended.state()["reason"] == rebooted.state()["reason"] == "expired", 200)
     until("a lease is from the future", lambda: (lasting.state()["until"] or 0) > (time.time() + 299 * DAY) * 1000, 200)
     clock("node", 0)
@@ -246,7 +253,7 @@ def case_jump_without_callout():
     cluster, terminals = backed_up_without_callout()
     rebooted = terminals[1]
     stop(cluster.nodes[0])
-    cluster.nodes[0] = cluster.start_node(1, clock("node", 300 * DAY))
+    cluster.nodes[0] = cluster.start_node(1, wrong_time_service("node", 300 * DAY))
     until("log time has jumped", lambda: days_ahead() == 300)
     rebooted.stop()
     rebooted.start()
@@ -266,7 +273,7 @@ def slow_case_reboot_while_a_node_is_ahead():
     cluster, terminals = backed_up_without_callout()
     certify(cluster, 0, 400)
     stop(cluster.nodes[0])
-    cluster.nodes[0] = cluster.start_node(1, clock("node", 300 * DAY))
+    cluster.nodes[0] = cluster.start_node(1, wrong_time_service("node", 300 * DAY))
     until("the leases are from the future", lambda: min(lease_days(terminals)) > 299, 300)
     certify(cluster, 0, 90)
     for terminal in terminals:
